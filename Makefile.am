@@ -58,6 +58,7 @@ CLEANFILES += src/*/*.parts.cc tests/*/*.parts.cc
 # ---- Layers, lowest first
 include src/base/local.mk
 include src/core/local.mk
+include src/transport/local.mk
 include src/wire/local.mk
 include src/ledger/local.mk
 include src/corosync/local.mk

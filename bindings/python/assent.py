@@ -445,7 +445,7 @@ class Application(_Handle):
         """Returning accepts, for ever; raising Cannot rejects. What that may depend on is in assent_accept(3)."""
 
     def promised(self, entry: Entry) -> None:
-        """Accepted before the daemon or this program was started again, and not decided yet: whoever decides by its state counts
+        """Accepted before the daemon or this program was started again, and not decided yet: an application that decides by its state counts
         it. If this is not overridden, prepare is called for it, and its answer changes nothing."""
 
     def confirm(self, entry: Entry) -> bytes:
@@ -525,7 +525,7 @@ class Application(_Handle):
         except Cannot as why:
             _library().assent_answer(self._handle, query, _reason(why), None, 0)
         except Exception as error:  # pylint: disable=broad-except
-            # It changes nothing, so whoever asked is told, and the others are served.
+            # It changes nothing, so the asker is told, and the others are served.
             asyncio.get_running_loop().call_exception_handler(
                 {"message": "assent: query() failed, and its client was told", "exception": error})
             _library().assent_answer(self._handle, query, f"{type(error).__name__}: ".encode() + _reason(error), None, 0)

@@ -69,7 +69,7 @@ typedef struct {
     int32_t code;     /* the same in the exit codes of assentctl(8), which tell more apart: 0, 69, 106, 109, 112 ... */
     uint64_t index;   /* of the write, or the applied index at which a read was answered; 0: none */
     uint64_t epoch;   /* of the write */
-    assent_write_id_t id; /* of the write, but with a hash of id.random, which is the secret of whoever wrote it */
+    assent_write_id_t id; /* of the write, but with a hash of id.random, which is the secret of its writer */
     const void* data;     /* the application's result or answer; NULL if length is 0 */
     size_t length;
     const char* reason; /* a sentence for people; never NULL */
@@ -164,7 +164,7 @@ typedef struct {
        index in it, which may be another one after a snapshot. NULL: replicas are not compared. */
     void (*digest)(assent_handle_t handle, uint64_t index, void* context);
     /* A write that this node's application accepted before the daemon or the application was started again, and that is not
-       decided yet. The accept stands, and nothing is owed; whoever decides by its state counts it again. Comes before any prepare
+       decided yet. The accept stands, and nothing is owed; an application that decides by its state counts it again. Comes before any prepare
        of a higher index. NULL: prepare is called for it, and the answer changes nothing. */
     void (*promised)(assent_handle_t handle, const assent_entry_t* entry, void* context);
 
@@ -270,7 +270,7 @@ cs_error_t assent_write(assent_handle_t handle, const void* data, size_t length,
                         assent_reply_fn_t done, void* user);
 
 /* The same, waiting for the reply. May be called beside a thread that dispatches, and inside callbacks (but inside one of the
-   application's it keeps the application from answering: then its own group may wait for it in vain, up to the deadline).
+   application's it keeps the application from answering: then its own group may wait for it without an answer, up to the deadline).
    If the queue is full, waits for room. *reply (unless NULL is passed) is set whenever the outcome is known, and is to be
    freed by assent_reply_free; else it is NULL.
    Returns reply->error, or, with nothing done: CS_ERR_TRY_AGAIN (the queue stayed full until the deadline), CS_ERR_TOO_BIG,
@@ -279,17 +279,17 @@ cs_error_t assent_write(assent_handle_t handle, const void* data, size_t length,
 cs_error_t assent_write_wait(assent_handle_t handle, const void* data, size_t length, uint32_t timeout_ms,
                              assent_reply_t** reply);
 
-/* The same under an id of the caller's own choice, so that a program that died can send its write again, in its next life, and
+/* The same under an id of the caller's own choice, so that a program that died can send its write again, in its next incarnation, and
    gets what became of the first one: it takes effect once at most. `id` has birth and random of one assent_identity, and a
    sequence from 1 on. What the caller guarantees:
      - id and data are on its own disk before the write is sent for the first time, and one id is always of the same data;
-     - one program at a time uses a client id (birth and random), and only with the group that gave it. It is a secret: whoever
+     - one program at a time uses a client id (birth and random), and only with the group that gave it. It is a secret: anyone who
        knows it may write as this client;
      - every write below the sequence `first_wanted` has an outcome that the caller has noted: these are forgotten, for good.
        0: all below this one. Of one client id 4096 outcomes are kept at the most;
      - a client id that has no write without outcome and rests for longer than a second is given up for a fresh one: when 65536
        other clients have written since, it is forgotten, and a write under it stays ASSENT_UNKNOWN.
-   Returns and reports as assent_write, but never ASSENT_NOT_DONE: an earlier life may have sent it.
+   Returns and reports as assent_write, but never ASSENT_NOT_DONE: an earlier incarnation may have sent it.
    CS_ERR_INVALID_PARAM  as assent_write; id names no write; first_wanted is above its sequence */
 cs_error_t assent_write_as(assent_handle_t handle, const assent_write_id_t* id, uint64_t first_wanted, const void* data,
                            size_t length, uint32_t timeout_ms, assent_reply_fn_t done, void* user);
@@ -407,7 +407,7 @@ cs_error_t assent_applied(assent_handle_t handle, uint64_t index, uint64_t durab
 
 /* Answers a query; with `error` other than NULL (a sentence) it cannot be answered.
    CS_ERR_NOT_EXIST  nobody waits for it any more
-   CS_ERR_TOO_BIG    longer than 1 MiB: whoever asked was told that instead
+   CS_ERR_TOO_BIG    longer than 1 MiB: the asker was told that instead
    CS_ERR_NO_MEMORY  not said: call again */
 cs_error_t assent_answer(assent_handle_t handle, uint64_t query, const char* error, const void* data, size_t length);
 

@@ -1,4 +1,4 @@
-// An application that is part of the daemon, as whoever feeds it sees it: it works on a thread of its own, and none of these
+// An application that is part of the daemon, as its host sees it: it works on a thread of its own, and none of these
 // calls waits for it. What came of them is there to be taken later.
 #pragma once
 
@@ -25,7 +25,7 @@ struct AppDigest {
 // Work on the application's whole state (Application::save() and so on).
 struct CopyStep {
     enum class Kind : uint8_t { save, end_save, load, install, end_load } kind = Kind::save;
-    uint64_t id = 0;      // whoever asks knows by it what is answered
+    uint64_t id = 0;      // the caller knows by it what is answered
     size_t size = 0;      // save: of the piece
     std::string bytes{};  // load
     Index index{};        // install, as the next one

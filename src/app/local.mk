@@ -1,4 +1,4 @@
-# Threads of the daemon: of a built-in application, whichever it is, and of whoever reads the ledger.
+# Threads of the daemon: of a built-in application, whichever it is, and of anyone who reads the ledger.
 noinst_LIBRARIES += src/app/libassent_app.a
 src_app_libassent_app_a_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS) $(QB_CFLAGS)
 app_sources = \
@@ -43,7 +43,7 @@ kv_sources = \
 	src/app/kv/kv.h \
 	src/app/kv/kv_gaps.cc src/app/kv/kv_gaps.h \
 	src/app/kv/kv_recent.cc src/app/kv/kv_recent.h \
-	src/app/kv/patient_files.cc src/app/kv/patient_files.h \
+	src/app/kv/retrying_files.cc src/app/kv/retrying_files.h \
 	src/app/kv/rocks_load.cc src/app/kv/rocks_load.h \
 	src/app/kv/rocks_store.cc src/app/kv/rocks_store.h
 if SINGLE_FILES

@@ -19,7 +19,7 @@ src_arbiter_assent_arbiterd_CPPFLAGS = $(AM_CPPFLAGS) $(QB_CFLAGS) $(PROTOBUF_CF
 src_arbiter_assent_arbiterd_SOURCES = src/arbiter/main.cc
 arbiter_needs = \
 	src/arbiter/libassent_arbiter.a \
-	src/net/libassent_net.a src/net/libassent_transport.la \
+	src/net/libassent_net.a src/net/libassent_channel.la \
 	src/ledger/libassent_ledger.a \
 	src/wire/libassent_wire.a \
 	src/core/libassent_core.a \

@@ -1,7 +1,7 @@
 // What an arbiter remembers: its clusters, and of each the records of its groups (R13). They are changed in memory at once, and are on
 // the disk with the next batch: nobody may hear of anything before durable() has reached the batch that has it.
 //
-// A cluster is a key: whoever has it sees its own records, whatever cluster_id it names. Each has an id of its own for this arbiter,
+// A cluster is a key: anyone who has it sees its own records, whatever cluster_id it names. Each has an id of its own for this arbiter,
 // made when the key was added. So a cluster that was removed and added again, or comes with a new key, meets an arbiter that its CONFIG
 // does not name yet, and not one that has forgotten what it promised.
 #pragma once

@@ -16,7 +16,7 @@ src_arbiterctl_assent_arbiterctl_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS)
 src_arbiterctl_assent_arbiterctl_SOURCES = src/arbiterctl/main.cc
 src_arbiterctl_assent_arbiterctl_LDADD = \
 	src/arbiterctl/libassent_arbiterctl.a \
-	src/net/libassent_net.a src/net/libassent_transport.la \
+	src/net/libassent_net.a src/net/libassent_channel.la \
 	src/wire/libassent_wire.a \
 	src/base/libassent_base.a \
 	$(proto_libs) $(FMT_LIBS) $(QB_LIBS) $(GNUTLS_LIBS)

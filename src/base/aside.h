@@ -10,7 +10,7 @@
 
 namespace assent {
 
-// On a thread of its own, which may outlive whoever began it; `work` must not throw. False: there is no thread to be had.
+// On a thread of its own, which may outlive anyone who began it; `work` must not throw. False: there is no thread to be had.
 inline bool run_aside(std::function<void()> work) {
     const WithoutSignals none;  // they are for the program's own threads
     try {

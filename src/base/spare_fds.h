@@ -21,7 +21,7 @@ class SpareFds {
     Fd open(const std::function<int()>& open);
     // Some are free while `use` runs, for a library that opens what it needs by itself. Returns what `use` does.
     int leave_free(const std::function<int()>& use);
-    // False, with errno: there are too few. Whoever takes descriptors for clients waits until there are enough, or those that were
+    // False, with errno: there are too few. Anyone who takes descriptors for clients waits until there are enough, or those that were
     // used or left free would be gone.
     bool enough();
 

@@ -10,7 +10,7 @@ namespace assent::bench {
 namespace {
 
 constexpr std::chrono::milliseconds kRequestLimit(10'000);
-constexpr size_t kMaxBytes = 8u << 20;  // that wait to be sent on one session
+constexpr size_t kMaxBytes = 64u << 20;  // of one session's requests that are not answered
 
 class KvTarget : public Target {
   public:
@@ -57,7 +57,7 @@ class KvTarget : public Target {
     void submit(pb::Request&& request, lib::ClientRequests::Done done) {
         client_.requests.submit(std::move(request), now_ + kRequestLimit, std::move(done),
                                 lib::ClientRequests::Repeat::no);
-        client_.requests.fill(now_);  // at once: its memory serves the next one
+        client_.requests.fill(now_);
     }
 
     lib::Client client_;

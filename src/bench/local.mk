@@ -23,7 +23,7 @@ bench_needs = \
 	src/ctl/libassent_options.a \
 	src/lib/libassent_client.la \
 	src/app/libassent_kvrequests.a \
-	src/net/libassent_net.a src/net/libassent_transport.la \
+	src/net/libassent_net.a src/net/libassent_channel.la \
 	src/wire/libassent_wire.a \
 	src/base/libassent_base.a \
 	$(proto_libs) $(FMT_LIBS) $(QB_LIBS) $(GNUTLS_LIBS)

@@ -32,14 +32,7 @@ bool admit_sequence(Self& me, const Header& h) {
 bool admit(Self& me, const event::Received& e) {
     const Header& h = e.header;
     const Message& m = e.message;
-    if (h.from == me.node) {
-        if (h.incarnation == me.options.incarnation && e.by_cpg && h.sequence > me.cpg.delivered) {
-            me.cpg.delivered = h.sequence;
-            me.cpg.moved_us = me.now();
-            if (std::exchange(me.cpg.silent, false)) me.say("CPG carries messages again");
-        }
-        return false;
-    }
+    if (h.from == me.node) return false;
     if (!h.from) return drop(me, "no sender", h, m);
     if (h.version < kProtocolMin || h.version > me.options.protocol_max)
         return drop(me, "unknown protocol version", h, m);

@@ -177,7 +177,7 @@ bool has_to_look(Self& me, const Situation& here) {
     if (me.now() < me.assessed.again_us && here == me.assessed.situation) return false;
     me.assessed.situation = here;
     me.assessed.again_us = me.now() + me.options.heartbeat_us;
-    if (me.app.rejected_in_a_row) note_mood(me, false, 0);
+    if (me.app.rejected_in_a_row) note_reject_streak(me, false, 0);
     return true;
 }
 

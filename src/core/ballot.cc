@@ -20,9 +20,7 @@ void become_master(Self& me, std::vector<Member> voters, std::map<ArbiterId, Arb
     my.progress_us = my.majority_heard_us = my.next_heartbeat_us = me.now();
     my.no_handover_before_us = me.now() + me.options.master_timeout_us;
     my.connections = me.view.connections;
-    my.ring_silent = me.cpg.silent;
     me.election.pending_requests.clear();
-    watch_members(me, my);
     my.epoch_entry = next(me.log.last().index);
     auto entry = std::make_shared<Entry>();
     entry->index = my.epoch_entry;
@@ -41,7 +39,7 @@ void forget_master(Self& me, const std::string& why) {
     me.status.next_us = me.now();
 }
 
-// For each election that came to nothing twice as long: the votes of others may need a sync of a slow disk, and whoever
+// For each election that came to nothing twice as long: the votes of others may need a sync of a slow disk, and a node that
 // stands above them before takes them away.
 int64_t longer_each_time_us(Self& me, int64_t us) {
     constexpr uint32_t kMostDoublings = 6;

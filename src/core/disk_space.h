@@ -1,5 +1,5 @@
 // Disks that are full. A master takes nothing new while that could not be stored by a majority; what is under way still fits,
-// for the disks say so before they are full. Whoever has no room at all falls behind and counts for nothing until it has.
+// for the disks say so before they are full. A node that has no room at all falls behind and counts for nothing until it has.
 #pragma once
 
 #include "core/self.h"

@@ -14,7 +14,7 @@ class Durability {
 
     // The ledger is cut: what is on its way to the disk from here on is not what the ledger holds there now.
     void cut(Index from);
-    // A Persist is handed out: after it the ledger ends at `last` and the accepted index is `mark`.
+    // A Persist is handed out: after it the ledger ends at `last` and accepted index is `accepted_index`.
     PersistSeq begin(Index last, Index accepted_index, int64_t now_us);
     void complete(PersistSeq upto, int64_t now_us);
 

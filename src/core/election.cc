@@ -10,7 +10,7 @@
 #include "core/older_copy.h"
 #include "core/presence.h"
 #include "core/progress.h"
-#include "core/ring.h"
+#include "core/cpg_probe.h"
 #include "core/rolled_back.h"
 #include "core/sending.h"
 #include "core/votes.h"
@@ -95,7 +95,7 @@ void follow_election(Self& me) {
         return h != me.others.heard.end() && h->second.header.ledger == v.ledger && !h->second.status.master &&
                in_view(me, v.node);
     };
-    if (!electable(me, me.log.last())) {  // it would only take away the votes of whoever has more
+    if (!electable(me, me.log.last())) {  // it would only take away the votes of a node that has more
         me.election.stand_at_us = kNever;
         return;
     }
@@ -167,8 +167,8 @@ void election_timers(Self& me) {
             give_up_candidacy(me, "not enough votes came in time");
         }
     }
-    if (me.role() == Role::follower && knows_master(me) && !asked_ring(me) && me.now() >= asks_ring_us(me))
-        ask_ring(me);
+    if (me.role() == Role::follower && knows_master(me) && !probed_cpg(me) && me.now() >= probes_cpg_us(me))
+        probe_cpg(me);
     if (me.master && !knows_master(me)) {
         std::string silent = concat(" not heard from for ", (me.now() - me.election.master_heard_us) / 1000, " ms");
         forget_master(me, concat("master ", me.master, in_view(me, me.master) ? silent : " left the view"));
@@ -180,7 +180,7 @@ void election_timers(Self& me) {
     }
     if (me.now() >= me.status.next_us) {
         if (me.role() == Role::follower) {
-            // A new round. Whoever waits for its turn to stand, longer than a round on a slow disk, goes on waiting.
+            // A new round. A node that waits for its turn to stand, longer than a round on a slow disk, goes on waiting.
             std::erase_if(me.others.heard,
                           [&me](const auto& h) { return me.now() - h.second.at_us > 2 * kStatusPeriodUs; });
             send_status(me, true);

@@ -45,14 +45,14 @@ std::vector<Member> members_for(const Self& me, const std::function<bool(const V
     return {all.begin(), all.end()};
 }
 
-// Until a candidate's request is heard, or its answer: each of them syncs first, and may find another sync under way. Whoever
+// Until a candidate's request is heard, or its answer: each of them syncs first, and may find another sync under way. A node that
 // stands sooner takes away the votes of the one before, and on slow disks nobody would ever be elected.
 int64_t vote_takes_us(const Self& me) {
     constexpr int kMostTimeouts = 4;  // T: a disk that stood still for once is not always so slow
     return std::min(2 * me.disk.durability.lately_us(), kMostTimeouts * me.options.master_timeout_us);
 }
 
-// Whoever says nothing may be syncing its ballot, or its vote.
+// A node that says nothing may be syncing its ballot, or its vote.
 bool silent_may_sync(const Self& me) { return vote_takes_us(me) > kStandDelayUs; }
 
 bool best_of_all(const Self& me) {

@@ -73,6 +73,16 @@ struct Connections {
     std::vector<NodeId> up;
 };
 
+// What the transport can do now, whenever that changes.
+struct TransportReport {
+    bool cpg_silent = false;            // most likely a host is gone, and corosync does not know yet
+    bool direct = false;                // proposals go over peer connections: many may be on their way
+    bool congested = false;             // it takes no further proposal now
+    uint64_t batch_bytes = 48 << 10;    // of entries in one proposal, if they are more than one
+    uint64_t entry_bytes = UINT64_MAX;  // the largest write that reaches those who decide
+    bool operator==(const TransportReport&) const = default;
+};
+
 // CPG says that the process on a node is gone from the group, and its node is not. It may live on without corosync.
 struct ProcessLeft {
     NodeId node;
@@ -98,6 +108,7 @@ struct Disk {
     DiskSpace space = DiskSpace::enough;
 };
 
+// Another node's.
 struct Received {
     Header header;
     Message message;
@@ -198,11 +209,12 @@ struct Tick {};
 
 namespace assent {
 
-using Event = std::variant<event::Start, event::View, event::CpgLost, event::Quorum, event::NodeList,
-                           event::ArbitersNamed, event::ArbiterConnection, event::ArbiterSaid, event::Connections,
-                           event::ProcessLeft, event::ConnectionClosed, event::Application, event::StateComes,
-                           event::Disk, event::Received, event::Persisted, event::Opinions, event::Attached,
-                           event::Applied, event::EntriesRead, event::Submit, event::Read, event::AskOutcome,
-                           event::Forget, event::MoveMaster, event::Found, event::Recover, event::Flush, event::Tick>;
+using Event =
+    std::variant<event::Start, event::View, event::CpgLost, event::Quorum, event::NodeList, event::ArbitersNamed,
+                 event::ArbiterConnection, event::ArbiterSaid, event::Connections, event::TransportReport,
+                 event::ProcessLeft, event::ConnectionClosed, event::Application, event::StateComes, event::Disk,
+                 event::Received, event::Persisted, event::Opinions, event::Attached, event::Applied,
+                 event::EntriesRead, event::Submit, event::Read, event::AskOutcome, event::Forget, event::MoveMaster,
+                 event::Found, event::Recover, event::Flush, event::Tick>;
 
 }  // namespace assent

@@ -19,14 +19,14 @@ void Fetching::begin_epoch() {
     server_ = 0;
     asked_.reset();
     piece_.reset();
-    last_asked_us_ = rests_until_us_ = 0;
+    last_asked_us_ = throttled_until_us_ = 0;
     confirmed_ = Index();
 }
 
 Fetching::Question Fetching::ask(int64_t now_us) {
     timeout_us_ = std::clamp(timeout_us_, kTimeoutUs, kTimeoutMostUs);
     asked_ = {now_us, now_us + timeout_us_};
-    rests_until_us_ = 0;
+    throttled_until_us_ = 0;
     piece_.reset();
     return {++id_, piece_bytes_};
 }
@@ -68,15 +68,15 @@ void Fetching::rest(int64_t now_us, bool durable) {
     constexpr int64_t kShare = 4;
     if (!piece_) return;
     const auto [asked_us, latest_us] = *piece_;
-    rests_until_us_ = latest_us;
+    throttled_until_us_ = latest_us;
     if (!durable) return;
-    rests_until_us_ = std::min(latest_us, asked_us + kShare * (now_us - asked_us));
+    throttled_until_us_ = std::min(latest_us, asked_us + kShare * (now_us - asked_us));
     piece_.reset();
 }
 
-bool Fetching::has_rested(int64_t now_us) {
-    if (!rests_until_us_ || now_us < rests_until_us_) return false;
-    rests_until_us_ = 0;
+bool Fetching::throttle_is_over(int64_t now_us) {
+    if (!throttled_until_us_ || now_us < throttled_until_us_) return false;
+    throttled_until_us_ = 0;
     return true;
 }
 
@@ -90,7 +90,7 @@ bool Fetching::timed_out(int64_t now_us) {
 }
 
 int64_t Fetching::deadline_us() const {
-    return std::min(asked_ ? asked_->until_us : kNever, rests_until_us_ ? rests_until_us_ : kNever);
+    return std::min(asked_ ? asked_->until_us : kNever, throttled_until_us_ ? throttled_until_us_ : kNever);
 }
 
 }  // namespace assent::core

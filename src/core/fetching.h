@@ -1,4 +1,4 @@
-// How a node gets what it missed: one FETCH at a time, for how much, how long it waits for the answer, and when it rests. Pure: the
+// How a node gets what it missed: one FETCH at a time, for how much, how long it waits for the answer, and how it is throttled. Pure: the
 // caller brings the time, and knows whom to ask.
 #pragma once
 
@@ -17,12 +17,12 @@ class Fetching {
         uint64_t most_bytes;  // wanted at a time
     };
 
-    // No two runs of a node use the same ids: late ENTRIES are for the run that asked.
+    // No two incarnations of a node use the same ids: late ENTRIES are for the one that asked.
     Fetching(uint64_t first_id, uint64_t least_bytes) : id_(first_id), least_bytes_(least_bytes) { begin_epoch(); }
     // Another master: nothing is asked for yet.
     void begin_epoch();
 
-    bool may_ask(int64_t now_us) const { return !asked_ && now_us >= rests_until_us_; }
+    bool may_ask(int64_t now_us) const { return !asked_ && now_us >= throttled_until_us_; }
     Question ask(int64_t now_us);
     // Which of those that may answer is asked next.
     size_t server(size_t of) const { return server_ % of; }
@@ -43,7 +43,7 @@ class Fetching {
     // written, and it does not rest.
     void rest(int64_t now_us, bool durable);
     // True, once: it has rested, and may ask again.
-    bool has_rested(int64_t now_us);
+    bool throttle_is_over(int64_t now_us);
     // True: nothing came in time. The next one is asked, and waited for twice as long.
     bool timed_out(int64_t now_us);
     int64_t deadline_us() const;  // when one of the two is due
@@ -65,10 +65,10 @@ class Fetching {
     int64_t timeout_us_ = 0;    // grows with servers that take their time
     size_t server_ = 0;
     std::optional<Asked> asked_;
-    std::optional<Piece> piece_;  // the last one, until it is durable
-    int64_t last_asked_us_ = 0;   // for it; 0: nothing is missing
-    Index confirmed_;             // when it came
-    int64_t rests_until_us_ = 0;  // 0: it does not rest
+    std::optional<Piece> piece_;      // the last one, until it is durable
+    int64_t last_asked_us_ = 0;       // for it; 0: nothing is missing
+    Index confirmed_;                 // when it came
+    int64_t throttled_until_us_ = 0;  // 0: it is not throttled
 };
 
 }  // namespace assent::core

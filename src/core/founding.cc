@@ -32,7 +32,7 @@ NodeId has_ledger(const Self& me) {
 }
 
 // The lowest node id that has votes founds the cluster once every node of the nodelist is present, shows the same nodelist, and
-// has an empty ledger and no cluster_id; nor may anybody else who is here have one. (Whoever has no votes could not stand, and nobody
+// has an empty ledger and no cluster_id; nor may anybody else who is here have one. (A node that has no votes could not stand, and nobody
 // else could go on from its CONFIG.)
 void consider_founding(Self& me) {
     take_own_cluster(me);
@@ -64,7 +64,7 @@ void found(Self& me, const std::string& why) {
 }
 
 // The founder's cluster_id comes after its CONFIG is durable: a crash must not leave it with the one and not the other.
-// Whoever finds that CONFIG at a start goes on with it.
+// A node that finds that CONFIG at a start goes on with it.
 void take_own_cluster(Self& me) {
     const Config& config = me.log.config();
     if (!me.started || !config.cluster || config.cluster == me.state.cluster) return;

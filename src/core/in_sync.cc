@@ -9,7 +9,7 @@ namespace assent::core {
 
 namespace {
 
-// It may be in a set: whoever it votes for has all that was stored and confirmed.
+// It may be in a set: the node it votes for has all that was stored and confirmed.
 bool in_sync(const Self& me, const Mastership& my, const Voter& v) {
     const bool self = v.node == me.node;
     const Follower* f = follower(me, my, v);
@@ -58,9 +58,10 @@ void watch_voters(Self& me, Mastership& my) {
 // To wait for it costs all writes up to T/2: who is left out again soon rests twice as long.
 void leave_out(const Self& me, Follower& f) {
     const int64_t since_us = me.now() - f.left_out_us;
-    const bool again = f.rests_us && since_us < 8 * f.rests_us;
-    if (since_us >= f.rests_us)
-        f.rests_us = again ? std::min(2 * f.rests_us, 32 * me.options.master_timeout_us) : me.options.master_timeout_us;
+    const bool again = f.backoff_us && since_us < 8 * f.backoff_us;
+    if (since_us >= f.backoff_us)
+        f.backoff_us =
+            again ? std::min(2 * f.backoff_us, 32 * me.options.master_timeout_us) : me.options.master_timeout_us;
     f.left_out_us = me.now();
 }
 
@@ -75,7 +76,7 @@ void look_for_members(const Self& me, Mastership& my, const std::vector<Member>&
             return true;
         }
         const Follower* f = follower(me, my, v);
-        const bool rests = f && f->left_out_us && me.now() - f->left_out_us < f->rests_us;
+        const bool rests = f && f->left_out_us && me.now() - f->left_out_us < f->backoff_us;
         const bool is_far = !f || f->lag_us > me.options.master_timeout_us / 2;
         if (is_in || !(rests || is_far)) (in_sync(me, my, v) ? next : late).insert(m);
         return true;

@@ -6,7 +6,7 @@ namespace assent::core {
 
 namespace {
 
-// Whoever says this has had a ballot no lower: it was durable first (R1).
+// A node that says this has had a ballot no lower: it was durable first (R1).
 Epoch ballot_of(const Message& m) {
     return std::visit(
         [](const auto& kind) {

@@ -1,4 +1,4 @@
-// R15: what was heard of the other nodes' ledgers, in this run of theirs and those before.
+// R15: what was heard of the other nodes' ledgers, in this incarnation of theirs and those before.
 #pragma once
 
 #include "core/self.h"

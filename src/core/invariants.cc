@@ -152,11 +152,6 @@ void Invariants::verdicts(const ReplicaView& after, const std::vector<Verdict>& 
 void Invariants::sent(const ReplicaView& after, const Outgoing& out, bool older_copy) {
     require(out.header.from == node_ && out.header.incarnation == incarnation_, "R1",
             std::string(name(out.message)) + " with a foreign sender");
-    if (out.by_cpg) {
-        require(out.header.sequence == cpg_sent_ + 1, "CPG",
-                "sequence " + num(out.header.sequence) + " follows " + num(cpg_sent_));
-        cpg_sent_ = out.header.sequence;
-    }
     if (const auto* propose = std::get_if<Propose>(&out.message)) {
         require(after.role == Role::master && propose->epoch == after.master_epoch, "R3",
                 "proposes in epoch " + num(propose->epoch) + " without being its master");
@@ -347,7 +342,7 @@ void ClusterInvariants::counted(NodeId node, const ReplicaView& after) {
         if (said.epoch > after.master_epoch) continue;
         require(said.epoch == after.master_epoch && p.durable <= said.durable && p.accepted <= said.accepted, "R5",
                 "node " + num(node) + " counts " + num(p.durable) + " durable and " + num(p.accepted) +
-                    " accepted on node " + num(p.node) + ", which did not say so in this life in epoch " +
+                    " accepted on node " + num(p.node) + ", which did not say so in this incarnation in epoch " +
                     num(after.master_epoch));
     }
 }
@@ -369,7 +364,7 @@ void ClusterInvariants::appended(NodeId node, const Persist& unit) {
 
 // It stands for what was decided, and for nothing else.
 void ClusterInvariants::compacted(NodeId node, const CompactionPoint& compaction_point) {
-    const std::string who = "the base of node " + num(node) + " at " + text(compaction_point.at);
+    const std::string who = "the compaction point of node " + num(node) + " at " + text(compaction_point.at);
     const bool known = compaction_point.at.index && compaction_point.at.index <= decided() &&
                        decided(compaction_point.at.index)->position() == compaction_point.at;
     require(known, "R11", who + " is not what was decided");
@@ -517,7 +512,7 @@ void ClusterInvariants::acked_by_majority(NodeId node, Epoch epoch, const Entry&
         require(false, "I4", "node " + num(node) + " confirms " + num(entry.index) + " without a CONFIG");
         return;
     }
-    // What lies before a joint CONFIG may have been counted before that came, and by the old voters alone: whoever is elected
+    // What lies before a joint CONFIG may have been counted before that came, and by the old voters alone: a node that is elected
     // under the joint one has it from them.
     const bool before_joint = !config->outgoing.empty() && entry.index < ledger.configs.back()->index;
     const auto acked = [&](const Half& half) {
@@ -579,7 +574,7 @@ void ClusterInvariants::ack_true(NodeId node, const Ack& ack) {
     require(durable.last() >= ack.durable, "I9",
             "node " + num(node) + " acks " + num(ack.durable) + ", durable is " + num(durable.last()));
     require(durable.accepted_index >= ack.accepted, "I9",
-            "node " + num(node) + " acks accepted " + num(ack.accepted) + ", durable mark is " +
+            "node " + num(node) + " acks accepted " + num(ack.accepted) + ", durable accepted index is " +
                 num(durable.accepted_index));
     auto master = masters_.find(ack.epoch);
     require(master != masters_.end(), "R5",

@@ -33,7 +33,6 @@ class Invariants {
 
     NodeId node_;
     Incarnation incarnation_;
-    uint64_t cpg_sent_ = 0;
     PersistSeq last_unit_;
     bool begun_ = false;
     Index handed_;       // verdicts given to the application

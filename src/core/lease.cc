@@ -58,7 +58,6 @@ void on(Self& me, Mastership& my, const Header& h, const HeartbeatAnswer& a) {
     if (!f || a.id > my.heartbeat_id || a.id <= f->answered) return;
     f->answered = a.id;
     f->sync_us = a.sync_us;
-    if (auto t = my.cpg_read.find(h.from); t != my.cpg_read.end()) t->second = {me.now(), my.proposed_bytes};
     auto beat = std::find_if(my.beats.begin(), my.beats.end(), [&](const Beat& b) { return b.id == a.id; });
     if (beat == my.beats.end()) return;
     const auto after = my.connected_after.find(h.from);
@@ -164,8 +163,8 @@ void serve_reads(Self& me, Mastership& my) {
     }
 }
 
-// How long a candidate waits for votes, and a master for its EPOCH entry to be stored while nothing moves. Each time it was in
-// vain it waits longer the next time: voters with slow disks get nowhere if all begins anew every T.
+// How long a candidate waits for votes, and a master for its EPOCH entry to be stored while nothing moves. After each
+// timeout it waits longer the next time: voters with slow disks get nowhere if all begins anew every T.
 int64_t timeout_us(const Self& me, uint32_t failed) {
     constexpr uint32_t kMostDoublings = 4;
     const int64_t first = std::max(me.options.master_timeout_us, 2 * vote_takes_us(me));

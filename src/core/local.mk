@@ -46,7 +46,7 @@ core_sources = \
 	src/core/replica.cc src/core/replica.h \
 	src/core/replication.cc src/core/replication.h \
 	src/core/report.cc src/core/report.h \
-	src/core/ring.cc src/core/ring.h \
+	src/core/cpg_probe.cc src/core/cpg_probe.h \
 	src/core/roles.h \
 	src/core/rolled_back.cc src/core/rolled_back.h \
 	src/core/self.h \

@@ -1,6 +1,5 @@
 #include "core/mastership.h"
 
-#include "core/announce.h"
 #include "core/arbiters.h"
 #include "core/ballot.h"
 #include "core/handover.h"
@@ -46,16 +45,10 @@ std::string lost_epoch(Self& me, Mastership& my) {
 
 }  // namespace
 
-int64_t own_overdue_us(const Self& me) {
-    return me.cpg.sent == me.cpg.delivered ? kNever : me.cpg.sent_us + me.options.master_timeout_us;
-}
-
 void on(Self& me, Mastership& my, const event::Tick&) {
     if (me.now() >= std::min(my.next_heartbeat_us, my.confirm_at_us)) send_heartbeats(me, my);
     forget_longer_leases(me);
     tell_given_up(me);
-    // What is on its way holds up the queue; if CPG lost it, only a later message of our own can tell.
-    if (!my.queue.empty() && me.now() >= own_overdue_us(me)) send_status(me, false);
     if (const std::string why = lost_epoch(me, my); !why.empty()) {
         step_down(me, my, why);
     } else {

@@ -1,6 +1,5 @@
-// What nodes say to each other. On CPG: STATUS, VOTE_REQUEST, VOTE, STEP_DOWN, TRANSFER. Over the peer connection: PROPOSE, ACK,
-// HEARTBEAT and its answer, FETCH, ENTRIES. Each carries what the other does not: CPG what has no connection, with its addressee
-// in the header, and the connections all while CPG is silent (ring.cc).
+// What nodes say to each other. src/transport chooses the way: STATUS, VOTE_REQUEST, VOTE, STEP_DOWN and TRANSFER usually go on CPG,
+// the others over peer connections.
 #pragma once
 
 #include <variant>
@@ -19,8 +18,7 @@ struct Header {
     LedgerId ledger;          // the sender's
     Incarnation incarnation;  // a later start on the same ledger has a greater one
     RingId ring;              // the view it was sent in: a hint for people, never a reason to drop
-    uint64_t sequence =
-        0;  // on CPG, from 1, without holes, one count a sender's incarnation; over TCP 0, or its twin's
+    uint64_t sequence = 0;    // the transport's: on CPG from 1 in each incarnation, without holes; else 0
 };
 
 // A node and its votes as corosync's nodelist and votequorum tell them.
@@ -91,7 +89,7 @@ struct Vote {
     Epoch ballot;             // of the voter: above `epoch` if that is why it refused
     Position last;            // of the voter
     bool older_copy = false;  // NodeState's: it may have forgotten who the voters are
-    Position confirmed{};     // the last entry that the voter knows as confirmed: whoever lacks it is not elected
+    Position confirmed{};     // the last entry that the voter knows as confirmed: a node that lacks it is not elected
 };
 
 struct Propose {
@@ -132,7 +130,7 @@ struct Ack {
 struct Heartbeat {
     static constexpr const char* kName = "HEARTBEAT";
     Epoch epoch;
-    uint64_t id = 0;        // from 1 in each epoch, which is one run's alone (R1); names the master's clock reading
+    uint64_t id = 0;  // from 1 in each epoch, which is one incarnation's alone (R1); names the master's clock reading
     uint64_t lease_us = 0;  // L; 0: no lease asked
     Position last;
     VerdictPair verdicts;
@@ -156,7 +154,7 @@ struct Fetch {
     std::vector<Run> runs;    // the asker's newest runs, newest first, at most kMaxFetchRuns
     Position matched;         // up to here the asker's ledger matches that master; (0,0): not known yet
     Position last;            // the asker's last entry: where its newest run ends
-    uint64_t id = 0;          // returned in ENTRIES; no two runs of a node use the same
+    uint64_t id = 0;          // returned in ENTRIES; no two incarnations of a node use the same
     uint64_t most_bytes = 0;  // wanted at a time; 0: as much as usual
 };
 

@@ -29,7 +29,7 @@ void hear_of_dropped(Self& me, const Header& h, const Status& s) {
     if (me.now() - dropped.from_us > kDroppedUs) end_as_rolled_back(me, h.from, "a later start of this node");
 }
 
-// Nothing can be mended here: the others drop what has a number that they have seen. The next start is told of it as any.
+// Nothing can be fixed here: the others drop what has a number that they have seen. The next start is told of it as any.
 void end_as_rolled_back(Self& me, NodeId knows, const std::string& later) {
     me.update.fatal =
         concat("node ", knows, " has heard ", later, ", and this process is at ", me.log.last(), " in ballot ",

@@ -1,5 +1,5 @@
 // R15: a ledger that went back, with a virtual machine that was rolled back or a folder that was restored. It has forgotten
-// acks and votes, and does not know it; whoever heard them does, and tells it in STATUS. So do the arbiters.
+// acks and votes, and does not know it; a node that heard them does, and tells it in STATUS. So do the arbiters.
 #pragma once
 
 #include "core/self.h"

@@ -10,7 +10,7 @@ bool is_here(const Self& me, const Voter& v) {
            (peer == me.others.peers.end() || !peer->second.ledger || peer->second.ledger == v.ledger);
 }
 
-// While there is no master, all ask one another several times a second: whoever lives is heard.
+// While there is no master, all ask one another several times a second: a node that lives is heard.
 bool answers(const Self& me, NodeId node) {
     auto peer = me.others.peers.find(node);
     const int64_t heard_us = peer == me.others.peers.end() ? 0 : peer->second.heard_us;
@@ -67,15 +67,15 @@ uint32_t ring_changes(const Self& me) {
                                                [&me](int64_t at) { return me.now() - at < kMinuteUs; }));
 }
 
-// Whoever misses its master asks CPG for a sign of life. If that carries nothing either, a host is gone: most likely that one.
-int64_t asks_ring_us(const Self& me) {
+// A follower that misses its master probes CPG. If that carries nothing either, a host is gone: most likely that one.
+int64_t probes_cpg_us(const Self& me) {
     return me.election.master_heard_us + std::max(me.options.master_timeout_us / 4, 2 * me.options.heartbeat_us);
 }
 
 int64_t master_gone_us(const Self& me) {
     const int64_t timeout_us = me.options.master_timeout_us;
     const int64_t early_us = std::max(timeout_us / 2, 4 * me.options.heartbeat_us);
-    return me.election.master_heard_us + (me.cpg.silent ? std::min(early_us, timeout_us) : timeout_us);
+    return me.election.master_heard_us + (me.view.transport.cpg_silent ? std::min(early_us, timeout_us) : timeout_us);
 }
 
 // A voter, or one of the nodelist: everything is to reach it.
@@ -88,14 +88,6 @@ LedgerId ledger_of(const Self& me, NodeId node) {
     if (node == me.node) return me.state.ledger;
     auto peer = me.others.peers.find(node);
     return in_view(me, node) && peer != me.others.peers.end() ? peer->second.ledger : LedgerId();
-}
-
-// Members that the connections reach.
-std::vector<NodeId> listeners(const Self& me) {
-    std::vector<NodeId> all;
-    std::copy_if(me.view.connections.begin(), me.view.connections.end(), std::back_inserter(all),
-                 [&me](NodeId n) { return in_view(me, n); });
-    return all;
 }
 
 bool has_space(const Self& me, NodeId node) {

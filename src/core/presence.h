@@ -20,11 +20,10 @@ bool in_view(const Self& me, NodeId n);
 bool knows_master(const Self& me, const Followed&);
 std::vector<std::pair<NodeId, NodeId>> dead_paths(const Self& me);
 uint32_t ring_changes(const Self& me);
-int64_t asks_ring_us(const Self& me);
+int64_t probes_cpg_us(const Self& me);
 int64_t master_gone_us(const Self& me);
 bool belongs(const Self& me, const Header& h);
 LedgerId ledger_of(const Self& me, NodeId node);
-std::vector<NodeId> listeners(const Self& me);
 bool has_space(const Self& me, NodeId node);
 Loading loading_of(const Self& me, NodeId n);
 
@@ -35,6 +34,6 @@ inline bool knows_master(const Self&, const Mastership&) { return true; }
 inline bool knows_master(const Self& me) {
     return me.in_role([&me](const auto& role) { return knows_master(me, role); });
 }
-inline bool asked_ring(const Self& me) { return me.cpg.asked_us > me.election.master_heard_us; }
+inline bool probed_cpg(const Self& me) { return me.view.probed_us > me.election.master_heard_us; }
 
 }  // namespace assent::core

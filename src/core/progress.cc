@@ -7,7 +7,7 @@ namespace assent::core {
 
 namespace {
 
-// What is not decided is asked anew, also what was accepted: that stands, but whoever decides by its state has to know of it.
+// What is not decided is asked anew, also what was accepted: that stands, but an application that decides by its state has to know of it.
 void ask_application(Self& me) {
     if (me.options.accept_at_once) return;
     for (Index i = next(me.verdicts.handed); i <= me.log.last().index; i = next(i)) {
@@ -117,7 +117,7 @@ void on(Self& me, const event::Opinions& e) {
     for (Index i : e.accepted) {
         if (asked(i)) me.app.opinions.accept(i);
     }
-    note_mood(me, !e.accepted.empty(), e.rejected.size());
+    note_reject_streak(me, !e.accepted.empty(), e.rejected.size());
     for (const Rejection& r : e.rejected) {
         if (!asked(r.index)) continue;
         me.mention(concat("the application rejects ", r.index, ": ", r.reason));
@@ -127,7 +127,7 @@ void on(Self& me, const event::Opinions& e) {
 }
 
 // One that rejects whatever it is asked looks healthy otherwise. That it did so long ago says nothing.
-void note_mood(Self& me, bool accepts, size_t rejected) {
+void note_reject_streak(Self& me, bool accepts, size_t rejected) {
     constexpr size_t kRejectsAll = 16;
     if (rejected) me.app.rejected_us = me.now();
     me.app.rejected_in_a_row =

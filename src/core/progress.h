@@ -23,7 +23,7 @@ VerdictPair announced(const Self& me, const Mastership& my);
 void on(Self& me, const event::Application& e);
 void on(Self& me, const event::StateComes& e);
 void on(Self& me, const event::Opinions& e);
-void note_mood(Self& me, bool accepts, size_t rejected);
+void note_reject_streak(Self& me, bool accepts, size_t rejected);
 void on(Self& me, const event::Attached& e);
 void on(Self& me, const event::Applied& e);
 int64_t sync_us_of(const Self& me, NodeId node);

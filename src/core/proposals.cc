@@ -12,20 +12,7 @@ namespace assent::core {
 
 namespace {
 
-// The others ask for what CPG did not bring, and are answered: both need a connection.
-bool connected_both_ways(const Self& me, const Mastership& my) {
-    return decides(deciders(me, my), [&me](const Voter& v) {
-        if (v.node == me.node) return true;
-        auto theirs = me.others.latest.find(v.node);
-        bool back = theirs == me.others.latest.end() ||
-                    std::count(theirs->second.connections.begin(), theirs->second.connections.end(), me.node) != 0;
-        return back && connected(me, v.node);
-    });
-}
-
-bool can_reach_majority(const Self& me, const Mastership& my, const event::Submit& submit) {
-    return submit.data.size() <= me.options.cpg_most_bytes || connected_both_ways(me, my);
-}
+bool reaches_majority(const Self& me, const std::string& data) { return data.size() <= me.view.transport.entry_bytes; }
 
 // True if this write's fate is decided or under way: the token is answered, or waits for it. `data`: of the write, if it is one.
 bool decided_already(Self& me, Token token, const WriteId& id, const std::string* data = nullptr) {
@@ -78,52 +65,19 @@ std::shared_ptr<Entry> make_write(const Self& me, Index index, event::Submit& s)
     return entry;
 }
 
-bool stands_still(const Self& me, const Mastership& my, NodeId n) {
-    auto t = my.cpg_read.find(n);
-    return n != me.node && t != my.cpg_read.end() && me.now() - t->second.us > kSilentUs;
+void forget_stored(const Self& me, Mastership& my) {
+    while (!my.in_flight.empty() && my.in_flight.front() <= me.stored) my.in_flight.pop_front();
 }
 
-// Connections are quicker than CPG, and cost corosync nothing. They carry proposals if they reach all who answer; a majority is enough
-// where CPG is silent, or would keep too much for a member that does not read.
-bool goes_by_connections(const Self& me, const Mastership& my) {
-    const auto reached = [&](NodeId n) { return n == me.node || (connected(me, n) && !stands_still(me, my, n)); };
-    const bool all = std::all_of(me.view.members.begin(), me.view.members.end(),
-                                 [&](NodeId n) { return reached(n) || stands_still(me, my, n); });
-    const bool full = std::any_of(my.cpg_read.begin(), my.cpg_read.end(), [&](const auto& t) {
-        return stands_still(me, my, t.first) && my.proposed_bytes - t.second.bytes > me.options.unread_bytes;
-    });
-    return all ||
-           ((full || me.cpg.silent) && decides(deciders(me, my), [&](const Voter& v) { return reached(v.node); }));
-}
-
-bool takes_another(const Self& me, const Mastership& my, uint64_t in_flight) {
-    constexpr uint64_t kMost = 64;
+// Over a long way one more follows now and then, though none was answered.
+bool takes_another(const Self& me, const Mastership& my) {
+    constexpr size_t kMost = 64;
+    const event::TransportReport& transport = me.view.transport;
+    if (my.in_flight.size() < me.options.proposals_in_flight) return !transport.congested;
     // Heartbeats wait behind what is on its way.
-    const bool small = undecided_bytes(me) < me.options.proposals_in_flight * me.options.connection_bytes;
-    return in_flight < me.options.proposals_in_flight ||
-           (small && in_flight < kMost && me.now() - my.proposed_us >= me.options.proposal_spacing_us &&
-            goes_by_connections(me, my));
-}
-
-void spread(Self& me, Mastership& my, Propose p) {
-    if (goes_by_connections(me, my)) {
-        my.by_connection.push_back(p.last);
-        std::vector<NodeId> over = listeners(me);
-        std::erase_if(over, [&](NodeId n) { return stands_still(me, my, n); });
-        if (!over.empty()) me.awaiting_sync.push_back({PersistSeq(), NodeId(), std::move(p), std::move(over)});
-        return;
-    }
-    // CPG only announces a large entry; the others fetch it over their connections.
-    const bool large = p.entries.size() == 1 && p.entries.front()->data.size() > me.options.cpg_entry_bytes;
-    if (large && connected_both_ways(me, my)) p.entries.clear();
-    for (const EntryPtr& e : p.entries) my.proposed_bytes += weight(*e);
-    multicast(me, std::move(p));
-}
-
-// Own messages on CPG that were not delivered here yet, and what went over connections and is not stored yet.
-uint64_t proposals_in_flight(Self& me, Mastership& my) {
-    while (!my.by_connection.empty() && my.by_connection.front() <= me.stored) my.by_connection.pop_front();
-    return (me.cpg.silent ? 0 : me.cpg.sent - me.cpg.delivered) + my.by_connection.size();
+    const bool small = undecided_bytes(me) < me.options.proposals_in_flight * transport.batch_bytes;
+    return transport.direct && small && my.in_flight.size() < kMost &&
+           me.now() - my.proposed_us >= me.options.proposal_spacing_us;
 }
 
 }  // namespace
@@ -142,7 +96,7 @@ void on(Self& me, Mastership& my, event::Submit& e) {
         me.answer(e.token, AnswerKind::busy, std::move(why));
         return;
     }
-    if (!can_reach_majority(me, my, e)) {
+    if (!reaches_majority(me, e.data)) {
         me.answer(e.token, AnswerKind::no_connections);
         return;
     }
@@ -215,20 +169,19 @@ void refuse_queue(Self& me, Mastership& my, AnswerKind kind, const Reason& why, 
 void propose_queued(Self& me, Mastership& my) {
     if (my.queue.empty()) return;
     if (const Reason why = no_room_for_new(me, my)) refuse_queue(me, my, AnswerKind::busy, why, takes_deletes(me));
-    const uint64_t most_bytes = goes_by_connections(me, my) ? me.options.connection_bytes : me.options.batch_bytes;
-    uint64_t in_flight = proposals_in_flight(me, my);
-    while (!my.queue.empty() && may_propose(me, my) && takes_another(me, my, in_flight) &&
+    forget_stored(me, my);
+    while (!my.queue.empty() && may_propose(me, my) && takes_another(me, my) &&
            undecided_bytes(me) < me.options.undecided_bytes) {
         std::vector<std::shared_ptr<Entry>> batch;
         uint64_t bytes = 0;
         while (!my.queue.empty()) {
             event::Submit& s = my.queue.front();
             uint64_t size = s.data.size() + sizeof(Entry);
-            bool fits = bytes + size <= most_bytes;
+            bool fits = bytes + size <= me.view.transport.batch_bytes;
             if (!batch.empty() && !fits) break;
             my.queue_bytes -= size;
             bool seen = decided_already(me, s.token, {s.client, s.sequence}, &s.data);
-            if (!seen && !can_reach_majority(me, my, s)) {  // the connections went down while it waited
+            if (!seen && !reaches_majority(me, s.data)) {  // the connections went down while it waited
                 me.answer(s.token, AnswerKind::no_connections);
             } else if (!seen) {
                 Index index(me.log.last().index.value + 1 + batch.size());
@@ -242,7 +195,6 @@ void propose_queued(Self& me, Mastership& my) {
         }
         if (batch.empty()) break;
         propose(me, my, batch);
-        ++in_flight;
     }
 }
 
@@ -257,15 +209,16 @@ void propose(Self& me, Mastership& my, const std::vector<std::shared_ptr<Entry>>
     p.last = me.log.last().index;
     my.confirm_at_us = kNever;
     my.proposed_us = me.now();
-    spread(me, my, std::move(p));
+    forget_stored(me, my);
+    my.in_flight.push_back(p.last);
+    multicast(me, std::move(p));
 }
 
 // What is too large for CPG waits for connections, and all that follows waits for it: somebody else may be master without it.
 bool stuck_on_large(Self& me, Mastership& my) {
     const Index first = next(std::max(me.confirm, me.stored));
     const EntryPtr entry = me.log.entry(first);
-    if (first != my.missing || !entry || entry->data.size() <= me.options.cpg_most_bytes ||
-        connected_both_ways(me, my)) {
+    if (first != my.missing || !entry || reaches_majority(me, entry->data)) {
         my.missing = first;
         my.missing_since_us = me.now();
     }
@@ -273,16 +226,8 @@ bool stuck_on_large(Self& me, Mastership& my) {
     return answered && has_quorum(me) && me.now() - my.missing_since_us >= me.options.master_timeout_us;
 }
 
-void watch_members(Self& me, Mastership& my) {
-    std::erase_if(my.cpg_read, [&me](const auto& t) { return !in_view(me, t.first); });
-    for (NodeId n : me.view.members) my.cpg_read.try_emplace(n, CpgRead{me.now(), my.proposed_bytes});
-}
-
-// Nobody knows of proposals that CPG took and does not deliver: who hears this can fetch them.
-void tell_of_swallowed(Self& me, Mastership& my) {
-    const bool was_silent = std::exchange(my.ring_silent, me.cpg.silent);
-    if (me.cpg.silent && !was_silent)
-        spread(me, my, Propose{me.state.ballot, me.log.last(), {}, me.log.last().index, announced(me, my)});
+void announce_last(Self& me, const Mastership& my) {
+    multicast(me, Propose{me.state.ballot, me.log.last(), {}, me.log.last().index, announced(me, my)});
 }
 
 }  // namespace assent::core

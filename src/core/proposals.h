@@ -14,8 +14,8 @@ void refuse_queue(Self& me, Mastership& my, AnswerKind kind, const Reason& why =
 void propose_queued(Self& me, Mastership& my);
 void propose(Self& me, Mastership& my, const std::vector<std::shared_ptr<Entry>>& batch);
 bool stuck_on_large(Self& me, Mastership& my);
-void watch_members(Self& me, Mastership& my);
-void tell_of_swallowed(Self& me, Mastership& my);
+// A PROPOSE without entries: who lacks some fetches them.
+void announce_last(Self& me, const Mastership& my);
 
 inline void on(Self& me, const Followed&, const event::Submit& e) { me.answer(e.token, AnswerKind::not_master); }
 inline void on(Self& me, const Followed&, const event::AskOutcome& e) { me.answer(e.token, AnswerKind::not_master); }

@@ -1,4 +1,4 @@
-// Why something cannot be, or what is waited for, as values: rules decide, and whoever shows it finds the words (group/words.h).
+// Why something cannot be, or what is waited for, as values: rules decide, and the group finds the words (group/words.h).
 #pragma once
 
 #include <string>

@@ -22,7 +22,7 @@
 #include "core/recovery.h"
 #include "core/replication.h"
 #include "core/report.h"
-#include "core/ring.h"
+#include "core/cpg_probe.h"
 #include "core/sending.h"
 #include "core/serving.h"
 #include "core/surroundings.h"
@@ -78,7 +78,7 @@ void on(Self& me, const event::Persisted& e) {
 
 void on(Self& me, const event::Tick&) {
     if (!me.started) return;
-    listen_to_ring(me);
+    if (me.now() >= next_probe_us(me)) probe_cpg(me);
     election_timers(me);
 }
 
@@ -98,13 +98,19 @@ void settle(Self& me, Mastership& my) {
     if (handed_over(me, my)) return;
     serve_reads(me, my);
     serve_parked(me, my);
-    tell_of_swallowed(me, my);
 }
 
 void settle(Self& me, const Followed&) {
     give_verdicts(me);
     send_ack(me, false);
     send_waiting_elsewhere(me);
+}
+
+// A read under the lease changes nothing.
+bool served_at_once(Self& me) {
+    if (!me.mastership || !lease_runs(me, *me.mastership, me.clock)) return false;
+    serve_reads(me, *me.mastership);
+    return me.mastership->reads.empty();
 }
 
 // The persist is made before anything is counted, so that what was cut in this step counts for nothing in it.
@@ -149,13 +155,12 @@ int64_t next_deadline(const Self& me, const Mastership& my) {
     int64_t at =
         std::min({my.next_heartbeat_us, my.confirm_at_us, ahead(my.majority_heard_us + me.options.master_timeout_us),
                   my.handover ? my.handover->until_us : kNever});
-    if (!my.queue.empty())
-        at = std::min({at, own_overdue_us(me), ahead(my.proposed_us + me.options.proposal_spacing_us)});
+    if (!my.queue.empty()) at = std::min(at, ahead(my.proposed_us + me.options.proposal_spacing_us));
     return at;
 }
 
 int64_t next_deadline(const Self& me, const Followed&) {
-    const int64_t silent_us = !me.master ? kNever : asked_ring(me) ? master_gone_us(me) : asks_ring_us(me);
+    const int64_t silent_us = !me.master ? kNever : probed_cpg(me) ? master_gone_us(me) : probes_cpg_us(me);
     return std::min(silent_us, me.fetching.deadline_us());
 }
 
@@ -167,8 +172,9 @@ int64_t next_deadline(const Self& me) {
     by(me.status.wanted ? me.status.allowed_us : me.status.again_us);
     by(me.election.stand_at_us);
     if (me.candidacy) by(me.candidacy->until_us);
+    if (me.candidacy && !me.candidacy->asked && me.ballot_durable()) by(me.now());
     if (me.candidacy && arbitrated(me) && me.now() < me.candidacy->ask_arbiters_us) by(me.candidacy->ask_arbiters_us);
-    by(ring_due_us(me));
+    by(next_probe_us(me));
     by(me.in_role([&me](const auto& role) { return next_deadline(me, role); }));
     const int64_t untold_us = untold_until_us(me);
     if (me.now() < untold_us) by(untold_us);
@@ -185,7 +191,7 @@ int64_t next_deadline(const Self& me) {
 Self::Self(const Options& o, Recovered&& r)
     : options(o), random(o.random_seed), state(r.state), confirm(r.decided().confirm),
       stored(std::min(r.decided().stored, r.last.index)), disk(r), verdicts(r), arbiters(o.incarnation),
-      fetching(o.incarnation.value, o.connection_bytes) {
+      fetching(o.incarnation.value, o.fetch_bytes) {
     past.begun = {Log(r.last, r.runs), state.ballot, r.accepted_index};
     past.told_by = {node};
     ASSENT_ASSERT(confirm <= r.last.index);
@@ -212,8 +218,10 @@ Update Replica::step(Now now, Event event) {
     me.clock.raw_us = std::max(me.clock.raw_us, now.raw_us);
     me.clock.suspended_us = std::max(me.clock.suspended_us, now.suspended_us);
     std::visit([&me](auto& e) { core::dispatch(me, e); }, event);
-    // A write only joins the queue, and there are many: what follows from it follows at the Flush.
-    if (!std::holds_alternative<event::Submit>(event)) {
+    // There are many of these two. A write only joins the queue: what follows from it follows at the Flush.
+    const bool over = std::holds_alternative<event::Submit>(event) ||
+                      (std::holds_alternative<event::Read>(event) && core::served_at_once(me));
+    if (!over) {
         core::finish_step(me);
         me.deadline_us = core::next_deadline(me);
     }
@@ -235,6 +243,10 @@ Index Replica::matched() const { return core::own_durable(*impl_); }
 Index Replica::accepted() const { return impl_->disk.accepted_index; }
 const Config& Replica::config() const { return impl_->log.config(); }
 const std::vector<EntryPtr>& Replica::configs() const { return impl_->log.configs(); }
+Deciders Replica::deciders() const {
+    static const std::vector<Member> nobody;
+    return {impl_->log.config(), impl_->mastership ? impl_->mastership->in_sync : nobody};
+}
 const std::vector<NodeId>& Replica::members() const { return impl_->view.members; }
 RingId Replica::ring() const { return impl_->view.ring; }
 bool Replica::is_with_master() const {

@@ -4,6 +4,7 @@
 
 #include "core/event.h"
 #include "core/options.h"
+#include "core/quorum.h"
 #include "core/recovered.h"
 #include "core/update.h"
 #include "core/view.h"
@@ -31,11 +32,12 @@ class Replica {
     Index confirmed_elsewhere() const;  // the greatest that this node heard of: its ledger may be behind
     Index applied() const;
     Position last() const;
-    Index durable() const;   // of the ledger, whoever it matches
+    Index durable() const;   // of the ledger, whichever master it matches
     Index matched() const;   // durable, and what the ballot's master has there
     Index accepted() const;  // by the application here: it stands, durable or not yet
     const Config& config() const;
     const std::vector<EntryPtr>& configs() const;  // that this ledger knows, the oldest first
+    Deciders deciders() const;                     // until the next step
     const std::vector<NodeId>& members() const;
     RingId ring() const;
     // This ring has a master, and those who decide have answered it here: corosync's quorum belongs to it.

@@ -199,7 +199,7 @@ void on(Self& me, Followed& theirs, const Header& h, Entries& m) {
 void on(Self& me, Followed&, const event::Persisted&) { rest(me); }
 
 void on(Self& me, Followed&, const event::Tick&) {
-    if (me.fetching.has_rested(me.now()))
+    if (me.fetching.throttle_is_over(me.now()))
         fetch(me, "");  // if it cannot now, heartbeats will say that something is missing
     if (me.fetching.timed_out(me.now())) fetch(me, "no answer in time, tries the next one");
 }

@@ -29,7 +29,7 @@ void describe(const Self& me, Progress& p) {
                                                                               : "healthy";
 }
 
-// Of each voter, and of whoever else is there.
+// Of each voter, and of whichever others are there.
 std::vector<Progress> peers(const Self& me, const std::vector<Progress>& followers) {
     std::vector<Progress> all;
     for (const Progress& f : followers) {
@@ -58,7 +58,7 @@ std::vector<Progress> peers(const Self& me, const std::vector<Progress>& followe
         row.voter = true;
         row.votes = voter.votes;
     }
-    // Only a master knows who follows it. On the others whoever was heard from is shown.
+    // Only a master knows who follows it. On the others a node that was heard from is shown.
     for (const auto& [node, peer] : me.others.peers) {
         if (me.role() != Role::master && peer.ledger && !peer.foreign && in_view(me, node)) row_of(node, peer.ledger);
     }

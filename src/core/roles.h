@@ -29,7 +29,7 @@ struct Follower {
     Index wanted;             // the ledger's end when it last had accepted all that it was to: for the in-sync set
     int64_t wanted_us = 0;
     int64_t left_out_us = 0;  // of that set
-    int64_t rests_us = 0;     // from then on, before it is waited for again
+    int64_t backoff_us = 0;   // from then on, before it is waited for again
     bool lacks_state = false;
     Index once_accepted;  // the greatest in this epoch: an accept stands, though it be forgotten
 };
@@ -44,12 +44,6 @@ struct WaitingRead {
     Index index;          // 0: not fixed before the EPOCH entry is confirmed
     uint64_t round;       // the heartbeat that has to be answered, unless the lease runs
     bool proven = false;  // it was still master after the read came
-};
-
-// What a member has read of CPG.
-struct CpgRead {
-    int64_t us;      // when it last answered
-    uint64_t bytes;  // Mastership::proposed_bytes then
 };
 
 struct Handover {
@@ -91,14 +85,11 @@ struct Mastership {
 
     std::deque<event::Submit> queue;
     uint64_t queue_bytes = 0;
-    std::deque<Index> by_connection;  // where proposals that went over connections end, while not stored
-    int64_t proposed_us = 0;          // when the last one went out
-    Index missing;                    // the first entry that no majority had stored when it was last looked at
+    std::deque<Index> in_flight;  // where proposals end that are not stored yet
+    int64_t proposed_us = 0;      // when the last one went out
+    Index missing;                // the first entry that no majority had stored when it was last looked at
     int64_t missing_since_us = 0;
     int64_t confirm_at_us = kNever;  // a heartbeat tells of it unless a PROPOSE did
-    uint64_t proposed_bytes = 0;     // on CPG
-    bool ring_silent = false;        // when it last looked
-    std::map<NodeId, CpgRead> cpg_read;
     std::map<NodeId, Parked> parked;
 
     std::optional<Handover> handover;

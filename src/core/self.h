@@ -105,28 +105,18 @@ struct Surroundings {
     uint32_t silent_device_votes = 0;
     bool taken_out = false;  // of corosync's nodelist
     std::vector<NodeId> connections;
-};
-
-// Messages on CPG, as far as the core has to know of them.
-constexpr int64_t kCpgSilentUs = 150'000;
-struct Cpg {
-    uint64_t sent = 0;
-    int64_t sent_us = 0;     // when the last one went out
-    uint64_t delivered = 0;  // of those, here
-    int64_t moved_us = 0;    // when it last delivered one, or had none to deliver
-    bool silent = false;
-    int64_t asked_us = 0;  // for a sign of life
+    event::TransportReport transport;
+    int64_t probed_us = 0;  // when a STATUS last went out to see whether CPG carries it
 };
 
 // A message that waits for a sync.
 struct AwaitingSync {
     PersistSeq after;
-    NodeId to;
+    NodeId to;  // 0: all
     Message message;
-    std::vector<NodeId> over;  // connections that carry it, wherever it is sent to; none: as emit() sees fit
 };
 
-// A run of another node's process.
+// An earlier incarnation of another node.
 struct PastIncarnation {
     LedgerId ledger;
     Incarnation incarnation;
@@ -197,7 +187,7 @@ struct Past {
 
 // Which ones are wanted, and what is said with them.
 struct ArbiterState {
-    explicit ArbiterState(Incarnation run) : talk(run.value) {}
+    explicit ArbiterState(Incarnation incarnation) : talk(incarnation.value) {}
 
     event::ArbitersNamed configured;
     int64_t named_us = 0;
@@ -280,7 +270,6 @@ struct Self {
 
     // ---- the others
     Surroundings view;
-    Cpg cpg;
     std::deque<AwaitingSync> awaiting_sync;
     Others others;
     Past past;

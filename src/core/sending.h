@@ -1,4 +1,4 @@
-// Messages go out when what they speak of is durable, over the connections or on CPG.
+// Messages go out when what they speak of is durable: to all, or to one.
 #pragma once
 
 #include "core/self.h"

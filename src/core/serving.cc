@@ -1,7 +1,6 @@
 #include "core/serving.h"
 
 #include "core/compaction.h"
-#include "core/presence.h"
 #include "core/progress.h"
 #include "core/sending.h"
 
@@ -39,15 +38,13 @@ Position common_position(const Self& me, const Fetch& f) {
 bool read_for(Self& me, NodeId to, const Fetch& f, const Position& previous) {
     const Index limit = own_durable(me);
     if (previous.index >= limit) return false;
-    // The disk is slow and the asker impatient: what is being read for it will do.
+    // The disk is slow and the asker has timed out: what is being read for it will do.
     Reading& reading = me.serving.reading[to];
     reading.asked_us = me.now();
     if (reading.since_us && reading.epoch == f.epoch && me.now() - reading.since_us < kReadAgainUs) return true;
     reading.epoch = f.epoch;
     reading.since_us = me.now();
-    const uint64_t most_bytes = connected(me, to)
-                                    ? std::clamp(f.most_bytes, me.options.connection_bytes, kMostPieceBytes)
-                                    : me.options.batch_bytes;
+    const uint64_t most_bytes = std::clamp(f.most_bytes, me.options.fetch_bytes, kMostPieceBytes);
     me.update.serve.push_back({to, f.id, f.epoch, previous, next(previous.index), limit, most_bytes});
     return true;
 }
@@ -114,7 +111,6 @@ void on(Self& me, event::EntriesRead& e) {
     Index limit = own_durable(me);
     Index upto = e.entries.back()->index;
     if (upto > limit || !me.log.has(e.entries.back()->position())) return;
-    if (!connected(me, e.to) && e.entries.front()->data.size() > me.options.cpg_most_bytes) return;
     Entries m;
     m.epoch = e.epoch;
     m.id = e.id;

@@ -10,7 +10,6 @@
 #include "core/mastership.h"
 #include "core/older_copy.h"
 #include "core/presence.h"
-#include "core/proposals.h"
 #include "core/votes.h"
 
 namespace assent::core {
@@ -55,7 +54,6 @@ void on(Self& me, const event::View& e) {
 }
 
 void on(Self& me, Mastership& my, const event::View&) {
-    watch_members(me, my);
     look_at_sets(my);
     my.next_heartbeat_us = me.now();
     on(me, my, event::Tick{});
@@ -66,8 +64,6 @@ void on(Self& me, const event::CpgLost&) {
     me.view.members.clear();
     me.assessed.again_us = 0;
     me.others.heard.clear();
-    me.cpg.delivered = me.cpg.sent;
-    me.cpg.silent = false;
     me.election.stand_at_us = kNever;
 }
 

@@ -32,13 +32,13 @@ using Index = Number<struct IndexTag, uint64_t>;
 using NodeId = Number<struct NodeIdTag, uint32_t>;
 // Random, made when a ledger was formatted: tells a wiped disk from the one that was voted in.
 using LedgerId = Number<struct LedgerIdTag, uint64_t>;
-// One a run of the process: greater at each start on one ledger, random in its lower half.
+// One start of the process: greater at each start on one ledger, random in its lower half.
 using Incarnation = Number<struct IncarnationTag, uint64_t>;
 // Number of a Persist, handed out by the core from 1.
 using PersistSeq = Number<struct PersistSeqTag, uint64_t>;
 // Random, made when an arbiter's state folder was formatted: a wiped one is another. 0: not known.
 using ArbiterId = Number<struct ArbiterIdTag, uint64_t>;
-// Whom an answer belongs to; made by whoever calls the core, and opaque to it.
+// Whom an answer belongs to; made by the core's caller, and opaque to it.
 using Token = Number<struct TokenTag, uint64_t>;
 
 inline Index next(Index i) { return Index(i.value + 1); }

@@ -11,13 +11,13 @@
 namespace assent {
 
 // One unit for the ledger thread; units are carried out in the order of `seq`, many of them with one sync.
-// Within a unit: state, truncation, compaction point, appends, mark.
+// Within a unit: state, truncation, compaction point, appends, accepted index.
 struct Persist {
     PersistSeq seq;
     std::optional<NodeState> state;
     Index truncate_from;                  // drop this entry and all above; 0: nothing
-    CompactionPointPtr compaction_point;  // what stands for all up to base->at when that is dropped
-    bool begins_anew = false;             // the ledger has nothing of that: it is emptied, and goes on after base->at
+    CompactionPointPtr compaction_point;  // what stands for all up to its `at` when that is dropped
+    bool begins_anew = false;             // the ledger has nothing of that: it is emptied, and goes on after its `at`
     std::vector<EntryPtr> append;         // consecutive, the first one follows the ledger's last entry
     std::optional<Index> accepted_index;  // the application here accepted everything up to this index
 };
@@ -25,8 +25,6 @@ struct Persist {
 struct Outgoing {
     Header header;  // header.to 0: for everybody
     Message message;
-    bool by_cpg = false;
-    std::vector<NodeId> over{};  // the connections that carry it, if CPG does not
 };
 
 // Read ledger entries from `from` up to `upto`, at most `max_bytes` but at least one, and report EntriesRead.

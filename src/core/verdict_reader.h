@@ -1,5 +1,5 @@
 // Tells the verdicts from the ledger alone (R7). The first entry of each batch says what its master had announced before
-// it: {confirm, stored}. Whoever has that entry has that master's ledger below it (R3), so every CANCEL that matters for
+// it: {confirm, stored}. A node that has that entry has that master's ledger below it (R3), so every CANCEL that matters for
 // entries up to `confirm` is among those up to `stored`. For recovery, and for an application that is behind its node.
 #pragma once
 

@@ -4,7 +4,7 @@ namespace assent::core {
 
 namespace {
 
-// For whoever asks for the outcome later.
+// For the caller for the outcome later.
 void remember_reason(Self& me, const EntryPtr& cancel) {
     constexpr size_t kMostReasons = 1024;
     me.verdicts.newest_cancels[cancel->index] = cancel;

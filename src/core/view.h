@@ -43,7 +43,7 @@ struct ReplicaView {
     Position last;
     Index masters_last;    // the end of the master's ledger as it said last, where another node is master
     Index first_kept;      // lowest index still in the core's memory
-    Index durable;         // of the ledger, whoever it matches
+    Index durable;         // of the ledger, whichever master it matches
     Index matched;         // up to here it matches the ballot's master
     Index accepted_index;  // accepted and durable
     Index stored;

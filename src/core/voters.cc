@@ -50,7 +50,7 @@ Reason not_ready(const Self& me, const Mastership& my, const Voter& v, const Vot
     return why;
 }
 
-// Whoever shows another nodelist has not been told of a change, or has its own opinion: nothing is done before they agree.
+// A node that shows another nodelist has not been told of a change, or has its own opinion: nothing is done before they agree.
 Reason other_nodelist(const Self& me) {
     for (const ListedNode& n : me.view.nodelist) {
         auto s = me.others.latest.find(n.node);
@@ -163,7 +163,7 @@ Config next_config(const Self& me, Mastership& my) {
         if (!stored || !arbiters_know(me, my)) {
             // Back to the old voters, if the new ones were lost meanwhile: whatever was decided under the joint one was
             // decided by a majority of them, too. From one of an earlier epoch only when nothing inherited is in doubt
-            // any more: its master may have gone on to the new ones alone, whoever has that CONFIG needs nobody of a
+            // any more: its master may have gone on to the new ones alone, a node that has that CONFIG needs nobody of a
             // majority of the old ones, and their arbiters do not know what it confirmed.
             const bool own = me.log.epoch_at(me.log.config_index()) == me.state.ballot;
             const bool settled = own || me.confirm >= my.epoch_entry;
@@ -206,7 +206,7 @@ Config next_config(const Self& me, Mastership& my) {
 
 }  // namespace
 
-// The last CONFIG until it is all that counts: up to then those before may be needed, whoever is lost.
+// The last CONFIG until it is all that counts: up to then those before may be needed, a node that is lost.
 std::optional<Step> config_step(const Self& me) {
     const Config& c = me.log.config();
     const bool stored = me.stored >= me.log.config_index();

@@ -8,7 +8,6 @@
 #include "core/older_copy.h"
 #include "core/presence.h"
 #include "core/proposals.h"
-#include "core/ring.h"
 #include "core/sending.h"
 
 namespace assent::core {
@@ -128,7 +127,6 @@ void on(Self& me, const Header& h, const Vote& v) {
 }
 
 void on(Self& me, const Header& h, VoteRequest& request) {
-    if (h.to) note_silent_ring(me, concat("carries nothing, says node ", h.from));
     if (request.epoch <= me.state.ballot) {
         answer_vote_request(me, h, request);
         return;
@@ -150,7 +148,7 @@ void retry_vote_requests(Self& me) {
     }
 }
 
-// An epoch that cannot be won is given up at once: whoever waits in it is overtaken again and again, perhaps by others that lack what
+// An epoch that cannot be won is given up at once: a node that waits in it is overtaken again and again, perhaps by others that lack what
 // only this node has.
 void give_up_candidacy(Self& me, const std::string& why) {
     me.say(concat("cannot be elected in epoch ", me.state.ballot, ": ", why));

@@ -18,9 +18,9 @@ struct WriteAvailability {
     bool write = false;  // it would be confirmed
     bool read = false;   // it would be answered
     Reason reason;       // why not; none if both are true
-    // A majority of something is missing, not merely a master: no election mends that.
+    // A majority of something is missing, not merely a master: no election fixes that.
     bool blocked = false;
-    // It has been so for longer than a restart, an election or a new ring takes: whoever asks is refused at once.
+    // It has been so for longer than a restart, an election or a new ring takes: the caller is refused at once.
     bool refuses = false;
     uint32_t survives = 0;       // so many more voters may be lost, whichever they are, and writes go on
     std::vector<NodeId> needed;  // with none to spare: without any one of these they stop

@@ -305,7 +305,7 @@ class Parser {
     template <typename Target>
     void unknown(const std::string& path, const Keys<Target>& known, const std::string& key) {
         std::string nearest;
-        size_t best = 4;  // farther is no slip of the finger
+        size_t best = 4;  // farther is no typo
         for (const auto& [name, rule] : known) {
             const size_t d = key.size() > 2 * kMaxName ? best : distance(key, name);
             if (d < best) {

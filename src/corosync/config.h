@@ -52,7 +52,7 @@ struct DaemonConfig {
     std::vector<std::string> warnings;  // for the log: what was read but has no effect
     bool operator==(const DaemonConfig&) const = default;
 
-    // With less, writes could stop for good: what a full ledger may drop waits for a base, one a segment, and for what kv keeps in
+    // With less, writes could stop for good: what a full ledger may drop waits for a compaction point, one a segment, and for what kv keeps in
     // memory, and both need more writes.
     uint64_t least_quota_bytes() const { return ledger_retain_bytes + 6 * ledger_segment_bytes + (64u << 20); }
 };

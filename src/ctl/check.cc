@@ -97,7 +97,7 @@ std::string full_sentence(const std::string& text) {
 std::string text_of(const std::vector<Finding>& findings, const Facts& facts) {
     std::string text;
     for (const Finding& f : findings)
-        text += fmt::format("{}: {}: {}: {} To mend it: {}\n", word(f.severity), f.id, f.what, full_sentence(f.why),
+        text += fmt::format("{}: {}: {}: {} To fix it: {}\n", word(f.severity), f.id, f.what, full_sentence(f.why),
                             f.remedy);
     if (findings.empty())
         text += fmt::format("nothing found that will hurt{}\n", facts.not_seen.empty() ? "" : ", but not all was seen");

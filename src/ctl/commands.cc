@@ -130,7 +130,7 @@ pb::Reply ask_status(Context& context) {
     return context.ask(std::move(request));
 }
 
-// A write that is confirmed may have changed nothing: its comparison failed. Whoever asks for a lock has to know.
+// A write that is confirmed may have changed nothing: its comparison failed. A client that asks for a lock has to know.
 Printed print_outcome(pb::Reply reply, const CommandLine& options, Context& context) {
     const bool forgotten = reply.no_result();
     if (reply.code() != pb::DONE || (reply.result().empty() && !forgotten)) return print_write(reply, options);

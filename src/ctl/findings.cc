@@ -244,7 +244,7 @@ class Search {
         }
         if (problem.empty()) return;
         add("conf-broken", Severity::outage, "corosync or assentd will not start again on this host", problem,
-            "mend the file, and test it with corosync -t and assentd -t, before anything makes corosync read it");
+            "fix the file, and test it with corosync -t and assentd -t, before anything makes corosync read it");
     }
 
     void reloads(const Section& running) {
@@ -253,7 +253,7 @@ class Search {
         if (!value(running, "config.reload_status").empty() && status != 1 && !found("address-changed"))
             add("reload-refused", Severity::outage, "corosync goes on with an older configuration than the file's",
                 fmt::format("it refused the last reload (error {})", status),
-                "its log says why; mend corosync.conf on all nodes, then run: corosync-cfgtool -R");
+                "its log says why; fix corosync.conf on all nodes, then run: corosync-cfgtool -R");
         if (number(running, "config.totemconfig_reload_in_progress") && !number(running, "config.reload_in_progress"))
             add("reload-stuck", Severity::outage, "corosync takes no change of votes and quorum any more",
                 "its last reload ended half way, as this host's corosync.conf was broken",

@@ -46,7 +46,7 @@ src_ctl_assentctl_LDADD = \
 	src/ledger/libassent_ledger.a \
 	src/app/libassent_kvrequests.a \
 	src/app/libassent_kvmachine.a \
-	src/net/libassent_net.a src/net/libassent_transport.la \
+	src/net/libassent_net.a src/net/libassent_channel.la \
 	src/wire/libassent_wire.a \
 	src/base/libassent_base.a \
 	$(proto_libs) $(FMT_LIBS) $(CMAP_LIBS) $(VOTEQUORUM_LIBS) $(QB_LIBS) $(GNUTLS_LIBS)

@@ -60,7 +60,7 @@ struct CommandLine {
     std::string client;  // of outcome, as text
     uint64_t sequence = 0;
     std::string conf = "/etc/corosync/corosync.conf";  // for check
-    uint32_t node = 0;                                 // to move the master to; 0: whoever is best
+    uint32_t node = 0;                                 // to move the master to; 0: the best node
     bool force = false;                                // bootstrap, recover apply, snapshot restore
 };
 

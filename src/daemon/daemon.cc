@@ -136,7 +136,7 @@ void Daemon::on_config(Section section) {
                 remark(config_remarks_, std::move(remarks));
                 throw;
             }
-            remarks.insert(remarks.begin(), std::string("assentd waits for this to be mended: ") + failure.what());
+            remarks.insert(remarks.begin(), std::string("assentd waits for this to be fixed: ") + failure.what());
         }
         remark(config_remarks_, std::move(remarks));
         return;
@@ -184,7 +184,7 @@ void Daemon::use_log_level(int level) {
 void Daemon::follow_rights() {
     if (auto found = lookup_.take()) {
         looked_up_us_ = raw_now_us();
-        // Whoever is not found any more keeps what he has: the directory may be away.
+        // Anyone who is not found any more keeps what he has: the directory may be away.
         if (!std::exchange(new_rights_, false) && found->unknown.size() >= unknown_names_.size()) return;
         const GroupRights before = rights_;
         use_rights(std::move(*found));
@@ -331,7 +331,7 @@ void Daemon::open_groups() {
         o.core.heartbeat_us = config_->heartbeat_ms * 1000;
         o.core.master_timeout_us = config_->master_timeout_ms * 1000;
         o.core.shrink_after_us = config_->shrink_after_ms * 1000;
-        o.core.ack_by_cpg = config_->ack_path == AckPath::cpg;
+        o.ack_by_cpg = config_->ack_path == AckPath::cpg;
         o.attached = g.application == ApplicationKind::attached;
         o.user = g.user;
         o.digest_every = g.digest_every;
@@ -391,7 +391,7 @@ std::string Daemon::listen_for_clients() {
     return address ? server_->listen({*address}) : address.error();
 }
 
-// Every run tells its secret to whoever may not have heard it: at each view, and to a run not heard of before.
+// Every run tells its secret to anyone who may not have heard it: at each view, and to a run not heard of before.
 void Daemon::exchange_keys() {
     CpgCallbacks callbacks;
     const auto tell = [this] {

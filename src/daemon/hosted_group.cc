@@ -130,7 +130,7 @@ HostedGroup::HostedGroup(Loop& loop, Corosync& corosync, ledger::Env& env, const
         ASSENT_NOTICE("group %s: cut %llu bytes of an unfinished last record off the ledger", options_.name.c_str(),
                       static_cast<unsigned long long>(opened.torn_bytes));
     }
-    // Second: whoever has the ledger is alone with the store.
+    // Second: anyone who has the ledger is alone with the store.
     const std::string store = options_.state_dir + "/kv";
     std::unique_ptr<Application> built_in;
     if (!options_.attached) built_in = open_application(store, options_);
@@ -151,7 +151,7 @@ HostedGroup::HostedGroup(Loop& loop, Corosync& corosync, ledger::Env& env, const
     // Where no next segment can be made, what is under way has to fit into the rest of the last.
     core.undecided_bytes = std::min(core.undecided_bytes, options_.ledger_segment_bytes / 2);
     core.unsynced_bytes = std::min(core.unsynced_bytes, options_.ledger_segment_bytes / 4);
-    core.connection_bytes = std::min(core.connection_bytes, options_.ledger_segment_bytes / 8);
+    core.fetch_bytes = std::min(core.fetch_bytes, options_.ledger_segment_bytes / 8);
     Recovered recovered(core, opened.state, opened.accepted_index, opened.compaction_point);
     ledger_->for_each(next(recovered.last.index), [&](const EntryPtr& e) { recovered.add(e); });
     if (built_in) check_cluster(built_in->cluster(), store, options_, recovered);
@@ -163,7 +163,7 @@ HostedGroup::HostedGroup(Loop& loop, Corosync& corosync, ledger::Env& env, const
     GroupOptions o;
     o.name = options_.name;
     o.node = options_.node;
-    o.run = core.incarnation;
+    o.incarnation = core.incarnation;
     o.random = random_u64;
     o.one_way = one_way;
     o.request_timeout_us = options_.request_timeout_us;
@@ -176,7 +176,11 @@ HostedGroup::HostedGroup(Loop& loop, Corosync& corosync, ledger::Env& env, const
         application_ = std::make_unique<ApplicationRunner>(std::move(built_in), RunnerOptions());
         loop_.add_fd(application_->event_fd(), Priority::high, EPOLLIN, [this](uint32_t) { group_->on_application(); });
     }
-    group_ = std::make_unique<Group>(o, std::make_unique<Replica>(core, std::move(recovered)),
+    const Transport transport({.node = core.node,
+                               .incarnation = core.incarnation,
+                               .ack_by_cpg = options_.ack_by_cpg,
+                               .connection_bytes = core.fetch_bytes});
+    group_ = std::make_unique<Group>(o, std::make_unique<Replica>(core, std::move(recovered)), transport,
                                      Ports{clients, peers, *this, *this, *this, application_.get(), &arbiters},
                                      witness_.get());
     group_->start();

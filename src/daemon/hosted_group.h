@@ -20,7 +20,8 @@ struct HostedGroupOptions {
     std::string name;
     std::string state_dir;  // of this group; exists
     bool attached = false;  // the application is a process of its own
-    std::string user;       // whose it is; empty: the daemon's
+    bool ack_by_cpg = false;
+    std::string user;  // whose it is; empty: the daemon's
     uint64_t digest_every = 0;
     NodeId node;
     uint64_t ledger_segment_bytes = 64ull << 20;

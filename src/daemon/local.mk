@@ -23,10 +23,10 @@ src_daemon_assentd_CPPFLAGS = $(AM_CPPFLAGS) $(QB_CFLAGS) $(PROTOBUF_CFLAGS)
 src_daemon_assentd_SOURCES = src/daemon/main.cc
 src_daemon_assentd_LDADD = \
 	src/daemon/libassent_daemon.a \
-	src/group/libassent_group.a src/group/libassent_words.a \
+	src/group/libassent_group.a src/group/libassent_words.a src/transport/libassent_transport.a \
 	src/app/libassent_app.a \
 	$(kv_library) \
-	src/net/libassent_net.a src/net/libassent_transport.la \
+	src/net/libassent_net.a src/net/libassent_channel.la \
 	src/corosync/libassent_corosync.a src/corosync/libassent_cmap.a \
 	src/ledger/libassent_ledger.a \
 	src/wire/libassent_wire.a \

@@ -60,7 +60,7 @@ class GroupRights {
 
 // What `now` says of rights goes into `groups`. False: they have it already.
 bool take_rights(std::vector<GroupConfig>& groups, const std::vector<GroupConfig>& now);
-// In words, for whoever has too little.
+// In words, for a client that has too little.
 std::string lacks(const net::SessionInfo& session, Right needed, const std::string& group);
 
 }  // namespace assent

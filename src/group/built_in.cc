@@ -3,16 +3,16 @@
 #include <algorithm>
 #include <utility>
 
-#include "base/log.h"
+#include "core/text.h"
 
 namespace assent {
 
 namespace {
 
 constexpr uint64_t kMostInHand = 16 << 20;  // bytes; the rest waits in the ledger
-constexpr int64_t kRetryUs = 1'000'000;
-constexpr uint64_t kCompany = 128 << 10;  // bytes of entries that wait for one another
-constexpr uint64_t kSoon = 1'000;         // entries
+constexpr int64_t kSettleUs = 1'000'000;
+constexpr uint64_t kBatchBytes = 128 << 10;  // of entries; fewer wait for Host::kTickUs
+constexpr uint64_t kSoon = 1'000;            // entries
 
 // A cancelled write only moves the applied index.
 EntryPtr nothing_at(const Entry& entry) {
@@ -25,35 +25,44 @@ EntryPtr nothing_at(const Entry& entry) {
 
 }  // namespace
 
-BuiltIn::BuiltIn(ApplicationThread& application, int64_t hung_us, const NewestVerdicts& newest, const Ports& ports,
-                 Core& core, HostListener& listener)
-    : application_(application), hung_us_(hung_us), newest_(newest), clock_(ports.clock), ledger_(ports.ledger),
-      core_(core), listener_(listener), feed_(newest, ports.ledger),
-      snapshots_(ports.clients, [this](pb::ToApplication&& message) { copies_.hear(message); }),
-      copies_([&application](CopyStep step) { application.copy(std::move(step)); },
-              [this](const pb::FromApplication& message) { heard(message); }),
-      applied_(application.application().durable_applied()), given_(applied_) {
-    feed_.restart(next(applied_));
+BuiltInSession::BuiltInSession(ApplicationThread& thread, BuiltInCopies::SayFn say)
+    : thread_(thread), copies_([&thread](CopyStep step) { thread.copy(std::move(step)); }, std::move(say)),
+      applied_(durable()), given_(applied_) {}
+
+bool BuiltInSession::room_for_verdict() const { return thread_.backlog_bytes() + batch_bytes_ < kMostInHand; }
+
+void BuiltInSession::give(const Verdict& verdict, int64_t) {
+    batch_bytes_ += weight(*verdict.entry);
+    batch_.push_back(verdict.cancel ? nothing_at(*verdict.entry) : verdict.entry);
+    given_ = verdict.entry->index;
 }
 
-// As much as there is room for.
+void BuiltInSession::hand_over() {
+    batch_bytes_ = 0;
+    if (!batch_.empty()) thread_.apply(std::exchange(batch_, {}));
+}
+
+void BuiltInSession::take_copies(std::vector<CopyDone>& copied) {
+    for (CopyDone& done : copied) copies_.done(std::move(done));
+}
+
+BuiltIn::BuiltIn(std::string group, ApplicationThread& thread, int64_t hung_us, const NewestVerdicts& newest,
+                 const Ports& ports, Core& core, HostListener& listener)
+    : ApplicationHost(std::move(group), newest, ports, core, listener), thread_(thread), hung_us_(hung_us),
+      session_(thread, [this](const pb::FromApplication& message) { take_snapshot(message); }) {
+    feed_.restart(next(session_.applied()));
+}
+
 void BuiltIn::pump() {
     if (holds_for_snapshot() || lacks_state()) return;
-    uint64_t bytes = application_.backlog_bytes();
-    std::vector<EntryPtr> entries;
-    for (const Verdict* v = feed_.front(); v && bytes < kMostInHand; v = feed_.front()) {
-        bytes += weight(*v->entry);
-        entries.push_back(v->cancel ? nothing_at(*v->entry) : v->entry);
-        feed_.pop();
-    }
-    if (!entries.empty()) given_ = entries.back()->index;
-    goes_on_ = given_ < newest_.last();
+    give_verdicts();
+    goes_on_ = session_.given() < newest_.last();
     given_bytes_ = newest_.added_bytes();
-    application_.apply(std::move(entries));
+    session_.hand_over();
 }
 
 void BuiltIn::pump_if_due() {
-    if (goes_on_ || given_ < wanted_ || newest_.added_bytes() >= given_bytes_ + kCompany) pump();
+    if (goes_on_ || session_.given() < wanted_ || newest_.added_bytes() >= given_bytes_ + kBatchBytes) pump();
 }
 
 // What is far off is not waited for: a client may name any index.
@@ -64,19 +73,15 @@ void BuiltIn::wants(Index upto) {
 
 // Of all that is decided here, though less would do.
 void BuiltIn::query(Token token, Index after, const std::string& request, uint64_t asker) {
-    pump();
+    if (session_.given() < newest_.last()) pump();
     wants(after);
-    application_.query(token, after, request, asker);
+    thread_.query(token, after, request, asker);
 }
 
 void BuiltIn::flush() {
-    for (const AppAnswer& a : application_.answered_at_once()) listener_.on_answered(a.token, a.answer, a.applied);
+    for (const AppAnswer& a : thread_.answered_at_once()) listener_.on_answered(a.token, a.answer, a.applied);
     pump_if_due();
-    // Another node's state may have been ahead of the verdicts that were known here.
-    const Index applied = std::min(applied_, newest_.last());
-    if (applied <= told_) return;
-    core_.run(event::Applied{told_ = applied});
-    listener_.on_applied(told_, {});
+    tell_applied({});
 }
 
 // Who is told of these writes just now, and still asks, was given no result with them: it is empty. The application's
@@ -85,19 +90,19 @@ void BuiltIn::result_of(Token token, Index index) {
     if (telling_from_ && index >= telling_from_) {
         empty_.push_back(token);
     } else {
-        application_.result_of(token, index);
+        thread_.result_of(token, index);
     }
 }
 
 void BuiltIn::on_news() {
-    AppCompletions done = application_.take();
-    for (CopyDone& copied : done.copied) copies_.done(std::move(copied));
-    if (done.applied > applied_) {
-        telling_from_ = next(std::exchange(applied_, done.applied));
-        core_.run(event::Applied{told_ = std::min(applied_, newest_.last())});
-        listener_.on_applied(applied_, done.results);
+    AppCompletions done = thread_.take();
+    session_.take_copies(done.copied);
+    if (done.applied > session_.applied()) {
+        telling_from_ = next(session_.applied());
+        session_.has_applied(done.applied);
+        tell_applied(done.results);
         telling_from_ = Index();
-        for (Token token : std::exchange(empty_, {})) listener_.on_answered(token, std::string(), applied_);
+        for (Token token : std::exchange(empty_, {})) listener_.on_answered(token, std::string(), done.applied);
     }
     pump_if_due();
     for (const AppAnswer& a : done.answers) listener_.on_answered(a.token, a.answer, a.applied);
@@ -105,130 +110,54 @@ void BuiltIn::on_news() {
 
 // ---- snapshots
 
-void BuiltIn::save_snapshot(const Snapshots::Client& client) {
-    if (!snapshots_.is_free_for(client)) return;
-    pump();  // it has all that is decided here
-    if (lacks_state()) {
-        snapshots_.refuse(client, pb::BUSY, "the application here waits for the state of another node's");
-    } else if (!in_cluster()) {
-        snapshots_.refuse(client, pb::BUSY, "this node has not caught up with the others yet; try again later");
-    } else {
-        snapshots_.save(client);
-    }
-}
-
-void BuiltIn::restore_snapshot(const Snapshots::Client& client, const Snapshots::Restore& restore) {
-    const std::string index = "the snapshot has index " + std::to_string(restore.index.value);
-    if (!snapshots_.is_free_for(client)) return;
-    if (!core_.cluster()) {
-        snapshots_.refuse(client, pb::BUSY, "this node belongs to no cluster yet; try again later");
-    } else if (restore.cluster != core_.cluster() && !continues(core_.configs(), restore.cluster, restore.index)) {
-        snapshots_.refuse(client, pb::BAD_CONFIGURATION,
-                          "the snapshot belongs to another cluster. If that one is to come back, and all that is here "
-                          "is to go: see 'Back to a snapshot' in assentd(8)");
-    } else if (!restore.open_ended && restore.index > newest_.last()) {
-        snapshots_.refuse(client, pb::BUSY,
-                          index + ", and this node has only " + std::to_string(newest_.last().value) +
-                              ": try again when it has caught up with the others");
-    } else if (!restore.open_ended && next(restore.index) < core_.first()) {
-        snapshots_.refuse(client, pb::BAD_CONFIGURATION,
-                          index + ", and the ledger of this node begins at " + std::to_string(core_.first().value));
-    } else {
-        snapshots_.restore(client, restore);
-        pump();
-    }
-}
-
-bool BuiltIn::lacks_state() const { return next(given_) < core_.first(); }
-
 // Where a cluster was founded anew, the state is of the one before up to that CONFIG.
-bool BuiltIn::in_cluster() const {
+BuiltIn::Refusal BuiltIn::refuses_save() const {
     const std::vector<EntryPtr>& configs = core_.configs();
-    const auto in_force =
-        std::find_if(configs.rbegin(), configs.rend(), [this](const EntryPtr& e) { return e->index <= given_; });
-    return in_force == configs.rend() || (*in_force)->config->cluster == core_.cluster();
+    const auto in_force = std::find_if(configs.rbegin(), configs.rend(),
+                                       [this](const EntryPtr& e) { return e->index <= session_.given(); });
+    if (in_force == configs.rend() || (*in_force)->config->cluster == core_.cluster()) return {};
+    return {pb::BUSY, "this node has not caught up with the others yet; try again later"};
 }
 
-// A load begins when all that was given is applied.
-bool BuiltIn::holds_for_snapshot() {
-    if (!snapshots_.waits()) return snapshots_.loading();
-    if (applied_ == given_) snapshots_.begin_load(ledger_, application_.application().durable_applied());
-    return true;
-}
-
-void BuiltIn::heard(const pb::FromApplication& message) {
-    if (message.has_snapshot_chunk()) {
-        snapshots_.chunk(message.snapshot_chunk());
-    } else if (message.has_snapshot_end()) {
-        snapshots_.end(message.snapshot_end(), given_, Index(message.snapshot_end().index()));
-    } else if (message.has_snapshot_taken()) {
-        snapshots_.taken(message.snapshot_taken());
-    } else if (const auto how = snapshots_.loaded(message.snapshot_loaded()); how == Snapshots::Loaded::done) {
-        go_on_from(snapshots_.what().index);
-    } else if (how == Snapshots::Loaded::failed) {
-        snapshots_.finished(pb::OTHER_ERROR,
-                            "the application could not load it: " + message.snapshot_loaded().reason());
+BuiltIn::Refusal BuiltIn::refuses_restore(Snapshots::Restore& restore) const {
+    if (!core_.cluster()) return {pb::BUSY, "this node belongs to no cluster yet; try again later"};
+    if (restore.cluster != core_.cluster() && !continues(core_.configs(), restore.cluster, restore.index)) {
+        return {pb::BAD_CONFIGURATION,
+                "the snapshot belongs to another cluster. If that one is to come back, and all that is here "
+                "is to go: see 'Back to a snapshot' in assentd(8)"};
     }
+    if (restore.open_ended || restore.index <= newest_.last()) return {};
+    return {pb::BUSY, concat("the snapshot has index ", restore.index, ", and this node has only ", newest_.last(),
+                             ": try again when it has caught up with the others")};
 }
 
-void BuiltIn::go_on_from(Index index) {
-    ASSENT_NOTICE("the application %s has loaded a snapshot, and goes on from index %llu", kind(),
-                  static_cast<unsigned long long>(index.value));
-    applied_ = given_ = index;
-    feed_.restart(next(index));
-    told_ = std::min(index, newest_.last());
-    core_.run(event::Attached{told_, core_.first()});
+void BuiltIn::on_loaded(Index) {
     listener_.on_store_replaced();
-    listener_.on_applied(told_, {});
-    snapshots_.finished(pb::DONE, "");
+    tell_attached();
 }
 
 // ---- is it well?
 
 void BuiltIn::tick(int64_t now_us) {
-    snapshots_.tick(now_us);
-    if (!feed_.trouble().empty() && now_us - retry_us_ >= kRetryUs) {
-        retry_us_ = now_us;
-        ASSENT_ERROR("entries for the application %s cannot be read: %s", kind(), feed_.trouble().c_str());
-        feed_.retry();
-        pump();
-    }
+    ApplicationHost::tick(now_us);
     pump();
-    // Where nothing more is taken for want of room, no further entry would make its store write the last ones.
-    if (now_us - settled_us_ >= kRetryUs) {
-        settled_us_ = now_us;
-        const bool rests = std::exchange(settled_at_, applied_) == applied_;
-        if (rests && application_.application().durable_applied() < applied_ && ledger_.figures().tight)
-            application_.settle();
-    }
-    // What it cannot be given now it has accepted all the same: the ledger has it.
-    const AppState state = status(now_us).state;
-    const AppState told = state == AppState::failed ? AppState::healthy : state;
-    if (std::exchange(told_state_, told) != told) core_.run(event::Application{told});
+    // Where the disk is too full for anything more, no further entry would make its store write the last ones.
+    if (now_us - settled_us_ < kSettleUs) return;
+    settled_us_ = now_us;
+    const bool idle = std::exchange(settled_at_, session_.applied()) == session_.applied();
+    if (idle && session_.durable() < session_.applied() && ports_.ledger.figures().tight) thread_.settle();
 }
-
-HostStatus BuiltIn::status() const { return status(clock_.raw_us()); }
 
 // One that has had the same work in hand for too long is not accepting anything.
 HostStatus BuiltIn::status(int64_t now_us) const {
-    HostStatus s;
-    s.durable = snapshots_.needless(application_.application().durable_applied());
-    const int64_t oldest = application_.oldest_pending_us();
-    if (oldest && now_us - oldest >= hung_us_) {
-        s.state = AppState::hung;
-        s.reason = application_.held_up() ? "the application's store takes no more: the disk is full, or too slow"
-                                          : "the application has not finished what it has in hand for too long";
-    } else if (lacks_state()) {
-        s.state = AppState::loading;
-        s.reason = "the application gets the state of another node's: what it lacks is in no ledger any more";
-    } else if (snapshots_.loading()) {
-        s.state = AppState::loading;
-        s.reason = "the application loads a snapshot";
-    } else if (!feed_.trouble().empty()) {
-        s.state = AppState::failed;
-        s.reason = "entries for the application cannot be read: " + feed_.trouble();
-    }
-    return s;
+    const Index durable = snapshots_.needless(session_.durable());
+    const int64_t oldest = thread_.oldest_pending_us();
+    if (!oldest || now_us - oldest < hung_us_)
+        return gets_nothing().value_or(HostStatus{AppState::healthy, "", durable});
+    return {AppState::hung,
+            thread_.held_up() ? "the application's store takes no more: the disk is full, or too slow"
+                              : "the application has not finished what it has in hand for too long",
+            durable};
 }
 
 }  // namespace assent

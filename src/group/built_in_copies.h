@@ -21,7 +21,7 @@ class BuiltInCopies {
 
     void hear(const pb::ToApplication& message);
     void done(CopyDone&& done);
-    // Whoever spoke is gone.
+    // The other side is gone.
     void lost();
 
   private:

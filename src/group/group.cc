@@ -27,11 +27,12 @@ attached::AttachedOptions attached_options(const GroupOptions& options) {
 
 }  // namespace
 
-Group::Group(const GroupOptions& options, std::unique_ptr<Replica> replica, const Ports& ports, Witness* witness)
+Group::Group(const GroupOptions& options, std::unique_ptr<Replica> replica, const Transport& transport,
+             const Ports& ports, Witness* witness)
     : options_(options), peers_(ports.peers, *this), ports_{ports.clients, peers_,  ports.multicast, ports.ledger,
                                                             ports.clock,   nullptr, ports.arbiters},
-      witness_(witness), replica_(std::move(replica)), newest_(replica_->handed()),
-      peer_snapshots_(options.name, options.run, ports_, *this),
+      witness_(witness), replica_(std::move(replica)), transport_(transport), newest_(replica_->handed()),
+      peer_snapshots_(options.name, options.incarnation, ports_, *this),
       watches_(WatchOptions{.one_way = options.one_way}, newest_, ports_, *this),
       digests_(0, options.name, options.node, peers_, *this),
       results_(options.digest_every, options.name, options.node, peers_, *this),
@@ -39,7 +40,8 @@ Group::Group(const GroupOptions& options, std::unique_ptr<Replica> replica, cons
     Core& core = *this;
     HostListener& listener = *this;
     if (ports.application) {
-        auto host = std::make_unique<BuiltIn>(*ports.application, options_.hung_us, newest_, ports_, core, listener);
+        auto host =
+            std::make_unique<BuiltIn>(name(), *ports.application, options_.hung_us, newest_, ports_, core, listener);
         built_in_ = host.get();
         host_ = std::move(host);
     } else {
@@ -49,9 +51,9 @@ Group::Group(const GroupOptions& options, std::unique_ptr<Replica> replica, cons
         host_ = std::move(host);
     }
     peer_snapshots_.serve(*host_);
-    requests_ =
-        std::make_unique<Requests>(RequestOptions{options_.node, options_.run, name(), options_.request_timeout_us},
-                                   core, *host_, ports_);
+    requests_ = std::make_unique<Requests>(RequestOptions{options_.node, options_.incarnation, name(),
+                                                          options_.request_timeout_us},
+                                           core, *host_, ports_);
 }
 
 Group::~Group() = default;
@@ -71,8 +73,11 @@ void Group::drain() {
     while (!events_.empty() && !stopped_) {
         Event event = std::move(events_.front());
         events_.pop_front();
+        const Now now = ports_.clock.now();
+        step_us_ = now.raw_us;
+        if (!transport_.hear(event, step_us_)) continue;
         if (witness_) witness_->before(*replica_, event);
-        Update update = replica_->step(ports_.clock.now(), std::move(event));
+        Update update = replica_->step(now, std::move(event));
         stopped_ = witness_ && !witness_->after(*replica_, update);
         if (!stopped_) perform(std::move(update));
     }
@@ -125,18 +130,23 @@ void Group::note_master(Epoch ballot) {
 }
 
 void Group::send(Outgoing&& out) {
+    const Route route = transport_.route(out, replica_->deciders(), step_us_);
+    if (!route.cpg && route.connections.empty()) return;
     std::string bytes = wire::encode_message(name(), out.header, out.message);
-    if (out.by_cpg) {
-        ports_.multicast.send(std::move(bytes));
-    } else {
-        ports_.peers.send(out.over, std::move(bytes));
-    }
+    if (!route.cpg) return ports_.peers.send(route.connections, std::move(bytes));
+    if (!route.connections.empty()) ports_.peers.send(route.connections, bytes);
+    ports_.multicast.send(std::move(bytes));
+}
+
+void Group::report_transport() {
+    if (const auto report = transport_.report(replica_->deciders(), ports_.clock.raw_us())) run(*report);
 }
 
 // Of one peer's requests the newest counts: it asks again when it has waited for long.
 void Group::serve(const Serve& s) {
     const auto peer = ports::Reader(uint64_t(ports::Reader::first_peer) + s.to.value);
-    ports_.ledger.read(peer, s.from, s.upto, s.max_bytes, [this, s](Result<std::vector<EntryPtr>>&& entries) {
+    const uint64_t max_bytes = transport_.entries_bytes(s.to, s.max_bytes);
+    ports_.ledger.read(peer, s.from, s.upto, max_bytes, [this, s](Result<std::vector<EntryPtr>>&& entries) {
         event::EntriesRead read{s.to, s.id, s.epoch, s.previous, {}};
         if (entries) read.entries = std::move(*entries);
         read.dropped = s.from < ports_.ledger.first();
@@ -146,7 +156,7 @@ void Group::serve(const Serve& s) {
 
 // ---- time
 
-// What the batch collected goes out: proposals, and with them everything that waits for company.
+// What the batch collected goes out: proposals, and with them everything else that is batched.
 void Group::end_batch() {
     status_json_.clear();
     members_json_.clear();
@@ -154,6 +164,7 @@ void Group::end_batch() {
     host_->flush();
     if (!events_.empty()) drain();
     if (dirty_) {
+        report_transport();
         if (replica_->has_queued()) run(event::Flush{});
         dirty_ = false;
         host_->flush();
@@ -165,7 +176,8 @@ void Group::end_batch() {
 
 void Group::arm() {
     if (requests_us_ == kNever && requests_->busy()) requests_us_ = ports_.clock.raw_us() + Requests::kTickUs;
-    const int64_t next_us = std::min({deadline_us_, requests_us_, look_us_, peer_snapshots_.due_us()});
+    const int64_t next_us =
+        std::min({deadline_us_, transport_.deadline_us(), requests_us_, look_us_, peer_snapshots_.due_us()});
     if (next_us != armed_us_) ports_.clock.wake_at(armed_us_ = next_us);
 }
 
@@ -178,6 +190,7 @@ void Group::tell_loading() {
 void Group::on_time() {
     armed_us_ = kNever;
     const int64_t now_us = ports_.clock.raw_us();
+    if (now_us >= transport_.deadline_us()) dirty_ = true;
     if (now_us >= deadline_us_) run(event::Tick{});
     if (now_us >= requests_us_) {
         requests_us_ = kNever;

@@ -1,7 +1,7 @@
 // One replicated application on this node: its core, what clients ask of it, and the application's host, tied together. What
 // happens comes in as an event for the core; the update that comes out is carried out here, in order.
 //
-// No thread, clock or descriptor in here: that is what the ports are for. Calls are batched: whoever makes them calls
+// No thread, clock or descriptor in here: that is what the ports are for. Calls are batched: their caller calls
 // end_batch() when there is nothing more to bring for now.
 #pragma once
 
@@ -23,6 +23,7 @@
 #include "group/requests.h"
 #include "group/status.h"
 #include "group/watches.h"
+#include "transport/transport.h"
 #include "wire/message_codec.h"
 
 namespace assent {
@@ -30,8 +31,8 @@ namespace assent {
 struct GroupOptions {
     std::string name;
     NodeId node;
-    Incarnation run;  // the core's
-    // Who knows a client's id may write as that client. So ids are from the kernel's random numbers, and whoever watches is shown
+    Incarnation incarnation;  // the core's
+    // Who knows a client's id may write as that client. So ids are from the kernel's random numbers, and watchers are shown
     // a hash of them.
     std::function<uint64_t()> random;
     std::function<uint64_t(uint64_t)> one_way;
@@ -55,7 +56,7 @@ class Witness {
 
 class Group : private Core, private HostListener {
   public:
-    Group(const GroupOptions& options, std::unique_ptr<Replica> replica, const Ports& ports,
+    Group(const GroupOptions& options, std::unique_ptr<Replica> replica, const Transport& transport, const Ports& ports,
           Witness* witness = nullptr);
     ~Group() override;
     Group(const Group&) = delete;
@@ -66,6 +67,7 @@ class Group : private Core, private HostListener {
 
     const std::string& name() const { return options_.name; }
     const Replica& replica() const { return *replica_; }
+    const Transport& transport() const { return transport_; }
 
     // ---- from outside
 
@@ -136,6 +138,7 @@ class Group : private Core, private HostListener {
     void drain();
     void perform(Update&& update);
     void send(Outgoing&& out);
+    void report_transport();
     void serve(const Serve& serve);
     void note_master(Epoch ballot);
     void note_diverged(const std::string& why);
@@ -153,6 +156,7 @@ class Group : private Core, private HostListener {
     const Ports ports_;
     Witness* const witness_;
     const std::unique_ptr<Replica> replica_;
+    Transport transport_;
     NewestVerdicts newest_;
     PeerSnapshots peer_snapshots_;
     std::unique_ptr<Host> host_;
@@ -164,6 +168,7 @@ class Group : private Core, private HostListener {
     Digests results_;
 
     std::deque<Event> events_;
+    int64_t step_us_ = 0;  // when the core's last step was
     bool draining_ = false;
     bool stopped_ = false;          // by the witness
     bool dirty_ = false;            // something happened since the last Flush
@@ -184,7 +189,7 @@ class Group : private Core, private HostListener {
     LatencyWindow write_latency_;
     CatchUp catch_up_;
     Loading loading_;          // as the core was told last
-    std::string status_json_;  // both made once a batch at most, whoever asks how often
+    std::string status_json_;  // both made once a batch at most, however often they are asked for
     std::string members_json_;
 };
 

@@ -53,7 +53,7 @@ class Host {
     // There are new verdicts up to here.
     virtual void decided(Index upto) = 0;
 
-    // Somebody waits for this to be applied. What nobody waits for may wait for company.
+    // Somebody waits for this to be applied. What nobody waits for may be batched.
     virtual void wants([[maybe_unused]] Index upto) {}
     // `after`: the state that answers must have applied it. `asker`: equal for all that one user asks; where answers
     // take long, users take turns.

@@ -2,9 +2,11 @@
 noinst_LIBRARIES += src/group/libassent_group.a
 src_group_libassent_group_a_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS)
 group_sources = \
+	src/group/application_host.cc src/group/application_host.h \
+	src/group/application_session.h \
 	src/group/attached/attached.cc src/group/attached/attached.h \
 	src/group/attached/blame.h \
-	src/group/attached/application_session.cc src/group/attached/application_session.h \
+	src/group/attached/socket_session.cc src/group/attached/socket_session.h \
 	src/group/built_in_copies.cc src/group/built_in_copies.h \
 	src/group/built_in.cc src/group/built_in.h \
 	src/group/core.h \

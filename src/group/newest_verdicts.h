@@ -1,4 +1,4 @@
-// The newest verdicts of a group, kept once for all who want them: the application here and whoever watches. Older ones are
+// The newest verdicts of a group, kept once for all who want them: the application here and watchers. Older ones are
 // in the ledger (older_verdicts.h).
 #pragma once
 

@@ -20,7 +20,7 @@ constexpr int64_t kTimeoutUs = 25'000'000;
 constexpr int64_t kLongestSaveUs = 6 * 3600 * int64_t(1'000'000);
 constexpr int64_t kNothingNewUs = 30'000'000;
 constexpr size_t kMostDoublings = 8;
-constexpr int64_t kTakerGoneUs = 30'000'000;  // without a word: it has given it up
+constexpr int64_t kReceiverGoneUs = 30'000'000;  // without a word: it has given it up
 constexpr int64_t kMostRestUs = 200'000;
 constexpr int64_t kNoUseUs = 20'000'000;    // before another node is asked: the application here could not take it
 constexpr int64_t kSoonUs = 3'600'000'000;  // one that is needed again so soon came too late
@@ -31,7 +31,7 @@ void PeerSnapshots::on_forwarded(NodeId from, const pb::Forwarded& f) {
     if (!f.to_server().empty()) {
         pb::ClientFrame frame;
         if (frame.ParseFromString(f.to_server())) take(from, f, frame);
-    } else if (coming_ && coming_->from == from && coming_->key == f.key() && f.run() == run_.value) {
+    } else if (coming_ && coming_->from == from && coming_->key == f.key() && f.run() == incarnation_.value) {
         pb::ServerFrame frame;
         if (!frame.ParseFromString(f.to_client())) return;
         // It was started again, or had given this up: then it begins anew, with a later state.
@@ -45,67 +45,67 @@ void PeerSnapshots::on_forwarded(NodeId from, const pb::Forwarded& f) {
 // ---- to others
 
 void PeerSnapshots::take(NodeId from, const pb::Forwarded& f, const pb::ClientFrame& frame) {
-    auto found = takers_.find(from);
-    const bool known = found != takers_.end() && found->second.key == f.key() && found->second.run == f.run();
+    auto found = receivers_.find(from);
+    const bool known = found != receivers_.end() && found->second.key == f.key() && found->second.run == f.run();
     if (frame.has_request() && frame.request().has_snapshot_save() && !known) {
-        if (found != takers_.end()) forget(found);
-        found = takers_.try_emplace(from, *this, from, f.key(), f.run(), ++last_copy_, clock_.raw_us()).first;
+        if (found != receivers_.end()) forget(found);
+        found = receivers_.try_emplace(from, *this, from, f.key(), f.run(), ++last_copy_, clock_.raw_us()).first;
         return host_->save_snapshot({0, f.key(), kNever, &found->second});
     }
     if (!known) return;
-    Taker& taker = found->second;
-    taker.heard_us = clock_.raw_us();
+    Receiver& receiver = found->second;
+    receiver.heard_us = clock_.raw_us();
     if (frame.has_watch_stop()) return forget(found);
     if (frame.has_snapshot_taken()) {
         const uint64_t taken = frame.snapshot_taken().bytes();
-        while (!taker.kept.empty() && taker.kept.front().offset() < taken) taker.kept.pop_front();
-        host_->snapshots().from_peer(taker, frame);
+        while (!receiver.kept.empty() && receiver.kept.front().offset() < taken) receiver.kept.pop_front();
+        host_->snapshots().from_peer(receiver, frame);
     } else if (frame.has_request()) {  // it has waited for long
         pb::ServerFrame again;
         again.mutable_snapshot_taken();  // it may take long to begin
-        to_taker(taker, again);
-        for (const pb::SnapshotChunk& chunk : taker.kept) {
+        to_receiver(receiver, again);
+        for (const pb::SnapshotChunk& chunk : receiver.kept) {
             *again.mutable_snapshot_chunk() = chunk;
-            to_taker(taker, again);
+            to_receiver(receiver, again);
         }
-        if (!taker.end) return;
-        *again.mutable_reply() = *taker.end;
-        to_taker(taker, again);
+        if (!receiver.end) return;
+        *again.mutable_reply() = *receiver.end;
+        to_receiver(receiver, again);
     }
 }
 
-void PeerSnapshots::forget(std::map<NodeId, Taker>::iterator taker) {
-    host_->snapshots().peer_gone(taker->second);
-    takers_.erase(taker);
+void PeerSnapshots::forget(std::map<NodeId, Receiver>::iterator receiver) {
+    host_->snapshots().peer_gone(receiver->second);
+    receivers_.erase(receiver);
 }
 
-void PeerSnapshots::to_taker(const Taker& taker, const pb::ServerFrame& frame) {
+void PeerSnapshots::to_receiver(const Receiver& receiver, const pb::ServerFrame& frame) {
     pb::Forwarded f;
     f.set_group(group_);
-    f.set_key(taker.key);
-    f.set_run(taker.run);
-    f.set_copy(taker.copy);
-    f.set_digest(taker.digest);
-    f.set_epoch_digest(taker.epoch_digest);
+    f.set_key(receiver.key);
+    f.set_run(receiver.run);
+    f.set_copy(receiver.copy);
+    f.set_digest(receiver.digest);
+    f.set_epoch_digest(receiver.epoch_digest);
     if (frame.has_snapshot_taken()) f.set_at_work(host_->status().state != AppState::hung);
     frame.SerializeToString(f.mutable_to_client());
-    peers_.forward(taker.node, f.SerializeAsString());
+    peers_.forward(receiver.node, f.SerializeAsString());
 }
 
-void PeerSnapshots::saved(Taker& taker, const pb::Reply& reply) {
-    taker.end = reply;
+void PeerSnapshots::saved(Receiver& receiver, const pb::Reply& reply) {
+    receiver.end = reply;
     const Position end = core_.position_at(Index(reply.index())).value_or(Position());
-    taker.end->set_epoch(end.epoch.value);
-    taker.digest = end.digest;
-    taker.epoch_digest = core_.epoch_digest(end.epoch);
+    receiver.end->set_epoch(end.epoch.value);
+    receiver.digest = end.digest;
+    receiver.epoch_digest = core_.epoch_digest(end.epoch);
     pb::ServerFrame frame;
-    *frame.mutable_reply() = *taker.end;
-    to_taker(taker, frame);
+    *frame.mutable_reply() = *receiver.end;
+    to_receiver(receiver, frame);
 }
 
-void PeerSnapshots::Taker::send(const pb::ServerFrame& frame) {
+void PeerSnapshots::Receiver::send(const pb::ServerFrame& frame) {
     kept.push_back(frame.snapshot_chunk());
-    all.to_taker(*this, frame);
+    all.to_receiver(*this, frame);
 }
 
 // ---- from others
@@ -145,7 +145,7 @@ void PeerSnapshots::begin(int64_t now_us) {
     coming_.emplace(others[tries_++ % others.size()], ++last_key_, now_us);
     coming_->matched = core_.matched();
     ASSENT_NOTICE("group %s: the application gets its state from node %u", group_.c_str(), coming_->from.value);
-    host_->restore_snapshot({0, coming_->key, kNever, &giver_}, {Index(), 0, core_.cluster(), true});
+    host_->restore_snapshot({0, coming_->key, kNever, &sender_}, {Index(), 0, core_.cluster(), true});
 }
 
 void PeerSnapshots::ask(int64_t now_us) {
@@ -186,7 +186,7 @@ void PeerSnapshots::to_giver(const pb::ClientFrame& frame) {
     pb::Forwarded f;
     f.set_group(group_);
     f.set_key(coming_->key);
-    f.set_run(run_.value);
+    f.set_run(incarnation_.value);
     frame.SerializeToString(f.mutable_to_server());
     peers_.forward(coming_->from, f.SerializeAsString());
 }
@@ -215,7 +215,7 @@ void PeerSnapshots::take(const pb::SnapshotChunk& chunk) {
     pb::ClientFrame frame;
     *frame.mutable_snapshot_chunk() = chunk;
     frame.mutable_snapshot_chunk()->set_id(coming_->key);
-    host_->snapshots().from_peer(giver_, frame);
+    host_->snapshots().from_peer(sender_, frame);
 }
 
 // Not before the ledger here has all that is in it, as it was decided: a start refuses an application that is ahead of it. The master
@@ -231,7 +231,7 @@ void PeerSnapshots::install() {
         if (clock_.raw_us() - coming_->reached_us >= kTimeoutUs) fail("it has more writes than the master");
         return;
     }
-    host_->snapshots().all_sent(giver_, end.index);
+    host_->snapshots().all_sent(sender_, end.index);
 }
 
 // The master has another entry where the state ends, or a newer one before that: this ledger never gets so far (R16). What the entry's
@@ -253,7 +253,7 @@ void PeerSnapshots::fail(const std::string& why, int64_t pause_us) {
     to_giver(stop);
     coming_.reset();
     again_us_ = clock_.raw_us() + pause_us;
-    host_->snapshots().peer_gone(giver_);
+    host_->snapshots().peer_gone(sender_);
 }
 
 bool PeerSnapshots::gives_nothing(int64_t now_us) const {
@@ -265,9 +265,9 @@ bool PeerSnapshots::gives_nothing(int64_t now_us) const {
 }
 
 void PeerSnapshots::tick(int64_t now_us) {
-    for (auto it = takers_.begin(); it != takers_.end();) {
-        const auto taker = it++;
-        if (now_us - taker->second.heard_us >= kTakerGoneUs) forget(taker);
+    for (auto it = receivers_.begin(); it != receivers_.end();) {
+        const auto receiver = it++;
+        if (now_us - receiver->second.heard_us >= kReceiverGoneUs) forget(receiver);
     }
     if (coming_ && coming_->end.index) {
         install();

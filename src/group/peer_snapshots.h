@@ -1,7 +1,7 @@
 // Gets the application here the state of another node's, when what it lacks is in no ledger any more (R11), and gives others
 // the state of this one: the other node saves a snapshot, and this one restores it (SnapshotPeer).
 //
-// A broken connection loses nothing: whoever sends keeps what was not taken yet, and who waits for it asks again.
+// A broken connection loses nothing: the sender keeps what was not taken yet, and who waits for it asks again.
 #pragma once
 
 #include <deque>
@@ -25,8 +25,8 @@ struct SnapshotProgress {
 
 class PeerSnapshots {
   public:
-    PeerSnapshots(std::string group, Incarnation run, const Ports& ports, const Core& core)
-        : group_(std::move(group)), run_(run), peers_(ports.peers), clock_(ports.clock), core_(core) {}
+    PeerSnapshots(std::string group, Incarnation incarnation, const Ports& ports, const Core& core)
+        : group_(std::move(group)), incarnation_(incarnation), peers_(ports.peers), clock_(ports.clock), core_(core) {}
     // Before anything else.
     void serve(Host& host) { host_ = &host; }
 
@@ -43,9 +43,9 @@ class PeerSnapshots {
 
   private:
     // Another node that saves a snapshot here.
-    struct Taker final : SnapshotPeer {
-        Taker(PeerSnapshots& snapshots, NodeId peer, uint64_t its_key, uint64_t its_run, uint64_t number,
-              int64_t now_us)
+    struct Receiver final : SnapshotPeer {
+        Receiver(PeerSnapshots& snapshots, NodeId peer, uint64_t its_key, uint64_t its_run, uint64_t number,
+                 int64_t now_us)
             : all(snapshots), node(peer), key(its_key), run(its_run), copy(number), heard_us(now_us) {}
         void reply(const pb::Reply& reply) override { all.saved(*this, reply); }
         void send(const pb::ServerFrame& frame) override;
@@ -61,16 +61,16 @@ class PeerSnapshots {
         uint64_t epoch_digest = 0;
     };
     // Where the state comes from, towards the application here.
-    struct Giver final : SnapshotPeer {
-        explicit Giver(PeerSnapshots& snapshots) : all(snapshots) {}
+    struct Sender final : SnapshotPeer {
+        explicit Sender(PeerSnapshots& snapshots) : all(snapshots) {}
         void reply(const pb::Reply& reply) override { all.restored(reply); }
         void send(const pb::ServerFrame& frame) override { all.taken(frame); }
         PeerSnapshots& all;
     };
     // The state that comes here.
     struct Coming {
-        Coming(NodeId giver, uint64_t number, int64_t now_us)
-            : from(giver), key(number), begun_us(now_us), heard_us(now_us), asked_us(now_us), told_us(now_us) {}
+        Coming(NodeId sender, uint64_t number, int64_t now_us)
+            : from(sender), key(number), begun_us(now_us), heard_us(now_us), asked_us(now_us), told_us(now_us) {}
         NodeId from;
         uint64_t key = 0;
         uint64_t copy = 0;  // 0: nothing came yet
@@ -95,12 +95,12 @@ class PeerSnapshots {
     void take(NodeId from, const pb::Forwarded& forwarded, const pb::ClientFrame& frame);
     void take(const pb::ServerFrame& frame, const pb::Forwarded& from);
     void take(const pb::SnapshotChunk& chunk);
-    void saved(Taker& taker, const pb::Reply& reply);
+    void saved(Receiver& receiver, const pb::Reply& reply);
     void restored(const pb::Reply& reply);
     void taken(const pb::ServerFrame& frame);
-    void to_taker(const Taker& taker, const pb::ServerFrame& frame);
+    void to_receiver(const Receiver& receiver, const pb::ServerFrame& frame);
     void to_giver(const pb::ClientFrame& frame);
-    void forget(std::map<NodeId, Taker>::iterator taker);
+    void forget(std::map<NodeId, Receiver>::iterator receiver);
     void begin(int64_t now_us);
     void ask(int64_t now_us);
     void rest();
@@ -114,17 +114,17 @@ class PeerSnapshots {
     static constexpr int64_t kPauseUs = 1'000'000;
 
     const std::string group_;
-    const Incarnation run_;
+    const Incarnation incarnation_;
     ports::Peers& peers_;
     ports::Clock& clock_;
     const Core& core_;
     Host* host_ = nullptr;
     std::vector<NodeId> connected_;
-    std::map<NodeId, Taker> takers_;
-    Giver giver_{*this};
+    std::map<NodeId, Receiver> receivers_;
+    Sender sender_{*this};
     std::optional<Coming> coming_;
     uint64_t last_key_ = 0;
-    uint64_t last_copy_ = run_.value;
+    uint64_t last_copy_ = incarnation_.value;
     size_t tries_ = 0;
     size_t gave_nothing_ = 0;  // of them
     int64_t again_us_ = 0;

@@ -148,11 +148,9 @@ void Requests::ask_here(uint64_t key, Pending& p, Index after) {
     query(key, p, after);
 }
 
-// ---- to whoever is master
+// ---- to the master
 
 void Requests::route(uint64_t key, Pending& p) {
-    if (p.sent && p.request.has_move_master() && !p.request.move_master().node())  // twice may be back again
-        return finish(key, pb::UNKNOWN, "mastership may have moved: 'assentctl status' says who is master");
     const NodeId master = core_.is_master() ? options_.self : core_.master();
     if (master && had_enough(p, master)) return give_up_read(key);
     if (core_.is_master()) {
@@ -160,26 +158,39 @@ void Requests::route(uint64_t key, Pending& p) {
         to_core(key, p);
         return;
     }
-    if (p.origin.kind == Origin::Kind::peer) {
-        // Only the node that took the request from a client looks for the master.
-        pb::Forwarded f = answer_to(p.origin);
-        f.set_not_master(true);
-        // What may have been proposed here must not count as "nothing was done" there.
-        if (p.sent) reply_to(p.request, pb::UNKNOWN, "").SerializeToString(f.mutable_reply());
-        ports_.peers.forward(NodeId(static_cast<uint32_t>(p.origin.id)), f.SerializeAsString());
-        drop(table_.find(key));
-        return;
-    }
+    // Only the node that took the request from a client looks for the master.
+    if (p.origin.kind == Origin::Kind::peer) return deny_mastership(key, false);
     if (master && master != options_.self && to_peer(key, p, master)) return note_master(p, master);
-    if (core_.availability().refuses && !p.sent) return refuse(key);
-    // Its client may reach another node, and asks there under the same id.
-    if (core_.availability().refuses && p.request.has_write() && !p.index)
-        return finish(key, pb::UNKNOWN,
-                      "the write may or may not be confirmed later: this node has lost the others; " +
-                          in_words(core_.availability().reason));
-    if (p.request.fail_fast() && !master && !p.sent)
+    if (core_.availability().refuses && !may_have_moved(p)) return refuse(key);
+    if (p.request.fail_fast() && !master && !may_have_moved(p))
         return finish(key, pb::NO_MASTER, refusal(p.request) + "no master is known now");
     park(key, p);
+}
+
+// To the node that forwarded it. What may have been proposed here must not count as "nothing was done" there.
+void Requests::deny_mastership(uint64_t key, bool may_be_proposed) {
+    const auto it = table_.find(key);
+    const Pending& p = it->second;
+    pb::Forwarded f = answer_to(p.origin);
+    f.set_not_master(true);
+    if (may_be_proposed) reply_to(p.request, pb::UNKNOWN, "").SerializeToString(f.mutable_reply());
+    ports_.peers.forward(NodeId(static_cast<uint32_t>(p.origin.id)), f.SerializeAsString());
+    drop(it);
+}
+
+// It was sent on, and no answer will come.
+void Requests::interrupted(uint64_t key, Pending& p) {
+    if (p.index && !p.request.has_read()) return ask_another(key, p);    // it is confirmed: only its result is missing
+    if (p.request.has_move_master() && !p.request.move_master().node())  // twice may be back again
+        return finish(key, pb::UNKNOWN, "mastership may have moved: 'assentctl status' says who is master");
+    if (!p.request.has_write()) return park(key, p);
+    if (p.origin.kind == Origin::Kind::peer) return deny_mastership(key, true);
+    const Origin client = p.origin;
+    const pb::Reply reply =
+        reply_to(p.request, pb::UNKNOWN,
+                 "the write may or may not be confirmed later: its master was lost before it answered");
+    drop(table_.find(key));
+    deliver(client, reply);
 }
 
 // Nobody could do it now, nor soon.
@@ -238,7 +249,7 @@ bool Requests::to_peer(uint64_t key, Pending& p, NodeId node) {
     pb::Forwarded f;
     f.set_group(options_.group);
     f.set_key(key);
-    f.set_run(options_.run.value);
+    f.set_run(options_.incarnation.value);
     if (p.request.has_read()) f.set_asker(asker_of(p.origin));
     request.SerializeToString(f.mutable_request());
     request.set_deadline_ms(deadline_ms);
@@ -251,7 +262,7 @@ bool Requests::to_peer(uint64_t key, Pending& p, NodeId node) {
 
 void Requests::on_forwarded(NodeId from, const pb::Forwarded& f) {
     if (f.request().empty()) {
-        if (f.run() != options_.run.value) return;  // asked by this node before it was started again
+        if (f.run() != options_.incarnation.value) return;  // asked by this node before it was started again
         on_peer_reply(from, f);
         // The same node again only with the next tick: it may not know for a while that it is the master.
         if (f.not_master() && core_.master() != from) on_surroundings();
@@ -270,38 +281,17 @@ void Requests::on_peer_reply(NodeId from, const pb::Forwarded& f) {
     Pending& p = it->second;
     pb::Reply reply;
     bool readable = reply.ParseFromString(f.reply());
-    if (f.not_master() || !readable) {
-        p.sent = p.sent || !f.reply().empty();
-        park(key, p);
-        return;
-    }
+    if (f.reply().empty() && !p.asked) return park(key, p);  // it is not master, and did nothing
+    if (f.not_master() || !readable) return interrupted(key, p);
     if (!speaks_of(reply, p.request)) return;
     if (reply.no_result()) {
         p.index = Index(reply.index());
         if (reply.epoch()) p.epoch = Epoch(reply.epoch());
-        if (!ask_another(key, p)) result_lost(key, p);
-        return;
+        return ask_another(key, p);
     }
-    // It is confirmed: whoever has no time to tell the result does not change that.
-    const bool later = reply.code() == pb::BUSY && !p.asked;
-    if (p.index && reply.code() != pb::DONE && !later && !p.request.has_read()) {
-        if (!ask_another(key, p)) result_lost(key, p);
-        return;
-    }
+    // It is confirmed: a node that has no time to tell the result does not change that.
+    if (p.asked && reply.code() != pb::DONE) return ask_another(key, p);
     if (p.asked) reply.set_epoch(p.epoch.value);
-    if (reply.forgotten() && p.sent) return forgotten(key, p);
-    if (reply.code() == pb::BUSY && p.sent && p.request.has_write()) {
-        park(key, p);
-        return;
-    }
-    const bool nothing_done = reply.code() == pb::NO_MAJORITY || reply.code() == pb::NO_MASTER ||
-                              reply.code() == pb::TIMED_OUT || reply.code() == pb::BAD_REQUEST ||
-                              reply.code() == pb::OTHER_ERROR;
-    if (nothing_done && p.sent && p.request.has_write()) {
-        // True of this attempt, but an earlier one may have reached another master.
-        reply.set_code(pb::UNKNOWN);
-        reply.set_reason("the write may or may not be confirmed later: " + reply.reason());
-    }
     reply.set_id(p.request.id());
     if (reply.code() == pb::UNKNOWN) ++counters_.unknown;
     Origin origin = p.origin;
@@ -346,41 +336,21 @@ void Requests::on_answer(const Answer& a) {
                    "the whole ledger in time; see 'assentctl status'");
             return;
         case AnswerKind::busy:
+            finish(key, pb::BUSY,
+                   refusal(p.request) + (a.why ? in_words(a.why) : "too many writes are undecided") + "; try again");
+            return;
         case AnswerKind::no_connections:
-            if (p.sent && p.expired) {
-                give_up(key, false);
-            } else if (p.sent) {
-                park(key, p);
-            } else if (a.kind == AnswerKind::busy) {
-                finish(key, pb::BUSY,
-                       refusal(p.request) + (a.why ? in_words(a.why) : "too many writes are undecided") +
-                           "; try again");
-            } else {
-                finish(key, pb::NO_MAJORITY,
-                       "the write is larger than corosync carries in one message, and the connections of "
-                       "the master reach no majority; see 'links' in 'assentctl -o json status'");
-            }
+            finish(key, pb::NO_MAJORITY,
+                   "the write is larger than corosync carries in one message, and the connections of "
+                   "the master reach no majority; see 'links' in 'assentctl -o json status'");
             return;
-        case AnswerKind::no_majority:
-            if (p.expired) {
-                give_up(key, !p.sent);
-            } else if (p.sent) {
-                park(key, p);
-            } else {
-                refuse(key);
-            }
-            return;
-        case AnswerKind::unknown:
-            if (p.expired || p.request.has_outcome()) {
-                give_up(key, false);
-            } else {
-                p.sent = true;
-                park(key, p);  // withdrawn here: the next master may have it, and is asked under the same sequence
-            }
+        case AnswerKind::no_majority: p.expired ? give_up(key, true) : refuse(key); return;
+        case AnswerKind::unknown:  // withdrawn here: the next master may have it
+            p.expired || p.request.has_outcome() ? give_up(key, false) : interrupted(key, p);
             return;
         case AnswerKind::not_master:
             if (p.expired) {
-                give_up(key, !p.sent);
+                give_up(key, true);
             } else {
                 park(key, p);
                 if (core_.master() && !core_.is_master()) route(key, p);
@@ -406,25 +376,27 @@ void Requests::confirmed(uint64_t key, Pending& p, Index index, Epoch epoch) {
 }
 
 // An application remembers its newest results alone, and may have lost those from before its start. One on another node may
-// have this one: whoever took the request from the client asks each node once.
-bool Requests::ask_another(uint64_t key, Pending& p) {
-    if (p.origin.kind != Origin::Kind::client) return false;
-    std::vector<NodeId> members = core_.members();
+// have this one: the node that took the request from the client asks each node once.
+void Requests::ask_another(uint64_t key, Pending& p) {
+    std::vector<NodeId> members;
+    if (p.origin.kind == Origin::Kind::client) members = core_.members();
     std::sort(members.begin(), members.end());
     for (NodeId node : members) {
         if (node <= p.asked) continue;
         p.asked = node;
         if (node == options_.self) {
             (void)share_time(p, p.deadline_us - ports_.clock.raw_us());
-            confirmed(key, p, p.index, p.epoch);
-            return true;
+            return confirmed(key, p, p.index, p.epoch);
         }
-        if (to_peer(key, p, node)) return true;
+        if (to_peer(key, p, node)) return;
     }
-    return false;
+    p.no_result = true;
+    if (p.request.has_outcome()) return finish(key, pb::DONE, "confirmed; its result is not remembered any more");
+    finish(key, pb::UNKNOWN,
+           concat("the write was confirmed at index ", p.index, " before, but its result is not remembered any more"));
 }
 
-// Whoever has the question now must not take the time of those after it.
+// The node that has the question now must not take the time of those after it.
 int64_t Requests::share_time(Pending& p, int64_t left_us) const {
     const std::vector<NodeId>& members = core_.members();
     const auto to_come = std::count_if(members.begin(), members.end(), [&p](NodeId n) { return n >= p.asked; });
@@ -433,25 +405,10 @@ int64_t Requests::share_time(Pending& p, int64_t left_us) const {
     return left_us;
 }
 
-void Requests::result_lost(uint64_t key, Pending& p) {
-    p.no_result = true;
-    if (p.request.has_outcome()) {
-        finish(key, pb::DONE, "confirmed; its result is not remembered any more");
-    } else {
-        finish(key, pb::UNKNOWN,
-               concat("the write was confirmed at index ", p.index,
-                      " before, but its result is not remembered any more"));
-    }
-}
-
 // No master will ever take a write of this client again, or can tell what became of one.
 void Requests::forgotten(uint64_t key, Pending& p) {
-    if (p.index) {  // but this one is known to be confirmed
-        if (!ask_another(key, p)) result_lost(key, p);
-        return;
-    }
     p.forgotten = true;
-    if (p.request.has_outcome() || p.sent) {
+    if (p.request.has_outcome()) {
         finish(key, pb::UNKNOWN, "the outcome is not known: the write is older than what is remembered");
     } else {
         finish(key, pb::BUSY, "the client id was not used for long, and is forgotten; write under a fresh one");
@@ -489,8 +446,8 @@ void Requests::on_application(uint64_t key, const Result<std::string>& answer, I
         finish(key, answer ? pb::DONE : pb::BAD_REQUEST, answer ? "" : answer.error(), answer ? *answer : "");
     } else if (answer) {
         finish(key, pb::DONE, "", *answer);
-    } else if (!ask_another(key, p)) {
-        result_lost(key, p);
+    } else {
+        ask_another(key, p);
     }
 }
 
@@ -501,7 +458,7 @@ pb::Forwarded Requests::answer_to(const Origin& peer) const {
     pb::Forwarded f;
     f.set_group(options_.group);
     f.set_key(peer.request);
-    f.set_run(peer.run.value);
+    f.set_run(peer.incarnation.value);
     return f;
 }
 
@@ -559,7 +516,7 @@ void Requests::expire(uint64_t key, Pending& p) {
             core_.post(event::Forget{Token(key)});
             return;
         case Where::nowhere:
-        case Where::after: give_up(key, !p.sent); return;
+        case Where::after: give_up(key, !may_have_moved(p)); return;
         case Where::application: host_.forget(Token(key)); [[fallthrough]];
         case Where::peer:
         case Where::applying: give_up(key, false); return;
@@ -606,21 +563,29 @@ void Requests::give_up(uint64_t key, bool surely_not_done) {
     }
 }
 
-void Requests::on_surroundings() {
-    std::vector<uint64_t> parked = std::exchange(parked_, {});
-    for (uint64_t key : parked) {
-        auto it = table_.find(key);
-        if (it != table_.end() && it->second.where == Where::nowhere) route(key, it->second);
+// In the order in which they came, as the core has them too. An answer may close a session, and so end others of them.
+template <typename Fn> void Requests::each_of(std::vector<uint64_t> keys, const Fn& fn) {
+    std::sort(keys.begin(), keys.end());
+    for (uint64_t key : keys) {
+        if (const auto it = table_.find(key); it != table_.end()) fn(key, it->second);
     }
 }
 
+void Requests::on_surroundings() {
+    each_of(std::exchange(parked_, {}), [this](uint64_t key, Pending& p) {
+        if (p.where == Where::nowhere) route(key, p);
+    });
+}
+
 void Requests::ask_again(NodeId node) {
-    for (auto& [key, p] : table_) {
-        if (p.where != Where::peer || p.peer != node) continue;
-        p.sent = true;
-        if (p.asked) p.asked = NodeId(p.asked.value - 1);  // it has not answered yet
-        park(key, p);
+    std::vector<uint64_t> keys;
+    for (const auto& [key, p] : table_) {
+        if (p.where == Where::peer && p.peer == node) keys.push_back(key);
     }
+    each_of(std::move(keys), [this](uint64_t key, Pending& p) {
+        if (p.asked) p.asked = NodeId(p.asked.value - 1);  // it has not answered yet
+        interrupted(key, p);
+    });
     on_surroundings();
 }
 
@@ -629,7 +594,7 @@ void Requests::on_session_closed(uint64_t session) {
     for (auto it = table_.begin(), next = it; it != table_.end(); it = next) {
         next = std::next(it);
         const Pending& p = it->second;
-        const bool may_go = p.request.has_read() ? p.where != Where::core : p.where == Where::nowhere && !p.sent;
+        const bool may_go = p.request.has_read() ? p.where != Where::core : p.where == Where::nowhere;
         if (p.origin.kind != Origin::Kind::client || p.origin.id != session || !may_go) continue;
         if (p.where == Where::application) host_.forget(Token(it->first));
         drop(it);
@@ -663,34 +628,21 @@ void Requests::tick() {
     on_surroundings();
     std::vector<uint64_t> over;
     std::vector<uint64_t> unanswered;
-    NodeId master = core_.master();
+    const NodeId master = core_.master();
     const bool elsewhere = master && master != options_.self && !core_.application_healthy();
-    for (auto& [key, p] : table_) {
+    for (const auto& [key, p] : table_) {
+        const bool overdue = p.asked ? now_us >= p.question_until_us : p.where == Where::peer && p.peer != master;
         if (now_us >= p.deadline_us) {
             over.push_back(key);
-        } else if (p.asked && p.where != Where::nowhere && p.where != Where::core && now_us >= p.question_until_us) {
+        } else if (overdue || (elsewhere && better_asked_elsewhere(p))) {
             unanswered.push_back(key);
-        } else if (p.where == Where::peer && p.peer != master && !p.asked) {
-            p.sent = true;
-            park(key, p);  // another master by now: ask that one, under the same sequence
-        } else if (elsewhere && better_asked_elsewhere(p)) {
-            if (p.where == Where::application) host_.forget(Token(key));
-            p.sent = true;
-            park(key, p);
         }
     }
-    for (uint64_t key : unanswered) {
-        const auto it = table_.find(key);
-        if (it == table_.end()) continue;  // its session was closed over the answer before
-        Pending& p = it->second;
+    each_of(std::move(unanswered), [this](uint64_t key, Pending& p) {
         if (p.where == Where::application) host_.forget(Token(key));
-        if (!ask_another(key, p)) result_lost(key, p);
-    }
-    std::sort(over.begin(), over.end());  // as the core has them: each is found at once
-    for (uint64_t key : over) {
-        auto it = table_.find(key);
-        if (it != table_.end()) expire(key, it->second);
-    }
+        interrupted(key, p);
+    });
+    each_of(std::move(over), [this](uint64_t key, Pending& p) { expire(key, p); });
     // Reads that wait for an index far away leave their place behind when they end.
     if (by_index_.size() > 2 * table_.size() + kMostLeftBehind) {
         std::erase_if(by_index_, [this](const auto& item) { return !table_.contains(item.second); });

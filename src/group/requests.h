@@ -1,6 +1,6 @@
-// Clients' requests to one group, from the moment they come until they are answered: which node serves them, what is tried
-// again, and what a client is told when its time is over. A write is sent again under the same client and sequence, so it
-// takes effect once at most (R10).
+// Clients' requests to one group, from the moment they come until they are answered: which node serves them, and what a client is told
+// when its time is over. A write waits here only until it is sent on. If its answer cannot come after that, the client hears
+// "unknown" at once and sends it again under the same id (R10), as libassent does. Reads and questions are asked again from here.
 #pragma once
 
 #include <map>
@@ -21,21 +21,21 @@ struct Origin {
     enum class Kind : uint8_t { client, peer } kind = Kind::client;
     uint64_t id = 0;  // the client's session, or the node that forwarded
     uint64_t request = 0;
-    Incarnation run{};   // of the node that forwarded: a later one counts its requests from 1 again
-    uint64_t asker = 0;  // likewise: a hash of the user's name there
+    Incarnation incarnation{};  // of the node that forwarded: a later one counts its requests from 1 again
+    uint64_t asker = 0;         // likewise: a hash of the user's name there
 };
 
 struct RequestCounters {
     uint64_t reads_master = 0;
     uint64_t reads_forwarded = 0;
     uint64_t reads_local = 0;
-    uint64_t unknown = 0;
+    uint64_t unknown = 0;  // without writes that were handed back to be sent again
 };
 
 struct RequestOptions {
     NodeId self;
     Incarnation
-        run;  // another one at each start, or late answers to an earlier run would be taken for those to this one
+        incarnation;  // another one at each start, or late answers to an earlier run would be taken for those to this one
     std::string group;
     int64_t timeout_us = 5'000'000;  // of requests that name none
 };
@@ -87,7 +87,6 @@ class Requests {
         NodeId peer;
         Index index;
         Epoch epoch;
-        bool sent = false;       // an earlier attempt may have been proposed
         unsigned masters = 0;    // that were given it
         NodeId tried;            // the last of them
         bool expired = false;    // Forget is on its way
@@ -98,6 +97,7 @@ class Requests {
     };
     using Table = std::unordered_map<uint64_t, Pending>;
 
+    template <typename Fn> void each_of(std::vector<uint64_t> keys, const Fn& fn);
     std::string malformed(const pb::Request& request) const;
     void query(uint64_t key, const Pending& p, Index after);
     bool refuse_at_once(const Origin& origin, const pb::Request& request);
@@ -107,19 +107,21 @@ class Requests {
     void to_core(uint64_t key, Pending& p);
     bool to_peer(uint64_t key, Pending& p, NodeId node);
     void park(uint64_t key, Pending& p);
+    void interrupted(uint64_t key, Pending& p);
+    void deny_mastership(uint64_t key, bool may_be_proposed);
+    static bool may_have_moved(const Pending& p) { return p.request.has_move_master() && p.masters > 0; }
     void refuse(uint64_t key);
     static std::string refusal(const pb::Request& request);  // how it begins
     bool better_asked_elsewhere(const Pending& p) const;
     void local_read(uint64_t key, Pending& p);
     void ask_here(uint64_t key, Pending& p, Index after);
     void confirmed(uint64_t key, Pending& p, Index index, Epoch epoch);
-    bool ask_another(uint64_t key, Pending& p);
+    void ask_another(uint64_t key, Pending& p);
     int64_t share_time(Pending& p, int64_t left_us) const;
     static bool had_enough(const Pending& p, NodeId master);
     static void note_master(Pending& p, NodeId master);
     uint64_t asker_of(const Origin& origin);
     void give_up_read(uint64_t key);
-    void result_lost(uint64_t key, Pending& p);
     void forgotten(uint64_t key, Pending& p);
     void drop(Table::iterator it);
     void finish(uint64_t key, pb::Code code, const std::string& reason, const std::string& result = std::string());

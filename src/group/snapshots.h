@@ -1,4 +1,4 @@
-// A snapshot on its way between a client and the application here: passed on as it comes, and nothing is kept of it. One at a
+// A snapshot transfer between a client and the application here: passed on as it comes, and nothing is kept of it. One at a
 // time. The application's side speaks doc/application-protocol.md, whether it is attached or built in.
 #pragma once
 
@@ -58,7 +58,7 @@ class Snapshots {
     // ---- the client's wishes; none is busy()
     void save(const Client& client);
     void restore(const Client& client, const Restore& restore);
-    // Of one that waits(). The ledger hears at once what it is to keep, and whoever releases it later asks needless().
+    // Of one that waits(). The ledger hears at once what it is to keep, and anyone who releases it later asks needless().
     void begin_load(ports::Ledger& ledger, Index durable);
     void refuse(const Client& client, pb::Code code, const std::string& reason);
     // False: another one is under way, and the client was told so.

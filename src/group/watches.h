@@ -20,7 +20,7 @@ namespace assent {
 struct WatchOptions {
     std::function<uint64_t(uint64_t)> one_way;  // see GroupOptions
     size_t most = 1024;
-    size_t kept = 64;           // of these, for whoever is trusted
+    size_t kept = 64;           // of these, for trusted users
     size_t most_of_user = 512;  // who is not
     size_t most_of_session = 64;
     uint64_t window_bytes = 1 << 20;  // on their way without WatchTaken, if the client does not say how many

@@ -85,7 +85,8 @@ class Walker {
                 const Position last{Epoch(h.epoch), Index(h.index)};
                 if (!begun_) outline.accepted_index = *accepted_index;
                 if (!outline.last.index) outline.last = last;
-                require(outline.last == last && outline.accepted_index == *accepted_index, "index, epoch or mark");
+                require(outline.last == last && outline.accepted_index == *accepted_index,
+                        "index, epoch or accepted index");
                 break;
             }
             case RecordKind::entry: {
@@ -158,8 +159,8 @@ CompactionPointPtr read_compaction_point(const std::string& dir, const Segment& 
     if (compaction_point && (*compaction_point)->at != found.outline.compaction_point)
         compaction_point = Result<CompactionPointPtr>(Error{"it stands for something else"});
     if (compaction_point) return *compaction_point;
-    throw Failure("the base at offset " + std::to_string(found.compaction_point.offset) + " of " + segment.path +
-                  " cannot be used: " + compaction_point.error() + "." + advice(dir));
+    throw Failure("the compaction point at offset " + std::to_string(found.compaction_point.offset) + " of " +
+                  segment.path + " cannot be used: " + compaction_point.error() + "." + advice(dir));
 }
 
 std::string both_ballots(const std::string& dir) {

@@ -38,7 +38,7 @@ void Client::received(pb::ServerFrame&& frame) {
 }
 
 void Client::lost() {
-    // There is no such group, or no right to it; or whoever asks wants to know at once that there is no daemon. One that is silent may
+    // There is no such group, or no right to it; or the caller wants to know at once that there is no daemon. One that is silent may
     // be starting.
     const bool first = requests.connects() == 0 && session.code() != pb::TIMED_OUT;
     // While a daemon starts, its socket is not open to all whom corosync.conf gives a right.

@@ -37,7 +37,7 @@ class Client {
     // Waits for the reply.
     pb::Reply call(pb::Request request, Time deadline);
 
-    // For whoever wants to know.
+    // For a client that wants to know.
     std::function<void(bool up)> on_changed;  // the session came up, or is down, for the reason it has
     std::function<void()> on_writable;        // as of Requests
     // What is neither a reply nor of a watch. Without this it ends the session.

@@ -126,15 +126,11 @@ void ClientRequests::send(uint64_t id, Pending& p, Time now) {
     // The daemon knows best what became of it: its word shall come before our own time is over.
     const auto travel = std::min(kAnswerTravel, left / 4);
     p.request.set_deadline_ms(uint64_t(std::max<int64_t>((left - travel).count(), 1)));
-    p.request.set_fail_fast(rules_.fail_fast);
+    p.request.set_fail_fast(rules_.fail_fast && !p.maybe_done);  // its outcome is waited for
     pb::ClientFrame frame;
     frame.mutable_request()->Swap(&p.request);
     session_.push(frame);
     frame.mutable_request()->Swap(&p.request);
-    if (p.repeat == Repeat::no && p.request.has_write()) {  // the data is not needed again
-        bytes_ -= bytes_of(p.request);
-        std::string().swap(*p.request.mutable_write()->mutable_data());
-    }
     p.on_session = true;
     p.leaves_at = session_.out().pushed();
     if (p.retry != kNever) times_.erase({p.retry, id});
@@ -226,11 +222,12 @@ void ClientRequests::on_reply(pb::Reply&& reply, Time now) {
     p.on_session = false;
     if (p.era) p.era->used = now;
     const bool undecided = p.request.has_write() && reply.code() == pb::UNKNOWN && reply.index() == 0;
-    p.maybe_done = p.maybe_done || undecided;
+    const bool first_time = undecided && !std::exchange(p.maybe_done, true);
     if (reply.forgotten() && reply.code() == pb::BUSY && p.era && !p.maybe_done) rename(p);
     if (is_worth_repeating(p, reply, now)) {
         p.code = reply.code();
         p.reason = reply.reason();
+        if (first_time) return to_send_.push_back(it->first);  // the daemon holds it until there is a master again
         again(it->first, p, now);
         return go_elsewhere(reply, now);
     }
@@ -281,9 +278,9 @@ void ClientRequests::go_elsewhere(const pb::Reply& reply, Time now) {
 }
 
 bool ClientRequests::is_worth_repeating(const Pending& p, const pb::Reply& reply, Time now) {
-    if (p.repeat == Repeat::no) return false;
     if (reply.forgotten() && p.maybe_done) return false;  // no master will ever tell
     if (p.request.has_write() && reply.code() == pb::UNKNOWN) return reply.index() == 0;
+    if (p.repeat == Repeat::no) return false;
     // All its time is over, or it may be what ends the masters' applications: the daemon has tried several.
     if (p.request.has_read() && reply.code() == pb::TIMED_OUT) return false;
     const bool tells = (rules_.eager && reply.code() == pb::NO_MAJORITY) || (rules_.fail_fast && cannot(reply.code()));

@@ -25,7 +25,7 @@ class ClientRequests {
     struct Rules {
         uint32_t outstanding = UINT32_MAX;
         size_t bytes = SIZE_MAX;
-        // Whoever asks wants to know at once that there is no majority, or no daemon; else that is waited out to the deadline.
+        // The caller wants to know at once that there is no majority, or no daemon; else that is waited out to the deadline.
         bool eager = false;
         bool fail_fast = false;  // likewise, nor is an election waited for
     };
@@ -38,10 +38,10 @@ class ClientRequests {
     // to be told.
     bool admit(const pb::Request& request, bool waited_for = false);
     // Takes a request: `what` and its fields are set, and the group if it is not the session's; of a write whose id the caller has
-    // chosen, client, sequence and first_unanswered too. Returns its id. Repeat::no: the first answer counts, whatever it
-    // says, and the end of the session.
+    // chosen, client, sequence and first_unanswered too. Returns its id. Repeat::no: a refusal ends it, and so does the end
+    // of the session; only a write whose outcome the daemon does not know is sent again.
     uint64_t submit(pb::Request&& request, Time deadline, Done done, Repeat repeat = Repeat::yes);
-    // Called where a request is over: whoever waits for room looks again.
+    // Called where a request is over: a client that waits for room looks again.
     std::function<void()> on_over;
     // Sends what can be sent now.
     void fill(Time now);

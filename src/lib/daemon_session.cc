@@ -151,7 +151,7 @@ bool DaemonSession::begin_socket(Fd socket) {
     socket_ = std::move(socket);
     in_ = net::FrameReader(kMaxFrame);
     out_ = net::OutQueue(kMaxQueued);
-    transport_ = std::make_unique<net::PlainSocket>(socket_.get());
+    channel_ = std::make_unique<net::PlainSocket>(socket_.get());
     paused_ = blocked_ = false;
     watched_ = EPOLLIN | EPOLLOUT;
     if (socket_ && reactor_.add(socket_.get(), watched_, *this)) return true;
@@ -198,7 +198,7 @@ bool DaemonSession::begin_tls() {
     }
     if (untried_keys_ == 0 || untried_keys_ > keys->size()) untried_keys_ = keys->size();
     try {
-        transport_ = std::make_unique<net::Tls>(socket_.get(), (*keys)[keys->size() - untried_keys_--]);
+        channel_ = std::make_unique<net::Tls>(socket_.get(), (*keys)[keys->size() - untried_keys_--]);
     } catch (const Failure& failure) {
         fail(pb::OTHER_ERROR, failure.what());
         return false;
@@ -206,7 +206,7 @@ bool DaemonSession::begin_tls() {
     return true;
 }
 
-// Whoever is refused in the middle of a handshake is not told why.
+// A client that is refused in the middle of a handshake is not told why.
 std::string DaemonSession::lost(const std::string& why) const {
     std::string text = "the connection to the daemon is lost: " + why;
     if (state_ != State::greeting || is_path(where())) return text;
@@ -236,11 +236,11 @@ void DaemonSession::push(const pb::ClientFrame& frame) {
 
 void DaemonSession::flush() {
     if (!socket_ || failed_ || state_ < State::greeting) return;
-    const net::OutQueue::Output output = out_.write_to(*transport_, kPass);
-    const bool flushed = output != net::OutQueue::Output::failed && transport_->flush();
+    const net::OutQueue::Output output = out_.write_to(*channel_, kPass);
+    const bool flushed = output != net::OutQueue::Output::failed && channel_->flush();
     blocked_ = !flushed || output == net::OutQueue::Output::more;
     if (output == net::OutQueue::Output::failed || (!flushed && errno != EAGAIN)) {
-        const std::string why = transport_->trouble().empty() ? std::strerror(errno) : transport_->trouble();
+        const std::string why = channel_->trouble().empty() ? std::strerror(errno) : channel_->trouble();
         // The daemon may have said why it closed: that comes first, with the socket's next event.
         if (errno != EPIPE && errno != ECONNRESET) fail(pb::NOT_REACHABLE, lost(why));
     }
@@ -249,7 +249,7 @@ void DaemonSession::flush() {
 
 void DaemonSession::watch() {
     const uint32_t wanted =
-        (paused_ ? 0u : uint32_t(EPOLLIN)) | (blocked_ && !transport_->waits_for_input() ? uint32_t(EPOLLOUT) : 0u);
+        (paused_ ? 0u : uint32_t(EPOLLIN)) | (blocked_ && !channel_->waits_for_input() ? uint32_t(EPOLLOUT) : 0u);
     if (wanted == watched_) return;
     watched_ = wanted;
     reactor_.modify(socket_.get(), watched_, *this);
@@ -291,16 +291,16 @@ void DaemonSession::ready(uint32_t events) {
 }
 
 void DaemonSession::receive() {
-    const bool waited = transport_->waits_for_input();
-    do take(in_.read_from(*transport_, kPass));
-    while (!failed_ && state_ != State::idle && transport_->has_input());  // no event tells of that
+    const bool waited = channel_->waits_for_input();
+    do take(in_.read_from(*channel_, kPass));
+    while (!failed_ && state_ != State::idle && channel_->has_input());  // no event tells of that
     if (waited && !failed_ && state_ != State::idle) flush();
 }
 
 void DaemonSession::take(net::FrameReader::Input input) {
     std::string why = "it closed the connection";
     if (input == net::FrameReader::Input::failed)
-        why = transport_->trouble().empty() ? std::strerror(errno) : transport_->trouble();
+        why = channel_->trouble().empty() ? std::strerror(errno) : channel_->trouble();
     std::string_view bytes;
     while (!failed_ && state_ != State::idle && in_.next(bytes)) {
         pb::ServerFrame frame;

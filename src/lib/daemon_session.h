@@ -13,7 +13,7 @@
 #include "lib/reactor.h"
 #include "net/resolver.h"
 #include "net/frames.h"
-#include "net/transport.h"
+#include "net/channel.h"
 #include "proto/client.pb.h"
 
 namespace assent::lib {
@@ -101,7 +101,7 @@ class DaemonSession : public Reactor::Source {
     State state_ = State::idle;
     std::string key_;
     Fd socket_;
-    std::unique_ptr<net::Transport> transport_;
+    std::unique_ptr<net::Channel> channel_;
     bool blocked_ = false;  // the socket takes no more for now
     net::FrameReader in_;
     net::OutQueue out_;

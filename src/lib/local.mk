@@ -31,7 +31,7 @@ src_lib_libassent_la_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS) $(GNUTLS_CFLAG
 src_lib_libassent_la_CXXFLAGS = $(hidden_cxxflags)
 src_lib_libassent_la_LDFLAGS = $(AM_LDFLAGS) -version-info 3:0:2 \
 	-Wl,--version-script=$(top_srcdir)/src/lib/libassent.versions -Wl,-z,nodelete
-src_lib_libassent_la_LIBADD = src/lib/libassent_client.la src/net/libassent_transport.la proto/libclient.la $(PROTOBUF_LIBS) $(GNUTLS_LIBS)
+src_lib_libassent_la_LIBADD = src/lib/libassent_client.la src/net/libassent_channel.la proto/libclient.la $(PROTOBUF_LIBS) $(GNUTLS_LIBS)
 libassent_sources = \
 	src/base/event_fd.cc src/base/event_fd.h \
 	src/lib/assent.cc \

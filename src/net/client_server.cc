@@ -282,7 +282,7 @@ void ClientServer::close_if(const std::function<bool(const SessionInfo&)>& over,
 }
 
 void ClientServer::refuse(Session& session, pb::Code code, const std::string& reason) {
-    // Whoever is told why needs no line in the log, and could fill it.
+    // A client that is told why needs no line in the log, and could fill it.
     ASSENT_DEBUG("session with %s (%s) is closed: %s", session.info.program.c_str(), session.info.from.c_str(),
                  reason.c_str());
     if (session.application) {

@@ -95,7 +95,7 @@ class ClientServer {
     // Over TCP at these addresses as well, and at no others any more (port 0: the kernel chooses). Empty, or why one cannot
     // be had: then the others work, and it may be tried again.
     std::string listen(const std::vector<Address>& addresses);
-    // From now on whoever comes over TCP needs a key of this file; empty: nobody does. Throws Failure without TLS 1.3.
+    // From now on a client that comes over TCP needs a key of this file; empty: nobody does. Throws Failure without TLS 1.3.
     void ask_for_keys(const std::string& path);
     // What is wrong with that file; empty: nothing.
     std::string keys_trouble() const { return keys_ ? keys_->trouble() : ""; }

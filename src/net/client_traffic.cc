@@ -201,7 +201,7 @@ bool ClientServer::send(SessionId id, uint64_t request, const std::shared_ptr<co
 template <typename Body>
 bool ClientServer::queue(Session& session, std::string_view head, Body&& body, bool waited_for) {
     if (!session.stream->push(head, std::forward<Body>(body))) {
-        // Not at once: whoever sends has not counted on its end.
+        // Not at once: the sender has not counted on its end.
         later([this, id = session.info.id] { close(id, pb::BUSY, "it does not take what it is sent"); });
         return false;
     }
@@ -278,7 +278,7 @@ void ClientServer::flush(SessionId id) {
     if (it != sessions_.end()) hold_back(*it->second);
 }
 
-// A thousand watchers take as many calls of the kernel, and would take all there is of a processor: whoever waits for a reply goes
+// A thousand watchers take as many calls of the kernel, and would take all there is of a processor: a client that waits for a reply goes
 // first, and they get half of the time at most.
 void ClientServer::flush_news() {
     const int64_t begin_us = news_.empty() || news_timer_ ? 0 : raw_now_us();

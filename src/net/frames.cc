@@ -58,12 +58,12 @@ FrameReader::Input FrameReader::read_from(int socket, size_t budget) {
     return read_from(plain, budget);
 }
 
-FrameReader::Input FrameReader::read_from(Transport& transport, size_t budget) {
+FrameReader::Input FrameReader::read_from(Channel& channel, size_t budget) {
     release_if_idle();
     for (size_t taken = 0; taken < budget;) {
         char* to = room(std::min(kReadPiece, budget));
         const size_t space = capacity_ - end_;
-        const ssize_t n = transport.receive(to, std::min(space, budget - taken));
+        const ssize_t n = channel.receive(to, std::min(space, budget - taken));
         if (n == 0) return Input::ended;
         if (n < 0) {
             if (errno == EINTR) continue;
@@ -71,7 +71,7 @@ FrameReader::Input FrameReader::read_from(Transport& transport, size_t budget) {
         }
         end_ += size_t(n);
         taken += size_t(n);
-        if (size_t(n) < space && !transport.has_input()) break;  // most likely all; the loop is level-triggered
+        if (size_t(n) < space && !channel.has_input()) break;  // most likely all; the loop is level-triggered
     }
     return Input::open;
 }
@@ -158,7 +158,7 @@ OutQueue::Output OutQueue::write_to(int socket, size_t budget) {
     return write_to(plain, budget);
 }
 
-OutQueue::Output OutQueue::write_to(Transport& transport, size_t budget) {
+OutQueue::Output OutQueue::write_to(Channel& channel, size_t budget) {
     for (size_t done = 0; !empty();) {
         if (done >= budget) return Output::more;
         iovec pieces[kPieces];
@@ -171,7 +171,7 @@ OutQueue::Output OutQueue::write_to(Transport& transport, size_t budget) {
             pieces[count++] = {const_cast<char*>(bytes.data()) + skip, length};
             size += length;
         }
-        const ssize_t n = transport.send(pieces, count);
+        const ssize_t n = channel.send(pieces, count);
         if (n < 0) {
             if (errno == EINTR) continue;
             return errno == EAGAIN || errno == EWOULDBLOCK ? Output::more : Output::failed;

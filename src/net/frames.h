@@ -7,7 +7,7 @@
 #include <string>
 #include <string_view>
 
-#include "net/transport.h"
+#include "net/channel.h"
 
 namespace assent::net {
 
@@ -26,7 +26,7 @@ class FrameReader {
 
     enum class Input { open, ended, failed };  // failed: errno tells
     // Reads until there is nothing more, or about `budget` bytes have come.
-    Input read_from(Transport& transport, size_t budget);
+    Input read_from(Channel& channel, size_t budget);
     Input read_from(int socket, size_t budget);
     void feed(std::string_view bytes);
 
@@ -66,7 +66,7 @@ class OutQueue {
 
     enum class Output { drained, more, failed };  // failed: errno tells
     // Writes until no more is taken, or about `budget` bytes are gone.
-    Output write_to(Transport& transport, size_t budget);
+    Output write_to(Channel& channel, size_t budget);
     Output write_to(int socket, size_t budget);
 
     bool empty() const { return pushed_ == written_; }

@@ -1,6 +1,6 @@
 // How a connection begins, without its socket: each side says HELLO with a fresh nonce, and then proves that it knows the secrets
 // of both (keys.h). The proof covers nodes, runs, nonces, direction, the addresses and ports of the connection as each side
-// sees them (so nobody in between can pass it on) and the terms that go with it. Whoever dialled proves first; before that
+// sees them (so nobody in between can pass it on) and the terms that go with it. The dialler proves first; before that
 // nothing is told but random numbers, whether TLS is wanted and, where there is a file of keys, the names of these.
 #pragma once
 

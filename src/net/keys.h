@@ -1,5 +1,5 @@
 // The secrets by which nodes know each other. Each daemon makes one at its start, and tells it to the others over corosync
-// alone: so whoever knows it is trusted by corosync, and no other user of a host is. Connections prove with them who is at their
+// alone: so anyone who knows it is trusted by corosync, and no other user of a host is. Connections prove with them who is at their
 // ends (handshake.h). No socket in here.
 #pragma once
 
@@ -26,7 +26,7 @@ struct KeyId {
 class Keyring {
   public:
     // Makes a secret for this run. Throws Failure without random numbers or memory. `files`: keys that all nodes have in a file,
-    // where corosync tells secrets to whoever listens; the first one that both ends of a connection have counts with theirs.
+    // where corosync tells secrets to anyone who listens; the first one that both ends of a connection have counts with theirs.
     explicit Keyring(NodeId self, std::vector<TlsKey> files = {});
     ~Keyring();
     Keyring(const Keyring&) = delete;

@@ -22,7 +22,7 @@ namespace {
 constexpr int kBacklog = 4096;         // after a restart all come at once
 constexpr int kAcceptsPerPass = 1024;  // fewer than somebody can open meanwhile, and the kernel's queue stays full
 constexpr int64_t kPassUs = 2'000;
-constexpr int64_t kRestUs = 100'000;
+constexpr int64_t kPauseUs = 100'000;
 constexpr int64_t kSeekSocketUs = 1'000'000;
 
 std::string errno_text() { return std::strerror(errno); }
@@ -114,7 +114,7 @@ Fd Listener::make_socket() {
 }
 
 Listener::~Listener() {
-    loop_.cancel(rest_);
+    loop_.cancel(pause_);
     loop_.cancel(look_);
     loop_.del_fd(fd_.get());
     if (!path_.empty() && is_there()) ::unlink(path_.c_str());
@@ -131,7 +131,7 @@ void Listener::look() {
     if (is_there()) return;
     try {
         Fd fresh = make_socket();
-        loop_.cancel(std::exchange(rest_, 0));
+        loop_.cancel(std::exchange(pause_, 0));
         loop_.del_fd(fd_.get());
         fd_ = std::move(fresh);
         watch();
@@ -162,7 +162,7 @@ void Listener::watch() {
 }
 
 void Listener::pause(bool paused) {
-    if (std::exchange(paused_, paused) != paused && !rest_) loop_.mod_fd(fd_.get(), paused ? 0u : uint32_t(EPOLLIN));
+    if (std::exchange(paused_, paused) != paused && !pause_) loop_.mod_fd(fd_.get(), paused ? 0u : uint32_t(EPOLLIN));
 }
 
 void Listener::ready() {
@@ -188,8 +188,8 @@ void Listener::rest() {
     if (!std::exchange(told_, true))
         ASSENT_WARNING("cannot accept a connection: %s; new ones wait", std::strerror(errno));
     loop_.mod_fd(fd_.get(), 0);
-    rest_ = loop_.timer_once(kRestUs, [this] {
-        rest_ = 0;
+    pause_ = loop_.timer_once(kPauseUs, [this] {
+        pause_ = 0;
         loop_.mod_fd(fd_.get(), paused_ ? 0u : uint32_t(EPOLLIN));
     });
 }

@@ -47,7 +47,7 @@ class Listener {
     Loop& loop_;
     Fd fd_;
     AcceptFn on_accept_;
-    Loop::TimerId rest_ = 0;
+    Loop::TimerId pause_ = 0;
     bool paused_ = false;
     bool told_ = false;  // that connections wait
     // Of a unix socket:

@@ -20,20 +20,20 @@ EXTRA_src_net_libassent_net_a_SOURCES = $(net_sources)
 endif
 
 # What programs have of it that only connect, libassent among them.
-noinst_LTLIBRARIES += src/net/libassent_transport.la
-src_net_libassent_transport_la_CPPFLAGS = $(AM_CPPFLAGS) $(GNUTLS_CFLAGS)
-src_net_libassent_transport_la_CXXFLAGS = $(hidden_cxxflags)
-transport_sources = \
+noinst_LTLIBRARIES += src/net/libassent_channel.la
+src_net_libassent_channel_la_CPPFLAGS = $(AM_CPPFLAGS) $(GNUTLS_CFLAGS)
+src_net_libassent_channel_la_CXXFLAGS = $(hidden_cxxflags)
+channel_sources = \
 	src/net/frames.cc src/net/frames.h \
 	src/net/key_file.cc src/net/key_file.h \
 	src/net/resolver.cc src/net/resolver.h \
 	src/net/tcp.cc src/net/tcp.h \
 	src/net/tls.cc src/net/tls.h \
 	src/net/tls_records.cc src/net/tls_records.h \
-	src/net/transport.cc src/net/transport.h
+	src/net/channel.cc src/net/channel.h
 if SINGLE_FILES
-src_net_libassent_transport_la_SOURCES = $(transport_sources)
+src_net_libassent_channel_la_SOURCES = $(channel_sources)
 else
-nodist_src_net_libassent_transport_la_SOURCES = src/net/libassent_transport_la.parts.cc
-EXTRA_src_net_libassent_transport_la_SOURCES = $(transport_sources)
+nodist_src_net_libassent_channel_la_SOURCES = src/net/libassent_channel_la.parts.cc
+EXTRA_src_net_libassent_channel_la_SOURCES = $(channel_sources)
 endif

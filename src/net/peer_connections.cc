@@ -60,7 +60,7 @@ PeerConnections::~PeerConnections() {
 
 void PeerConnections::listen(const NodeAddresses& at) {
     const std::vector<Address> wanted = numeric(at, "this node");
-    if (wanted.empty()) return;  // a slip in the nodelist, more likely than a node without a network
+    if (wanted.empty()) return;  // a typo in the nodelist, more likely than a node without a network
     std::erase_if(doors_, [&](const Door& d) { return std::find(wanted.begin(), wanted.end(), d.at) == wanted.end(); });
     for (const Address& address : wanted) {
         if (std::none_of(doors_.begin(), doors_.end(), [&](const Door& d) { return d.at == address; }))

@@ -54,7 +54,7 @@ void PeerConnections::ended(uint64_t id) {
     if (by && connection.mapped()->stream->ended_there() && on_closed_) on_closed_(by);
 }
 
-// Whoever floods this port drives out the oldest unproven connection, which has had its chance: a handshake takes two
+// Anyone who floods this port drives out the oldest unproven connection, which has had its chance: a handshake takes two
 // round trips.
 void PeerConnections::make_room() {
     const auto unproven = [](const auto& item) { return !item.second->node; };

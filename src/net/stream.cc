@@ -26,9 +26,8 @@ std::shared_ptr<Stream> Stream::open(Loop& loop, Fd socket, Priority priority, c
 }
 
 Stream::Stream(Loop& loop, Fd socket, const StreamLimits& limits, FrameFn on_frame, EndedFn on_ended)
-    : loop_(loop), socket_(std::move(socket)), transport_(std::make_unique<PlainSocket>(socket_.get())),
-      limits_(limits), on_frame_(std::move(on_frame)), on_ended_(std::move(on_ended)), in_(limits.frame),
-      out_(limits.queue) {}
+    : loop_(loop), socket_(std::move(socket)), channel_(std::make_unique<PlainSocket>(socket_.get())), limits_(limits),
+      on_frame_(std::move(on_frame)), on_ended_(std::move(on_ended)), in_(limits.frame), out_(limits.queue) {}
 
 Stream::~Stream() { close(); }
 
@@ -39,12 +38,12 @@ void Stream::flush() {
 template <typename Key> bool Stream::secure_with(Key&& key) {
     if (closed() || !out_.empty() || in_.pending() != 0) return false;
     try {
-        transport_ = std::make_unique<Tls>(fd(), std::forward<Key>(key));
+        channel_ = std::make_unique<Tls>(fd(), std::forward<Key>(key));
     } catch (const Failure&) {  // no memory
         return false;
     }
     // The client begins. What had come already may end it, and then no event tells.
-    if (transport_->send(nullptr, 0) < 0 && errno != EAGAIN) lost(errno);
+    if (channel_->send(nullptr, 0) < 0 && errno != EAGAIN) lost(errno);
     watch();
     return true;
 }
@@ -54,7 +53,7 @@ template bool Stream::secure_with(Tls::FindFn&&);
 
 // What TLS has taken from the socket is told by no event, and what is left of one that is gone not always.
 void Stream::look_for_more() {
-    if (closed() || looks_ || paused_ || !ended_.empty() || !(gone_ || transport_->has_input())) return;
+    if (closed() || looks_ || paused_ || !ended_.empty() || !(gone_ || channel_->has_input())) return;
     looks_ = true;
     loop_.defer([weak = weak_from_this()] {
         const auto alive = weak.lock();
@@ -143,18 +142,18 @@ void Stream::ready(uint32_t events) {
 }
 
 void Stream::receive() {
-    const bool waited = transport_->waits_for_input();
+    const bool waited = channel_->waits_for_input();
     const size_t before = in_.pending();
-    const FrameReader::Input input = in_.read_from(*transport_, limits_.read_pass);
+    const FrameReader::Input input = in_.read_from(*channel_, limits_.read_pass);
     if (input == FrameReader::Input::failed) {
         ended_there_ = errno == ECONNRESET;
-        ended_ = transport_->trouble().empty() ? std::strerror(errno) : transport_->trouble();
+        ended_ = channel_->trouble().empty() ? std::strerror(errno) : channel_->trouble();
     } else if (input == FrameReader::Input::ended || (gone_ && in_.pending() == before)) {
         ended_there_ = trouble_.empty();
         ended_ = trouble_.empty() ? kClosedThere : trouble_;
     }
     if (!ended_.empty()) watch();
-    if (waited && !transport_->waits_for_input()) write();
+    if (waited && !channel_->waits_for_input()) write();
     go_on();
 }
 
@@ -177,8 +176,8 @@ bool Stream::serve(size_t frames) {
 
 void Stream::write() {
     if (gone_) return;
-    const OutQueue::Output output = out_.write_to(*transport_, limits_.write_pass);
-    const bool flushed = output != OutQueue::Output::failed && transport_->flush();
+    const OutQueue::Output output = out_.write_to(*channel_, limits_.write_pass);
+    const bool flushed = output != OutQueue::Output::failed && channel_->flush();
     if (output == OutQueue::Output::failed || (!flushed && errno != EAGAIN)) return lost(errno);
     blocked_ = output == OutQueue::Output::more || !flushed;
     if (finishing_ && out_.empty() && flushed && !said_end_) {
@@ -191,7 +190,7 @@ void Stream::write() {
 
 void Stream::watch() {
     const bool reads = !paused_ && ended_.empty();
-    const bool writes = blocked_ && !transport_->waits_for_input();
+    const bool writes = blocked_ && !channel_->waits_for_input();
     const uint32_t wanted = (reads ? uint32_t(EPOLLIN) : 0u) | (writes ? uint32_t(EPOLLOUT) : 0u);
     if (wanted == events_) return;
     events_ = wanted;

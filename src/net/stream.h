@@ -46,10 +46,10 @@ class Stream : public std::enable_shared_from_this<Stream> {
     bool secure(const TlsKey& own) { return secure_with(own); }
     bool secure(Tls::FindFn find) { return secure_with(std::move(find)); }
     // Who has proven to be at the other end; empty: nobody.
-    const std::string& identity() const { return transport_->identity(); }
+    const std::string& identity() const { return channel_->identity(); }
     // Most of the memory of TLS is given back, where that can be. For connections that are many and quiet; not before something came.
     void settle() {
-        if (auto light = transport_->settled()) transport_ = std::move(light);
+        if (auto light = channel_->settled()) channel_ = std::move(light);
     }
     // From the next frame on: the longest one taken, and what is read in one batch.
     void set_limits(size_t frame, size_t read_pass);
@@ -98,7 +98,7 @@ class Stream : public std::enable_shared_from_this<Stream> {
     Loop& loop_;
     Fd socket_;
     Fd ended_socket_;  // while EndedFn is called
-    std::unique_ptr<Transport> transport_;
+    std::unique_ptr<Channel> channel_;
     bool looks_ = false;  // look_for_more() is to come
     StreamLimits limits_;
     FrameFn on_frame_;

@@ -95,12 +95,12 @@ void Tls::begin(unsigned side) {
     gnutls_transport_set_ptr(session, this);
     gnutls_transport_set_pull_function(session, &Tls::pull);
     gnutls_transport_set_push_function(session, &Tls::push);
-    gnutls_handshake_set_timeout(session, 0);  // whoever has the connection watches its time
+    gnutls_handshake_set_timeout(session, 0);  // anyone who has the connection watches its time
 }
 
 Tls::~Tls() = default;
 
-const std::string& Tls::identity() const { return established_ ? credentials_->identity : Transport::identity(); }
+const std::string& Tls::identity() const { return established_ ? credentials_->identity : Channel::identity(); }
 
 void Tls::Deinit::operator()(gnutls_session_int* session) const { gnutls_deinit(session); }
 
@@ -166,7 +166,7 @@ ssize_t Tls::receive(char* to, size_t size) {
     return n >= 0 || done <= 0 ? n : failed(n);
 }
 
-std::unique_ptr<Transport> Tls::settled() {
+std::unique_ptr<Channel> Tls::settled() {
     if (!established_ || within_ || gnutls_record_check_pending(session_.get()) > 0) return nullptr;
     TlsRecords::Key keys[2];
     for (const unsigned reads : {0, 1}) {

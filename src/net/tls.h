@@ -12,13 +12,13 @@
 #include <string_view>
 
 #include "net/key_file.h"
-#include "net/transport.h"
+#include "net/channel.h"
 
 struct gnutls_session_int;  // of GnuTLS
 
 namespace assent::net {
 
-class Tls : public Transport {
+class Tls : public Channel {
   public:
     // What belongs to an identity; none: there is nobody of this name, and the connection ends.
     using FindFn = std::function<std::optional<std::string>(const std::string& identity)>;
@@ -38,7 +38,7 @@ class Tls : public Transport {
     bool waits_for_input() const override { return !established_ && sealed_.empty(); }
     const std::string& trouble() const override { return trouble_; }
     const std::string& identity() const override;
-    std::unique_ptr<Transport> settled() override;
+    std::unique_ptr<Channel> settled() override;
 
   private:
     static constexpr size_t kReadBytes = 32u << 10;

@@ -8,11 +8,11 @@
 #include <cstdint>
 #include <string>
 
-#include "net/transport.h"
+#include "net/channel.h"
 
 namespace assent::net {
 
-class TlsRecords : public Transport {
+class TlsRecords : public Channel {
   public:
     static constexpr size_t kIvBytes = 12;
 

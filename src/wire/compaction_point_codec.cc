@@ -12,7 +12,7 @@ constexpr int kMostRuns = 65'536;
 constexpr int kMostConfigs = 16;
 constexpr int kMostClients = 1 << 20;
 
-Error malformed_compaction_point(const char* why) { return Error{std::string("malformed base: ") + why}; }
+Error malformed_compaction_point(const char* why) { return Error{std::string("malformed compaction point: ") + why}; }
 
 bool rising(const std::vector<Run>& runs, const Position& at) {
     if (runs.empty() || runs.front().first != Index(1)) return false;

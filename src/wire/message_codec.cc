@@ -76,9 +76,9 @@ std::string_view split(std::string_view body, std::string_view& rest) {
 Result<CompactionPointPtr> take_compaction_point(std::string_view rest) {
     Scanner scanner(rest);
     if (!scanner.next() || scanner.field() != kCompactionPointField) return CompactionPointPtr();
-    if (!scanner.is_bytes()) return malformed_message("its base has another type");
+    if (!scanner.is_bytes()) return malformed_message("its compaction point has another type");
     Result<CompactionPointPtr> compaction_point = decode_compaction_point(scanner.value());
-    if (scanner.next() || !scanner.ok()) return malformed_message("something follows its base");
+    if (scanner.next() || !scanner.ok()) return malformed_message("something follows its compaction point");
     return compaction_point;
 }
 
@@ -155,7 +155,7 @@ Result<Envelope> decode_message(std::string_view bytes) {
     if (!compaction_point) return Error{compaction_point.error()};
     if (*compaction_point) {
         auto* served = std::get_if<Entries>(&*message);
-        if (!served) return malformed_message("its kind carries no base");
+        if (!served) return malformed_message("its kind carries no compaction point");
         served->compaction_point = std::move(*compaction_point);
         rest = {};
     }

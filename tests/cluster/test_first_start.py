@@ -54,7 +54,7 @@ def test_assentd_before_the_nodelist_is_written():
             host.corosync.stop()
             host.corosync.start()
         for host in cluster:
-            wait_for(lambda host=host: "no_such_key" in host.put("k", "v").json["reason"], 20, f"node {host.node} to name the slip")
+            wait_for(lambda host=host: "no_such_key" in host.put("k", "v").json["reason"], 20, f"node {host.node} to name the typo")
         for host in cluster:
             host.write_conf(text)
             host.corosync.stop()

@@ -66,7 +66,7 @@ def test_others_go_on():
             assert beside["puts"]["latency_us"]["max"] < 1_500_000, beside
             assert beside["per_second"] > alone["per_second"] / 20, beside
         assert master.status(timeout=5)["epoch"] < epoch + 2, "mastership moved again and again"
-        assert os.path.getsize(master.daemon.log) < 100_000, "whoever asks much fills the log"
+        assert os.path.getsize(master.daemon.log) < 100_000, "the caller much fills the log"
         check_scans(cluster, master)
 
 

@@ -126,7 +126,7 @@ def test_cut_off():
 
 @limit(90)
 def test_cut_channels():
-    """One channel of one node at a time: only the side channel, or only corosync; both ways, or one way."""
+    """One channel of one node at a time: only the peer connection, or only corosync; both ways, or one way."""
     with Cluster() as cluster:
         cluster.start()
         with Load(cluster) as load:

@@ -1,4 +1,4 @@
-"""The side channel: who may speak on it, and what becomes of it when a network or an address is lost."""
+"""The peer connection: who may speak on it, and what becomes of it when a network or an address is lost."""
 
 import os
 import socket
@@ -129,7 +129,7 @@ def check_side_channel_cut(cluster):
             switch.cut(host.node, "side")
     for number in range(3):  # the first ones are on their way while the links go down
         wait_for(lambda number=number: put_on_master(cluster, f"cut{number}"), 15,
-                 "a master to take 200 kB without the side channel")
+                 "a master to take 200 kB without the peer connection")
     for switch in cluster.switches:
         switch.heal()
 

@@ -62,7 +62,7 @@ def test_majority_lost():
 
 @limit(60)
 def test_restored_where_it_lives():
-    """A snapshot mends the state of one node, and takes back no write; a cluster that was founded since does not take it."""
+    """A snapshot fixes the state of one node, and takes back no write; a cluster that was founded since does not take it."""
     with Cluster() as cluster:
         cluster.start()
         host = cluster[3]

@@ -1,4 +1,4 @@
-"""What corosync says while assentd runs never ends it: slips in the file, reloads refused, another node id."""
+"""What corosync says while assentd runs never ends it: typos in the file, reloads refused, another node id."""
 
 from assentcluster import Cluster, wait_for
 from assentcluster.testing import limit
@@ -32,7 +32,7 @@ def log_count(host, text):
         return sum(text in line for line in log)
 
 
-def check_slip(cluster):
+def check_typo(cluster):
     """An unknown key: all go on, and a start refuses. Out of the file it is passed over, though corosync keeps it."""
     assert reload(cluster, assent="no_such_key: on")
     for host in cluster:
@@ -80,7 +80,7 @@ def check_refused_reload(cluster):
 
 
 def check_other_node_id(cluster):
-    """corosync comes back as another node: assentd stays out, says so, and is back when that is mended."""
+    """corosync comes back as another node: assentd stays out, says so, and is back when that is fixed."""
     host = cluster[3]
     with open(f"{host.folder}/etc/corosync.conf") as conf:
         text = conf.read()
@@ -132,7 +132,7 @@ def test_nothing_ends_a_running_daemon():
     with Cluster() as cluster:
         cluster.start()
         check_log_level(cluster)
-        check_slip(cluster)
+        check_typo(cluster)
         check_refused_reload(cluster)
         check_other_node_id(cluster)
         check_taken_out(cluster)

@@ -267,7 +267,7 @@ def hides_memory(daemon):
 @limit(120)
 def test_secrets_are_not_told():
     """No log, no key of cmap and no answer has a client's key, that of the links or that of the arbiters, or half of one."""
-    web, slip, link = (os.urandom(32).hex() for _ in range(3))
+    web, typo, link = (os.urandom(32).hex() for _ in range(3))
     conf = f"{REMOTE}\ntls: /etc/corosync/links.keys\n{Arbiters.conf(1)}"
     with Cluster(size=2, assent=conf, quorum="two_node: 0") as cluster, Arbiters(cluster, 1) as arbiters:
         arbiter = arbiters[0]
@@ -283,9 +283,9 @@ def test_secrets_are_not_told():
         arbiters.wait_agreed()
         assert hides_memory(arbiter.daemon)
         assert Remote(far, master, web=web).ctl("put", "k", "v").rc == 0
-        assert Remote(far, master, web=slip).ctl("get", "k", timeout=2).rc == 69
-        master.write_secret("clients.keys", f"web {slip}\n".encode())
-        wait_for(lambda: "line 1" in master.status()["config_problem"], 10, "the slip in the file to be told")
+        assert Remote(far, master, web=typo).ctl("get", "k", timeout=2).rc == 69
+        master.write_secret("clients.keys", f"web {typo}\n".encode())
+        wait_for(lambda: "line 1" in master.status()["config_problem"], 10, "the typo in the file to be told")
 
         told = [arbiter.ctl("status", "-o", "json").stdout.encode()]
         files = [arbiter.daemon.log]
@@ -299,7 +299,7 @@ def test_secrets_are_not_told():
             with open(name, "rb") as file:
                 told.append(file.read())
         assert sum(b"web at " in text for text in told) >= 1, "who came is in the log"
-        for secret in (web, slip, link, arbiters.key.strip().split(":")[-1]):
+        for secret in (web, typo, link, arbiters.key.strip().split(":")[-1]):
             half = bytes.fromhex(secret)[:16]
             assert len(half) == 16
             for text in told:

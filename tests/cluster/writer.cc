@@ -2,7 +2,7 @@
 // itself, so that the tests do not trust the client library with what they measure.
 //
 // Load: --clients N closed-loop clients, each on its own session, write keys w<client>-<n> with unique values. A client
-// that loses its session sends the same request (client id and sequence) again after reconnecting, and with --patient also one that
+// that loses its session, or is told "unknown" before its time is over, sends the same request (client id and sequence) again, and with --patient also one that
 // was refused, for up to 30 s. Each outcome is a
 // line "START_US END_US OUTCOME KEY VALUE INDEX" in --history; the times are CLOCK_MONOTONIC.
 // Ends at SIGTERM or --count.
@@ -131,6 +131,7 @@ class Client {
         if (value_.size() < options_.value_bytes) value_.append(options_.value_bytes - value_.size(), '.');
         ++sequence_;
         outstanding_ = true;
+        sent_again_ = false;
         start_us_ = now;
         submit();
     }
@@ -181,13 +182,18 @@ class Client {
         switch (reply.code()) {
             case pb::DONE: settle("confirmed", reply.index()); break;
             case pb::CANCELLED: settle("cancelled", 0); break;
-            case pb::UNKNOWN: settle("unknown", 0); break;
+            case pb::UNKNOWN:
+                sent_again_ = !reply.index() && now_us() - start_us_ < kDeadlineMs * 1'000;
+                sent_again_ ? submit() : settle("unknown", 0);
+                break;
             case pb::BUSY:
             case pb::NO_MAJORITY:
             case pb::NO_MASTER:
             case pb::TIMED_OUT:
-                refused_ = options_.patient && now_us() - start_us_ < kPatienceUs;
-                if (!refused_) settle("refused", 0);
+                refused_ = now_us() - start_us_ < (options_.patient ? kPatienceUs
+                                                   : sent_again_    ? kDeadlineMs * 1'000
+                                                                    : 0);
+                if (!refused_) settle(sent_again_ ? "unknown" : "refused", 0);
                 due_us_ = now_us() + kRefusedUs;
                 break;
             default:
@@ -213,7 +219,8 @@ class Client {
     long written_ = 0;
     int64_t start_us_ = 0;
     int64_t asked_us_ = 0;
-    bool refused_ = false;  // the outstanding one: it is sent again when it is due
+    bool refused_ = false;     // the outstanding one: it is sent again when it is due
+    bool sent_again_ = false;  // after the daemon said that its outcome is unknown
     int64_t due_us_ = 0;
     std::string key_;
     std::string value_;

@@ -56,7 +56,7 @@ void change(fuzz::Input& input, Contents& contents) {
         case 2: bytes.resize(std::min(at, bytes.size())); break;
         case 3: bytes.swap(contents[at % 4]); break;
     }
-    if (what & 64 && bytes.size() >= kBlockBytes) {  // the header's checksum is mended
+    if (what & 64 && bytes.size() >= kBlockBytes) {  // the header's checksum is fixed
         std::string sum;
         fuzz::put_number(crc32c(std::string_view(bytes).substr(0, kBlockBytes - 4)), 4, sum);
         bytes.replace(kBlockBytes - 4, 4, sum);

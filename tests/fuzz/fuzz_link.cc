@@ -131,7 +131,7 @@ class Node {
     Fd dialled_;   // by `links_`, taken by us
     Fd accepted_;  // the newest of that kind
     bool accepting_ = false;
-    bool may_speak_ = false;  // whoever dialled has proven itself
+    bool may_speak_ = false;  // the dialler has proven itself
     int batches_ = 0;
     std::unique_ptr<net::PeerConnections> links_;
 };

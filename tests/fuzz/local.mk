@@ -32,7 +32,7 @@ fuzz_headers = tests/fuzz/heap_bound.h tests/fuzz/input.h tests/fuzz/ledger_cont
 
 tests_fuzz_make_seeds_SOURCES = tests/fuzz/make_seeds.cc src/ctl/snapshot_file.cc $(fuzz_headers)
 tests_fuzz_make_seeds_CPPFLAGS = $(fuzz_cppflags)
-tests_fuzz_make_seeds_LDADD = src/net/libassent_net.a src/net/libassent_transport.la tests/support/libmemory_env.a src/ledger/libassent_ledger.a src/app/libassent_kvrequests.a $(fuzz_libs)
+tests_fuzz_make_seeds_LDADD = src/net/libassent_net.a src/net/libassent_channel.la tests/support/libmemory_env.a src/ledger/libassent_ledger.a src/app/libassent_kvrequests.a $(fuzz_libs)
 
 # What is inside libassent: the library itself shows its interface alone.
 EXTRA_LIBRARIES += tests/fuzz/libassent_inside.a
@@ -48,7 +48,7 @@ tests_fuzz_fuzz_arbiter_LDADD = $(fuzz_libs)
 tests_fuzz_fuzz_attached_SOURCES = tests/fuzz/fuzz_attached.cc
 tests_fuzz_fuzz_attached_CPPFLAGS = $(fuzz_cppflags)
 tests_fuzz_fuzz_attached_LDFLAGS = $(fuzz_ldflags)
-tests_fuzz_fuzz_attached_LDADD = src/group/libassent_group.a src/group/libassent_words.a src/app/libassent_app.a $(fuzz_libs)
+tests_fuzz_fuzz_attached_LDADD = src/group/libassent_group.a src/group/libassent_words.a src/transport/libassent_transport.a src/app/libassent_app.a $(fuzz_libs)
 
 tests_fuzz_fuzz_ballot_SOURCES = tests/fuzz/fuzz_ballot.cc
 tests_fuzz_fuzz_ballot_CPPFLAGS = $(fuzz_cppflags)
@@ -58,7 +58,7 @@ tests_fuzz_fuzz_ballot_LDADD = tests/support/libmemory_env.a src/ledger/libassen
 tests_fuzz_fuzz_client_SOURCES = tests/fuzz/fuzz_client.cc
 tests_fuzz_fuzz_client_CPPFLAGS = $(fuzz_cppflags)
 tests_fuzz_fuzz_client_LDFLAGS = $(fuzz_ldflags)
-tests_fuzz_fuzz_client_LDADD = src/net/libassent_net.a src/net/libassent_transport.la $(fuzz_libs)
+tests_fuzz_fuzz_client_LDADD = src/net/libassent_net.a src/net/libassent_channel.la $(fuzz_libs)
 
 tests_fuzz_fuzz_cmap_SOURCES = tests/fuzz/fuzz_cmap.cc
 tests_fuzz_fuzz_cmap_CPPFLAGS = $(fuzz_cppflags)
@@ -83,7 +83,7 @@ tests_fuzz_fuzz_entry_LDADD = $(fuzz_libs)
 tests_fuzz_fuzz_frames_SOURCES = tests/fuzz/fuzz_frames.cc
 tests_fuzz_fuzz_frames_CPPFLAGS = $(fuzz_cppflags)
 tests_fuzz_fuzz_frames_LDFLAGS = $(fuzz_ldflags)
-tests_fuzz_fuzz_frames_LDADD = src/net/libassent_net.a src/net/libassent_transport.la $(fuzz_libs)
+tests_fuzz_fuzz_frames_LDADD = src/net/libassent_net.a src/net/libassent_channel.la $(fuzz_libs)
 
 tests_fuzz_fuzz_kv_SOURCES = tests/fuzz/fuzz_kv.cc
 tests_fuzz_fuzz_kv_CPPFLAGS = $(fuzz_cppflags)
@@ -103,17 +103,17 @@ tests_fuzz_fuzz_ledger_LDADD = tests/support/libmemory_env.a src/ledger/libassen
 tests_fuzz_fuzz_lib_application_SOURCES = tests/fuzz/fuzz_lib_application.cc
 tests_fuzz_fuzz_lib_application_CPPFLAGS = $(fuzz_cppflags)
 tests_fuzz_fuzz_lib_application_LDFLAGS = $(fuzz_ldflags)
-tests_fuzz_fuzz_lib_application_LDADD = tests/fuzz/libassent_inside.a src/net/libassent_net.a src/net/libassent_transport.la $(fuzz_libs)
+tests_fuzz_fuzz_lib_application_LDADD = tests/fuzz/libassent_inside.a src/net/libassent_net.a src/net/libassent_channel.la $(fuzz_libs)
 
 tests_fuzz_fuzz_lib_client_SOURCES = tests/fuzz/fuzz_lib_client.cc
 tests_fuzz_fuzz_lib_client_CPPFLAGS = $(fuzz_cppflags)
 tests_fuzz_fuzz_lib_client_LDFLAGS = $(fuzz_ldflags)
-tests_fuzz_fuzz_lib_client_LDADD = tests/fuzz/libassent_inside.a src/net/libassent_net.a src/net/libassent_transport.la $(fuzz_libs)
+tests_fuzz_fuzz_lib_client_LDADD = tests/fuzz/libassent_inside.a src/net/libassent_net.a src/net/libassent_channel.la $(fuzz_libs)
 
 tests_fuzz_fuzz_link_SOURCES = tests/fuzz/fuzz_link.cc
 tests_fuzz_fuzz_link_CPPFLAGS = $(fuzz_cppflags)
 tests_fuzz_fuzz_link_LDFLAGS = $(fuzz_ldflags)
-tests_fuzz_fuzz_link_LDADD = src/net/libassent_net.a src/net/libassent_transport.la $(fuzz_libs)
+tests_fuzz_fuzz_link_LDADD = src/net/libassent_net.a src/net/libassent_channel.la $(fuzz_libs)
 
 tests_fuzz_fuzz_message_SOURCES = tests/fuzz/fuzz_message.cc
 tests_fuzz_fuzz_message_CPPFLAGS = $(fuzz_cppflags)
@@ -128,7 +128,7 @@ tests_fuzz_fuzz_records_LDADD = tests/support/libmemory_env.a src/ledger/libasse
 tests_fuzz_fuzz_requests_SOURCES = tests/fuzz/fuzz_requests.cc
 tests_fuzz_fuzz_requests_CPPFLAGS = $(fuzz_cppflags)
 tests_fuzz_fuzz_requests_LDFLAGS = $(fuzz_ldflags)
-tests_fuzz_fuzz_requests_LDADD = src/group/libassent_group.a src/group/libassent_words.a src/app/libassent_app.a $(fuzz_libs)
+tests_fuzz_fuzz_requests_LDADD = src/group/libassent_group.a src/group/libassent_words.a src/transport/libassent_transport.a src/app/libassent_app.a $(fuzz_libs)
 
 tests_fuzz_fuzz_snapshot_SOURCES = tests/fuzz/fuzz_snapshot.cc src/ctl/snapshot_file.cc
 tests_fuzz_fuzz_snapshot_CPPFLAGS = $(fuzz_cppflags)

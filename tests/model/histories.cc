@@ -268,7 +268,7 @@ void check(const State& s, const State& earlier, bool restored) {
             broken = "two ledgers differ where they are taken for the same";
     }
     if (restored) return;
-    // What two nodes know as confirmed, two nodes have, whoever is master.
+    // What two nodes know as confirmed, two nodes have, the master.
     const auto holders = [&s](int i, u8 entry) {
         return std::count_if(std::begin(s.node), std::end(s.node),
                              [&](const Node& n) { return n.disk.entry[i] == entry; });

@@ -7,17 +7,14 @@ namespace {
 
 class AnswerLostWithConnection : public RequestsTest {};
 
-TEST_F(AnswerLostWithConnection, IsAskedForAgainWhenThePeerDialsAnew) {
+TEST_F(AnswerLostWithConnection, IsHandedBackWhenThePeerDialsAnew) {
     master_ = NodeId(2);
     request(write());
     ASSERT_EQ(sent_.size(), 1u);
     requests_.ask_again(NodeId(3));
-    EXPECT_EQ(sent_.size(), 1u);
+    EXPECT_TRUE(replies_.empty());
     requests_.ask_again(NodeId(2));
-    ASSERT_EQ(sent_.size(), 2u);
-    EXPECT_EQ(sent_[1].request().sequence(), sent_[0].request().sequence());
-    peer_replies(sent_[1], pb::DONE);
-    EXPECT_EQ(told().code(), pb::DONE);
+    EXPECT_EQ(told().code(), pb::UNKNOWN) << "its client sends it again";
 }
 
 }  // namespace

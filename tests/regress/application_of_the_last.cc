@@ -43,7 +43,7 @@ TEST_F(ApplicationOfTheLast, OthersOnlyWithWhatWasKnown) {
     EXPECT_EQ(said(5), pb::DONE);
 }
 
-// The first mend took a snapshot of another node's for the founder's own state, too.
+// The first fix took a snapshot of another node's for the founder's own state, too.
 TEST_F(ApplicationOfTheLast, ASnapshotMayBeOfAnybody) {
     on(NodeId(1));
     for (const uint64_t index : {8, 5}) {

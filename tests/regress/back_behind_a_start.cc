@@ -18,7 +18,7 @@ TEST(BackBehindAStart, TheOthersSayWhomTheyDrop) {
     b.take_all();
     b.hear(2, HeartbeatAnswer{Epoch(1), 1, true}, kEarlier, false);
     b.sleep(300'000);
-    const std::vector<Outgoing> said = b.take<Status>();
+    const std::vector<Routed> said = b.take<Status>();
     ASSERT_FALSE(said.empty());
     EXPECT_EQ(std::get<Status>(said.front().message).dropped, std::vector{Incarnation(kEarlier)});
 }

@@ -11,10 +11,10 @@ TEST(FetchCircle, EmptyEntriesMoveOnToAnotherServer) {
     Bench b(3, Bench::member(), Bench::founded(3));
     b.all_here();
     b.give(event::Connections{{NodeId(2), NodeId(3)}});
-    auto asked = [&b]() -> Outgoing {
+    auto asked = [&b]() -> Routed {
         auto fetches = b.take<Fetch>();
         EXPECT_EQ(fetches.size(), 1u);
-        return fetches.empty() ? Outgoing() : fetches.back();
+        return fetches.empty() ? Routed() : fetches.back();
     };
     uint64_t beat = 0;
     auto heartbeat = [&] { b.hear(2, Heartbeat{Epoch(1), ++beat, 0, {Epoch(1), Index(5)}, {}}); };
@@ -23,7 +23,7 @@ TEST(FetchCircle, EmptyEntriesMoveOnToAnotherServer) {
     b.sync();
     EXPECT_EQ(asked().header.to, NodeId(2)) << "the master first";
     b.sleep(510'000);
-    Outgoing second = asked();
+    Routed second = asked();
     ASSERT_EQ(second.header.to, NodeId(3)) << "it did not answer in time";
     Entries none;
     none.epoch = Epoch(1);

@@ -30,7 +30,7 @@ struct FirstSetTakesLong : testing::Test {
     void goes_on(int64_t us, bool answers) {
         for (; us > 0; us -= 50'000) {
             b.arbitrate(50'000, record);
-            for (const Outgoing& out : b.take<Heartbeat>()) {
+            for (const Routed& out : b.take<Heartbeat>()) {
                 const auto& beat = std::get<Heartbeat>(out.message);
                 if (answers) b.hear(2, HeartbeatAnswer{beat.epoch, beat.id, true});
             }

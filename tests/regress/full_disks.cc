@@ -93,7 +93,7 @@ TEST_F(FullDisks, AMasterHandsOverToANodeWithRoom) {
     tell(3, false);
     for (int i = 0; i < 12; ++i) {  // a new master stays for a moment
         b_.sleep(100'000);
-        for (const Outgoing& beat : b_.take<Heartbeat>()) {
+        for (const Routed& beat : b_.take<Heartbeat>()) {
             const auto& h = std::get<Heartbeat>(beat.message);
             b_.hear(beat.header.to.value, HeartbeatAnswer{h.epoch, h.id, false});
         }

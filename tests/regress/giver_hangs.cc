@@ -1,5 +1,5 @@
 // A node lacked its application's state, and asked another one whose application hung. The daemon there answered each
-// time that it was asked again, so it was asked for ever, and never the third node, which had the state. The first mend
+// time that it was asked again, so it was asked for ever, and never the third node, which had the state. The first fix
 // took one that needs long to write its state for one that hangs: such a state was begun again and again, and never
 // came if it took more than a quarter of an hour.
 #include <gtest/gtest.h>
@@ -45,7 +45,7 @@ TEST_F(GiverHangs, OneThatIsAtWorkIsWaitedFor) {
 }
 
 // The other side.
-class Giver : public testing::Test, public Surroundings, public PlainHost {
+class Sender : public testing::Test, public Surroundings, public PlainHost {
   protected:
     HostStatus status() const override { return {state_, {}, {}}; }
     bool forward(NodeId, std::string bytes) override {
@@ -59,7 +59,7 @@ class Giver : public testing::Test, public Surroundings, public PlainHost {
     bool at_work_ = false;
 };
 
-TEST_F(Giver, SaysWhetherItsApplicationIsAtWork) {
+TEST_F(Sender, SaysWhetherItsApplicationIsAtWork) {
     PeerSnapshots peers("kv", Incarnation(7), ports(), *this);
     peers.serve(*this);
     pb::ClientFrame wants;

@@ -83,7 +83,7 @@ TEST_F(LateHeartbeat, OfTheNewestLifeIsNotToldToItself) {
     EXPECT_EQ(b.view().messages_dropped, dropped + 1);
     b.hear_incarnation(2, kNewDisk, 2, b.status_of_other(), true);
     b.sleep(1'000'000);
-    for (const Outgoing& out : b.take<Status>())
+    for (const Routed& out : b.take<Status>())
         for (const Known& known : std::get<Status>(out.message).known) EXPECT_NE(known.before, kHad);
 }
 

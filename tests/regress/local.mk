@@ -1,4 +1,4 @@
-# One file a fault that was found and mended; each fails without the mend.
+# One file a fault that was found and fixed; each fails without the fix.
 check_PROGRAMS += tests/regress/test_regress
 nodist_tests_regress_test_regress_SOURCES = tests/regress/test_regress.parts.cc
 EXTRA_tests_regress_test_regress_SOURCES = \
@@ -66,7 +66,7 @@ EXTRA_tests_regress_test_regress_SOURCES = \
 	tests/unit/replica_bench.h
 tests_regress_test_regress_LDADD = \
 	tests/support/libmemory_env.a src/ledger/libassent_ledger.a \
-	src/group/libassent_words.a src/core/libassent_invariants.a src/core/libassent_core.a src/wire/libassent_wire.a src/base/libassent_base.a \
+	src/group/libassent_words.a src/transport/libassent_transport.a src/core/libassent_invariants.a src/core/libassent_core.a src/wire/libassent_wire.a src/base/libassent_base.a \
 	$(QB_LIBS) $(proto_libs) $(GTEST_LIBS)
 
 # Those of libassent, through its C interface.
@@ -106,6 +106,6 @@ EXTRA_tests_regress_test_regress_daemon_SOURCES = \
 	tests/unit/attached_support.h tests/unit/coming_state.h tests/unit/ledger_helpers.h tests/unit/requests_support.h \
 	tests/unit/surroundings.h
 tests_regress_test_regress_daemon_LDADD = \
-	src/group/libassent_group.a src/group/libassent_words.a src/app/libassent_app.a src/corosync/libassent_corosync.a src/corosync/libassent_cmap.a tests/support/libmemory_env.a src/ledger/libassent_ledger.a \
+	src/group/libassent_group.a src/group/libassent_words.a src/transport/libassent_transport.a src/app/libassent_app.a src/corosync/libassent_corosync.a src/corosync/libassent_cmap.a tests/support/libmemory_env.a src/ledger/libassent_ledger.a \
 	$(net_test_libs) \
 	$(CPG_LIBS) $(QUORUM_LIBS) $(VOTEQUORUM_LIBS) $(CMAP_LIBS) $(CFG_LIBS)

@@ -12,15 +12,12 @@ constexpr uint64_t kUnreadBytes = 100'000;
 
 class StandsStill : public testing::Test {
   protected:
-    StandsStill() : b_(3, Bench::member(), Bench::founded(3), options()) {
+    StandsStill()
+        : b_(3, Bench::member(), Bench::founded(3), Bench::usual_options(), {},
+             {.node = {}, .incarnation = {}, .unread_bytes = kUnreadBytes}) {
         b_.give(event::Connections{{NodeId(2), NodeId(3)}});
         b_.become_master_of_three();
         epoch_ = b_.view().state.ballot;
-    }
-    static Options options() {
-        Options o = Bench::usual_options();
-        o.unread_bytes = kUnreadBytes;
-        return o;
     }
     // For so long, 10 kB each 10 ms; nodes in `answering` answer heartbeats and ack.
     void write_for(int64_t us, const std::vector<uint32_t>& answering) {
@@ -33,18 +30,18 @@ class StandsStill : public testing::Test {
                 b_.hear(n, HeartbeatAnswer{epoch_, heartbeat_, false});
             }
             b_.sleep(10'000);
-            for (const Outgoing& out : b_.take_all()) note(out);
+            for (const Routed& out : b_.take_all()) note(out);
         }
     }
-    void note(const Outgoing& out) {
+    void note(const Routed& out) {
         if (const auto* heartbeat = std::get_if<Heartbeat>(&out.message)) heartbeat_ = heartbeat->id;
         const auto* propose = std::get_if<Propose>(&out.message);
         if (!propose) return;
         uint64_t bytes = 0;
         for (const EntryPtr& e : propose->entries) bytes += e->kind == EntryKind::write ? e->data.size() : 0;
         if (!bytes) return;
-        if (out.by_cpg) by_cpg_ += bytes;
-        for (NodeId n : out.over) by_connection_[n.value] += bytes;
+        if (out.route.cpg) by_cpg_ += bytes;
+        for (NodeId n : out.route.connections) by_connection_[n.value] += bytes;
     }
     Bench b_;
     Epoch epoch_;

@@ -32,7 +32,7 @@ size_t votes_given_to(Bench& b, uint32_t node, Epoch epoch) {
     b.sync();
     auto votes = b.take<Vote>();
     return static_cast<size_t>(std::count_if(votes.begin(), votes.end(),
-                                             [](const Outgoing& out) { return std::get<Vote>(out.message).granted; }));
+                                             [](const Routed& out) { return std::get<Vote>(out.message).granted; }));
 }
 
 TEST(OlderCopy, VotesForNobody) {

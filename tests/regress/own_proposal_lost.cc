@@ -1,5 +1,5 @@
 // What went wrong: CPG lost PROPOSEs of the master's own, and their slots in flight held up its queue for ever.
-// The fix: when one is overdue, a STATUS goes out: its delivery tells that nothing before it is on its way any more.
+// The fix: CPG counts as silent, and a STATUS goes out as a probe: its delivery tells that nothing before it is on its way any more.
 #include <gtest/gtest.h>
 
 #include "../unit/replica_bench.h"

@@ -43,7 +43,7 @@ TEST(RaceAbove, WhoIsRefusedByAllLeavesTimeForOthers) {
     hung.application = AppState::hung;
     int epochs = 0;
     for (int64_t us = 0; us < 60'000'000; us += 10'000) {
-        for (const Outgoing& out : b.go_with(10'000, {{2, copy}, {3, hung}})) {
+        for (const Routed& out : b.go_with(10'000, {{2, copy}, {3, hung}})) {
             const auto* asks = std::get_if<VoteRequest>(&out.message);
             if (!asks) continue;
             ++epochs;

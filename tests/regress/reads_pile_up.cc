@@ -14,7 +14,7 @@ void reads_for_voter(Bench& b, int64_t us) {
     for (int64_t at_us = 0; at_us < us && b.replica().is_master(); at_us += 50'000) {
         b.sleep(50'000);
         b.sync();
-        for (const Outgoing& out : b.take<Heartbeat>())
+        for (const Routed& out : b.take<Heartbeat>())
             b.hear(2, HeartbeatAnswer{epoch, std::get<Heartbeat>(out.message).id, true});
         Fetch all;
         all.epoch = epoch;
@@ -38,7 +38,7 @@ TEST(ReadsPileUp, OneIsEnoughForANode) {
     EXPECT_EQ(b.serves() - before, 1u);
 }
 
-// The first mend counted 5 s from the read's beginning: a master that read slowly for the voter it needed gave up, and
+// The first fix counted 5 s from the read's beginning: a master that read slowly for the voter it needed gave up, and
 // so did the next.
 TEST(ReadsPileUp, AMasterStaysWhileAVoterWaitsForItsRead) {
     Bench b(3, Bench::member(1), Bench::founded(3));

@@ -93,7 +93,7 @@ TEST(RecoversElsewhere, WhoWasVotedOutMeanwhileDoesNotKnowIt) {
         b.hear(2, s);
         b.sleep(100'000);
         b.sync();
-        for (const Outgoing& out : b.take<VoteRequest>())
+        for (const Routed& out : b.take<VoteRequest>())
             b.hear(2, Vote{std::get<VoteRequest>(out.message).epoch, false, Epoch(1), s.last});
     }
     const Answer a = ask(b);

@@ -17,7 +17,7 @@ struct RestoredAsAWhole : testing::Test {
     void goes_on(int64_t us) {
         for (; us > 0; us -= 20'000) {
             b.arbitrate(20'000, record);
-            for (const Outgoing& out : b.take_all()) {
+            for (const Routed& out : b.take_all()) {
                 const Index last = b.view().last.index;
                 if (const auto* wants = std::get_if<VoteRequest>(&out.message)) {
                     ballot = wants->epoch;
@@ -82,7 +82,7 @@ TEST_F(RestoredButForOne, TheArbitersTellItBeforeItVotes) {
     b.arbitrate(500'000, record);
     reach_arbiter();
     b.arbitrate(1'000'000, record);
-    for (const Outgoing& out : b.take<Vote>()) EXPECT_FALSE(std::get<Vote>(out.message).granted);
+    for (const Routed& out : b.take<Vote>()) EXPECT_FALSE(std::get<Vote>(out.message).granted);
     EXPECT_TRUE(b.view().state.older_copy);
 }
 

@@ -29,7 +29,7 @@ class SlowMaster : public ::testing::Test {
             for (int64_t left = sync_us; left > 0; left -= 50'000) {
                 b_.sleep(std::min<int64_t>(left, 50'000));
                 const ReplicaView v = b_.view();
-                for (const Outgoing& out : b_.take_all()) {
+                for (const Routed& out : b_.take_all()) {
                     if (const auto* transfer = std::get_if<Transfer>(&out.message)) return transfer->target;
                     const auto* beat = std::get_if<Heartbeat>(&out.message);
                     if (!beat) continue;

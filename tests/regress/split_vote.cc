@@ -18,7 +18,7 @@ uint64_t stands_within(Bench& b, int64_t us, const Status& said, const std::vect
     std::map<uint32_t, Status> others;
     for (uint32_t n : by) others.emplace(n, said);
     for (; us > 0; us -= 10'000) {
-        for (const Outgoing& out : b.go_with(10'000, others)) {
+        for (const Routed& out : b.go_with(10'000, others)) {
             if (const auto* asks = std::get_if<VoteRequest>(&out.message)) return asks->epoch.value;
         }
     }

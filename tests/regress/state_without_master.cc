@@ -39,13 +39,13 @@ TEST_F(StateWithoutMaster, WaitsForTheLedger) {
 
 class GivesState : public testing::Test, public Surroundings, public PlainHost {
   protected:
-    void save_snapshot(const Snapshots::Client& client) override { taker_ = client; }
+    void save_snapshot(const Snapshots::Client& client) override { receiver_ = client; }
     bool forward(NodeId, std::string bytes) override {
         pb::Forwarded f;
         EXPECT_TRUE(f.ParseFromString(bytes) && said_.ParseFromString(f.to_client()));
         return true;
     }
-    Snapshots::Client taker_;
+    Snapshots::Client receiver_;
     pb::ServerFrame said_;
 };
 
@@ -60,7 +60,7 @@ TEST_F(GivesState, WithTheEpochOfItsLastEntry) {
     peers.on_forwarded(NodeId(2), asks);
     pb::Reply done;
     done.set_index(1);
-    taker_.peer->reply(done);
+    receiver_.peer->reply(done);
     EXPECT_EQ(said_.reply().index(), 1u);
     EXPECT_EQ(said_.reply().epoch(), 3u);
 }

@@ -13,7 +13,7 @@ TEST(StatusLost, ItIsSentAgainThoughNothingChanges) {
     size_t sent = 0;
     for (int n = 0; n < 220; ++n) {  // 11 s
         b.sleep(50'000);
-        for (const Outgoing& out : b.take_all()) {
+        for (const Routed& out : b.take_all()) {
             sent += std::holds_alternative<Status>(out.message);
             const auto* beat = std::get_if<Heartbeat>(&out.message);
             for (uint32_t other : {2, 3}) {

@@ -16,7 +16,7 @@ TEST(TurnNeverComes, StandsAllTheSame) {
     bool stands = false;
     for (int i = 0; i < 400 && !stands; ++i) {
         b.sleep(50'000);
-        for (const Outgoing& out : b.take_all()) {
+        for (const Routed& out : b.take_all()) {
             stands |= std::holds_alternative<VoteRequest>(out.message);
             const auto* status = std::get_if<Status>(&out.message);
             if (!status || !status->answer_wanted) continue;

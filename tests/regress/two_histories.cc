@@ -114,7 +114,7 @@ TEST(RolledBackMaster, IsToldAndNotFollowed) {
     node.sync();
     EXPECT_EQ(node.view().last.digest, ledger.back()->digest) << "the first one may be confirmed";
     node.sleep(30'000);
-    const std::vector<Outgoing> told = node.take<Status>();
+    const std::vector<Routed> told = node.take<Status>();
     ASSERT_FALSE(told.empty());
     EXPECT_EQ(std::get<Status>(told[0].message).last.digest, ledger.back()->digest);
 }

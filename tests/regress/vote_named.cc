@@ -39,7 +39,7 @@ TEST(VoteNamed, NamesItsCandidateOnCpg) {
     auto votes = b.take<Vote>();
     ASSERT_EQ(votes.size(), 1u);
     EXPECT_TRUE(std::get<Vote>(votes[0].message).granted);
-    EXPECT_TRUE(votes[0].by_cpg);
+    EXPECT_TRUE(votes[0].route.cpg);
     EXPECT_EQ(votes[0].header.to, NodeId(2));
 }
 
@@ -57,7 +57,7 @@ TEST(VoteAskedAgain, IsNotGivenToANewDisk) {
         b.take_all();
         b.hear(2, VoteRequest{Epoch(9), last, false, nullptr});
         b.sync();
-        const std::vector<Outgoing> votes = b.take<Vote>();
+        const std::vector<Routed> votes = b.take<Vote>();
         return votes.size() == 1 && std::get<Vote>(votes[0].message).granted;
     };
     EXPECT_TRUE(granted(b.view().last));

@@ -53,7 +53,7 @@ struct WhoHasEverything : testing::Test {
     }
     // Node 2 answers, has so much durable, and accepted so much.
     void acks(Index durable, Index accepted) {
-        for (const Outgoing& out : b.take<Heartbeat>()) beat = std::get<Heartbeat>(out.message).id;
+        for (const Routed& out : b.take<Heartbeat>()) beat = std::get<Heartbeat>(out.message).id;
         const Epoch epoch = b.view().state.ballot;
         b.hear(2, HeartbeatAnswer{epoch, beat, true});
         b.hear(2, Ack{epoch, durable, accepted, {}});
@@ -116,7 +116,7 @@ struct ThreeNodes : testing::Test {
         b.give(event::Flush{});
     }
     void acks(uint32_t node, Index has) {
-        for (const Outgoing& out : b.take<Heartbeat>()) beat = std::get<Heartbeat>(out.message).id;
+        for (const Routed& out : b.take<Heartbeat>()) beat = std::get<Heartbeat>(out.message).id;
         b.hear(node, HeartbeatAnswer{epoch, beat, true});
         b.hear(node, Ack{epoch, has, has, {}});
     }

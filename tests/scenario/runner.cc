@@ -21,7 +21,7 @@
 //   quorum NODE yes|no
 //   drop cpg A B | restore cpg A B   CPG messages from A to B vanish (0: anybody)
 //   repeat on|off               every CPG message comes twice
-//   cut A B | mend A B          the peer connection between them
+//   cut A B | fix A B          the peer connection between them
 //   disk NODE FACTOR            its syncs take that many times as long
 //   submit NODE CLIENT SEQUENCE KEY=VALUE | ask NODE CLIENT SEQUENCE | read NODE KEY
 //   move NODE [TARGET]
@@ -107,8 +107,8 @@ class Scenario {
             else if (key == "detect_ms")
                 s.cpg.detect = {std::stol(value) * 1000, std::stol(value) * 1000};
             else if (key == "large_bytes") {
-                s.options.cpg_entry_bytes = std::stoul(value);
-                s.options.cpg_most_bytes = std::stoul(value.substr(value.find(',') + 1));
+                s.transport.cpg_entry_bytes = std::stoul(value);
+                s.transport.cpg_most_bytes = std::stoul(value.substr(value.find(',') + 1));
             } else if (key == "attached")
                 s.options.accept_at_once = false;
             else if (key == "quiet")
@@ -202,11 +202,11 @@ class Scenario {
             world_->cpg().drop(node_of(word(words, 1)), node_of(word(words, 2)), verb == "drop");
         } else if (verb == "repeat") {
             world_->cpg().set_noise(0, word(words, 0) == "on" ? 1000 : 0);
-        } else if (verb == "cut" || verb == "mend") {
+        } else if (verb == "cut" || verb == "fix") {
             NodeId a = node_of(word(words, 0));
             NodeId b = node_of(word(words, 1));
-            world_->side().set_reach(a, b, verb == "mend");
-            world_->side().set_reach(b, a, verb == "mend");
+            world_->side().set_reach(a, b, verb == "fix");
+            world_->side().set_reach(b, a, verb == "fix");
         } else {
             return false;
         }

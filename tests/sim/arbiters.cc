@@ -149,7 +149,7 @@ void Arbiters::cut(size_t which, NodeId node, bool on) {
     check_later(which, node, on ? times_.detect : times_.connect);
 }
 
-void Arbiters::mend() {
+void Arbiters::fix() {
     for (size_t i = 0; i < all_.size(); ++i) {
         start(i);
         all_[i].paused_until = 0;

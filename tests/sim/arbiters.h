@@ -52,7 +52,7 @@ class Arbiters {
     void pause(size_t which, int64_t for_us);
     void cut(size_t which, NodeId node, bool on);
     // All run and are reached.
-    void mend();
+    void fix();
 
   private:
     struct Conn {

@@ -329,7 +329,7 @@ void Clients::take_write(size_t c, uint64_t number, const pb::Reply& reply, bool
                 ++unknown_;
                 return finish(c, number, lincheck::Outcome::unknown);
             }
-            op.asking = true;
+            op.asking = op.asking || world_.random().one_in(2);  // else it is sent again, as the library does
             return again(c, number, world_.random().between(1'000, 100'000));
         default:
             if (!asked_outcome) return nothing_done(c, number, reply);

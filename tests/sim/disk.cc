@@ -361,7 +361,7 @@ void Disk::end_at(uint64_t nth, End how) {
     end_how_ = how;
 }
 
-void Disk::mend() {
+void Disk::fix() {
     mended_ = true;
     factor_ = 1;
     hangs_until_ = 0;

@@ -88,7 +88,7 @@ class Disk {
     std::string damage();
     bool damaged() const { return damaged_; }
     // All of the above but damage is over.
-    void mend();
+    void fix();
     // Empty and whole; only while the daemon is down.
     void wipe();
     // As it would be after a power loss now; and that again, while the daemon is down.
@@ -141,7 +141,7 @@ class Disk {
     std::vector<Persist> batch_;  // being written and synced
     bool busy_ = false;
     bool woken_ = false;
-    uint64_t life_ = 0;  // what an earlier life began changes nothing
+    uint64_t life_ = 0;  // what an earlier incarnation began changes nothing
 
     DiskContent synced_;             // as was reported
     std::vector<Persist> unsynced_;  // batches after it that may be there, in part

@@ -115,6 +115,6 @@ void fault(World& world, NodeId n, Random& random) {
     }
 }
 
-void mend(World& world, NodeId n) { world.node(n).disk().mend(); }
+void fix(World& world, NodeId n) { world.node(n).disk().fix(); }
 
 }  // namespace assent::sim

@@ -5,9 +5,9 @@
 
 namespace assent::sim {
 
-// Something happens to the node's disk, now or within its next operations; it ends by itself but for what cannot be mended.
+// Something happens to the node's disk, now or within its next operations; it ends by itself but for what cannot be fixed.
 void fault(World& world, NodeId n, Random& random);
 // No more of that on this node. Damage stays.
-void mend(World& world, NodeId n);
+void fix(World& world, NodeId n);
 
 }  // namespace assent::sim

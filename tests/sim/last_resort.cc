@@ -101,7 +101,7 @@ void LastResort::end() {
 // Until the cluster is founded, whatever became of the last request.
 void LastResort::ask() {
     if (founded()) {
-        world_.arbiters().mend();
+        world_.arbiters().fix();
         return world_.node(survivor_).switch_application(true);
     }
     world_.schedule().after(random_.pick(kAsksAgain), [this] { ask(); });

@@ -35,7 +35,7 @@ planted_texts = \
 	tests/sim/planted/group.txt \
 	tests/sim/planted/ledger.txt \
 	tests/sim/planted/rarely.txt
-planted_core_from = $(core_sources) $(src_core_libassent_invariants_a_SOURCES)
+planted_core_from = $(core_sources) $(transport_sources) $(src_core_libassent_invariants_a_SOURCES)
 planted_from = $(planted_core_from) $(group_sources) $(ledger_sources)
 planted_core = $(planted_core_from:.cc=.planted.cc)
 planted_group = $(group_sources:.cc=.planted.cc)
@@ -134,7 +134,7 @@ tests_sim_test_disk_LDADD = tests/support/libmemory_env.a src/core/libassent_inv
 # Golden scenarios; `tests/scenario/scenario_test --rewrite` puts down what happens now, to be read in review.
 check_PROGRAMS += tests/scenario/scenario_test
 tests_scenario_scenario_test_SOURCES = tests/scenario/runner.cc
-tests_scenario_scenario_test_LDADD = tests/sim/libworld.a src/group/libassent_group.a src/group/libassent_words.a src/core/libassent_invariants.a src/core/libassent_core.a src/ledger/libassent_ledger.a $(sim_world_libs)
+tests_scenario_scenario_test_LDADD = tests/sim/libworld.a src/group/libassent_group.a src/group/libassent_words.a src/transport/libassent_transport.a src/core/libassent_invariants.a src/core/libassent_core.a src/ledger/libassent_ledger.a $(sim_world_libs)
 EXTRA_DIST += \
 	tests/scenario/alone.txt \
 	tests/scenario/bootstrap.txt \

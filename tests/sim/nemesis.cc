@@ -395,7 +395,7 @@ void Nemesis::relieve(NodeId n) {
     node.resume();
     node.slow_down(1);
     for (uint32_t peer = 1; peer <= world_.size(); ++peer) world_.side().slow_down(n, NodeId(peer), 1);
-    mend(world_, n);
+    fix(world_, n);
     node.hang_application(false);
     node.stubborn_application(false);
 }
@@ -405,7 +405,7 @@ void Nemesis::stop(const std::vector<NodeId>& stay_off) {
     note("no more faults");
     world_.cpg().set_noise(0, 0);
     world_.heal();
-    world_.arbiters().mend();
+    world_.arbiters().fix();
     for (uint32_t m = 1; m <= world_.size(); ++m) {
         NodeId n(m);
         if (std::find(stay_off.begin(), stay_off.end(), n) != stay_off.end()) {

@@ -1,4 +1,4 @@
-// What goes wrong: carries out the faults of a run, each with its end, until it is told to stop and mend everything.
+// What goes wrong: carries out the faults of a run, each with its end, until it is told to stop and fix everything.
 #pragma once
 
 #include "fault.h"

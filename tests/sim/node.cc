@@ -38,10 +38,11 @@ struct Node::Memory {
     Index applied;                              // then
     std::vector<std::pair<Now, Event>> events;  // since
     Now clock;                                  // when it was saved
+    std::optional<Transport> transport{};       // likewise
 };
 
 Node::Node(World& world, NodeId id, const Options& options, ClockRates rates)
-    : world_(world), id_(id), options_(options), rates_(rates),
+    : world_(world), id_(id), options_(options), transport_(world.setup().transport), rates_(rates),
       disk_(world.schedule(), world.random().next(), id, world.setup().disk, world.setup().segment_bytes, disk_hooks()),
       app_(world.random(), App::Checks{[this](const Entry& entry) { world_.check_applied(id_, entry); },
                                        [this](Index index, bool is_state, uint64_t digest) {
@@ -120,7 +121,7 @@ void Node::differ() {
     options_.heartbeat_us = int64_t(other(usual.heartbeat_us));
     options_.master_timeout_us = int64_t(other(usual.master_timeout_us));
     options_.confirm_delay_us = int64_t(other(usual.confirm_delay_us));
-    options_.batch_bytes = other(usual.batch_bytes);
+    transport_.cpg_batch_bytes = other(world_.setup().transport.cpg_batch_bytes);
     options_.undecided_bytes = other(usual.undecided_bytes);
     options_.queue_bytes = other(usual.queue_bytes);
     options_.compaction_point_bytes = other(usual.compaction_point_bytes);
@@ -154,11 +155,13 @@ void Node::open_group(const Disk::Opening& found) {
     const Index applied = app_.durable_applied();
     memory_ = remembers_ ? std::make_shared<Memory>(Memory{{}, options_, found, applied, {}, {}}) : nullptr;
     accepts_.restarted(accepted_index);
-    run(recovered(found, applied));
+    transport_.node = id_;
+    transport_.incarnation = options_.incarnation;
+    run(recovered(found, applied), Transport(transport_));
     group_->start();
 }
 
-void Node::run(std::unique_ptr<Replica> replica) {
+void Node::run(std::unique_ptr<Replica> replica, const Transport& transport) {
     waits_for_.clear();
     poured_.clear();
     answered_us_.clear();
@@ -177,7 +180,7 @@ void Node::run(std::unique_ptr<Replica> replica) {
     GroupOptions options;
     options.name = "sim";
     options.node = id_;
-    options.run = options_.incarnation;
+    options.incarnation = options_.incarnation;
     options.random = [seed = world_.random().next()]() mutable { return ++seed * 0x9e3779b97f4a7c15ULL; };
     options.one_way = [](uint64_t client) { return ~client; };
     options.hung_us = options_.master_timeout_us;
@@ -187,7 +190,7 @@ void Node::run(std::unique_ptr<Replica> replica) {
     before_ = replica->view();
     invariants_ = std::make_unique<Invariants>(options_);
     Witness* witness = this;
-    group_ = std::make_unique<Group>(options, std::move(replica),
+    group_ = std::make_unique<Group>(options, std::move(replica), transport,
                                      Ports{*this, *this, *this, *this, *this, built_in_.get(), this}, witness);
     wake_now();
 }
@@ -201,6 +204,7 @@ std::shared_ptr<const Node::Memory> Node::memory() const {
     auto saved = std::make_shared<Memory>(*memory_);
     saved->copy = copy();
     saved->clock = clock();
+    saved->transport = group_->transport();
     return saved;
 }
 
@@ -224,7 +228,7 @@ void Node::go_back(const Memory& m) {
         replica->step(now, std::move(again));
     }
     memory_ = std::make_shared<Memory>(m);
-    run(std::move(replica));
+    run(std::move(replica), *m.transport);
     for (const std::string& address : world_.arbiters().addresses())
         give(event::ArbiterConnection{address, ArbiterId()});
     give(event::Connections{});
@@ -421,7 +425,14 @@ bool Node::forward(NodeId to, std::string forwarded) {
 
 bool Node::answers(NodeId node) const { return world_.side().connected(node, id_); }
 
-void Node::send(std::string message) { world_.cpg().send(id_, world_.packet(id_, message)); }
+void Node::send(std::string message) {
+    const PacketPtr packet = world_.packet(id_, message);
+    if (!given_up_ && !world_.forgot()) {
+        check_pouring(packet->message);
+        world_.copies().multicast(id_, packet->header, packet->message);
+    }
+    world_.cpg().send(id_, packet);
+}
 
 // ---- the ledger
 
@@ -536,6 +547,8 @@ void Node::give(uint32_t source, Call call) {
 void Node::give(Event event) {
     const uint32_t source = source_of(event);
     give(source, [this, event = std::move(event)](Group& group) {
+        const auto* received = std::get_if<event::Received>(&event);
+        if (received && received->by_cpg && received->header.from == id_) world_.cpg().own_read(id_, received->header);
         const auto* connections = std::get_if<event::Connections>(&event);
         if (!connections) return group.on_event(event);
         group.on_connections(connections->up);
@@ -637,7 +650,6 @@ void Node::before(const Replica&, const Event& event) {
         world_.fail(Kind::safety, "the simulator's clock went back");
     read_ = read;
     if (!received) return;
-    if (received->by_cpg && received->header.from == id_) world_.cpg().own_read(id_, received->header);
     if (grant_) {
         poured_.erase(received->header.from);
         answered_us_[received->header.from] = read.raw_us;
@@ -681,6 +693,7 @@ bool Node::after(const Replica& replica, const Update& update) {
         world_.copies().counted(id_, {after.master_epoch, std::min(after.stored, after.durable), after.accepted_index});
     if (grant_ && replica.is_master()) world_.leased(*this);
     before_ = std::move(after);
+    if (!poured_.empty()) watches_pouring();
     for (const Answer& answer : update.answers) world_.answered(*this, answer);
     return !world_.over();
 }
@@ -730,34 +743,35 @@ void Node::check_votes(const ReplicaView& after) {
 
 // A corosync keeps what a process that stands still does not read: nobody goes on for long with it while connections
 // reach a majority that does not.
-void Node::check_pouring(const ReplicaView& after, const Update& update) {
-    const bool connected = is_majority(after.config, [this](const Voter& voter) {
+bool Node::watches_pouring() {
+    const bool connected = is_majority(before_.config, [this](const Voter& voter) {
         const auto answered = answered_us_.find(voter.node);
         const bool answers = answered != answered_us_.end() && read_.raw_us - answered->second <= kSilentUs;
         return voter.node == id_ ||
                (answers && std::find(connections_.begin(), connections_.end(), voter.node) != connections_.end());
     });
     std::erase_if(poured_, [&](const auto& p) {
-        return !connected || p.second.epoch != after.master_epoch ||
-               !std::binary_search(after.members.begin(), after.members.end(), p.first);
+        return !connected || p.second.epoch != before_.master_epoch ||
+               !std::binary_search(before_.members.begin(), before_.members.end(), p.first);
     });
-    for (const Outgoing& out : update.messages) {
-        const auto* propose = std::get_if<Propose>(&out.message);
-        if (!out.by_cpg || !propose || propose->entries.empty()) continue;
-        for (NodeId n : after.members) {
-            Poured& p = poured_.try_emplace(n, Poured{after.master_epoch, read_.raw_us, 0}).first->second;
-            const bool silent = n != id_ && read_.raw_us - p.since > kSilentUs;
-            if (silent && p.bytes > options_.unread_bytes)
-                world_.fail(Kind::safety, "node " + std::to_string(id_.value) + " multicasts on and on, and node " +
-                                              std::to_string(n.value) + " reads nothing");
-            for (const EntryPtr& e : propose->entries) p.bytes += weight(*e);
-        }
+    return connected;
+}
+
+void Node::check_pouring(const Message& multicast) {
+    const auto* propose = std::get_if<Propose>(&multicast);
+    if (!propose || propose->entries.empty() || !watches_pouring()) return;
+    for (NodeId n : before_.members) {
+        Poured& p = poured_.try_emplace(n, Poured{before_.master_epoch, read_.raw_us, 0}).first->second;
+        const bool silent = n != id_ && read_.raw_us - p.since > kSilentUs;
+        if (silent && p.bytes > transport_.unread_bytes)
+            world_.fail(Kind::safety, "node " + std::to_string(id_.value) + " multicasts on and on, and node " +
+                                          std::to_string(n.value) + " reads nothing");
+        for (const EntryPtr& e : propose->entries) p.bytes += weight(*e);
     }
 }
 
 void Node::check_further(const ReplicaView& after, const Update& update) {
     check_votes(after);
-    check_pouring(after, update);
     if (after.state.older_copy && !world_.copies().ever(id_) && !disk_.damaged())
         world_.fail(Kind::safety, "R15: node " + std::to_string(id_.value) + " takes its ledger for an older copy");
     if (update.persist && update.persist->truncate_from) accepts_.cut(update.persist->truncate_from);

@@ -166,7 +166,7 @@ class Node : private ports::Clients,
     void end_freeze();
     int64_t frozen_us() const;
     std::unique_ptr<Replica> recovered(const Disk::Opening& found, Index applied);
-    void run(std::unique_ptr<Replica> replica);
+    void run(std::unique_ptr<Replica> replica, const Transport& transport);
     void join_the_others();
     void differ();
     void wake();
@@ -178,12 +178,14 @@ class Node : private ports::Clients,
     void see_whether_whole();
     void check_further(const ReplicaView& after, const Update& update);
     void check_votes(const ReplicaView& after);
-    void check_pouring(const ReplicaView& after, const Update& update);
+    bool watches_pouring();
+    void check_pouring(const Message& multicast);
     int64_t until_raw(int64_t raw_us) const;
 
     World& world_;
     NodeId id_;
     Options options_;
+    TransportOptions transport_;
     ClockRates rates_;
     int64_t slow_ = 1;
     int64_t booted_at_ = 0;

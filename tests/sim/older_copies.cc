@@ -45,7 +45,7 @@ bool OlderCopies::received(NodeId n, const Header& h, const Message& message) {
     if (h.to && h.to != n) said = {said.ballot, {}, {}};  // of what CPG brings for others only the ballot is noted
     Heard& heard = heard_[n][h.from];
     const bool present = h.incarnation == lives_[h.from];
-    if (!present && heard.incarnation == lives_[h.from]) return false;  // of an earlier life, and too late
+    if (!present && heard.incarnation == lives_[h.from]) return false;  // of an earlier incarnation, and too late
     if (present) heard.incarnation = h.incarnation;
     heard.said[h.incarnation].add(said);
     all_[h.from].add(said);
@@ -67,17 +67,20 @@ void OlderCopies::sent(NodeId n, const Outgoing& out) {
     const auto* vote = std::get_if<Vote>(&out.message);
     if ((vote && vote->granted) || std::holds_alternative<VoteRequest>(out.message))
         elects_in_[n] = std::max(elects_in_[n], said_in(out.message).ballot);
-    const auto* status = std::get_if<Status>(&out.message);
+}
+
+void OlderCopies::multicast(NodeId n, const Header& header, const Message& message) {
+    const auto* status = std::get_if<Status>(&message);
     if (!status) return;
     for (const auto& [other, lost] : lost_) {
         const Heard& heard = heard_[n][other];
         if (heard.incarnation != lives_[other] || !knows(n, other)) continue;
-        // It may still take what it heard for a message of an earlier life.
+        // It may still take what it heard for a message of an earlier incarnation.
         const bool knows =
             std::any_of(status->known.begin(), status->known.end(),
                         [incarnation = heard.incarnation](const Known& k) { return k.incarnation == incarnation; });
         if (!knows) continue;
-        tellers_[other].insert({n, out.header.incarnation, out.header.sequence});
+        tellers_[other].insert({n, header.incarnation, header.sequence});
     }
 }
 

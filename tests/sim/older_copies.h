@@ -28,6 +28,8 @@ class OlderCopies {
     // without what it acked. Nobody could tell it.
     bool received(NodeId n, const Header& header, const Message& message);
     void sent(NodeId n, const Outgoing& out);
+    // After the transport, which numbers it.
+    void multicast(NodeId n, const Header& header, const Message& message);
     // A master decided with what it has itself. Until its next heartbeat nobody else knows.
     void counted(NodeId n, const Said& own) { all_[n].add(own); }
     void persisted(NodeId n, const Persist& unit);  // handed out

@@ -26,23 +26,21 @@ template <typename T> T choose(Random& random, std::initializer_list<T> of) {
 }
 
 // Bounds small enough that the rare branches are taken.
-Options random_options(Random& random) {
-    Options o;
+void choose_options(Options& o, TransportOptions& t, Random& random) {
     o.lease_us = choose<int64_t>(random, {300'000, 300'000, 100'000, 0});
-    o.ack_by_cpg = random.one_in(8);
-    o.batch_bytes = choose<uint64_t>(random, {48 << 10, 1'000, 300});
-    o.proposals_in_flight = choose<uint32_t>(random, {4, 1, 16});
-    o.unread_bytes = choose<uint64_t>(random, {16 << 20, 2'000, 0});
-    o.cpg_entry_bytes = choose<uint64_t>(random, {128 << 10, 2'000});
+    t.ack_by_cpg = random.one_in(8);
+    t.cpg_batch_bytes = choose<uint64_t>(random, {48 << 10, 1'000, 300});
+    t.cpg_in_flight = o.proposals_in_flight = choose<uint32_t>(random, {4, 1, 16});
+    t.unread_bytes = choose<uint64_t>(random, {16 << 20, 2'000, 0});
+    t.cpg_entry_bytes = choose<uint64_t>(random, {128 << 10, 2'000});
     o.undecided_bytes = choose<uint64_t>(random, {32 << 20, 10'000, 1'000});
     o.queue_bytes = choose<uint64_t>(random, {16 << 20, 10'000});
     o.tail_bytes = o.unsynced_bytes = choose<uint64_t>(random, {64 << 20, 50'000});
-    o.connection_bytes = choose<uint64_t>(random, {1 << 20, 4'000});
+    t.connection_bytes = o.fetch_bytes = choose<uint64_t>(random, {1 << 20, 4'000});
     o.max_clients = choose<uint32_t>(random, {65'536, 65'536, 3});
     o.compaction_point_bytes = choose<uint64_t>(random, {64 << 20, 3'000, 400});
     o.max_outcomes = choose<uint32_t>(random, {4'096, 4'096, 3});
-    if (o.cpg_entry_bytes == 2'000) o.cpg_most_bytes = 8'000;
-    return o;
+    if (t.cpg_entry_bytes == 2'000) t.cpg_most_bytes = 8'000;
 }
 
 Setup random_setup(const RunOptions& options, Random& random) {
@@ -54,7 +52,7 @@ Setup random_setup(const RunOptions& options, Random& random) {
         for (uint32_t n = 0; n < s.nodes; ++n) s.votes.push_back(n == 0 ? 1 : uint32_t(random.below(3)));
     }
     s.quorate_lies = random.one_in(4);
-    s.options = random_options(random);
+    choose_options(s.options, s.transport, random);
     s.options.accept_at_once = !options.attached && !random.one_in(3);
     if (!s.options.accept_at_once) {
         s.manners.has_rules = random.one_in(2);
@@ -73,7 +71,7 @@ Setup random_setup(const RunOptions& options, Random& random) {
     if (random.one_in(6)) s.leases_us = {100'000, 300'000, 900'000, 0};
     if (random.one_in(8)) {
         s.read = {250'000, 1'500'000};
-        s.options.connection_bytes = 1 << 20;
+        s.transport.connection_bytes = s.options.fetch_bytes = 1 << 20;
         s.options.tail_bytes = s.options.unsynced_bytes = 64 << 20;
     }
     if (random.one_in(8)) s.options.shrink_after_us = choose<int64_t>(random, {500'000, 3'000'000});

@@ -131,7 +131,7 @@ TEST_F(SimDisk, AFailureEndsTheDaemonAndNothingIsLost) {
         ASSERT_EQ(ended_, Disk::End::failure);
         const uint64_t completed = completed_.back().value;
         disk_->kill();
-        disk_->mend();
+        disk_->fix();
         const Disk::Opening found = start();
         ASSERT_TRUE(found.open) << found.why;
         EXPECT_EQ(found.broken, "");

@@ -25,6 +25,7 @@ struct Setup {
     std::vector<uint32_t> votes;  // by node from 1; empty: one each
     bool quorate_lies = false;
     Options options;
+    TransportOptions transport;
     std::vector<int64_t> leases_us;  // not empty: each start takes one of these
     int64_t clock_ppm = 22'500;      // raw clocks differ from true time by at most this
     bool clocks_at_bounds = false;
@@ -83,7 +84,7 @@ class World {
     Audience& clients() { return *clients_; }
     void set_clients(Audience& clients) { clients_ = &clients; }
     uint64_t new_session() { return ++sessions_; }
-    // A message of a node's core, as whoever receives it reads it.
+    // A message of a node's core, as its receiver reads it.
     PacketPtr packet(NodeId from, const std::string& bytes);
 
     // Faults and their ends. A node's process, corosync and power are one thing after the other.
@@ -136,7 +137,7 @@ class World {
     std::vector<std::pair<Index, std::string>> writes(Index upto) const;
     // An application's state after an index, or its result at it, must be that of the others.
     void compare(NodeId n, Index index, bool is_state, uint64_t digest);
-    // A machine's clocks stood still: whoever is master there takes a lease for valid for so long that others know to have ended. No
+    // A machine's clocks stood still: the master there takes a lease for valid for so long that others know to have ended. No
     // clock tells it, so reads may be stale that began until then.
     void leases_outlive(int64_t for_us) {
         stale_until_us_ = std::max(stale_until_us_, schedule_.now() + for_us * 21 / 20);

@@ -13,5 +13,6 @@ EXTRA_tests_unit_test_core_SOURCES = \
 	tests/unit/test_core_quorum.cc \
 	tests/unit/test_core_replica.cc \
 	tests/unit/test_core_voters.cc \
+	tests/unit/test_transport.cc \
 	tests/unit/replica_bench.h
-tests_unit_test_core_LDADD = src/group/libassent_words.a src/core/libassent_invariants.a src/core/libassent_core.a $(GTEST_LIBS)
+tests_unit_test_core_LDADD = src/group/libassent_words.a src/transport/libassent_transport.a src/core/libassent_invariants.a src/core/libassent_core.a $(GTEST_LIBS)

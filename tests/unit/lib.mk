@@ -1,5 +1,5 @@
 # libassent, through its C interface.
-libassent_test_libs = src/lib/libassent.la src/net/libassent_net.a src/net/libassent_transport.la src/wire/libassent_wire.a src/base/libassent_base.a \
+libassent_test_libs = src/lib/libassent.la src/net/libassent_net.a src/net/libassent_channel.la src/wire/libassent_wire.a src/base/libassent_base.a \
 	$(proto_libs) $(GNUTLS_LIBS) $(QB_LIBS) $(GTEST_LIBS)
 
 check_PROGRAMS += tests/unit/test_libassent_client tests/unit/test_libassent_application

@@ -1,4 +1,4 @@
-// One replica, its disk and its peers played by the test.
+// One replica and its transport; its disk and its peers played by the test.
 #pragma once
 
 #include <gtest/gtest.h>
@@ -10,6 +10,7 @@
 #include "core/invariants.h"
 #include "core/replica.h"
 #include "group/words.h"
+#include "transport/transport.h"
 
 namespace assent {
 
@@ -47,11 +48,17 @@ inline std::string said(const Answer& a) { return a.reason.empty() ? in_words(a.
 // Who its first nodes are.
 constexpr Member kFirst{NodeId(1), LedgerId(101)}, kSecond{NodeId(2), LedgerId(102)}, kThird{NodeId(3), LedgerId(103)};
 
+// A message, and the way that it took.
+struct Routed : Outgoing {
+    Route route;
+};
+
 class Bench {
   public:
     explicit Bench(uint32_t nodes, NodeState state = fresh(), std::vector<EntryPtr> ledger = {},
-                   const Options& options = usual_options(), std::optional<Index> accepted = {})
-        : options_(options), invariants_(options_), nodes_(nodes) {
+                   const Options& options = usual_options(), std::optional<Index> accepted = {},
+                   TransportOptions transport = {})
+        : options_(options), transport_(own(transport, options)), invariants_(options_), nodes_(nodes) {
         Recovered found(options_, state, accepted.value_or(Index(ledger.size())));
         for (const EntryPtr& e : ledger) found.add(e);
         replica_ = std::make_unique<Replica>(options_, std::move(found));
@@ -106,12 +113,23 @@ class Bench {
         return {first, entry_at(2, 1, EntryKind::epoch), entry_at(3, 1)};
     }
 
+    // A batch of one event.
     Update give(Event event) {
+        Update u = transport_.hear(event, time_) ? step(std::move(event)) : Update();
+        if (const auto report = transport_.report(replica_->deciders(), time_)) give(*report);
+        return u;
+    }
+    Update step(Event event) {
         ReplicaView before = replica_->view();
         Update u = replica_->step(Now{time_, suspended_}, std::move(event));
         EXPECT_EQ(invariants_.check(before, replica_->view(), u), "");
         if (u.persist) issued_ = u.persist->seq;
-        for (const Outgoing& out : u.messages) sent_.push_back(out);
+        std::vector<Outgoing> on_cpg;
+        for (Outgoing out : u.messages) {
+            const Route route = transport_.route(out, replica_->deciders(), time_);
+            if (route.cpg || !route.connections.empty()) sent_.push_back({out, route});
+            if (route.cpg && !loses_own_) on_cpg.push_back(out);
+        }
         for (const Answer& a : u.answers) answers_.push_back(a);
         for (const Verdict& v : u.verdicts) verdicts_.push_back(v);
         serves_ += u.serve.size();
@@ -120,9 +138,7 @@ class Bench {
         deadline_ = u.deadline_us;
         if (!u.fatal.empty()) fatal_ = u.fatal;
         if (u.undone_from) undone_.push_back(u.undone_from);
-        for (const Outgoing& out : u.messages) {
-            if (out.by_cpg && !loses_own_) give(event::Received{out.header, out.message, true});  // its own delivery
-        }
+        for (const Outgoing& out : on_cpg) transport_.hear(event::Received{out.header, out.message, true}, time_);
         return u;
     }
     // Everything handed out is on the disk now, until there is nothing more.
@@ -134,8 +150,8 @@ class Bench {
     }
     void sleep(int64_t us) {
         int64_t until = time_ + us;
-        while (deadline_ <= until) {
-            time_ = std::max(time_, deadline_);
+        while (std::min(deadline_, transport_.deadline_us()) <= until) {
+            time_ = std::max(time_, std::min(deadline_, transport_.deadline_us()));
             ++ticks_;
             give(event::Tick{});
         }
@@ -148,7 +164,7 @@ class Bench {
             sync();
             const ReplicaView v = view();
             if (v.role != Role::master) return;
-            for (const Outgoing& out : take<Heartbeat>()) beat_ = std::get<Heartbeat>(out.message).id;
+            for (const Routed& out : take<Heartbeat>()) beat_ = std::get<Heartbeat>(out.message).id;
             for (uint32_t n : answer) {
                 hear(n, HeartbeatAnswer{v.state.ballot, beat_, true});
                 hear(n, Ack{v.state.ballot, v.last.index, v.last.index, {}});
@@ -231,21 +247,21 @@ class Bench {
         s.known = {{LedgerId(101), Incarnation(501), {}}};  // it has heard of this start
         return s;
     }
-    template <typename M> std::vector<Outgoing> take() {
-        std::vector<Outgoing> found;
-        for (const Outgoing& out : sent_) {
+    template <typename M> std::vector<Routed> take() {
+        std::vector<Routed> found;
+        for (const Routed& out : sent_) {
             if (std::holds_alternative<M>(out.message)) found.push_back(out);
         }
         sent_.clear();
         return found;
     }
-    std::vector<Outgoing> take_all() { return std::exchange(sent_, {}); }
+    std::vector<Routed> take_all() { return std::exchange(sent_, {}); }
     // Time goes, everything is synced, and these say this when STATUS is asked for. All that was sent.
-    std::vector<Outgoing> go_with(int64_t us, const std::map<uint32_t, Status>& others) {
+    std::vector<Routed> go_with(int64_t us, const std::map<uint32_t, Status>& others) {
         sleep(us);
         sync();
-        std::vector<Outgoing> sent = take_all();
-        for (const Outgoing& out : sent) {
+        std::vector<Routed> sent = take_all();
+        for (const Routed& out : sent) {
             const auto* status = std::get_if<Status>(&out.message);
             if (!status || !status->answer_wanted) continue;
             for (const auto& [node, said] : others) hear(node, said);
@@ -284,7 +300,14 @@ class Bench {
     }
 
   private:
+    static TransportOptions own(TransportOptions transport, const Options& options) {
+        transport.node = options.node;
+        transport.incarnation = options.incarnation;
+        return transport;
+    }
+
     Options options_;
+    Transport transport_;
     Invariants invariants_;
     uint32_t nodes_;
     std::unique_ptr<Replica> replica_;
@@ -300,7 +323,7 @@ class Bench {
     PersistSeq issued_;
     PersistSeq synced_;
     std::map<uint64_t, uint64_t> sequences_;
-    std::vector<Outgoing> sent_;
+    std::vector<Routed> sent_;
     std::vector<ArbiterQuestion> questions_;
     std::map<ClusterId, ArbiterRecord> elsewhere_;
     std::vector<Answer> answers_;

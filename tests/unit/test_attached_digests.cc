@@ -136,7 +136,7 @@ TEST_F(DigestsAreWanted, OtherResultsAreTold) {
     EXPECT_NE(host_->status().reason.find("one is not two"), std::string::npos) << host_->status().reason;
     host_->closed(app.session);
     attach(0, 102);
-    EXPECT_EQ(host_->status().reason.find("one is not two"), std::string::npos) << "it may be mended";
+    EXPECT_EQ(host_->status().reason.find("one is not two"), std::string::npos) << "it may be fixed";
 }
 
 }  // namespace

@@ -94,7 +94,7 @@ class BuiltInBench : public testing::Test, public Surroundings, public HostListe
 
     void open(uint64_t durable = 0) {
         runner_ = std::make_unique<ApplicationRunner>(std::make_unique<Noting>(seen_, durable), RunnerOptions());
-        host_ = std::make_unique<BuiltIn>(*runner_, kHungUs, newest(), ports(), *this, *this);
+        host_ = std::make_unique<BuiltIn>("kv", *runner_, kHungUs, newest(), ports(), *this, *this);
         loop_.add_fd(runner_->event_fd(), Priority::high, EPOLLIN, [this](uint32_t) { host_->on_news(); });
         loop_.on_batch_end([this] {
             if (finish_reads()) loop_.defer([] {});

@@ -176,7 +176,7 @@ TEST_F(AvailabilityTest, TheMasterTellsTheOthers) {
     b_.hear(2, application(AppState::diverged));
     b_.hear(3, application(AppState::absent));
     b_.sleep(50'000);
-    const std::vector<Outgoing> told = b_.take<Status>();
+    const std::vector<Routed> told = b_.take<Status>();
     ASSERT_FALSE(told.empty());
     EXPECT_EQ(std::get<Status>(told.back().message).availability, b_.replica().availability());
     EXPECT_NE(in_words(b_.replica().availability().reason).find("node 2 (diverged), node 3 (absent)"),

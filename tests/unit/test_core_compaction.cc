@@ -92,7 +92,7 @@ TEST_F(BeginsAnew, AndFetchesOn) {
     EXPECT_EQ(b_.view().durable, Index()) << "not synced yet";
     const auto acked = [this] {
         Index durable;
-        for (const Outgoing& out : b_.take<Ack>()) durable = std::get<Ack>(out.message).durable;
+        for (const Routed& out : b_.take<Ack>()) durable = std::get<Ack>(out.message).durable;
         return durable;
     };
     EXPECT_EQ(acked(), Index());
@@ -137,7 +137,7 @@ TEST_F(BeginsAnew, AndDeniesNoAcceptBeforeItsMasterHasToldWhatItHeard) {
     EXPECT_EQ(untold.replica().durable(), Index(101));
     const auto acks = untold.take<Ack>();
     ASSERT_FALSE(acks.empty());
-    for (const Outgoing& out : acks) EXPECT_EQ(std::get<Ack>(out.message).durable, std::get<Ack>(out.message).accepted);
+    for (const Routed& out : acks) EXPECT_EQ(std::get<Ack>(out.message).durable, std::get<Ack>(out.message).accepted);
 }
 
 TEST_F(BeginsAnew, NotIfItHasThatPosition) {

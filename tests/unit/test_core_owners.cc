@@ -117,8 +117,8 @@ TEST(FetchingTest, rests_while_it_gains_on_those_who_write) {
     fetching.rest(120'000, false);
     EXPECT_FALSE(fetching.may_ask(119'999));
     EXPECT_EQ(fetching.deadline_us(), 120'000);
-    EXPECT_TRUE(fetching.has_rested(120'000));
-    EXPECT_FALSE(fetching.has_rested(120'000)) << "once";
+    EXPECT_TRUE(fetching.throttle_is_over(120'000));
+    EXPECT_FALSE(fetching.throttle_is_over(120'000)) << "once";
 }
 
 // ---- arbiters

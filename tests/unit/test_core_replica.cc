@@ -36,7 +36,7 @@ TEST(Replica, SpeaksTheLowestVersionOfTheNodelist) {
         std::set<uint32_t> versions;
         b.sleep(1'000'000);
         b.sync();
-        for (const Outgoing& out : b.take_all()) versions.insert(out.header.version);
+        for (const Routed& out : b.take_all()) versions.insert(out.header.version);
         return versions;
     };
     Status older = b.status_of_other(), newer = older;

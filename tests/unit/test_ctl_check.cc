@@ -213,7 +213,7 @@ TEST(Findings, AFileThatIsNotWhatRuns) {
     (*f.file)["assent.client_port"] = "5408";  // assentd reads it from corosync, which has not read it
     EXPECT_EQ(ids(f), Ids{"not-reloaded"});
     f = well();
-    (*f.file)["assent.heartbeat"] = "100";  // a slip: to read it again is no advice
+    (*f.file)["assent.heartbeat"] = "100";  // a typo: to read it again is no advice
     EXPECT_EQ(ids(f), Ids{"conf-broken"});
     f = well();
     f.file.reset();

@@ -12,7 +12,7 @@
 
 #include "app/kv/kv.h"
 #include "app/kv/kv_requests.h"
-#include "app/kv/patient_files.h"
+#include "app/kv/retrying_files.h"
 #include "base/fd.h"
 
 namespace assent::kv {
@@ -140,7 +140,7 @@ TEST_F(FullDisk, FewScansAreKept) {
 }
 
 TEST_F(FullDisk, NothingIsRemovedAfterASyncThatFailed) {
-    PatientFiles files;
+    RetryingFiles files;
     const std::string path = small_disk() + "/file";
     const Fd fd(::open(path.c_str(), O_WRONLY | O_CREAT, 0600));
     errno = EIO;

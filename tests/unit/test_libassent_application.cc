@@ -420,7 +420,7 @@ TEST_F(LibassentApplication, ASnapshotIsSavedInsideItsWindow) {
     EXPECT_EQ(assent_snapshot_saved(handle, app.snapshots[2], 1, nullptr), CS_ERR_NOT_EXIST);
 }
 
-// As when the application was busy for longer than whoever asked would wait. More than the window would wait for ever.
+// As when the application was busy for longer than the asker would wait. More than the window would wait for ever.
 TEST_F(LibassentApplication, ASnapshotGivenUpBeforeItBeganIsNotSaved) {
     Peer peer = attach();
     const auto give_up = [&](uint64_t id) { peer.say([id](auto& m) { m.mutable_snapshot_abort()->set_id(id); }); };

@@ -268,7 +268,7 @@ TEST_F(LibassentClient, AnIdOfTheCallersOwn) {
     EXPECT_EQ(next().id.sequence, 5u);
     ASSERT_EQ(assent_write_as(handle, &id, 0, "x", 1, 60, keep, &got), CS_OK);
     peer.reply(peer.request(handle).id(), pb::NO_MASTER, "no master: nothing was done");
-    EXPECT_EQ(next().outcome, ASSENT_UNKNOWN) << "an earlier life of the caller may have sent it";
+    EXPECT_EQ(next().outcome, ASSENT_UNKNOWN) << "an earlier incarnation of the caller may have sent it";
     EXPECT_EQ(assent_write_as(handle, &id, 6, "x", 1, 0, keep, &got), CS_ERR_INVALID_PARAM);
     id.sequence = 0;
     EXPECT_EQ(assent_write_as(handle, &id, 0, "x", 1, 0, keep, &got), CS_ERR_INVALID_PARAM);

@@ -287,7 +287,7 @@ TEST(PeerConnections, UseTheNextAddressWhenOneIsDead) {
     EXPECT_EQ(one.connections->states()[0].address, ip(2) + ":" + std::to_string(port));
     EXPECT_EQ(one.connections->states()[0].trouble, "");
     two.connections->listen({{"not.numeric"}, port});
-    EXPECT_EQ(two.connections->port(), port) << "a slip takes nothing away";
+    EXPECT_EQ(two.connections->port(), port) << "a typo takes nothing away";
 }
 
 TEST(PeerConnections, AnAddressThatCannotBeHadIsTriedAgain) {

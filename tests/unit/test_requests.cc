@@ -182,42 +182,15 @@ TEST_F(RequestsTest, BusyIsToldOnTheFirstAttempt) {
     EXPECT_EQ(told().code(), pb::BUSY);
 }
 
-TEST_F(RequestsTest, BusyAfterAnEarlierAttemptIsTriedAgain) {
+// The next master may have it. Its client sends it again; the daemon does not.
+TEST_F(RequestsTest, AWithdrawnWriteIsHandedBackAtOnce) {
     request(write());
-    answer(last_event<event::Submit>().token, AnswerKind::unknown);  // withdrawn: another master may have it
-    EXPECT_TRUE(replies_.empty());
-    wait(Requests::kTickUs);
-    EXPECT_EQ(count<event::Submit>(), 2u);
-    answer(last_event<event::Submit>().token, AnswerKind::busy);
-    EXPECT_TRUE(replies_.empty());
-    wait(Requests::kTickUs);
-    EXPECT_EQ(count<event::Submit>(), 3u);
-    EXPECT_EQ(last_event<event::Submit>().sequence, 1u);
-    EXPECT_EQ(last_event<event::Submit>().client, kClient);
-    answer(last_event<event::Submit>().token, AnswerKind::confirmed, Index(11));
-    apply(Index(11), {{Index(11), "x"}});
-    EXPECT_EQ(told().code(), pb::DONE);
-}
-
-TEST_F(RequestsTest, BusyAtTheDeadlineAfterAnEarlierAttemptIsUnknown) {
-    request(write());
-    Token token = last_event<event::Submit>().token;
-    answer(token, AnswerKind::unknown);
-    wait(kLimitUs);  // tried once more, and forgotten
-    EXPECT_EQ(count<event::Submit>(), 2u);
-    EXPECT_EQ(count<event::Forget>(), 1u);
-    answer(token, AnswerKind::busy);
+    answer(last_event<event::Submit>().token, AnswerKind::unknown);
     EXPECT_EQ(told().code(), pb::UNKNOWN);
+    EXPECT_EQ(told().index(), 0u);
+    EXPECT_EQ(told().sequence(), 1u);
     EXPECT_FALSE(requests_.busy());
-}
-
-TEST_F(RequestsTest, ForgottenInTheQueueAfterAnEarlierAttemptIsUnknown) {
-    request(write());
-    Token token = last_event<event::Submit>().token;
-    answer(token, AnswerKind::unknown);
-    wait(kLimitUs);
-    answer(token, AnswerKind::not_master);
-    EXPECT_EQ(told().code(), pb::UNKNOWN);
+    EXPECT_EQ(requests_.counters().unknown, 0u) << "its client has not given up";
 }
 
 // ---- no master
@@ -259,19 +232,6 @@ TEST_F(RequestsTest, WithoutMajorityForLongIsRefusedAtOnce) {
     EXPECT_FALSE(requests_.busy());
 }
 
-// The client may reach another node, which has the others, and asks there under the same id.
-TEST_F(RequestsTest, WhatMayHaveBeenProposedIsUnknownWhereTheOthersAreLost) {
-    request(write());
-    answer(last_event<event::Submit>().token, AnswerKind::unknown);
-    availability_.refuses = availability_.blocked = true;
-    wait(Requests::kTickUs);
-    answer(last_event<event::Submit>().token, AnswerKind::no_majority);
-    master_ = NodeId();
-    wait(Requests::kTickUs);
-    EXPECT_EQ(told().code(), pb::UNKNOWN);
-    EXPECT_EQ(told().index(), 0u) << "it is not confirmed, as far as is known here";
-}
-
 TEST_F(RequestsTest, RefusedByTheCore) {
     availability_.reason = {Why::applications};
     request(write());
@@ -282,6 +242,7 @@ TEST_F(RequestsTest, RefusedByTheCore) {
 
 // The master's application hangs with what it was given; mastership went elsewhere.
 TEST_F(RequestsTest, WhatTheApplicationHangsWithIsAskedOfTheNextMaster) {
+    members_ = {kSelf, NodeId(2)};
     request(read_request(pb::LEVEL_MASTER));
     answer(last_event<event::Read>().token, AnswerKind::read_ready);
     request(write());
@@ -307,7 +268,8 @@ TEST_F(RequestsTest, AConfirmedWriteStaysSoWhereNobodyHasItsResult) {
     application_answers_ = false;
     master_ = NodeId(2);
     connected_ = false;
-    wait(Requests::kTickUs);  // it is asked of the next master, and cannot be
+    members_ = {kSelf, NodeId(2)};
+    wait(Requests::kTickUs);  // it is asked of the others, and cannot be
     wait(kLimitUs);
     EXPECT_EQ(told().code(), pb::UNKNOWN);
     EXPECT_EQ(told().index(), 11u);

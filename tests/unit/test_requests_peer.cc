@@ -82,18 +82,14 @@ TEST_F(RequestsTest, NotMasterAfterAProposalIsNotNothing) {
     f.set_not_master(true);
     unknown.SerializeToString(f.mutable_reply());
     requests_.on_forwarded(NodeId(2), f);
-    EXPECT_TRUE(replies_.empty());
-    wait(kLimitUs);
     EXPECT_EQ(told().code(), pb::UNKNOWN);
 }
 
-TEST_F(RequestsTest, ConnectionDownInMidRequestIsUnknownAtTheDeadline) {
+TEST_F(RequestsTest, ConnectionDownInMidRequestIsUnknownAtOnce) {
     master_ = NodeId(2);
     request(write());
     connected_ = false;
     requests_.ask_again(NodeId(2));
-    EXPECT_TRUE(replies_.empty());
-    wait(kLimitUs);
     EXPECT_EQ(told().code(), pb::UNKNOWN);
     EXPECT_EQ(told().client().random(), kClient.random);  // to ask with
     EXPECT_EQ(told().sequence(), 1u);
@@ -113,50 +109,27 @@ TEST_F(RequestsTest, ConnectionOfAnotherNodeDoesNotMatter) {
     EXPECT_EQ(sent_.size(), 1u);
 }
 
-TEST_F(RequestsTest, NothingDoneOfASecondAttemptIsUnknown) {
-    for (pb::Code code : {pb::NO_MAJORITY, pb::NO_MASTER, pb::TIMED_OUT}) {
-        replies_.clear();
-        sent_.clear();
-        master_ = NodeId(2);
-        request(write());
-        master_ = NodeId(3);
-        requests_.ask_again(NodeId(2));
-        ASSERT_EQ(sent_.size(), 2u);
-        peer_replies(sent_[1], code, "nobody there");
-        EXPECT_EQ(told().code(), pb::UNKNOWN) << code;
-        EXPECT_TRUE(says(told(), "nobody there"));
-    }
-}
-
-TEST_F(RequestsTest, BusyOfAPeerIsToldOnlyOnTheFirstAttempt) {
+TEST_F(RequestsTest, BusyOfAPeerIsPassedOn) {
     master_ = NodeId(2);
     request(write());
     peer_replies(sent_.at(0), pb::BUSY);
     EXPECT_EQ(told().code(), pb::BUSY);
-
-    replies_.clear();
-    request(write());
-    requests_.ask_again(NodeId(2));
-    peer_replies(sent_.at(2), pb::BUSY);
-    EXPECT_TRUE(replies_.empty());
-    wait(Requests::kTickUs);
-    peer_replies(sent_.at(3), pb::DONE);
-    EXPECT_EQ(told().code(), pb::DONE);
 }
 
-TEST_F(RequestsTest, AnotherMasterIsAskedUnderTheSameSequence) {
+TEST_F(RequestsTest, UnderAnotherMasterAWriteIsHandedBackAndAReadAskedAgain) {
     master_ = NodeId(2);
     request(write(8));
+    request(read_request(pb::LEVEL_MASTER));
     master_ = NodeId(3);
     wait(Requests::kTickUs);
     wait(Requests::kTickUs);
-    ASSERT_EQ(sent_.size(), 2u);
-    EXPECT_EQ(sent_[1].to, NodeId(3));
-    EXPECT_EQ(sent_[1].request().sequence(), 8u);
-    peer_replies(sent_[0], pb::NO_MASTER);  // too late, and not what counts any more
-    EXPECT_TRUE(replies_.empty());
-    peer_replies(sent_[1], pb::DONE);
-    EXPECT_EQ(told().code(), pb::DONE);
+    EXPECT_EQ(told().code(), pb::UNKNOWN);
+    EXPECT_EQ(told().sequence(), 8u);
+    ASSERT_EQ(sent_.size(), 3u);
+    EXPECT_EQ(sent_[2].to, NodeId(3));
+    EXPECT_TRUE(sent_[2].request().has_read());
+    peer_replies(sent_[0], pb::NO_MASTER);  // too late
+    EXPECT_EQ(replies_.size(), 1u);
 }
 
 TEST_F(RequestsTest, NoConnectionToTheMasterAtAllMeansNothingWasDone) {
@@ -274,9 +247,6 @@ TEST_F(RequestsTest, UnreadableReplyIsNotTakenForNothing) {
     pb::Forwarded f = answer_to(sent_.at(0));
     f.set_reply("\xff\xff");
     requests_.on_forwarded(NodeId(2), f);
-    EXPECT_TRUE(replies_.empty());
-    connected_ = false;
-    wait(kLimitUs);
     EXPECT_EQ(told().code(), pb::UNKNOWN);
 }
 
@@ -330,10 +300,6 @@ TEST_F(RequestsTest, EachNodeHasTimeToTellALostResult) {
     ASSERT_EQ(sent_.size(), 2u);
     EXPECT_EQ(sent_[1].to, NodeId(3));
     requests_.ask_again(NodeId(3));
-    for (int i = 0; i < 3 && sent_.size() < 3; ++i) {
-        answer(last_event<event::Submit>().token, AnswerKind::confirmed, Index(5));
-        requests_.on_application(lookups_.back().first, Error{"not remembered"}, applied_);
-    }
     ASSERT_EQ(sent_.size(), 3u);
     EXPECT_EQ(sent_[2].to, NodeId(3));
     peer_replies(sent_[2], pb::DONE, "", "seven");
@@ -371,41 +337,10 @@ TEST_F(RequestsTest, AnotherNodeIsToldTheResultThatIsRememberedHere) {
     EXPECT_EQ(sent_[0].reply().index(), 12u);
 }
 
-// Its client wrote so much meanwhile that the next master has dropped this one's outcome.
-TEST_F(RequestsTest, AConfirmedWriteIsNotForgotten) {
-    request(write());
-    answer(last_event<event::Submit>().token, AnswerKind::confirmed, Index(11));
-    application_answers_ = false;
-    master_ = NodeId(2);
-    wait(Requests::kTickUs);
-    wait(Requests::kTickUs);
-    ASSERT_EQ(sent_.size(), 1u);
-    pb::Reply reply;
-    *reply.mutable_client() = sent_[0].request().client();
-    reply.set_sequence(sent_[0].request().sequence());
-    reply.set_code(pb::BUSY);
-    reply.set_forgotten(true);
-    pb::Forwarded f = answer_to(sent_[0]);
-    f.set_reply(reply.SerializeAsString());
-    requests_.on_forwarded(NodeId(2), f);
-    for (int i = 0; i < 9 && replies_.empty() && !lookups_.empty(); ++i)
-        requests_.on_application(lookups_.back().first, Error{"not remembered"}, applied_);
-    EXPECT_EQ(told().code(), pb::UNKNOWN);
-    EXPECT_EQ(told().index(), 11u);
-    EXPECT_TRUE(told().no_result());
-}
-
 TEST_F(RequestsTest, AWriteOfAForgottenClientIsRefusedAtOnce) {
     request(write());
     answer(last_event<event::Submit>().token, AnswerKind::forgotten);
     EXPECT_EQ(told().code(), pb::BUSY) << "surely nothing was done";
-    EXPECT_TRUE(told().forgotten());
-    replies_.clear();
-    request(write(2));
-    answer(last_event<event::Submit>().token, AnswerKind::unknown);  // withdrawn: another master may have it
-    wait(50'000);
-    answer(last_event<event::Submit>().token, AnswerKind::forgotten);
-    EXPECT_EQ(told().code(), pb::UNKNOWN);
     EXPECT_TRUE(told().forgotten());
     replies_.clear();
     request(outcome());

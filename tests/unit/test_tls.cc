@@ -56,7 +56,7 @@ TEST(Tls, CarriesFramesOfAllSizesThroughSmallBuffers) {
 TEST(Tls, SettlesToAFewBytes) {
     const Pair pair;
     Tls client(pair.left.get(), TlsKey{"web", std::string(32, 'k')});
-    std::unique_ptr<Transport> server = std::make_unique<Tls>(pair.right.get(), always(std::string(32, 'k')));
+    std::unique_ptr<Channel> server = std::make_unique<Tls>(pair.right.get(), always(std::string(32, 'k')));
     EXPECT_EQ(server->settled(), nullptr);  // before the handshake
     OutQueue there(64u << 20), back(64u << 20);
     FrameReader at_server(64u << 20), at_client(64u << 20);

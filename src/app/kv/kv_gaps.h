@@ -1,4 +1,4 @@
-// Ranges of keys where nothing lives, and many that were deleted may still lie in RocksDB's files. Whoever has read through one spares
+// Ranges of keys where nothing lives, and many that were deleted may still lie in RocksDB's files. Anyone who has read through one spares
 // that to the next reader: a queue whose front is taken off all the time is read like this again and again.
 #pragma once
 
@@ -17,7 +17,7 @@ class Gaps {
     // A state of the store: so many keys were put before it, and others read.
     using Moment = uint64_t;
 
-    // ---- by whoever writes
+    // ---- by anyone who writes
 
     void put(std::string_view key);
     // Somebody reads the state that is there now, until end().

@@ -7,7 +7,7 @@
 #include <filesystem>
 #include <utility>
 
-#include "app/kv/patient_files.h"
+#include "app/kv/retrying_files.h"
 
 namespace assent::kv {
 
@@ -15,8 +15,8 @@ namespace {
 
 constexpr uint64_t kFileBytes = 64 << 20;
 
-std::unique_ptr<rocksdb::Env> impatient_env() {
-    auto files = std::make_shared<PatientFiles>();
+std::unique_ptr<rocksdb::Env> env_without_retries() {
+    auto files = std::make_shared<RetryingFiles>();
     files->give_up({});
     return rocksdb::NewCompositeEnv(files);
 }
@@ -31,7 +31,7 @@ rocksdb::Status take_over(const std::vector<std::string>& paths, rocksdb::DB& db
 }
 
 RocksLoad::RocksLoad(std::string folder, rocksdb::Options options)
-    : folder_(std::move(folder)), env_(impatient_env()), options_(std::move(options)) {
+    : folder_(std::move(folder)), env_(env_without_retries()), options_(std::move(options)) {
     options_.env = env_.get();
     std::filesystem::remove_all(folder_);
     std::filesystem::create_directory(folder_);

@@ -26,7 +26,7 @@
 #include <map>
 #include <utility>
 
-#include "app/kv/patient_files.h"
+#include "app/kv/retrying_files.h"
 #include "app/kv/rocks_load.h"
 #include "base/clock.h"
 #include "base/fd.h"
@@ -48,7 +48,7 @@ constexpr size_t kOlder = 2;                      // generations
 constexpr uint64_t kLookBytes = 1 << 20;          // of another state, between two looks for room
 constexpr uint64_t kMostKeptFree = 256 << 20;
 constexpr uint64_t kAheadAtMost = 1 << 20;  // of values that are read together
-constexpr size_t kAheadBytes = 512 << 10;   // read at once by whoever reads much
+constexpr size_t kAheadBytes = 512 << 10;   // read at once by a long scan
 constexpr int64_t kRenewUs = 1'000'000;     // an iterator: it keeps files that were merged into others
 constexpr int kBehindOthers = 5;
 constexpr size_t kMostRemembered = 16 << 10;
@@ -115,7 +115,7 @@ rocksdb::Options store_options(const RocksOptions& options, rocksdb::Env* env) {
 }  // namespace
 
 RocksStore::RocksStore(const RocksOptions& options)
-    : options_(options), files_(std::make_shared<PatientFiles>()), env_(rocksdb::NewCompositeEnv(files_)),
+    : options_(options), files_(std::make_shared<RetryingFiles>()), env_(rocksdb::NewCompositeEnv(files_)),
       batch_(std::make_unique<rocksdb::WriteBatch>()), young_(std::make_unique<Recent>(options.recent_bytes)) {
     // All stores of this process share RocksDB's threads, and each may have to wait for room.
     static std::atomic<int> stores = 0;
@@ -326,7 +326,7 @@ void RocksStore::end_turn() {
 // They would be more and more to look into: what merges them comes first.
 bool RocksStore::has_too_many_files() const {
     uint64_t stopped = 0;
-    uint64_t errors = 0;  // after one nothing is merged any more: whoever writes next is told of it
+    uint64_t errors = 0;  // after one nothing is merged any more: the next writer is told of it
     db_->GetIntProperty(rocksdb::DB::Properties::kBackgroundErrors, &errors);
     return !errors && db_->GetIntProperty(rocksdb::DB::Properties::kIsWriteStopped, &stopped) && stopped != 0;
 }
@@ -362,7 +362,7 @@ struct RocksStore::Ahead {
     std::vector<rocksdb::Status> found;
     size_t next = 0;
 
-    // They are asked for in this order; whoever is passed over is not any more.
+    // They are asked for in this order; a key that is passed over is not any more.
     const rocksdb::Status* take(std::string_view key, std::string& value) {
         const auto at = std::find(keys.begin() + ptrdiff_t(next), keys.end(), key);
         if (at == keys.end()) return nullptr;
@@ -385,6 +385,7 @@ void RocksStore::look_ahead(const std::vector<std::string>& keys) {
     ahead->found.resize(count);
     rocksdb::ReadOptions options;
     options.value_size_soft_limit = kAheadAtMost;
+    options.fill_cache = false;  // a key that is asked for twice is remembered by itself
     db_->MultiGet(options, db_->DefaultColumnFamily(), count, slices.data(), ahead->values.data(), ahead->found.data());
     ahead_ = std::move(ahead);
 }
@@ -501,7 +502,7 @@ class RocksStore::Moment : public KvStore::View {
         store_.gaps_.learn(from, first, since_);
     }
 
-    // What it reads does not drive other data out of the cache. Whoever asks again is likely to want much.
+    // What it reads does not drive other data out of the cache. Anyone who asks again is likely to want much.
     void begin(std::string_view end) {
         reads_ahead_ = at_ && end == end_;
         at_.reset();

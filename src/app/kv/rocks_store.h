@@ -2,7 +2,7 @@
 // crash the daemon applies the entries above durable() again.
 //
 // Another state is loaded into a folder beside it, DIR.new, which is called DIR.whole once all of it is durable. From then on
-// that one counts: whoever finds it removes DIR, and gives it that name.
+// that one counts: a start that finds it removes DIR, and gives it that name.
 //
 // Some generations of keys are in memory (kv_recent.h). What is written or read goes into the young one; when that is full it becomes
 // the first of the older ones, and a thread makes a file of its changes, which RocksDB takes over as it is: whole, synced, and without a
@@ -34,7 +34,7 @@ class WriteBatch;
 
 namespace assent::kv {
 
-class PatientFiles;
+class RetryingFiles;
 class RocksLoad;
 
 struct RocksOptions {
@@ -117,7 +117,7 @@ class RocksStore : public KvStore {
     void check(const rocksdb::Status& status, const char* doing) const;
 
     const RocksOptions options_;
-    std::shared_ptr<PatientFiles> files_;
+    std::shared_ptr<RetryingFiles> files_;
     std::unique_ptr<rocksdb::Env> env_;
     std::shared_ptr<rocksdb::DB> db_;
     std::unique_ptr<rocksdb::WriteBatch> batch_;

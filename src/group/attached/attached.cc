@@ -11,7 +11,6 @@ namespace assent::attached {
 
 namespace {
 
-constexpr int64_t kRetryUs = 1'000'000;
 constexpr int64_t kLoopUs = 60'000'000;
 constexpr size_t kMostStarts = 10;  // within that time
 constexpr const char* kAnew =
@@ -40,10 +39,7 @@ bool is_of_snapshot(const pb::FromApplication& message) {
 
 AttachedHost::AttachedHost(AttachedOptions options, const NewestVerdicts& newest, const Ports& ports, Core& core,
                            HostListener& listener)
-    : options_(std::move(options)), newest_(newest), ports_(ports), core_(core), listener_(listener),
-      feed_(newest, ports.ledger, options_.read_bytes),
-      snapshots_(ports.clients,
-                 [this](pb::ToApplication&& message) { ports_.clients.send(who_.session, std::move(message)); }),
+    : ApplicationHost(options.group, newest, ports, core, listener, options.read_bytes), options_(std::move(options)),
       diverged_(options_.diverged), void_from_(options_.void_from), may_have_(core.durable()) {}
 
 // ---- coming and going
@@ -82,10 +78,10 @@ void AttachedHost::attach(const Applicant& who, const pb::Attach& attach, pb::At
     reply.set_cluster_high(core_.cluster().high);
     reply.set_cluster_low(core_.cluster().low);
     note_start(ports_.clock.raw_us());
-    ASSENT_LOG(level(LOG_NOTICE), "group %s: %s is attached; it has applied index %llu", options_.group.c_str(),
+    ASSENT_LOG(level(LOG_NOTICE), "group %s: %s is attached; it has applied index %llu", group_.c_str(),
                who.name.c_str(), static_cast<unsigned long long>(attach.applied()));
     if (!attach.snapshots() && !std::exchange(warned_, true))
-        ASSENT_WARNING("group %s: %s (assent_application_attach(3))", options_.group.c_str(), kNoSnapshots);
+        ASSENT_WARNING("group %s: %s (assent_application_attach(3))", group_.c_str(), kNoSnapshots);
 }
 
 // One that ends and is started again all the time does not fill the log.
@@ -98,7 +94,7 @@ void AttachedHost::note_start(int64_t now_us) {
             "group %s: the application was started more than %zu times within a minute: its own log says why. Until "
             "that "
             "is over, its starts are no longer logged",
-            options_.group.c_str(), kMostStarts);
+            group_.c_str(), kMostStarts);
     loops_ = loops;
 }
 
@@ -106,7 +102,7 @@ void AttachedHost::note_start(int64_t now_us) {
 void AttachedHost::log_refused(const Applicant& who, const std::string& why) {
     constexpr size_t kMostLogged = 16;
     if (refusals_.size() >= kMostLogged || !refusals_.insert(why).second) return;
-    ASSENT_NOTICE("group %s: %s cannot attach: %s (said once)", options_.group.c_str(), who.name.c_str(), why.c_str());
+    ASSENT_NOTICE("group %s: %s cannot attach: %s (said once)", group_.c_str(), who.name.c_str(), why.c_str());
 }
 
 AttachedHost::Refusal AttachedHost::refusal(const Applicant& who, const pb::Attach& attach) const {
@@ -169,7 +165,7 @@ void AttachedHost::begin(uint64_t session) {
 
 void AttachedHost::closed(uint64_t session) {
     if (!session_ || who_.session != session) return;
-    ASSENT_LOG(level(LOG_WARNING), "group %s: the application is gone (%s)", options_.group.c_str(), who_.name.c_str());
+    ASSENT_LOG(level(LOG_WARNING), "group %s: the application is gone (%s)", group_.c_str(), who_.name.c_str());
     end(true);
 }
 
@@ -181,7 +177,7 @@ void AttachedHost::end(bool died) {
     if (died) blame_question();
     if (session_->ignored()) {
         ASSENT_NOTICE("group %s: %llu answers of the application (%s) were ignored: given twice, or changed",
-                      options_.group.c_str(), static_cast<unsigned long long>(session_->ignored()), who_.name.c_str());
+                      group_.c_str(), static_cast<unsigned long long>(session_->ignored()), who_.name.c_str());
     }
     session_.reset();
     snapshots_.application_gone();
@@ -194,12 +190,12 @@ void AttachedHost::end(bool died) {
 }
 
 void AttachedHost::blame() {
-    const std::optional<ApplicationSession::InHand> hand = session_->in_hand();
+    const std::optional<SocketSession::InHand> hand = session_->in_hand();
     if (!hand) return;
     blame_.died(hand->entry, hand->highest, ports_.clock.raw_us());
     last_death_ = "the application died " + std::to_string(blame_.deaths(hand->entry)) + " times with the " +
                   (hand->confirmed ? "confirmed " : "") + "write at index " + number(hand->entry.index) + " in hand";
-    ASSENT_LOG(level(LOG_WARNING), "group %s: %s", options_.group.c_str(), last_death_.c_str());
+    ASSENT_LOG(level(LOG_WARNING), "group %s: %s", group_.c_str(), last_death_.c_str());
 }
 
 // The same question three times: its asker is told, or one bad question would end the application as often as it is started. With a
@@ -219,8 +215,8 @@ void AttachedHost::blame_question() {
 void AttachedHost::received(uint64_t session, const pb::FromApplication& message) {
     if (!session_ || who_.session != session) return;
     if (message.has_detach()) {
-        ASSENT_LOG(level(LOG_NOTICE), "group %s: the application detaches (%s): %s", options_.group.c_str(),
-                   who_.name.c_str(), message.detach().reason().c_str());
+        ASSENT_LOG(level(LOG_NOTICE), "group %s: the application detaches (%s): %s", group_.c_str(), who_.name.c_str(),
+                   message.detach().reason().c_str());
         end(false);
         ports_.clients.close(session, pb::DONE, "as asked");
         return;
@@ -230,7 +226,7 @@ void AttachedHost::received(uint64_t session, const pb::FromApplication& message
     const std::string broken =
         is_of_snapshot(message) ? take_snapshot(message) : session_->take(message, ports_.clock.raw_us());
     if (broken.empty()) return;
-    ASSENT_ERROR("group %s: the application (%s) breaks the protocol and is cut off: %s", options_.group.c_str(),
+    ASSENT_ERROR("group %s: the application (%s) breaks the protocol and is cut off: %s", group_.c_str(),
                  who_.name.c_str(), broken.c_str());
     end(false);
     ports_.clients.close(session, pb::BAD_REQUEST, broken);
@@ -245,95 +241,41 @@ void AttachedHost::set_role(bool master, Epoch epoch) {
 
 // ---- snapshots
 
-void AttachedHost::save_snapshot(const Snapshots::Client& client) {
-    if (!snapshots_.is_free_for(client)) return;
-    if (!session_ || !told_) {
-        snapshots_.refuse(client, pb::BUSY, "no application is attached on this node");
-    } else if (lacks_state()) {
-        snapshots_.refuse(client, pb::BUSY, "the application here waits for the state of another node's");
-    } else if (!session_->snapshots()) {
-        snapshots_.refuse(client, pb::OTHER_ERROR, "the application (" + who_.name + ") cannot save snapshots");
-    } else {
-        session_->saves();
-        snapshots_.save(client);
-    }
-}
-
-void AttachedHost::restore_snapshot(const Snapshots::Client& client, const Snapshots::Restore& restore) {
-    const Refusal no = wrong_store(NodeId(), restore.index, restore.cluster, true);
-    if (!snapshots_.is_free_for(client)) return;
-    if (no.code != pb::DONE) {
-        snapshots_.refuse(client, no.code, "the snapshot does not fit: " + no.reason);
-    } else if (!restore.open_ended && next(restore.index) < core_.first()) {
-        snapshots_.refuse(client, pb::BAD_CONFIGURATION,
-                          "the snapshot has index " + number(restore.index) +
-                              ", and the ledger of this node begins at " + number(core_.first()) +
-                              ": save a newer one on another node, or, if the group's data is there, begin with an "
-                              "empty store, which gets everything");
-    } else if (session_ && !session_->snapshots()) {
-        snapshots_.refuse(client, pb::OTHER_ERROR, "the application (" + who_.name + ") cannot load snapshots");
-    } else {
-        Snapshots::Restore ours = restore;
-        ours.cluster = core_.cluster();  // it may be of the one that this one was founded from
-        snapshots_.restore(client, ours);
-    }
-}
-
-std::string AttachedHost::take_snapshot(const pb::FromApplication& message) {
-    switch (message.what_case()) {
-        case pb::FromApplication::kSnapshotChunk: return snapshots_.chunk(message.snapshot_chunk());
-        case pb::FromApplication::kSnapshotEnd: return saved(message.snapshot_end());
-        case pb::FromApplication::kSnapshotTaken: return snapshots_.taken(message.snapshot_taken());
-        default: return loaded(message.snapshot_loaded());
-    }
-}
-
-// It may have finished what it had in hand when the daemon was started again, which nobody has confirmed to this run yet.
-std::string AttachedHost::saved(pb::SnapshotEnd end) {
-    const Index index(end.index());
-    if (end.code() == pb::DONE && index > session_->given() && index <= core_.durable()) {
-        end.set_code(pb::BUSY);
-        end.set_reason("it has index " + number(index) + ", which is not known as confirmed here yet; try again later");
-    }
-    return snapshots_.end(end, session_->given(), session_->last_of(index));
-}
-
-// What it has after a load that failed, it says itself when it attaches again.
-std::string AttachedHost::loaded(const pb::FromApplication::SnapshotLoaded& said) {
-    const uint64_t session = who_.session;
-    switch (snapshots_.loaded(said)) {
-        case Snapshots::Loaded::stale: break;
-        case Snapshots::Loaded::broken: return "it says that it has loaded a snapshot that it was not sent whole";
-        case Snapshots::Loaded::done: go_on_from(snapshots_.what().index); break;
-        case Snapshots::Loaded::failed:
-            snapshots_.finished(pb::OTHER_ERROR, "the application could not load it: " + said.reason());
-            end(false);
-            ports_.clients.close(session, pb::BUSY,
-                                 "it could not load a snapshot: it is to say what its store has now");
-    }
+AttachedHost::Refusal AttachedHost::refuses_save() const {
+    if (!session_ || !told_) return {pb::BUSY, "no application is attached on this node"};
+    if (!session_->snapshots()) return {pb::OTHER_ERROR, "the application (" + who_.name + ") cannot save snapshots"};
     return {};
 }
 
-void AttachedHost::go_on_from(Index index) {
-    ASSENT_NOTICE("group %s: the application has loaded a snapshot, and goes on from index %s", options_.group.c_str(),
-                  number(index).c_str());
+AttachedHost::Refusal AttachedHost::refuses_restore(Snapshots::Restore& restore) const {
+    const Refusal no = wrong_store(NodeId(), restore.index, restore.cluster, true);
+    if (no.code != pb::DONE) return {no.code, "the snapshot does not fit: " + no.reason};
+    if (session_ && !session_->snapshots())
+        return {pb::OTHER_ERROR, "the application (" + who_.name + ") cannot load snapshots"};
+    restore.cluster = core_.cluster();  // it may be of the one that this one was founded from
+    return {};
+}
+
+void AttachedHost::on_loaded(Index index) {
     replaced();
     may_have_ = index;
-    session_->restart(index);
-    feed_.restart(next(index));
     wanted_.clear();
     accepted_.clear();
     rejected_.clear();
     told_ = withdrawn_ = false;  // the core hears of it as of a new application
-    snapshots_.finished(pb::DONE, "");
+}
+
+// What it has now, it says itself when it attaches again.
+void AttachedHost::on_load_failed() {
+    cut_off("it could not load a snapshot: it is to say what its store has now", pb::BUSY);
 }
 
 // Before a load it forgets what it was asked, and finishes what was confirmed.
-bool AttachedHost::holds_for_snapshot() {
+bool AttachedHost::prepares_load() {
     if (!snapshots_.waits() || !session_->snapshots()) return snapshots_.loading();
     session_->withdraw(next(session_->given()));
     withdrawn_ = true;
-    if (session_->applied() == session_->given()) snapshots_.begin_load(ports_.ledger, session_->durable());
+    holds_for_snapshot();
     if (snapshots_.loading()) ask_anew();
     return true;
 }
@@ -347,7 +289,7 @@ void AttachedHost::ask_anew() {
 
 bool AttachedHost::lacks_state() const {
     if (!session_ || !begun_ || !diverged_.empty()) return false;
-    return is_void_ || next(session_->given()) < core_.first();
+    return is_void_ || ApplicationHost::lacks_state();
 }
 
 bool AttachedHost::has_void(Index applied) const { return void_from_ && applied >= void_from_; }
@@ -363,7 +305,7 @@ void AttachedHost::undone(Index from) {
 
 void AttachedHost::set_diverged(const std::string& why) {
     diverged_ = why;
-    ASSENT_ERROR("group %s: the application has diverged: %s", options_.group.c_str(), why.c_str());
+    ASSENT_ERROR("group %s: the application has diverged: %s", group_.c_str(), why.c_str());
     cut_off_diverged();
     note_health(ports_.clock.raw_us());
 }
@@ -381,7 +323,7 @@ void AttachedHost::cut_off_diverged() {
 
 void AttachedHost::replaced() {
     if (!diverged_.empty() || is_void_) {
-        ASSENT_NOTICE("group %s: the store that was not that of the others is replaced", options_.group.c_str());
+        ASSENT_NOTICE("group %s: the store that was not that of the others is replaced", group_.c_str());
     }
     diverged_.clear();
     void_from_ = Index();
@@ -456,17 +398,16 @@ void AttachedHost::flush() {
 void AttachedHost::greet() {
     if (!session_ || !begun_ || told_ || !diverged_.empty()) return;
     told_ = true;
-    told_applied_ = greeted_ = std::min(session_->applied(), newest_.last());
+    greeted_ = std::min(session_->applied(), newest_.last());
     if (session_->applied() > most_applied_) results_after_ = session_->applied();  // those between were not heard
     most_applied_ = std::max(most_applied_, session_->applied());
     promised_ = core_.accepted();
-    core_.run(event::Attached{told_applied_, core_.first()});
-    listener_.on_applied(told_applied_, {});  // somebody may have waited for what this one has applied already
+    tell_attached();
 }
 
 // Everything the application said goes to the core and to those who wait for it.
 void AttachedHost::collect() {
-    Said said;
+    Replies said;
     if (session_ && told_) said = session_->said();
     said.accepted.insert(said.accepted.end(), accepted_.begin(), accepted_.end());
     said.rejected.insert(said.rejected.end(), rejected_.begin(), rejected_.end());
@@ -475,7 +416,7 @@ void AttachedHost::collect() {
     if (!said.accepted.empty() || !said.rejected.empty()) {
         core_.run(event::Opinions{std::move(said.accepted), std::move(said.rejected)});
     }
-    tell_applied(said.results);
+    take_results(said.results);
     for (const auto& answer : std::exchange(looked_up_, {})) {
         listener_.on_answered(answer.token, answer.answer, answer.applied);
     }
@@ -485,18 +426,16 @@ void AttachedHost::collect() {
     }
 }
 
-void AttachedHost::tell_applied(const std::vector<AppliedResult>& results) {
+void AttachedHost::take_results(const std::vector<AppliedResult>& results) {
     keep(results);
     if (!session_ || !told_) return;
-    const Index applied = std::min(session_->applied(), newest_.last());
-    if (applied <= told_applied_) return;
-    const Index before = std::exchange(told_applied_, applied);
-    most_applied_ = std::max(most_applied_, applied);
-    blame_.forget(applied);
-    if (!session_->busy_since_us()) last_death_.clear();
-    core_.run(event::Applied{applied});
-    listener_.on_applied(applied, results);
-    tell_results(before, applied);
+    const bool idle = !session_->busy_since_us();
+    const std::optional<Index> before = tell_applied(results);
+    if (!before) return;
+    most_applied_ = std::max(most_applied_, told_applied_);
+    blame_.forget(told_applied_);
+    if (idle) last_death_.clear();
+    tell_results(*before, told_applied_);
 }
 
 // Wherever a digest of the state is wanted, so that all nodes tell of the same writes.
@@ -517,8 +456,8 @@ void AttachedHost::tell_results(Index before, Index applied) {
 void AttachedHost::set_results_differ(const std::string& why) {
     results_differ_ = why;
     if (!why.empty() && !std::exchange(told_of_results_, true))
-        ASSENT_WARNING("group %s: the application (%s) answers writes otherwise than the others: %s",
-                       options_.group.c_str(), who_.name.c_str(), why.c_str());
+        ASSENT_WARNING("group %s: the application (%s) answers writes otherwise than the others: %s", group_.c_str(),
+                       who_.name.c_str(), why.c_str());
 }
 
 void AttachedHost::keep(const std::vector<AppliedResult>& results) {
@@ -537,7 +476,7 @@ void AttachedHost::keep(const std::vector<AppliedResult>& results) {
 // As much as there is room for.
 void AttachedHost::pump() {
     if (!diverged_.empty() && !snapshots_.busy()) return cut_off_diverged();  // there is no restore any more
-    if (!session_ || !begun_ || holds_for_snapshot() || !told_) return;
+    if (!session_ || !begun_ || prepares_load() || !told_) return;
     if (std::exchange(withdrawn_, false)) {  // and nothing was loaded after all: the core asks for all of it again
         told_ = false;
         greet();
@@ -565,16 +504,6 @@ void AttachedHost::pump() {
     ask_queries();
 }
 
-void AttachedHost::give_verdicts() {
-    const int64_t now = ports_.clock.raw_us();
-    while (session_->room_for_verdict()) {
-        const Verdict* verdict = feed_.front();
-        if (!verdict) return;
-        session_->give(*verdict, now);
-        feed_.pop();
-    }
-}
-
 // Only when it has been given all verdicts, so that it is asked in the state in which the write would be applied.
 void AttachedHost::ask() {
     if (!feed_.caught_up()) return;
@@ -600,30 +529,13 @@ void AttachedHost::ask_queries() {
 // ---- is it well?
 
 void AttachedHost::tick(int64_t now_us) {
-    snapshots_.tick(now_us);
     if (session_ && begun_ && now_us - pinged_us_ >= options_.hung_us / 4) {
         pinged_us_ = now_us;
         session_->ping(now_us);
     }
-    if (!feed_.trouble().empty() && now_us - retry_us_ >= kRetryUs) {
-        retry_us_ = now_us;
-        ASSENT_ERROR("group %s: verdicts for the application cannot be read: %s", options_.group.c_str(),
-                     feed_.trouble().c_str());
-        feed_.retry();
-    }
-    note_health(now_us);
-}
-
-void AttachedHost::note_health(int64_t now_us) {
     if (!starts_us_.empty() && now_us - starts_us_.back() > kLoopUs) loops_ = false;
-    const AppState state = status(now_us).state;
-    const AppState told = takes_writes(state) ? AppState::healthy : state;
-    if (std::exchange(told_state_, told) == told) return;
-    ASSENT_LOG(level(LOG_NOTICE), "group %s: the application is %s", options_.group.c_str(), word(state));
-    core_.run(event::Application{told});
+    ApplicationHost::tick(now_us);
 }
-
-HostStatus AttachedHost::status() const { return status(ports_.clock.raw_us()); }
 
 HostStatus AttachedHost::status(int64_t now_us) const {
     HostStatus s;
@@ -644,15 +556,8 @@ HostStatus AttachedHost::status(int64_t now_us) const {
     if (ping && now_us - ping >= options_.hung_us) {
         s.state = AppState::hung;
         s.reason = "the application does not answer (" + who_.name + ")";
-    } else if (snapshots_.loading()) {
-        s.state = AppState::loading;
-        s.reason = "the application loads a snapshot (" + who_.name + ")";
-    } else if (lacks_state()) {
-        s.state = AppState::loading;
-        s.reason = "the application waits for the state of another node's";
-    } else if (!feed_.trouble().empty()) {
-        s.state = AppState::failed;
-        s.reason = "verdicts for the application cannot be read: " + feed_.trouble();
+    } else if (std::optional<HostStatus> waits = gets_nothing()) {
+        return *waits;
     } else if (busy && now_us - busy >= options_.hung_us) {
         s.state = AppState::slow;
         s.reason = "the application has finished nothing of what it has in hand for too long (" + who_.name + ")";

@@ -11,12 +11,9 @@
 #include <set>
 #include <string>
 
+#include "group/application_host.h"
 #include "group/attached/blame.h"
-#include "group/attached/application_session.h"
-#include "group/core.h"
-#include "group/feed.h"
-#include "group/host.h"
-#include "group/snapshots.h"
+#include "group/attached/socket_session.h"
 
 namespace assent::attached {
 
@@ -41,7 +38,7 @@ struct Applicant {
     std::string not_permitted{};  // why its user may not be the application; empty: he may
 };
 
-class AttachedHost : public Host {
+class AttachedHost final : public ApplicationHost {
   public:
     AttachedHost(AttachedOptions options, const NewestVerdicts& newest, const Ports& ports, Core& core,
                  HostListener& listener);
@@ -70,13 +67,10 @@ class AttachedHost : public Host {
     void query(Token token, Index after, const std::string& request, uint64_t asker) override;
     void result_of(Token token, Index index) override;
     void forget(Token token) override;
-    void save_snapshot(const Snapshots::Client& client) override;
-    void restore_snapshot(const Snapshots::Client& client, const Snapshots::Restore& restore) override;
-    Snapshots& snapshots() override { return snapshots_; }
     bool lacks_state() const override;
     void flush() override;
     void tick(int64_t now_us) override;
-    HostStatus status() const override;
+    using ApplicationHost::status;
 
   private:
     struct Question {
@@ -85,10 +79,16 @@ class AttachedHost : public Host {
         bool asked = false;
         unsigned deaths = 0;  // of applications that had it in hand
     };
-    struct Refusal {
-        pb::Code code = pb::DONE;
-        std::string reason;
-    };
+
+    // ---- ApplicationHost
+    ApplicationSession* session() override { return session_ ? &*session_ : nullptr; }
+    const ApplicationSession* session() const override { return session_ ? &*session_ : nullptr; }
+    Refusal refuses_save() const override;
+    Refusal refuses_restore(Snapshots::Restore& restore) const override;
+    void on_loaded(Index index) override;
+    void on_load_failed() override;
+    HostStatus status(int64_t now_us) const override;
+    int log_level() const override { return level(LOG_NOTICE); }
 
     Refusal refusal(const Applicant& who, const pb::Attach& attach) const;
     bool has_void(Index applied) const;
@@ -97,11 +97,7 @@ class AttachedHost : public Host {
     void log_refused(const Applicant& who, const std::string& why);
     // `of`: the node whose ledger that state came from; 0: it is not known.
     Refusal wrong_store(NodeId of, Index applied, const ClusterId& theirs, bool may_be_older) const;
-    std::string take_snapshot(const pb::FromApplication& message);
-    std::string saved(pb::SnapshotEnd end);
-    std::string loaded(const pb::FromApplication::SnapshotLoaded& loaded);
-    void go_on_from(Index index);
-    bool holds_for_snapshot();
+    bool prepares_load();
     void ask_anew();
     void end(bool died);
     void replaced();
@@ -111,25 +107,16 @@ class AttachedHost : public Host {
     void blame_question();
     void greet();
     void collect();
-    void tell_applied(const std::vector<AppliedResult>& results);
+    void take_results(const std::vector<AppliedResult>& results);
     void tell_results(Index before, Index applied);
     void keep(const std::vector<AppliedResult>& results);
     void pump();
-    void give_verdicts();
     void ask();
     void ask_queries();
-    void note_health(int64_t now_us);
-    HostStatus status(int64_t now_us) const;
 
     const AttachedOptions options_;
-    const NewestVerdicts& newest_;
-    const Ports ports_;
-    Core& core_;
-    HostListener& listener_;
-    VerdictFeed feed_;
-    Snapshots snapshots_;
 
-    std::optional<ApplicationSession> session_;
+    std::optional<SocketSession> session_;
     Applicant who_;           // has the session
     bool begun_ = false;      // its AttachReply is out
     bool told_ = false;       // the core knows of the session
@@ -142,7 +129,7 @@ class AttachedHost : public Host {
 
     std::map<Index, EntryPtr> wanted_;  // to be prepared
     Index promised_;                    // so far they were accepted before the session began
-    // Said for the application: it has applied this already, or died of it.
+    // Replies for the application: it has applied this already, or died of it.
     std::vector<Index> accepted_;
     std::vector<Rejection> rejected_;
     Blame blame_;
@@ -155,21 +142,18 @@ class AttachedHost : public Host {
     bool is_void_ = false;          // the store of who is attached, until another node's state has replaced it
     Index may_have_;                // of what an earlier run of the daemon gave
 
-    Index told_applied_;
     Index most_applied_;                                   // by any session
     Index results_after_;                                  // those above that are not in results_ were plainly done
     std::map<Index, std::optional<std::string>> results_;  // none: it is lost
     uint64_t result_bytes_ = 0;
 
     std::map<Token, Question> questions_;
-    std::vector<Said::Answer> looked_up_;  // answers to result_of
+    std::vector<Replies::Answer> looked_up_;  // answers to result_of
 
-    std::set<std::string> refusals_;           // logged since one attached
-    bool warned_ = false;                      // of one without snapshots
-    std::deque<int64_t> starts_us_;            // the newest
-    bool loops_ = false;                       // it ends and is started again all the time
-    AppState told_state_ = AppState::healthy;  // to the core
-    int64_t retry_us_ = 0;
+    std::set<std::string> refusals_;  // logged since one attached
+    bool warned_ = false;             // of one without snapshots
+    std::deque<int64_t> starts_us_;   // the newest
+    bool loops_ = false;              // it ends and is started again all the time
 };
 
 }  // namespace assent::attached

@@ -158,7 +158,7 @@ class Episode:
                     if host.node not in self.site.bad_disk or not (code > 0 or self._gave_up_in_rocksdb(process)):
                         raise AssertionError(f"{process.name} has ended by itself, exit code {code}: "
                                              + "".join(process.log_tail(5)))
-                    continue  # it is started when the disk is mended
+                    continue  # it is started when the disk is fixed
                 self.ended_by_itself[process.name] = self.ended_by_itself.get(process.name, 0) + 1
                 self.log(f"{process.name} has ended by itself, exit code {code}: {''.join(process.log_tail(3))}")
                 process.start()

@@ -95,10 +95,10 @@ SLIPS = {
 
 
 def bad_reload(rng, size):
-    """corosync.conf is written with a slip on some nodes and reloaded; later it is mended and reloaded again. No daemon is
+    """corosync.conf is written with a typo on some nodes and reloaded; later it is fixed and reloaded again. No daemon is
     started meanwhile: that one would refuse, as it must. Nor is a disk full: a start waits for room."""
-    slip = rng.choice(sorted(SLIPS))
-    (old, new), key = SLIPS[slip]
+    typo = rng.choice(sorted(SLIPS))
+    (old, new), key = SLIPS[typo]
     nodes = some_nodes(rng, size)
 
     def begin(site):
@@ -115,11 +115,11 @@ def bad_reload(rng, size):
         site.heal_network()
         for host in site.cluster:  # each, as its ring may still be in parts
             wait_for(lambda host=host: host.run("corosync-cfgtool", "-R", timeout=60, check=False).returncode == 0, 60,
-                     f"node {host.node}'s corosync to take the mended file")
+                     f"node {host.node}'s corosync to take the fixed file")
             if key:  # corosync keeps it until somebody removes it
                 host.run("corosync-cmapctl", "-d", key, check=False)
 
-    return Fault(0, rng.uniform(0.5, 8), f"reload with {slip} in corosync.conf of {names(nodes)}",
+    return Fault(0, rng.uniform(0.5, 8), f"reload with {typo} in corosync.conf of {names(nodes)}",
                  claims_of(range(1, size + 1), ("assentd", "corosync", "connections", "disk")), begin, end)
 
 
@@ -176,7 +176,7 @@ def one_link(rng, size):
     one, other = rng.sample(range(1, size + 1), 2)
     both = rng.random() < 0.5
     rules = [(one, other, {"filter": "side", "drop": 1})] + ([(other, one, {"filter": "side", "drop": 1})] if both else [])
-    return network(rules, f"side channel cut from node {one} to node {other}" + (" and back" if both else ""),
+    return network(rules, f"peer connection cut from node {one} to node {other}" + (" and back" if both else ""),
                    rng.uniform(1, 12))
 
 
@@ -185,7 +185,7 @@ def blocked_port(rng, size):
     nodes = list(range(1, size + 1))
     closed = rng.choice((nodes, [rng.choice(nodes)]))
     rules = [(other, node, {"filter": "side", "drop": 1}) for node in closed for other in nodes if other != node]
-    return network(rules, f"side channel's port closed on {names(closed)}", rng.uniform(2, 12))
+    return network(rules, f"peer connection's port closed on {names(closed)}", rng.uniform(2, 12))
 
 
 def bad_packets(rng, size):
@@ -207,8 +207,8 @@ def slow_sync(rng, size):
                  lambda site: [site.shims[node].sync_delay(0) for node in nodes])
 
 
-def broken_disk(rng, text, claims, where, spoil, mend):
-    """assentd of `where(site)` may end by itself; after the disk is mended it is started again, with what was really
+def broken_disk(rng, text, claims, where, spoil, fix):
+    """assentd of `where(site)` may end by itself; after the disk is fixed it is started again, with what was really
     synced."""
     own = random.Random(rng.random())
 
@@ -217,7 +217,7 @@ def broken_disk(rng, text, claims, where, spoil, mend):
         spoil(site)
 
     def end(site):
-        mend(site)
+        fix(site)
         node = where(site)
         process = site.process(node, "assentd")
         if not process.alive:

@@ -45,7 +45,7 @@ class Switch:
         self._load()
 
     def lose_large(self, above):
-        """Drops packets of the side channel that are larger, and tells nobody. The hosts have to send one segment a packet
+        """Drops packets of the peer connection that are larger, and tells nobody. The hosts have to send one segment a packet
         (ip link set eth0 gso_max_segs 1)."""
         self._rules += [f"{match} meta length > {above} drop" for match in SIDE_CHANNEL]
         self._load()

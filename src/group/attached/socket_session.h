@@ -1,4 +1,4 @@
-// One attachment: what the application was given and what it owes for it. Knows the protocol of
+// One attachment over a socket: what the application was given and what it owes for it. Knows the protocol of
 // doc/application-protocol.md, and nothing of the group around.
 #pragma once
 
@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "app/application.h"
+#include "group/application_session.h"
 #include "group/ports.h"
 
 namespace assent::attached {
@@ -24,7 +25,7 @@ struct SessionLimits {
 };
 
 // What an application said since it was last taken.
-struct Said {
+struct Replies {
     std::vector<Index> accepted;
     std::vector<Rejection> rejected;
     std::vector<AppliedResult> results;
@@ -37,16 +38,15 @@ struct Said {
     std::vector<std::pair<Index, uint64_t>> digests;
 };
 
-class ApplicationSession {
+class SocketSession final : public ApplicationSession {
   public:
     // `id`: among the sessions of `clients`.
-    ApplicationSession(const pb::Attach& attach, const SessionLimits& limits, ports::Clients& clients, uint64_t id);
+    SocketSession(const pb::Attach& attach, const SessionLimits& limits, ports::Clients& clients, uint64_t id);
 
     // ---- to the application
 
-    bool room_for_verdict() const;
-    // Verdicts in index order, each one once; other kinds of entries only move the place.
-    void give(const Verdict& verdict, int64_t now_us);
+    bool room_for_verdict() const override;
+    void give(const Verdict& verdict, int64_t now_us) override;
     // `alone`: only when it has nothing else in hand.
     bool room_for_prepare(Index index, bool alone) const;
     // Asks, unless it was asked and has not answered, or has accepted. The verdict is not known yet.
@@ -57,27 +57,24 @@ class ApplicationSession {
     void query(Token token, const std::string& request, int64_t now_us);
     void forget(Token token);
     void ping(int64_t now_us);
-    void send(pb::ToApplication&& message) { clients_.send(id_, std::move(message)); }
+    void send(pb::ToApplication&& message) override { clients_.send(id_, std::move(message)); }
 
     // ---- from it
 
     // Not empty: it broke the protocol, and has to go; a clause for people.
     std::string take(const pb::FromApplication& message, int64_t now_us);
-    Said said();
+    Replies said();
 
     // ---- how far it is
 
-    Index given() const { return given_; }
-    // Everything up to here it has applied or needs not to.
-    Index applied() const { return unapplied_.empty() ? given_ : prior(unapplied_.front().index); }
-    Index durable() const { return durable_; }
+    Index given() const override { return given_; }
+    Index applied() const override { return unapplied_.empty() ? given_ : prior(unapplied_.front().index); }
+    Index durable() const override { return durable_; }
     bool strict() const { return max_pending_ == 1; }
-    bool snapshots() const { return snapshots_; }
-    // It is about to save its state, and says later at which index. No write lies between that and last_of(it).
-    void saves();
-    Index last_of(Index saved) const;
-    // Its state is another one now, which has everything up to here.
-    void restart(Index index);
+    bool snapshots() const override { return snapshots_; }
+    void saves() override;
+    Index last_of(Index saved) const override;
+    void restart(Index index) override;
     // Since when it owes an answer without having given any, and since when a Pong; 0: it owes none.
     int64_t busy_since_us() const { return busy_since_us_; }
     int64_t ping_since_us() const { return ping_since_us_; }
@@ -142,7 +139,7 @@ class ApplicationSession {
     int64_t ping_since_us_ = 0;
     int64_t busy_since_us_ = 0;
     uint64_t ignored_ = 0;  // answers that came too late or twice
-    Said said_;
+    Replies said_;
 };
 
 }  // namespace assent::attached

@@ -1,4 +1,4 @@
-#include "net/transport.h"
+#include "net/channel.h"
 
 #include <sys/socket.h>
 

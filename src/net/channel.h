@@ -9,9 +9,9 @@
 
 namespace assent::net {
 
-class Transport {
+class Channel {
   public:
-    virtual ~Transport() = default;
+    virtual ~Channel() = default;
     // As recv: bytes, 0 at the end, or -1 with errno.
     virtual ssize_t receive(char* to, size_t size) = 0;
     // As sendmsg. What it took may still have to be flushed.
@@ -28,14 +28,14 @@ class Transport {
     // Who has proven to be at the other end; empty: nobody yet.
     virtual const std::string& identity() const { return kNone; }
     // What can take its place from now on and needs less memory; null: nothing, or not in the middle of a record.
-    virtual std::unique_ptr<Transport> settled() { return nullptr; }
+    virtual std::unique_ptr<Channel> settled() { return nullptr; }
 
   private:
     inline static const std::string kNone;
 };
 
 // The socket itself; somebody else owns it.
-class PlainSocket : public Transport {
+class PlainSocket : public Channel {
   public:
     explicit PlainSocket(int fd) : fd_(fd) {}
     ssize_t receive(char* to, size_t size) override;

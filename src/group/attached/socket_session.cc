@@ -1,4 +1,4 @@
-#include "group/attached/application_session.h"
+#include "group/attached/socket_session.h"
 
 #include <algorithm>
 
@@ -12,8 +12,8 @@ std::string at(uint64_t index) { return "index " + std::to_string(index); }
 
 }  // namespace
 
-ApplicationSession::ApplicationSession(const pb::Attach& attach, const SessionLimits& limits, ports::Clients& clients,
-                                       uint64_t id)
+SocketSession::SocketSession(const pb::Attach& attach, const SessionLimits& limits, ports::Clients& clients,
+                             uint64_t id)
     : limits_(limits), clients_(clients), id_(id),
       max_pending_(attach.max_pending() ? std::min<size_t>(attach.max_pending(), limits.pending) : limits.pending),
       digests_(attach.digests()), snapshots_(attach.snapshots()), given_(attach.applied()),
@@ -21,19 +21,19 @@ ApplicationSession::ApplicationSession(const pb::Attach& attach, const SessionLi
 
 // ---- to the application
 
-bool ApplicationSession::room_for_verdict() const {
+bool SocketSession::room_for_verdict() const {
     const bool empty = unapplied_.empty();
     return (empty || (unapplied_.size() < limits_.window_entries && unapplied_bytes_ < limits_.window_bytes)) &&
            clients_.waiting_bytes(id_) < limits_.wire_bytes;
 }
 
-void ApplicationSession::give(const Verdict& verdict, int64_t now_us) {
+void SocketSession::give(const Verdict& verdict, int64_t now_us) {
     const Entry& e = *verdict.entry;
     tell(verdict, now_us);
     if (digests_ && limits_.digest_every && e.index.value % limits_.digest_every == 0) ask_digest();
 }
 
-void ApplicationSession::tell(const Verdict& verdict, int64_t now_us) {
+void SocketSession::tell(const Verdict& verdict, int64_t now_us) {
     const Entry& e = *verdict.entry;
     const bool kept = writes_upto_ == given_ && writes_.size() < kWritesKept;
     given_ = e.index;
@@ -63,7 +63,7 @@ void ApplicationSession::tell(const Verdict& verdict, int64_t now_us) {
 }
 
 // It may have nothing to say: nothing waits for it.
-void ApplicationSession::ask_digest() {
+void SocketSession::ask_digest() {
     if (digests_asked_.size() >= limits_.digests) digests_asked_.pop_front();
     digests_asked_.push_back(given_);
     last_digest_ = std::max(last_digest_, given_);
@@ -72,14 +72,14 @@ void ApplicationSession::ask_digest() {
     send(std::move(message));
 }
 
-bool ApplicationSession::room_for_prepare(Index index, bool alone) const {
+bool SocketSession::room_for_prepare(Index index, bool alone) const {
     const size_t pending = asked_.size() - asked_.count(index) + unapplied_.size();
     if (alone && (unanswered_ || !unapplied_.empty())) return false;
     return pending < max_pending_ && unapplied_bytes_ < limits_.window_bytes &&
            clients_.waiting_bytes(id_) < limits_.wire_bytes;
 }
 
-void ApplicationSession::ask(const EntryPtr& entry, bool promised, int64_t now_us) {
+void SocketSession::ask(const EntryPtr& entry, bool promised, int64_t now_us) {
     const auto before = asked_.find(entry->index);
     if (before != asked_.end()) {
         if (before->second.opinion == Opinion::accepted) said_.accepted.push_back(entry->index);
@@ -100,7 +100,7 @@ void ApplicationSession::ask(const EntryPtr& entry, bool promised, int64_t now_u
     send(std::move(message));
 }
 
-void ApplicationSession::withdraw(Index from) {
+void SocketSession::withdraw(Index from) {
     const auto first = asked_.lower_bound(from);
     std::erase_if(said_.accepted, [from](Index i) { return i >= from; });
     std::erase_if(said_.rejected, [from](const Rejection& r) { return r.index >= from; });
@@ -113,11 +113,11 @@ void ApplicationSession::withdraw(Index from) {
     send(std::move(message));
 }
 
-bool ApplicationSession::room_for_query() const {
+bool SocketSession::room_for_query() const {
     return queries_.size() < limits_.queries && clients_.waiting_bytes(id_) < limits_.wire_bytes;
 }
 
-void ApplicationSession::query(Token token, const std::string& request, int64_t now_us) {
+void SocketSession::query(Token token, const std::string& request, int64_t now_us) {
     queries_.emplace(++last_query_, token);
     began(now_us);
     pb::ToApplication message;
@@ -127,13 +127,13 @@ void ApplicationSession::query(Token token, const std::string& request, int64_t 
 }
 
 // Its place stays taken until the application has answered.
-void ApplicationSession::forget(Token token) {
+void SocketSession::forget(Token token) {
     for (auto& [id, asker] : queries_) {
         if (asker == token) asker = Token();
     }
 }
 
-void ApplicationSession::ping(int64_t now_us) {
+void SocketSession::ping(int64_t now_us) {
     if (ping_since_us_) return;
     ping_since_us_ = now_us;
     pb::ToApplication message;
@@ -143,7 +143,7 @@ void ApplicationSession::ping(int64_t now_us) {
 
 // ---- from it
 
-std::string ApplicationSession::take(const pb::FromApplication& message, int64_t now_us) {
+std::string SocketSession::take(const pb::FromApplication& message, int64_t now_us) {
     std::string broken;
     switch (message.what_case()) {
         case pb::FromApplication::kAccept: broken = take(message.accept()); break;
@@ -162,7 +162,7 @@ std::string ApplicationSession::take(const pb::FromApplication& message, int64_t
 }
 
 // What is not found was withdrawn or decided meanwhile: nothing is wrong with that.
-std::string ApplicationSession::find(uint64_t index, uint64_t ask, Asked*& found) {
+std::string SocketSession::find(uint64_t index, uint64_t ask, Asked*& found) {
     found = nullptr;
     if (ask == 0 || ask > last_ask_) return "it answers ask " + std::to_string(ask) + ", which was never made";
     const auto it = asked_.find(Index(index));
@@ -176,7 +176,7 @@ std::string ApplicationSession::find(uint64_t index, uint64_t ask, Asked*& found
     return {};
 }
 
-std::string ApplicationSession::take(const pb::FromApplication::Accept& accept) {
+std::string SocketSession::take(const pb::FromApplication::Accept& accept) {
     Asked* asked = nullptr;
     std::string broken = find(accept.index(), accept.ask(), asked);
     if (!asked) return broken;
@@ -191,7 +191,7 @@ std::string ApplicationSession::take(const pb::FromApplication::Accept& accept) 
     return {};
 }
 
-std::string ApplicationSession::take(const pb::FromApplication::Reject& reject) {
+std::string SocketSession::take(const pb::FromApplication::Reject& reject) {
     Asked* asked = nullptr;
     std::string broken = find(reject.index(), reject.ask(), asked);
     if (!asked) return broken;
@@ -207,7 +207,7 @@ std::string ApplicationSession::take(const pb::FromApplication::Reject& reject) 
     return {};
 }
 
-std::string ApplicationSession::take(const pb::FromApplication::Applied& said) {
+std::string SocketSession::take(const pb::FromApplication::Applied& said) {
     const Index upto(said.index());
     if (upto > given_) return "it says that " + at(upto.value) + " is applied, which it was not given";
     if (said.durable() > said.index()) return "its durable index is above its applied index";
@@ -228,7 +228,7 @@ std::string ApplicationSession::take(const pb::FromApplication::Applied& said) {
     return {};
 }
 
-std::string ApplicationSession::take(const pb::FromApplication::QueryAnswer& said) {
+std::string SocketSession::take(const pb::FromApplication::QueryAnswer& said) {
     if (said.id() == 0 || said.id() > last_query_) return "it answers a query that was not made";
     const auto query = queries_.find(said.id());
     if (query == queries_.end()) {
@@ -248,7 +248,7 @@ std::string ApplicationSession::take(const pb::FromApplication::QueryAnswer& sai
     return {};
 }
 
-std::string ApplicationSession::take(const pb::FromApplication::Digest& said) {
+std::string SocketSession::take(const pb::FromApplication::Digest& said) {
     const Index index(said.index());
     const auto asked = std::find(digests_asked_.begin(), digests_asked_.end(), index);
     if (asked != digests_asked_.end()) {
@@ -262,21 +262,21 @@ std::string ApplicationSession::take(const pb::FromApplication::Digest& said) {
     return {};
 }
 
-Said ApplicationSession::said() { return std::exchange(said_, {}); }
+Replies SocketSession::said() { return std::exchange(said_, {}); }
 
-void ApplicationSession::saves() {
+void SocketSession::saves() {
     writes_.clear();
     for (const Given& g : unapplied_) writes_.push_back(g.index);
     writes_upto_ = given_;
 }
 
-Index ApplicationSession::last_of(Index saved) const {
+Index SocketSession::last_of(Index saved) const {
     const auto next_write = std::upper_bound(writes_.begin(), writes_.end(), saved);
     return next_write != writes_.end() ? prior(*next_write) : std::max(saved, writes_upto_);
 }
 
 // Asks are counted on: an answer to an old one must not be taken for one to a new one.
-void ApplicationSession::restart(Index index) {
+void SocketSession::restart(Index index) {
     given_ = said_applied_ = durable_ = index;
     unapplied_.clear();
     unapplied_bytes_ = 0;
@@ -288,15 +288,15 @@ void ApplicationSession::restart(Index index) {
 
 // ---- how far it is
 
-bool ApplicationSession::owes() const { return unanswered_ || !unapplied_.empty() || !queries_.empty(); }
+bool SocketSession::owes() const { return unanswered_ || !unapplied_.empty() || !queries_.empty(); }
 
-void ApplicationSession::began(int64_t now_us) {
+void SocketSession::began(int64_t now_us) {
     if (!busy_since_us_) busy_since_us_ = now_us;
 }
 
-void ApplicationSession::progressed(int64_t now_us) { busy_since_us_ = owes() ? now_us : 0; }
+void SocketSession::progressed(int64_t now_us) { busy_since_us_ = owes() ? now_us : 0; }
 
-std::optional<ApplicationSession::InHand> ApplicationSession::in_hand() const {
+std::optional<SocketSession::InHand> SocketSession::in_hand() const {
     InHand hand;
     for (auto it = asked_.rbegin(); it != asked_.rend(); ++it) {
         if (it->second.opinion != Opinion::none) continue;

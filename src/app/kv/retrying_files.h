@@ -12,10 +12,10 @@
 namespace assent::kv {
 
 // Any thread.
-class PatientFiles : public rocksdb::FileSystemWrapper {
+class RetryingFiles : public rocksdb::FileSystemWrapper {
   public:
-    PatientFiles() : FileSystemWrapper(rocksdb::FileSystem::Default()) {}
-    const char* Name() const override { return "PatientFiles"; }
+    RetryingFiles() : FileSystemWrapper(rocksdb::FileSystem::Default()) {}
+    const char* Name() const override { return "RetryingFiles"; }
 
     // Something waits.
     bool waits() const;

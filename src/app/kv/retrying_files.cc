@@ -1,4 +1,4 @@
-#include "app/kv/patient_files.h"
+#include "app/kv/retrying_files.h"
 
 #include <fcntl.h>
 #include <unistd.h>
@@ -27,9 +27,9 @@ IOStatus failed(const char* doing, const std::string& path, int error) {
 }
 
 // RocksDB's own does not tell how much of a write had been done when there was no more room.
-class PatientFile : public rocksdb::FSWritableFile {
+class RetryingFile : public rocksdb::FSWritableFile {
   public:
-    PatientFile(PatientFiles& files, Fd fd, std::string path)
+    RetryingFile(RetryingFiles& files, Fd fd, std::string path)
         : files_(files), fd_(std::move(fd)), path_(std::move(path)) {}
 
     IOStatus Append(const Slice& data, const IOOptions&, IODebugContext*) override {
@@ -65,7 +65,7 @@ class PatientFile : public rocksdb::FSWritableFile {
     using FSWritableFile::Append;
 
   private:
-    PatientFiles& files_;
+    RetryingFiles& files_;
     Fd fd_;
     const std::string path_;
     uint64_t size_ = 0;
@@ -73,12 +73,12 @@ class PatientFile : public rocksdb::FSWritableFile {
 
 }  // namespace
 
-bool PatientFiles::waits() const {
+bool RetryingFiles::waits() const {
     const std::lock_guard guard(mutex_);
     return Clock::now() < waits_until_;
 }
 
-void PatientFiles::give_up(std::chrono::milliseconds from_now) {
+void RetryingFiles::give_up(std::chrono::milliseconds from_now) {
     {
         const std::lock_guard guard(mutex_);
         gives_up_ = std::min(gives_up_, Clock::now() + from_now);
@@ -86,7 +86,7 @@ void PatientFiles::give_up(std::chrono::milliseconds from_now) {
     wake_.notify_all();
 }
 
-bool PatientFiles::wait(int error, const std::string& path) {
+bool RetryingFiles::wait(int error, const std::string& path) {
     if (error != ENOSPC && error != EDQUOT && error != EMFILE && error != ENFILE && error != ENOMEM) return false;
     std::unique_lock lock(mutex_);
     const auto now = Clock::now();
@@ -99,7 +99,7 @@ bool PatientFiles::wait(int error, const std::string& path) {
 
 // For those of RocksDB's functions that open a file themselves: there is a descriptor to be had when `open` is called. Somebody
 // else may be quicker.
-template <typename Open> PatientFiles::IO PatientFiles::with_descriptor(const std::string& path, Open open) {
+template <typename Open> RetryingFiles::IO RetryingFiles::with_descriptor(const std::string& path, Open open) {
     constexpr int kAttempts = 3;
     for (int attempt = 1;; ++attempt) {
         while (no_descriptor(path)) continue;
@@ -108,57 +108,57 @@ template <typename Open> PatientFiles::IO PatientFiles::with_descriptor(const st
     }
 }
 
-bool PatientFiles::no_descriptor(const std::string& path) {
+bool RetryingFiles::no_descriptor(const std::string& path) {
     const Fd fd = SpareFds::all().open([] { return ::open("/dev/null", O_RDONLY | O_CLOEXEC); });
     return !fd && wait(errno, path);
 }
 
-PatientFiles::IO PatientFiles::NewWritableFile(const std::string& path, const rocksdb::FileOptions&,
-                                               std::unique_ptr<rocksdb::FSWritableFile>* file, IODebugContext*) {
+RetryingFiles::IO RetryingFiles::NewWritableFile(const std::string& path, const rocksdb::FileOptions&,
+                                                 std::unique_ptr<rocksdb::FSWritableFile>* file, IODebugContext*) {
     for (;;) {
         Fd fd =
             SpareFds::all().open([&] { return ::open(path.c_str(), O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0640); });
         const int error = errno;
         if (fd) {
-            *file = std::make_unique<PatientFile>(*this, std::move(fd), path);
+            *file = std::make_unique<RetryingFile>(*this, std::move(fd), path);
             return IO::OK();
         }
         if (!wait(error, path)) return failed("cannot make", path, error);
     }
 }
 
-PatientFiles::IO PatientFiles::NewRandomAccessFile(const std::string& path, const rocksdb::FileOptions& options,
-                                                   std::unique_ptr<rocksdb::FSRandomAccessFile>* file,
-                                                   IODebugContext* debug) {
+RetryingFiles::IO RetryingFiles::NewRandomAccessFile(const std::string& path, const rocksdb::FileOptions& options,
+                                                     std::unique_ptr<rocksdb::FSRandomAccessFile>* file,
+                                                     IODebugContext* debug) {
     return with_descriptor(path, [&] { return target()->NewRandomAccessFile(path, options, file, debug); });
 }
 
-PatientFiles::IO PatientFiles::NewSequentialFile(const std::string& path, const rocksdb::FileOptions& options,
-                                                 std::unique_ptr<rocksdb::FSSequentialFile>* file,
-                                                 IODebugContext* debug) {
+RetryingFiles::IO RetryingFiles::NewSequentialFile(const std::string& path, const rocksdb::FileOptions& options,
+                                                   std::unique_ptr<rocksdb::FSSequentialFile>* file,
+                                                   IODebugContext* debug) {
     return with_descriptor(path, [&] { return target()->NewSequentialFile(path, options, file, debug); });
 }
 
-PatientFiles::IO PatientFiles::ReopenWritableFile(const std::string& path, const rocksdb::FileOptions& options,
-                                                  std::unique_ptr<rocksdb::FSWritableFile>* file,
-                                                  IODebugContext* debug) {
+RetryingFiles::IO RetryingFiles::ReopenWritableFile(const std::string& path, const rocksdb::FileOptions& options,
+                                                    std::unique_ptr<rocksdb::FSWritableFile>* file,
+                                                    IODebugContext* debug) {
     return with_descriptor(path, [&] { return target()->ReopenWritableFile(path, options, file, debug); });
 }
 
-PatientFiles::IO PatientFiles::synced(int result, const std::string& path) {
+RetryingFiles::IO RetryingFiles::synced(int result, const std::string& path) {
     if (result == 0) return IO::OK();
     const int error = errno;
     keeps_all_ = true;
     return failed("cannot sync", path, error);
 }
 
-PatientFiles::IO PatientFiles::DeleteFile(const std::string& path, const IOOptions& options, IODebugContext* debug) {
+RetryingFiles::IO RetryingFiles::DeleteFile(const std::string& path, const IOOptions& options, IODebugContext* debug) {
     if (keeps_all_) return IO::IOError(path + " is not removed: a sync has failed before");
     return target()->DeleteFile(path, options, debug);
 }
 
-PatientFiles::IO PatientFiles::LinkFile(const std::string& from, const std::string& to, const IOOptions&,
-                                        IODebugContext*) {
+RetryingFiles::IO RetryingFiles::LinkFile(const std::string& from, const std::string& to, const IOOptions&,
+                                          IODebugContext*) {
     while (::link(from.c_str(), to.c_str()) != 0) {
         const int error = errno;
         if (error == EXDEV || error == EPERM) return IO::NotSupported("cannot link", to);  // then it is copied
@@ -167,8 +167,8 @@ PatientFiles::IO PatientFiles::LinkFile(const std::string& from, const std::stri
     return IO::OK();
 }
 
-PatientFiles::IO PatientFiles::NewDirectory(const std::string& path, const IOOptions& options,
-                                            std::unique_ptr<rocksdb::FSDirectory>* folder, IODebugContext* debug) {
+RetryingFiles::IO RetryingFiles::NewDirectory(const std::string& path, const IOOptions& options,
+                                              std::unique_ptr<rocksdb::FSDirectory>* folder, IODebugContext* debug) {
     return with_descriptor(path, [&] { return target()->NewDirectory(path, options, folder, debug); });
 }
 

@@ -1,0 +1,158 @@
+#include "group/application_host.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "base/log.h"
+#include "core/text.h"
+
+namespace assent {
+
+ApplicationHost::ApplicationHost(std::string group, const NewestVerdicts& newest, const Ports& ports, Core& core,
+                                 HostListener& listener, uint64_t read_bytes)
+    : group_(std::move(group)), newest_(newest), ports_(ports), core_(core), listener_(listener),
+      feed_(newest, ports.ledger, read_bytes), snapshots_(ports.clients, [this](pb::ToApplication&& message) {
+          if (ApplicationSession* to = session()) to->send(std::move(message));
+      }) {}
+
+// ---- verdicts
+
+bool ApplicationHost::lacks_state() const { return session() && next(session()->given()) < core_.first(); }
+
+void ApplicationHost::give_verdicts() {
+    if (feed_.caught_up()) return;
+    ApplicationSession& to = *session();
+    const int64_t now_us = ports_.clock.raw_us();
+    while (to.room_for_verdict()) {
+        const Verdict* verdict = feed_.front();
+        if (!verdict) return;
+        to.give(*verdict, now_us);
+        feed_.pop();
+    }
+}
+
+// Its state may be ahead of the verdicts that are known here: the core hears of the rest as they come.
+void ApplicationHost::tell_attached() {
+    told_applied_ = std::min(session()->applied(), newest_.last());
+    core_.run(event::Attached{told_applied_, core_.first()});
+    listener_.on_applied(told_applied_, {});  // somebody may have waited for what this one has applied already
+}
+
+std::optional<Index> ApplicationHost::tell_applied(const std::vector<AppliedResult>& results) {
+    const Index applied = std::min(session()->applied(), newest_.last());
+    if (applied <= told_applied_) return {};
+    const Index before = std::exchange(told_applied_, applied);
+    core_.run(event::Applied{applied});
+    listener_.on_applied(applied, results);
+    return before;
+}
+
+// ---- snapshots
+
+void ApplicationHost::save_snapshot(const Snapshots::Client& client) {
+    if (!snapshots_.is_free_for(client)) return;
+    catch_up();
+    const Refusal no = lacks_state() ? Refusal{pb::BUSY, "the application here waits for the state of another node's"}
+                                     : refuses_save();
+    if (no.code != pb::DONE) return snapshots_.refuse(client, no.code, no.reason);
+    session()->saves();
+    snapshots_.save(client);
+}
+
+void ApplicationHost::restore_snapshot(const Snapshots::Client& client, const Snapshots::Restore& restore) {
+    if (!snapshots_.is_free_for(client)) return;
+    Snapshots::Restore ours = restore;
+    if (const Refusal no = refuses_restore(ours); no.code != pb::DONE)
+        return snapshots_.refuse(client, no.code, no.reason);
+    if (!restore.open_ended && next(restore.index) < core_.first()) {
+        return snapshots_.refuse(
+            client, pb::BAD_CONFIGURATION,
+            concat("the snapshot has index ", restore.index, ", and the ledger of this node begins at ", core_.first(),
+                   ": save a newer one on another node, or, if the group's data is there, begin with an "
+                   "empty store, which gets everything"));
+    }
+    snapshots_.restore(client, ours);
+    catch_up();
+}
+
+bool ApplicationHost::holds_for_snapshot() {
+    const ApplicationSession& s = *session();
+    if (!snapshots_.waits() || !s.snapshots()) return snapshots_.loading();
+    if (s.applied() == s.given()) snapshots_.begin_load(ports_.ledger, s.durable());
+    return true;
+}
+
+std::string ApplicationHost::take_snapshot(const pb::FromApplication& message) {
+    switch (message.what_case()) {
+        case pb::FromApplication::kSnapshotChunk: return snapshots_.chunk(message.snapshot_chunk());
+        case pb::FromApplication::kSnapshotEnd: return saved(message.snapshot_end());
+        case pb::FromApplication::kSnapshotTaken: return snapshots_.taken(message.snapshot_taken());
+        default: return loaded(message.snapshot_loaded());
+    }
+}
+
+// It may have finished what it had in hand when the daemon was started again, which nobody has confirmed to this run yet.
+std::string ApplicationHost::saved(pb::SnapshotEnd end) {
+    const Index index(end.index());
+    if (end.code() == pb::DONE && index > session()->given() && index <= core_.durable()) {
+        end.set_code(pb::BUSY);
+        end.set_reason(concat("it has index ", index, ", which is not known as confirmed here yet; try again later"));
+    }
+    return snapshots_.end(end, session()->given(), session()->last_of(index));
+}
+
+std::string ApplicationHost::loaded(const pb::FromApplication::SnapshotLoaded& said) {
+    switch (snapshots_.loaded(said)) {
+        case Snapshots::Loaded::stale: break;
+        case Snapshots::Loaded::broken: return "it says that it has loaded a snapshot that it was not sent whole";
+        case Snapshots::Loaded::done: {
+            const Index index = snapshots_.what().index;
+            ASSENT_NOTICE("group %s: the application has loaded a snapshot, and goes on from index %llu",
+                          group_.c_str(), static_cast<unsigned long long>(index.value));
+            session()->restart(index);
+            feed_.restart(next(index));
+            on_loaded(index);
+            snapshots_.finished(pb::DONE, "");
+            break;
+        }
+        case Snapshots::Loaded::failed:
+            snapshots_.finished(pb::OTHER_ERROR, "the application could not load it: " + said.reason());
+            on_load_failed();
+    }
+    return {};
+}
+
+// ---- is it well?
+
+void ApplicationHost::tick(int64_t now_us) {
+    constexpr int64_t kReadAgainUs = 1'000'000;
+    snapshots_.tick(now_us);
+    if (!feed_.trouble().empty() && now_us - retry_us_ >= kReadAgainUs) {
+        retry_us_ = now_us;
+        ASSENT_ERROR("group %s: verdicts for the application cannot be read: %s", group_.c_str(),
+                     feed_.trouble().c_str());
+        feed_.retry();
+    }
+    note_health(now_us);
+}
+
+void ApplicationHost::note_health(int64_t now_us) {
+    const AppState state = status(now_us).state;
+    const AppState told = state_for_core(state);
+    if (std::exchange(told_state_, told) == told) return;
+    ASSENT_LOG(log_level(), "group %s: the application is %s", group_.c_str(), word(state));
+    core_.run(event::Application{told});
+}
+
+std::optional<HostStatus> ApplicationHost::gets_nothing() const {
+    const Index durable = snapshots_.needless(session()->durable());
+    if (lacks_state())
+        return HostStatus{AppState::loading,
+                          "the application gets the state of another node's: what it lacks is in no ledger any more",
+                          durable};
+    if (snapshots_.loading()) return HostStatus{AppState::loading, "the application loads a snapshot", durable};
+    if (feed_.trouble().empty()) return {};
+    return HostStatus{AppState::failed, "verdicts for the application cannot be read: " + feed_.trouble(), durable};
+}
+
+}  // namespace assent
