@@ -225,17 +225,20 @@ Printed run_recover(const CommandLine& options, Context& context) {
     return {Exit::done, fmt::format("{}{}\n{}", plan ? "" : "done: ", reply.reason(), next), ""};
 }
 
-// The daemon's JSON for status and members.
+// The daemon's JSON for status, members and sessions.
 Printed run_json(const CommandLine& options, Context& context) {
     pb::Request request;
     if (options.verb == Verb::members) {
         request.mutable_members();
+    } else if (options.verb == Verb::sessions) {
+        request.mutable_sessions();
     } else {
         request.mutable_status();
     }
     const pb::Reply reply = context.ask(std::move(request));
     if (reply.code() != pb::DONE) return print_failure(reply, options);
     if (options.verb == Verb::members) return print_members(reply.json(), options);
+    if (options.verb == Verb::sessions) return print_sessions(reply.json(), options);
     if (options.verb == Verb::ledger_status) return print_ledger(reply.json(), options);
     if (options.verb == Verb::master) return print_master(reply.json(), options);
     return print_status(reply.json(), options, context.colors);
@@ -300,10 +303,12 @@ Printed run(const CommandLine& given, Context& context) {
         case Verb::status:
         case Verb::master:
         case Verb::ledger_status:
+        case Verb::sessions:
         case Verb::members: return run_json(options, context);
         case Verb::write:
         case Verb::read: return run_opaque(options, input, context);
-        case Verb::check:  // elsewhere: run_check(), run_watch(), run_snapshot(), run_ledger()
+        case Verb::check:  // elsewhere: run_check(), run_watch(), run_snapshot(), run_ledger(), run_report()
+        case Verb::report:
         case Verb::ledger_verify:
         case Verb::ledger_dump:
         case Verb::watch:

@@ -10,6 +10,7 @@ ctl_sources = \
 	src/ctl/ledger.cc src/ctl/ledger.h \
 	src/ctl/output.cc src/ctl/output.h \
 	src/ctl/program.cc src/ctl/program.h \
+	src/ctl/report.cc src/ctl/report.h \
 	src/ctl/snapshot.cc src/ctl/snapshot.h \
 	src/ctl/snapshot_file.cc src/ctl/snapshot_file.h \
 	src/ctl/status_text.cc src/ctl/status_text.h \

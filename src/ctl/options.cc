@@ -145,6 +145,12 @@ void Tree::add_cluster() {
     move->add_option("NODE", options.node, "node id")->check(positive())->type_name("");
 
     verb(Verb::members, "members", "voters and observers");
+    verb(Verb::sessions, "sessions", "who is connected to this node; which keys are in use");
+
+    CLI::App* report = verb(Verb::report, "report",
+                            "one archive for those who help: status of all nodes, logs, configuration; no secrets");
+    report->add_option("FILE", options.file, "a .tar.gz")->required()->type_name("");
+    report->add_option("--conf", options.conf, "this host's corosync.conf")->capture_default_str()->type_name("FILE");
 
     verb(Verb::bootstrap, "bootstrap", "the first start: what it waits for, or found the cluster without the rest")
         ->add_flag("--force", options.force, "found it with the nodes that are here; on one of them alone");

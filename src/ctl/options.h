@@ -20,6 +20,8 @@ enum class Verb {
     master,
     move_master,
     members,
+    sessions,
+    report,
     ledger_status,
     ledger_verify,
     ledger_dump,
@@ -56,10 +58,10 @@ struct CommandLine {
     uint64_t limit = 0;  // of scan and watch; 0: everything
     uint64_t from = 0;   // of watch; 0: from now on
     bool local = false;  // --level local
-    std::string file;    // of a snapshot; the folder of a ledger
+    std::string file;    // of a snapshot or a report; the folder of a ledger
     std::string client;  // of outcome, as text
     uint64_t sequence = 0;
-    std::string conf = "/etc/corosync/corosync.conf";  // for check
+    std::string conf = "/etc/corosync/corosync.conf";  // for check and report
     uint32_t node = 0;                                 // to move the master to; 0: the best node
     bool force = false;                                // bootstrap, recover apply, snapshot restore
 };

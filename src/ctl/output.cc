@@ -198,6 +198,12 @@ Printed print_members(const std::string& json, const CommandLine& options) {
     return {Exit::done, options.form == Form::json ? dump(members) + "\n" : members_text(members), ""};
 }
 
+Printed print_sessions(const std::string& json, const CommandLine& options) {
+    const Json sessions = parse_answer(json);
+    if (sessions.is_null()) return not_understood(options);
+    return {Exit::done, options.form == Form::json ? dump(sessions) + "\n" : sessions_text(sessions), ""};
+}
+
 Printed print_ledger(const std::string& status_json, const CommandLine& options) {
     const Json status = parse_answer(status_json);
     if (status.is_null()) return not_understood(options);

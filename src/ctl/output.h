@@ -52,6 +52,7 @@ Json parse_answer(const std::string& json);
 
 Printed print_status(const std::string& json, const CommandLine& options, bool colors);
 Printed print_members(const std::string& json, const CommandLine& options);
+Printed print_sessions(const std::string& json, const CommandLine& options);
 Printed print_ledger(const std::string& status_json, const CommandLine& options);
 Printed print_master(const std::string& status_json, const CommandLine& options);
 

@@ -12,6 +12,7 @@
 #include "ctl/check.h"
 #include "ctl/commands.h"
 #include "ctl/ledger.h"
+#include "ctl/report.h"
 #include "ctl/snapshot.h"
 #include "ctl/watch.h"
 #include "lib/places.h"
@@ -61,12 +62,14 @@ bool wants_colors(const CommandLine& options) {
 Printed run_verb(const CommandLine& options, TimePoint began) {
     const TimePoint deadline =
         began + std::chrono::duration_cast<Clock::duration>(std::chrono::duration<double>(options.seconds));
-    const bool check = options.verb == Verb::check;
+    const bool of_host = options.verb == Verb::check || options.verb == Verb::report || options.verb == Verb::sessions;
     assent::lib::Reactor reactor;
-    // What `check` asks, a daemon answers without its cluster too.
-    assent::lib::Client client(
-        reactor,
-        {options.socket, check ? "" : options.group, "assentctl", {.eager = true}, assent::key_file(options.key_file)});
+    // These ask no group, and a daemon answers them without its cluster too.
+    assent::lib::Client client(reactor, {options.socket,
+                                         of_host ? "" : options.group,
+                                         "assentctl",
+                                         {.eager = true},
+                                         assent::key_file(options.key_file)});
     Context context{[&](pb::Request request) { return client.call(std::move(request), deadline); },
                     wants_colors(options), [deadline] { return read_all(STDIN_FILENO, deadline, kMaxInput); }};
     switch (options.verb) {
@@ -87,6 +90,7 @@ Printed run_verb(const CommandLine& options, TimePoint began) {
         case Verb::snapshot_save:
         case Verb::snapshot_restore:
         case Verb::snapshot_inspect: return run_snapshot(options, client, deadline);
+        case Verb::report: return run_report(options, context);
         case Verb::check:
             // Half of the time for corosync: what assentd says is worth having too.
             return run_check(options, context,

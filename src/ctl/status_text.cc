@@ -100,6 +100,49 @@ std::string nodes_section(const Json& json, const char* name, const Fields& fiel
     return fmt::format("\n{}:\n", name) + nodes_table(nodes, master_of(json), at(json, {"node"}), fields);
 }
 
+std::string times_cell(const Json& times) {
+    const auto ms = [&times](const char* name) {
+        const double value = at(times, {name}).get<double>() / 1000;
+        return fmt::format("{:.{}f}", value, value < 1 ? 2 : value < 10 ? 1 : 0);
+    };
+    return at(times, {"p50"}).is_number() && at(times, {"p99"}).is_number() ? ms("p50") + " / " + ms("p99") : "-";
+}
+
+// Nothing where nothing was written for a minute.
+std::string times_section(const Json& json) {
+    std::vector<Row> rows{{"node", "disk", "application", "ack to the master"}};
+    for (const Json& voter : at(json, {"voters"})) {
+        const Row row{cell(voter, {"node"}), times_cell(at(voter, {"disk_us"})),
+                      times_cell(at(voter, {"application_us"})), times_cell(at(voter, {"ack_us"}))};
+        if (std::count(row.begin() + 1, row.end(), "-") < 3) rows.push_back(row);
+    }
+    return rows.size() == 1 ? "" : "\nmilliseconds for a write, p50 / p99 of the last minute:\n" + table(rows);
+}
+
+std::string slow_line(const Json& json) {
+    const Json& slow = at(json, {"holds_up"});
+    if (!slow.is_object()) return "";
+    return fmt::format("SLOW:        node {} holds up writes: {}\n", cell(slow, {"node"}), text_field(slow, "reason"));
+}
+
+std::string age_cell(const Json& seconds) {
+    if (!seconds.is_number_unsigned()) return "-";
+    const uint64_t s = seconds.get<uint64_t>();
+    if (s < 120) return fmt::format("{} s", s);
+    if (s < 7'200) return fmt::format("{} min", s / 60);
+    return s < 172'800 ? fmt::format("{} h", s / 3'600) : fmt::format("{} days", s / 86'400);
+}
+
+std::string rights_cell(const Json& session) {
+    std::string text;
+    if (const Json& rights = at(session, {"rights"}); rights.is_object()) {
+        for (const auto& [group, right] : rights.items())
+            text += fmt::format("{}{}: {}", text.empty() ? "" : ", ", one_line(group), cell(right));
+    }
+    const std::string group = text_field(session, "application_of");
+    return group.empty() ? text : fmt::format("{}{}application of {}", text, text.empty() ? "" : "; ", group);
+}
+
 // Changes of the voters that are not over yet.
 std::string steps_section(const Json& json) {
     std::string text;
@@ -233,6 +276,7 @@ std::string status_text(const Json& s, bool colors) {
     for (const Json& folder : at(s, {"set_aside"}))
         text += fmt::format("set aside:   {}, data that was not the others': see its file \"why\"\n", cell(folder));
     text += rejecting_line(s);
+    text += slow_line(s);
     text += spare_line(s);
     text += arbiters_line(s);
     text += network_line(s);
@@ -261,7 +305,7 @@ std::string status_text(const Json& s, bool colors) {
                         cell(reads, {"forwarded"}), cell(reads, {"local"}));
     text += fmt::format("cluster:     {}\n", cell(s, {"cluster_id"}));
     text += nodes_section(s, "voters", kOfStatus) + nodes_section(s, "observers", kOfStatus);
-    text += steps_section(s);
+    text += times_section(s) + steps_section(s);
     return text;
 }
 
@@ -273,12 +317,32 @@ Exit status_exit(const Json& status) {
 
 std::string members_text(const Json& members) {
     std::string text = nodes_section(members, "voters", kOfMembers) + nodes_section(members, "observers", kOfMembers) +
-                       steps_section(members);
+                       times_section(members) + steps_section(members);
+    if (const std::string slow = slow_line(members); !slow.empty()) text += "\n" + slow;
     if (const std::string arbiters = arbiters_line(members); !arbiters.empty()) text += "\n" + arbiters;
     if (const std::string reason = text_field(members, "reason"); !text.empty() && !reason.empty())
         text += fmt::format("\nno writes through this node now: {}\n", reason);
     if (text.empty()) return "no voters yet: the first start is not over (assentctl status says why)\n";
     return text.substr(1);
+}
+
+std::string sessions_text(const Json& json) {
+    std::vector<Row> rows{{"from", "key", "program", "age", "rights"}};
+    for (const Json& s : at(json, {"sessions"}))
+        rows.push_back(
+            {cell(s, {"from"}), cell(s, {"key"}), cell(s, {"program"}), age_cell(at(s, {"age_s"})), rights_cell(s)});
+    const bool all = at(json, {"count"}) == rows.size() - 1;
+    std::string text =
+        fmt::format("sessions on this node: {}{}\n", cell(json, {"count"}), all ? "" : ", the oldest of them:") +
+        table(rows);
+    rows = {{"key", "sessions", "last connected", "from"}};
+    for (const Json& k : at(json, {"keys"})) {
+        const Json& last = at(k, {"last_connected_s"});
+        rows.push_back({cell(k, {"key"}), cell(k, {"sessions"}),
+                        last.is_null() ? "not since assentd started" : age_cell(last) + " ago",
+                        cell(k, {"last_from"})});
+    }
+    return rows.size() == 1 ? text : text + "\nkeys of remote clients:\n" + table(rows);
 }
 
 std::string ledger_text(const Json& status) {

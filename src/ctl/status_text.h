@@ -17,6 +17,8 @@ Exit status_exit(const Json& status);
 
 // Voters, then observers, a line each.
 std::string members_text(const Json& members);
+// Of the answer to a SessionsRequest.
+std::string sessions_text(const Json& sessions);
 // Of a status: the ledger alone.
 std::string ledger_text(const Json& status);
 

@@ -10,6 +10,7 @@
 #include "base/log.h"
 #include "base/version.h"
 #include "daemon/conf_check.h"
+#include "daemon/sessions.h"
 #include "ledger/folder.h"
 #include "net/address.h"
 #include "net/handshake.h"
@@ -239,7 +240,8 @@ void Daemon::on_cluster(const Cluster& cluster) {
             " any more, which is this host: assentd goes on with the nodelist before. Once the others do not show "
             "this node in 'assentctl members' any more, stop assentd and corosync here. If it is in the file again: "
             "corosync-cfgtool -R on this host");
-        for (auto& [name, group] : groups_) (*group)->on_taken_out();
+        listed_ = false;
+        tell_nodelist();
     }
     const bool goes_on = remarks.empty() && (!first || plain.empty());
     if (!plain.empty()) remarks.push_back(plain);
@@ -249,8 +251,14 @@ void Daemon::on_cluster(const Cluster& cluster) {
     if (first) open_groups();
     open_ = true;
     set_peers();
-    for (auto& [name, group] : groups_) (*group)->on_nodelist(cluster);
+    listed_ = true;
+    tell_nodelist();
     if (first) publish();
+}
+
+// The others may drop a node before the reload that takes it out has reached it: then only its file tells.
+void Daemon::tell_nodelist() {
+    for (auto& [name, group] : groups_) (*group)->on_nodelist(*cluster_, !listed_ || !hosts_->is_in_file());
 }
 
 bool Daemon::has_ledgers() const {
@@ -512,10 +520,11 @@ void Daemon::on_request(const net::SessionInfo& session, pb::Request&& request) 
         return;
     }
     if (request.has_members() && request.group().empty()) {
-        if (rights_.best_of(session) >= Right::read) return answer_hosts(session.id, request);
+        if (rights_.best_of(session) >= Right::read) return answer_hosts(session, request);
         return refuse(session.id, request, pb::NOT_PERMITTED,
                       session.from + " has no right in any group of this daemon");
     }
+    if (request.has_sessions()) return answer_sessions(session, request);
     if (request.has_arbiter_key()) return answer_arbiter_key(session, request);
     HostedGroup* g = find(request.group());
     if (!g) {
@@ -542,11 +551,29 @@ void Daemon::answer_arbiter_key(const net::SessionInfo& session, const pb::Reque
     server_->reply(session.id, reply);
 }
 
-void Daemon::answer_hosts(net::SessionId session, const pb::Request& request) {
+void Daemon::answer_sessions(const net::SessionInfo& session, const pb::Request& request) {
+    if (rights_.best_of(session) < Right::admin)
+        return refuse(session.id, request, pb::NOT_PERMITTED, lacks(session, Right::admin, groups_.begin()->first));
+    std::map<net::SessionId, std::string> applications;
+    for (const auto& [id, group] : applications_) applications[id] = (*group)->name();
     pb::Reply reply;
     reply.set_id(request.id());
-    reply.set_result(hosts_->all().SerializeAsString());
-    server_->reply(session, reply);
+    reply.set_json(sessions_json(*server_, rights_, applications, raw_now_us()));
+    server_->reply(session.id, reply);
+}
+
+// A status is for those who may read its group.
+void Daemon::answer_hosts(const net::SessionInfo& session, const pb::Request& request) {
+    pb::Hosts hosts = hosts_->all();
+    for (pb::Host& host : *hosts.mutable_hosts()) {
+        for (pb::GroupReport& report : *host.mutable_groups()) {
+            if (!find(report.group()) || rights_.of(session, report.group()) < Right::read) report.Clear();
+        }
+    }
+    pb::Reply reply;
+    reply.set_id(request.id());
+    reply.set_result(hosts.SerializeAsString());
+    server_->reply(session.id, reply);
     server_->flush();
 }
 
@@ -587,16 +614,27 @@ void Daemon::refuse(net::SessionId session, const pb::Request& request, pb::Code
 
 // ---- status and the end
 
+void Daemon::report_groups() {
+    constexpr uint64_t kStatusEvery = 5;  // reports
+    const bool with_status = reports_++ % kStatusEvery == 0;
+    std::vector<pb::GroupReport> reports;
+    for (auto& [name, group] : groups_) reports.push_back((*group)->report(with_status));
+    const bool was_in_file = hosts_->is_in_file();
+    hosts_->refresh(std::move(reports));
+    if (hosts_->is_in_file() != was_in_file) tell_nodelist();
+}
+
 void Daemon::publish() {
-    hosts_->refresh();
+    report_groups();
     follow_rights();
     listen_for_clients();  // its address may have changed
     use_arbiter_key();
-    const std::map<NodeId, std::string> versions = hosts_->versions();
+    const pb::Hosts hosts = hosts_->all();
     StatusKeys keys;
     for (auto& [name, group] : groups_) {
         (*group)->set_config_problem(config_problem());
-        (*group)->set_versions(versions);
+        (*group)->set_hosts(hosts);
+        (*group)->set_sessions(server_->sessions());
         keys.merge((*group)->keys());
     }
     keys["pid"] = static_cast<uint32_t>(getpid());

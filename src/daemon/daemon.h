@@ -63,7 +63,8 @@ class Daemon : private ports::Clients, private ports::Peers {
     void use_arbiter_key();
     void tell_arbiters();
     void follow_ledger();
-    void answer_hosts(net::SessionId session, const pb::Request& request);
+    void answer_sessions(const net::SessionInfo& session, const pb::Request& request);
+    void answer_hosts(const net::SessionInfo& session, const pb::Request& request);
     void on_closed(net::SessionId session);
     void on_more(net::SessionId session, const pb::ClientFrame& frame);
     void on_attach(const net::SessionInfo& session, const pb::Attach& attach, pb::AttachReply& reply);
@@ -99,6 +100,8 @@ class Daemon : private ports::Clients, private ports::Peers {
     void exchange_keys();
     void set_peers();
     net::NodeAddresses own_addresses() const;
+    void tell_nodelist();
+    void report_groups();
     void publish();
     void shut_down();
     void leave_all(std::function<void()> done);
@@ -123,6 +126,8 @@ class Daemon : private ports::Clients, private ports::Peers {
     std::unique_ptr<net::PeerConnections> connections_;
     std::unique_ptr<ArbiterConnections> arbiters_;
     std::unique_ptr<Hosts> hosts_;
+    bool listed_ = true;    // in the nodelist that corosync runs with
+    uint64_t reports_ = 0;  // sent to them
     std::unique_ptr<Corosync> corosync_;
     Cpg* keys_ = nullptr;
     std::map<std::string, std::unique_ptr<HostedGroup>> groups_;

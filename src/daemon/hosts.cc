@@ -1,6 +1,7 @@
 #include "daemon/hosts.h"
 
 #include <algorithm>
+#include <cstdlib>
 #include <fstream>
 #include <sstream>
 
@@ -36,6 +37,24 @@ bool same_file(const struct stat& a, const struct stat& b) {
            a.st_mtim.tv_nsec == b.st_mtim.tv_nsec;
 }
 
+// A node without a nodeid gets one from its address, and may be any.
+bool may_list(const Section& nodelist, uint32_t node) {
+    size_t nodes = 0;
+    size_t others = 0;
+    for (const auto& [key, value] : nodelist) {
+        nodes += key.ends_with(".ring0_addr");
+        others += key.ends_with(".nodeid") && std::strtoul(value.c_str(), nullptr, 10) != node;
+    }
+    return nodes == 0 || others < nodes;
+}
+
+void keep_statuses(pb::Host& before, pb::Host& now) {
+    for (int i = 0; i < std::min(before.groups_size(), now.groups_size()); ++i) {
+        if (now.groups(i).status().empty() && now.groups(i).group() == before.groups(i).group())
+            now.mutable_groups(i)->mutable_status()->swap(*before.mutable_groups(i)->mutable_status());
+    }
+}
+
 }  // namespace
 
 Hosts::Hosts(NodeId self, std::string conf, SendFn send) : conf_(std::move(conf)), send_(std::move(send)) {
@@ -43,12 +62,24 @@ Hosts::Hosts(NodeId self, std::string conf, SendFn send) : conf_(std::move(conf)
     own_.set_version(software_version());
 }
 
-void Hosts::refresh() {
+void Hosts::refresh(std::vector<pb::GroupReport> groups) {
+    const bool changed = read_conf();
+    if (!changed && groups.empty()) return;
+    pb::Host before = own_;
+    own_.clear_groups();
+    for (pb::GroupReport& report : groups) *own_.add_groups() = std::move(report);
+    for (const NodeId node : connected_) send_(node, own_);
+    keep_statuses(before, own_);
+}
+
+// False: it is as it was.
+bool Hosts::read_conf() {
     struct stat now {};
     ::stat(conf_.c_str(), &now);  // all zero if there is none
-    if (same_file(now, seen_)) return;
+    if (same_file(now, seen_)) return false;
     seen_ = now;
     own_.clear_conf();
+    in_file_ = true;
     std::ifstream file(conf_);
     std::stringstream text;
     if (file) text << file.rdbuf();
@@ -56,11 +87,12 @@ void Hosts::refresh() {
         if (file) {
             const Section keys = parse_corosync_conf(text.str());
             for (const char* name : kSections) own_.add_conf(digest(shared(section_of(keys, name))));
+            in_file_ = may_list(section_of(keys, "nodelist"), own_.node());
         }
     } catch (const Failure&) {
         // `assentctl check` on that host says what is wrong with it.
     }
-    for (const NodeId node : connected_) send_(node, own_);
+    return true;
 }
 
 void Hosts::on_connections(const std::vector<NodeId>& up) {
@@ -75,14 +107,8 @@ void Hosts::on_told(NodeId from, const std::string& bytes) {
     const bool good = host.ParseFromString(bytes) && (host.conf_size() == 0 || host.conf_size() == kSectionCount);
     if (!good || host.version().size() > kMaxVersion) return;
     host.set_node(from.value);
+    keep_statuses(told_[from], host);
     told_[from] = std::move(host);
-}
-
-std::map<NodeId, std::string> Hosts::versions() const {
-    std::map<NodeId, std::string> versions;
-    const pb::Hosts hosts = all();
-    for (const pb::Host& host : hosts.hosts()) versions[NodeId(host.node())] = host.version();
-    return versions;
 }
 
 pb::Hosts Hosts::all() const {

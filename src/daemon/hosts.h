@@ -1,4 +1,4 @@
-// What the hosts of the cluster tell each other of themselves, for `assentctl check` and `members`. Belongs to no group.
+// What the hosts of the cluster tell each other of themselves, for `assentctl status`, `check` and `report`. Belongs to no group.
 #pragma once
 
 #include <sys/stat.h>
@@ -21,18 +21,23 @@ class Hosts {
     // `conf`: the path of this host's corosync.conf.
     Hosts(NodeId self, std::string conf, SendFn send);
 
-    // Looks whether corosync.conf has changed, and tells all if so. Cheap: call it every second.
-    void refresh();
+    // Looks whether corosync.conf has changed, and tells all. Call it every second.
+    void refresh(std::vector<pb::GroupReport> groups = {});
     void on_connections(const std::vector<NodeId>& up);
     void on_told(NodeId from, const std::string& host);
 
+    // False: corosync.conf here has a nodelist without this node.
+    bool is_in_file() const { return in_file_; }
+    // This one, and those that are connected.
     pb::Hosts all() const;
-    std::map<NodeId, std::string> versions() const;  // of assentd, here and on the nodes that are connected
 
   private:
+    bool read_conf();
+
     const std::string conf_;
     const SendFn send_;
     struct stat seen_ {};  // the file that was read last
+    bool in_file_ = true;
     pb::Host own_;
     std::vector<NodeId> connected_;
     std::map<NodeId, pb::Host> told_;  // what came from others, connected now or not

@@ -10,6 +10,7 @@ daemon_sources = \
 	src/daemon/program.cc src/daemon/program.h \
 	src/daemon/rights.cc src/daemon/rights.h \
 	src/daemon/rights_lookup.cc src/daemon/rights_lookup.h \
+	src/daemon/sessions.cc src/daemon/sessions.h \
 	src/daemon/set_aside.cc src/daemon/set_aside.h
 if SINGLE_FILES
 src_daemon_libassent_daemon_a_SOURCES = $(daemon_sources)

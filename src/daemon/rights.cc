@@ -16,6 +16,8 @@ bool contains(const auto& all, const auto& one) { return std::find(all.begin(), 
 
 }  // namespace
 
+const char* word(Right right) { return right == Right::read ? "read" : right == Right::write ? "write" : "admin"; }
+
 Right needed_for(const pb::Request& request) {
     switch (request.what_case()) {
         case pb::Request::kStatus:
@@ -88,6 +90,14 @@ GroupRights::GroupRights(const std::vector<GroupConfig>& groups, std::vector<std
     for (const GroupConfig& g : groups) groups_.emplace(g.name, Rights(g, warnings));
 }
 
+std::map<std::string, Right> GroupRights::all_of(const net::SessionInfo& session) const {
+    std::map<std::string, Right> all;
+    for (const auto& [group, rights] : groups_) {
+        if (const Right right = rights.of(session); right != Right::none) all[group] = right;
+    }
+    return all;
+}
+
 Right GroupRights::best_of(const net::SessionInfo& session) const {
     Right best = Right::none;
     for (const auto& [group, rights] : groups_) best = std::max(best, rights.of(session));
@@ -113,7 +123,7 @@ bool take_rights(std::vector<GroupConfig>& groups, const std::vector<GroupConfig
 }
 
 std::string lacks(const net::SessionInfo& session, Right needed, const std::string& group) {
-    const std::string right = needed == Right::read ? "read" : needed == Right::write ? "write" : "admin";
+    const std::string right = word(needed);
     return session.from + " has not the right '" + right + "' in group " + group + ": it is given by assent." + group +
            "." + right + " in corosync.conf (assent.conf(5))";
 }

@@ -16,6 +16,8 @@ namespace assent {
 
 enum class Right : uint8_t { none, read, write, admin };  // each has those before it
 
+// As in corosync.conf.
+const char* word(Right right);
 // What a request needs.
 Right needed_for(const pb::Request& request);
 
@@ -49,6 +51,8 @@ class GroupRights {
     GroupRights(const std::vector<GroupConfig>& groups, std::vector<std::string>& warnings);
 
     Right of(const net::SessionInfo& session, const std::string& group) const { return groups_.at(group).of(session); }
+    // By group, where it has any.
+    std::map<std::string, Right> all_of(const net::SessionInfo& session) const;
     Right best_of(const net::SessionInfo& session) const;
     bool has_others() const;
     // Has this session more in some group than by `now`?

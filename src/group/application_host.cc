@@ -26,6 +26,8 @@ void ApplicationHost::give_verdicts() {
     while (to.room_for_verdict()) {
         const Verdict* verdict = feed_.front();
         if (!verdict) return;
+        if (verdict->entry->kind == EntryKind::write && !verdict->cancel)
+            applying_.start(verdict->entry->index, now_us);
         to.give(*verdict, now_us);
         feed_.pop();
     }
@@ -33,6 +35,7 @@ void ApplicationHost::give_verdicts() {
 
 // Its state may be ahead of the verdicts that are known here: the core hears of the rest as they come.
 void ApplicationHost::tell_attached() {
+    applying_.timed = accepting_.timed = Index();
     told_applied_ = std::min(session()->applied(), newest_.last());
     core_.run(event::Attached{told_applied_, core_.first()});
     listener_.on_applied(told_applied_, {});  // somebody may have waited for what this one has applied already
@@ -42,6 +45,7 @@ std::optional<Index> ApplicationHost::tell_applied(const std::vector<AppliedResu
     const Index applied = std::min(session()->applied(), newest_.last());
     if (applied <= told_applied_) return {};
     const Index before = std::exchange(told_applied_, applied);
+    if (applying_.timed && applying_.timed <= applied) applying_.stop(ports_.clock.raw_us());
     core_.run(event::Applied{applied});
     listener_.on_applied(applied, results);
     return before;
@@ -123,6 +127,22 @@ std::string ApplicationHost::loaded(const pb::FromApplication::SnapshotLoaded& s
 }
 
 // ---- is it well?
+
+void ApplicationHost::Stopwatch::start(Index index, int64_t now_us) {
+    if (timed) return;
+    timed = index;
+    since_us = now_us;
+}
+
+void ApplicationHost::Stopwatch::stop(int64_t now_us) {
+    timed = Index();
+    latencies.add(now_us - since_us, now_us);
+}
+
+const Latencies& ApplicationHost::latencies(int64_t now_us) const {
+    const bool accepts_slower = accepting_.latencies.lately(now_us).p50_us > applying_.latencies.lately(now_us).p50_us;
+    return accepts_slower ? accepting_.latencies : applying_.latencies;
+}
 
 void ApplicationHost::tick(int64_t now_us) {
     constexpr int64_t kReadAgainUs = 1'000'000;

@@ -11,6 +11,7 @@
 #include "group/core.h"
 #include "group/feed.h"
 #include "group/host.h"
+#include "group/latencies.h"
 
 namespace assent {
 
@@ -21,12 +22,25 @@ class ApplicationHost : public Host {
     Snapshots& snapshots() final { return snapshots_; }
     bool lacks_state() const override;
     void tick(int64_t now_us) override;
+    // From giving it a write until it has applied it; or, where that usually takes longer, from asking it until it has answered.
+    const Latencies& latencies(int64_t now_us) const;
+    // The first of the two alone, which only ever grows.
+    const Latencies& apply_latencies() const { return applying_.latencies; }
     HostStatus status() const final { return status(ports_.clock.raw_us()); }
 
   protected:
     struct Refusal {
         pb::Code code = pb::DONE;
         std::string reason;
+    };
+
+    // Times one entry after the other.
+    struct Stopwatch {
+        void start(Index index, int64_t now_us);
+        void stop(int64_t now_us);
+        Index timed;  // 0: none
+        int64_t since_us = 0;
+        Latencies latencies;
     };
 
     // `read_bytes`: from the ledger at a time.
@@ -74,6 +88,8 @@ class ApplicationHost : public Host {
     VerdictFeed feed_;
     Snapshots snapshots_;
     Index told_applied_;  // to the core
+    Stopwatch applying_;
+    Stopwatch accepting_;
 
   private:
     std::string saved(pb::SnapshotEnd end);

@@ -76,6 +76,7 @@ void Group::drain() {
         const Now now = ports_.clock.now();
         step_us_ = now.raw_us;
         if (!transport_.hear(event, step_us_)) continue;
+        timings_.before_step(event, step_us_);
         if (witness_) witness_->before(*replica_, event);
         Update update = replica_->step(now, std::move(event));
         stopped_ = witness_ && !witness_->after(*replica_, update);
@@ -91,6 +92,7 @@ void Group::perform(Update&& u) {
         ports_.ledger.set_aside(u.fatal);
     }
     if (!u.fatal.empty()) throw Failure(u.fatal);
+    timings_.after_step(u, step_us_);
     const Epoch ballot = u.persist && u.persist->state ? u.persist->state->ballot : last_ballot_;
     const bool begins_anew = u.persist && u.persist->begins_anew;  // no verdicts come of what was dropped elsewhere
     const Index undone = begins_anew ? u.persist->compaction_point->at.index : u.undone_from;
@@ -122,6 +124,8 @@ void Group::note_master(Epoch ballot) {
     const NodeId master = replica_->master();
     const bool here = replica_->is_master();
     if (master == last_master_ && here == was_master_ && ballot == last_ballot_) return;
+    if (master && master != last_master_) ++master_changes_;
+    if (was_master_ && !here) timings_.forget_acks();
     last_master_ = master;
     was_master_ = here;
     last_ballot_ = ballot;
@@ -214,14 +218,8 @@ void Group::on_time() {
 
 // ---- from outside
 
-void Group::on_nodelist(const Cluster& cluster) {
+void Group::on_nodelist(const Cluster& cluster, bool taken_out) {
     cluster_ = cluster;
-    tell_nodelist(false);
-}
-
-void Group::on_taken_out() { tell_nodelist(true); }
-
-void Group::tell_nodelist(bool taken_out) {
     event::NodeList list{{}, cluster_.silent_device_votes, taken_out};
     for (const Node& n : cluster_.nodes) list.nodes.push_back({n.id, n.votes});
     run(std::move(list));
@@ -386,9 +384,14 @@ GroupStatus Group::status() const {
     s.connections = ports_.peers.connections();
     s.paces = catch_up_.paces();
     s.config_problem = config_problem_;
-    s.versions = versions_;
-    s.write_p50_us = write_latency_.percentile_us(0.5);
-    s.write_p99_us = write_latency_.percentile_us(0.99);
+    s.reports = reports_;
+    s.sessions = sessions_;
+    s.master_changes = master_changes_;
+    const auto figures = [now_us = ports_.clock.raw_us()](const Latencies& l) {
+        return LatencyFigures{l.lately(now_us), l.histogram()};
+    };
+    s.latency = {figures(requests_->write_latencies()), figures(requests_->read_latencies()), figures(timings_.disk()),
+                 figures(host_->apply_latencies())};
     s.first = first();
     s.ledger = ports_.ledger.figures();
     s.loading = peer_snapshots_.progress();
@@ -402,9 +405,38 @@ const std::string& Group::status_json(bool members_only) {
     return json;
 }
 
-StatusKeys Group::keys() {
-    write_latency_.add(requests_->take_write_latencies());
-    return status_keys(status());
+pb::GroupReport Group::report(bool with_status) {
+    const int64_t now_us = ports_.clock.raw_us();
+    const Latencies& application = host_->latencies(now_us);
+    pb::GroupReport r;
+    r.set_group(name());
+    *r.mutable_disk() = times_of(timings_.disk().lately(now_us));
+    *r.mutable_application() = times_of(application.lately(now_us));
+    for (const auto& [node, acks] : timings_.acks()) {
+        pb::AckTimes& ack = *r.add_acks();
+        ack.set_node(node.value);
+        *ack.mutable_times() = times_of(acks.lately(now_us));
+    }
+    const auto slow = timings_.bottleneck(options_.node, config(), requests_->write_latencies(), application, now_us);
+    if (slow && is_master()) {
+        r.set_holds_up(slow->node.value);
+        r.set_why(in_words(*slow, reports_.times[slow->node]));
+    }
+    note_bottleneck(NodeId(r.holds_up()), r.why());
+    if (with_status) r.set_status(status_json(false));
+    return r;
+}
+
+void Group::note_bottleneck(NodeId node, const std::string& why) {
+    constexpr unsigned kLasts = 10;  // reports
+    if (node != bottleneck_) {
+        if (bottleneck_reports_ >= kLasts)
+            ASSENT_NOTICE("group %s: node %u holds up writes no more", name().c_str(), bottleneck_.value);
+        bottleneck_ = node;
+        bottleneck_reports_ = 0;
+    }
+    if (node && ++bottleneck_reports_ == kLasts)
+        ASSENT_WARNING("group %s: node %u holds up writes: %s", name().c_str(), node.value, why.c_str());
 }
 
 }  // namespace assent

@@ -73,9 +73,8 @@ class Group : private Core, private HostListener {
 
     // What needs nothing but the core: views and quorum, what is durable, the room on the disk.
     void on_event(Event event) { run(std::move(event)); }
-    void on_nodelist(const Cluster& cluster);
-    // It has this node no more: the one before stays.
-    void on_taken_out();
+    // `taken_out`: a newer nodelist has this node no more.
+    void on_nodelist(const Cluster& cluster, bool taken_out);
     void on_connections(const std::vector<NodeId>& up);
     // `by` sends over a new connection: what it sent over the one before may be lost.
     void on_dialled(NodeId by);
@@ -106,8 +105,11 @@ class Group : private Core, private HostListener {
     void leave(std::function<void()> done);
     // For status. The problem: empty if there is none.
     void set_config_problem(const std::string& problem) { config_problem_ = problem; }
-    void set_versions(const std::map<NodeId, std::string>& versions) { versions_ = versions; }
-    StatusKeys keys();
+    void set_hosts(const pb::Hosts& hosts) { reports_ = reports_of(hosts, name(), master()); }
+    void set_sessions(size_t sessions) { sessions_ = sessions; }
+    StatusKeys keys() const { return status_keys(status()); }
+    // For the other hosts; call it each second.
+    pb::GroupReport report(bool with_status);
     ClusterId cluster() const override { return replica_->cluster(); }
 
   private:
@@ -142,9 +144,9 @@ class Group : private Core, private HostListener {
     void serve(const Serve& serve);
     void note_master(Epoch ballot);
     void note_diverged(const std::string& why);
+    void note_bottleneck(NodeId node, const std::string& why);
     void arm();
     void tell_loading();
-    void tell_nodelist(bool taken_out);
     void let_go();
     bool answer_at_once(uint64_t session, const pb::Request& request);
     void on_snapshot_request(uint64_t session, const pb::Request& request);
@@ -159,7 +161,7 @@ class Group : private Core, private HostListener {
     Transport transport_;
     NewestVerdicts newest_;
     PeerSnapshots peer_snapshots_;
-    std::unique_ptr<Host> host_;
+    std::unique_ptr<ApplicationHost> host_;
     BuiltIn* built_in_ = nullptr;  // host_ is one of these two
     attached::AttachedHost* attached_ = nullptr;
     std::unique_ptr<Requests> requests_;
@@ -185,8 +187,12 @@ class Group : private Core, private HostListener {
 
     Cluster cluster_;
     std::string config_problem_;
-    std::map<NodeId, std::string> versions_;  // of assentd
-    LatencyWindow write_latency_;
+    Reports reports_;
+    size_t sessions_ = 0;
+    uint64_t master_changes_ = 0;
+    Timings timings_;
+    NodeId bottleneck_;
+    unsigned bottleneck_reports_ = 0;  // in a row
     CatchUp catch_up_;
     Loading loading_;          // as the core was told last
     std::string status_json_;  // both made once a batch at most, however often they are asked for

@@ -15,14 +15,17 @@ group_sources = \
 	src/group/group.cc src/group/group.h \
 	src/group/hex.h \
 	src/group/host.h \
+	src/group/latencies.cc src/group/latencies.h \
 	src/group/newest_verdicts.h \
 	src/group/older_verdicts.cc src/group/older_verdicts.h \
 	src/group/own_peers.h \
 	src/group/ports.h \
 	src/group/peer_snapshots.cc src/group/peer_snapshots.h \
+	src/group/reports.cc src/group/reports.h \
 	src/group/requests.cc src/group/requests.h \
 	src/group/snapshots.cc src/group/snapshots.h \
 	src/group/status.cc src/group/status.h \
+	src/group/timings.cc src/group/timings.h \
 	src/group/watches.cc src/group/watches.h
 
 # Apart, as tests of the core want it without the rest.

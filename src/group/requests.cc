@@ -14,7 +14,6 @@ constexpr int64_t kLongestTimeoutUs = 600'000'000;
 constexpr int64_t kAnswerTravelUs = 20'000;  // the master gives up this much earlier, so that its answer still counts
 constexpr size_t kMostPending = 65'536;
 constexpr uint64_t kMostPendingBytes = 256 << 20;  // of their requests
-constexpr size_t kMostLatencies = 8'192;
 constexpr size_t kMostLeftBehind = 1'024;
 constexpr unsigned kMostMasters = 3;  // a read may be what ends or hangs their applications
 
@@ -293,7 +292,7 @@ void Requests::on_peer_reply(NodeId from, const pb::Forwarded& f) {
     if (p.asked && reply.code() != pb::DONE) return ask_another(key, p);
     if (p.asked) reply.set_epoch(p.epoch.value);
     reply.set_id(p.request.id());
-    if (reply.code() == pb::UNKNOWN) ++counters_.unknown;
+    count(p, reply.code());
     Origin origin = p.origin;
     drop(it);
     deliver(origin, reply);
@@ -487,6 +486,13 @@ void Requests::drop(Table::iterator it) {
     table_.erase(it);
 }
 
+void Requests::count(const Pending& p, pb::Code code) {
+    if (code == pb::UNKNOWN) ++counters_.unknown;
+    if (code != pb::DONE || (!p.request.has_write() && !p.request.has_read())) return;
+    const int64_t now_us = ports_.clock.raw_us();
+    (p.request.has_write() ? write_latencies_ : read_latencies_).add(now_us - p.came_us, now_us);
+}
+
 void Requests::finish(uint64_t key, pb::Code code, const std::string& reason, const std::string& result) {
     auto it = table_.find(key);
     const Pending p = std::move(it->second);
@@ -498,10 +504,7 @@ void Requests::finish(uint64_t key, pb::Code code, const std::string& reason, co
     r.set_result(result);
     r.set_forgotten(p.forgotten);
     r.set_no_result(p.no_result);
-    if (code == pb::UNKNOWN) ++counters_.unknown;
-    if (code == pb::DONE && p.request.has_write() && write_latencies_.size() < kMostLatencies) {
-        write_latencies_.push_back(ports_.clock.raw_us() - p.came_us);
-    }
+    count(p, code);
     deliver(p.origin, r);
 }
 

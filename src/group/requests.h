@@ -11,6 +11,7 @@
 
 #include "group/core.h"
 #include "group/host.h"
+#include "group/latencies.h"
 #include "group/ports.h"
 #include "proto/peer.pb.h"
 
@@ -65,8 +66,9 @@ class Requests {
     static constexpr int64_t kTickUs = 20'000;
 
     const RequestCounters& counters() const { return counters_; }
-    // Latencies of writes answered since the last call, microseconds, at most some thousands.
-    std::vector<int64_t> take_write_latencies() { return std::exchange(write_latencies_, {}); }
+    // Of those that were done, from their arrival here until their answer.
+    const Latencies& write_latencies() const { return write_latencies_; }
+    const Latencies& read_latencies() const { return read_latencies_; }
 
   private:
     enum class Where : uint8_t {
@@ -124,6 +126,7 @@ class Requests {
     void give_up_read(uint64_t key);
     void forgotten(uint64_t key, Pending& p);
     void drop(Table::iterator it);
+    void count(const Pending& p, pb::Code code);
     void finish(uint64_t key, pb::Code code, const std::string& reason, const std::string& result = std::string());
     void expire(uint64_t key, Pending& p);
     void give_up(uint64_t key, bool surely_not_done);
@@ -140,7 +143,8 @@ class Requests {
     std::multimap<Index, uint64_t> by_index_;   // Where::applying and Where::after
     std::vector<uint64_t> parked_;              // Where::nowhere; may name keys that are gone
     RequestCounters counters_;
-    std::vector<int64_t> write_latencies_;
+    Latencies write_latencies_;
+    Latencies read_latencies_;
 };
 
 }  // namespace assent

@@ -37,6 +37,17 @@ bool is_known(const GroupStatus& s, const Progress& p) {
     return s.view.role == Role::master || (p.node == s.node && s.view.master);
 }
 
+Json percentiles(const Percentiles& p) { return p ? Json{{"p50", p.p50_us}, {"p99", p.p99_us}} : Json(); }
+
+Json latency(const LatencyFigures& l) {
+    return {{"last_minute_us", percentiles(l.last_minute)},
+            {"count", l.all.count},
+            {"sum_us", l.all.sum_us},
+            {"buckets_us", l.all.buckets}};
+}
+
+Json holds_up(const Reports& r) { return r.holds_up ? Json{{"node", r.holds_up.value}, {"reason", r.why}} : Json(); }
+
 Json member(const GroupStatus& s, const Progress& p) {
     const bool known = is_known(s, p);
     Json j;
@@ -44,7 +55,8 @@ Json member(const GroupStatus& s, const Progress& p) {
     for (const Node& n : s.cluster.nodes) {
         if (n.id == p.node && !n.name.empty()) j["name"] = n.name;
     }
-    if (const auto told = s.versions.find(p.node); told != s.versions.end()) j["version"] = told->second;
+    if (const auto told = s.reports.versions.find(p.node); told != s.reports.versions.end())
+        j["version"] = told->second;
     j["ledger_id"] = hex(p.ledger.value);
     j["votes"] = p.votes;
     j["present"] = p.present;
@@ -60,6 +72,11 @@ Json member(const GroupStatus& s, const Progress& p) {
     j["application"] = p.application;
     j["disk"] = !p.has_space ? "nearly full" : p.slow_disk ? "slow" : "";
     j["sync_us"] = p.sync_us ? Json(p.sync_us) : Json();
+    const auto told = s.reports.times.find(p.node);
+    const NodeTimes times = p.present && told != s.reports.times.end() ? told->second : NodeTimes();
+    j["disk_us"] = percentiles(times.disk);
+    j["application_us"] = percentiles(times.application);
+    j["ack_us"] = percentiles(times.ack);
     return j;
 }
 
@@ -107,24 +124,6 @@ Json connections(const GroupStatus& s) {
 std::string printed(const Json& j) { return j.dump(-1, ' ', false, Json::error_handler_t::replace); }
 
 }  // namespace
-
-void LatencyWindow::add(const std::vector<int64_t>& latencies_us) {
-    for (int64_t l : latencies_us) {
-        if (kept_.size() < kKept) {
-            kept_.push_back(l);
-        } else {
-            kept_[next_++ % kKept] = l;
-        }
-    }
-}
-
-uint64_t LatencyWindow::percentile_us(double share) const {
-    if (kept_.empty()) return 0;
-    std::vector<int64_t> sorted = kept_;
-    auto at = sorted.begin() + static_cast<ptrdiff_t>(share * static_cast<double>(sorted.size() - 1));
-    std::nth_element(sorted.begin(), at, sorted.end());
-    return static_cast<uint64_t>(std::max<int64_t>(*at, 0));
-}
 
 CatchUp::Pace CatchUp::pace_of(const Loading& loading, const Seen& then, int64_t now_us) {
     Pace pace;
@@ -232,7 +231,7 @@ std::string status_json(const GroupStatus& s) {
     if (const Ancestor& old = v.config.ancestor; old.cluster)
         j["founded_from"] = {{"cluster_id", text_of(old.cluster)}, {"index", old.upto.value}};
     j["node"] = s.node.value;
-    if (const auto own = s.versions.find(s.node); own != s.versions.end()) j["version"] = own->second;
+    if (const auto own = s.reports.versions.find(s.node); own != s.reports.versions.end()) j["version"] = own->second;
     j["state"] = state_word(v);
     j["reason"] = in_words(v.availability.reason);
     j["quorate"] = v.quorate;
@@ -255,6 +254,7 @@ std::string status_json(const GroupStatus& s) {
     j["voters"] = members(s, true);
     j["observers"] = members(s, false);
     j["steps"] = steps(s);
+    j["holds_up"] = holds_up(s.reports);
     j["links"] = connections(s);
     j["application"] = {{"kind", s.application_kind},
                         {"state", word(s.application.state)},
@@ -271,6 +271,12 @@ std::string status_json(const GroupStatus& s) {
     j["reads"] = {{"master", s.requests.reads_master},
                   {"forwarded", s.requests.reads_forwarded},
                   {"local", s.requests.reads_local}};
+    j["master_changes"] = s.master_changes;
+    j["sessions"] = s.sessions;
+    j["latency"] = {{"write", latency(s.latency.write)},
+                    {"read", latency(s.latency.read)},
+                    {"disk", latency(s.latency.disk)},
+                    {"application", latency(s.latency.application)}};
     return printed(j);
 }
 
@@ -285,6 +291,7 @@ std::string members_json(const GroupStatus& s) {
     j["in_sync"] = numbers(s.view.in_sync);
     j["arbiters"] = arbiters(s);
     j["steps"] = steps(s);
+    j["holds_up"] = holds_up(s.reports);
     return printed(j);
 }
 
@@ -310,8 +317,8 @@ StatusKeys status_keys(const GroupStatus& s) {
     put("reads.master", s.requests.reads_master);
     put("reads.forwarded", s.requests.reads_forwarded);
     put("reads.local", s.requests.reads_local);
-    put("latency.write_p50_us", s.write_p50_us);
-    put("latency.write_p99_us", s.write_p99_us);
+    put("latency.write_p50_us", s.latency.write.last_minute.p50_us);
+    put("latency.write_p99_us", s.latency.write.last_minute.p99_us);
     put("latency.fsync_p99_us", s.ledger.fsync_p99_us);
     put("application.state", word(s.application.state));
     put("application.reason", application_reason(s));

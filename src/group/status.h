@@ -9,23 +9,11 @@
 #include "group/peer_snapshots.h"
 #include "core/replica.h"
 #include "corosync/cluster.h"
+#include "group/reports.h"
 #include "group/requests.h"
 #include "net/peer_connection_state.h"
 
 namespace assent {
-
-// The latencies of the last some thousand writes.
-class LatencyWindow {
-  public:
-    void add(const std::vector<int64_t>& latencies_us);
-    // 0 if there are none; `share` from 0 to 1.
-    uint64_t percentile_us(double share) const;
-
-  private:
-    static constexpr size_t kKept = 4'096;
-    std::vector<int64_t> kept_;
-    size_t next_ = 0;
-};
 
 // How fast each member comes nearer to the end of the master's ledger: the master sees it of all, and others of themselves.
 class CatchUp {
@@ -55,6 +43,11 @@ class CatchUp {
     std::map<NodeId, Pace> paces_;
 };
 
+struct LatencyFigures {
+    Percentiles last_minute;
+    LatencyHistogram all;
+};
+
 struct GroupStatus {
     std::string group;
     NodeId node;
@@ -65,14 +58,17 @@ struct GroupStatus {
     Cluster cluster;
     std::vector<net::PeerConnectionState> connections;
     std::map<NodeId, CatchUp::Pace> paces;  // the master's of all, others' of themselves
-    uint64_t write_p50_us = 0;
-    uint64_t write_p99_us = 0;
-    Index first;  // of the ledger; 0: empty
+    struct {
+        LatencyFigures write, read, disk, application;
+    } latency;                    // here
+    uint64_t master_changes = 0;  // seen since the start
+    size_t sessions = 0;          // of the daemon
+    Index first;                  // of the ledger; 0: empty
     ports::LedgerFigures ledger;
     SnapshotProgress loading;  // of the application here
     int64_t loading_us = 0;    // since it began
     std::string config_problem;
-    std::map<NodeId, std::string> versions;  // of assentd, on the nodes that told it
+    Reports reports;
 };
 
 // master, follower, candidate, observer, waiting.

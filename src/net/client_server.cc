@@ -160,7 +160,7 @@ void ClientServer::accept(Fd socket, const std::optional<Address>& from) {
     const std::string no_place = shares_.why_not(session->info.user, session->info.trusted);
     const bool with_key = needs_key(from);
     if (with_key && !no_place.empty()) return log_refused(session->info, no_place);
-    session->progress_us = raw_now_us();
+    session->info.since_us = session->progress_us = raw_now_us();
     session->stream = Stream::open(
         loop_, std::move(socket), Priority::low, limits_, [this, id](std::string_view frame) { received(id, frame); },
         [this, id](const std::string& why) { gone(id, why); });
@@ -257,7 +257,10 @@ void ClientServer::greeted(Session& session, const pb::Hello& hello) {
     if (!session.info.local && keys_) session.key = keys_->issue_of(session.info.identity);
     if (!session.info.local && keys_ && !session.key)
         return refuse(session, pb::NOT_PERMITTED, "this port needs a key");
-    if (!session.info.identity.empty()) session.info.from = session.info.identity + " at " + session.info.from;
+    if (!session.info.identity.empty()) {
+        session.info.address = std::exchange(session.info.from, session.info.identity + " at " + session.info.from);
+        if (keys_) keys_->used(session.info.identity, {session.info.since_us, session.info.address});
+    }
     pb::HelloReply reply;
     reply.set_protocol(kClientProtocol);
     handlers_.on_hello(session.info, hello, reply);
@@ -271,6 +274,15 @@ void ClientServer::greeted(Session& session, const pb::Hello& hello) {
 void ClientServer::close(SessionId id, pb::Code code, const std::string& reason) {
     const auto it = sessions_.find(id);
     if (it != sessions_.end()) refuse(*it->second, code, reason);
+}
+
+std::vector<const SessionInfo*> ClientServer::all() const {
+    std::vector<const SessionInfo*> all;
+    for (const auto& [id, session] : sessions_) {
+        if (session->greeted) all.push_back(&session->info);
+    }
+    std::sort(all.begin(), all.end(), [](const SessionInfo* a, const SessionInfo* b) { return a->id < b->id; });
+    return all;
 }
 
 void ClientServer::close_if(const std::function<bool(const SessionInfo&)>& over, pb::Code code,

@@ -57,6 +57,8 @@ struct SessionInfo {
     bool trusted = false;            // places are kept for this user
     std::string from;                // for people: "uid 1000, pid 4711" or an address
     std::string program;             // what it calls itself
+    std::string address{};           // over TLS: where it comes from
+    int64_t since_us = 0;            // CLOCK_MONOTONIC_RAW
 };
 
 // Loop's thread only. The owner calls flush() at the end of every batch, after everything that may reply.
@@ -124,6 +126,10 @@ class ClientServer {
     void trust(uid_t uid) { options_.trusted.insert(uid); }
 
     const SessionInfo* find(SessionId session) const;
+    // Those that were let in, the oldest first. Good until the loop goes on.
+    std::vector<const SessionInfo*> all() const;
+    // By identity.
+    std::map<std::string, KeyUse> key_uses() const { return keys_ ? keys_->uses() : std::map<std::string, KeyUse>(); }
     size_t sessions() const { return sessions_.size(); }
 
   private:

@@ -142,6 +142,15 @@ const std::string* KeyFile::secret_of(std::string_view identity) const {
     return found == known_.end() ? nullptr : &found->second.secret;
 }
 
+std::map<std::string, KeyUse> KeyFile::uses() const {
+    std::map<std::string, KeyUse> all;
+    for (const auto& [identity, known] : known_) {
+        const auto use = uses_.find(identity);
+        all[identity] = use == uses_.end() ? KeyUse() : use->second;
+    }
+    return all;
+}
+
 uint64_t KeyFile::issue_of(std::string_view identity) const {
     const auto found = known_.find(identity);
     return found == known_.end() ? 0 : found->second.issue;

@@ -26,6 +26,12 @@ Result<std::vector<TlsKey>> parse_keys(std::string_view text);
 // At least one. Error, for people, also if others than its owner and group may read the file.
 Result<std::vector<TlsKey>> read_keys(const std::string& path);
 
+// When a client last connected with a key, and from where.
+struct KeyUse {
+    int64_t at_us = 0;  // CLOCK_MONOTONIC_RAW; 0: never since the start
+    std::string address;
+};
+
 // The daemon's, which changes while it runs.
 class KeyFile {
   public:
@@ -38,6 +44,9 @@ class KeyFile {
     const std::string* secret_of(std::string_view identity) const;
     // Another number when its secret is another one; 0: nobody has this identity.
     uint64_t issue_of(std::string_view identity) const;
+    void used(const std::string& identity, KeyUse use) { uses_[identity] = std::move(use); }
+    // Of all that it has now, by identity.
+    std::map<std::string, KeyUse> uses() const;
     const std::string& trouble() const { return trouble_; }
 
   private:
@@ -51,6 +60,7 @@ class KeyFile {
     std::optional<struct stat> read_;
     uint64_t issues_ = 0;
     std::map<std::string, Known, std::less<>> known_;
+    std::map<std::string, KeyUse> uses_;
     std::string trouble_;
 };
 

@@ -108,6 +108,16 @@ def check_taken_out(cluster):
     cluster.wait_master(nodes=[1, 2])
 
 
+def test_taken_out_without_hearing_of_it():
+    """The others may drop a node before the reload has reached it. Its corosync then keeps the old nodelist."""
+    with Cluster() as cluster:
+        cluster.start()
+        cluster.switch.cut(3)
+        cluster.wait_corosync([1, 2])
+        wait_for(lambda: "recover" in cluster[3].status()["reason"], 20, "node 3 to miss the others", interval=0.2)
+        check_taken_out(cluster)
+
+
 def check_log_level(cluster):
     """Taken over while it runs: by all hosts from the file, and by one from its cmap."""
     def told(level, hosts):

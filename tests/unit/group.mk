@@ -38,5 +38,6 @@ EXTRA_tests_unit_test_verdicts_SOURCES = \
 	tests/unit/test_feed.cc \
 	tests/unit/test_peer_snapshots.cc \
 	tests/unit/test_status.cc \
+	tests/unit/test_timings.cc \
 	tests/unit/test_watches.cc
 tests_unit_test_verdicts_LDADD = $(group_test_libs)

@@ -5,6 +5,7 @@
 #include "ctl/encoding.h"
 #include "ctl/options.h"
 #include "ctl/output.h"
+#include "ctl/report.h"
 #include "ctl/status_text.h"
 
 namespace assent::ctl {
@@ -331,6 +332,13 @@ TEST(CtlStatus, JsonIsTheDaemons) {
     o.form = Form::text;
     EXPECT_EQ(print_master(kStatus, o).out, "node 2, epoch 7\n");
     EXPECT_EQ(print_master("{\"master\":null}", o).code, Exit::no_master);
+}
+
+TEST(Report, HasNoSecrets) {
+    EXPECT_EQ(without_secrets("totem {\n\tkey: abc\n  # key: old\n  keyfile: /etc/k\n\n  key : abc\n}"),
+              "totem {\n\tkey: (left out)\n  keyfile: /etc/k\n\n  key: (left out)\n}\n");
+    EXPECT_EQ(without_secrets("totem.key (str) = abc\ntotem.token (u32) = 1000\n"),
+              "totem.key: (left out)\ntotem.token (u32) = 1000\n");
 }
 
 }  // namespace

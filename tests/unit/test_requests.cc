@@ -27,8 +27,7 @@ TEST_F(RequestsTest, WriteIsAnsweredWithItsResultOnceApplied) {
     EXPECT_EQ(told().sequence(), 5u);
     EXPECT_EQ(replies_[0].first, kSession);
     EXPECT_FALSE(requests_.busy());
-    EXPECT_EQ(requests_.take_write_latencies(), std::vector<int64_t>{1'500});
-    EXPECT_TRUE(requests_.take_write_latencies().empty());
+    EXPECT_EQ(requests_.write_latencies().histogram().sum_us, 1'500u);
 }
 
 TEST_F(RequestsTest, ResultsFindTheirOwnWrites) {
@@ -87,7 +86,7 @@ TEST_F(RequestsTest, CancelledWriteSaysSo) {
     answer(last_event<event::Submit>().token, AnswerKind::cancelled, Index(12));
     EXPECT_EQ(told().code(), pb::CANCELLED);
     EXPECT_EQ(told().index(), 12u);
-    EXPECT_TRUE(requests_.take_write_latencies().empty());
+    EXPECT_EQ(requests_.write_latencies().histogram().count, 0u);
 }
 
 TEST_F(RequestsTest, ConfirmedButTheApplicationIsSilent) {

@@ -177,7 +177,7 @@ TEST_F(RequestsTest, OutcomeConfirmed) {
     EXPECT_EQ(told().index(), 7u);
     EXPECT_EQ(told().result(), "r");
     EXPECT_EQ(told().sequence(), 4u);
-    EXPECT_TRUE(requests_.take_write_latencies().empty());
+    EXPECT_EQ(requests_.write_latencies().histogram().count, 0u);
 }
 
 TEST_F(RequestsTest, OutcomeConfirmedWithoutItsResult) {

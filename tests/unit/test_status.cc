@@ -34,8 +34,8 @@ GroupStatus sample() {
     s.requests = {5, 6, 7, 8};
     s.connections = {{NodeId(2), true, "10.0.0.2:5407", "", "corosync"},
                      {NodeId(3), false, "", "10.0.0.3:5407: no PONG", "corosync"}};
-    s.write_p50_us = 100;
-    s.write_p99_us = 200;
+    s.latency.write.last_minute.p50_us = 100;
+    s.latency.write.last_minute.p99_us = 200;
     s.ledger.fsync_p99_us = 300;
     ReplicaStatus& v = s.view;
     v.role = Role::master;
@@ -74,7 +74,7 @@ std::vector<std::string> keys_of(const Json& j) {
 TEST(Status, VersionsOfWhoToldThem) {
     GroupStatus s = sample();
     EXPECT_FALSE(Json::parse(status_json(s)).contains("version"));
-    s.versions = {{NodeId(1), "1.2"}, {NodeId(2), "1.3"}};
+    s.reports.versions = {{NodeId(1), "1.2"}, {NodeId(2), "1.3"}};
     EXPECT_EQ(Json::parse(status_json(s))["version"], "1.2");
     const Json members = Json::parse(members_json(s));
     EXPECT_EQ(members["voters"][1]["version"], "1.3");
@@ -318,29 +318,6 @@ TEST(Status, FollowersPublishNoProgressOfOthers) {
     EXPECT_FALSE(keys.contains("kv.voter.1.acked"));
     EXPECT_FALSE(keys.contains("kv.voter.1.lag"));
     EXPECT_TRUE(keys.contains("kv.voter.2.acked"));
-}
-
-TEST(LatencyWindow, Percentiles) {
-    LatencyWindow w;
-    EXPECT_EQ(w.percentile_us(0.99), 0u);
-    std::vector<int64_t> hundred;
-    for (int64_t i = 100; i >= 1; --i) hundred.push_back(i);
-    w.add(hundred);
-    EXPECT_EQ(w.percentile_us(0), 1u);
-    EXPECT_EQ(w.percentile_us(0.5), 50u);
-    EXPECT_EQ(w.percentile_us(0.99), 99u);
-    EXPECT_EQ(w.percentile_us(1), 100u);
-}
-
-TEST(LatencyWindow, ForgetsTheOldest) {
-    LatencyWindow w;
-    w.add(std::vector<int64_t>(4'096, 9'000));
-    w.add(std::vector<int64_t>(4'095, 1));
-    EXPECT_EQ(w.percentile_us(1), 9'000u);
-    w.add({1});
-    EXPECT_EQ(w.percentile_us(1), 1u);
-    w.add({-5});  // a clock gone wrong is no huge number
-    EXPECT_EQ(w.percentile_us(0), 0u);
 }
 
 }  // namespace

@@ -342,6 +342,7 @@ Result<bool> AttachedHost::check_write(std::string_view request) const {
 void AttachedHost::withdraw(Index from) {
     wanted_.erase(wanted_.lower_bound(from), wanted_.end());
     promised_ = std::min(promised_, prior(from));
+    if (accepting_.timed >= from) accepting_.timed = Index();
     std::erase_if(accepted_, [from](Index i) { return i >= from; });
     std::erase_if(rejected_, [from](const Rejection& r) { return r.index >= from; });
     if (session_) session_->withdraw(from);
@@ -405,10 +406,20 @@ void AttachedHost::greet() {
     tell_attached();
 }
 
+// A majority may have decided the entry before this application answers. Then it is timed until it has applied it.
+void AttachedHost::time_answers(const Replies& said) {
+    const Index timed = accepting_.timed;
+    if (!timed) return;
+    const bool answered =
+        std::any_of(said.accepted.begin(), said.accepted.end(), [timed](Index i) { return i >= timed; });
+    if (answered || !said.rejected.empty() || timed <= told_applied_) accepting_.stop(ports_.clock.raw_us());
+}
+
 // Everything the application said goes to the core and to those who wait for it.
 void AttachedHost::collect() {
     Replies said;
     if (session_ && told_) said = session_->said();
+    time_answers(said);
     said.accepted.insert(said.accepted.end(), accepted_.begin(), accepted_.end());
     said.rejected.insert(said.rejected.end(), rejected_.begin(), rejected_.end());
     accepted_.clear();
@@ -511,6 +522,7 @@ void AttachedHost::ask() {
     while (!wanted_.empty()) {
         const EntryPtr& entry = wanted_.begin()->second;
         if (!session_->room_for_prepare(entry->index, entry->index <= blame_.careful_upto())) return;
+        accepting_.start(entry->index, now);
         session_->ask(entry, entry->index <= promised_, now);
         wanted_.erase(wanted_.begin());
     }

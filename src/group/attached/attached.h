@@ -107,6 +107,7 @@ class AttachedHost final : public ApplicationHost {
     void blame_question();
     void greet();
     void collect();
+    void time_answers(const Replies& said);
     void take_results(const std::vector<AppliedResult>& results);
     void tell_results(Index before, Index applied);
     void keep(const std::vector<AppliedResult>& results);

@@ -1,0 +1,55 @@
+#include "group/reports.h"
+
+#include "core/text.h"
+
+namespace assent {
+
+namespace {
+
+Percentiles percentiles_of(const pb::Times& t) { return {t.p50(), t.p99()}; }
+
+std::string in_ms(uint64_t us) {
+    return us < 10'000 ? concat(us / 1000, ".", us / 100 % 10, " ms") : concat(us / 1000, " ms");
+}
+
+}  // namespace
+
+Reports reports_of(const pb::Hosts& hosts, const std::string& group, NodeId master) {
+    Reports all;
+    for (const pb::Host& host : hosts.hosts()) {
+        const NodeId node(host.node());
+        all.versions[node] = host.version();
+        for (const pb::GroupReport& report : host.groups()) {
+            if (report.group() != group) continue;
+            all.times[node].disk = percentiles_of(report.disk());
+            all.times[node].application = percentiles_of(report.application());
+            if (node != master) continue;
+            for (const pb::AckTimes& ack : report.acks())
+                all.times[NodeId(ack.node())].ack = percentiles_of(ack.times());
+            all.holds_up = NodeId(report.holds_up());
+            all.why = report.why();
+        }
+    }
+    return all;
+}
+
+pb::Times times_of(const Percentiles& p) {
+    pb::Times t;
+    t.set_p50(p.p50_us);
+    t.set_p99(p.p99_us);
+    return t;
+}
+
+// Its own figures are of a whole minute: what began a moment ago shows in their p99.
+std::string in_words(const Bottleneck& b, const NodeTimes& times) {
+    const auto explains = [&b](uint64_t us) { return 3 * us >= b.node_us; };
+    const bool disk =
+        explains(times.disk.p50_us) || (!explains(times.application.p50_us) && explains(times.disk.p99_us));
+    const char* cause = disk                                 ? "see to its disk"
+                        : explains(times.application.p99_us) ? "see to its application"
+                                                             : "its disk and its application are quick: see to its "
+                                                               "processors, and to the network";
+    return concat("it takes ", in_ms(b.node_us), " for a write, the quickest node ", in_ms(b.quickest_us), ": ", cause);
+}
+
+}  // namespace assent

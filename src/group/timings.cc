@@ -1,0 +1,69 @@
+#include "group/timings.h"
+
+#include <algorithm>
+
+namespace assent {
+
+void Timings::before_step(const Event& event, int64_t now_us) {
+    if (const auto* persisted = std::get_if<event::Persisted>(&event)) {
+        // Those behind the first have waited for the same sync.
+        if (!persists_.empty() && persists_.front().first <= persisted->seq)
+            disk_.add(now_us - persists_.front().second, now_us);
+        while (!persists_.empty() && persists_.front().first <= persisted->seq) persists_.pop_front();
+    } else if (const auto* received = std::get_if<event::Received>(&event)) {
+        if (const auto* ack = std::get_if<Ack>(&received->message)) acked(received->header.from, *ack, now_us);
+    }
+}
+
+void Timings::after_step(const Update& update, int64_t now_us) {
+    constexpr int64_t kSampleUs = 10'000;
+    constexpr size_t kMostSamples = 1'024;
+    if (update.persist) persists_.emplace_back(update.persist->seq, now_us);
+    for (const Outgoing& out : update.messages) {
+        const auto* propose = std::get_if<Propose>(&out.message);
+        if (!propose || propose->entries.empty()) continue;
+        if (std::exchange(epoch_, propose->epoch) != propose->epoch) forget_acks();
+        if (!proposals_.empty() && now_us - proposals_.back().second < kSampleUs) continue;
+        proposals_.emplace_back(propose->last, now_us);
+        if (proposals_.size() > kMostSamples) proposals_.pop_front();
+    }
+}
+
+void Timings::acked(NodeId node, const Ack& ack, int64_t now_us) {
+    if (ack.epoch != epoch_ || proposals_.empty()) return;
+    Index& before = accepted_[node];
+    for (auto p = proposals_.rbegin(); p != proposals_.rend() && p->first > before; ++p) {
+        if (p->first <= ack.accepted) acks_[node].add(now_us - p->second, now_us);
+    }
+    before = std::max(before, ack.accepted);
+}
+
+void Timings::forget_acks() {
+    proposals_.clear();
+    accepted_.clear();
+    acks_.clear();
+}
+
+// A slow node that a majority does without holds up nothing: writes have to take about as long as it does.
+std::optional<Bottleneck> Timings::bottleneck(NodeId self, const Config& config, const Latencies& writes,
+                                              const Latencies& application, int64_t now_us) const {
+    constexpr int64_t kSpanUs = 5'000'000;
+    constexpr uint64_t kSlowUs = 20'000;
+    constexpr uint64_t kTimesSlower = 4;
+    const auto p50_us = [now_us](const Latencies& of) { return of.lately(now_us, kSpanUs).p50_us; };
+    const uint64_t write_us = p50_us(writes);
+    Bottleneck found{{}, 0, UINT64_MAX};
+    for (const Voter& v : config.voters) {
+        const auto acks = acks_.find(v.node);
+        const uint64_t us = v.node == self        ? std::max(p50_us(disk_), p50_us(application))
+                            : acks == acks_.end() ? 0
+                                                  : p50_us(acks->second);
+        if (!us) continue;
+        found.quickest_us = std::min(found.quickest_us, us);
+        if (us > found.node_us && us <= 2 * write_us) found = {v.node, us, found.quickest_us};
+    }
+    if (found.node_us < kSlowUs || found.node_us < kTimesSlower * found.quickest_us) return {};
+    return found;
+}
+
+}  // namespace assent

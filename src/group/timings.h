@@ -1,0 +1,54 @@
+// Why is it slow? Times the disk here and, on the master, each node's acks, from what goes into the core and comes out of it; and names
+// the node that holds up writes.
+#pragma once
+
+#include <deque>
+#include <map>
+#include <optional>
+
+#include "core/event.h"
+#include "core/update.h"
+#include "group/latencies.h"
+
+namespace assent {
+
+// Of the last minute.
+struct NodeTimes {
+    Percentiles disk;         // from a write's submission to the ledger until it is durable
+    Percentiles application;  // see ApplicationHost::latencies()
+    Percentiles ack;          // from the master's proposal until it hears that the node has accepted it
+};
+
+// Writes wait for this node.
+struct Bottleneck {
+    NodeId node;
+    uint64_t node_us = 0;      // what it takes for a write, p50
+    uint64_t quickest_us = 0;  // and the quickest one
+};
+
+class Timings {
+  public:
+    void before_step(const Event& event, int64_t now_us);
+    void after_step(const Update& update, int64_t now_us);
+
+    const Latencies& disk() const { return disk_; }
+    // Empty unless this node has proposed something in its newest epoch.
+    const std::map<NodeId, Latencies>& acks() const { return acks_; }
+    void forget_acks();
+
+    // A master's, by the last seconds. `writes`: as clients see them; `application`: the one here.
+    std::optional<Bottleneck> bottleneck(NodeId self, const Config& config, const Latencies& writes,
+                                         const Latencies& application, int64_t now_us) const;
+
+  private:
+    void acked(NodeId node, const Ack& ack, int64_t now_us);
+
+    Latencies disk_;
+    std::deque<std::pair<PersistSeq, int64_t>> persists_;  // under way, and since when
+    Epoch epoch_;
+    std::deque<std::pair<Index, int64_t>> proposals_;  // some of the newest: where each ends, and when it left
+    std::map<NodeId, Index> accepted_;
+    std::map<NodeId, Latencies> acks_;
+};
+
+}  // namespace assent

@@ -1,0 +1,115 @@
+// How long things take, and who holds up writes.
+#include <gtest/gtest.h>
+
+#include "group/reports.h"
+#include "group/timings.h"
+
+namespace assent::test {
+namespace {
+
+TEST(Latencies, PercentilesAreAnEighthTooHighAtMost) {
+    for (int64_t us = 1; us < 100'000'000; us += us / 7 + 1) {
+        Latencies l;
+        l.add(us, 1);
+        EXPECT_GE(l.lately(1).p50_us, uint64_t(us));
+        EXPECT_LE(l.lately(1).p50_us, uint64_t(us + us / 8));
+    }
+    Latencies l;
+    for (int i = 0; i < 98; ++i) l.add(1'024, 1);
+    l.add(65'536, 1);
+    l.add(INT64_MAX / 2, 1);
+    EXPECT_EQ(l.lately(1).p50_us, 1'024u);
+    EXPECT_EQ(l.lately(1).p99_us, 65'536u);
+}
+
+TEST(Latencies, TheHistogramKeepsWhatTheLastMinuteForgets) {
+    Latencies l;
+    l.add(128, 1'000'000);
+    l.add(129, 31'000'000);
+    EXPECT_EQ(l.lately(60'000'000).p50_us, 128u);
+    EXPECT_GT(l.lately(66'000'000).p50_us, 128u);
+    l.add(64, 66'000'000);  // takes the place of the first slice
+    EXPECT_EQ(l.lately(96'000'000).p99_us, 64u);
+    EXPECT_FALSE(l.lately(131'000'000));
+    const LatencyHistogram h = l.histogram();
+    EXPECT_EQ(h.count, 3u);
+    EXPECT_EQ(h.sum_us, 321u);
+    using Bucket = std::pair<uint64_t, uint64_t>;
+    EXPECT_EQ(std::vector(h.buckets.begin(), h.buckets.begin() + 3),
+              (std::vector<Bucket>{{64, 1}, {128, 2}, {256, 3}}));
+}
+
+// Node 1 is master of three.
+class Bottlenecks : public testing::Test {
+  protected:
+    Bottlenecks() {
+        for (uint32_t n : {1, 2, 3}) config_.voters.push_back({NodeId(n), LedgerId(n)});
+    }
+    // Ten writes. Its disk and the two others take so many milliseconds, a write so many.
+    std::optional<Bottleneck> with(int64_t disk_ms, int64_t second_ms, int64_t third_ms, int64_t write_ms) {
+        now_us_ += 20'000'000;
+        for (int i = 0; i < 10; ++i, now_us_ += 500'000) {
+            Update update;
+            update.persist.emplace().seq = PersistSeq(++last_);
+            update.messages.push_back({{}, Propose{Epoch(1), {}, {std::make_shared<Entry>()}, Index(last_), {}}});
+            timings_.after_step(update, now_us_);
+            timings_.before_step(event::Persisted{PersistSeq(last_)}, now_us_ + disk_ms * 1000);
+            ack(2, second_ms);
+            ack(3, third_ms);
+            writes_.add(write_ms * 1000, now_us_);
+        }
+        return timings_.bottleneck(NodeId(1), config_, writes_, Latencies(), now_us_);
+    }
+    void ack(uint32_t node, int64_t after_ms) {
+        Header header;
+        header.from = NodeId(node);
+        if (after_ms)
+            timings_.before_step(event::Received{header, Ack{Epoch(1), Index(last_), Index(last_), {}}},
+                                 now_us_ + after_ms * 1000);
+    }
+
+    Config config_;
+    Timings timings_;
+    Latencies writes_;
+    uint64_t last_ = 0;
+    int64_t now_us_ = 0;
+};
+
+TEST_F(Bottlenecks, ASlowNodeIsNamedOnlyWhileWritesWaitForIt) {
+    EXPECT_FALSE(with(1, 2, 2, 2));
+    EXPECT_FALSE(with(1, 2, 140, 2)) << "a majority does without it";
+    EXPECT_EQ(with(1, 0, 140, 141).value().node, NodeId(3)) << "node 2 is away";
+    EXPECT_EQ(with(1, 100, 400, 101).value().node, NodeId(2)) << "the quicker of two slow ones makes the majority";
+    EXPECT_EQ(with(140, 2, 2, 141).value().node, NodeId(1));
+    EXPECT_FALSE(with(100, 101, 101, 102)) << "all are alike";
+    EXPECT_FALSE(with(1, 0, 10, 10)) << "that is quick enough";
+}
+
+TEST(Reports, SayWhatToSeeTo) {
+    const Bottleneck slow{NodeId(3), 140'000, 1'250};
+    const Percentiles quick{500, 2'000}, slowly{130'000, 200'000}, just_now{500, 130'000};
+    EXPECT_EQ(in_words(slow, {slowly, quick, {}}),
+              "it takes 140 ms for a write, the quickest node 1.2 ms: see to its disk");
+    EXPECT_TRUE(in_words(slow, {just_now, quick, {}}).ends_with("its disk"));
+    EXPECT_TRUE(in_words(slow, {just_now, slowly, {}}).ends_with("its application"));
+    EXPECT_TRUE(in_words(slow, {quick, quick, {}}).ends_with("the network"));
+}
+
+TEST(Reports, OnlyTheMasterSaysWhoHoldsUpWrites) {
+    pb::Hosts hosts;
+    for (uint32_t n : {1, 2}) {
+        pb::Host& host = *hosts.add_hosts();
+        host.set_node(n);
+        pb::GroupReport& report = *host.add_groups();
+        report.set_group("kv");
+        report.set_holds_up(n + 1);
+        *report.mutable_disk() = times_of({n, n});
+        host.add_groups()->set_group("other");
+    }
+    const Reports reports = reports_of(hosts, "kv", NodeId(1));
+    EXPECT_EQ(reports.holds_up, NodeId(2));
+    EXPECT_EQ(reports.times.at(NodeId(2)).disk.p50_us, 2u);
+}
+
+}  // namespace
+}  // namespace assent::test
