@@ -149,7 +149,7 @@ void Tree::add_cluster() {
 
     CLI::App* report = verb(Verb::report, "report",
                             "one archive for those who help: status of all nodes, logs, configuration; no secrets");
-    report->add_option("FILE", options.file, "a .tar.gz")->required()->type_name("");
+    report->add_option("FILE", options.file, "a .tar.gz; \"-\": print it as one text")->required()->type_name("");
     report->add_option("--conf", options.conf, "this host's corosync.conf")->capture_default_str()->type_name("FILE");
 
     verb(Verb::bootstrap, "bootstrap", "the first start: what it waits for, or found the cluster without the rest")

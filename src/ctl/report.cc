@@ -3,6 +3,7 @@
 #include <fcntl.h>
 #include <fmt/format.h>
 #include <spawn.h>
+#include <sys/mman.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -11,9 +12,11 @@
 #include <cstring>
 #include <filesystem>
 #include <fstream>
+#include <map>
 #include <nlohmann/json.hpp>
 #include <sstream>
 
+#include "base/clock.h"
 #include "base/fd.h"
 #include "ctl/status_text.h"
 #include "proto/host.pb.h"
@@ -24,8 +27,8 @@ namespace {
 namespace fs = std::filesystem;
 using Command = std::vector<std::string>;
 
-// To its end. The exit code; -1: it could not be started, or a signal ended it.
-int run_command(Command command, int out, int err) {
+// Its process; 0: it could not be started.
+pid_t spawn(Command command, int out, int err) {
     std::vector<char*> argv;
     for (std::string& word : command) argv.push_back(word.data());
     argv.push_back(nullptr);
@@ -37,9 +40,13 @@ int run_command(Command command, int out, int err) {
     pid_t pid = 0;
     const int error = ::posix_spawnp(&pid, argv[0], &actions, nullptr, argv.data(), environ);
     ::posix_spawn_file_actions_destroy(&actions);
+    return error ? 0 : pid;
+}
+
+// Its exit code; -1: a signal ended it, or it never ran.
+int wait_for(pid_t pid) {
     int status = 0;
-    if (error || ::waitpid(pid, &status, 0) != pid) return -1;
-    return WIFEXITED(status) ? WEXITSTATUS(status) : -1;
+    return pid && ::waitpid(pid, &status, 0) == pid && WIFEXITED(status) ? WEXITSTATUS(status) : -1;
 }
 
 std::string text_of_file(const fs::path& path) {
@@ -50,45 +57,59 @@ std::string text_of_file(const fs::path& path) {
     return text.str();
 }
 
-// The files of a report, in a folder that only its owner may read, and that goes with this.
-class ReportFolder {
-  public:
-    ReportFolder() {
-        std::error_code none;
-        std::string path = (fs::temp_directory_path(none) / "assent-report.XXXXXX").string();
-        if (!::mkdtemp(path.data())) return;
-        top_ = path;
-        whole_ = fs::create_directory(top_ / kName, none);
-    }
-    ~ReportFolder() {
-        std::error_code left;
-        if (!top_.empty()) fs::remove_all(top_, left);
-    }
-    ReportFolder(const ReportFolder&) = delete;
-    ReportFolder& operator=(const ReportFolder&) = delete;
+using Files = std::map<std::string, std::string>;  // by name
 
-    bool whole() const { return whole_; }
-    void write(const std::string& name, const std::string& text) {
-        whole_ = whole_ && std::ofstream(top_ / kName / name) << text << std::flush;
+// Commands run side by side, each with a time limit: what they ask may hang.
+class Outputs {
+  public:
+    explicit Outputs(double limit_s) : limit_s_(limit_s) {}
+
+    void start(std::string file, Command command) {
+        Fd out(::memfd_create("output", MFD_CLOEXEC));
+        command.insert(command.begin(), {"timeout", "--verbose", "--signal=KILL", fmt::format("{}", limit_s_)});
+        const pid_t pid = out ? spawn(std::move(command), out.get(), out.get()) : 0;
+        running_.push_back({std::move(file), std::move(out), pid});
     }
-    // What it prints, errors too. Whatever is asked may hang.
-    std::string output_of(Command command) {
-        const fs::path path = top_ / "output";
-        const Fd out(whole_ ? ::open(path.c_str(), O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600) : -1);
-        if (!out) return {};
-        command.insert(command.begin(), {"timeout", "--kill-after=1", "10"});
-        const bool late = run_command(std::move(command), out.get(), out.get()) == 124;
-        return text_of_file(path) + (late ? "(no end in time)\n" : "");
-    }
-    bool pack(int archive) const {
-        return run_command({"tar", "-czf", "-", "-C", top_.string(), kName}, archive, STDERR_FILENO) == 0;
+    // What each has printed, errors too.
+    void finish(Files& files) {
+        for (const Running& r : std::exchange(running_, {})) {
+            wait_for(r.pid);
+            files[r.file] =
+                r.pid ? text_of_file(fmt::format("/proc/self/fd/{}", r.out.get())) : "it could not be run\n";
+        }
     }
 
   private:
-    static constexpr const char* kName = "assent-report";
-    fs::path top_;
-    bool whole_ = false;
+    struct Running {
+        std::string file;
+        Fd out;
+        pid_t pid;
+    };
+    const double limit_s_;
+    std::vector<Running> running_;
 };
+
+// By way of a folder that only its owner may read.
+bool pack(const Files& files, int archive) {
+    constexpr const char* kName = "assent-report";
+    std::error_code error;
+    std::string top = (fs::temp_directory_path(error) / "assent-report.XXXXXX").string();
+    if (!::mkdtemp(top.data())) return false;
+    const fs::path folder = fs::path(top) / kName;
+    bool whole = fs::create_directory(folder, error);
+    for (const auto& [name, text] : files) whole = whole && std::ofstream(folder / name) << text << std::flush;
+    whole = whole && wait_for(spawn({"tar", "-czf", "-", "-C", top, kName}, archive, STDERR_FILENO)) == 0;
+    fs::remove_all(top, error);
+    return whole;
+}
+
+std::string as_one_text(const Files& files) {
+    std::string all;
+    for (const auto& [name, text] : files) {
+        if (!name.ends_with(".json")) all += fmt::format("==== {}\n{}\n", name, text);
+    }
+    return all;
+}
 
 // A name from another node becomes part of a file's.
 std::string file_name(std::string name) {
@@ -103,7 +124,7 @@ struct Covered {
 };
 
 // As each has last told this one, some seconds ago.
-Covered add_statuses(Context& context, ReportFolder& folder) {
+Covered add_statuses(Context& context, Files& files) {
     pb::Request request;
     request.mutable_members();  // of no group: the hosts
     const pb::Reply reply = context.ask(std::move(request));
@@ -115,8 +136,10 @@ Covered add_statuses(Context& context, ReportFolder& folder) {
             const Json status = parse_answer(report.status());
             if (status.is_null()) continue;
             const std::string name = fmt::format("{}.status.node{}", file_name(report.group()), host.node());
-            folder.write(name + ".json", report.status() + "\n");
-            folder.write(name + ".txt", status_text(status, false));
+            files[name + ".json"] = report.status() + "\n";
+            const int64_t age_s = (wall_now_ms() - int64_t(report.status_ms())) / 1000;
+            files[name + ".txt"] =
+                fmt::format("as of {} s ago, if the clocks agree\n", age_s) + status_text(status, false);
             if (&host == &hosts.hosts(0)) covered.groups.push_back(report.group());
             if (covered.nodes.empty() || covered.nodes.back() != host.node()) covered.nodes.push_back(host.node());
         }
@@ -125,42 +148,40 @@ Covered add_statuses(Context& context, ReportFolder& folder) {
     return covered;
 }
 
-void add_this_node(const CommandLine& options, const std::vector<std::string>& groups, ReportFolder& folder) {
+void ask_this_node(const CommandLine& options, const std::vector<std::string>& groups, Outputs& outputs) {
     std::error_code unknown;
-    Command self{fs::read_symlink("/proc/self/exe", unknown).string(), "-t", "2", "-s", options.socket};
+    Command self{fs::read_symlink("/proc/self/exe", unknown).string(), "-t", fmt::format("{}", options.seconds / 2),
+                 "-s", options.socket};
     if (!options.key_file.empty()) self.insert(self.end(), {"--key-file", options.key_file});
-    const auto add = [&](const std::string& name, const Command& words) {
+    const auto ask = [&](const std::string& name, const Command& words) {
         Command command = self;
         command.insert(command.end(), words.begin(), words.end());
-        folder.write(name + ".txt", folder.output_of(std::move(command)));
+        outputs.start(name + ".txt", std::move(command));
     };
-    add("version", {"--version"});
-    add("sessions", {"sessions"});
+    ask("version", {"--version"});
+    ask("sessions", {"sessions"});
     for (const std::string& group : groups) {
         const std::string name = file_name(group);
-        add(name + ".status", {"-g", group, "status"});
-        add(name + ".members", {"-g", group, "members"});
-        add(name + ".ledger", {"-g", group, "ledger", "status"});
-        add(name + ".check", {"-g", group, "check", "--conf", options.conf});
+        ask(name + ".status", {"-g", group, "status"});
+        ask(name + ".members", {"-g", group, "members"});
+        ask(name + ".ledger", {"-g", group, "ledger", "status"});
+        ask(name + ".check", {"-g", group, "check", "--conf", options.conf});
     }
 }
 
-void add_this_host(const CommandLine& options, ReportFolder& folder) {
-    folder.write("corosync.conf", without_secrets(text_of_file(options.conf)));
-    folder.write("corosync-cmap.txt", without_secrets(folder.output_of({"corosync-cmapctl"})));
-    folder.write("corosync-quorum.txt", folder.output_of({"corosync-quorumtool", "-s"}));
-    folder.write("corosync-links.txt", folder.output_of({"corosync-cfgtool", "-n"}));
-    folder.write("host.txt",
-                 folder.output_of(
-                     {"sh", "-c", "date; uname -a; uptime; free -m; df -h /var/lib/assent; ls -lR /var/lib/assent"}));
-    folder.write("journal.txt", folder.output_of({"journalctl", "--no-pager", "-o", "short-iso-precise", "-n", "20000",
-                                                  "-t", "assentd", "-t", "assent-arbiterd", "-t", "corosync"}));
+void ask_this_host(Outputs& outputs) {
+    outputs.start("corosync-cmap.txt", {"corosync-cmapctl"});
+    outputs.start("corosync-quorum.txt", {"corosync-quorumtool", "-s"});
+    outputs.start("corosync-links.txt", {"corosync-cfgtool", "-n"});
+    outputs.start("host.txt",
+                  {"sh", "-c", "date; uname -a; uptime; free -m; df -h /var/lib/assent; ls -lR /var/lib/assent"});
+    outputs.start("journal.txt", {"journalctl", "--no-pager", "-o", "short-iso-precise", "-n", "20000", "-t", "assentd",
+                                  "-t", "assent-arbiterd", "-t", "corosync"});
     // Of hosts without a journal.
-    folder.write(
+    outputs.start(
         "syslog.txt",
-        folder.output_of(
-            {"sh", "-c",
-             "grep -shE ' (assentd|assent-arbiterd|corosync)\\[' /var/log/syslog /var/log/messages | tail -n 20000"}));
+        {"sh", "-c",
+         "grep -shE ' (assentd|assent-arbiterd|corosync)\\[' /var/log/syslog /var/log/messages | tail -n 20000"});
 }
 
 }  // namespace
@@ -181,17 +202,23 @@ std::string without_secrets(const std::string& text) {
 }
 
 Printed run_report(const CommandLine& options, Context& context) {
+    if (::isatty(STDERR_FILENO)) fmt::print(stderr, "assentctl: asking assentd, corosync and the journal\n");
+    Files files;
+    Outputs outputs(options.seconds);
+    ask_this_host(outputs);
+    const Covered covered = add_statuses(context, files);
+    ask_this_node(options, covered.groups.empty() ? std::vector{options.group} : covered.groups, outputs);
+    outputs.finish(files);
+    files["corosync.conf"] = without_secrets(text_of_file(options.conf));
+    files["corosync-cmap.txt"] = without_secrets(files["corosync-cmap.txt"]);
+    if (options.file == "-") return {Exit::done, as_one_text(files), ""};
+
     const Fd archive(::open(options.file.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600));
     if (!archive) {
         const Exit code = errno == EEXIST ? Exit::compare_failed : Exit::error;
         return print_failure(code, fmt::format("cannot make {}: {}", options.file, std::strerror(errno)), options);
     }
-    if (::isatty(STDERR_FILENO)) fmt::print(stderr, "assentctl: asking assentd, corosync and the journal\n");
-    ReportFolder folder;
-    const Covered covered = add_statuses(context, folder);
-    add_this_node(options, covered.groups.empty() ? std::vector{options.group} : covered.groups, folder);
-    add_this_host(options, folder);
-    if (!folder.whole() || !folder.pack(archive.get())) {
+    if (!pack(files, archive.get())) {
         ::unlink(options.file.c_str());
         return print_failure(Exit::error,
                              "no report was made: it needs tar and gzip, and room in $TMPDIR and for " + options.file,

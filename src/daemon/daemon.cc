@@ -618,7 +618,10 @@ void Daemon::report_groups() {
     constexpr uint64_t kStatusEvery = 5;  // reports
     const bool with_status = reports_++ % kStatusEvery == 0;
     std::vector<pb::GroupReport> reports;
-    for (auto& [name, group] : groups_) reports.push_back((*group)->report(with_status));
+    for (auto& [name, group] : groups_) {
+        reports.push_back((*group)->report(with_status));
+        reports.back().set_status_ms(uint64_t(wall_now_ms()));
+    }
     const bool was_in_file = hosts_->is_in_file();
     hosts_->refresh(std::move(reports));
     if (hosts_->is_in_file() != was_in_file) tell_nodelist();

@@ -50,8 +50,10 @@ bool may_list(const Section& nodelist, uint32_t node) {
 
 void keep_statuses(pb::Host& before, pb::Host& now) {
     for (int i = 0; i < std::min(before.groups_size(), now.groups_size()); ++i) {
-        if (now.groups(i).status().empty() && now.groups(i).group() == before.groups(i).group())
-            now.mutable_groups(i)->mutable_status()->swap(*before.mutable_groups(i)->mutable_status());
+        pb::GroupReport& report = *now.mutable_groups(i);
+        if (!report.status().empty() || report.group() != before.groups(i).group()) continue;
+        report.mutable_status()->swap(*before.mutable_groups(i)->mutable_status());
+        report.set_status_ms(before.groups(i).status_ms());
     }
 }
 

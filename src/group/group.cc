@@ -202,6 +202,7 @@ void Group::on_time() {
         dirty_ = true;
     }
     if (now_us >= look_us_) {
+        if (look_us_) timings_.timer_fired(look_us_, now_us);
         look_us_ = now_us + Host::kTickUs;
         host_->tick(now_us);
         peer_snapshots_.tick(now_us);
@@ -417,14 +418,23 @@ pb::GroupReport Group::report(bool with_status) {
         ack.set_node(node.value);
         *ack.mutable_times() = times_of(acks.lately(now_us));
     }
-    const auto slow = timings_.bottleneck(options_.node, config(), requests_->write_latencies(), application, now_us);
-    if (slow && is_master()) {
-        r.set_holds_up(slow->node.value);
-        r.set_why(in_words(*slow, reports_.times[slow->node]));
-    }
+    r.set_stall_us(timings_.stall_us(now_us));
+    r.set_has_writers(bool(requests_->write_latencies().lately(now_us, Timings::kLatelyUs)));
+    if (is_master()) name_bottleneck(application, now_us, r);
     note_bottleneck(NodeId(r.holds_up()), r.why());
     if (with_status) r.set_status(status_json(false));
     return r;
+}
+
+void Group::name_bottleneck(const Latencies& application, int64_t now_us, pb::GroupReport& r) {
+    if (const NodeId node = starved(reports_, options_.node, availability().needed)) {
+        r.set_holds_up(node.value);
+        r.set_why(starved_in_words(reports_.times[node]));
+    } else if (const auto slow =
+                   timings_.bottleneck(options_.node, config(), requests_->write_latencies(), application, now_us)) {
+        r.set_holds_up(slow->node.value);
+        r.set_why(in_words(*slow, reports_.times[slow->node]));
+    }
 }
 
 void Group::note_bottleneck(NodeId node, const std::string& why) {

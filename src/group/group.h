@@ -144,6 +144,7 @@ class Group : private Core, private HostListener {
     void serve(const Serve& serve);
     void note_master(Epoch ballot);
     void note_diverged(const std::string& why);
+    void name_bottleneck(const Latencies& application, int64_t now_us, pb::GroupReport& report);
     void note_bottleneck(NodeId node, const std::string& why);
     void arm();
     void tell_loading();

@@ -1,5 +1,7 @@
 #include "group/reports.h"
 
+#include <algorithm>
+
 #include "core/text.h"
 
 namespace assent {
@@ -23,6 +25,8 @@ Reports reports_of(const pb::Hosts& hosts, const std::string& group, NodeId mast
             if (report.group() != group) continue;
             all.times[node].disk = percentiles_of(report.disk());
             all.times[node].application = percentiles_of(report.application());
+            all.times[node].stall_us = report.stall_us();
+            all.times[node].has_writers = report.has_writers();
             if (node != master) continue;
             for (const pb::AckTimes& ack : report.acks())
                 all.times[NodeId(ack.node())].ack = percentiles_of(ack.times());
@@ -38,6 +42,20 @@ pb::Times times_of(const Percentiles& p) {
     t.set_p50(p.p50_us);
     t.set_p99(p.p99_us);
     return t;
+}
+
+NodeId starved(const Reports& reports, NodeId master, const std::vector<NodeId>& needed) {
+    const auto own = reports.times.find(master);
+    if (own == reports.times.end() || !own->second.has_writers) return {};  // all writes come by there
+    for (const auto& [node, times] : reports.times) {
+        const bool waited_for = times.has_writers || std::count(needed.begin(), needed.end(), node);
+        if (waited_for && times.stall_us >= Timings::kSlowUs) return node;
+    }
+    return {};
+}
+
+std::string starved_in_words(const NodeTimes& times) {
+    return concat("its assentd does not run for ", in_ms(times.stall_us), " at a time: see to its processors");
 }
 
 // Its own figures are of a whole minute: what began a moment ago shows in their p99.

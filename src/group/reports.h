@@ -19,6 +19,10 @@ struct Reports {
 // `master`: only its word on acks, and on who holds up writes, counts.
 Reports reports_of(const pb::Hosts& hosts, const std::string& group, NodeId master);
 pb::Times times_of(const Percentiles& p);
+// A node whose assentd hardly gets a processor, where somebody waits for it: it has writers, or is `needed` for the master's. Its own
+// stopwatches miss that, as requests wait before it has read them. 0: there is none.
+NodeId starved(const Reports& reports, NodeId master, const std::vector<NodeId>& needed);
+std::string starved_in_words(const NodeTimes& times);
 // A clause for people. `times`: of that node.
 std::string in_words(const Bottleneck& bottleneck, const NodeTimes& times);
 

@@ -12,6 +12,7 @@ namespace {
 
 constexpr int64_t kLongestTimeoutUs = 600'000'000;
 constexpr int64_t kAnswerTravelUs = 20'000;  // the master gives up this much earlier, so that its answer still counts
+constexpr int64_t kNoViewUs = 100'000;       // as after a start, until corosync has let this node in
 constexpr size_t kMostPending = 65'536;
 constexpr uint64_t kMostPendingBytes = 256 << 20;  // of their requests
 constexpr size_t kMostLeftBehind = 1'024;
@@ -163,6 +164,10 @@ void Requests::route(uint64_t key, Pending& p) {
     if (core_.availability().refuses && !may_have_moved(p)) return refuse(key);
     if (p.request.fail_fast() && !master && !may_have_moved(p))
         return finish(key, pb::NO_MASTER, refusal(p.request) + "no master is known now");
+    // The other nodes may be well, and corosync takes seconds to come back: a client that has their addresses goes there.
+    const WriteAvailability& here = core_.availability();
+    if (here.reason.why == Why::no_view && !may_have_moved(p) && ports_.clock.raw_us() - p.came_us >= kNoViewUs)
+        return finish(key, pb::NO_MASTER, refusal(p.request) + in_words(here.reason));
     park(key, p);
 }
 

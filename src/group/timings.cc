@@ -47,10 +47,8 @@ void Timings::forget_acks() {
 // A slow node that a majority does without holds up nothing: writes have to take about as long as it does.
 std::optional<Bottleneck> Timings::bottleneck(NodeId self, const Config& config, const Latencies& writes,
                                               const Latencies& application, int64_t now_us) const {
-    constexpr int64_t kSpanUs = 5'000'000;
-    constexpr uint64_t kSlowUs = 20'000;
     constexpr uint64_t kTimesSlower = 4;
-    const auto p50_us = [now_us](const Latencies& of) { return of.lately(now_us, kSpanUs).p50_us; };
+    const auto p50_us = [now_us](const Latencies& of) { return of.lately(now_us, kLatelyUs).p50_us; };
     const uint64_t write_us = p50_us(writes);
     Bottleneck found{{}, 0, UINT64_MAX};
     for (const Voter& v : config.voters) {

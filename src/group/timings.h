@@ -14,9 +14,11 @@ namespace assent {
 
 // Of the last minute.
 struct NodeTimes {
-    Percentiles disk;         // from a write's submission to the ledger until it is durable
-    Percentiles application;  // see ApplicationHost::latencies()
-    Percentiles ack;          // from the master's proposal until it hears that the node has accepted it
+    Percentiles disk;          // from a write's submission to the ledger until it is durable
+    Percentiles application;   // see ApplicationHost::latencies()
+    Percentiles ack;           // from the master's proposal until it hears that the node has accepted it
+    uint64_t stall_us = 0;     // of the last seconds: how late its timers fire, p50
+    bool has_writers = false;  // likewise: clients write through it
 };
 
 // Writes wait for this node.
@@ -28,9 +30,16 @@ struct Bottleneck {
 
 class Timings {
   public:
+    // Who holds up writes is judged by so much of the past.
+    static constexpr int64_t kLatelyUs = 5'000'000;
+    // Anything quicker holds up nobody.
+    static constexpr uint64_t kSlowUs = 20'000;
+
     void before_step(const Event& event, int64_t now_us);
     void after_step(const Update& update, int64_t now_us);
+    void timer_fired(int64_t due_us, int64_t now_us) { stalls_.add(now_us - due_us, now_us); }
 
+    uint64_t stall_us(int64_t now_us) const { return stalls_.lately(now_us, kLatelyUs).p50_us; }
     const Latencies& disk() const { return disk_; }
     // Empty unless this node has proposed something in its newest epoch.
     const std::map<NodeId, Latencies>& acks() const { return acks_; }
@@ -43,6 +52,7 @@ class Timings {
   private:
     void acked(NodeId node, const Ack& ack, int64_t now_us);
 
+    Latencies stalls_;
     Latencies disk_;
     std::deque<std::pair<PersistSeq, int64_t>> persists_;  // under way, and since when
     Epoch epoch_;

@@ -84,12 +84,13 @@ TEST(Status, VersionsOfWhoToldThem) {
 TEST(Status, JsonHasWhatIsPromised) {
     Json j = Json::parse(status_json(sample()));
     EXPECT_EQ(keys_of(j),
-              (std::vector<std::string>{"application",    "arbiters",   "can_read",  "can_write", "cluster_id",
-                                        "config_problem", "dead_paths", "epoch",     "foreign",   "group",
-                                        "in_sync",        "index",      "ledger",    "links",     "master",
-                                        "needed",         "node",       "observers", "quorate",   "reads",
-                                        "reason",         "schema",     "set_aside", "state",     "steps",
-                                        "survives",       "view",       "voters",    "writes"}));
+              (std::vector<std::string>{"application",    "arbiters",   "can_read",       "can_write", "cluster_id",
+                                        "config_problem", "dead_paths", "epoch",          "foreign",   "group",
+                                        "holds_up",       "in_sync",    "index",          "latency",   "ledger",
+                                        "links",          "master",     "master_changes", "needed",    "node",
+                                        "observers",      "quorate",    "reads",          "reason",    "schema",
+                                        "sessions",       "set_aside",  "state",          "steps",     "survives",
+                                        "view",           "voters",     "writes"}));
     EXPECT_EQ(j["schema"], 1);
     EXPECT_EQ(j["group"], "kv");
     EXPECT_EQ(j["cluster_id"], "00000000000000010000000000abcdef");
@@ -117,10 +118,12 @@ TEST(Status, JsonHasWhatIsPromised) {
     ASSERT_EQ(j["voters"].size(), 3u);
     EXPECT_EQ(j["voters"][0], Json::parse(R"({"node":1,"name":"alpha","ledger_id":"000000000000ab01","votes":1,
         "present":true,"durable":51,"accepted":50,"lag":0,"per_second":null,"bytes_per_second":null,"seconds_left":null,
-        "loading":null,"application":"healthy","disk":"","sync_us":null})"));
+        "loading":null,"application":"healthy","disk":"","sync_us":null,
+        "disk_us":null,"application_us":null,"ack_us":null})"));
     EXPECT_EQ(j["voters"][1], Json::parse(R"({"node":2,"ledger_id":"000000000000ab02","votes":1,
         "present":true,"durable":41,"accepted":40,"lag":10,"per_second":700,"bytes_per_second":0,"seconds_left":3,
-        "loading":null,"application":"hung","disk":"nearly full","sync_us":null})"));
+        "loading":null,"application":"hung","disk":"nearly full","sync_us":null,
+        "disk_us":null,"application_us":null,"ack_us":null})"));
     EXPECT_EQ(j["voters"][2]["application"], "not there");
     EXPECT_EQ(j["voters"][2]["lag"], 0);  // ahead of the master, not 2^64 behind
     ASSERT_EQ(j["observers"].size(), 1u);
@@ -252,8 +255,8 @@ TEST(Status, NamesThatAreNotUtf8DoNoHarm) {
 
 TEST(Status, MembersAlone) {
     Json j = Json::parse(members_json(sample()));
-    EXPECT_EQ(keys_of(j), (std::vector<std::string>{"arbiters", "cluster_id", "group", "in_sync", "observers", "reason",
-                                                    "schema", "steps", "voters"}));
+    EXPECT_EQ(keys_of(j), (std::vector<std::string>{"arbiters", "cluster_id", "group", "holds_up", "in_sync",
+                                                    "observers", "reason", "schema", "steps", "voters"}));
     EXPECT_EQ(j["voters"], Json::parse(status_json(sample()))["voters"]);
 }
 

@@ -95,6 +95,19 @@ TEST(Reports, SayWhatToSeeTo) {
     EXPECT_TRUE(in_words(slow, {quick, quick, {}}).ends_with("the network"));
 }
 
+TEST(Reports, AStarvedNodeIsNamedWhereSomebodyWaitsForIt) {
+    const NodeId master(1), other(2);
+    Reports reports;
+    reports.times[master].stall_us = 100;
+    reports.times[other].stall_us = 100'000;
+    EXPECT_FALSE(starved(reports, master, {master, other})) << "nobody writes";
+    reports.times[master].has_writers = true;
+    EXPECT_EQ(starved(reports, master, {master, other}), other);
+    EXPECT_FALSE(starved(reports, master, {}));
+    reports.times[other].has_writers = true;
+    EXPECT_EQ(starved(reports, master, {}), other);
+}
+
 TEST(Reports, OnlyTheMasterSaysWhoHoldsUpWrites) {
     pb::Hosts hosts;
     for (uint32_t n : {1, 2}) {
