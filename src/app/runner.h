@@ -122,7 +122,7 @@ class ApplicationRunner : public ApplicationThread {
     Scan scan_;               // under mutex_
     std::condition_variable scan_changed_;
 
-    // Anyone who holds it may use the application and applied_. Without it the application thread only asks query_beside().
+    // The thread that holds it may use the application and applied_. Without it the application thread only asks query_beside().
     std::mutex use_;
 
     // Of the loop thread.

@@ -33,7 +33,7 @@ class Writer {
     bool idle() const;
     // Waits for that, but not for room.
     void wait();
-    // Readable when it became idle; drained by anyone who looks.
+    // Readable when it became idle; drained by its reader.
     EventFd& done() { return done_; }
     uint64_t syncs() const;
     // Why it waits for room, which it does for as long as it takes; empty: it does not.

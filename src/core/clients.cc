@@ -21,7 +21,7 @@ void ClientTable::decide(const Verdict& verdict, uint32_t hash) {
     }
 }
 
-// A node that was dropped wrote last at or below the horizon, so a client born after it is new. One that was dropped does not
+// A client that was dropped wrote last at or below the horizon, so a client born after it is new. One that was dropped does not
 // come back with a write that was under way then: the table would not know the others' outcomes.
 bool ClientTable::forgotten(const ClientId& id) const {
     return horizon_ && id.birth <= horizon_ && !clients_.count(id);

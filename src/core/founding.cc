@@ -64,7 +64,7 @@ void found(Self& me, const std::string& why) {
 }
 
 // The founder's cluster_id comes after its CONFIG is durable: a crash must not leave it with the one and not the other.
-// A node that finds that CONFIG at a start goes on with it.
+// A start that finds that CONFIG goes on with it.
 void take_own_cluster(Self& me) {
     const Config& config = me.log.config();
     if (!me.started || !config.cluster || config.cluster == me.state.cluster) return;

@@ -1,4 +1,4 @@
-// R8, the promise of those who grant a lease: until it ends they elect nobody but a node that has it. Pure: the caller brings the time.
+// R8, the promise of those who grant a lease: until it ends they elect nobody but its holder. Pure: the caller brings the time.
 #pragma once
 
 #include <algorithm>
@@ -20,7 +20,7 @@ class GrantedLease {
     // time. True: it did.
     bool forget_longer(int64_t now_us, uint64_t& longest_us) const;
 
-    // A node that has it gave it back, or is gone.
+    // Its holder gave it back, or is gone.
     void end() { until_us_ = 0; }
     // The master of that epoch gave all back that it was granted, and is granted nothing more in it.
     void free(Epoch epoch) { freed_ = epoch; }

@@ -15,7 +15,7 @@ namespace assent::core {
 
 namespace {
 
-// A stall is soon over; and a node that has just begun would give back what he was given.
+// A stall is soon over; and a node that has just begun would give back what it was given.
 bool slow_for_long(Self& me, Mastership& my) {
     constexpr int64_t kSlowForUs = 3'000'000;
     constexpr int64_t kBegunUs = 10'000'000;

@@ -155,7 +155,7 @@ void give_way_to_history(Self& me, const Followed& theirs) {
         "the next start gets everything from the others");
 }
 
-// A voter tells what it knows as confirmed. A node that lacks that is no master of it, however long his ledger.
+// A voter tells what it knows as confirmed. A node that lacks that is no master of it, however long its ledger.
 bool same_history(Self& me, const Header& h, const Position& confirmed) {
     const Member other{h.from, h.ledger};
     if (me.log.has(confirmed)) {
@@ -210,7 +210,7 @@ bool has_more_than_voters(const Self& me) {
     });
 }
 
-// For a node that has to choose between them.
+// For the operator who has to choose between them.
 std::vector<Reason> histories(const Self& me) {
     std::vector<Reason> all;
     for (const Voter& v : me.log.config().voters) {

@@ -206,7 +206,7 @@ Config next_config(const Self& me, Mastership& my) {
 
 }  // namespace
 
-// The last CONFIG until it is all that counts: up to then those before may be needed, a node that is lost.
+// The last CONFIG until it is all that counts: up to then those before may be needed, whichever node is lost.
 std::optional<Step> config_step(const Self& me) {
     const Config& c = me.log.config();
     const bool stored = me.stored >= me.log.config_index();

@@ -185,7 +185,7 @@ void Daemon::use_log_level(int level) {
 void Daemon::follow_rights() {
     if (auto found = lookup_.take()) {
         looked_up_us_ = raw_now_us();
-        // Anyone who is not found any more keeps what he has: the directory may be away.
+        // A user who is not found any more keeps his rights: the directory may be away.
         if (!std::exchange(new_rights_, false) && found->unknown.size() >= unknown_names_.size()) return;
         const GroupRights before = rights_;
         use_rights(std::move(*found));

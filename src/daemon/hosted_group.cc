@@ -130,7 +130,7 @@ HostedGroup::HostedGroup(Loop& loop, Corosync& corosync, ledger::Env& env, const
         ASSENT_NOTICE("group %s: cut %llu bytes of an unfinished last record off the ledger", options_.name.c_str(),
                       static_cast<unsigned long long>(opened.torn_bytes));
     }
-    // Second: anyone who has the ledger is alone with the store.
+    // Second: the process that has the ledger is alone with the store.
     const std::string store = options_.state_dir + "/kv";
     std::unique_ptr<Application> built_in;
     if (!options_.attached) built_in = open_application(store, options_);

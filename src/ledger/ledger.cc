@@ -170,7 +170,7 @@ class ThreadedLedger : public Ledger {
         if (!step) return {};
         if (Trouble t = store_->prepare_next()) return t;
         try_next_ = store_->lack().empty();
-        if (!try_next_) look_at_space();  // anyone who is to write less has to hear of it at once
+        if (!try_next_) look_at_space();  // the core has to hear of it at once
         return {};
     }
 

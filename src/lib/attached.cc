@@ -429,7 +429,7 @@ cs_error_t Attached::answer(uint64_t query, const char* error, const void* data,
     const bool too_long = !error && length > kMostResult;
     if (too_long)
         error =
-            "the answer is longer than 1 MiB";  // a client that waits for it must not take the application for a slow one
+            "the answer is longer than 1 MiB";  // the daemon must not take the application for a slow one
     pb::FromApplication from;
     from.mutable_answer()->set_id(it->second);
     if (error) {

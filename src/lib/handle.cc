@@ -77,7 +77,7 @@ bool Handle::closed() const {
 }
 
 void Handle::pump() {
-    if (closed_) return;  // a client that waited may have gone, and what he gave for the answer with him
+    if (closed_) return;  // the caller may have gone, and its place for the answer with it
     if (lost_descriptors()) return;
     io_.run_ready();
     const Time now = Clock::now();

@@ -95,7 +95,7 @@ void Tls::begin(unsigned side) {
     gnutls_transport_set_ptr(session, this);
     gnutls_transport_set_pull_function(session, &Tls::pull);
     gnutls_transport_set_push_function(session, &Tls::push);
-    gnutls_handshake_set_timeout(session, 0);  // anyone who has the connection watches its time
+    gnutls_handshake_set_timeout(session, 0);  // the connection's owner has the timeout
 }
 
 Tls::~Tls() = default;

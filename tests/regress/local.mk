@@ -98,6 +98,7 @@ tests_regress_test_regress_daemon_CPPFLAGS = $(group_test_cppflags)
 nodist_tests_regress_test_regress_daemon_SOURCES = tests/regress/test_regress_daemon.parts.cc
 EXTRA_tests_regress_test_regress_daemon_SOURCES = \
 	tests/regress/answer_lost_with_connection.cc tests/regress/answer_to_earlier_run.cc \
+	tests/regress/held_without_corosync.cc \
 	tests/regress/application_of_the_last.cc tests/regress/blamed_for_ever.cc tests/regress/client_id_watched.cc \
 	tests/regress/descriptors_used_up.cc \
 	tests/regress/foreign_state.cc tests/regress/forward_damaged.cc tests/regress/giver_hangs.cc tests/regress/connection_closed_first.cc \

@@ -17,7 +17,7 @@ class Gaps {
     // A state of the store: so many keys were put before it, and others read.
     using Moment = uint64_t;
 
-    // ---- by anyone who writes
+    // ---- by the writer
 
     void put(std::string_view key);
     // Somebody reads the state that is there now, until end().

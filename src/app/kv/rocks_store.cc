@@ -502,7 +502,7 @@ class RocksStore::Moment : public KvStore::View {
         store_.gaps_.learn(from, first, since_);
     }
 
-    // What it reads does not drive other data out of the cache. Anyone who asks again is likely to want much.
+    // What it reads does not drive other data out of the cache. A scan that asks again is likely to want much.
     void begin(std::string_view end) {
         reads_ahead_ = at_ && end == end_;
         at_.reset();
