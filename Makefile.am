@@ -190,6 +190,10 @@ if WITH_SYSV
 all-local: init/assentd.sysv
 endif
 
+# What `sos report` runs
+sosdir = $(sysconfdir)/sos/extras.d
+dist_sos_DATA = init/sos/assent
+
 # Pacemaker's agent
 dist_ocf_SCRIPTS = pacemaker/master
 
