@@ -3,9 +3,10 @@
 import os
 import time
 
-from assentcluster import Cluster, Load, wait_for
+from assentcluster import Cluster, Load, jobs, wait_for
 from assentcluster.arbiters import Arbiters
 from assentcluster.history import Clients
+from assentcluster.runbook import Operator
 from assentcluster.testing import limit
 
 DEFAULT_TOKEN_MS = 3000  # corosync's own, with two nodes
@@ -178,12 +179,11 @@ def test_arbiters_replaced():
     with two_nodes(count=3) as cluster, Arbiters(cluster, count=5) as arbiters:
         arbiters.start(cluster.start())
         arbiters.wait_agreed()
+        operator = Operator(cluster)
+        arbiters[4].ctl("remove", arbiters[4].status()["clusters"][0]["key"])  # it is to get the key as in the RUNBOOK
         with Load(cluster, clients=16, rate=50) as load:
-            arbiters.replace_disk(arbiters[0])
-            cluster.write_conf(assent="\n".join(f"arbiter_{n}: {arbiters[n + 1].address}" for n in (1, 2, 3)))
-            cluster[1].reload_corosync()
-            wanted = [arbiters[n].address for n in (2, 3, 4)]
-            wait_for(lambda: [a["address"] for a in cluster.wait_master().status()["arbiters"]] == wanted, 30, "the others to count")
+            jobs.restore_arbiter(operator, arbiters[0])
+            jobs.move_arbiter(operator, arbiters[4], [arbiter.address for arbiter in arbiters[2:]])
             arbiters.wait_agreed()
             master = cluster.wait_master()
             moment = master.daemon.kill()

@@ -1,6 +1,7 @@
 """Disks that are slow or full, on real hosts: the cluster goes on, or says in words why not, and goes on by itself later."""
 
 from assentcluster import Cluster, Load, small_disk, wait_for
+from assentcluster.runbook import Operator
 from assentcluster.shim import Shim
 from assentcluster.testing import limit
 
@@ -81,6 +82,9 @@ def test_full_disks():
             wait_for(lambda: "no room" in (master.status() or {"reason": ""})["reason"], 60, "the disks to be full")
         print(f"# {load.counts()}")
         check_full(cluster)
+        [look] = Operator(cluster).steps("A disk is full", 1)
+        shown = look(master)
+        assert "kept for:" in shown and small_disk.FILLER in shown, shown
         for host in cluster:
             small_disk.empty(host)
         check_goes_on(cluster)

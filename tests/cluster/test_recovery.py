@@ -1,11 +1,13 @@
 """The last resort: a majority of the hosts is gone for good, or everything but a snapshot."""
 
 import os
+import pathlib
 import shutil
 import signal
 import time
 
 from assentcluster import Cluster, Load, wait_for
+from assentcluster.runbook import Operator
 from assentcluster.testing import limit
 
 
@@ -34,13 +36,13 @@ def test_majority_lost():
         wait_for(lambda: "corosync is not quorate" in cluster[1].ctl("recover", "plan").out, 20, "a plan that begins with the nodelist")
         refused = cluster[1].ctl("recover", "apply", "--force")
         assert refused.rc == 1 and "corosync is not quorate" in refused.err, str(refused)
-        cluster.write_conf(nodes=[1])
-        cluster[1].run("corosync-cfgtool", "-R")
-        plan = wait_for(lambda: cluster[1].ctl("recover", "plan").out, 20, "a plan")
+        operator = Operator(cluster)
+        ask, recover = operator.steps("The majority is lost", 2)
+        plan = ask(cluster[1])
         assert "node 2 (not there), node 3 (not there)" in plan and "kept: all of this node's ledger" in plan, plan
-        assert cluster[1].ctl("recover", "apply").rc == 107
-        done = cluster[1].ctl("recover", "apply", "--force")
-        assert done.rc == 0 and "founded anew" in done.out, str(done)
+        cluster.write_conf(nodes=[1])
+        done = recover(cluster[1])
+        assert "founded anew" in done, done
         cluster.wait_master([1])
         kept([cluster[1]])
 
@@ -84,27 +86,67 @@ def test_restored_where_it_lives():
         assert refused.rc == 78 and "Back to a snapshot" in refused.err, str(refused)
 
 
+def waits_after_reading(host, size):
+    """Has the host's assentctl read so many bytes of a file, and does it wait for the daemon now?"""
+    for pid in host.namespaces.processes():
+        proc = pathlib.Path(f"/proc/{pid}")
+        if (proc / "comm").read_text().endswith("assentctl\n"):
+            return int((proc / "io").read_text().split()[1]) >= size and (proc / "stat").read_text().split()[2] == "S"
+    return False
+
+
+def restore_half(host, restore, file):
+    """The file is whole when assentctl checks it, and ends in the middle when it is sent; then the daemon is killed."""
+    size = os.path.getsize(file)
+    shutil.copy(file, f"{file}.whole")
+
+    def cut():
+        wait_for(lambda: waits_after_reading(host, size), 20, "assentctl to have checked the file")
+        os.truncate(file, size // 2)
+        host.daemon.resume()
+    host.daemon.pause()
+    said = restore(host, allowed=[1], meanwhile=cut)
+    assert "restored" not in said and host.status()["cluster_id"], said
+    assert host.status()["application"]["state"] == "loading"
+    for request in (("get", "before"), ("put", "early", "1")):
+        answer = host.ctl(*request, timeout=0.5)
+        assert answer.rc not in (0, 105), str(answer)
+    host.daemon.kill()
+    os.replace(f"{file}.whole", file)
+
+
 @limit(120)
 def test_founded_from_a_snapshot():
-    """All disks are lost. One host founds a cluster from a snapshot that was taken under load, and the others join it."""
+    """Back to a snapshot that was taken under load: one host founds a cluster from it, at the second try, and the others join it."""
     with Cluster() as cluster:
+        operator = Operator(cluster)
+        [save] = operator.steps("Back up", 1)
+        move_away, prepare, restore, finish, join = operator.steps("Restore", 5)
+        [again] = operator.steps("A restore fails half-way", 1)
+        file = f"{operator.backups()}/kv.snapshot"
         cluster.start()
         assert cluster[1].put("before", "1").rc == 0
-        file = f"{cluster[2].folder}/backup"
+        for number in range(4):  # more than is sent at once
+            assert cluster[1].ctl("put", f"large{number}", "-", input=os.urandom(450_000).hex()).rc == 0
         if cluster.wait_master().node == 2:
             assert cluster[2].ctl("master", "move", "1", timeout=20).rc == 0
         with Load(cluster, clients=6) as load:
-            saved = cluster[2].ctl("snapshot", "save", file, timeout=20)
+            save(cluster[2])
             load.wait_confirmed(time.monotonic())
-        assert saved.rc == 0, str(saved)
         assert set(load.counts()) == {"confirmed"}, load.counts()
         records = [record for writer in load.writers for record in writer.records]
         upto = cluster[2].ctl("snapshot", "inspect", file).json["index"]
         there = {record.key for record in records if record.index <= upto}
         assert 0 < len(there) < len(records), (len(there), len(records), upto)
         for host in cluster:
-            host.daemon.kill()
-        cluster.found_anew(file, lambda node: cluster[node].daemon.start())
+            move_away(host)
+        prepare(cluster[2])
+        restore_half(cluster[2], restore, file)
+        assert "restored" in again(cluster[2])
+        finish(cluster[2])
+        for host in cluster.others(2):
+            join(host)
+        cluster.wait_voters()
         kept(list(cluster))
         assert {entry["key"] for entry in cluster[3].ctl("scan", "w").json["entries"]} == there
         cluster.wait_same()

@@ -3,14 +3,14 @@
 import os
 import resource
 import socket
-import subprocess
-import sys
 import time
 
-from assentcluster import Cluster, wait_for
+from assentcluster import Cluster, jobs, wait_for
 from assentcluster.arbiters import Arbiters
 from assentcluster.capture import Capture
+from assentcluster.runbook import Operator
 from assentcluster.testing import limit
+from assentcluster.writer import RemoteLoad
 from test_watch import Watcher
 
 KEYS = "/etc/corosync/clients.keys"
@@ -20,21 +20,6 @@ WEB, BATCH = "11" * 32, "22" * 32
 
 def keys(**secrets):
     return "".join(f"{identity}:{secret}\n" for identity, secret in secrets.items()).encode()
-
-
-# Puts "k" again and again for six seconds, with the key in client.key.
-WRITER = """
-import asyncio, sys, time, assent
-async def main():
-    async with assent.Client("kv", sys.argv[1], key="/etc/corosync/client.key") as client:
-        done, end = 0, time.monotonic() + 6
-        while time.monotonic() < end:
-            said = await client.write(bytes.fromhex("0a060a016b120176"))
-            assert said.outcome == assent.Outcome.CONFIRMED, said
-            done += 1
-        print(done)
-asyncio.run(main())
-"""
 
 
 def begin(cluster, **secrets):
@@ -93,21 +78,24 @@ def test_keys():
 @limit(90)
 def test_keys_change():
     """One key takes another's place under load: no request is lost, and the old one opens nothing any more."""
-    with Cluster(assent=REMOTE) as cluster:
-        master, far, _ = begin(cluster, old=WEB)
-        old = Remote(far, master, old=WEB)
-        writer = subprocess.Popen(far.namespaces.command([sys.executable, "-c", WRITER, old.where]), stdout=subprocess.PIPE,
-                                  stderr=subprocess.PIPE, text=True, env={**os.environ, **cluster.build.python_environment()})
-        wait_for(lambda: master.indexes()["confirmed"] > 100, 10, "the load to run")
-        master.write_secret("clients.keys", keys(old=WEB, new=BATCH))
-        time.sleep(1)  # the daemon looks twice a second
-        far.write_secret("client.key", keys(new=BATCH))
-        master.write_secret("clients.keys", keys(new=BATCH))
-        out, err = writer.communicate(timeout=60)
-        assert writer.returncode == 0 and int(out) > 500, (out, err)
-        print(f"# {int(out)} writes, one after the other, and each was confirmed")
-        assert Remote(far, master, old=WEB).ctl("get", "k", timeout=2).rc == 69
-        assert Remote(far, master, new=BATCH).ctl("get", "k").rc in (0, 105)
+    with Cluster(assent=jobs.REMOTE) as cluster:
+        operator, client = Operator(cluster), cluster[3]
+        old = jobs.give_key(operator, cluster, "clients.keys", "web")
+        jobs.write_key(client, "client.key", old)
+        cluster.start()
+        began = time.monotonic()
+        with RemoteLoad(cluster, client, [1, 2], clients=2, rate=200) as load:
+            [session] = wait_for(lambda: [one for one in cluster[1].ctl("sessions").json["sessions"] if one["key"] and one["age_s"]],
+                                 10, "a session that is a second old", interval=0.2)
+            assert (session["key"], session["rights"]) == ("web", {"kv": "write"}), session
+            assert session["from"].startswith(client.address) and session["age_s"] <= time.monotonic() - began, session
+            refused = client.ctl("-s", f"{cluster[1].address}:5408", "sessions")
+            assert refused.rc == 77 and "'admin'" in refused.out + refused.err, str(refused)
+            jobs.rotate_client_key(operator, cluster, client, sessions=2)
+            load.wait_confirmed(time.monotonic())
+        assert set(load.counts()) == {"confirmed"}, load.counts()
+        load.check()
+        assert Remote(client, cluster[1], web=old.strip().split(":")[1]).ctl("get", "k", timeout=2).rc == 69
 
 
 @limit(90)
@@ -177,23 +165,18 @@ def test_without_corosyncs_encryption():
             host.daemon.start()
         assert cluster[1].daemon.wait_exit(20) == 78
         assert "corosync does not encrypt" in "".join(cluster[1].daemon.log_tail(50))
+        operator = Operator(cluster)
+        jobs.give_key(operator, cluster, "links.keys", "nodes")
         for host in cluster:
-            host.write_secret("links.keys", keys(first=WEB))
-            host.write_conf(plain.replace("port: 5407", "tls: /etc/corosync/links.keys"))
+            host.write_conf(plain.replace("port: 5407", jobs.LINK_KEYS))
             host.corosync.stop()
             host.corosync.start()
         for host in cluster:
             host.daemon.wait_exit(20)
             host.daemon.start()
         cluster.wait_master(deadline=30)
-        for both in (keys(first=WEB, second=BATCH), keys(second=BATCH, first=WEB), keys(second=BATCH)):
-            for host in cluster:
-                host.write_secret("links.keys", both)
-                assert host.daemon.stop() == 0
-                host.daemon.start()
-                wait_for(lambda host=host: len([link for link in (host.status() or {"links": []})["links"] if link["up"]]) == 2, 20,
-                         f"both links of node {host.node}")
-        cluster[3].write_secret("links.keys", keys(other=WEB))
+        jobs.rotate_link_keys(operator, cluster)
+        jobs.give_key(operator, [cluster[3]], "links.keys", "other")
         assert cluster[3].daemon.stop() == 0
         cluster[3].daemon.start()
         cluster.wait_master([1, 2])

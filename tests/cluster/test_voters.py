@@ -1,9 +1,9 @@
 """The voters follow the disks that are there and corosync's nodelist, without a command."""
 
-import shutil
 import time
 
-from assentcluster import Cluster, wait_for
+from assentcluster import Cluster, jobs, wait_for
+from assentcluster.runbook import Operator
 from assentcluster.testing import limit
 from assentcluster.writer import Load
 
@@ -19,12 +19,13 @@ def test_wiped_disk():
     with Cluster() as cluster:
         cluster.start()
         before = cluster.wait_voters()
+        move_away, start = Operator(cluster).steps("A disk is lost", 2)
         with Load(cluster, patient=True) as load:
             for node in (3, cluster.wait_master().node):
                 host = cluster[node]
                 host.daemon.kill()
-                shutil.rmtree(host.state_folder)
-                host.daemon.start()
+                move_away(host)
+                start(host)
                 cluster.wait_master()
                 after = cluster.wait_voters()
                 assert after[node] != before[node], (before, after)
@@ -46,10 +47,8 @@ def test_replaced_host():
             new = cluster[3]
             for process in (new.daemon, new.corosync):
                 process.kill()
-            new.run("sh", "-c", "rm -r /var/lib/assent/* /var/lib/corosync/*")
             load.wait_confirmed(time.monotonic())
-            new.corosync.start()
-            new.daemon.start()
+            jobs.replace_node(Operator(cluster), new)
             after = cluster.wait_voters()
             assert after[3] != before[3] and after[1] == before[1], (before, after)
             load.wait_confirmed(time.monotonic())

@@ -35,12 +35,14 @@ def address(node, network=0):
 
 
 def corosync_conf(nodes, assent="", name="assent-test", token=1000, transport="knet", realtime=True, networks=1, quorum="",
-                  votes=None, votequorum=True):
+                  votes=None, votequorum=True, moved=None):
     """`assent`: the text inside the assent section; none: the file has no such section. `quorum`: more lines of that section.
-    `votes`: node → votes, of those that have not one.
+    `votes`: node → votes, of those that have not one. `moved`: node → another address than its own.
     `realtime`: corosync's own default, by which it goes before everything else on the machine."""
     crypto = "    crypto_cipher: aes256\n    crypto_hash: sha256\n" if transport == "knet" else ""
     def addresses(node):
+        if node in (moved or {}):
+            return f"        ring0_addr: {moved[node]}\n"
         return "".join(f"        ring{n}_addr: {address(node, n)}\n" for n in range(networks))
 
     def more_votes(node):

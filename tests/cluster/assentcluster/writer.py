@@ -5,8 +5,10 @@ The load comes from the program assent-test-writer (writer.cc), one process a ho
 """
 
 import os
+import sys
 from dataclasses import dataclass
 
+from .build import PROGRAMS
 from .process import Process
 from .wait import wait_for
 
@@ -141,3 +143,17 @@ class Load:
                 assert done.returncode == 0, f"node {host.node}, {level} reads: {done.stdout}{done.stderr}"
         self.cluster.check_same_contents(nodes)
         return len(confirmed)
+
+
+class RemoteLoad(Load):
+    """Clients on `host` that write through libassent at the client_port of `nodes`, `rate` times a second in all. Their key is
+    the host's /etc/assent/client.key."""
+
+    def __init__(self, cluster, host, nodes, clients, rate):  # pylint: disable=super-init-not-called
+        self.cluster = cluster
+        writer = Writer(host, clients, 0, rate, 0, False)
+        writer.process.argv = [sys.executable, os.path.join(PROGRAMS, "remote_writer.py"), writer.history, str(clients), str(rate),
+                               *(f"{cluster[node].address}:5408" for node in nodes)]
+        writer.process.env = host.build.python_environment()
+        self.writers = [writer]
+        cluster.writers.append(writer.process)

@@ -1,0 +1,140 @@
+"""The jobs of doc/RUNBOOK.md that both the tests and `make check-day` do: its commands, and between them what it says in words."""
+
+import os
+import secrets
+
+from .wait import wait_for
+
+REMOTE = "client_port: 5408"
+LINK_KEYS = "tls: /etc/assent/links.keys"
+
+
+def give_key(operator, hosts, file, identity):
+    """The same new key in /etc/assent/FILE of these hosts. Returns its line."""
+    operator.own_etc()
+    line = f"{identity}:{secrets.token_hex(32)}\n"
+    for host in hosts:
+        write_key(host, file, line)
+    return line
+
+
+def write_key(host, file, line):
+    with open(os.open(host.namespaces.path(f"/etc/assent/{file}"), os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "w") as keys:
+        keys.write(line)
+
+
+def restart(operator, host, unit):
+    wait, assentd, corosync = operator.steps("Restart", 3)
+    wait(host)
+    (assentd if unit == "assentd" else corosync)(host)
+    wait(host)
+
+
+def forget_configuration(operator, host):
+    """As on a new machine: what it needs has to be copied there."""
+    operator.own_etc()
+    host.run("sh", "-c", "rm -rf /etc/corosync/* /etc/assent/*")
+
+
+def add_node(operator, new, nodes):
+    """`nodes`: the nodelist with it."""
+    copy, reload, start, look = operator.steps("Add a node", 4)
+    old = operator.names["alpha"]
+    operator.cluster.write_conf(nodes=nodes)
+    forget_configuration(operator, new)
+    copy(new)
+    reload(old)
+    start(new)
+    operator.cluster.wait_voters(nodes)
+    assert f"node{new.node}" in look(old)
+
+
+def remove_node(operator, gone, nodes):
+    """`nodes`: the nodelist without it."""
+    reload, stop = operator.steps("Remove a node", 2)
+    stays = operator.cluster[nodes[0]]
+    operator.cluster.write_conf(nodes=nodes)
+    reload(stays)
+    wait_for(lambda: gone.node not in [one["node"] for one in stays.ctl("members").json["voters"]], 30, "it to be no voter any more")
+    stop(gone)
+    operator.cluster.wait_voters(nodes)
+
+
+def replace_node(operator, host):
+    stop, start = operator.steps("Replace a node", 2)
+    stop(host)
+    forget_configuration(operator, host)
+    host.run("sh", "-c", "rm -r /var/lib/assent/* /var/lib/corosync/*")
+    start(host)
+
+
+def sessions_by_key(hosts):
+    """Key → the number of its sessions on all of these."""
+    found = {}
+    for host in hosts:
+        for key in host.ctl("sessions").json["keys"]:
+            found[key["key"]] = found.get(key["key"], 0) + key["sessions"]
+    return found
+
+
+def rotate_client_key(operator, nodes, client, sessions):
+    """From web to web-2, while the host `client` has so many `sessions`."""
+    make, hand_out, look, take_out = operator.steps("Rotate a client's key", 4)
+    make(operator.names["alpha"])
+    hand_out(client)
+    wait_for(lambda: sessions_by_key(nodes) == {"web": sessions, "web-2": 0}, 20, "the old key to be in use, and the new one known")
+    assert client.address in "".join(look(host) for host in nodes)
+    for host in nodes:
+        take_out(host)
+    wait_for(lambda: sessions_by_key(nodes) == {"web-2": sessions}, 20, "all sessions to have the new key")
+
+
+def rotate_link_keys(operator, nodes):
+    make, first, alone = operator.steps("Rotate the nodes' key file", 3)
+    for step, hosts in ((make, [operator.names["alpha"]]), (first, nodes), (alone, nodes)):
+        for host in hosts:
+            step(host)
+        for host in nodes:
+            restart(operator, host, "assentd")
+            wait_for(lambda host=host: sum(link["up"] for link in host.status()["links"]) == len(nodes) - 1, 20,
+                     f"all links of node {host.node}")
+    for host in nodes:
+        assert host.run("cut", "-d:", "-f1", "/etc/assent/links.keys").stdout == "nodes-2\n"
+
+
+def rotate_authkey(operator):
+    [rotate] = operator.steps("Rotate corosync's authkey", 1)
+    operator.own_etc()
+    alpha = operator.names["alpha"]
+    before = alpha.run("cksum", "/etc/corosync/authkey").stdout
+    rotate(alpha)
+    assert alpha.run("cksum", "/etc/corosync/authkey").stdout != before
+
+
+def move_arbiter(operator, new, addresses, assent=""):
+    """`addresses`: of all arbiters afterwards. `assent`: the other lines of that section."""
+    give, reload, _, _ = operator.steps("Move or restore an arbiter", 4)
+    cluster, node = operator.cluster, operator.names["alpha"]
+    operator.names["sixth"] = new
+    give(node)
+    cluster.assent = "\n".join([assent] + [f"arbiter_{n}: {address}" for n, address in enumerate(addresses, 1)])
+    cluster.write_conf(nodes=[voter["node"] for voter in node.status()["voters"]])
+    reload(node)
+
+    def moved():
+        status = node.status()
+        return not status["steps"] and sorted(one["address"] for one in status["arbiters"] if one["agrees"]) == sorted(addresses)
+    wait_for(moved, 30, "the new arbiter to count", interval=0.1)
+
+
+def restore_arbiter(operator, arbiter):
+    _, _, wipe, give = operator.steps("Move or restore an arbiter", 4)
+    node = operator.names["alpha"]
+    operator.names["third"] = arbiter
+
+    def counting():
+        return {one["id"] for one in node.status()["arbiters"] if one["agrees"]}
+    before = counting()
+    wipe(arbiter)
+    give(node)
+    wait_for(lambda: counting() - before and len(counting()) == len(before), 30, "the new disk to count", interval=0.1)

@@ -1,0 +1,163 @@
+"""Runs the commands of doc/RUNBOOK.md in the hosts of a cluster, so that they cannot rot.
+
+What a section has in blocks marked `sh` goes to bash as it is. The hosts have neither systemd nor sshd: `systemctl` asks this
+program to do what the units would, and `ssh` enters the other host's namespaces.
+"""
+
+import os
+import re
+import select
+import shlex
+import signal
+import subprocess
+import tempfile
+import time
+
+from .build import TOP
+from .wait import wait_for
+
+PATH = os.path.join(TOP, "doc/RUNBOOK.md")
+NODES = ("alpha", "beta", "gamma")
+
+PRELUDE = """\
+trap 'code=$?; [[ " {allowed} " == *" $code "* ]] || {{ echo "exit $code: $BASH_COMMAND"; exit $code; }}' ERR
+declare -A hosts=({hosts})
+ssh() {{ local pid=${{hosts[${{1#root@}}]}}; shift; nsenter -t "$pid" --net --mount --uts sh -c "$*"; }}
+systemctl() {{ echo "$*" >&{ask}; read -r _ <&{answer}; }}
+sleep() {{ command sleep 0.1; }}
+cd /run
+"""
+
+# As after the packages were installed. The last mount shows all at once: a daemon may be looking at corosync.conf.
+OWN_ETC = f"""\
+mkdir -p /run/etc/upper /run/etc/work /run/etc/all
+cd /run/etc
+mount -t overlay overlay -o lowerdir=/etc,upperdir=upper,workdir=work all
+rm -rf all/assent
+mkdir all/assent
+cp {shlex.quote(TOP)}/init/assentd.default all/default/assentd
+sed -i '/^assent:/d; $a assent:x:0:0::/:/usr/sbin/nologin' all/passwd
+mount --bind /etc/corosync all/corosync
+mount --rbind all /etc"""
+
+
+def sections():
+    """Title → its blocks of commands."""
+    with open(PATH, encoding="utf-8") as file:
+        parts = re.split(r"^## (.*)\n", file.read(), flags=re.M)
+    return {title: re.findall(r"^```sh\n(.*?)^```$", text, flags=re.M | re.S) for title, text in zip(parts[1::2], parts[2::2])}
+
+
+class Operator:
+    """Somebody with a root shell on each host. `names` says which host the RUNBOOK's names mean."""
+
+    def __init__(self, cluster):
+        self.cluster = cluster
+        self.names = dict(zip(NODES, cluster))
+        self._own_etc = False
+        self._own_backups = False
+
+    def steps(self, title, count):
+        """A function for each block of the section, called with the host. A block more than `count` would be run by nobody."""
+        blocks = sections()[title]
+        assert len(blocks) == count, f'RUNBOOK, "{title}" has {len(blocks)} blocks of commands, and its test {count}'
+        return [lambda host, block=block, **more: self.run(host, block, **more) for block in blocks]
+
+    def own_etc(self):
+        """From now on each host has an /etc of its own, with /etc/assent."""
+        if not self._own_etc:
+            for host in self.cluster:
+                host.run("sh", "-ec", OWN_ETC)
+        self._own_etc = True
+
+    def backups(self):
+        """The folder that is /var/backups on all hosts."""
+        folder = os.path.join(self.cluster.folder, "backups")
+        if not self._own_backups:
+            os.mkdir(folder)
+            for host in self.cluster:
+                host.run("mount", "--bind", folder, "/var/backups")
+        self._own_backups = True
+        return folder
+
+    def run(self, host, commands, allowed=(), deadline=60, meanwhile=None):
+        """Returns what they printed. Each has to end with 0, or a code of `allowed`. meanwhile() is called once they run."""
+        # Never the machine's own folders.
+        if "/etc" in commands:
+            self.own_etc()
+        if "/var/backups" in commands:
+            self.backups()
+        asked, ask = os.pipe()
+        answer, answered = os.pipe()
+        hosts = " ".join(f"[{name}]={other.namespaces.pid}" for name, other in self.names.items())
+        script = PRELUDE.format(allowed=" ".join(map(str, allowed)), hosts=hosts, ask=ask, answer=answer) + commands + "exit 0\n"
+        with tempfile.TemporaryFile("w+", errors="replace") as output:
+            shell = subprocess.Popen(host.namespaces.command(["bash", "-c", script]), stdin=subprocess.DEVNULL, stdout=output,
+                                     stderr=output, pass_fds=(ask, answer), start_new_session=True,
+                                     env=dict(os.environ, PATH=host.build.search_path()))
+            os.close(ask)
+            os.close(answer)
+            try:
+                if meanwhile:
+                    meanwhile()
+                ended = self._serve(host, asked, answered, time.monotonic() + deadline) and shell.wait(10) == 0
+            finally:
+                if shell.poll() is None:
+                    os.killpg(shell.pid, signal.SIGKILL)
+                    shell.wait()
+                os.close(asked)
+                os.close(answered)
+            output.seek(0)
+            printed = output.read()
+        assert ended, f"on host {host.node}, exit {shell.returncode} (-9: no end in {deadline} s):\n{commands}--\n{printed[-3000:]}"
+        return printed
+
+    def _serve(self, host, asked, answered, end):
+        """Until the shell has ended; False if it has not in time."""
+        while select.select([asked], [], [], max(end - time.monotonic(), 0))[0]:
+            words = os.read(asked, 4096).decode().split()
+            if not words:
+                return True
+            self.systemctl(host, *words)
+            os.write(answered, b"\n")
+        return False
+
+    def systemctl(self, host, verb, *units):
+        if verb in ("enable", "disable"):
+            assert units[0] == "--now", units
+            verb, units = "start" if verb == "enable" else "stop", units[1:]
+        assert verb in ("start", "stop", "restart") and units, (verb, units)
+        assert set(units) <= ({"corosync", "assentd"} if hasattr(host, "corosync") else {"assent-arbiterd"}), units
+        in_order = sorted(units, key=lambda unit: unit != "corosync")  # After=corosync.service
+        for unit in reversed(in_order) if verb != "start" else ():
+            self._stop(host, unit)
+        for unit in in_order if verb != "stop" else ():
+            self._start(host, unit)
+
+    @staticmethod
+    def _stop(host, unit):
+        if unit != "corosync":
+            assert not host.daemon.alive or host.daemon.stop(30) == 0, f"{host.daemon.name}: exit {host.daemon.exit_code}"
+        elif host.corosync.alive:
+            # ExecStop of its unit; where that fails, systemd sends SIGTERM.
+            if host.run("corosync-cfgtool", "-H", "--force", check=False, timeout=30).returncode != 0:
+                host.corosync.stop(30)
+            host.corosync.wait_exit(30)
+
+    def _start(self, host, unit):
+        """corosync and the arbiter tell systemd when they are ready; assentd does not."""
+        if unit == "assent-arbiterd":
+            if not host.daemon.alive:
+                host.daemon.start()
+            wait_for(lambda: host.ctl("status", check=False).returncode == 0, 20, f"{host.daemon.name} to be ready")
+            return
+        if not host.corosync.alive:  # assentd Wants it
+            host.corosync.start()
+            wait_for(lambda: host.run("corosync-cmapctl", "-g", "totem.version", check=False).returncode == 0, 30,
+                     f"{host.corosync.name} to be ready", interval=0.05)
+        if unit == "assentd" and not host.daemon.alive:
+            plain = host.daemon.argv
+            if self._own_etc:
+                host.daemon.argv = plain + host.run("sh", "-c", '. /etc/default/assentd; echo "$ASSENTD_OPTIONS"').stdout.split()
+            host.daemon.start()
+            host.daemon.argv = plain

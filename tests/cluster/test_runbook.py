@@ -1,0 +1,259 @@
+"""The jobs of doc/RUNBOOK.md, by its own commands. Those that other files tested before take them from there too: grep Operator."""
+
+import glob
+import os
+import re
+import signal
+import tarfile
+import threading
+import time
+from contextlib import contextmanager
+
+from assentcluster import Cluster, Load, jobs, runbook, wait_for
+from assentcluster.arbiters import Arbiters
+from assentcluster.build import TOP
+from assentcluster.runbook import Operator
+from assentcluster.shim import Shim
+from assentcluster.testing import FOLDER, limit
+from test_attached import Applications
+from test_quorum import QUORUM, changes
+
+DEFAULT_TOKEN_MS = 3000
+
+
+def test_every_job_is_run():
+    """No section with commands lacks a test, and no link leads nowhere."""
+    code = ""
+    for path in glob.glob(f"{FOLDER}/**/*.py", recursive=True):
+        with open(path, encoding="utf-8") as file:
+            code += file.read()
+    sections = runbook.sections()
+    forgotten = [title for title, blocks in sections.items() if blocks and f'steps("{title}"' not in code and title != "Upgrade"]
+    assert not forgotten, forgotten
+    anchors = {re.sub(r"[^\w -]", "", title.lower()).replace(" ", "-") for title in sections}
+    with open(runbook.PATH, encoding="utf-8") as file:
+        links = set(re.findall(r"\]\(#([^)]*)\)", file.read()))
+    assert links and links <= anchors, links - anchors
+
+
+# ---- Nodes, addresses, restarts
+
+def give_address(cluster, host, address):
+    host.run("sh", "-ec", f"ip addr del {host.address}/24 dev eth0; ip addr add {address}/24 dev eth0")
+    host.address = cluster.conf.setdefault("moved", {})[host.node] = address
+
+
+def check_restarts(operator, load, host):
+    """Of assentd and corosync, as the master and as none. corosync logs every loss of quorum, so none falls between two looks."""
+    for unit in ("assentd", "corosync"):
+        watched = [other for other in operator.cluster if other is not host or unit == "assentd"]
+        for master in (host, operator.cluster.others(host.node)[0]):
+            wait_for(lambda master=master: master.ctl("master", "move", master.node).rc == 0, 30, f"node {master.node} to be master")
+            before = [changes(other) for other in watched]
+            assert all(said[-1] for said in before), before
+            jobs.restart(operator, host, unit)
+            load.wait_confirmed(time.monotonic())
+            assert [changes(other) for other in watched] == before, f"{unit} of node {host.node}, master {master.node}: quorum was lost"
+
+
+@limit(180)
+def test_nodes():
+    """Under load: a third is added, removed, and added with another address; the authkey changes, and it is restarted. Then all get
+    other addresses."""
+    with Cluster(realtime=False) as cluster:
+        operator = Operator(cluster)
+        cluster.write_conf(nodes=[1, 2])
+        cluster.start([1, 2])
+        with Load(cluster, clients=4, rate=20, nodes=[1, 2], patient=True) as load:
+            jobs.add_node(operator, cluster[3], [1, 2, 3])
+            disks = cluster.wait_voters()
+            jobs.remove_node(operator, cluster[3], [1, 2])
+            give_address(cluster, cluster[3], "10.77.0.33")
+            jobs.add_node(operator, cluster[3], [1, 2, 3])
+            assert cluster.wait_voters() == disks, "it keeps its ledger"
+            jobs.rotate_authkey(operator)
+            check_restarts(operator, load, cluster[3])  # it comes back only if the others run with the new key
+        assert set(load.counts()) == {"confirmed"}, load.counts()
+
+        stop, start = operator.steps("Change an address", 2)
+        for host in cluster:
+            stop(host)
+            give_address(cluster, host, f"10.77.0.{50 + host.node}")
+        cluster.write_conf()
+        for host in cluster:
+            start(host)
+        cluster.wait_master(deadline=30)
+        print(f"# {load.check()} confirmed writes are on all nodes")
+
+
+def restarts_with_the_device(size, quorum, arbiter_votes=""):
+    with Cluster(size, assent=Arbiters.conf(1, arbiter_votes), token=DEFAULT_TOKEN_MS, quorum=quorum, realtime=False) as cluster, \
+            Arbiters(cluster, 1) as arbiters:
+        operator = Operator(cluster)
+        [give_key] = operator.steps("Two nodes", 1)
+        operator.names["third"] = arbiters[0]
+        operator.systemctl(arbiters[0], "start", "assent-arbiterd")
+        give_key(cluster.start())
+        arbiters.wait_agreed()
+        with Load(cluster, clients=size, rate=20, patient=True) as load:
+            check_restarts(operator, load, cluster[1])
+        assert set(load.counts()) == {"confirmed"}, load.counts()
+        load.check()
+
+
+@limit(180)
+def test_restarts_keep_quorum_of_two():
+    restarts_with_the_device(2, QUORUM)
+
+
+@limit(180)
+def test_restarts_keep_quorum_of_three():
+    """With last_man two nodes have no quorum without the device's votes."""
+    restarts_with_the_device(3, QUORUM.replace("expected_votes: 3", "expected_votes: 5").replace("votes: 1", "votes: 2"), "last_man")
+
+
+# ---- The cluster is slow
+
+def voter(status, host):
+    return next(one for one in status["voters"] if one["node"] == host.node)
+
+
+def wait_named(hosts, slow, cause):
+    """Until status and members of all `hosts` name it."""
+    def named():
+        told = [host.ctl(verb).json["holds_up"] for host in hosts for verb in ("status", "members")]
+        if not all(one and one["node"] == slow.node and cause in one["reason"] for one in told):
+            raise ValueError(told)
+        return told[0]["reason"]
+    began = time.monotonic()
+    reason = wait_for(named, 40, f"node {slow.node} to be named, for {cause}", interval=0.5)
+    print(f"# after {time.monotonic() - began:.0f} s: {reason}")
+
+
+def wait_logged(host, line):
+    wait_for(lambda: line in "".join(host.daemon.log_tail(200)), 40, f"the log to say: {line}", interval=0.2)
+
+
+@contextmanager
+def starved(process):
+    """It runs for a fortieth of the time."""
+    over = threading.Event()
+
+    def starve():
+        while not over.wait(0.005):
+            process.signal(signal.SIGSTOP)
+            over.wait(0.195)
+            process.resume()
+    thread = threading.Thread(target=starve)
+    thread.start()
+    try:
+        yield
+    finally:
+        over.set()
+        thread.join()
+
+
+@limit(150)
+def test_slow_disk():
+    """It is in the table of every node, and named only once the majority needs it."""
+    with Cluster(realtime=False) as cluster:
+        shims = {host.node: Shim(host) for host in cluster}
+        look, move = Operator(cluster).steps("The cluster is slow", 2)
+        master = cluster.start()
+        slow, third = cluster.others(master.node)
+        shims[slow.node].sync_delay(0.3)
+        with Load(cluster, clients=3, rate=5, nodes=[master.node]):
+            def in_the_table():
+                told = [host.ctl(verb).json for host in cluster for verb in ("status", "members")]
+                assert not any(one["holds_up"] for one in told), told
+                return all(voter(one, slow)["disk_us"]["p50"] >= 300_000 > voter(one, third)["disk_us"]["p50"] and
+                           voter(one, slow)["ack_us"]["p50"] >= 300_000 > voter(one, third)["ack_us"]["p50"] and
+                           voter(one, third)["application_us"] for one in told)
+            wait_for(in_the_table, 30, "every node to show the times of each", interval=0.5)
+
+            third.daemon.stop()
+            wait_named([master, slow], slow, "see to its disk")
+            shown = look(slow, allowed=[1])
+            assert f"SLOW:        node {slow.node} holds up writes" in shown and "p50 / p99 of the last minute" in shown, shown
+            wait_logged(master, f"node {slow.node} holds up writes: it takes")
+            third.daemon.start()
+            wait_logged(master, f"node {slow.node} holds up writes no more")
+            move(master)
+            assert cluster.wait_master() is third
+
+
+@limit(90)
+def test_slow_application():
+    """Of two nodes each is needed."""
+    with Cluster(2, assent="kv {\napplication: attached\n}", realtime=False) as cluster, Applications(cluster) as applications:
+        master = cluster.start()
+        [slow] = cluster.others(master.node)
+        with starved(applications[slow.node]), Load(cluster, clients=3, rate=3, nodes=[master.node]):
+            wait_named(cluster, slow, "see to its application")
+
+
+@limit(120)
+def test_slow_host():
+    """Its own times look well, as requests wait before it has read them. A follower that clients write through, then the master."""
+    with Cluster(realtime=False) as cluster:
+        master = cluster.start()
+        follower, third = cluster.others(master.node)
+        for slow, written_to in ((follower, follower), (master, third)):
+            with Load(cluster, clients=3, rate=7, nodes=[written_to.node]), starved(slow.daemon):
+                wait_named([third], slow, "see to its processors")
+
+
+# ---- Ask for help
+
+TOTEM_KEY = "U2VjcmV0" * 43  # base64, as long as corosync wants it
+HIDDEN = (TOTEM_KEY[:24], "in-a-comment", "a-secret-name", "a-secret-value")
+
+
+def report_of(operator, host):
+    """Name → text of its files."""
+    [report] = operator.steps("Ask for help", 1)
+    began = time.monotonic()
+    report(host, deadline=30)
+    print(f"a report took {time.monotonic() - began:.1f} s")
+    path = host.namespaces.path(f"/run/assent-node{host.node}.tar.gz")
+    assert os.stat(path).st_mode & 0o077 == 0
+    with tarfile.open(path) as archive:
+        files = {os.path.basename(one.name): archive.extractfile(one).read().decode() for one in archive if one.isfile()}
+    os.unlink(path)
+    assert not [(name, word) for name, text in files.items() for word in HIDDEN if word in text]
+    assert "cluster_name: assent-test" in files["corosync.conf"]
+    return files
+
+
+@limit(150)
+def test_report():
+    """Of a cluster that is well; where assentd and corosync hang; where both are down."""
+    with Cluster(realtime=False) as cluster:
+        operator = Operator(cluster)
+        for host in cluster:
+            host.write_conf(host.read_conf().replace("    version: 2\n", f"    version: 2\n    # in-a-comment\n    key: {TOTEM_KEY}\n"))
+        cluster.start()
+        host = cluster[3]
+        assert host.put("a-secret-name", "a-secret-value").rc == 0
+        with open(f"{host.folder}/log/syslog", "w") as log:
+            log.write("Jan  1 00:00:00 node3 assentd[7]: ours\nJan  1 00:00:00 node3 sshd[8]: in-a-comment\n")
+
+        def of_all_nodes():
+            files = report_of(operator, host)
+            return all("can write:   yes" in files[f"kv.status.node{node}.txt"] for node in cluster.hosts) and files
+        files = wait_for(of_all_nodes, 30, "a report with the status of all nodes", interval=1)
+        for name, part in {"kv.members.txt": "node2", "kv.ledger.txt": "entries", "kv.check.txt": "corosync", "syslog.txt": "ours",
+                           "corosync-cmap.txt": "totem.key: (left out)", "corosync-quorum.txt": "Quorate"}.items():
+            assert part in files[name], (name, files[name])
+        with open(f"{TOP}/init/sos/assent") as sos:
+            text = operator.run(host, sos.read())
+        assert "==== kv.status.node1.txt" in text and "ours" in text and not any(word in text for word in HIDDEN), text
+
+        for process in host.processes():
+            process.pause()
+        files = report_of(operator, host)
+        assert "ours" in files["syslog.txt"] and "assentd" in files["kv.status.txt"], files
+        for process in host.processes():
+            process.kill()
+        files = report_of(operator, host)
+        assert "ours" in files["syslog.txt"] and "assentd" in files["kv.status.txt"], files
