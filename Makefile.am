@@ -130,6 +130,11 @@ unit-tests: $(BUILT_SOURCES)
 check-cluster: all
 	ASSENT_BUILD='$(abs_top_builddir)' $(top_srcdir)/tests/cluster/run $(WORDS)
 
+# A day of operations under load, beginning with the programs of an older build: make check-day OLD=FOLDER [WORDS="of steps"]
+check-day: all
+	ASSENT_BUILD='$(abs_top_builddir)' $(top_srcdir)/tests/cluster/day '$(OLD)' $(WORDS)
+.PHONY: check-day
+
 # Real clusters under faults: make nemesis HOURS=N [SEED=S]
 HOURS = 1
 nemesis: all

@@ -51,6 +51,7 @@ EXTRA_DIST += tests/cluster/ageing tests/cluster/bench tests/cluster/demo.py \
 	tests/cluster/test_links.py \
 	tests/cluster/test_nemesis.py tests/cluster/test_quorum.py \
 	tests/cluster/test_reload.py \
+	tests/cluster/test_runbook.py tests/cluster/day \
 	tests/cluster/test_security.py \
 	tests/cluster/test_status.py \
 	tests/cluster/test_voters.py \
