@@ -52,9 +52,10 @@ void on(Self& me, Mastership& my, const event::MoveMaster& e) {
     my.handover = Handover{target, e.token, me.now() + me.options.master_timeout_us};
 }
 
-// What became of its writes a master whose disk hangs would learn last of all: who waits for them asks the next master.
+// A former master whose disk hangs, or whose corosync is gone, would learn last of all what became of its writes: their clients ask
+// the next master.
 void send_waiting_elsewhere(Self& me) {
-    if (me.waiting.empty() || !me.master || !disk_is_late(me)) return;
+    if (me.waiting.empty() || !(me.view.members.empty() || (me.master && disk_is_late(me)))) return;
     for (const auto& [index, token] : me.waiting) me.answer(token, AnswerKind::unknown);
     me.waiting.clear();
 }

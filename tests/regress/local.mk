@@ -52,7 +52,7 @@ EXTRA_tests_regress_test_regress_SOURCES = \
 	tests/regress/tail_full.cc \
 	tests/regress/slow_master.cc \
 	tests/regress/split_vote.cc \
-	tests/regress/status_lost.cc \
+	tests/regress/proposed_before_corosync_left.cc tests/regress/status_lost.cc \
 	tests/regress/told_its_own_words.cc \
 	tests/regress/turn_never_comes.cc \
 	tests/regress/two_histories.cc \
