@@ -71,6 +71,7 @@ include src/lib/local.mk
 include src/ctl/local.mk
 include src/arbiterctl/local.mk
 include src/bench/local.mk
+include src/exporter/local.mk
 include examples/local.mk
 
 # ---- Tests
@@ -173,10 +174,11 @@ clean-local:
 # ---- What a host needs beside the programs
 init_substitute = $(AM_V_GEN)$(MKDIR_P) init && $(SED) \
 	-e 's,[@]sbindir[@],$(sbindir),g' -e 's,[@]bindir[@],$(bindir),g' -e 's,[@]sysconfdir[@],$(sysconfdir),g' $< >$@
-init_templates = init/assent-arbiterd.service.in init/assentd.service.in init/assentd.sysv.in
+init_templates = init/assent-arbiterd.service.in init/assent-exporter.service.in init/assentd.service.in init/assentd.sysv.in
 EXTRA_DIST += $(init_templates) init/assentd.default init/assent.sysusers init/assent.tmpfiles init/assent.uidgid \
-	init/assent-arbiterd.default init/assent-arbiter.sysusers init/assent-arbiter.tmpfiles
-CLEANFILES += init/assent-arbiterd.service init/assentd.service init/assentd.sysv
+	init/assent-arbiterd.default init/assent-arbiter.sysusers init/assent-arbiter.tmpfiles \
+	init/assent-exporter.default init/assent-exporter.sysusers
+CLEANFILES += init/assent-arbiterd.service init/assent-exporter.service init/assentd.service init/assentd.sysv
 
 init/%.service: $(top_srcdir)/init/%.service.in Makefile
 	$(init_substitute)
@@ -184,7 +186,7 @@ init/assentd.sysv: $(top_srcdir)/init/assentd.sysv.in Makefile
 	$(init_substitute)
 
 if WITH_SYSTEMD
-nodist_systemdsystemunit_DATA = init/assent-arbiterd.service init/assentd.service
+nodist_systemdsystemunit_DATA = init/assent-arbiterd.service init/assent-exporter.service init/assentd.service
 endif
 if WITH_SYSV
 all-local: init/assentd.sysv
@@ -203,7 +205,7 @@ install-data-hook: src/ctl/assentctl
 
 install-data-local:
 	$(MKDIR_P) '$(DESTDIR)$(sysconfdir)/default'
-	for daemon in assentd assent-arbiterd; do \
+	for daemon in assentd assent-arbiterd assent-exporter; do \
 	    test -e '$(DESTDIR)$(sysconfdir)/default/'$$daemon || \
 	        $(INSTALL_DATA) $(top_srcdir)/init/$$daemon.default '$(DESTDIR)$(sysconfdir)/default/'$$daemon || exit; \
 	done
@@ -215,6 +217,7 @@ if WITH_SYSTEMD
 	    $(INSTALL_DATA) $(top_srcdir)/init/$$name.sysusers '$(DESTDIR)$(prefix)/lib/sysusers.d/'$$name.conf && \
 	    $(INSTALL_DATA) $(top_srcdir)/init/$$name.tmpfiles '$(DESTDIR)$(prefix)/lib/tmpfiles.d/'$$name.conf || exit; \
 	done
+	$(INSTALL_DATA) $(top_srcdir)/init/assent-exporter.sysusers '$(DESTDIR)$(prefix)/lib/sysusers.d/assent-exporter.conf'
 endif
 if WITH_SYSV
 	$(MKDIR_P) '$(DESTDIR)$(sysvinitdir)'
@@ -225,6 +228,7 @@ uninstall-local:
 	rm -f '$(DESTDIR)$(bashcompletiondir)/assentctl' '$(DESTDIR)$(zshcompletiondir)/_assentctl'
 	rm -f '$(DESTDIR)$(sysconfdir)/default/assentd' '$(DESTDIR)$(sysconfdir)/corosync/uidgid.d/assent'
 	rm -f '$(DESTDIR)$(sysconfdir)/default/assent-arbiterd'
+	rm -f '$(DESTDIR)$(sysconfdir)/default/assent-exporter' '$(DESTDIR)$(prefix)/lib/sysusers.d/assent-exporter.conf'
 	rm -f '$(DESTDIR)$(prefix)/lib/sysusers.d/assent.conf' '$(DESTDIR)$(prefix)/lib/tmpfiles.d/assent.conf'
 	rm -f '$(DESTDIR)$(prefix)/lib/sysusers.d/assent-arbiter.conf' '$(DESTDIR)$(prefix)/lib/tmpfiles.d/assent-arbiter.conf'
 	test '$(sysvinitdir)' = no || rm -f '$(DESTDIR)$(sysvinitdir)/assentd'
@@ -234,6 +238,7 @@ dist_man_MANS = \
 	man/assent-arbiterctl.8 \
 	man/assent-arbiterd.8 \
 	man/assent-bench.1 \
+	man/assent-exporter.8 \
 	man/assent.conf.5 \
 	man/assent_keys.7 \
 	man/assent_overview.7 \
@@ -284,6 +289,7 @@ EXTRA_DIST += debian/assent-arbiter.install debian/assent-arbiter.postinst debia
 	debian/libassent-dev.install debian/libassent1.install debian/python3-assent.install debian/rules debian/source/format tests/package/run tests/package/units
 EXTRA_DIST += doc/figures/cpu.svg doc/figures/failover.svg doc/figures/growth-connections.svg doc/figures/growth-keys.svg \
 	doc/figures/growth-nodes.svg doc/figures/growth-sizes.svg doc/figures/latency.svg doc/PERFORMANCE.md
+EXTRA_DIST += debian/assent-exporter.install debian/assent-exporter.lintian-overrides debian/assent-exporter.postinst doc/figures/exporter.png
 EXTRA_DIST += README.md CONTRIBUTING.md COPYING autogen.sh check demo .ci/run tools/install-deps tools/layers tools/mutants tools/version NEWS \
 	.clang-format .clang-tidy .shellcheckrc tests/cluster/run tests/cluster/assentcluster \
 	doc/ARCHITECTURE.md doc/DECISIONS.md doc/RUNBOOK.md doc/TESTING.md doc/mutants.md doc/protocol.md doc/application-protocol.md doc/ledger-format.md doc/wire-format.md doc/arbiter-format.md doc/kv-format.md doc/snapshot-format.md

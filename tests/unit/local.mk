@@ -10,6 +10,7 @@ include tests/unit/group.mk
 include tests/unit/daemon.mk
 include tests/unit/arbiter.mk
 include tests/unit/ctl.mk
+include tests/unit/exporter.mk
 include tests/unit/sim.mk
 include tests/unit/lib.mk
 

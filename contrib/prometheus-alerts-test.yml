@@ -1,0 +1,119 @@
+# promtool test rules prometheus-alerts-test.yml
+# Each alert fires where it shall, and beside it stands a case that looks alike and must stay quiet.
+rule_files: [prometheus-alerts.yml]
+evaluation_interval: 1m
+tests:
+  - name: nodes that are away, or cannot write
+    interval: 1m
+    input_series:
+      - {series: 'up{job="assent",instance="a"}', values: 0x40}
+      - {series: 'up{job="other",instance="b"}', values: 0x40}
+      - {series: 'assent_up{instance="b"}', values: 0x40}
+      - {series: 'assent_up{instance="c"}', values: 1x40}
+      - {series: 'assent_group_up{instance="c",group="jobs"}', values: 0x40}
+      - {series: 'assent_group_up{instance="c",group="kv"}', values: 1x40}
+      - {series: 'assent_can_write{instance="c",group="kv"}', values: 0x40}
+      - {series: 'assent_can_write{instance="election",group="kv"}', values: 1x39 0}
+      - {series: 'assent_config_problem{instance="c",group="kv"}', values: 1x40}
+      - {series: 'assent_config_problem{instance="restarting",group="kv"}', values: 0x30 1x9}
+    promql_expr_test:
+      - expr: &firing count without (alertstate, severity, job) (ALERTS{alertstate="firing"})
+        eval_time: 40m
+        exp_samples:
+          - {labels: '{alertname="AssentExporterDown",instance="a"}', value: 1}
+          - {labels: '{alertname="AssentDown",instance="b"}', value: 1}
+          - {labels: '{alertname="AssentGroupNotWatched",instance="c",group="jobs"}', value: 1}
+          - {labels: '{alertname="AssentCannotWrite",instance="c",group="kv"}', value: 1}
+          - {labels: '{alertname="AssentConfigProblem",instance="c",group="kv"}', value: 1}
+
+  - name: a lost node is told once, by the master; a cluster of one has no redundancy to lose
+    interval: 1m
+    input_series:
+      - {series: 'assent_is_master{instance="master",group="kv"}', values: 1x20}
+      - {series: 'assent_can_write{instance="master",group="kv"}', values: 1x20}
+      - {series: 'assent_survivable_losses{instance="master",group="kv"}', values: 0x20}
+      - {series: 'assent_is_master{instance="follower",group="kv"}', values: 0x20}
+      - {series: 'assent_can_write{instance="follower",group="kv"}', values: 1x20}
+      - {series: 'assent_survivable_losses{instance="follower",group="kv"}', values: 0x20}
+      - {series: 'assent_is_master{instance="alone",group="kv"}', values: 1x20}
+      - {series: 'assent_can_write{instance="alone",group="kv"}', values: 1x20}
+      - {series: 'assent_survivable_losses{instance="alone",group="kv"}', values: 0x20}
+      - {series: 'assent_member_votes{instance="master",group="kv",node="1"}', values: 1x20}
+      - {series: 'assent_member_votes{instance="master",group="kv",node="3"}', values: 1x20}
+      - {series: 'assent_member_votes{instance="follower",group="kv",node="1"}', values: 1x20}
+      - {series: 'assent_member_votes{instance="follower",group="kv",node="3"}', values: 1x20}
+      - {series: 'assent_member_votes{instance="alone",group="kv",node="1"}', values: 1x20}
+      - {series: 'assent_member_present{instance="master",group="kv",node="3"}', values: 0x20}
+      - {series: 'assent_member_present{instance="follower",group="kv",node="3"}', values: 0x20}
+      - {series: 'assent_member_healthy{instance="master",group="kv",node="3"}', values: 0x20}
+      - {series: 'assent_connection_up{instance="master",group="kv",node="3"}', values: 0x20}
+      - {series: 'assent_member_in_sync{instance="master",group="kv",node="3"}', values: 0x20}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="AssentNodeLost",instance="master",group="kv",node="3"}', value: 1}
+          - {labels: '{alertname="AssentNoRedundancy",instance="master",group="kv"}', value: 1}
+    alert_rule_test:
+      - {alertname: AssentNodeLost, eval_time: 1m, exp_alerts: []}
+      - alertname: AssentNodeLost
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: master, group: kv, node: "3"}
+            exp_annotations:
+              summary: "Group kv: node 3 is lost"
+              description: "Is its host up, and do corosync and assentd run there?"
+
+  - name: node 2 is there and not well, node 3 is well
+    interval: 1m
+    input_series:
+      - {series: 'assent_is_master{instance="a",group="kv"}', values: 1x20}
+      - {series: 'assent_member_present{instance="a",group="kv",node="2"}', values: 1x20}
+      - {series: 'assent_member_present{instance="a",group="kv",node="3"}', values: 1x20}
+      - {series: 'assent_member_votes{instance="a",group="kv",node="2"}', values: 1x20}
+      - {series: 'assent_member_votes{instance="a",group="kv",node="3"}', values: 1x20}
+      - {series: 'assent_member_healthy{instance="a",group="kv",node="2"}', values: 0x20}
+      - {series: 'assent_member_healthy{instance="a",group="kv",node="3"}', values: 1x20}
+      - {series: 'assent_member_holds_up_writes{instance="a",group="kv",node="2"}', values: 1x20}
+      - {series: 'assent_member_holds_up_writes{instance="a",group="kv",node="3"}', values: 0x20}
+      - {series: 'assent_member_disk_full{instance="a",group="kv",node="2"}', values: 1x20}
+      - {series: 'assent_member_disk_full{instance="a",group="kv",node="3"}', values: 0x20}
+      - {series: 'assent_member_in_sync{instance="a",group="kv",node="2"}', values: 0x20}
+      - {series: 'assent_member_in_sync{instance="a",group="kv",node="3"}', values: 1x20}
+      - {series: 'assent_connection_up{instance="a",group="kv",node="2"}', values: 0x20}
+      - {series: 'assent_connection_up{instance="a",group="kv",node="3"}', values: 1x20}
+      - {series: 'assent_arbiter_reachable{instance="a",group="kv",address="x"}', values: 0x20}
+      - {series: 'assent_arbiter_reachable{instance="a",group="kv",address="y"}', values: 1x20}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="AssentNodeUnhealthy",instance="a",group="kv",node="2"}', value: 1}
+          - {labels: '{alertname="AssentNodeHoldsUpWrites",instance="a",group="kv",node="2"}', value: 1}
+          - {labels: '{alertname="AssentDiskNearlyFull",instance="a",group="kv",node="2"}', value: 1}
+          - {labels: '{alertname="AssentNodeNotInSync",instance="a",group="kv",node="2"}', value: 1}
+          - {labels: '{alertname="AssentConnectionDown",instance="a",group="kv",node="2"}', value: 1}
+          - {labels: '{alertname="AssentArbiterUnreachable",instance="a",group="kv",address="x"}', value: 1}
+
+  - name: thresholds
+    interval: 1m
+    input_series:
+      - {series: 'assent_write_duration_seconds_bucket{instance="over",group="kv",le="0.262144"}', values: 0+900x20}
+      - {series: 'assent_write_duration_seconds_bucket{instance="over",group="kv",le="1.048576"}', values: 0+1000x20}
+      - {series: 'assent_write_duration_seconds_bucket{instance="over",group="kv",le="+Inf"}', values: 0+1000x20}
+      - {series: 'assent_write_duration_seconds_bucket{instance="under",group="kv",le="0.262144"}', values: 0+999x20}
+      - {series: 'assent_write_duration_seconds_bucket{instance="under",group="kv",le="1.048576"}', values: 0+1000x20}
+      - {series: 'assent_write_duration_seconds_bucket{instance="under",group="kv",le="+Inf"}', values: 0+1000x20}
+      - {series: 'assent_master_changes_total{instance="over",group="kv"}', values: 0+1x20}
+      - {series: 'assent_master_changes_total{instance="under",group="kv"}', values: 1x10 2 3 4x7}
+      - {series: 'assent_ledger_size_bytes{instance="over",group="kv"}', values: 81x20}
+      - {series: 'assent_ledger_quota_bytes{instance="over",group="kv"}', values: 100x20}
+      - {series: 'assent_ledger_size_bytes{instance="under",group="kv"}', values: 79x20}
+      - {series: 'assent_ledger_quota_bytes{instance="under",group="kv"}', values: 100x20}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="AssentWritesSlow",instance="over",group="kv"}', value: 1}
+          - {labels: '{alertname="AssentFrequentElections",instance="over",group="kv"}', value: 1}
+          - {labels: '{alertname="AssentLedgerNearQuota",instance="over",group="kv"}', value: 1}
