@@ -39,6 +39,7 @@ EXTRA_DIST += tests/cluster/ageing tests/cluster/bench tests/cluster/demo.py \
 	tests/cluster/test_recovery.py \
 	tests/cluster/test_device.py \
 	tests/cluster/test_disk.py \
+	tests/cluster/test_exporter.py \
 	tests/cluster/test_failover.py \
 	tests/cluster/test_first_start.py \
 	tests/cluster/test_greedy.py \

@@ -4,7 +4,8 @@ import os
 
 TOP = os.path.realpath(os.path.join(os.path.dirname(__file__), "..", "..", ".."))
 PROGRAMS = os.path.dirname(os.path.realpath(__file__))  # that hosts run: raw_session.py and who uses it
-FOLDERS = ("", "src/daemon", "src/ctl", "src/bench", "src/arbiter", "src/arbiterctl", "tests/cluster", "tests/peers", "examples", "examples/port-from-cpg")
+FOLDERS = ("", "src/daemon", "src/ctl", "src/bench", "src/arbiter", "src/arbiterctl", "src/exporter",
+           "tests/cluster", "tests/peers", "examples", "examples/port-from-cpg")
 
 
 class Build:

@@ -1,0 +1,92 @@
+"""A headless Chromium in a host's network, driven over its DevTools pipe."""
+
+import base64
+import json
+import os
+import select
+import signal
+import subprocess
+
+from .wait import wait_for
+
+ANSWER_S = 30
+
+
+class Browser:
+    """Use it in a `with`, inside that of the cluster. `complaints`: errors of scripts, and what was refused or not found."""
+
+    def __init__(self, host):
+        self.host = host
+        self.complaints = []
+        self._last_id = 0
+        self._unread = b""
+        self._session = None
+        # It has no sandbox as root. Its files are in the host's own /run, which is gone afterwards.
+        script = ("export HOME=/run/browser TMPDIR=/run; exec chromium --headless --no-sandbox --disable-gpu --hide-scrollbars "
+                  "--disable-background-networking --disable-crash-reporter --no-first-run --user-data-dir=/run/browser "
+                  "--remote-debugging-pipe about:blank 3<&0 4>&1 0</dev/null 1>&2")
+        with open(os.path.join(host.folder, "log/chromium.log"), "ab") as log:
+            self._process = subprocess.Popen(host.namespaces.command(["sh", "-c", script]), stdin=subprocess.PIPE,
+                                             stdout=subprocess.PIPE, stderr=log, bufsize=0, start_new_session=True)
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *_):
+        os.killpg(self._process.pid, signal.SIGKILL)
+        self._process.wait(20)
+        wait_for(lambda: not self._helpers(), 20, "Chromium's processes to end")
+
+    def _helpers(self):
+        def is_chromium(pid):
+            return "chrom" in os.path.basename(os.readlink(f"/proc/{pid}/exe"))
+        return [pid for pid in self.host.namespaces.processes() if is_chromium(pid)]
+
+    def _receive(self):
+        while b"\0" not in self._unread:
+            assert select.select([self._process.stdout], [], [], ANSWER_S)[0], f"Chromium is silent for {ANSWER_S} s"
+            more = self._process.stdout.read(1 << 20)
+            assert more, "Chromium has ended, or is not installed (tools/install-deps): see log/chromium.log"
+            self._unread += more
+        message, self._unread = self._unread.split(b"\0", 1)
+        return json.loads(message)
+
+    def _call(self, method, **params):
+        self._last_id += 1
+        session = {"sessionId": self._session} if self._session else {}
+        self._process.stdin.write(json.dumps({"id": self._last_id, "method": method, "params": params, **session}).encode() + b"\0")
+        while (message := self._receive()).get("id") != self._last_id:
+            if message.get("method") in ("Log.entryAdded", "Runtime.exceptionThrown"):
+                self.complaints.append(message["params"])
+        if "error" in message:
+            raise ValueError(f"{method}: {message['error']}")
+        return message["result"]
+
+    def evaluate(self, expression):
+        return self._call("Runtime.evaluate", expression=expression, returnByValue=True)["result"].get("value")
+
+    def open(self, url):
+        """In a new tab. This is the first thing that waits for Chromium's start."""
+        self._session = None
+        target = self._call("Target.createTarget", url="about:blank")["targetId"]
+        self._session = self._call("Target.attachToTarget", targetId=target, flatten=True)["sessionId"]
+        self._call("Log.enable")
+        self._call("Runtime.enable")
+        self._call("Page.navigate", url=url)
+        wait_for(lambda: self.evaluate("document.readyState + location.href") == "complete" + url, 20, f"{url} to be loaded")
+
+    def text(self, selector):
+        """What people see of the elements, a line each."""
+        return self.evaluate(f"[...document.querySelectorAll({selector!r})].filter(e => e.checkVisibility())"
+                             ".map(e => e.innerText ?? e.textContent).join('\\n')")
+
+    def resize(self, width, dark=False):
+        self._call("Emulation.setDeviceMetricsOverride", width=width, height=600, deviceScaleFactor=1, mobile=width < 600)
+        self._call("Emulation.setEmulatedMedia", features=[{"name": "prefers-color-scheme", "value": "dark" if dark else "light"}])
+
+    def screenshot(self, path):
+        """Of the whole page."""
+        size = self._call("Page.getLayoutMetrics")["cssContentSize"]
+        picture = self._call("Page.captureScreenshot", captureBeyondViewport=True, clip=dict(size, scale=1))
+        with open(path, "wb") as file:
+            file.write(base64.b64decode(picture["data"]))

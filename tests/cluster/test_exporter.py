@@ -1,0 +1,250 @@
+"""assent-exporter beside real daemons: its page in Chromium, its metrics in Prometheus, and what it says without a daemon.
+
+With ASSENT_SCREENSHOTS=FOLDER each state of the page is left there as pictures: wide, dark, and as on a phone.
+"""
+
+import http.client
+import json
+import os
+import re
+import select
+import subprocess
+import urllib.parse
+
+from assentcluster import Cluster, Load, wait_for
+from assentcluster.arbiters import Arbiters
+from assentcluster.browser import Browser
+from assentcluster.build import TOP
+from assentcluster.process import Process
+from assentcluster.shim import Shim
+from assentcluster.testing import limit
+
+PORT, PROMETHEUS_PORT = 5410, 9090
+EVERYWHERE = ["--listen", "0.0.0.0"]
+RULES = os.path.join(TOP, "contrib/prometheus-alerts.yml")
+PHONE, DESK = 360, 1120
+
+
+def read(path):
+    with open(os.path.join(TOP, path), encoding="utf-8") as file:
+        return file.read()
+
+
+def connect(host, port=PORT, address="127.0.0.1"):
+    sock = host.namespaces.socket()
+    sock.settimeout(5)
+    sock.connect((address, port))
+    return sock
+
+
+def fetch(host, path, port=PORT, method="GET"):
+    """(status, body)"""
+    connection = http.client.HTTPConnection("localhost")
+    with connect(host, port) as connection.sock:
+        connection.request(method, path)
+        response = connection.getresponse()
+        return response.status, response.read().decode()
+
+
+def metrics(host):
+    """'name{labels}' → value"""
+    lines = [line.rsplit(" ", 1) for line in fetch(host, "/metrics")[1].splitlines() if not line.startswith("#")]
+    return {name: float(value) for name, value in lines}
+
+
+class Exporter(Process):
+    """Use it in a `with`, inside that of the cluster. `before`: a command that runs it."""
+
+    def __init__(self, host, before=(), options=()):
+        super().__init__(f"assent-exporter of node {host.node}", host.namespaces,
+                         [*before, host.build.program("assent-exporter"), *options], os.path.join(host.folder, "log/exporter.log"))
+        self.host = host
+
+    def __enter__(self):
+        self.start()
+        wait_for(lambda: metrics(self.host), 10, f"{self.name} to answer")
+        return self
+
+    def __exit__(self, failed, *_):
+        code = self.stop()
+        assert failed or code == 0, f"{self.name}: exit {code}: {''.join(self.log_tail())}"
+
+
+def shows(browser, state, *expected):
+    """Without being loaded again the page comes to have each (selector, words), and fits a phone."""
+    def is_there():
+        for selector, words in expected:
+            if words not in browser.text(selector):
+                raise ValueError(f"no '{words}' in {selector}: {browser.text('main')}")
+        return True
+
+    wait_for(is_there, 20, f"the page to show the state '{state}'", interval=0.1)
+    for name, width, dark in (("phone", PHONE, False), ("dark", DESK, True), ("wide", DESK, False)):
+        browser.resize(width, dark)
+        assert browser.evaluate("document.documentElement.scrollWidth") <= width, f"{state}: wider than {width} pixels"
+        if folder := os.environ.get("ASSENT_SCREENSHOTS"):
+            browser.screenshot(os.path.join(folder, f"{state}-{name}.png"))
+
+
+@limit(150)
+def test_page():
+    """Well, one node lost, catching up, no majority, no daemon, no exporter."""
+    with Cluster() as cluster, Browser(cluster[1]) as browser:
+        disks = {host: Shim(host) for host in cluster}
+        master = cluster.start()
+        lost, other = cluster.others(master.node)
+        with Exporter(master, options=EVERYWHERE) as exporter:
+            with Load(cluster, clients=4, rate=50, nodes=[master.node]):
+                wait_for(lambda: fetch(master, "/")[1].count('class="curve') >= 4, 10, "a history")
+                browser.open(f"http://{master.address}:{PORT}/")
+                assert re.search(r"now [1-9]", browser.text(".chart .key")), "the history is there at the first load"
+                shows(browser, "well", ("h1", "All is well"), (".node.master .name", f"node{master.node}"), (".pill.carries", " ms"))
+
+                lost.daemon.kill()
+                with Load(cluster, clients=8, rate=0, value_bytes=60_000, nodes=[master.node]) as missed:
+                    wait_for(lambda: len(missed.confirmed()) >= 200, 30, "12 MB of writes for it to miss")
+                shows(browser, "lost", (".verdict", f"(node{lost.node}) is lost"), (".verdict", "Writes go on"),
+                      (".verdict", "survives no further loss"), (".node.bad .name", f"node{lost.node}"))
+
+                disks[master].read_delay(1)
+                disks[other].read_delay(1)
+                lost.daemon.start()
+                shows(browser, "catching-up", (".verdict", f"(node{lost.node}) is catching up"), (".verdict", "entries behind"),
+                      (".node.busy .name", f"node{lost.node}"))
+
+            lost.daemon.kill()
+            other.daemon.kill()
+            shows(browser, "no-majority", ("h1", "No majority"), (".verdict li", f"(node{other.node}) is lost"))
+
+            master.daemon.kill()
+            shows(browser, "no-daemon", ("h1", "No status"), (".verdict", "does assentd run there?"), ("h2", "Writes a second"))
+            assert browser.complaints == []
+            browser.evaluate(f"void fetch('http://{other.address}/').catch(() => 0)")
+            wait_for(lambda: browser.evaluate("0") or "Content Security Policy" in str(browser.complaints), 10,
+                     "the browser to refuse what is from elsewhere")
+
+            exporter.stop()
+            shows(browser, "no-exporter", ("#stale", "does not answer"))
+
+
+def is_closed(sock):
+    """Meanwhile it goes on with a request that never ends."""
+    try:
+        sock.send(b"x")
+        return bool(select.select([sock], [], [], 0)[0])
+    except ConnectionError:
+        return True
+
+
+@limit(90)
+def test_bad_days():
+    """No daemon, no right, the right 'read' in one group of two, a daemon that hangs, and clients that never finish."""
+    groups = "groups: kv other\n"
+    with Cluster(size=1, assent=groups) as cluster:
+        host = cluster[1]
+
+        def says(up, words):
+            wait_for(lambda: metrics(host)["assent_up"] == up and words in fetch(host, "/")[1], 15, f"assent_up {up} and '{words}'",
+                     interval=0.1)
+
+        with Exporter(host, before=["setpriv", "--clear-groups", "--reuid=nobody", "--regid=nogroup"]):
+            slow = connect(host)
+            slow.send(b"GET /")
+            says(0, "does assentd run there?")
+            cluster.start()
+            says(0, "has not the right &#39;read&#39;")
+            cluster.write_conf(assent=groups + "kv {\nread: nobody\nwrite: key:*\n}")
+            host.reload_corosync()
+            says(1, "Group other: No status")
+            assert [metrics(host)[f'assent_group_up{{group="{name}"}}'] for name in ("kv", "other")] == [1, 0]
+
+            host.daemon.pause()
+            says(0, "it hangs")
+            assert not any("group=" in name for name in metrics(host)), "what is old is not told as new"
+            host.daemon.resume()
+            says(1, "Writes are confirmed")
+
+            assert [fetch(host, "/../etc/passwd")[0], fetch(host, "/", method="POST")[0]] == [404, 405]
+            assert host.namespaces.socket().connect_ex((host.address, PORT)) != 0, "it listens on loopback alone"
+            second = host.run(host.build.program("assent-exporter"), check=False)
+            assert second.returncode == 1 and "Address already in use" in second.stderr, second
+
+            crowd = [connect(host) for _ in range(40)]
+            wait_for(lambda: select.select(crowd[-1:], [], [], 0)[0], 5, "one connection too many to be refused")
+            for sock in crowd:
+                sock.close()
+            wait_for(lambda: is_closed(slow), 20, "a request without an end to be cut off", interval=0.2)
+            says(1, "Writes are confirmed")
+
+
+def dashboard_queries():
+    dashboard = json.loads(read("contrib/grafana-dashboard.json"))
+    queries = [target["expr"] for panel in dashboard["panels"] for target in panel["targets"]]
+    return [q.replace("$job", "assent").replace("$group", "kv").replace("$__rate_interval", "1m") for q in queries]
+
+
+def promtool(*arguments, **more):
+    done = subprocess.run(["promtool", *arguments], capture_output=True, text=True, timeout=30, check=False, **more)
+    assert done.returncode == 0, f"promtool {' '.join(arguments)}: {done.stdout}{done.stderr}"
+
+
+def check_names(exposition):
+    """The manual lists the metrics that there are; rules and dashboard name no others; each alert has a test."""
+    types = dict(re.findall(r"^# TYPE (\w+) (\w+)", exposition, re.M))
+    listed = set(re.findall(r"^\.It Li (assent_\w+)", read("man/assent-exporter.8"), re.M))
+    assert listed == set(types), f"the manual and /metrics differ in {listed ^ set(types)}"
+    names = {name + ("_bucket" if kind == "histogram" else "") for name, kind in types.items()}
+    for file in ("prometheus-alerts.yml", "grafana-dashboard.json"):
+        unknown = set(re.findall(r"\bassent_\w+", read(f"contrib/{file}"))) - names
+        assert not unknown, f"contrib/{file} names {unknown}"
+    untested = [name for name in re.findall(r"alert: (\w+)", read(RULES)) if name not in read("contrib/prometheus-alerts-test.yml")]
+    assert not untested, untested
+
+
+def start_prometheus(host, targets):
+    config = os.path.join(host.folder, "prometheus.yml")
+    with open(config, "w") as file:
+        json.dump({"global": {"scrape_interval": "500ms", "evaluation_interval": "500ms"}, "rule_files": [RULES],
+                   "scrape_configs": [{"job_name": "assent", "static_configs": [{"targets": targets}]}]}, file)
+    prometheus = Process("prometheus", host.namespaces, ["prometheus", f"--config.file={config}", "--storage.tsdb.path=/run/tsdb"],
+                         os.path.join(host.folder, "log/prometheus.log"))
+    prometheus.start()
+    return prometheus
+
+
+@limit(90)
+def test_prometheus():
+    """It takes OpenMetrics from two nodes with an arbiter; each query of the dashboard finds something; a lost node is an alert."""
+    promtool("check", "rules", RULES)
+    promtool("test", "rules", os.path.join(TOP, "contrib/prometheus-alerts-test.yml"))
+    with Cluster(size=2, assent=Arbiters.conf(1), quorum="two_node: 0") as cluster, Arbiters(cluster, 1) as arbiters, \
+            Exporter(cluster[1], options=EVERYWHERE), Exporter(cluster[2], options=EVERYWHERE):
+        def query(expression):
+            status, body = fetch(cluster[1], "/api/v1/query?query=" + urllib.parse.quote(expression), PROMETHEUS_PORT)
+            assert status != 400, f"{expression}: {body}"
+            return json.loads(body)["data"]["result"]
+
+        def finds(expression):
+            return wait_for(lambda: query(expression), 20, f"Prometheus to find {expression}", interval=0.1)
+
+        prometheus = start_prometheus(cluster[1], [f"{host.address}:{PORT}" for host in cluster])
+        master = cluster.start()
+        arbiters.start(master)
+        arbiters.wait_agreed()
+        for number in range(5):
+            assert master.put("k", number).rc == 0
+        finds('count(assent_writes_total{outcome="confirmed"} == 5) == 2')
+        finds("sum(assent_write_duration_seconds_count) == 5 and sum(assent_member_in_sync) == 2")
+        for expression in dashboard_queries():
+            finds(expression)
+        exposition = fetch(master, "/metrics")[1]
+        promtool("check", "metrics", input=exposition)
+        check_names(exposition)
+
+        wait_for(lambda: not query("ALERTS"), 10, "no alert to be pending")
+        [follower] = cluster.others(master.node)
+        follower.daemon.kill()
+        finds(f'ALERTS{{alertname="AssentNodeLost",node="{follower.node}"}}')
+        finds(f'ALERTS{{alertname="AssentDown",instance="{follower.address}:{PORT}"}}')
+        finds('ALERTS{alertname="AssentNoRedundancy"}')
+        prometheus.kill()
