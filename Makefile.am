@@ -141,6 +141,17 @@ HOURS = 1
 nemesis: all
 	ASSENT_BUILD='$(abs_top_builddir)' $(top_srcdir)/tests/cluster/nemesis --hours $(HOURS) $(if $(SEED),--seed $(SEED))
 
+# Packages on hosts that boot, which needs root. Each of FROM, TO and DEBIAN13 is a commit, or a folder with .deb files:
+# make check-upgrade [FROM=v0.9.0] [TO=HEAD] [DEBIAN13=HEAD|no] [LIMIT=seconds for a request], make check-readme [TO=HEAD]
+check-upgrade:
+	$(top_srcdir)/tests/package/upgrade $(FROM:%=--from %) $(TO:%=--to %) $(DEBIAN13:%=--debian13 %) $(LIMIT:%=--limit %)
+check-readme:
+	$(top_srcdir)/tests/package/readme $(TO)
+.PHONY: check-readme check-upgrade
+EXTRA_DIST += tests/package/hosts.py tests/package/load tests/package/prepare tests/package/readme tests/package/upgrade \
+	tests/package/versions debian/assent-arbiter.lintian-overrides debian/assent-arbiter.postrm debian/assent.lintian-overrides \
+	debian/libassent1.lintian-overrides
+
 # Many random runs of a simulated cluster: make check-sim [SEEDS=N START=N JOBS=N | SEED=N] [ARBITERS=1] [ATTACHED=1]
 check-sim: $(BUILT_SOURCES)
 	$(MAKE) $(AM_MAKEFLAGS) $(sim_program)

@@ -1,0 +1,160 @@
+"""Hosts that boot: each is systemd in a container, on an overlay of a root folder of Debian, so that apt, dpkg and the units are the
+real ones. Their network is that of the cluster tests: namespaces, and a switch in one of its own."""
+
+import contextlib
+import glob
+import json
+import os
+import shlex
+import shutil
+import subprocess
+import sys
+import tempfile
+
+HERE = os.path.dirname(os.path.realpath(__file__))
+sys.path.insert(0, os.path.join(HERE, "../cluster"))
+
+from assentcluster import TimedOut, wait_for
+from assentcluster.namespace import Namespaces
+from assentcluster.process import Process
+from assentcluster.switch import Switch
+
+# Each systemd gets a control group of its own, or they would end each other's services; and of version 2, which Debian 13 insists on.
+PREPARE = """\
+mount -t overlay overlay -o 'lowerdir={root},upperdir={folder}/upper,workdir={folder}/work,redirect_dir=on' '{folder}/root'
+mount -t tmpfs -o mode=755 tmpfs /run
+mount -t tmpfs tmpfs /sys/fs/cgroup
+mount -t cgroup2 cgroup2 /sys/fs/cgroup
+mkdir '{cgroup}'
+ip link set lo up"""
+# unshare: a container would outlive a systemd-nspawn that is killed.
+BOOT = """echo $$ >"$0/cgroup.procs" && exec unshare --pid --fork --mount-proc --kill-child \\
+    systemd-nspawn --quiet --register=no --keep-unit --boot --capability=all \\
+    --resolv-conf=off --timezone=off --link-journal=no -M "$1" -D "$2" """
+ENVIRONMENT = ["env", "-i", "PATH=/usr/sbin:/usr/bin:/sbin:/bin", "HOME=/root", "DEBIAN_FRONTEND=noninteractive"]
+
+
+def prepare(*arguments):
+    """What the script `prepare` prints."""
+    done = subprocess.run([os.path.join(HERE, "prepare"), *arguments], stdout=subprocess.PIPE, text=True)
+    if done.returncode != 0:
+        sys.exit(f"{done.stdout}prepare {shlex.join(arguments)}: exit {done.returncode}")
+    return done.stdout.strip()
+
+
+def packages(release, source):
+    """A folder with packages for that Debian. `source` is one already, or the commit to build them of."""
+    return os.path.realpath(source) if os.path.isdir(source) else prepare("packages", release, source)
+
+
+def package(folder, name):
+    found = glob.glob(f"{folder}/{name}_*.deb")
+    if len(found) != 1:
+        sys.exit(f"{folder} has {len(found)} files {name}_*.deb: give a folder with the packages of one build")
+    return found[0]
+
+
+def version(folder):
+    return subprocess.check_output(["dpkg-deb", "--field", package(folder, "assent"), "Version"], text=True).strip()
+
+
+def offer(root, name, folder, names):
+    """Puts these packages into ROOT/packages/NAME."""
+    there = f"{root}/packages/{name}"
+    shutil.rmtree(there, ignore_errors=True)
+    os.makedirs(there)
+    for one in names:
+        shutil.copy(package(folder, one), there)
+
+
+class Host:
+    def __init__(self, name, address, root, folder, switch):
+        self.name = name
+        self.address = address
+        for part in ("upper", "work", "root"):
+            os.makedirs(f"{folder}/{name}/{part}")
+        with open("/proc/self/cgroup") as groups:
+            own = next(line[3:].strip() for line in groups if line.startswith("0::"))
+        self._cgroup = f"/sys/fs/cgroup{own}/{os.path.basename(folder)}-{name}"
+        self._root = f"{folder}/{name}/root"
+        self._init = None
+        self.log = f"{folder}/{name}.log"
+        self.namespaces = Namespaces(PREPARE.format(root=root, folder=f"{folder}/{name}", cgroup=self._cgroup), private_mounts=True)
+        switch.plug(address.rsplit(".", 1)[1], self.namespaces.pid)
+        self.namespaces.run(["sh", "-ec", f"ip addr add {address}/24 dev eth0; ip link set eth0 up"])
+        self.write("/etc/hostname", name + "\n")
+        self._container = Process(name, self.namespaces, ["sh", "-c", BOOT, self._cgroup, name, self._root], self.log)
+
+    def path(self, inside):
+        """How this program reaches a file of the host's disk."""
+        return self.namespaces.path(self._root + inside)
+
+    def write(self, inside, text):
+        with open(self.path(inside), "w") as file:
+            file.write(text)
+
+    def boot(self):
+        def running():
+            assert self._container.alive, f"{self.name} does not boot: {''.join(self._container.log_tail(5))}"
+            with open(self.namespaces.path(f"{self._cgroup}/payload/init.scope/cgroup.procs")) as procs:
+                self._init = procs.read().split()[0]
+            return self.run("systemctl is-system-running --wait", check=False).stdout.strip() in ("running", "degraded")
+        self._container.start()
+        wait_for(running, 120, f"{self.name} to boot", interval=0.2)
+
+    def reboot(self):
+        self.run("systemctl poweroff", check=False)  # may be ended by what it asks for
+        self._container.wait_exit(120)
+        self._remove_cgroup("-mindepth", "1")
+        self.boot()
+
+    def run(self, command, check=True, timeout=600, input=""):
+        """A shell command as root, to its end. It and what it says go to the log."""
+        done = subprocess.run(["nsenter", "-t", self._init, "-m", "-u", "-i", "-n", "-p", *ENVIRONMENT, "bash", "-eo", "pipefail", "-c", command],
+                              input=input, capture_output=True, text=True, timeout=timeout)
+        said = f"{self.name}# {command}\n{done.stdout}{done.stderr}"
+        with open(self.log, "a") as log:
+            log.write(said)
+        assert not check or done.returncode == 0, f"{said[-3000:]}exit {done.returncode}"
+        return done
+
+    def ctl(self, arguments):
+        """The JSON of assentctl; ValueError if there is none."""
+        return json.loads(self.run(f"assentctl -o json {arguments}", check=False).stdout)
+
+    def log_journal(self):
+        if self._init and self._container.alive:
+            self.run("journalctl --no-pager -o short-precise", check=False)
+
+    def _remove_cgroup(self, *which):
+        remove = ["find", self._cgroup, *which, "-depth", "-type", "d", "-delete"]
+        wait_for(lambda: self.namespaces.run(remove, check=False).returncode == 0, 30, f"the processes of {self.name} to end", interval=0.1)
+
+    def close(self):
+        self._container.kill()  # and with it all that runs in it
+        try:
+            self._remove_cgroup()
+        finally:
+            self.namespaces.close()
+
+
+@contextlib.contextmanager
+def booted(root, addresses):
+    """A host for each name → address. They are gone at the end; after a failure their logs stay, and the program ends with 1."""
+    folder = tempfile.mkdtemp(prefix="assent-", dir=os.environ.get("ASSENT_TEST_DIR", "/var/tmp"))
+    hosts = []
+    with contextlib.ExitStack() as end:
+        switch = Switch()
+        end.callback(switch.close)
+        try:
+            for name, address in addresses.items():
+                end.callback(shutil.rmtree, f"{folder}/{name}")
+                hosts.append(Host(name, address, root, folder, switch))
+                end.callback(hosts[-1].close)
+                hosts[-1].boot()
+            yield hosts
+        except (AssertionError, TimedOut, subprocess.TimeoutExpired) as error:
+            for host in hosts:
+                host.log_journal()
+            sys.exit(f"FAIL  {error}\ncommands and journals of the hosts: {folder}")
+    shutil.rmtree(folder)
