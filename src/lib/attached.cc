@@ -427,9 +427,7 @@ cs_error_t Attached::answer(uint64_t query, const char* error, const void* data,
     const auto it = queries_.find(query);
     if (it == queries_.end()) return CS_ERR_NOT_EXIST;
     const bool too_long = !error && length > kMostResult;
-    if (too_long)
-        error =
-            "the answer is longer than 1 MiB";  // the daemon must not take the application for a slow one
+    if (too_long) error = "the answer is longer than 1 MiB";  // the daemon must not take the application for a slow one
     pb::FromApplication from;
     from.mutable_answer()->set_id(it->second);
     if (error) {

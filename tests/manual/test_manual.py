@@ -231,7 +231,7 @@ class TestManual(unittest.TestCase):
                     code, text = run(["src/daemon/assentd", "-t", "-c", file.name])
                 self.assertEqual(code, 0, f"{name}: {text}")
                 # This host need not have the users of an example.
-                self.assertNotRegex(text, "warning: (?!.*(this host has no user|there is no unix group|cannot read) )", name)
+                self.assertNotRegex(text, "warning: (?!.*(this host has no user|there is no user|there is no unix group|cannot read) )", name)
                 tested += 1
         self.assertGreater(tested, 1)
 
@@ -257,13 +257,13 @@ class TestManual(unittest.TestCase):
                             self.assertEqual((code, len(arguments)), (64, 2))
                             self.assertRegex(text, rf"\b{arguments[0]} [A-Z]+\b")
                         else:
-                            self.assertIn(program, ("chown", "corosync-cmapctl", "echo", "jq", "psktool", "test"))
+                            self.assertIn(program, ("chown", "corosync-cmapctl", "echo", "jq", "psktool", "ssh", "test"))
                         tested += 1
         self.assertGreater(tested, 10)
 
     def test_no_block_is_left_out(self) -> None:
         for name, block in other_blocks():
-            self.assertRegex(block, r"^(static |assent \{|quorum \{|# |assentctl |assent-arbiterctl |jq )", name)
+            self.assertRegex(block, r"^(static |assent \{|quorum \{|# |assentctl |assent-arbiterctl |jq |rule_files:)", name)
 
 
 if __name__ == "__main__":
