@@ -516,6 +516,28 @@ class Run {
         });
     }
 
+    // A CONFIG that adds arbiters is under way, its master is gone, and so are most of those arbiters: no later master may take it back
+    // (R9), and without them its votes need a node that is off.
+    bool new_arbiters_lost() {
+        const auto on = [this](const Voter& v) { return stays_on(v.node); };
+        const auto exists = [this](ArbiterId id) {
+            for (size_t i = 0; i < world_.arbiters().size(); ++i) {
+                if (world_.arbiters().id(i) == id) return true;
+            }
+            return false;
+        };
+        bool needs_more = false;
+        for (NodeId n : on_) {
+            if (!world_.node(n).running()) continue;
+            const Replica& replica = world_.node(n).replica();
+            if (replica.is_master()) return false;
+            const Config& config = replica.config();
+            needs_more |= config.arbitration && !config.outgoing.empty() &&
+                          replica.configs().back()->index > world_.cluster().decided() && !elects(config, on, exists);
+        }
+        return needs_more;
+    }
+
     void recovery() {
         std::vector<NodeId> off = minority(removed());
         for (uint32_t n = 1; n <= world_.size(); ++n) {
@@ -574,6 +596,7 @@ class Run {
         if (interrupted()) return;
         if (nobody_may()) return world_.excuse("nobody who is here has what was confirmed last");
         if (changed_since()) return world_.excuse("the voters began to change after the others were switched off");
+        if (new_arbiters_lost()) return world_.excuse("a node and most arbiters were lost while these were added");
         world_.fail(Kind::liveness, what + nodes());
     }
 
