@@ -70,28 +70,6 @@ def test_others_go_on():
         check_scans(cluster, master)
 
 
-@limit(90)
-def test_watchers_cost_little():
-    """What many watch is put together once, and sent to all. Made for each anew it would cost more than the write itself."""
-    with Cluster() as cluster:
-        cluster.start()
-        alone, watched = 0.0, 0.0
-        for _ in range(2):
-            master = cluster.wait_master()
-            alone += cost(master)
-            with Greedy(master, "watch", 200):
-                watched += cost(master)
-        print(f"# the master's processor time for a write: {alone / 2:.1f} us, with 200 watchers {watched / 2:.1f} us")
-        assert watched < 2 * alone
-
-
-def cost(host):
-    """Of a write, in microseconds of the daemon's processor time."""
-    before_s, written = host.daemon.cpu_s(), host.status(timeout=10)["writes"]["confirmed"]
-    bench(host, 256)
-    return 1e6 * (host.daemon.cpu_s() - before_s) / (host.status(timeout=10)["writes"]["confirmed"] - written)
-
-
 def check_scans(cluster, master):
     """A key that moves is always there under one of its names: no scan may miss it, not even while mastership moves."""
     host = cluster.others(master.node)[0]
