@@ -242,6 +242,7 @@ const Keys<GroupConfig>& group_keys() {
               return text == "kv" || text == "attached";
           }}},
         {"user", {"the name of a user", take_user}},
+        {"status", names(&GroupConfig::status)},
         {"read", names(&GroupConfig::read)},
         {"write", names(&GroupConfig::write)},
         {"admin", names(&GroupConfig::admin)},

@@ -21,7 +21,7 @@ struct GroupConfig {
     std::string user;       // whose process may attach as the application; empty: the daemon's
     uint32_t priority = 0;  // greater goes first among candidates as complete
     // Who has which right: a user, @GROUP of unix, key:IDENTITY (* for any key), or * for everybody who can connect.
-    std::vector<std::string> read, write, admin;
+    std::vector<std::string> status, read, write, admin;
     uint32_t digest_every = 4096;  // entries between two comparisons of what attached applications have; 0: none
     bool operator==(const GroupConfig&) const = default;
 };

@@ -495,7 +495,7 @@ void Daemon::on_hello(const net::SessionInfo& session, const pb::Hello& hello, p
     if (rights_.best_of(session) == Right::none) {
         reply.set_code(pb::NOT_PERMITTED);
         reply.set_reason(session.from +
-                         " has no right in any group: 'read', 'write' and 'admin' give one (assent.conf(5))");
+                         " has no right in any group: 'status', 'read', 'write' and 'admin' give one (assent.conf(5))");
         return;
     }
     reply.set_node(cluster_->local.value);
@@ -520,7 +520,7 @@ void Daemon::on_request(const net::SessionInfo& session, pb::Request&& request) 
         return;
     }
     if (request.has_members() && request.group().empty()) {
-        if (rights_.best_of(session) >= Right::read) return answer_hosts(session, request);
+        if (rights_.best_of(session) >= Right::status) return answer_hosts(session, request);
         return refuse(session.id, request, pb::NOT_PERMITTED,
                       session.from + " has no right in any group of this daemon");
     }
@@ -562,12 +562,12 @@ void Daemon::answer_sessions(const net::SessionInfo& session, const pb::Request&
     server_->reply(session.id, reply);
 }
 
-// A status is for those who may read its group.
+// A status is for those who have a right in its group.
 void Daemon::answer_hosts(const net::SessionInfo& session, const pb::Request& request) {
     pb::Hosts hosts = hosts_->all();
     for (pb::Host& host : *hosts.mutable_hosts()) {
         for (pb::GroupReport& report : *host.mutable_groups()) {
-            if (!find(report.group()) || rights_.of(session, report.group()) < Right::read) report.Clear();
+            if (!find(report.group()) || rights_.of(session, report.group()) < Right::status) report.Clear();
         }
     }
     pb::Reply reply;

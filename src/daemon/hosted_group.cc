@@ -237,6 +237,7 @@ ports::LedgerFigures HostedGroup::figures() const {
             s.kept_bytes,
             options_.ledger_retain_bytes,
             options_.ledger_quota_bytes,
+            s.free_bytes,
             s.compaction_point,
             s.exceeds_tail,
             s.tight,

@@ -16,14 +16,18 @@ bool contains(const auto& all, const auto& one) { return std::find(all.begin(), 
 
 }  // namespace
 
-const char* word(Right right) { return right == Right::read ? "read" : right == Right::write ? "write" : "admin"; }
+const char* word(Right right) {
+    constexpr const char* kWords[] = {"none", "status", "read", "write", "admin"};
+    return kWords[size_t(right)];
+}
 
 Right needed_for(const pb::Request& request) {
     switch (request.what_case()) {
         case pb::Request::kStatus:
         case pb::Request::kMembers:
-        case pb::Request::kIdentity:
+        case pb::Request::kIdentity: return Right::status;
         case pb::Request::kRead:
+        case pb::Request::kClaimWait:
         case pb::Request::kWatch: return Right::read;
         case pb::Request::kWrite:
         case pb::Request::kOutcome: return Right::write;
@@ -46,6 +50,7 @@ Rights::Rights(const GroupConfig& group, std::vector<std::string>& warnings) {
         all_.push_back(look_up(Right::write, {group.user}, told_already));
     }
     all_.push_back(look_up(Right::read, group.read, warnings));
+    all_.push_back(look_up(Right::status, group.status, warnings));
 }
 
 Rights::Who Rights::look_up(Right right, const std::vector<std::string>& names, std::vector<std::string>& warnings) {
@@ -117,7 +122,8 @@ bool take_rights(std::vector<GroupConfig>& groups, const std::vector<GroupConfig
     const std::vector<GroupConfig> before = groups;
     for (GroupConfig& g : groups) {
         const auto same = std::find_if(now.begin(), now.end(), [&](const GroupConfig& n) { return n.name == g.name; });
-        if (same != now.end()) std::tie(g.read, g.write, g.admin) = std::tie(same->read, same->write, same->admin);
+        if (same != now.end())
+            std::tie(g.status, g.read, g.write, g.admin) = std::tie(same->status, same->read, same->write, same->admin);
     }
     return groups != before;
 }

@@ -14,7 +14,7 @@
 
 namespace assent {
 
-enum class Right : uint8_t { none, read, write, admin };  // each has those before it
+enum class Right : uint8_t { none, status, read, write, admin };  // each has those before it
 
 // As in corosync.conf.
 const char* word(Right right);

@@ -174,6 +174,7 @@ void put_work(Exposition& out) {
     out.field("ledger_retain_bytes", "So much of the ledger is kept for nodes that are away.", "ledger",
               "retain_bytes");
     out.field("ledger_quota_bytes", "The most that the ledger may take.", "ledger", "quota_bytes");
+    out.field("disk_free_bytes", "What is free on the disk of the ledger here.", "ledger", "disk_free_bytes");
     out.of_groups("ledgers_set_aside", "Folders with data that was not the others'.",
                   [](const Value& s) { return size_of(s["set_aside"]); });
 }

@@ -67,6 +67,7 @@ struct LedgerFigures {
     uint64_t kept_bytes = 0;
     uint64_t retain_bytes = 0;  // for nodes that are away
     uint64_t quota_bytes = 0;
+    uint64_t free_bytes = 0;               // on its disk, a moment ago
     Index compaction_point;                // what is at or below it may go, as far as this ledger goes
     bool exceeds_tail = false;             // something else than retain_bytes keeps the oldest entries
     bool tight = false;                    // there is hardly any room: nothing is kept for nodes that are away

@@ -264,6 +264,7 @@ std::string status_json(const GroupStatus& s) {
     j["ledger"] = {{"bytes", s.ledger.kept_bytes},
                    {"retain_bytes", s.ledger.retain_bytes},
                    {"quota_bytes", s.ledger.quota_bytes},
+                   {"disk_free_bytes", s.ledger.free_bytes},
                    {"kept_for", kept_for(s)}};
     j["writes"] = {{"confirmed", v.writes_confirmed},
                    {"cancelled", v.writes_cancelled},

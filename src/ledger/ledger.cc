@@ -146,6 +146,7 @@ class ThreadedLedger : public Ledger {
             stats_.syncs = store_->syncs();
             stats_.bytes = store_->bytes();
             stats_.kept_bytes = store_->kept_bytes();
+            stats_.free_bytes = free_bytes_;
             stats_.exceeds_tail = store_->exceeds_tail();
             stats_.tight = tight();
             stats_.compaction_point = store_->outline().compaction_point.index;
@@ -194,6 +195,7 @@ class ThreadedLedger : public Ledger {
     void look_at_space() {
         const Space space = env_.space(dir_);
         const uint64_t kept = store_->kept_bytes();
+        free_bytes_ = space.free;
         nearly_scarce_ = space.free < space.reserve() + space.reserve() / 2 + 2 * segment_bytes_;
         LedgerSpace found;
         if (const std::string& lack = store_->lack(); !lack.empty()) {
@@ -262,6 +264,7 @@ class ThreadedLedger : public Ledger {
     std::chrono::steady_clock::time_point looked_;
     bool scarce_ = false;  // as last told
     bool nearly_scarce_ = false;
+    uint64_t free_bytes_ = 0;
     bool try_next_ = true;  // to make the next segment: where there was no room for it, at the next look again
     bool gave_up_ = false;  // waiting for room, since the process is to end
 

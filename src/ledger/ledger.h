@@ -43,6 +43,7 @@ struct LedgerStats {
     uint64_t bytes = 0;
     uint64_t fsync_p99_us = 0;
     uint64_t kept_bytes = 0;        // that its files take
+    uint64_t free_bytes = 0;        // on its disk, when it last looked
     bool exceeds_tail = false;      // something else than retain_bytes keeps the oldest entries
     bool tight = false;             // there is hardly any room: nothing is kept for peers
     Index compaction_point;         // of the newest; 0: none yet

@@ -138,7 +138,7 @@ def is_closed(sock):
 
 @limit(90)
 def test_bad_days():
-    """No daemon, no right, the right 'read' in one group of two, a daemon that hangs, and clients that never finish."""
+    """No daemon, no right, the right 'status' in one group of two, a daemon that hangs, and clients that never finish."""
     groups = "groups: kv other\n"
     with Cluster(size=1, assent=groups) as cluster:
         host = cluster[1]
@@ -152,11 +152,15 @@ def test_bad_days():
             slow.send(b"GET /")
             says(0, "does assentd run there?")
             cluster.start()
-            says(0, "has not the right &#39;read&#39;")
-            cluster.write_conf(assent=groups + "kv {\nread: nobody\nwrite: key:*\n}")
+            says(0, "has not the right &#39;status&#39;")
+            cluster.write_conf(assent=groups + "kv {\nstatus: nobody\n}")
             host.reload_corosync()
             says(1, "Group other: No status")
             assert [metrics(host)[f'assent_group_up{{group="{name}"}}'] for name in ("kv", "other")] == [1, 0]
+            assert metrics(host)['assent_disk_free_bytes{group="kv"}'] > 1 << 20
+            refused = host.run("setpriv", "--clear-groups", "--reuid=nobody", "--regid=nogroup", host.build.program("assentctl"), "get", "k",
+                               check=False)
+            assert refused.returncode == 77 and "the right 'read'" in refused.stderr, refused
 
             host.daemon.pause()
             says(0, "it hangs")
