@@ -302,8 +302,8 @@ cs_error_t assent_identity(assent_handle_t handle, uint32_t timeout_ms, assent_r
 cs_error_t assent_identity_wait(assent_handle_t handle, uint32_t timeout_ms, assent_reply_t** reply);
 
 typedef enum {
-    ASSENT_READ_MASTER = 0,       /* sees every write confirmed before the read began */
-    ASSENT_READ_LOCAL = 1,        /* this node's applied state, whatever its age; no majority is needed */
+    ASSENT_READ_MASTER = 0, /* by the master's own application: sees every write confirmed before the read began */
+    ASSENT_READ_LOCAL = 1,  /* this node's applied state, whatever its age; no majority is needed */
     ASSENT_READ_APPLIED_AFTER = 2 /* local, once `index` is applied here */
 } assent_read_level_t;
 
@@ -327,6 +327,13 @@ cs_error_t assent_outcome(assent_handle_t handle, const assent_write_id_t* id, u
                           assent_reply_fn_t done, void* user);
 cs_error_t assent_outcome_wait(assent_handle_t handle, const assent_write_id_t* id, uint32_t timeout_ms,
                                assent_reply_t** reply);
+
+/* Can the group write through this daemon now? It answers at once, from what it knows. Returns and reports as assent_read; of a reply
+   that is ASSENT_ANSWERED:
+   reply->code    0: it can. 106 (no majority), 114 (no master): it cannot, and reply->reason says why
+   reply->data    all of the status, as `assentctl -o json status` prints it */
+cs_error_t assent_status(assent_handle_t handle, uint32_t timeout_ms, assent_reply_fn_t done, void* user);
+cs_error_t assent_status_wait(assent_handle_t handle, uint32_t timeout_ms, assent_reply_t** reply);
 
 /* Frees what a blocking call gave. NULL is allowed. */
 void assent_reply_free(assent_reply_t* reply);
@@ -423,6 +430,10 @@ cs_error_t assent_snapshot_loaded(assent_handle_t handle, uint64_t snapshot, con
 
 /* Answers digest.  CS_ERR_NOT_EXIST  not asked (any more) */
 cs_error_t assent_digest(assent_handle_t handle, uint64_t index, uint64_t value);
+
+/* Says how much this application wants the master on its node; 0, as at first: not at all. The master hands over to a node with a
+   greater weight that is connected, keeps up and has a good disk. Counts while the handle is attached, and again with each attach. */
+cs_error_t assent_prefer_master(assent_handle_t handle, uint32_t weight);
 
 #ifdef __GNUC__
 #pragma GCC visibility pop

@@ -164,6 +164,10 @@ class Handle {
     Answer identity_wait(uint32_t timeout_ms = 0) {
         return wait([&](assent_reply_t** r) { return assent_identity_wait(handle_, timeout_ms, r); });
     }
+    // The answer's code is 0 if the group can write; its data is the status as JSON.
+    Answer status_wait(uint32_t timeout_ms = 0) {
+        return wait([&](assent_reply_t** r) { return assent_status_wait(handle_, timeout_ms, r); });
+    }
     Answer outcome_wait(const assent_write_id_t& id, uint32_t timeout_ms = 0) {
         return wait([&](assent_reply_t** r) { return assent_outcome_wait(handle_, &id, timeout_ms, r); });
     }
@@ -193,6 +197,7 @@ class Handle {
         return answered(assent_snapshot_loaded(handle_, snapshot, error));
     }
     bool digest(uint64_t index, uint64_t value) { return answered(assent_digest(handle_, index, value)); }
+    void prefer_master(uint32_t weight) { check(assent_prefer_master(handle_, weight)); }
 
   private:
     struct Inner;

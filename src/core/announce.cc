@@ -31,6 +31,8 @@ Status own_status(const Self& me) {
     s.loading = me.app.loading;
     s.no_space = me.disk.space != DiskSpace::enough;
     s.full = me.disk.space == DiskSpace::none;
+    s.preference = me.app.preference;
+    s.application_version = me.options.application_version;
     s.priority = me.options.priority;
     s.sync_us = me.disk.durability.usual_us();
     s.protocol_max = me.options.protocol_max;

@@ -124,7 +124,8 @@ Reason last_confirmed(const Self& me) {
     return why;
 }
 
-// Who hears from less than half lets the larger side win if it can; and those who are there get the time to say so.
+// Who hears from less than half lets the larger side win if it can; and those who are there get the time to say so. Where only the
+// link to a preferred node is cut, that one is to reach the arbiters first.
 int64_t arbiters_turn_us(const Self& me, const std::vector<Member>& voters) {
     constexpr int64_t kSayUs = 100'000;
     const bool half = every_half(me.log.config(), [&](const Half& h) {
@@ -132,13 +133,22 @@ int64_t arbiters_turn_us(const Self& me, const std::vector<Member>& voters) {
     });
     const bool all = std::all_of(me.view.members.begin(), me.view.members.end(),
                                  [&me](NodeId n) { return n == me.node || me.others.heard.count(n); });
-    return me.election.few_since_us + (half ? 0 : me.options.master_timeout_us) + (all ? 0 : kSayUs);
+    const bool preferred_elsewhere =
+        std::any_of(me.others.latest.begin(), me.others.latest.end(), [&me](const auto& other) {
+            return other.second.preference > me.app.preference && !me.others.heard.count(other.first);
+        });
+    return me.election.few_since_us + (half ? 0 : me.options.master_timeout_us) + (all ? 0 : kSayUs) +
+           (preferred_elsewhere ? me.options.master_timeout_us / 2 : 0);
 }
 
 // The most important first. A hung application comes before, as does a ledger that lacks something.
 Suitable suitable(const Self& me, NodeId node, const Status& s) {
-    return {connections_reach_majority(me, s.connections, node), takes_writes(s.application), !s.no_space,
-            !has_slow_disk(me, node), s.priority};
+    return {connections_reach_majority(me, s.connections, node),
+            takes_writes(s.application),
+            !s.no_space,
+            !has_slow_disk(me, node),
+            s.preference,
+            s.priority};
 }
 
 // Beside the quickest voter.

@@ -13,6 +13,7 @@ struct Suitable {
     bool healthy;
     bool has_space;
     bool quick;
+    uint32_t preference;
     uint32_t priority;
     auto operator<=>(const Suitable&) const = default;
 };

@@ -99,6 +99,11 @@ struct Application {
     AppState state = AppState::healthy;
 };
 
+// How much it wants the master on this node. Greater goes first; 0: not at all.
+struct Preference {
+    uint32_t weight = 0;
+};
+
 // It gets the state of another node's.
 struct StateComes {
     Loading loading;
@@ -215,6 +220,6 @@ using Event =
                  event::ProcessLeft, event::ConnectionClosed, event::Application, event::StateComes, event::Disk,
                  event::Received, event::Persisted, event::Opinions, event::Attached, event::Applied,
                  event::EntriesRead, event::Submit, event::Read, event::AskOutcome, event::Forget, event::MoveMaster,
-                 event::Found, event::Recover, event::Flush, event::Tick>;
+                 event::Found, event::Recover, event::Flush, event::Tick, event::Preference>;
 
 }  // namespace assent

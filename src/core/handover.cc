@@ -23,6 +23,23 @@ bool slow_for_long(Self& me, Mastership& my) {
     return me.now() - my.quick_us >= kSlowForUs && me.now() - my.begun_us >= kBegunUs;
 }
 
+// Not at the beginning: the node that has just handed over may be about to stop.
+void follow_preference(Self& me, Mastership& my) {
+    constexpr int64_t kBegunUs = 3'000'000;
+    const auto wants_more = [&me](const auto& other) { return other.second.preference > me.app.preference; };
+    if (std::none_of(me.others.latest.begin(), me.others.latest.end(), wants_more)) return;
+    if (me.now() - my.begun_us < kBegunUs) return;
+    const NodeId target = better_master(me, my);
+    if (!target) return;
+    const Suitable there = suitable(me, target, me.others.latest[target]);
+    const Follower& f = my.followers[target];
+    const bool keeps_up = !is_behind(me, f) && me.now() - f.heard_us < 2 * me.options.heartbeat_us;
+    if (!keeps_up || !there.connected || !there.has_space || !there.quick || there.preference <= me.app.preference)
+        return;
+    me.say(concat("hands over to node ", target, ": its application wants the master there"));
+    my.handover = Handover{target, Token(), me.now() + me.options.master_timeout_us};
+}
+
 // The master of this ballot gives its epoch up: what it was granted in it is void. False: this does not concern us.
 bool given_up(Self& me, const Header& h, Epoch epoch, const std::string& how) {
     if (epoch != me.state.ballot || (me.master && me.master != h.from)) return false;
@@ -33,6 +50,10 @@ bool given_up(Self& me, const Header& h, Epoch epoch, const std::string& how) {
 }
 
 }  // namespace
+
+void on(Self& me, const event::Preference& e) {
+    if (std::exchange(me.app.preference, e.weight) != e.weight) me.status.wanted = true;
+}
 
 void on(Self& me, Mastership& my, const event::MoveMaster& e) {
     if (e.target == me.node) {
@@ -77,7 +98,7 @@ void consider_handover(Self& me, Mastership& my) {
     const bool joint = !me.log.config().outgoing.empty() || me.stored < me.log.config_index();
     const bool voted_out = !joint && !find_voter(me.log.config(), me.node, me.state.ledger);
     const bool slow = slow_for_long(me, my);
-    if (me.app_healthy() && !late && !cut_off && !full && !voted_out && !slow) return;
+    if (me.app_healthy() && !late && !cut_off && !full && !voted_out && !slow) return follow_preference(me, my);
     NodeId target = better_master(me, my);
     if (!target) return;
     // Where all disks are as slow, the next master would hand over in its turn.

@@ -5,6 +5,7 @@
 
 namespace assent::core {
 
+void on(Self& me, const event::Preference& e);
 void on(Self& me, Mastership& my, const event::MoveMaster& e);
 void send_waiting_elsewhere(Self& me);
 void consider_handover(Self& me, Mastership& my);

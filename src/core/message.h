@@ -71,7 +71,9 @@ struct Status {
     uint64_t begins = 0;            // digest of the first entry of the last one's epoch
     std::vector<NodeId> differs{};  // nodes whose ledger is another one in what is confirmed
     std::vector<Incarnation>
-        dropped{};  // a later start was heard, and still something came of these since the last STATUS
+        dropped{};            // a later start was heard, and still something came of these since the last STATUS
+    uint32_t preference = 0;  // see event::Preference
+    uint32_t application_version = 0;  // see Options
 };
 
 struct VoteRequest {

@@ -14,7 +14,8 @@ struct Options {
     bool founds = true;     // a cluster, when all of the nodelist are here with empty ledgers; else only when asked to
     bool gave_way = false;  // what it had was set aside for the others' data (R16): then likewise
     uint32_t priority = 0;  // greater goes first among ledgers as complete
-    int64_t lease_us = 300'000;  // L; 0: every read takes a round
+    uint32_t application_version = 0;  // of a built-in one: a greater one knows more kinds of writes
+    int64_t lease_us = 300'000;        // L; 0: every read takes a round
     int64_t heartbeat_us = 100'000;
     int64_t master_timeout_us = 1'000'000;  // T, above the lease
     int64_t shrink_after_us = 0;          // voters that are away for longer are voted out until they are back; 0: never

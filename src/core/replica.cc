@@ -249,6 +249,18 @@ Deciders Replica::deciders() const {
 }
 const std::vector<NodeId>& Replica::members() const { return impl_->view.members; }
 RingId Replica::ring() const { return impl_->view.ring; }
+bool Replica::in_ring(NodeId node) const {
+    const std::vector<NodeId>& nodes = impl_->view.ring_nodes;
+    return core::in_view(*impl_, node) || std::binary_search(nodes.begin(), nodes.end(), node);
+}
+NodeId Replica::older_application() const {
+    for (const auto& [node, status] : impl_->others.latest) {
+        if (status.application_version < impl_->options.application_version &&
+            core::find_node(impl_->view.nodelist, node))
+            return node;
+    }
+    return {};
+}
 bool Replica::is_with_master() const {
     return impl_->in_role([this](const auto& role) { return core::settled(*impl_, role); });
 }

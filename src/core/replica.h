@@ -40,6 +40,9 @@ class Replica {
     Deciders deciders() const;                     // until the next step
     const std::vector<NodeId>& members() const;
     RingId ring() const;
+    bool in_ring(NodeId node) const;  // corosync runs there, whether assentd does or not
+    // A node of the nodelist whose built-in application is older than the one here, as far as heard; 0: none.
+    NodeId older_application() const;
     // This ring has a master, and those who decide have answered it here: corosync's quorum belongs to it.
     bool is_with_master() const;
     ClusterId cluster() const;

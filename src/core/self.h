@@ -83,6 +83,7 @@ struct Verdicts {
 // The application here.
 struct Application {
     AppState state = AppState::healthy;
+    uint32_t preference = 0;
     Loading loading;
     uint64_t runs = 0;
     Index applied;

@@ -276,6 +276,10 @@ bool Group::answer_at_once(uint64_t session, const pb::Request& request) {
     reply.set_id(request.id());
     if (request.has_status() || request.has_members()) {
         reply.set_json(status_json(request.has_members()));
+        if (const WriteAvailability& now = availability(); !now.write) {
+            reply.set_write_code(master() || now.blocked ? pb::NO_MAJORITY : pb::NO_MASTER);
+            reply.set_reason(in_words(now.reason));
+        }
     } else if (request.has_identity()) {
         const ClientId id = fresh_client();
         reply.mutable_client()->set_birth(id.birth.value);

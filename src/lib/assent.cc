@@ -213,6 +213,12 @@ pb::Request identity_request() {
     return r;
 }
 
+pb::Request status_request() {
+    pb::Request r;
+    r.mutable_status();
+    return r;
+}
+
 bool is_level(assent_read_level_t level) { return level >= ASSENT_READ_MASTER && level <= ASSENT_READ_APPLIED_AFTER; }
 
 bool is_id(const assent_write_id_t* id) { return id && id->random != 0 && id->sequence != 0; }
@@ -392,6 +398,21 @@ cs_error_t assent_identity_wait(assent_handle_t handle, uint32_t timeout_ms, ass
     });
 }
 
+cs_error_t assent_status(assent_handle_t handle, uint32_t timeout_ms, assent_reply_fn_t done, void* user) {
+    return with(handle, [&](Handle& h) {
+        if (const cs_error_t error = check_request(nullptr, 0, timeout_ms); error != CS_OK) return error;
+        return h.submit(status_request(), timeout_ms, done, user);
+    });
+}
+
+cs_error_t assent_status_wait(assent_handle_t handle, uint32_t timeout_ms, assent_reply_t** reply) {
+    if (reply) *reply = nullptr;
+    return with(handle, [&](Handle& h) {
+        if (const cs_error_t error = check_request(nullptr, 0, timeout_ms); error != CS_OK) return error;
+        return call(h, status_request(), timeout_ms, reply);
+    });
+}
+
 cs_error_t assent_read(assent_handle_t handle, assent_read_level_t level, uint64_t index, const void* query,
                        size_t length, uint32_t timeout_ms, assent_reply_fn_t done, void* user) {
     return with(handle, [&](Handle& h) {
@@ -498,4 +519,8 @@ cs_error_t assent_snapshot_loaded(assent_handle_t handle, uint64_t snapshot, con
 
 cs_error_t assent_digest(assent_handle_t handle, uint64_t index, uint64_t value) {
     return with(handle, [&](Handle& h) { return h.application([&](Attached& a) { return a.digest(index, value); }); });
+}
+
+cs_error_t assent_prefer_master(assent_handle_t handle, uint32_t weight) {
+    return with(handle, [&](Handle& h) { return h.application([&](Attached& a) { return a.prefer_master(weight); }); });
 }

@@ -96,6 +96,7 @@ void Attached::on_attach(const pb::AttachReply& reply) {
     if (reply.code() != pb::DONE) return refuse(reply.code(), reply.reason());
     stage_ = Stage::attached;
     if (reply.cluster_high() || reply.cluster_low()) cluster_ = {reply.cluster_high(), reply.cluster_low()};
+    if (preference_) prefer_master(preference_);
     shown_ = ASSENT_DETACHED;
     show(ASSENT_ATTACHED, pb::DONE, "", reply.next());
 }
@@ -463,6 +464,15 @@ cs_error_t Attached::digest(uint64_t index, uint64_t value) {
     pb::FromApplication from;
     from.mutable_digest()->set_index(index);
     from.mutable_digest()->set_value(value);
+    send(std::move(from));
+    return CS_OK;
+}
+
+cs_error_t Attached::prefer_master(uint32_t weight) {
+    preference_ = weight;
+    if (stage_ != Stage::attached) return CS_OK;
+    pb::FromApplication from;
+    from.mutable_preference()->set_weight(weight);
     send(std::move(from));
     return CS_OK;
 }

@@ -52,6 +52,7 @@ class Attached {
     cs_error_t snapshot_saved(uint64_t snapshot, uint64_t index, const char* error);
     cs_error_t snapshot_loaded(uint64_t snapshot, const char* error, Time now);
     cs_error_t digest(uint64_t index, uint64_t value);
+    cs_error_t prefer_master(uint32_t weight);
 
     DaemonSession& session() { return session_; }
     // The program has closed the descriptors.
@@ -123,6 +124,7 @@ class Attached {
     std::map<uint64_t, uint64_t> queries_;  // token -> the session's id
     bool digest_owed_ = false;
     uint64_t digest_index_ = 0;
+    uint32_t preference_ = 0;  // said again in each session
     bool master_ = false;
     assent_attachment_t shown_ = ASSENT_DETACHED;  // what the application was told last
     std::string shown_reason_;

@@ -342,8 +342,11 @@ assent_reply_t view_of(const pb::Reply& r, pb::Request::WhatCase what) {
     v.epoch = r.epoch();
     if (write || asks) v.id = {r.client().birth(), r.client().random(), r.sequence()};
     if (what == pb::Request::kIdentity && r.code() == pb::DONE) v.id = {r.client().birth(), r.client().random(), 1};
-    v.data = r.result().empty() ? nullptr : r.result().data();
-    v.length = r.result().size();
+    const bool status = what == pb::Request::kStatus && r.code() == pb::DONE;
+    if (status) v.code = r.write_code();
+    const std::string& data = status ? r.json() : r.result();
+    v.data = data.empty() ? nullptr : data.data();
+    v.length = data.size();
     v.reason = r.reason().c_str();
     if (r.no_result()) v.error = CS_ERR_NOT_EXIST;
     if (!write && !asks)

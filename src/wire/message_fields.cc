@@ -119,6 +119,8 @@ struct Fill {
         for (NodeId node : m.connections) b.add_connections(node.value);
         b.set_reaches_arbiters(m.reaches_arbiters);
         b.set_application_healthy(takes_writes(m.application));
+        b.set_preference(m.preference);
+        b.set_application_version(m.application_version);
         b.set_priority(m.priority);
         b.set_sync_us(uint64_t(m.sync_us));
         for (const ListedNode& node : m.nodelist) {
@@ -260,6 +262,8 @@ Result<Message> status_of(const pb::Status& b) {
     for (uint32_t node : b.connections()) m.connections.emplace_back(node);
     m.reaches_arbiters = b.reaches_arbiters();
     m.application = app_state(b.application_state(), b.application_healthy());
+    m.preference = b.preference();
+    m.application_version = b.application_version();
     m.priority = b.priority();
     m.sync_us = sync_time(b.sync_us());
     for (const pb::ListedNode& n : b.nodelist()) m.nodelist.push_back({NodeId(n.node()), n.votes()});

@@ -33,7 +33,8 @@ inline bool same(const Header& a, const Header& b) {
 inline auto fields(const Status& m) {
     return std::tie(m.ballot, m.last, m.master_epoch, m.master, m.connections, m.application, m.priority, m.nodelist,
                     m.ledger_empty, m.protocol_min, m.protocol_max, m.answer_wanted, m.loading, m.availability,
-                    m.no_space, m.known, m.replaces, m.older_copy, m.begins, m.differs, m.dropped);
+                    m.no_space, m.known, m.replaces, m.older_copy, m.begins, m.differs, m.dropped, m.preference,
+                    m.application_version);
 }
 inline auto fields(const VoteRequest& m) { return std::tie(m.epoch, m.last, m.handover); }
 inline auto fields(const Vote& m) { return std::tie(m.epoch, m.granted, m.ballot, m.last, m.confirmed); }

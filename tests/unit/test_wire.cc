@@ -107,6 +107,8 @@ std::vector<Message> every_message() {
     status.master = NodeId(5);
     status.connections = {NodeId(2), NodeId(3)};
     status.priority = 6;
+    status.preference = 11;
+    status.application_version = 12;
     status.nodelist = {{NodeId(1), 1}, {NodeId(2), 0}};
     status.ledger_empty = false;
     status.protocol_min = 7;
@@ -294,6 +296,8 @@ TEST(MessageCodec, FieldsComeOut) {
     EXPECT_EQ(status.master, NodeId(5));
     EXPECT_EQ(status.connections, (std::vector{NodeId(2), NodeId(3)}));
     EXPECT_EQ(status.priority, 6u);
+    EXPECT_EQ(status.preference, 11u);
+    EXPECT_EQ(status.application_version, 12u);
     EXPECT_EQ(status.nodelist, (std::vector{ListedNode{NodeId(1), 1}, ListedNode{NodeId(2), 0}}));
     EXPECT_FALSE(status.ledger_empty);
     EXPECT_EQ(status.protocol_min, 7u);

@@ -180,6 +180,7 @@ void AttachedHost::end(bool died) {
                       group_.c_str(), static_cast<unsigned long long>(session_->ignored()), who_.name.c_str());
     }
     session_.reset();
+    prefer(0);
     snapshots_.application_gone();
     told_ = withdrawn_ = false;
     wanted_.clear();
@@ -221,6 +222,7 @@ void AttachedHost::received(uint64_t session, const pb::FromApplication& message
         ports_.clients.close(session, pb::DONE, "as asked");
         return;
     }
+    if (message.has_preference()) return prefer(message.preference().weight());
     // What it still says of its old store counts for nothing.
     if (is_void_ && !is_of_snapshot(message) && !message.has_pong()) return;
     const std::string broken =
@@ -230,6 +232,10 @@ void AttachedHost::received(uint64_t session, const pb::FromApplication& message
                  who_.name.c_str(), broken.c_str());
     end(false);
     ports_.clients.close(session, pb::BAD_REQUEST, broken);
+}
+
+void AttachedHost::prefer(uint32_t weight) {
+    if (std::exchange(preference_, weight) != weight) core_.run(event::Preference{weight});
 }
 
 void AttachedHost::set_role(bool master, Epoch epoch) {

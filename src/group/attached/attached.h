@@ -100,6 +100,7 @@ class AttachedHost final : public ApplicationHost {
     bool prepares_load();
     void ask_anew();
     void end(bool died);
+    void prefer(uint32_t weight);
     void replaced();
     void cut_off(const std::string& why, pb::Code code = pb::BAD_CONFIGURATION);
     void cut_off_diverged();
@@ -124,6 +125,7 @@ class AttachedHost final : public ApplicationHost {
     bool withdrawn_ = false;  // what it was asked, for the sake of a load
     ClusterId joined_;        // the application knows
     bool role_told_ = false;
+    uint32_t preference_ = 0;  // as the core was told
     bool master_ = false;
     Epoch epoch_;
     int64_t pinged_us_ = 0;
