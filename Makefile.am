@@ -31,22 +31,25 @@ CLEANFILES += $(generated)
 proto/%.pb.cc proto/%.pb.h: $(top_srcdir)/proto/%.proto
 	$(AM_V_GEN)$(MKDIR_P) proto && $(PROTOC) --proto_path=$(top_srcdir) --cpp_out=. $<
 
-# client.proto is compiled once for programs and for libassent.
-proto/others.cc: $(generated)
-	$(AM_V_GEN)printf '#include "%s"\n' $(filter-out proto/client.pb.cc,$(protos:.proto=.pb.cc)) >$@
+# client.proto and kv.proto are compiled once for programs and for libassent.
+proto/others.cc: $(generated) Makefile
+	$(AM_V_GEN)printf '#include "%s"\n' $(filter-out proto/client.pb.cc proto/kv.pb.cc,$(protos:.proto=.pb.cc)) >$@
 CLEANFILES += proto/others.cc
 proto_cppflags = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS)
 # For what becomes a part of libassent too, whose interface is that of assent.h alone.
 hidden_cxxflags = $(AM_CXXFLAGS) -fvisibility=hidden -fvisibility-inlines-hidden
 proto_cxxflags = $(hidden_cxxflags) -w
-noinst_LTLIBRARIES = proto/libclient.la proto/libothers.la
+noinst_LTLIBRARIES = proto/libclient.la proto/libkv.la proto/libothers.la
+nodist_proto_libkv_la_SOURCES = proto/kv.pb.cc
+proto_libkv_la_CPPFLAGS = $(proto_cppflags)
+proto_libkv_la_CXXFLAGS = $(proto_cxxflags)
 nodist_proto_libclient_la_SOURCES = proto/client.pb.cc
 proto_libclient_la_CPPFLAGS = $(proto_cppflags)
 proto_libclient_la_CXXFLAGS = $(proto_cxxflags)
 nodist_proto_libothers_la_SOURCES = proto/others.cc
 proto_libothers_la_CPPFLAGS = $(proto_cppflags)
 proto_libothers_la_CXXFLAGS = $(proto_cxxflags)
-proto_libs = proto/libothers.la proto/libclient.la $(PROTOBUF_LIBS)
+proto_libs = proto/libothers.la proto/libkv.la proto/libclient.la $(PROTOBUF_LIBS)
 
 # ---- The files of a folder, or of a test program, are compiled as one, TARGET.parts.cc, which includes EXTRA_TARGET_SOURCES:
 # most of the compiler's time went into headers. `configure --enable-single-files` compiles each of src by itself.
@@ -78,7 +81,7 @@ include examples/local.mk
 # What only tests is compiled a third quicker so, and runs as long; what runs a second or two, in half of the time.
 tests/%.$(OBJEXT) planted/%.$(OBJEXT): CXXFLAGS := $(CXXFLAGS:-O2=-O1)
 quickly_compiled = tests/unit/test_%.$(OBJEXT) tests/regress/%.$(OBJEXT) tests/scenario/%.$(OBJEXT) tests/cluster/%_probe.$(OBJEXT) \
-	tests/cluster/assent_test_history-%.$(OBJEXT) tests/cluster/ledger_dump.$(OBJEXT) tests/cluster/switch/test_fabric.$(OBJEXT)
+	tests/cluster/assent_test_history-%.$(OBJEXT) tests/cluster/claims.$(OBJEXT) tests/cluster/ledger_dump.$(OBJEXT) tests/cluster/switch/test_fabric.$(OBJEXT)
 # clang++ does not know g++'s parameters. Distributions ask for _FORTIFY_SOURCE, which warns without optimization.
 test_cxxflags := $(filter-out --param=%,$(CXXFLAGS)) -U_FORTIFY_SOURCE
 $(quickly_compiled): CXXFLAGS := $(test_cxxflags:-O2=-O0) $(test_headers:%=-include-pch %)
@@ -152,7 +155,7 @@ EXTRA_DIST += tests/package/hosts.py tests/package/load tests/package/prepare te
 	tests/package/versions debian/assent-arbiter.lintian-overrides debian/assent-arbiter.postrm debian/assent.lintian-overrides \
 	debian/libassent1.lintian-overrides
 
-# Many random runs of a simulated cluster: make check-sim [SEEDS=N START=N JOBS=N | SEED=N] [ARBITERS=1] [ATTACHED=1]
+# Many random runs of a simulated cluster: make check-sim [SEEDS=N START=N JOBS=N | SEED=N] [ARBITERS=1] [ATTACHED=1] [CLAIMS=1]
 check-sim: $(BUILT_SOURCES)
 	$(MAKE) $(AM_MAKEFLAGS) $(sim_program)
 	ASSENT_COMMIT=`git -C $(top_srcdir) describe --always --dirty 2>/dev/null` $(sim_program) $(SIM_FLAGS)
@@ -260,6 +263,7 @@ dist_man_MANS = \
 	man/assent-bench.1 \
 	man/assent-exporter.8 \
 	man/assent.conf.5 \
+	man/assent_claims.7 \
 	man/assent_keys.7 \
 	man/assent_overview.7 \
 	man/assent_porting.7 \
@@ -274,6 +278,12 @@ dist_man_MANS += \
 	man/assent_application_attach.3 \
 	man/assent_application_detach.3 \
 	man/assent_applied.3 \
+	man/assent_claim.3 \
+	man/assent_claim_check.3 \
+	man/assent_claim_wait.3 \
+	man/assent_claims.3 \
+	man/assent_claims_each.3 \
+	man/assent_claims_wait.3 \
 	man/assent_context_get.3 \
 	man/assent_context_set.3 \
 	man/assent_digest.3 \
@@ -287,13 +297,21 @@ dist_man_MANS += \
 	man/assent_model_initialize.3 \
 	man/assent_outcome.3 \
 	man/assent_outcome_wait.3 \
+	man/assent_prefer_master.3 \
 	man/assent_read.3 \
 	man/assent_read_wait.3 \
 	man/assent_reject.3 \
+	man/assent_release.3 \
+	man/assent_release_wait.3 \
 	man/assent_reply_free.3 \
 	man/assent_snapshot_loaded.3 \
 	man/assent_snapshot_saved.3 \
 	man/assent_state_get.3 \
+	man/assent_status.3 \
+	man/assent_status_wait.3 \
+	man/assent_txn.3 \
+	man/assent_txn_each.3 \
+	man/assent_txn_wait.3 \
 	man/assent_unwatch.3 \
 	man/assent_version.3 \
 	man/assent_watch.3 \

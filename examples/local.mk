@@ -20,3 +20,4 @@ examples_port_from_cpg_after_SOURCES = examples/port-from-cpg/after.c
 examples_port_from_cpg_after_CFLAGS = $(example_cflags)
 examples_port_from_cpg_after_LDADD = src/lib/libassent.la
 endif
+EXTRA_DIST += examples/worker.py

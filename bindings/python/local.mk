@@ -1,6 +1,6 @@
-# The Python binding: one module, on the C library.
+# The Python binding: two modules on the C library.
 assentpythondir = $(prefix)/lib/python3/dist-packages
-dist_assentpython_DATA = bindings/python/assent.py
+dist_assentpython_DATA = bindings/python/assent.py bindings/python/assent_kv.py
 script_tests += bindings/python/test_assent.py
 python_log = bindings/python/test_assent.py.log bindings/python/test_assent.log
 $(python_log): src/lib/libassent.la

@@ -372,6 +372,130 @@ cs_error_t assent_watch(assent_handle_t handle, uint64_t from, assent_watch_fn_t
 /* Ends a watch: its callback is not called any more.  CS_ERR_NOT_EXIST  there is none of this name (any more) */
 cs_error_t assent_unwatch(assent_handle_t handle, uint64_t watch);
 
+/* ---- Claims and transactions, in a group with the kv application: assent_claims(7) ---- */
+
+typedef enum {
+    ASSENT_ENDS_WITH_SESSION = 0, /* a ttl after its last renewal */
+    ASSENT_ENDS_WITH_PROCESS =
+        1,                     /* likewise; and at once when this process is gone, if the daemon is that of this host */
+    ASSENT_ENDS_WITH_HOST = 2, /* a ttl after this host has left corosync's membership, or when it has booted again */
+    ASSENT_ENDS_WITH_BOOT = 3  /* when this host has booted again, and by no time */
+} assent_ends_with_t;
+
+enum { ASSENT_CLAIM_NO_WAIT = 1 /* if somebody holds it, it ends with CS_ERR_EXIST */ };
+
+typedef struct {
+    uint32_t size;      /* sizeof(assent_claim_options_t) */
+    uint32_t flags;     /* 0, or ASSENT_CLAIM_NO_WAIT */
+    const char* name;   /* 1 to 256 bytes. NULL: a lease alone, for keys, which nobody else wants */
+    const char* holder; /* for people, at most 128 bytes [program, pid and host] */
+    assent_ends_with_t ends_with;
+    uint32_t ttl_ms; /* a second to a week [10000] */
+} assent_claim_options_t;
+
+typedef enum {
+    ASSENT_CLAIM_WAITING = 0,
+    ASSENT_CLAIM_HELD = 1, /* nobody else is given it within good_ms */
+    ASSENT_CLAIM_IN_DOUBT =
+        2, /* no renewal was confirmed in time: STOP. It may be held again, with the same number, or end */
+    ASSENT_CLAIM_ENDED = 3 /* for good: `error` and `reason` tell why */
+} assent_claim_stage_t;
+
+typedef struct {
+    uint32_t size; /* as in assent_state_t */
+    assent_claim_stage_t stage;
+    uint64_t number;  /* the fencing number: greater than that of every holder before. 0: it has not had its turn */
+    uint32_t good_ms; /* from the moment of the call; at most half of the ttl */
+    cs_error_t
+        error; /* ENDED: CS_ERR_EXIST held by another (code 108), CS_ERR_FAILED_OPERATION lost (109), or as of assent_write */
+    int32_t code;
+    const char* reason; /* never NULL; of assent_claim_check: valid until the thread's next call */
+} assent_claim_state_t;
+
+typedef void (*assent_claim_fn_t)(assent_handle_t handle, uint64_t claim, const assent_claim_state_t* state,
+                                  void* user);
+
+/* Takes a claim, or waits for it behind those who asked before, however long that takes. *claim names it until assent_release,
+   which is owed whatever becomes of it. `changed` (may be NULL) is called when the stage is another one. The library renews it ten
+   times a ttl, inside assent_dispatch, assent_claim_check and the calls that wait: it has no thread. assent_finalize releases nothing.
+   CS_ERR_INVALID_PARAM  a pointer is NULL, or an option is out of its range
+   CS_ERR_TRY_AGAIN      the handle has 1024 claims
+   CS_ERR_NO_MEMORY */
+cs_error_t assent_claim(assent_handle_t handle, const assent_claim_options_t* options, assent_claim_fn_t changed,
+                        void* user, uint64_t* claim);
+
+/* The same, until it is held: then *number (unless NULL is passed) is set. With any other result nothing is to be released.
+   Returns as assent_claim, the error of ASSENT_CLAIM_ENDED, CS_ERR_TIMEOUT, or CS_ERR_NO_RESOURCES (no file descriptor left). */
+cs_error_t assent_claim_wait(assent_handle_t handle, const assent_claim_options_t* options, uint32_t timeout_ms,
+                             uint64_t* claim, uint64_t* number);
+
+/* How it is at this moment; never waits. Ask before each step that only the holder may take.
+   CS_ERR_NOT_EXIST      there is none of this name
+   CS_ERR_INVALID_PARAM  state is NULL, or its size too small */
+cs_error_t assent_claim_check(assent_handle_t handle, uint64_t claim, assent_claim_state_t* state);
+
+/* Gives it back, or waits no longer; keys that have its lease are deleted. It is not renewed any more, so if the write fails, it ends as
+   its terms say. Returns and reports as assent_write, but is never refused for a full queue.
+   CS_ERR_NOT_EXIST  there is none of this name */
+cs_error_t assent_release(assent_handle_t handle, uint64_t claim, uint32_t timeout_ms, assent_reply_fn_t done,
+                          void* user);
+cs_error_t assent_release_wait(assent_handle_t handle, uint64_t claim, uint32_t timeout_ms);
+
+typedef struct {
+    uint32_t size;
+    assent_ends_with_t ends_with;
+    const char* name;
+    const char* holder;
+    uint64_t number;   /* 0: it waits */
+    uint64_t since_ms; /* holds or waits since then: a wall clock, from 1970 */
+    uint32_t node;     /* 0: it came over TCP */
+    uint32_t ttl_ms;
+} assent_claimant_t;
+
+/* Asks who holds the claims whose names begin with `prefix` (NULL: all), and who waits. Returns and reports as assent_read. */
+cs_error_t assent_claims(assent_handle_t handle, const char* prefix, uint32_t timeout_ms, assent_reply_fn_t done,
+                         void* user);
+cs_error_t assent_claims_wait(assent_handle_t handle, const char* prefix, uint32_t timeout_ms, assent_reply_t** reply);
+
+/* Calls `each` for those in such a reply: by name, each holder before those who wait, in their order.
+   CS_ERR_TOO_BIG        there are more than the 2000 that were shown: ask for a longer prefix
+   CS_ERR_INVALID_PARAM  a pointer is NULL, or it is no such reply */
+cs_error_t assent_claims_each(const assent_reply_t* reply, void (*each)(const assent_claimant_t* one, void* user),
+                              void* user);
+
+typedef enum {
+    ASSENT_IF_VALUE = 1,   /* the key has this value */
+    ASSENT_IF_VERSION = 2, /* its version, from ASSENT_GET_VERSION, is `number`; 0: there is no such key */
+    ASSENT_IF_ABSENT = 3,
+    ASSENT_IF_CLAIM = 4, /* the claim named `key` is held with the fencing number `number` */
+    ASSENT_GET = 5,
+    ASSENT_GET_VERSION = 6, /* with the value */
+    ASSENT_PUT = 7,         /* `number` not 0: the key ends with this claim of the handle */
+    ASSENT_DELETE = 8
+} assent_op_kind_t;
+
+typedef struct {
+    assent_op_kind_t kind;
+    const void* key;
+    size_t key_length;
+    const void* value; /* in what a get found: NULL if there is no such key */
+    size_t value_length;
+    uint64_t number;
+} assent_op_t;
+
+/* 1 to 128 operations as one write. Comparisons and gets see the state before it; if all comparisons hold, puts and deletes are done in
+   order, and else none. Returns and reports as assent_write, and:
+   CS_ERR_NOT_EXIST  a put names a claim that the handle does not have, or that has no lease yet
+   ASSENT_CONFIRMED with CS_ERR_EXIST (code 108): nothing was changed, and reply->reason says which operation stood against it */
+cs_error_t assent_txn(assent_handle_t handle, const assent_op_t* ops, size_t count, uint32_t timeout_ms,
+                      assent_reply_fn_t done, void* user);
+cs_error_t assent_txn_wait(assent_handle_t handle, const assent_op_t* ops, size_t count, uint32_t timeout_ms,
+                           assent_reply_t** reply);
+
+/* Calls `each` with what the gets of a confirmed txn found, in order, whether its comparisons held or not. `number` is the version.
+   CS_ERR_INVALID_PARAM  a pointer is NULL, or it is no such reply */
+cs_error_t assent_txn_each(const assent_reply_t* reply, void (*each)(const assent_op_t* found, void* user), void* user);
+
 /* ---- Application ---- */
 
 /* Becomes the application of the group on this node, and stays it until assent_finalize or assent_application_detach.

@@ -12,11 +12,13 @@
 #include <functional>
 #include <memory>
 #include <mutex>
+#include <optional>
 #include <stdexcept>
 #include <string>
 #include <string_view>
 #include <unordered_map>
 #include <utility>
+#include <vector>
 
 namespace assent {
 
@@ -54,6 +56,58 @@ struct Answer {
 inline std::string_view bytes_of(const assent_entry_t& entry) {
     return {static_cast<const char*>(entry.data ? entry.data : ""), entry.length};
 }
+
+// An operation of a txn; it points to the key and the value.
+inline assent_op_t op(assent_op_kind_t kind, std::string_view key, std::string_view value = {}, uint64_t number = 0) {
+    return {kind, key.data(), key.size(), value.data(), value.size(), number};
+}
+
+struct TxnAnswer : Answer {
+    struct Found {
+        std::string key;
+        std::optional<std::string> value;
+        uint64_t version = 0;
+    };
+    std::vector<Found> found{};  // by its gets
+};
+
+struct Claimant {
+    std::string name;
+    std::string holder;
+    uint64_t number = 0;  // 0: it waits
+    uint64_t since_ms = 0;
+    uint32_t node = 0;
+};
+
+// A claim that was taken, and is given back when this goes. It must not outlive its Handle.
+class Claim {
+  public:
+    Claim(Claim&& other) noexcept
+        : handle_(other.handle_), name_(std::exchange(other.name_, 0)), number_(other.number_) {}
+    Claim& operator=(Claim&&) = delete;
+    ~Claim() { release(); }
+
+    uint64_t get() const { return name_; }  // for ASSENT_PUT
+    uint64_t number() const { return number_; }
+    // For so long nobody else is given it; 0: stop. Renews it, if that is due.
+    uint32_t good_ms() const noexcept {
+        assent_claim_state_t state{};
+        state.size = sizeof state;
+        return assent_claim_check(handle_, name_, &state) == CS_OK ? state.good_ms : 0;
+    }
+    // False: that is not confirmed, and it ends as its terms say.
+    bool release(uint32_t timeout_ms = 0) noexcept {
+        return !name_ || assent_release_wait(handle_, std::exchange(name_, 0), timeout_ms) == CS_OK;
+    }
+
+  private:
+    friend class Handle;
+    Claim(assent_handle_t handle, uint64_t name, uint64_t number) : handle_(handle), name_(name), number_(number) {}
+
+    assent_handle_t handle_;
+    uint64_t name_;
+    uint64_t number_;
+};
 
 // What an application and a client are told; leave out what is not of interest. Called in dispatch().
 struct Callbacks {
@@ -172,6 +226,46 @@ class Handle {
         return wait([&](assent_reply_t** r) { return assent_outcome_wait(handle_, &id, timeout_ms, r); });
     }
 
+    // ---- claims and transactions. None: somebody else holds it, or the time is over; assent_error_detail() says which.
+    std::optional<Claim> claim_wait(const std::string& name, assent_claim_options_t options = {},
+                                    uint32_t timeout_ms = 0) {
+        options.size = sizeof options;
+        options.name = name.empty() ? nullptr : name.c_str();
+        uint64_t claim = 0, number = 0;
+        const cs_error_t error = assent_claim_wait(handle_, &options, timeout_ms, &claim, &number);
+        if (error == CS_ERR_EXIST || error == CS_ERR_TIMEOUT) return std::nullopt;
+        check(error);
+        return Claim(handle_, claim, number);
+    }
+    std::vector<Claimant> claims_wait(const std::string& prefix = {}, uint32_t timeout_ms = 0) {
+        std::vector<Claimant> all;
+        const auto add = [](const assent_claimant_t* c, void* to) {
+            static_cast<std::vector<Claimant>*>(to)->push_back({c->name, c->holder, c->number, c->since_ms, c->node});
+        };
+        assent_reply_t* raw = nullptr;
+        const cs_error_t error = assent_claims_wait(handle_, prefix.c_str(), timeout_ms, &raw);
+        const Reply reply(raw, assent_reply_free);
+        check(error);
+        check(assent_claims_each(raw, add, &all));
+        return all;
+    }
+    // Confirmed with CS_ERR_EXIST: a comparison failed.
+    TxnAnswer txn_wait(const std::vector<assent_op_t>& ops, uint32_t timeout_ms = 0) {
+        const auto add = [](const assent_op_t* f, void* to) {
+            auto& found = static_cast<TxnAnswer*>(to)->found.emplace_back();
+            found.key.assign(static_cast<const char*>(f->key), f->key_length);
+            if (f->value) found.value.emplace(static_cast<const char*>(f->value), f->value_length);
+            found.version = f->number;
+        };
+        assent_reply_t* raw = nullptr;
+        const cs_error_t error = assent_txn_wait(handle_, ops.data(), ops.size(), timeout_ms, &raw);
+        const Reply reply(raw, assent_reply_free);
+        if (!reply) check(error);
+        TxnAnswer answer{Answer(*reply)};
+        if (reply->length) check(assent_txn_each(raw, add, &answer));
+        return answer;
+    }
+
     // ---- application. False: CS_ERR_NOT_EXIST, nobody waits for this answer any more.
     void attach(uint64_t applied, const assent_cluster_id_t& cluster, const char* group = nullptr) {
         check(assent_application_attach(handle_, group, applied, &cluster));
@@ -200,6 +294,7 @@ class Handle {
     void prefer_master(uint32_t weight) { check(assent_prefer_master(handle_, weight)); }
 
   private:
+    using Reply = std::unique_ptr<assent_reply_t, void (*)(assent_reply_t*)>;
     struct Inner;
     struct Completion {
         Inner* inner;
@@ -258,7 +353,7 @@ class Handle {
     template <typename Call> static Answer wait(Call&& call) {
         assent_reply_t* raw = nullptr;
         const cs_error_t error = call(&raw);
-        const std::unique_ptr<assent_reply_t, void (*)(assent_reply_t*)> reply(raw, assent_reply_free);
+        const Reply reply(raw, assent_reply_free);
         if (!reply) check(error);
         return Answer(*reply);
     }

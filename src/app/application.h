@@ -8,6 +8,7 @@
 #include <string_view>
 #include <vector>
 
+#include "app/lease.h"
 #include "base/failure.h"
 #include "core/types.h"
 
@@ -88,6 +89,28 @@ class Application {
     virtual void hurry() {}
     // Digest of the applied state, the same on every node at the same index. Reads all of it.
     virtual uint64_t digest() = 0;
+
+    // Do older versions of the application end when they meet this write? Any thread.
+    virtual bool is_new_kind([[maybe_unused]] std::string_view request) const { return false; }
+
+    // ---- leases
+
+    // Appends what has become of them since the last call; all that there are after opening and after install().
+    virtual void take_lease_changes([[maybe_unused]] std::vector<LeaseChange>& changes) {}
+    // The write that ends these, each unless it was renewed since. Any thread, as those below.
+    virtual std::string ending([[maybe_unused]] const std::vector<Lease>& leases,
+                               [[maybe_unused]] int64_t wall_ms) const {
+        return {};
+    }
+    virtual bool ends_leases([[maybe_unused]] std::string_view request) const { return false; }
+    // Is this query for administrators alone?
+    virtual bool asks_for_secrets([[maybe_unused]] std::string_view request) const { return false; }
+    // A write as watchers are shown it, with `one_way` of each secret; none: as it is.
+    using OneWay = std::function<uint64_t(uint64_t)>;
+    virtual std::optional<std::string> without_secrets([[maybe_unused]] std::string_view request,
+                                                       [[maybe_unused]] const OneWay& one_way) const {
+        return {};
+    }
 
     // ---- its whole state, for another node or a file: one copy each way at a time, while it is used as ever
 

@@ -63,6 +63,7 @@ struct AppCompletions {
     std::vector<AppAnswer> answers;      // to query and result_of
     std::vector<AppDigest> digests;
     std::vector<CopyDone> copied;
+    std::vector<LeaseChange> leases;
 };
 
 class ApplicationThread {

@@ -4,6 +4,7 @@ src_app_libassent_app_a_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS) $(QB_CFLAGS
 app_sources = \
 	src/app/application.h \
 	src/app/application_thread.h \
+	src/app/lease.h \
 	src/app/reader_thread.cc src/app/reader_thread.h \
 	src/app/runner.cc src/app/runner.h
 if SINGLE_FILES
@@ -24,10 +25,12 @@ src_app_libassent_kvmachine_a_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS)
 kvmachine_sources = \
 	src/app/kv/kv_copy.cc src/app/kv/kv_copy.h \
 	src/app/kv/kv_format.h \
+	src/app/kv/kv_leases.cc src/app/kv/kv_leases.h \
 	src/app/kv/kv_machine.cc src/app/kv/kv_machine.h \
 	src/app/kv/kv_query.cc \
 	src/app/kv/kv_scans.cc src/app/kv/kv_scans.h \
 	src/app/kv/kv_store.h \
+	src/app/kv/kv_txn.cc \
 	src/app/kv/kv_write.cc src/app/kv/kv_write.h
 if SINGLE_FILES
 src_app_libassent_kvmachine_a_SOURCES = $(kvmachine_sources)

@@ -33,6 +33,8 @@ ApplicationRunner::ApplicationRunner(std::unique_ptr<Application> application, c
     : options_(options), on_failure_(on_failure ? std::move(on_failure) : FailureHandler(end_process)),
       application_(std::move(application)), applied_(application_->durable_applied()) {
     news_.applied = applied_;
+    application_->take_lease_changes(news_.leases);
+    if (!news_.leases.empty()) add({});
     scan_thread_ = std::thread([this] { run_scans(); });
     try {
         thread_ = std::thread([this] { run(); });
@@ -228,6 +230,7 @@ void ApplicationRunner::apply_batch() {
     AppCompletions news;
     const size_t done = application_->apply(batch_, news.results);
     applied_ = batch_[done - 1]->index;
+    application_->take_lease_changes(news.leases);
     const auto rest = batch_.begin() + std::ptrdiff_t(done);
     uint64_t left = 0;
     for (auto entry = rest; entry != batch_.end(); ++entry) left += weight(**entry);
@@ -377,6 +380,7 @@ void ApplicationRunner::answer_alone(const Ask& ask, AppCompletions& out) {
             if (std::optional<CopyDone> done = carry_out(ask.step, *application_)) {
                 if (done->kind == CopyStep::Kind::install && done->piece) {
                     applied_ = ask.step.index;
+                    application_->take_lease_changes(out.leases);
                     release_held();
                 }
                 out.copied.push_back(std::move(*done));
@@ -411,6 +415,7 @@ void ApplicationRunner::add(AppCompletions&& news) {
         append(news_.answers, news.answers);
         append(news_.digests, news.digests);
         append(news_.copied, news.copied);
+        append(news_.leases, news.leases);
         if (std::exchange(has_news_, true)) return;
     }
     event_.signal();

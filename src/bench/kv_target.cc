@@ -18,7 +18,7 @@ class KvTarget : public Target {
         : client_(
               reactor,
               lib::ClientOptions{where, options.group, "assent-bench", {.eager = true}, key_file(options.key_file)}),
-          level_(options.local ? pb::LEVEL_LOCAL : pb::LEVEL_MASTER) {}
+          level_(options.local ? pb::LEVEL_LOCAL : pb::LEVEL_MASTER), claims_(options.operation == Operation::claim) {}
 
     void connect(lib::Time until) override {
         const pb::Reply reply = client_.connect(until);
@@ -27,6 +27,7 @@ class KvTarget : public Target {
     bool takes_more() const override { return client_.session.up() && client_.requests.bytes() < kMaxBytes; }
 
     void put(const std::string& key, std::string value, Done done) override {
+        if (claims_) return take_and_give_back(key, std::move(done));
         pb::Request request;
         request.mutable_write()->set_data(kv::encode_put(key, value));
         submit(std::move(request), [done = std::move(done)](pb::Reply&& reply) { done(reply.code(), reply.reason()); });
@@ -47,13 +48,31 @@ class KvTarget : public Target {
         });
     }
 
-    size_t outstanding() const override { return client_.requests.outstanding(); }
+    size_t outstanding() const override { return claims_ ? claiming_ : client_.requests.outstanding(); }
     uint64_t connects() const override { return client_.requests.connects(); }
     void tick(lib::Time now) override { client_.tick(now_ = now); }
     void flush(lib::Time now) override { client_.flush(now); }
     lib::Time next_tick() const override { return client_.next_tick(); }
 
   private:
+    void take_and_give_back(const std::string& name, Done done) {
+        pb::KvOpen terms;
+        terms.set_claim(name);
+        terms.set_ends_with(pb::KV_PROCESS);
+        const auto claim = std::make_shared<uint64_t>();
+        *claim = client_.claims.take(std::move(terms), [this, claim, done = std::move(done)] {
+            const lib::ClaimState state = *client_.claims.state(*claim);
+            const auto over = [this, done, state](pb::Reply&& reply) {
+                --claiming_;
+                const bool held = state.stage == lib::Holder::Stage::held;
+                done(held ? reply.code() : state.code, held ? reply.reason() : state.reason);
+            };
+            submit(*client_.claims.release(*claim), over);
+        });
+        if (!*claim) throw Failure("a connection has at most 1024 claims: give it more with -c", pb::USAGE);
+        ++claiming_;
+        client_.claims.tick(now_);
+    }
     void submit(pb::Request&& request, lib::ClientRequests::Done done) {
         client_.requests.submit(std::move(request), now_ + kRequestLimit, std::move(done),
                                 lib::ClientRequests::Repeat::no);
@@ -62,6 +81,8 @@ class KvTarget : public Target {
 
     lib::Client client_;
     const pb::ReadLevel level_;
+    const bool claims_;
+    size_t claiming_ = 0;
     lib::Time now_;
 };
 

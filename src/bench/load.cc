@@ -76,6 +76,7 @@ void Load::submit(Link& link, const Sent& sent) {
 void Load::submit_random(Link& link, TimePoint at) {
     const bool put =
         options_.operation == Operation::put || options_.operation == Operation::del ||
+        options_.operation == Operation::claim ||
         (options_.operation == Operation::mix && static_cast<double>(random() >> 11) * 0x1p-53 < options_.ratio);
     submit(link, {at, put, static_cast<uint32_t>(random() % options_.keys)});
 }

@@ -85,10 +85,10 @@ Parsed parse_options(std::vector<std::string> arguments) {
     app.footer(kFooter);
     app.set_version_flag("--version", std::string("assent-bench ") + software_version(), "print the version");
     app.get_formatter()->column_width(34);
-    app.add_option("OPERATION", operation, "put, get, a mix of both, or del")
+    app.add_option("OPERATION", operation, "put, get, a mix of both, del, or claim: take one and give it back")
         ->required()
-        ->check(CLI::IsMember({"put", "get", "mix", "del"}).description(""))
-        ->type_name("put|get|mix|del");
+        ->check(CLI::IsMember({"put", "get", "mix", "del", "claim"}).description(""))
+        ->type_name("put|get|mix|del|claim");
     add_options(app, o, level, form);
     std::reverse(arguments.begin(), arguments.end());  // CLI11 takes them from the back
     try {
@@ -105,7 +105,8 @@ Parsed parse_options(std::vector<std::string> arguments) {
     static const std::map<std::string, Operation> operations{{"put", Operation::put},
                                                              {"get", Operation::get},
                                                              {"mix", Operation::mix},
-                                                             {"del", Operation::del}};
+                                                             {"del", Operation::del},
+                                                             {"claim", Operation::claim}};
     if (auto found = operations.find(operation); found != operations.end()) o.operation = found->second;
     o.local = level == "local";
     o.json = form == "json";

@@ -9,7 +9,7 @@
 
 namespace assent::bench {
 
-enum class Operation { put, get, mix, del };
+enum class Operation { put, get, mix, del, claim };
 
 struct BenchOptions {
     Operation operation = Operation::put;

@@ -18,6 +18,7 @@ const char* name_of(Operation operation) {
         case Operation::get: return "get";
         case Operation::mix: return "mix";
         case Operation::del: return "del";
+        case Operation::claim: return "claim";
     }
     return "";
 }

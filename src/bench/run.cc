@@ -27,7 +27,8 @@ Report measure(const BenchOptions& options, const MakeTarget& make_target) {
     }
     Load load(options, make_target, progress);
     load.connect();
-    if (options.operation != Operation::put && options.load) load.write_all_keys();
+    if (options.operation != Operation::put && options.operation != Operation::claim && options.load)
+        load.write_all_keys();
     if (options.warm_up > 0) (void)load.run(options.warm_up);
     auto before = sample(options.pids);
     report.measured = load.run(options.seconds);

@@ -7,6 +7,7 @@
 
 #include "app/kv/kv_requests.h"
 #include "ctl/status_text.h"
+#include "ctl/txn.h"
 
 namespace assent::ctl {
 namespace {
@@ -289,7 +290,10 @@ Printed run(const CommandLine& given, Context& context) {
         if (options.old_value == "-") options.old_value = input;
     }
     switch (options.verb) {
-        case Verb::put: return print_write(write(kv::encode_put(options.key, options.value), context), options);
+        case Verb::put:
+            if (!options.lease.empty()) return run_leased_put(options, context);
+            return print_write(write(kv::encode_put(options.key, options.value), context), options);
+        case Verb::txn: return run_txn(options, context);
         case Verb::del: return print_write(write(kv::encode_del(options.key), context), options);
         case Verb::cas: return run_cas(options, context);
         case Verb::get: return run_get(options, context);
@@ -307,14 +311,7 @@ Printed run(const CommandLine& given, Context& context) {
         case Verb::members: return run_json(options, context);
         case Verb::write:
         case Verb::read: return run_opaque(options, input, context);
-        case Verb::check:  // elsewhere: run_check(), run_watch(), run_snapshot(), run_ledger(), run_report()
-        case Verb::report:
-        case Verb::ledger_verify:
-        case Verb::ledger_dump:
-        case Verb::watch:
-        case Verb::snapshot_save:
-        case Verb::snapshot_restore:
-        case Verb::snapshot_inspect: break;
+        default: break;  // those with a file of their own: program.cc
     }
     return print_failure(Exit::usage, "", options);
 }

@@ -2,6 +2,8 @@ noinst_LIBRARIES += src/ctl/libassent_ctl.a
 src_ctl_libassent_ctl_a_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS) $(FMT_CFLAGS)
 ctl_sources = \
 	src/ctl/check.cc src/ctl/check.h \
+	src/ctl/claims.cc src/ctl/claims.h \
+	src/ctl/command_guard.cc src/ctl/command_guard.h \
 	src/ctl/commands.cc src/ctl/commands.h \
 	src/ctl/encoding.cc src/ctl/encoding.h \
 	src/ctl/exit_code.h \
@@ -15,6 +17,7 @@ ctl_sources = \
 	src/ctl/snapshot_file.cc src/ctl/snapshot_file.h \
 	src/ctl/status_text.cc src/ctl/status_text.h \
 	src/ctl/table.cc src/ctl/table.h \
+	src/ctl/txn.cc src/ctl/txn.h \
 	src/ctl/watch.cc src/ctl/watch.h
 if SINGLE_FILES
 src_ctl_libassent_ctl_a_SOURCES = $(ctl_sources)

@@ -32,6 +32,7 @@ Examples:
   assentctl put color green
   assentctl get color
   assentctl -o json scan app/ | jq .
+  assentctl lock backup -- rsync -a /srv/ vault:/srv/
   assentctl -t 2 put big - < file)";
 
 // Validators with sentences for people, and nothing in the help (the type names say it there).
@@ -89,6 +90,7 @@ struct Tree {
     Tree();
     void add_global();
     void add_kv();
+    void add_claims();
     void add_cluster();
     void finish();
 };
@@ -104,6 +106,10 @@ Tree::Tree() {
     add_global();
     add_cluster();
     add_kv();
+    add_claims();
+    CLI::App* try_out = verb(Verb::try_out, "try", "a cluster on this machine alone, to try an application with");
+    try_out->add_option("--nodes", options.nodes, "so many")->check(positive())->capture_default_str()->type_name("N");
+    try_out->add_option("COMMAND", options.command, "after --: the application, started once a node")->type_name("");
     app.add_subcommand("completion", "print the script by which a shell completes verbs and options")
         ->add_option("SHELL", shell, "bash or zsh")
         ->required()
@@ -216,6 +222,13 @@ void Tree::add_kv() {
     CLI::App* put = verb(Verb::put, "put", "set a key");
     put->add_option("KEY", options.key)->required()->type_name("");
     put->add_option("VALUE", options.value, "\"-\": standard input")->required()->type_name("");
+    put->add_option("--lease", options.lease, "the key is deleted after so many seconds, or when this lease ends")
+        ->type_name("TTL_OR_LEASE");
+
+    CLI::App* txn = verb(Verb::txn, "txn", "compare, then change several keys together or not at all");
+    txn->add_option("FILE", options.file, "an operation a line, see assent_claims(7); \"-\": standard input")
+        ->required()
+        ->type_name("");
 
     CLI::App* get = verb(Verb::get, "get", "print a key's value and a newline");
     get->add_option("KEY", options.key)->required()->type_name("");
@@ -246,6 +259,58 @@ void Tree::add_kv() {
     cas_second = cas->add_option("NEW", options.value, "not with --create or --delete")->type_name("");
     auto* create = cas->add_flag("--create", options.create, "only if there is no such key");
     cas->add_flag("--delete", options.remove, "delete the key if it is OLD")->excludes(create);
+}
+
+void Tree::add_claims() {
+    const auto add_terms = [this](CLI::App* sub) {
+        sub->add_option("--ttl", options.ttl_s,
+                        "it ends so long after its last renewal; its holder stops after half of that")
+            ->check(CLI::Range(1.0, 604800.0).description(""))
+            ->capture_default_str()
+            ->type_name("SECONDS");
+        sub->add_option("--holder", options.holder, "who, for people; default: program, pid and host")
+            ->type_name("TEXT");
+    };
+    const auto add_ends_with = [this](CLI::App* sub, const char* help) {
+        sub->add_option("--ends-with", options.ends_with, help)
+            ->check(one_of({"process", "session", "host", "boot"}))
+            ->type_name("process|session|host|boot");
+    };
+    const auto named = [this](Verb which, const char* name, const char* help) {
+        CLI::App* sub = verb(which, name, help);
+        sub->add_option("NAME", options.key, "of the claim")->required()->type_name("");
+        return sub;
+    };
+    CLI::App* claim = named(Verb::claim, "claim", "wait for a claim, print its fencing number, and hold it");
+    CLI::App* lock =
+        named(Verb::lock, "lock", "run a command while a claim is held, and end it before another may hold it");
+    lock->add_option("COMMAND", options.command, "after --; it finds the number in $ASSENT_CLAIM_NUMBER")
+        ->required()
+        ->type_name("");
+    for (CLI::App* sub : {claim, lock}) {
+        add_terms(sub);
+        sub->add_flag("--no-wait", options.no_wait, "exit code 108 if somebody holds it");
+    }
+    add_ends_with(claim, "process (default): stay, and hold it; else print its lease, too, and leave it held");
+    verb(Verb::claims, "claims", "who holds which claim, since when, and who waits")
+        ->add_option("PREFIX", options.key)
+        ->type_name("");
+    named(Verb::release, "release", "give back a claim that this host or its boot holds")
+        ->add_flag("--force", options.force, "take it from whoever holds it, who may not know for a while");
+
+    CLI::App* lease = app.add_subcommand("lease", "leases, with which keys and claims end")->fallthrough();
+    lease->require_subcommand(1);
+    CLI::App* grant = lease->add_subcommand("grant", "open one, and print it")->fallthrough();
+    verbs[grant] = Verb::lease_grant;
+    add_terms(grant);
+    add_ends_with(grant, "default: session, which has to be renewed");
+    const auto of_lease = [&](Verb which, const char* name, const char* help) {
+        CLI::App* sub = lease->add_subcommand(name, help)->fallthrough();
+        verbs[sub] = which;
+        sub->add_option("LEASE", options.lease, "as it was printed")->required()->type_name("");
+    };
+    of_lease(Verb::lease_renew, "renew", "its ttl begins anew; exit code 109 if it has ended");
+    of_lease(Verb::lease_end, "end", "delete its keys, and give back its claim");
 }
 
 void Tree::finish() {

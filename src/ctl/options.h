@@ -33,7 +33,16 @@ enum class Verb {
     watch,
     snapshot_save,
     snapshot_restore,
-    snapshot_inspect
+    snapshot_inspect,
+    txn,
+    claim,
+    lock,
+    claims,
+    release,
+    lease_grant,
+    lease_renew,
+    lease_end,
+    try_out
 };
 enum class Form { text, json };
 enum class Color { automatic, always, never };
@@ -63,7 +72,14 @@ struct CommandLine {
     uint64_t sequence = 0;
     std::string conf = "/etc/corosync/corosync.conf";  // for check and report
     uint32_t node = 0;                                 // to move the master to; 0: the best node
-    bool force = false;                                // bootstrap, recover apply, snapshot restore
+    bool force = false;                                // bootstrap, recover apply, snapshot restore, release
+    std::string lease;                                 // its secret as text; of put also a ttl in seconds
+    std::string ends_with;                             // of a claim or a lease
+    double ttl_s = 10;
+    std::string holder;
+    bool no_wait = false;
+    std::vector<std::string> command;  // of lock and try
+    uint32_t nodes = 3;                // of try
 };
 
 // What parsing came to: go on, or print `text` (to standard output if `exit_code` is 0) and end.

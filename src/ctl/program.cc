@@ -10,6 +10,7 @@
 
 #include "base/descriptors.h"
 #include "ctl/check.h"
+#include "ctl/claims.h"
 #include "ctl/commands.h"
 #include "ctl/ledger.h"
 #include "ctl/report.h"
@@ -59,17 +60,38 @@ bool wants_colors(const CommandLine& options) {
     return ::isatty(STDOUT_FILENO) && !dumb && !(no_color && *no_color);
 }
 
+lib::ClientOptions client_options(const CommandLine& options, const std::string& group) {
+    return {options.socket, group, "assentctl", {.eager = true}, assent::key_file(options.key_file)};
+}
+
+void end_lease(const CommandLine& options, uint64_t secret) {
+    lib::Reactor reactor;
+    lib::Client(reactor, client_options(options, options.group))
+        .call(lib::write_of(lib::Holder::ending(secret, lib::wall_ms())), Clock::now() + std::chrono::seconds(5));
+}
+
+// Returns only if it cannot be run.
+Printed run_try(const CommandLine& options) {
+    std::vector<std::string> words{"assent-try", "--group", options.group, "--nodes", std::to_string(options.nodes)};
+    if (!options.command.empty()) words.push_back("--");
+    words.insert(words.end(), options.command.begin(), options.command.end());
+    std::vector<char*> argv;
+    for (std::string& word : words) argv.push_back(word.data());
+    argv.push_back(nullptr);
+    ::execvp(argv[0], argv.data());
+    return print_failure(Exit::error,
+                         std::string("cannot run assent-try, which is installed beside assentctl: ") +
+                             std::strerror(errno),
+                         options);
+}
+
 Printed run_verb(const CommandLine& options, TimePoint began) {
     const TimePoint deadline =
         began + std::chrono::duration_cast<Clock::duration>(std::chrono::duration<double>(options.seconds));
     const bool of_host = options.verb == Verb::check || options.verb == Verb::report || options.verb == Verb::sessions;
     assent::lib::Reactor reactor;
     // These ask no group, and a daemon answers them without its cluster too.
-    assent::lib::Client client(reactor, {options.socket,
-                                         of_host ? "" : options.group,
-                                         "assentctl",
-                                         {.eager = true},
-                                         assent::key_file(options.key_file)});
+    assent::lib::Client client(reactor, client_options(options, of_host ? "" : options.group));
     Context context{[&](pb::Request request) { return client.call(std::move(request), deadline); },
                     wants_colors(options), [deadline] { return read_all(STDIN_FILENO, deadline, kMaxInput); }};
     switch (options.verb) {
@@ -90,6 +112,18 @@ Printed run_verb(const CommandLine& options, TimePoint began) {
         case Verb::snapshot_save:
         case Verb::snapshot_restore:
         case Verb::snapshot_inspect: return run_snapshot(options, client, deadline);
+        case Verb::claim:
+        case Verb::lease_grant:
+            return run_claim(options, reactor, client, deadline,
+                             [](const std::string& text) { return write_all(STDOUT_FILENO, text); });
+        case Verb::lock:
+            return run_lock(options, reactor, client, deadline,
+                            [&options](uint64_t secret) { end_lease(options, secret); });
+        case Verb::claims: return run_claims(options, context);
+        case Verb::release: return run_release(options, context);
+        case Verb::lease_renew:
+        case Verb::lease_end: return run_lease(options, context);
+        case Verb::try_out: return run_try(options);
         case Verb::report: return run_report(options, context);
         case Verb::check:
             // Half of the time for corosync: what assentd says is worth having too.
@@ -111,9 +145,15 @@ int program(int argc, char** argv) {
         bool good = parsed.exit_code == 0;
         return print(parsed.exit_code, good ? parsed.text : "", good ? "" : parsed.text);
     }
-    const Printed printed = run_verb(parsed.options, began);
+    Printed printed;
+    try {
+        printed = run_verb(parsed.options, began);
+    } catch (const Failure& failure) {
+        printed = print_failure(Exit::error, failure.what(), parsed.options);
+    }
     const Verb verb = parsed.options.verb;
-    const bool done = verb == Verb::put || verb == Verb::del || verb == Verb::cas || verb == Verb::write;
+    const bool done =
+        verb == Verb::put || verb == Verb::del || verb == Verb::cas || verb == Verb::write || verb == Verb::txn;
     return print(static_cast<int>(printed.code), printed.out, printed.err, done);
 }
 

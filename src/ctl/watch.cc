@@ -6,6 +6,7 @@
 #include <nlohmann/json.hpp>
 
 #include "app/kv/kv_write.h"
+#include "ctl/txn.h"
 
 namespace assent::ctl {
 namespace {
@@ -37,6 +38,33 @@ std::string kv_line(uint64_t index, const kv::Write& write, const CommandLine& o
     if (cas) line += "\t" + (write.old_value ? one_line(*write.old_value) : "");
     if (write.kind != kv::WriteKind::del) line += "\t" + (write.value ? one_line(*write.value) : "");
     return line + "\n";
+}
+
+// A line for each operation but gets. A watcher is shown a hash of each lease.
+std::string txn_lines(uint64_t index, const pb::KvTxn& txn, const CommandLine& options) {
+    constexpr const char* kOps[] = {"", "if value", "if version", "if absent", "if claim", "", "", "put", "del"};
+    const auto concerns = [&options](const pb::KvOp& op) {
+        return op.kind() >= pb::KvOp::PUT && op.key().starts_with(options.key);
+    };
+    if (std::none_of(txn.ops().begin(), txn.ops().end(), concerns)) return {};
+    std::string text;
+    Json ops = Json::array();
+    for (const pb::KvOp& op : txn.ops()) {
+        if (!*kOps[op.kind()]) continue;
+        const bool has_value = op.kind() == pb::KvOp::PUT || op.kind() == pb::KvOp::IF_VALUE;
+        const bool has_number = op.kind() == pb::KvOp::IF_VERSION || op.kind() == pb::KvOp::IF_CLAIM;
+        Json& one = ops.emplace_back(Json{{"op", kOps[op.kind()]}});
+        add_bytes(one, "key", op.key());
+        if (has_value) add_bytes(one, "value", op.value());
+        if (has_number) one["number"] = op.number();
+        if (op.lease()) one["lease"] = lease_text(op.lease());
+        text += std::to_string(index) + "\t" + kOps[op.kind()] + "\t" + one_line(op.key()) +
+                (has_value ? "\t" + one_line(op.value()) : "") +
+                (has_number ? "\t" + std::to_string(op.number()) : "") +
+                (op.lease() ? "\t" + lease_text(op.lease()) : "") + "\n";
+    }
+    if (options.form == Form::text) return text;
+    return dump(Json{{"schema", 1}, {"index", index}, {"write", "txn"}, {"ops", ops}}) + "\n";
 }
 
 std::string raw_line(uint64_t index, std::string_view data, const CommandLine& options) {
@@ -94,6 +122,7 @@ std::string watched_line(uint64_t index, std::string_view data, const CommandLin
     if (options.raw) return raw_line(index, data, options);
     const auto decoded = kv::decode_write(data);
     if (!decoded) return options.key.empty() ? raw_line(index, data, options) : std::string();
+    if (decoded->parsed) return txn_lines(index, decoded->parsed->txn(), options);
     if (decoded->key.substr(0, options.key.size()) != options.key) return {};
     return kv_line(index, *decoded, options);
 }

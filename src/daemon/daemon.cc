@@ -499,6 +499,11 @@ void Daemon::on_hello(const net::SessionInfo& session, const pb::Hello& hello, p
         return;
     }
     reply.set_node(cluster_->local.value);
+    if (session.local) {
+        reply.set_boot(this_boot().id);
+        reply.set_pid_namespace(this_boot().pid_namespace);
+        reply.set_pid(uint32_t(session.pid));
+    }
     for (auto& [name, group] : groups_) reply.add_groups(name);
     if (hello.group().empty()) return;
     HostedGroup* g = find(hello.group());
@@ -529,7 +534,8 @@ void Daemon::on_request(const net::SessionInfo& session, pb::Request&& request) 
     HostedGroup* g = find(request.group());
     if (!g) {
         refuse(session.id, request, pb::BAD_REQUEST, no_group(request.group()));
-    } else if (const Right needed = needed_for(request); rights_.of(session, request.group()) < needed) {
+    } else if (const Right needed = (*g)->asks_for_secrets(request) ? Right::admin : needed_for(request);
+               rights_.of(session, request.group()) < needed) {
         refuse(session.id, request, pb::NOT_PERMITTED, lacks(session, needed, request.group()));
     } else {
         (*g)->on_request(session.id, std::move(request));

@@ -15,6 +15,7 @@
 #ifdef ASSENT_WITH_ROCKSDB
 #include "app/kv/kv.h"
 #endif
+#include "app/kv/kv_format.h"
 #include "base/clock.h"
 #include "base/log.h"
 #include "base/users.h"
@@ -146,6 +147,7 @@ HostedGroup::HostedGroup(Loop& loop, Corosync& corosync, ledger::Env& env, const
     }
     core.random_seed = random_u64();
     core.accept_at_once = !options_.attached;
+    core.application_version = options_.attached ? 0 : uint32_t(kv::kFormat);
     core.gave_way = !set_aside_.empty();
     core.compaction_point_bytes = options_.ledger_segment_bytes;  // what is dropped is whole segments
     // Where no next segment can be made, what is under way has to fit into the rest of the last.
@@ -180,9 +182,10 @@ HostedGroup::HostedGroup(Loop& loop, Corosync& corosync, ledger::Env& env, const
                                .incarnation = core.incarnation,
                                .ack_by_cpg = options_.ack_by_cpg,
                                .connection_bytes = core.fetch_bytes});
-    group_ = std::make_unique<Group>(o, std::make_unique<Replica>(core, std::move(recovered)), transport,
-                                     Ports{clients, peers, *this, *this, *this, application_.get(), &arbiters},
-                                     witness_.get());
+    group_ =
+        std::make_unique<Group>(o, std::make_unique<Replica>(core, std::move(recovered)), transport,
+                                Ports{clients, peers, *this, *this, *this, application_.get(), &arbiters, &processes_},
+                                witness_.get());
     group_->start();
     loop_.add_fd(ledger_->event_fd(), Priority::high, EPOLLIN, [this](uint32_t) { on_ledger(); });
     join(corosync);
@@ -275,6 +278,8 @@ Now HostedGroup::now() const {
 }
 
 int64_t HostedGroup::raw_us() const { return raw_now_us(); }
+
+int64_t HostedGroup::wall_ms() const { return wall_now_ms(); }
 
 void HostedGroup::wake_at(int64_t at_us) {
     loop_.cancel(timer_);

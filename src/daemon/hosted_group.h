@@ -11,6 +11,7 @@
 #include "base/loop.h"
 #include "core/options.h"
 #include "corosync/corosync.h"
+#include "daemon/processes.h"
 #include "group/group.h"
 #include "ledger/ledger.h"
 
@@ -61,6 +62,7 @@ class HostedGroup : private ports::Ledger, private ports::Multicast, private por
     void send(std::string message) override { cpg_->send(std::move(message)); }
     Now now() const override;
     int64_t raw_us() const override;
+    int64_t wall_ms() const override;
     void wake_at(int64_t raw_us) override;
     void wake_now() override {
         loop_.defer([] {});
@@ -79,6 +81,7 @@ class HostedGroup : private ports::Ledger, private ports::Multicast, private por
     ReaderThread reader_;
     std::unique_ptr<ApplicationRunner> application_;  // built in
     std::unique_ptr<Witness> witness_;
+    Processes processes_{loop_, [this](uint32_t pid) { group_->on_process_gone(pid); }};
     std::unique_ptr<Group> group_;
     Cpg* cpg_ = nullptr;
     DiskSpace space_ = DiskSpace::enough;

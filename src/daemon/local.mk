@@ -7,6 +7,7 @@ daemon_sources = \
 	src/daemon/guard.cc src/daemon/guard.h \
 	src/daemon/hosted_group.cc src/daemon/hosted_group.h \
 	src/daemon/hosts.cc src/daemon/hosts.h \
+	src/daemon/processes.cc src/daemon/processes.h \
 	src/daemon/program.cc src/daemon/program.h \
 	src/daemon/rights.cc src/daemon/rights.h \
 	src/daemon/rights_lookup.cc src/daemon/rights_lookup.h \

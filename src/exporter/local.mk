@@ -36,7 +36,7 @@ src_exporter_assent_exporter_LDADD = \
 	src/lib/libassent_client.la \
 	src/net/libassent_channel.la \
 	src/base/libassent_base.a \
-	proto/libclient.la $(PROTOBUF_LIBS) $(MICROHTTPD_LIBS) $(FMT_LIBS) $(QB_LIBS) $(GNUTLS_LIBS)
+	proto/libclient.la proto/libkv.la $(PROTOBUF_LIBS) $(MICROHTTPD_LIBS) $(FMT_LIBS) $(QB_LIBS) $(GNUTLS_LIBS)
 
 # It has a page a second to make, and is compiled quicker so.
 src/exporter/%.$(OBJEXT): CXXFLAGS := $(CXXFLAGS:-O2=-O1)

@@ -96,6 +96,7 @@ void BuiltIn::result_of(Token token, Index index) {
 
 void BuiltIn::on_news() {
     AppCompletions done = thread_.take();
+    listener_.on_leases(done.applied, done.leases);
     session_.take_copies(done.copied);
     if (done.applied > session_.applied()) {
         telling_from_ = next(session_.applied());

@@ -54,6 +54,7 @@ class BuiltIn final : public ApplicationHost {
     }
     bool frees_space(std::string_view request) const override { return thread_.application().frees_space(request); }
     bool is_plain(std::string_view request) const override { return thread_.application().is_plain(request); }
+    bool is_new_kind(std::string_view request) const override { return thread_.application().is_new_kind(request); }
     void withdraw(Index) override {}
     void prepare(std::vector<EntryPtr>) override {}
     void decided(Index) override { pump_if_due(); }

@@ -30,13 +30,14 @@ attached::AttachedOptions attached_options(const GroupOptions& options) {
 Group::Group(const GroupOptions& options, std::unique_ptr<Replica> replica, const Transport& transport,
              const Ports& ports, Witness* witness)
     : options_(options), peers_(ports.peers, *this), ports_{ports.clients, peers_,  ports.multicast, ports.ledger,
-                                                            ports.clock,   nullptr, ports.arbiters},
-      witness_(witness), replica_(std::move(replica)), transport_(transport), newest_(replica_->handed()),
+                                                            ports.clock,   nullptr, ports.arbiters,  ports.processes},
+      application_(ports.application ? &ports.application->application() : nullptr), witness_(witness),
+      replica_(std::move(replica)), transport_(transport), newest_(replica_->handed()),
       peer_snapshots_(options.name, options.incarnation, ports_, *this),
-      watches_(WatchOptions{.one_way = options.one_way}, newest_, ports_, *this),
+      watches_(WatchOptions{.one_way = options.one_way, .application = application_}, newest_, ports_, *this),
       digests_(0, options.name, options.node, peers_, *this),
       results_(options.digest_every, options.name, options.node, peers_, *this),
-      last_ballot_(replica_->view().state.ballot) {
+      leases_(options.name, options.node, ports_, lease_hooks()), last_ballot_(replica_->view().state.ballot) {
     Core& core = *this;
     HostListener& listener = *this;
     if (ports.application) {
@@ -52,7 +53,8 @@ Group::Group(const GroupOptions& options, std::unique_ptr<Replica> replica, cons
     }
     peer_snapshots_.serve(*host_);
     requests_ = std::make_unique<Requests>(RequestOptions{options_.node, options_.incarnation, name(),
-                                                          options_.request_timeout_us},
+                                                          options_.request_timeout_us,
+                                                          [this](const pb::Reply& reply) { on_own_reply(reply); }},
                                            core, *host_, ports_);
 }
 
@@ -106,17 +108,22 @@ void Group::perform(Update&& u) {
     if (u.withdraw_from) host_->withdraw(u.withdraw_from);
     if (!u.prepare.empty()) host_->prepare(std::move(u.prepare));
     if (begins_anew) newest_.restart(replica_->handed());
-    if (!u.verdicts.empty()) {
-        newest_.add(std::move(u.verdicts), replica_->handed());
-        host_->decided(newest_.last());
-        watches_.decided();
-    }
+    if (!u.verdicts.empty()) give_verdicts(std::move(u.verdicts));
     for (const Serve& s : u.serve) serve(s);
     for (const Decision& d : u.decisions)
         ASSENT_LOG(d.routine ? LOG_DEBUG : LOG_NOTICE, "group %s: %s", name().c_str(), in_words(d).c_str());
     for (const Answer& a : u.answers) requests_->on_answer(a);
     deadline_us_ = u.deadline_us;
     note_master(ballot);
+}
+
+void Group::give_verdicts(std::vector<Verdict>&& verdicts) {
+    const auto ends_leases = [this](const Verdict& v) { return application_->ends_leases(v.entry->data); };
+    const bool urgent = leases_.is_urgent() && std::any_of(verdicts.begin(), verdicts.end(), ends_leases);
+    newest_.add(std::move(verdicts), replica_->handed());
+    host_->decided(newest_.last());
+    if (urgent) host_->wants(newest_.last());
+    watches_.decided();
 }
 
 // The same master in a higher epoch is another mastership: the application is told.
@@ -212,6 +219,7 @@ void Group::on_time() {
             catch_up_.look(now_us, replica_->status());
         }
         watches_.tick();
+        leases_.tick();
         let_go();
     }
     peer_snapshots_.go_on();
@@ -265,6 +273,7 @@ void Group::on_forwarded(NodeId from, const pb::Forwarded& forwarded) {
 void Group::on_request(uint64_t session, pb::Request&& request) {
     dirty_ = true;
     if (request.has_watch()) return watches_.begin(session, request);
+    if (request.has_claim_wait() && application_) return leases_.wait(session, request);
     if (request.has_snapshot_save() || request.has_snapshot_restore()) return on_snapshot_request(session, request);
     if (answer_at_once(session, request)) return;
     const uint64_t id = request.id();
@@ -312,6 +321,7 @@ void Group::on_more(uint64_t session, const pb::ClientFrame& frame) {
 
 void Group::on_session_closed(uint64_t session) {
     watches_.on_session_closed(session);
+    leases_.on_session_closed(session);
     if (attached_) attached_->closed(session);
     host_->snapshots().client_gone(session);
     requests_->on_session_closed(session);
@@ -362,6 +372,31 @@ void Group::note_diverged(const std::string& why) {
     ports_.ledger.keep_diverged(why);
     attached_->set_diverged(why);
     dirty_ = true;
+}
+
+// ---- leases
+
+LeaseKeeper::Hooks Group::lease_hooks() {
+    return {[this] { return is_master(); }, [this](NodeId node) { return replica_->in_ring(node); },
+            [this](const std::vector<Lease>& leases) { end_leases(leases); },
+            [this](Index upto) { host_->wants(std::max(upto, newest_.last())); }};
+}
+
+void Group::end_leases(const std::vector<Lease>& leases) {
+    if (!own_client_.random) own_client_ = fresh_client();
+    pb::Request request;
+    request.mutable_client()->set_birth(own_client_.birth.value);
+    request.mutable_client()->set_random(own_client_.random);
+    request.set_sequence(++own_sequence_);
+    request.set_first_unanswered(own_sequence_);
+    request.mutable_write()->set_data(application_->ending(leases, ports_.clock.wall_ms()));
+    dirty_ = true;
+    requests_->submit({Origin::Kind::daemon}, std::move(request));
+}
+
+void Group::on_own_reply(const pb::Reply& reply) {
+    if (reply.code() != pb::DONE) own_client_ = ClientId();  // it may be forgotten
+    leases_.written();
 }
 
 // ---- for the daemon

@@ -16,6 +16,7 @@
 #include "group/built_in.h"
 #include "group/core.h"
 #include "group/digests.h"
+#include "group/lease_keeper.h"
 #include "group/newest_verdicts.h"
 #include "group/own_peers.h"
 #include "group/peer_snapshots.h"
@@ -83,6 +84,8 @@ class Group : private Core, private HostListener {
     void on_forwarded(NodeId from, const pb::Forwarded& forwarded);
     // The built-in application may have something to take.
     void on_application() { built_in_->on_news(); }
+    // See ports::Processes.
+    void on_process_gone(uint32_t pid) { leases_.on_process_gone(pid); }
     void on_time();
     // Everything that came is done; what was collected goes out.
     void end_batch();
@@ -90,6 +93,10 @@ class Group : private Core, private HostListener {
     // ---- from sessions
 
     ClientId fresh_client();
+    // Then it takes the right to administrate.
+    bool asks_for_secrets(const pb::Request& request) const {
+        return application_ && application_->asks_for_secrets(request.read().query());
+    }
     void on_request(uint64_t session, pb::Request&& request);
     // What a client says to a request of its own that may be one to this group.
     void on_more(uint64_t session, const pb::ClientFrame& frame);
@@ -120,6 +127,7 @@ class Group : private Core, private HostListener {
     NodeId master() const override { return replica_->master(); }
     const WriteAvailability& availability() const override { return replica_->availability(); }
     bool application_healthy() const override { return replica_->application_healthy(); }
+    NodeId older_application() const override { return replica_->older_application(); }
     Index applied() const override { return replica_->applied(); }
     const std::vector<NodeId>& members() const override { return replica_->members(); }
     const Config& config() const override { return replica_->config(); }
@@ -135,8 +143,13 @@ class Group : private Core, private HostListener {
     void on_answered(Token token, const Result<std::string>& answer, Index applied) override;
     void on_digest(Index index, uint64_t digest) override;
     void on_results(Index index, uint64_t digest) override;
+    void on_leases(Index upto, const std::vector<LeaseChange>& changes) override { leases_.on_applied(upto, changes); }
     void on_store_replaced() override;
 
+    LeaseKeeper::Hooks lease_hooks();
+    void end_leases(const std::vector<Lease>& leases);
+    void on_own_reply(const pb::Reply& reply);
+    void give_verdicts(std::vector<Verdict>&& verdicts);
     void drain();
     void perform(Update&& update);
     void send(Outgoing&& out);
@@ -157,6 +170,7 @@ class Group : private Core, private HostListener {
     const GroupOptions options_;
     OwnPeers peers_;
     const Ports ports_;
+    const Application* const application_;  // that is built in
     Witness* const witness_;
     const std::unique_ptr<Replica> replica_;
     Transport transport_;
@@ -169,6 +183,9 @@ class Group : private Core, private HostListener {
     Watches watches_;
     Digests digests_;  // of an attached application
     Digests results_;
+    LeaseKeeper leases_;
+    ClientId own_client_;  // of this daemon's writes
+    uint64_t own_sequence_ = 0;
 
     std::deque<Event> events_;
     int64_t step_us_ = 0;  // when the core's last step was

@@ -24,6 +24,8 @@ class HostListener {
     virtual void on_digest(Index index, uint64_t digest) = 0;
     // And of the results of the writes since it last came by here.
     virtual void on_results(Index index, uint64_t digest) = 0;
+    // The built-in application has applied all up to here.
+    virtual void on_leases([[maybe_unused]] Index upto, [[maybe_unused]] const std::vector<LeaseChange>& changes) {}
     // An attached application has another store now: it begins anew, or from a snapshot.
     virtual void on_store_replaced() = 0;
 };
@@ -46,6 +48,9 @@ class Host {
     virtual bool frees_space([[maybe_unused]] std::string_view request) const { return false; }
     // As Application::is_plain.
     virtual bool is_plain([[maybe_unused]] std::string_view request) const { return false; }
+
+    // As Application::is_new_kind.
+    virtual bool is_new_kind([[maybe_unused]] std::string_view request) const { return false; }
 
     // What an update says, in its order.
     virtual void withdraw(Index from) = 0;

@@ -106,11 +106,22 @@ class Arbiters {
     virtual void ask(const ClusterId& cluster, const ArbiterQuestion& question) = 0;
 };
 
+// The processes of this host, for leases that end with one.
+class Processes {
+  public:
+    virtual ~Processes() = default;
+    virtual Boot boot() const = 0;
+    // Group::on_process_gone() is called once when it has ended, if that can be known. To watch it twice is to watch it once.
+    virtual void watch(uint32_t pid) = 0;
+    virtual void unwatch(uint32_t pid) = 0;
+};
+
 class Clock {
   public:
     virtual ~Clock() = default;
     virtual Now now() const = 0;
-    virtual int64_t raw_us() const = 0;  // now().raw_us, and cheaper
+    virtual int64_t raw_us() const = 0;            // now().raw_us, and cheaper
+    virtual int64_t wall_ms() const { return 0; }  // for people
     // Calls Group::on_time() then (kNever: not at all) instead of when the last call said.
     virtual void wake_at(int64_t raw_us) = 0;
     // Another batch is to follow this one at once.
@@ -129,6 +140,7 @@ struct Ports {
     ports::Clock& clock;
     ApplicationThread* application = nullptr;  // that is part of the daemon; null: one attaches
     ports::Arbiters* arbiters = nullptr;       // null: there are none
+    ports::Processes* processes = nullptr;     // null: nothing is known of them
 };
 
 }  // namespace assent

@@ -68,6 +68,9 @@ std::string Requests::malformed(const pb::Request& request) const {
         if (request.sequence() == 0) return "a write's sequence begins at 1";
         Result<bool> fine = host_.check_write(request.write().data());
         if (!fine) return fine.error();
+        if (const NodeId older = host_.is_new_kind(request.write().data()) ? core_.older_application() : NodeId())
+            return concat("node ", older,
+                          " has an assentd that knows neither claims, leases nor txn: upgrade it first");
     } else if (request.has_outcome()) {
         if (request.outcome().client().random() == 0 || request.outcome().sequence() == 0)
             return "an outcome is asked for by client and sequence, both above 0";
@@ -469,6 +472,7 @@ pb::Forwarded Requests::answer_to(const Origin& peer) const {
 // To a client's session, or to the node that forwarded.
 void Requests::deliver(const Origin& to, const pb::Reply& reply) {
     if (to.kind == Origin::Kind::client) return ports_.clients.reply(to.id, reply);
+    if (to.kind == Origin::Kind::daemon) return options_.to_daemon(reply);
     pb::Forwarded f = answer_to(to);
     reply.SerializeToString(f.mutable_reply());
     const NodeId asker(static_cast<uint32_t>(to.id));

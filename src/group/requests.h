@@ -19,7 +19,7 @@ namespace assent {
 
 // Where an answer goes.
 struct Origin {
-    enum class Kind : uint8_t { client, peer } kind = Kind::client;
+    enum class Kind : uint8_t { client, peer, daemon } kind = Kind::client;
     uint64_t id = 0;  // the client's session, or the node that forwarded
     uint64_t request = 0;
     Incarnation incarnation{};  // of the node that forwarded: a later one counts its requests from 1 again
@@ -38,7 +38,8 @@ struct RequestOptions {
     Incarnation
         incarnation;  // another one at each start, or late answers to an earlier run would be taken for those to this one
     std::string group;
-    int64_t timeout_us = 5'000'000;  // of requests that name none
+    int64_t timeout_us = 5'000'000;                        // of requests that name none
+    std::function<void(const pb::Reply&)> to_daemon = {};  // takes the answers to this daemon's own requests
 };
 
 class Requests {

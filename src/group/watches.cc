@@ -31,7 +31,9 @@ void Watches::add_write(pb::Watched& watched, const Entry& e) {
     }
     write.mutable_client()->set_random(shown);
     write.set_sequence(e.sequence);
-    write.set_data(e.data);
+    const auto shown_data =
+        options_.application ? options_.application->without_secrets(e.data, options_.one_way) : std::nullopt;
+    write.set_data(shown_data ? *shown_data : e.data);
 }
 
 // ---- coming and going

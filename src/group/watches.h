@@ -19,6 +19,7 @@ namespace assent {
 
 struct WatchOptions {
     std::function<uint64_t(uint64_t)> one_way;  // see GroupOptions
+    const Application* application = nullptr;   // that is built in: its writes may have secrets
     size_t most = 1024;
     size_t kept = 64;           // of these, for trusted users
     size_t most_of_user = 512;  // who is not

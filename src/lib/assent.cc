@@ -1,7 +1,6 @@
 // The C interface: checks what comes in, finds the handle, and lets nothing of C++ out.
 #include "assent/assent.h"
 
-#include <cxxabi.h>
 #include <errno.h>
 #include <pthread.h>
 
@@ -13,31 +12,22 @@
 #include <unordered_map>
 
 #include "base/version.h"
-#include "lib/handle.h"
+#include "lib/calls.h"
 #include "lib/places.h"
 
 namespace {
 
+using namespace assent::lib::calls;
 using assent::lib::Attached;
 using assent::lib::Handle;
 namespace pb = assent::pb;
 
-constexpr uint32_t kMostTimeout = 3'600'000;
 constexpr uint32_t kMostOutstanding =
     4'096;  // the daemon takes no more of one session, and remembers no more of one client
 constexpr uint32_t kLeastBytes = 64u << 10;
 constexpr uint32_t kMostBytes = 1u << 30;
 constexpr size_t kMostName = 128;
 constexpr size_t kMostPlaces = 64;
-
-thread_local std::string last_detail;
-
-cs_error_t failed(cs_error_t error, std::string detail) {
-    last_detail = std::move(detail);
-    return error;
-}
-
-cs_error_t invalid(const char* what) { return failed(CS_ERR_INVALID_PARAM, what); }
 
 // Handles by number. A number is never used again.
 struct Table {
@@ -77,56 +67,6 @@ void after_fork_in_child() {
 __attribute__((constructor)) void watch_forks() {
     (void)table();
     (void)::pthread_atfork(before_fork, after_fork_in_parent, after_fork_in_child);
-}
-
-std::shared_ptr<Handle> find(assent_handle_t handle) {
-    Table& t = table();
-    const std::shared_lock<std::shared_mutex> lock(t.mutex);
-    const auto it = t.handles.find(handle);
-    return it == t.handles.end() ? nullptr : it->second;
-}
-
-template <typename Fn> cs_error_t guarded(Fn&& fn) {
-    try {
-        return fn();
-    } catch (const abi::__forced_unwind&) {
-        throw;  // the thread is cancelled
-    } catch (const std::bad_alloc&) {
-        return failed(CS_ERR_NO_MEMORY, "no memory left");
-    } catch (const assent::Failure& f) {
-        return failed(CS_ERR_NO_RESOURCES, f.what());
-    } catch (const std::exception& e) {
-        return failed(CS_ERR_LIBRARY, e.what());
-    } catch (...) {
-        return failed(CS_ERR_LIBRARY, "a callback threw what is no std::exception");
-    }
-}
-
-const char* sentence(cs_error_t error) {
-    switch (error) {
-        case CS_OK: return "no error";
-        case CS_ERR_BAD_HANDLE: return "there is no such handle, or it was finalized";
-        case CS_ERR_TRY_AGAIN: return "there is no room, or nothing is due: try again";
-        case CS_ERR_BUSY: return "the handle is being dispatched already, by another thread or by a callback's caller";
-        case CS_ERR_EXIST: return "the handle is attached already";
-        case CS_ERR_NOT_EXIST: return "there is nothing of this name, or it was answered, withdrawn or ended meanwhile";
-        case CS_ERR_BAD_OPERATION: return "the handle is not attached";
-        case CS_ERR_NOT_SUPPORTED: return "an application needs the path of the daemon's unix socket as its address";
-        case CS_ERR_TOO_BIG: return "the result or answer is longer than 1 MiB";
-        case CS_ERR_INVALID_PARAM: return "an argument is out of its range";
-        default: return "the call failed";
-    }
-}
-
-// Runs `fn` with the handle.
-template <typename Fn> cs_error_t with(assent_handle_t handle, Fn&& fn) {
-    return guarded([&] {
-        last_detail.clear();
-        const std::shared_ptr<Handle> h = find(handle);
-        const cs_error_t error = h ? fn(*h) : CS_ERR_BAD_HANDLE;
-        if (error != CS_OK && last_detail.empty()) last_detail = sentence(error);
-        return error;
-    });
 }
 
 // ---- opening
@@ -173,17 +113,6 @@ cs_error_t open_handle(assent_handle_t* handle, assent_model_v1_data_t model, vo
 }
 
 // ---- requests
-
-bool fits(const void* data, size_t length) { return data || length == 0; }
-
-cs_error_t check_request(const void* data, size_t length, uint32_t timeout_ms) {
-    if (!fits(data, length)) return invalid("data is NULL, and length is not 0");
-    if (timeout_ms > kMostTimeout) return invalid("timeout_ms is above one hour");
-    if (length > assent::lib::kMaxRequest)
-        return failed(CS_ERR_TOO_BIG, std::to_string(length) + " bytes: the daemon takes requests of at most " +
-                                          std::to_string(assent::lib::kMaxRequest));
-    return CS_OK;
-}
 
 pb::Request write_request(const void* data, size_t length) {
     pb::Request r;
@@ -237,29 +166,14 @@ pb::Request named_request(const assent_write_id_t& id, uint64_t first_wanted, co
     return r;
 }
 
-// One piece of memory with all of it.
-assent_reply_t* copy_of(const assent_reply_t& r) {
-    const size_t reason = std::strlen(r.reason) + 1;
-    auto* bytes = static_cast<char*>(std::malloc(sizeof r + r.length + reason));
-    if (!bytes) throw std::bad_alloc();
-    auto* reply = new (bytes) assent_reply_t(r);
-    char* at = bytes + sizeof r;
-    if (r.data) reply->data = std::memcpy(at, r.data, r.length);
-    reply->reason = static_cast<char*>(std::memcpy(at + r.length, r.reason, reason));
-    return reply;
-}
-
-cs_error_t call(Handle& handle, pb::Request&& request, uint32_t timeout_ms, assent_reply_t** out) {
-    const pb::Request::WhatCase what = request.what_case();
-    pb::Reply reply;
-    if (const cs_error_t error = handle.call(std::move(request), timeout_ms, reply); error != CS_OK) return error;
-    const assent_reply_t view = assent::lib::view_of(reply, what);
-    if (out) *out = copy_of(view);
-    if (view.error != CS_OK) last_detail = view.reason;
-    return view.error;
-}
-
 }  // namespace
+
+std::shared_ptr<Handle> assent::lib::calls::find(assent_handle_t handle) {
+    Table& t = table();
+    const std::shared_lock<std::shared_mutex> lock(t.mutex);
+    const auto it = t.handles.find(handle);
+    return it == t.handles.end() ? nullptr : it->second;
+}
 
 // ---- the handle
 

@@ -11,6 +11,7 @@ Client::Client(Reactor& reactor, const ClientOptions& options)
                    denied_since_.reset();
                    if (!requests.on_up(hello, Clock::now())) return;
                    watches.on_up(hello);
+                   claims.on_up(hello);
                    if (on_changed) on_changed(true);
                },
                [this](pb::ServerFrame&& frame, size_t) { received(std::move(frame)); },
@@ -20,7 +21,7 @@ Client::Client(Reactor& reactor, const ClientOptions& options)
                [this] {
                    if (on_writable) on_writable();
                }),
-      watches(reactor, session, requests, events), reactor_(reactor) {
+      watches(reactor, session, requests, events), claims(session, requests, options.program), reactor_(reactor) {
     session.use_key(options.key);
 }
 
@@ -59,6 +60,7 @@ void Client::tick(Time now) {
     session.tick(now);
     requests.tick(now);
     watches.tick(now);
+    claims.tick(now);
 }
 
 void Client::flush(Time now) {
@@ -70,7 +72,9 @@ void Client::flush(Time now) {
     } while (session.out().empty() && session.out().pushed() != before);
 }
 
-Time Client::next_tick() const { return std::min({session.next_tick(), requests.next_tick(), watches.next_tick()}); }
+Time Client::next_tick() const {
+    return std::min({session.next_tick(), requests.next_tick(), watches.next_tick(), claims.next_tick()});
+}
 
 bool Client::run(Time until, const std::function<bool()>& done) {
     for (;;) {

@@ -6,6 +6,7 @@
 #include <optional>
 #include <string>
 
+#include "lib/claims.h"
 #include "lib/events.h"
 #include "lib/client_requests.h"
 #include "lib/subscriptions.h"
@@ -47,6 +48,7 @@ class Client {
     DaemonSession session;
     ClientRequests requests;
     Subscriptions watches;
+    Claims claims;
 
   private:
     void received(pb::ServerFrame&& frame);

@@ -22,6 +22,7 @@ cs_error_t error_of(pb::Code code) {
         case pb::BAD_REQUEST: return CS_ERR_INVALID_PARAM;
         case pb::NOT_PERMITTED: return CS_ERR_ACCESS;
         case pb::CANCELLED: return CS_ERR_FAILED_OPERATION;
+        case pb::COMPARE_FAILED: return CS_ERR_EXIST;
         case pb::BUSY:
         case pb::NO_MAJORITY:
         case pb::NO_MASTER:
@@ -196,26 +197,29 @@ Time Handle::deadline(uint32_t timeout_ms) const {
     return Clock::now() + std::chrono::milliseconds(timeout_ms ? timeout_ms : model_.timeout_ms);
 }
 
-cs_error_t Handle::submit(pb::Request&& request, uint32_t timeout_ms, assent_reply_fn_t fn, void* user) {
+cs_error_t Handle::submit(pb::Request&& request, uint32_t timeout_ms, assent_reply_fn_t fn, void* user, Explain explain,
+                          Room room) {
     const Lock lock(mutex_);
     if (closed()) return CS_ERR_BAD_HANDLE;
-    if (!client_.requests.admit(request)) return CS_ERR_TRY_AGAIN;
+    if (room == Room::bounded && !client_.requests.admit(request)) return CS_ERR_TRY_AGAIN;
     client_.session.start(Clock::now());
     const pb::Request::WhatCase what = request.what_case();
-    client_.requests.submit(std::move(request), deadline(timeout_ms), [this, what, fn, user](pb::Reply&& reply) {
-        if (!fn) return;
-        client_.requests.keep_place();
-        const auto told = [this] {
-            client_.requests.told();
-            return true;
-        };
-        events_.push({told,
-                      [this, what, fn, user, r = std::move(reply)] {
-                          const assent_reply_t reply = view_of(r, what);
-                          fn(owner_.handle, &reply, user);
-                      },
-                      0});
-    });
+    client_.requests.submit(std::move(request), deadline(timeout_ms),
+                            [this, what, fn, user, explain](pb::Reply&& reply) {
+                                if (!fn) return;
+                                if (explain) explain(reply);
+                                client_.requests.keep_place();
+                                const auto told = [this] {
+                                    client_.requests.told();
+                                    return true;
+                                };
+                                events_.push({told,
+                                              [this, what, fn, user, r = std::move(reply)] {
+                                                  const assent_reply_t reply = view_of(r, what);
+                                                  fn(owner_.handle, &reply, user);
+                                              },
+                                              0});
+                            });
     sent();
     return CS_OK;
 }
@@ -239,15 +243,7 @@ cs_error_t Handle::call(pb::Request&& request, uint32_t timeout_ms, pb::Reply& r
     Waiter& waiter = *shared;
     const Time until = deadline(timeout_ms);
     client_.session.start(Clock::now());
-    struct Waiting {
-        Handle& handle;
-        Lock& lock;
-        Waiter* waiter;
-        ~Waiting() {
-            if (!lock.owns_lock()) lock.lock();
-            handle.waiters_.erase(waiter);
-        }
-    } const waiting{*this, lock, &waiter};
+    const Waiting waiting{*this, lock, &waiter};
     waiters_.insert(&waiter);
     cs_error_t error = wait_for_room(lock, waiter, request, until);
     if (error == CS_OK) {
@@ -255,20 +251,24 @@ cs_error_t Handle::call(pb::Request&& request, uint32_t timeout_ms, pb::Reply& r
             shared->reply = std::move(r);
             shared->woken.signal();
         });
-        write_out();
-        while (!waiter.reply && !closed_ && !lost_) {
-            // The timer alone would do, if nobody had closed it: daemons close all descriptors when they start.
-            wait(lock, io_.fd(), &waiter.woken, std::min(client_.next_tick(), attached_.next_tick()));
-            if (lost_descriptors()) break;
-            waiter.woken.drain();
-            if (!closed_) pump();
-        }
+        work_until(lock, waiter, kNever, [&waiter] { return waiter.reply.has_value(); });
         if (waiter.reply)
             reply = std::move(*waiter.reply);
         else
             error = CS_ERR_BAD_HANDLE;
     }
     return error;
+}
+
+void Handle::work_until(Lock& lock, Waiter& waiter, Time until, const std::function<bool()>& done) {
+    write_out();
+    while (!done() && !closed_ && !lost_ && Clock::now() < until) {
+        // The timer alone would do, if nobody had closed it: daemons close all descriptors when they start.
+        wait(lock, io_.fd(), &waiter.woken, std::min({until, client_.next_tick(), attached_.next_tick()}));
+        if (lost_descriptors()) break;
+        waiter.woken.drain();
+        if (!closed_) pump();
+    }
 }
 
 void Handle::wake_waiters() {
@@ -290,6 +290,68 @@ cs_error_t Handle::unwatch(uint64_t watch) {
     const bool was = client_.watches.remove(watch);
     sent();
     return was ? CS_OK : CS_ERR_NOT_EXIST;
+}
+
+// A callback is told how it is when its turn comes, not how it was: to hear "held" late would be a broken promise.
+cs_error_t Handle::claim(pb::KvOpen&& terms, assent_claim_fn_t fn, void* user, uint64_t& claim) {
+    const Lock lock(mutex_);
+    if (closed()) return CS_ERR_BAD_HANDLE;
+    struct Told {
+        uint64_t claim = 0;
+        ClaimState state;
+    };
+    const auto told = std::make_shared<Told>();
+    const auto is_news = [this, told] {
+        std::optional<ClaimState> now = client_.claims.state(told->claim);
+        if (!now || now->stage == told->state.stage) return false;
+        told->state = std::move(*now);
+        return true;
+    };
+    const auto tell = [this, told, fn, user] {
+        const assent_claim_state_t state = view_of(told->state);
+        fn(owner_.handle, told->claim, &state, user);
+    };
+    claim = told->claim = client_.claims.take(std::move(terms), [this, fn, is_news, tell] {
+        if (fn) events_.push({is_news, tell, 0});
+    });
+    client_.claims.tick(Clock::now());
+    sent();
+    return claim ? CS_OK : CS_ERR_TRY_AGAIN;
+}
+
+cs_error_t Handle::claim_wait(pb::KvOpen&& terms, uint32_t timeout_ms, uint64_t& claim, ClaimState& state) {
+    Lock lock(mutex_);
+    (void)lost_descriptors();
+    if (closed()) return CS_ERR_BAD_HANDLE;
+    Waiter waiter;
+    const Waiting waiting{*this, lock, &waiter};
+    waiters_.insert(&waiter);
+    claim = client_.claims.take(std::move(terms), [this] { wake_waiters(); });
+    if (!claim) return CS_ERR_TRY_AGAIN;
+    client_.claims.tick(Clock::now());
+    work_until(lock, waiter, deadline(timeout_ms), [&] {
+        state = client_.claims.state(claim).value_or(ClaimState());
+        return state.stage == Holder::Stage::held || state.stage == Holder::Stage::ended;
+    });
+    if (closed()) return CS_ERR_BAD_HANDLE;
+    if (state.stage == Holder::Stage::held) return CS_OK;
+    std::optional<pb::Request> ending = client_.claims.release(std::exchange(claim, 0));
+    if (state.stage == Holder::Stage::ended) return CS_OK;
+    state.stage = Holder::Stage::waiting;
+    if (ending && state.secret) client_.requests.submit(std::move(*ending), deadline(0), nullptr);
+    write_out();
+    return CS_OK;
+}
+
+std::optional<ClaimState> Handle::check(uint64_t claim) {
+    const Lock lock(mutex_);
+    pump();
+    return closed() ? std::nullopt : client_.claims.state(claim);
+}
+
+std::optional<pb::Request> Handle::release(uint64_t claim) {
+    const Lock lock(mutex_);
+    return client_.claims.release(claim);
 }
 
 void Handle::show(bool connected, const std::string& reason) {
@@ -351,12 +413,25 @@ assent_reply_t view_of(const pb::Reply& r, pb::Request::WhatCase what) {
     if (r.no_result()) v.error = CS_ERR_NOT_EXIST;
     if (!write && !asks)
         v.outcome = r.code() == pb::DONE ? ASSENT_ANSWERED : ASSENT_NOT_DONE;
-    else if (r.code() == pb::DONE || r.no_result())
+    else if (r.code() == pb::DONE || r.code() == pb::COMPARE_FAILED || r.no_result())
         v.outcome = ASSENT_CONFIRMED;
     else
         v.outcome = r.code() == pb::CANCELLED ? ASSENT_CANCELLED
                     : r.code() == pb::UNKNOWN ? ASSENT_UNKNOWN
                                               : ASSENT_NOT_DONE;
+    return v;
+}
+
+assent_claim_state_t view_of(const ClaimState& s) {
+    assent_claim_state_t v{};
+    v.size = sizeof v;
+    v.stage = assent_claim_stage_t(s.stage);
+    v.number = s.stage == Holder::Stage::waiting ? 0 : s.number;
+    if (s.stage == Holder::Stage::held)
+        v.good_ms = uint32_t(std::max<int64_t>(s.good_until_us - boot_now_us(), 0) / 1000);
+    v.error = s.stage == Holder::Stage::ended ? error_of(s.code) : CS_OK;
+    v.code = s.code;
+    v.reason = s.reason.c_str();
     return v;
 }
 

@@ -18,6 +18,7 @@ constexpr uint32_t kMaxRequest = 2u << 20;  // the daemon takes frames of 64 KiB
 
 // The reply to a request for `what` in the words of the C interface; valid as long as the Reply.
 assent_reply_t view_of(const pb::Reply& reply, pb::Request::WhatCase what);
+assent_claim_state_t view_of(const ClaimState& state);
 
 class Handle {
   public:
@@ -33,12 +34,23 @@ class Handle {
     std::atomic<void*>& context() { return owner_.context; }
     void state(assent_state_t& state);
 
+    // Says in the reply's code and reason what its result means.
+    using Explain = void (*)(pb::Reply&);
+    enum class Room : uint8_t { bounded, any };  // any: something else bounds how many there are
     // timeout_ms 0: the handle's own.
-    cs_error_t submit(pb::Request&& request, uint32_t timeout_ms, assent_reply_fn_t done, void* user);
+    cs_error_t submit(pb::Request&& request, uint32_t timeout_ms, assent_reply_fn_t done, void* user,
+                      Explain explain = nullptr, Room room = Room::bounded);
     // Waits for the reply. Without CS_OK nothing was submitted, but for CS_ERR_BAD_HANDLE.
     cs_error_t call(pb::Request&& request, uint32_t timeout_ms, pb::Reply& reply);
     cs_error_t watch(uint64_t from, assent_watch_fn_t fn, void* user, uint64_t& watch);
     cs_error_t unwatch(uint64_t watch);
+
+    cs_error_t claim(pb::KvOpen&& terms, assent_claim_fn_t fn, void* user, uint64_t& claim);
+    // Until it waits no more, or the time is over. If it has not had its turn then, it is released.
+    cs_error_t claim_wait(pb::KvOpen&& terms, uint32_t timeout_ms, uint64_t& claim, ClaimState& state);
+    // None: there is no such claim.
+    std::optional<ClaimState> check(uint64_t claim);
+    std::optional<pb::Request> release(uint64_t claim);
 
     cs_error_t attach(const char* group, uint64_t applied, const assent_cluster_id_t& cluster);
     // Calls one of Attached's functions.
@@ -57,7 +69,19 @@ class Handle {
         std::optional<pb::Reply> reply;
     };
 
+    // Among the waiters for as long as it lives, also in a thread that is cancelled.
+    struct Waiting {
+        Handle& handle;
+        Lock& lock;
+        Waiter* waiter;
+        ~Waiting() {
+            if (!lock.owns_lock()) lock.lock();
+            handle.waiters_.erase(waiter);
+        }
+    };
+
     void pump();
+    void work_until(Lock& lock, Waiter& waiter, Time until, const std::function<bool()>& done);
     bool lost_descriptors();
     bool closed() const;
     void write_out();

@@ -1,6 +1,8 @@
 # The client role, for libassent, assentctl and assent-bench.
 client_sources = \
+	src/lib/claims.cc src/lib/claims.h \
 	src/lib/client.cc src/lib/client.h \
+	src/lib/holder.cc src/lib/holder.h \
 	src/lib/events.h \
 	src/lib/places.h src/lib/pulse.h \
 	src/lib/race.cc src/lib/race.h \
@@ -31,10 +33,10 @@ src_lib_libassent_la_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS) $(GNUTLS_CFLAG
 src_lib_libassent_la_CXXFLAGS = $(hidden_cxxflags)
 src_lib_libassent_la_LDFLAGS = $(AM_LDFLAGS) -version-info 4:0:3 \
 	-Wl,--version-script=$(top_srcdir)/src/lib/libassent.versions -Wl,-z,nodelete
-src_lib_libassent_la_LIBADD = src/lib/libassent_client.la src/net/libassent_channel.la proto/libclient.la $(PROTOBUF_LIBS) $(GNUTLS_LIBS)
+src_lib_libassent_la_LIBADD = src/lib/libassent_client.la src/net/libassent_channel.la proto/libclient.la proto/libkv.la $(PROTOBUF_LIBS) $(GNUTLS_LIBS)
 libassent_sources = \
 	src/base/event_fd.cc src/base/event_fd.h \
-	src/lib/assent.cc \
+	src/lib/assent.cc src/lib/assent_kv.cc src/lib/calls.h \
 	src/lib/attached.cc src/lib/attached.h \
 	src/lib/handle.cc src/lib/handle.h \
 	src/lib/application_snapshots.cc src/lib/application_snapshots.h

@@ -10,6 +10,10 @@ tests_cluster_assent_test_history_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS)
 tests_cluster_assent_test_history_LDADD = src/app/libassent_kvrequests.a src/wire/libassent_wire.a \
 	src/base/libassent_base.a $(proto_libs) $(QB_LIBS)
 
+noinst_PROGRAMS += tests/cluster/assent-test-claims
+tests_cluster_assent_test_claims_SOURCES = tests/cluster/claims.cc
+tests_cluster_assent_test_claims_LDADD = src/lib/libassent.la
+
 # What the nemesis works with: a bad network, a bad disk and bad clocks, and a look into ledgers.
 noinst_PROGRAMS += tests/cluster/assent-test-switch
 tests_cluster_assent_test_switch_SOURCES = tests/cluster/switch/main.cc \
@@ -34,7 +38,7 @@ tests_cluster_test_fabric_LDADD = $(GTEST_LIBS)
 EXTRA_DIST += tests/cluster/ageing tests/cluster/bench tests/cluster/demo.py \
 	tests/cluster/test_adapters.py tests/cluster/test_arbiters.py \
 	tests/cluster/test_attached.py \
-	tests/cluster/test_basic.py tests/cluster/test_check.py \
+	tests/cluster/test_basic.py tests/cluster/test_check.py tests/cluster/test_claims.py \
 	tests/cluster/test_clients.py tests/cluster/test_compaction.py \
 	tests/cluster/test_recovery.py \
 	tests/cluster/test_device.py \

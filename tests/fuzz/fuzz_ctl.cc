@@ -4,6 +4,7 @@
 
 #include "core/assert.h"
 #include "ctl/commands.h"
+#include "ctl/txn.h"
 #include "fuzz/input.h"
 
 namespace {
@@ -46,6 +47,7 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
     const CommandLine options = options_from(input);
     check_client_text(options.client);
     const std::string standard_input(input.piece());
+    if (const auto txn = parse_txn(standard_input)) ASSENT_ASSERT(txn->ops_size() <= 128);
     bool in_doubt = false;
     const auto ask = [&](const pb::Request& request) {
         pb::Reply reply;

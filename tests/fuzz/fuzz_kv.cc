@@ -24,6 +24,7 @@ void check_parsed(const kv::Write& write, const pb::KvWrite& parsed) {
             ASSENT_ASSERT(parsed.has_cas() && parsed.cas().key() == write.key);
             same(parsed.cas().has_old_value(), parsed.cas().old_value(), write.old_value);
             return same(parsed.cas().has_new_value(), parsed.cas().new_value(), write.value);
+        default: ASSENT_ASSERT(int(parsed.op_case()) == int(write.kind) + 1);
     }
 }
 
@@ -32,6 +33,9 @@ std::string encoded(const kv::Write& write) {
         case kv::WriteKind::put: return kv::encode_put(write.key, *write.value);
         case kv::WriteKind::del: return kv::encode_del(write.key);
         case kv::WriteKind::cas: break;
+        default:
+            return kv::without_secrets(write.parsed->SerializeAsString(), [](uint64_t secret) { return secret; })
+                .value();
     }
     return kv::encode_cas(write.key, write.old_value, write.value);
 }
@@ -42,7 +46,7 @@ void check_write(std::string_view bytes) {
         ASSENT_ASSERT(!write.error().empty());
         return;
     }
-    ASSENT_ASSERT(kv::key_error(write->key).empty());
+    ASSENT_ASSERT(write->parsed || kv::key_error(write->key).empty());
     pb::KvWrite parsed;
     ASSENT_ASSERT(parsed.ParseFromArray(bytes.data(), int(bytes.size())));
     check_parsed(*write, parsed);

@@ -60,7 +60,7 @@ class Store {
         std::vector<EntryPtr> entries;
         std::map<Index, kv::WriteResult> expected;
         for (const std::string& request : requests) {
-            if (!kv_->check_write(request)) continue;
+            if (!kv_->check_write(request) || kv_->is_new_kind(request)) continue;  // those: fuzz_leases.cc
             auto entry = std::make_shared<Entry>();
             entry->index = applied_ = next(applied_);
             entry->epoch = Epoch(1);
@@ -95,7 +95,7 @@ class Store {
             const auto it = model_.find(query.get().key());
             ASSENT_ASSERT(got && got->index == applied_ && got->value.has_value() == (it != model_.end()));
             ASSENT_ASSERT(!got->value || *got->value == it->second);
-        } else {
+        } else if (query.has_scan()) {
             check_scan(query.scan(), *answer);
         }
     }

@@ -9,6 +9,7 @@ fuzz_programs = \
 	tests/fuzz/fuzz_ctl \
 	tests/fuzz/fuzz_entry \
 	tests/fuzz/fuzz_frames \
+	tests/fuzz/fuzz_leases \
 	tests/fuzz/fuzz_ledger \
 	tests/fuzz/fuzz_lib_application \
 	tests/fuzz/fuzz_lib_client \
@@ -94,6 +95,11 @@ tests_fuzz_fuzz_kv_store_SOURCES = tests/fuzz/fuzz_kv_store.cc
 tests_fuzz_fuzz_kv_store_CPPFLAGS = $(fuzz_cppflags)
 tests_fuzz_fuzz_kv_store_LDFLAGS = $(fuzz_ldflags)
 tests_fuzz_fuzz_kv_store_LDADD = $(kv_library) src/app/libassent_kvrequests.a $(fuzz_libs) $(kv_needs)
+
+tests_fuzz_fuzz_leases_SOURCES = tests/fuzz/fuzz_leases.cc tests/sim/memory_store.cc
+tests_fuzz_fuzz_leases_CPPFLAGS = $(fuzz_cppflags)
+tests_fuzz_fuzz_leases_LDFLAGS = $(fuzz_ldflags)
+tests_fuzz_fuzz_leases_LDADD = src/app/libassent_kvmachine.a $(fuzz_libs)
 
 tests_fuzz_fuzz_ledger_SOURCES = tests/fuzz/fuzz_ledger.cc
 tests_fuzz_fuzz_ledger_CPPFLAGS = $(fuzz_cppflags)

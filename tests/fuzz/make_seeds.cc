@@ -245,6 +245,26 @@ void ctl_seeds(Seeds& seeds) {
                         kv::encode_cas("key", "old", "new"),
                         kv::encode_cas("key", {}, "new"),
                         kv::encode_cas("key", "old", {})};
+    pb::KvWrite first, second, txn, renew, end;
+    first.mutable_open()->set_secret(1);
+    first.mutable_open()->set_ttl_ms(1'000);
+    first.mutable_open()->set_claim("job");
+    second = first;
+    second.mutable_open()->set_secret(2);
+    for (int kind = pb::KvOp::IF_ABSENT; kind <= pb::KvOp::DELETE; kind += 2) {
+        pb::KvOp& op = *txn.mutable_txn()->add_ops();
+        op.set_kind(pb::KvOp::Kind(kind));
+        op.set_key("key");
+        if (kind == pb::KvOp::PUT) op.set_lease(1);
+    }
+    renew.mutable_renew()->set_secret(2);
+    end.mutable_end()->add_leases()->set_secret(1);
+    std::string leases;
+    for (const pb::KvWrite& write : {first, second, txn, pb::KvWrite(), end, renew}) {
+        seeds["fuzz_kv"].push_back(write.SerializeAsString());
+        put_piece(write.SerializeAsString(), leases);
+    }
+    seeds["fuzz_leases"].push_back(leases);
     std::string operations;
     for (const char what : {'\2', '\22', '\32', '\12', '\42'}) {  // put, cas, create, del, cas to nothing
         operations += std::string{what, '\0'};

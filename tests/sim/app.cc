@@ -73,6 +73,14 @@ AppValue App::get(const std::string& key) const {
             written == written_.end() ? Index() : written->second};
 }
 
+bool App::has_claims() const {
+    pb::KvQuery query;
+    query.mutable_claims();
+    pb::KvAnswer answer;
+    answer.ParseFromString(*machine_->query(query.SerializeAsString(), applied()));
+    return !answer.leases().empty();
+}
+
 EntryPtr nothing_at(Index index) {
     auto nothing = std::make_shared<Entry>();
     nothing->index = index;

@@ -26,7 +26,7 @@ struct AppManners {
     uint32_t late_permille = 0;   // leaves a question for later
 };
 
-class App : public Application {
+class App : public kv::KvRequests {
   public:
     struct Checks {
         std::function<void(const Entry&)> applies;  // each entry; of a cancelled write only its place is left
@@ -37,7 +37,6 @@ class App : public Application {
     };
     App(Random& random, Checks checks);
 
-    const char* kind() const override { return "kv"; }
     ClusterId cluster() const override { return machine_->cluster(); }
     Index durable_applied() const override { return std::max(store_.durable(), loaded_); }
     Result<bool> check_write(std::string_view request) const override { return machine_->check_write(request); }
@@ -47,6 +46,7 @@ class App : public Application {
     Result<std::string> query(std::string_view request, Index applied) override {
         return machine_->query(request, applied);
     }
+    void take_lease_changes(std::vector<LeaseChange>& changes) override { machine_->take_lease_changes(changes); }
     uint64_t digest() override { return machine_->digest(); }
     Result<StatePiece> save(size_t bytes) override { return machine_->save(bytes); }
     void end_save() override { machine_->end_save(); }
@@ -56,6 +56,7 @@ class App : public Application {
 
     Index applied() const { return std::max(machine_->applied(), loaded_); }
     AppValue get(const std::string& key) const;
+    bool has_claims() const;
 
     // Back to the durable state, as after a restart of process or host.
     void crash();

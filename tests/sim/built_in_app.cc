@@ -35,6 +35,7 @@ void BuiltInApp::add(Item item, uint64_t bytes) {
 
 AppCompletions BuiltInApp::take() {
     news_.applied = app_.applied();
+    app_.take_lease_changes(news_.leases);
     return std::exchange(news_, {});
 }
 

@@ -152,6 +152,7 @@ class Campaign {
             wide(c.runs), wide(failures_), double(c.simulated_us) / 1e6, wide(c.steps), wide(c.decided),
             wide(c.operations()), wide(c.confirmed), wide(c.cancelled), wide(c.unknown), wide(c.reads),
             double(c.operations()) / cpu, days / (cpu / 3'600));
+        if (c.claims) std::printf("%llu claims were held\n", wide(c.claims));
     }
 
     void details() const {

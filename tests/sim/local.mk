@@ -7,7 +7,9 @@ JOBS = $(shell nproc 2>/dev/null || echo 1)
 ARBITERS =
 # Not empty: every application is asked before it accepts.
 ATTACHED =
-SIM_FLAGS = $(if $(ARBITERS),--arbiters) $(if $(ATTACHED),--attached) $(if $(SEED),--seed $(SEED) --trace,--seeds $(SEEDS) --start $(START) --jobs $(JOBS))
+# Not empty: claims are taken by clocks that are 30 % off, and nodes want the master.
+CLAIMS =
+SIM_FLAGS = $(if $(CLAIMS),--claims) $(if $(ARBITERS),--arbiters) $(if $(ATTACHED),--attached) $(if $(SEED),--seed $(SEED) --trace,--seeds $(SEEDS) --start $(START) --jobs $(JOBS))
 sim_program = tests/sim/sim
 
 check_LIBRARIES += planted/libcore.a planted/libgroup.a planted/libledger.a tests/sim/libsim.a
@@ -32,6 +34,7 @@ planted_texts = \
 	tests/sim/planted/R15.txt \
 	tests/sim/planted/R16.txt \
 	tests/sim/planted/speed.txt \
+	tests/sim/planted/claims.txt \
 	tests/sim/planted/group.txt \
 	tests/sim/planted/ledger.txt \
 	tests/sim/planted/rarely.txt
@@ -105,6 +108,8 @@ check_PROGRAMS += $(sim_program)
 sim_runner = \
 	tests/sim/apart.cc tests/sim/apart.h \
 	tests/sim/campaign.cc tests/sim/campaign.h \
+	src/lib/holder.cc src/lib/holder.h \
+	tests/sim/claimants.cc tests/sim/claimants.h \
 	tests/sim/clients.cc tests/sim/clients.h \
 	tests/sim/last_resort.cc tests/sim/last_resort.h \
 	tests/sim/nemesis.cc tests/sim/nemesis.h \

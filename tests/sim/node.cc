@@ -191,7 +191,8 @@ void Node::run(std::unique_ptr<Replica> replica, const Transport& transport) {
     invariants_ = std::make_unique<Invariants>(options_);
     Witness* witness = this;
     group_ = std::make_unique<Group>(options, std::move(replica), transport,
-                                     Ports{*this, *this, *this, *this, *this, built_in_.get(), this}, witness);
+                                     Ports{*this, *this, *this, *this, *this, built_in_.get(), this, this}, witness);
+    if (built_in_ && app_.has_claims()) give(kFromApplication, [](Group& group) { group.on_application(); });
     wake_now();
 }
 
@@ -378,6 +379,17 @@ void Node::ask(const ClusterId& cluster, const ArbiterQuestion& question) {
     world_.arbiters().ask(id_, cluster, question);
 }
 
+// ---- processes with claims
+
+void Node::end_process(uint32_t pid) {
+    ended_pids_.insert(pid);
+    watch(pid);
+}
+
+void Node::watch(uint32_t pid) {
+    if (ended_pids_.contains(pid)) give(kFromTimer, [pid](Group& group) { group.on_process_gone(pid); });
+}
+
 // ---- clients
 
 void Node::reply(uint64_t session, const pb::Reply& reply) {
@@ -503,6 +515,7 @@ int64_t Node::suspended_us() const {
 }
 
 void Node::reboot_clock() {
+    ++boots_;
     booted_at_ = world_.schedule().now();
     drifted_us_ = rate_since_ = drifted_in_suspend_us_ = 0;
     suspended_us_ = 0;

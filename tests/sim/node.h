@@ -6,6 +6,7 @@
 #include <functional>
 #include <memory>
 #include <optional>
+#include <set>
 
 #include "built_in_app.h"
 #include "checks.h"
@@ -37,6 +38,7 @@ class Node : private ports::Clients,
              private ports::Ledger,
              private ports::Clock,
              private ports::Arbiters,
+             private ports::Processes,
              private Witness {
   public:
     Node(World& world, NodeId id, const Options& options, ClockRates rates);
@@ -95,6 +97,12 @@ class Node : private ports::Clients,
     // It rejects whatever it is asked, or does so no more; a built-in one is not asked.
     void stubborn_application(bool on);
 
+    // Another one after each power loss.
+    Boot boot() const override { return {uint64_t(id_.value) << 32 | boots_, 0}; }
+    void end_process(uint32_t pid);
+    // So long its clocks have stood still in this boot.
+    int64_t frozen_us() const;
+
     // For the group, when the daemon gets to it; lost if it does not run. What comes from one source keeps its order.
     using Call = std::function<void(Group&)>;
     void give(uint32_t source, Call call);
@@ -150,6 +158,9 @@ class Node : private ports::Clients,
     // ---- ports::Arbiters
     void reach(const std::vector<std::string>& addresses) override;
     void ask(const ClusterId& cluster, const ArbiterQuestion& question) override;
+    // ---- ports::Processes
+    void watch(uint32_t pid) override;
+    void unwatch(uint32_t) override {}
     // ---- Witness
     void before(const Replica& replica, const Event& event) override;
     bool after(const Replica& replica, const Update& update) override;
@@ -164,7 +175,6 @@ class Node : private ports::Clients,
     int64_t suspended_us() const;
     void end_suspend();
     void end_freeze();
-    int64_t frozen_us() const;
     std::unique_ptr<Replica> recovered(const Disk::Opening& found, Index applied);
     void run(std::unique_ptr<Replica> replica, const Transport& transport);
     void join_the_others();
@@ -188,6 +198,8 @@ class Node : private ports::Clients,
     TransportOptions transport_;
     ClockRates rates_;
     int64_t slow_ = 1;
+    uint32_t boots_ = 0;
+    std::set<uint32_t> ended_pids_;
     int64_t booted_at_ = 0;
     int64_t drifted_us_ = 0;  // what the raw clock gained at earlier rates
     int64_t rate_since_ = 0;  // awake time at which the rate began

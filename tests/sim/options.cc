@@ -49,6 +49,10 @@ bool take_switch(Command& c, const std::string& arg) {
         c.run.attached = true;
     else if (arg == "--arbiters")
         c.run.arbiters = true;
+    else if (arg == "--claims")
+        c.run.claims = true;
+    else if (arg == "--voters")
+        c.run.voters = true;
     else if (arg == "--keep-going")
         c.keep_going = true;
     else if (arg == "--no-shrink")
@@ -93,6 +97,7 @@ bool take_option(Command& c, const std::string& arg, const std::string& word) {
 const char* const kUsageText =
     "usage: sim [--seed N | --seeds N --start N] [--jobs N] [--keep-going] [--no-shrink] [--verbose] [--trace]\n"
     "           [--nodes N] [--clients N] [--seconds N] [--faults N,N… | none] [--salt N] [--attached] [--arbiters] "
+    "[--claims] [--voters] "
     "[--mutant "
     "NAME]\n       sim --list-mutants\n";
 
@@ -113,6 +118,8 @@ std::string replay_command(const Command& command, const RunOptions& run) {
     if (run.nodes) out << " --nodes " << run.nodes;
     if (run.attached) out << " --attached";
     if (run.arbiters) out << " --arbiters";
+    if (run.claims) out << " --claims";
+    if (run.voters) out << " --voters";
     if (!command.mutant.empty()) out << " --mutant " << command.mutant;
     if (run.faults_us) {
         char text[32];

@@ -15,6 +15,8 @@ struct Mutant {
     bool attached;      // only an attached application can show it
     bool rare;          // needs some 250 seeds or more: not for a quick check
     bool arbiters;      // only a cluster that has arbiters can show it
+    bool claims;        // likewise
+    bool voters;        // it takes many changes of them
 };
 extern const std::vector<Mutant> mutants;
 

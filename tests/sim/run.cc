@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <ctime>
 
+#include "claimants.h"
 #include "clients.h"
 #include "core/digest.h"
 #include "last_resort.h"
@@ -53,7 +54,7 @@ Setup random_setup(const RunOptions& options, Random& random) {
     }
     s.quorate_lies = random.one_in(4);
     choose_options(s.options, s.transport, random);
-    s.options.accept_at_once = !options.attached && !random.one_in(3);
+    s.options.accept_at_once = options.claims || (!options.attached && !random.one_in(3));
     if (!s.options.accept_at_once) {
         s.manners.has_rules = random.one_in(2);
         s.manners.moody_permille = choose<uint32_t>(random, {0, 0, 30, 300});
@@ -83,6 +84,12 @@ Setup random_setup(const RunOptions& options, Random& random) {
     }
     s.settings_differ = random.one_in(4);
     s.clocks_at_bounds = random.one_in(3);
+    if (options.claims && !random.one_in(4)) {  // the master's lease wants better ones
+        s.clock_ppm = 300'000;
+        s.clocks_at_bounds = !random.one_in(3);
+        s.options.lease_us = 0;
+        s.leases_us.clear();
+    }
     s.trace = options.trace;
     s.small_writes = Rare::small_writes;
     return s;
@@ -127,9 +134,9 @@ class Run {
           setup_(random_setup(options, random_)), world_(setup_),
           clients_setup_(random_clients(options, setup_, random_)), sessions_(world_, clients_setup_.session),
           clients_(world_, sessions_, clients_setup_), watchers_(world_, sessions_, uint32_t(random_.below(4))),
-          early_(random_.one_in(4)), faults_us_(faults_last(options, random_)), nemesis_(world_, faults()),
-          last_random_(options.seed ^ 0x1a57), last_resort_(world_, sessions_, last_random_.next()),
-          nemesis_anew_(world_, faults_anew()) {
+          claimants_(world_, sessions_, options.claims ? 4 : 0), early_(random_.one_in(4)),
+          faults_us_(faults_last(options, random_)), nemesis_(world_, faults()), last_random_(options.seed ^ 0x1a57),
+          last_resort_(world_, sessions_, last_random_.next()), nemesis_anew_(world_, faults_anew()) {
         running_lines = &world_.last_lines();
     }
     ~Run() { running_lines = nullptr; }
@@ -164,6 +171,7 @@ class Run {
         r.counts.cancelled = clients_.cancelled();
         r.counts.unknown = clients_.unknown();
         r.counts.reads = clients_.reads();
+        r.counts.claims = claimants_.held();
         r.counts.simulated_us = uint64_t(world_.schedule().now());
         r.counts.excused = world_.excused();
         r.counts.forgot = forgot_;
@@ -183,6 +191,9 @@ class Run {
   private:
     std::vector<Fault> faults() const {
         std::vector<Fault> all = draw_faults(options_.seed, setup_.nodes, faults_us_);
+        for (Fault& s : all) {
+            if (options_.voters && s.seed % 2) s.kind = FaultKind::voters_change;
+        }
         const std::vector<Fault> more = draw_arbiter_faults(options_.seed, setup_.arbiters, faults_us_);
         all.insert(all.end(), more.begin(), more.end());
         return chosen(std::move(all));
@@ -209,6 +220,8 @@ class Run {
         }
         clients_.start();
         watchers_.start();
+        claimants_.start();
+        if (options_.claims) prefer_anew();
         // The founding is a moment that faults hardly ever meet.
         if (early_ && random_.one_in(3)) founding_cut_short();
         // Some runs have faults from the first moment on.
@@ -216,6 +229,12 @@ class Run {
         faults_from_ = world_.schedule().now();
         nemesis_.start();
         world_.run(faults_from_ + faults_us_, [this] { return too_busy(); });
+    }
+
+    void prefer_anew() {
+        Random& random = world_.random();
+        world_.node(world_.any_node()).give(event::Preference{uint32_t(random.below(3))});
+        if (on_.empty()) world_.schedule().after(random.between(0, 4'000'000), [this] { prefer_anew(); });
     }
 
     // A copy of each machine; that of one is made later, when another master was elected. None of a machine that has
@@ -337,6 +356,7 @@ class Run {
         on_ = all_nodes();
         nemesis_.stop({});
         clients_.stop();
+        claimants_.stop();
         world_.whole_nodelist();
         limit_ = world_.schedule().now() + 3 * kRecoveryUs;
         if (!world_.run(limit_, [this] { return too_busy() || all_agree(); }) && !world_.failed() && !all_say_so())
@@ -545,6 +565,7 @@ class Run {
         }
         nemesis_.stop(off);
         clients_.stop();
+        claimants_.stop();
         watchers_.hurry();
         limit_ = world_.schedule().now() + kRecoveryUs;
         // A ledger that is read slowly is read segment by segment, and somebody may lack all of it; all but one if it
@@ -563,6 +584,10 @@ class Run {
         }
         if (!comes_about([this, &off] { return world_.settled(off); })) {
             give_up("the voters are not those of the nodelist");
+            return;
+        }
+        if (!comes_about([this] { return claimants_.all_ended(); })) {
+            give_up("a claim is held by somebody who is long gone");
             return;
         }
         if (!comes_about([this] { return all_at_the_end(); })) {
@@ -695,6 +720,7 @@ class Run {
     Sessions sessions_;
     Clients clients_;
     Watchers watchers_;
+    Claimants claimants_;
     const bool early_;
     const int64_t faults_us_;
     Nemesis nemesis_;
@@ -727,6 +753,7 @@ void Counts::add(const Counts& other) {
     forgot += other.forgot;
     founded_anew += other.founded_anew;
     reads += other.reads;
+    claims += other.claims;
     simulated_us += other.simulated_us;
     cpu_us += other.cpu_us;
     for (size_t i = 0; i < faults.size(); ++i) faults[i] += other.faults[i];

@@ -20,6 +20,8 @@ struct RunOptions {
     bool trace = false;
     bool attached = false;  // applications that are asked
     bool arbiters = false;  // few nodes, and arbiters for them
+    bool claims = false;    // are taken by clocks that are 30 % off; and nodes want the master
+    bool voters = false;    // half of all faults are changes of them, and masters that fail at a step of one
 };
 
 // Sums, over one run or many. Plain numbers: it goes through a pipe as it is.
@@ -35,6 +37,7 @@ struct Counts {
         0;  // runs in which confirmed writes may be lost: nobody could tell a node that its disk went back
     uint64_t founded_anew = 0;  // runs in which all nodes but one were lost for good
     uint64_t reads = 0;
+    uint64_t claims = 0;  // that were held
     uint64_t simulated_us = 0;
     uint64_t cpu_us = 0;
     FaultCounts faults{};

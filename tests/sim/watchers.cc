@@ -96,7 +96,7 @@ std::string Watchers::wrong(const Watcher& watcher, const pb::Watched& watched) 
         const Entry& entry = *world_.cluster().decided(i);
         if (entry.kind != EntryKind::write || world_.cluster().cancelled(i)) continue;
         if (at == watched.writes_size() || watched.writes(at).index() != i.value ||
-            watched.writes(at).data() != entry.data)
+            watched.writes(at).data() != kv::without_secrets(entry.data, std::bit_not<uint64_t>()).value_or(entry.data))
             return says + " without the write at " + std::to_string(i.value) + ", or with others before it";
         ++at;
     }

@@ -2,6 +2,13 @@ check_PROGRAMS += tests/unit/test_runner
 tests_unit_test_runner_SOURCES = tests/unit/test_runner.cc
 tests_unit_test_runner_LDADD = src/app/libassent_app.a src/base/libassent_base.a $(QB_LIBS) $(GTEST_LIBS)
 
+check_PROGRAMS += tests/unit/test_leases
+tests_unit_test_leases_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS)
+nodist_tests_unit_test_leases_SOURCES = tests/unit/test_leases.parts.cc
+EXTRA_tests_unit_test_leases_SOURCES = tests/unit/test_leases.cc tests/sim/memory_store.cc src/lib/holder.cc
+tests_unit_test_leases_LDADD = src/app/libassent_kvmachine.a src/app/libassent_kvrequests.a src/wire/libassent_wire.a \
+	src/base/libassent_base.a $(proto_libs) $(QB_LIBS) $(GTEST_LIBS)
+
 if WITH_ROCKSDB
 check_PROGRAMS += tests/unit/test_kv
 tests_unit_test_kv_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS)

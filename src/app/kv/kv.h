@@ -8,14 +8,13 @@ namespace assent::kv {
 
 struct KvOptions : Limits, RocksOptions {};
 
-class Kv : public Application {
+class Kv : public KvRequests {
   public:
     // Throws Failure naming the folder and what to do.
     explicit Kv(const KvOptions& options) : store_(options), machine_(store_, options) {
         store_.opened(machine_.applied());
     }
 
-    const char* kind() const override { return "kv"; }
     ClusterId cluster() const override { return machine_.cluster(); }
     Index durable_applied() const override { return store_.durable(); }
     Result<bool> check_write(std::string_view request) const override { return machine_.check_write(request); }
@@ -42,6 +41,7 @@ class Kv : public Application {
     void learn() override { store_.learn(); }
     void settle() override { store_.settle(); }
     void hurry() override { store_.hurry(); }
+    void take_lease_changes(std::vector<LeaseChange>& changes) override { machine_.take_lease_changes(changes); }
     uint64_t digest() override { return machine_.digest(); }
     Result<StatePiece> save(size_t bytes) override { return machine_.save(bytes); }
     void end_save() override { machine_.end_save(); }

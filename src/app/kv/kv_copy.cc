@@ -2,6 +2,7 @@
 
 #include "app/kv/kv_format.h"
 #include "base/crc32c.h"
+#include "proto/kv.pb.h"
 
 namespace assent::kv {
 
@@ -80,22 +81,35 @@ Result<bool> CopyWriter::add(std::string_view bytes) {
 Result<bool> CopyWriter::take(std::string_view key, std::string_view value) {
     if (key <= last_) return wrong("its keys do not rise");
     last_ = key;
-    const bool number = key == kFormatKey || key == kAppliedKey || key == kForgottenKey;
+    const bool number = key == kFormatKey || key == kAppliedKey || key == kForgottenKey || key == kVersionsKey ||
+                        key == kNumbersKey || key.starts_with(kVersionPrefix);
     const bool result = key.substr(0, kResultPrefix.size()) == kResultPrefix;
     if ((number && !read_number(value)) || (result && !read_number(key.substr(kResultPrefix.size()))))
         return wrong("one of its numbers is none");
-    if (key == kFormatKey && value != number_bytes(kFormat))
+    if (key == kFormatKey && value != number_bytes(kFormat) && value != number_bytes(kFirstFormat))
         return Error{"it has format " + std::to_string(*read_number(value)) + ", this assentd knows format " +
                      std::to_string(kFormat)};
+    if (!take_lease(key, value)) return wrong("one of its leases is damaged");
     has_format_ |= key == kFormatKey;
     if (key == kAppliedKey) applied_ = value;
     if (key == kClusterKey) cluster_ = value;
     return store_.load(key, value);
 }
 
+// Keys with a lease come before the leases.
+bool CopyWriter::take_lease(std::string_view key, std::string_view value) {
+    if (key.starts_with(kLeasedPrefix)) leases_missing_.insert(read_number(value).value_or(0));
+    if (!key.starts_with(kLeasePrefix)) return true;
+    pb::KvLease lease;
+    if (!lease.ParseFromArray(value.data(), int(value.size()))) return false;
+    leases_missing_.erase(lease.terms().secret());
+    return read_number(key.substr(kLeasePrefix.size())) == lease.id() && leases_.insert(lease.terms().secret()).second;
+}
+
 Result<bool> CopyWriter::check(Index index, const ClusterId& cluster) const {
     if (!ended_) return wrong("its end is missing");
     if (!has_format_) return wrong("its format is missing");
+    if (!leases_missing_.empty()) return wrong("a key has a lease that is not there");
     if (applied_ > number_bytes(index.value)) return wrong("it has another index than was said");
     const bool other = !cluster_.empty() && cluster_ != number_bytes(cluster.high) + number_bytes(cluster.low);
     if (cluster && other) return wrong("it is another cluster's");

@@ -5,6 +5,8 @@
 #include <memory>
 #include <string>
 
+#include <unordered_set>
+
 #include "app/kv/kv_store.h"
 
 namespace assent::kv {
@@ -36,6 +38,7 @@ class CopyWriter {
 
   private:
     Result<bool> take(std::string_view key, std::string_view value);
+    bool take_lease(std::string_view key, std::string_view value);
 
     KvStore& store_;
     std::string rest_;  // of a record that goes on in the next piece
@@ -44,6 +47,7 @@ class CopyWriter {
     std::string cluster_;
     uint32_t checksum_ = 0;
     bool has_format_ = false;
+    std::unordered_set<uint64_t> leases_, leases_missing_;  // secrets
     bool ended_ = false;
 };
 

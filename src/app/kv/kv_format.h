@@ -10,11 +10,18 @@ namespace assent::kv {
 
 constexpr std::string_view kDataPrefix = "k:";
 constexpr std::string_view kResultPrefix = "r:";
+constexpr std::string_view kLeasePrefix = "s:";
+constexpr std::string_view kLeasedPrefix = "l:";
+constexpr std::string_view kVersionPrefix = "v:";
 constexpr std::string_view kFormatKey = "m:format";
 constexpr std::string_view kAppliedKey = "m:applied";
 constexpr std::string_view kClusterKey = "m:cluster";
 constexpr std::string_view kForgottenKey = "m:forgotten";
-constexpr uint64_t kFormat = 1;
+constexpr std::string_view kVersionsKey = "m:versions";
+constexpr std::string_view kNumbersKey = "m:numbers";
+// A store has the first format, which older versions know, until the first txn or lease.
+constexpr uint64_t kFirstFormat = 1;
+constexpr uint64_t kFormat = 2;
 
 // Numbers are 8 bytes, big-endian, so that their order is the keys' order.
 inline void put_number(uint64_t value, std::string& out) {

@@ -18,7 +18,10 @@ std::string compare_failed(std::optional<std::string_view> current) {
 
 }  // namespace
 
-Machine::Machine(KvStore& store, const Limits& limits) : store_(store), limits_(limits), scans_(limits) { open(); }
+Machine::Machine(KvStore& store, const Limits& limits)
+    : store_(store), limits_(limits), leases_(store), scans_(limits) {
+    open();
+}
 
 // With what is in the store.
 void Machine::open() {
@@ -28,8 +31,10 @@ void Machine::open() {
     check_format();
     applied_ = load_number(kAppliedKey);
     forgotten_ = load_number(kForgottenKey);
+    versions_from_ = load_number(kVersionsKey);
     load_cluster();
     load_results();
+    leases_.load();
 }
 
 void Machine::check_format() {
@@ -37,14 +42,16 @@ void Machine::check_format() {
     if (store_.get(kFormatKey, value)) {
         const auto format = read_number(value);
         if (!format) store_.damaged("its format mark is not a number");
-        if (*format == kFormat) return;
+        format_ = *format;
+        if (format_ == kFirstFormat || format_ == kFormat) return;
         throw Failure(store_.name() + " has format " + std::to_string(*format) + ", this assentd knows format " +
                       std::to_string(kFormat) + ": install the newer assentd again");
     }
     store_.scan("", "\xff", [this](std::string_view, std::string_view) -> bool {
         store_.damaged("it holds data without a format mark, so it was not made by assentd");
     });
-    store_.put(kFormatKey, number_bytes(kFormat));  // written with the first entries: there may be no room now
+    format_ = kFirstFormat;
+    store_.put(kFormatKey, number_bytes(format_));  // written with the first entries: there may be no room now
 }
 
 Index Machine::load_number(std::string_view key) {
@@ -77,6 +84,13 @@ void Machine::load_results() {
 Result<bool> Machine::check_write(std::string_view request) const {
     const auto write = decode_write(request);
     if (!write) return Error{write.error()};
+    if (write->kind == WriteKind::txn) {
+        uint64_t bytes = 0;
+        for (const pb::KvOp& op : write->parsed->txn().ops()) bytes += op.value().size();
+        if (bytes <= limits_.max_write_bytes) return true;
+        return Error{"the values of the txn have " + std::to_string(bytes) + " bytes: max_write_bytes is " +
+                     std::to_string(limits_.max_write_bytes)};
+    }
     for (const auto& value : {write->value, write->old_value}) {
         if (value && value->size() > limits_.max_write_bytes) {
             return Error{"the value has " + std::to_string(value->size()) + " bytes: max_write_bytes is " +
@@ -88,12 +102,12 @@ Result<bool> Machine::check_write(std::string_view request) const {
 
 bool Machine::is_plain(std::string_view request) const {
     const auto write = decode_write(request);
-    return write && write->kind != WriteKind::cas;
+    return write && (write->kind == WriteKind::put || write->kind == WriteKind::del || write->kind == WriteKind::end);
 }
 
 bool Machine::frees_space(std::string_view request) const {
     const auto write = decode_write(request);
-    return write && write->kind == WriteKind::del;
+    return write && (write->kind == WriteKind::del || write->kind == WriteKind::end);
 }
 
 size_t Machine::apply(const std::vector<EntryPtr>& entries, std::vector<AppliedResult>& results) {
@@ -108,6 +122,7 @@ size_t Machine::apply(const std::vector<EntryPtr>& entries, std::vector<AppliedR
     while (done < entries.size() && result_bytes < kResultBytesAtOnce) {
         const EntryPtr& entry = entries[done++];
         bytes += weight(*entry);
+        at_ = entry->index;
         if (entry->kind == EntryKind::config && entry->config) join(*entry->config, entry->index);
         if (entry->kind != EntryKind::write) continue;
         std::string result = apply_write(writes_[next_write++]);
@@ -140,7 +155,7 @@ void Machine::decode(const std::vector<EntryPtr>& entries) {
         if (!write)
             throw Failure(here() + ", which it cannot apply: " + write.error() +
                           ". Install the newest assentd of the cluster");
-        writes_.push_back(*write);
+        writes_.push_back(std::move(*write));
     }
 }
 
@@ -164,13 +179,26 @@ std::string Machine::apply_write(const Write& write) {
             set(write.key, write.value);
             return {};
         }
+        default: return apply_new_kind(*write.parsed);
     }
+}
+
+std::string Machine::apply_new_kind(const pb::KvWrite& write) {
+    if (std::exchange(format_, kFormat) != kFormat) store_.put(kFormatKey, number_bytes(kFormat));
+    if (write.has_txn()) return apply_txn(write.txn()).SerializeAsString();
+    if (write.has_open()) return leases_.open(write.open(), at_).SerializeAsString();
+    if (write.has_renew()) return leases_.renew(write.renew(), at_).SerializeAsString();
+    for (const std::string& key : leases_.end(write.end(), at_)) set(key, std::nullopt);
     return {};
 }
 
 void Machine::set(std::string_view key, std::optional<std::string_view> value) {
     key_.assign(kDataPrefix).append(key);
     value ? store_.put(key_, *value) : store_.erase(key_);
+    leases_.detach(key);
+    if (!versions_from_) return;
+    key_.assign(kVersionPrefix).append(key);
+    value ? store_.put(key_, number_bytes(at_.value)) : store_.erase(key_);
 }
 
 // Valid until the next call.
@@ -185,6 +213,7 @@ void Machine::join(const Config& config, Index index) {
     if (cluster == cluster_ || !cluster) return;
     if (cluster_ && cluster_ != config.ancestor.cluster)
         store_.damaged("it belongs to another cluster than entry " + std::to_string(index.value));
+    if (cluster_ && format_ == kFormat) leases_.jump_numbers();
     cluster_ = cluster;
     store_.put(kClusterKey, number_bytes(cluster.high) + number_bytes(cluster.low));
 }

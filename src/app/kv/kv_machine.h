@@ -6,14 +6,10 @@
 
 #include "app/application.h"
 #include "app/kv/kv_copy.h"
+#include "app/kv/kv_leases.h"
 #include "app/kv/kv_scans.h"
 #include "app/kv/kv_store.h"
 #include "app/kv/kv_write.h"
-
-namespace assent::pb {
-class KvAnswer;
-class KvScan;
-}  // namespace assent::pb
 
 namespace assent::kv {
 
@@ -47,6 +43,8 @@ class Machine {
     std::optional<Application::Reading> query_apart(std::string_view request, Index applied);
     void expect(const std::vector<std::string_view>& requests);
     uint64_t digest();
+    void take_lease_changes(std::vector<LeaseChange>& changes) { leases_.take_changes(changes); }
+    static bool asks_for_secrets(std::string_view request);
     Result<StatePiece> save(size_t bytes);
     void end_save() { reader_.reset(); }
     Result<bool> load(std::string_view bytes);
@@ -67,6 +65,12 @@ class Machine {
     void decode(const std::vector<EntryPtr>& entries);
     void read_ahead();
     std::string apply_write(const Write& write);
+    std::string apply_new_kind(const pb::KvWrite& write);
+    pb::KvResult apply_txn(const pb::KvTxn& txn);
+    bool add_items(const pb::KvTxn& txn, pb::KvResult& result);
+    void check_txn(const pb::KvTxn& txn, pb::KvResult& result);
+    bool holds(const pb::KvOp& op);
+    Index version_of(std::string_view key);
     void set(std::string_view key, std::optional<std::string_view> value);
     std::optional<std::string_view> current(std::string_view key);
     void join(const Config& config, Index index);
@@ -79,6 +83,10 @@ class Machine {
     KvStore& store_;
     const Limits limits_;
     Index applied_;
+    Index at_;  // of the entry that is being applied
+    uint64_t format_ = 0;
+    Index versions_from_;  // 0: keys have no versions
+    Leases leases_;
     ClusterId cluster_;
     Index forgotten_;  // results at or below it that are not in results_ are not known any more
     std::deque<KeptResult> results_;
@@ -92,6 +100,21 @@ class Machine {
     std::string key_;
     std::string value_;
     std::string key_at_once_;  // of query_at_once(), which is another thread's
+};
+
+// An application whose writes are those of kv: what it says of a request without looking at its state.
+class KvRequests : public Application {
+  public:
+    const char* kind() const final { return "kv"; }
+    bool is_new_kind(std::string_view request) const final { return kv::is_new_kind(kind_of(request)); }
+    std::string ending(const std::vector<Lease>& leases, int64_t wall_ms) const final {
+        return Leases::ending(leases, wall_ms);
+    }
+    bool ends_leases(std::string_view request) const final { return kind_of(request) == WriteKind::end; }
+    bool asks_for_secrets(std::string_view request) const final { return Machine::asks_for_secrets(request); }
+    std::optional<std::string> without_secrets(std::string_view request, const OneWay& one_way) const final {
+        return kv::without_secrets(request, one_way);
+    }
 };
 
 }  // namespace assent::kv

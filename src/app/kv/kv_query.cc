@@ -57,6 +57,11 @@ void Machine::expect(const std::vector<std::string_view>& requests) {
     store_.look_ahead(keys);
 }
 
+// By its first byte, which is cheap enough for every read. Who hides the question behind another field is told no secret.
+bool Machine::asks_for_secrets(std::string_view request) {
+    return !request.empty() && request[0] == (pb::KvQuery::kSecretsFieldNumber << 3 | 2);
+}
+
 Result<std::string> Machine::query(std::string_view request, Index applied) {
     pb::KvQuery query;
     if (!parse(request, query)) {
@@ -69,6 +74,13 @@ Result<std::string> Machine::query(std::string_view request, Index applied) {
         case pb::KvQuery::kScan: {
             const Scans::Scan at = scan_of(query.scan(), applied);
             return at.view ? page_of(query.scan(), at) : no_such_scan(applied);
+        }
+        case pb::KvQuery::kClaims:
+        case pb::KvQuery::kSecrets: {
+            pb::KvAnswer answer;
+            answer.set_index(applied.value);
+            leases_.list(query.has_claims() ? query.claims() : query.secrets(), asks_for_secrets(request), answer);
+            return answer.SerializeAsString();
         }
         default: return Error{"this is not a query that this version of the kv application knows"};
     }

@@ -1,0 +1,249 @@
+"""Claims and transactions of the built-in key-value application, for an assent.Client: see assent_claims(7).
+
+    async with Claim(client, "backup") as claim:
+        await txn(client, [if_claim(claim), put(b"last-backup", b"today")])
+"""
+
+from __future__ import annotations
+
+import asyncio
+import ctypes
+import enum
+from ctypes import CFUNCTYPE, POINTER, byref, c_char_p, c_int, c_int32, c_size_t, c_uint32, c_uint64, c_void_p
+from dataclasses import dataclass
+from types import TracebackType
+from typing import Any, Optional, Sequence, Type
+
+from assent import OK, AssentError, Client, Outcome, Reply, _check, _library, _Reply, _text
+
+_EXIST = 14
+_NO_WAIT = 1
+
+
+class EndsWith(enum.IntEnum):
+    SESSION = 0
+    PROCESS = 1
+    HOST = 2
+    BOOT = 3
+
+
+class Stage(enum.IntEnum):
+    WAITING = 0
+    HELD = 1
+    IN_DOUBT = 2
+    ENDED = 3
+
+
+class Taken(AssentError):
+    """Somebody else holds the claim, and it was not to be waited for."""
+
+
+# ---- The C interface
+
+
+class _Options(ctypes.Structure):
+    _fields_ = [("size", c_uint32), ("flags", c_uint32), ("name", c_char_p), ("holder", c_char_p), ("ends_with", c_int),
+                ("ttl_ms", c_uint32)]
+
+
+class _State(ctypes.Structure):
+    _fields_ = [("size", c_uint32), ("stage", c_int), ("number", c_uint64), ("good_ms", c_uint32), ("error", c_int),
+                ("code", c_int32), ("reason", c_char_p)]
+
+
+class _Claimant(ctypes.Structure):
+    _fields_ = [("size", c_uint32), ("ends_with", c_int), ("name", c_char_p), ("holder", c_char_p), ("number", c_uint64),
+                ("since_ms", c_uint64), ("node", c_uint32), ("ttl_ms", c_uint32)]
+
+
+class _Op(ctypes.Structure):
+    _fields_ = [("kind", c_int), ("key", c_void_p), ("key_length", c_size_t), ("value", c_void_p), ("value_length", c_size_t),
+                ("number", c_uint64)]
+
+
+_ChangedFn = CFUNCTYPE(None, c_uint64, c_uint64, POINTER(_State), c_void_p)
+# One for all claims: the library may call it as long as a client lives.
+_claims: dict[tuple[int, int], "Claim"] = {}
+_changed = _ChangedFn(lambda handle, name, _state, _user: _claims[handle, name].changed())
+
+
+def _address(data: bytes) -> Optional[int]:
+    return ctypes.cast(c_char_p(data), c_void_p).value
+
+
+def _each(function: Any, reply: Reply, kind: Any, convert: Any) -> list[Any]:
+    found: list[Any] = []
+    raw = _Reply(size=ctypes.sizeof(_Reply), outcome=reply.outcome, error=reply.error, data=_address(reply.data),
+                 length=len(reply.data))
+    _check(function(byref(raw), CFUNCTYPE(None, POINTER(kind), c_void_p)(lambda one, _: found.append(convert(one.contents))), None))
+    return found
+
+
+# ---- Claims
+
+
+class Claim:
+    """One holder at a time. `async with` waits for it and gives it back; the library renews it while the event loop runs.
+    `name` None: a lease alone, for keys."""
+
+    def __init__(self, client: Client, name: Optional[str], ends_with: EndsWith = EndsWith.PROCESS, ttl_ms: int = 0,
+                 holder: Optional[str] = None, wait: bool = True) -> None:
+        self.name = name
+        self.number = 0  # the fencing number, once it is held
+        self._client = client
+        self._options = _Options(ctypes.sizeof(_Options), 0 if wait else _NO_WAIT, None if name is None else name.encode(),
+                                 None if holder is None else holder.encode(), ends_with, ttl_ms)
+        self._name = c_uint64(0)
+        self._news = asyncio.Event()
+
+    async def take(self) -> None:
+        """Waits for its turn; asyncio.wait_for gives that a limit. Raises Taken, or AssentError."""
+        _check(_library().assent_claim(self._client._handle, byref(self._options), _changed, None, byref(self._name)))
+        _claims[self._client._handle.value, self._name.value] = self
+        try:
+            while (state := self._state()).stage != Stage.HELD:
+                if state.stage == Stage.ENDED:
+                    raise (Taken if state.error == _EXIST else AssentError)(state.error, _text(state.reason))
+                await self._next_news()
+        except BaseException:
+            self._release(None, 0)
+            raise
+        self.number = state.number
+
+    @property
+    def good_ms(self) -> int:
+        """For so long nobody else is given it; 0: stop."""
+        return int(self._state().good_ms) if self._name.value else 0
+
+    async def lost(self) -> None:
+        """Returns when it cannot be counted on any more."""
+        while self._name.value and self._state().stage == Stage.HELD:
+            await self._next_news()
+
+    async def release(self, timeout_ms: int = 0) -> bool:
+        """False: that is not confirmed, and it ends as its terms say."""
+        if not self._name.value:
+            return True
+        return (await self._client._request(lambda n: self._release(self._client._done, n, timeout_ms))).ok
+
+    async def __aenter__(self) -> Claim:
+        await self.take()
+        return self
+
+    async def __aexit__(self, kind: Optional[Type[BaseException]], value: Optional[BaseException],
+                        trace: Optional[TracebackType]) -> None:
+        await self.release()
+
+    def changed(self) -> None:
+        """Called by the library."""
+        self._news.set()
+        self._news = asyncio.Event()
+
+    async def _next_news(self) -> None:
+        """Or a second later: a client that is closed says nothing."""
+        timer = asyncio.get_running_loop().call_later(1, self.changed)
+        try:
+            await self._news.wait()
+        finally:
+            timer.cancel()
+
+    def _state(self) -> _State:
+        state = _State(size=ctypes.sizeof(_State))
+        _check(_library().assent_claim_check(self._client._handle, self._name, byref(state)))
+        return state
+
+    def _release(self, done: Any, number: int, timeout_ms: int = 0) -> int:
+        name, self._name = self._name, c_uint64(0)
+        _claims.pop((self._client._handle.value, name.value), None)
+        self.changed()
+        return int(_library().assent_release(self._client._handle, name, timeout_ms, done, c_void_p(number)))
+
+
+@dataclass(frozen=True)
+class Claimant:
+    name: str
+    holder: str
+    number: int  # 0: it waits
+    since_ms: int
+    node: int
+
+
+async def claims(client: Client, prefix: str = "", timeout_ms: int = 0) -> list[Claimant]:
+    """By name, each holder before those who wait."""
+    reply = await client._request(
+        lambda n: int(_library().assent_claims(client._handle, prefix.encode(), timeout_ms, client._done, c_void_p(n))))
+    if not reply.ok:
+        raise AssentError(reply.error, reply.reason)
+    return _each(_library().assent_claims_each, reply, _Claimant,
+                 lambda c: Claimant(_text(c.name), _text(c.holder), c.number, c.since_ms, c.node))
+
+
+# ---- Transactions
+
+
+@dataclass(frozen=True)
+class Op:
+    kind: int
+    key: bytes
+    value: bytes = b""
+    number: int = 0
+
+
+def if_value(key: bytes, value: bytes) -> Op:
+    return Op(1, key, value)
+
+
+def if_version(key: bytes, version: int) -> Op:
+    """As get(version=True) gave it; 0: there is no such key."""
+    return Op(2, key, number=version)
+
+
+def if_absent(key: bytes) -> Op:
+    return Op(3, key)
+
+
+def if_claim(claim: Claim) -> Op:
+    """It is still held: a holder that slept writes nothing."""
+    return Op(4, (claim.name or "").encode(), number=claim.number)
+
+
+def get(key: bytes, version: bool = False) -> Op:
+    return Op(6 if version else 5, key)
+
+
+def put(key: bytes, value: bytes, lease: Optional[Claim] = None) -> Op:
+    """With `lease` the key ends when that does."""
+    if lease and not lease._name.value:
+        raise ValueError("the lease was not taken, or is released")
+    return Op(7, key, value, lease._name.value if lease else 0)
+
+
+def delete(key: bytes) -> Op:
+    return Op(8, key)
+
+
+@dataclass(frozen=True)
+class Found:
+    key: bytes
+    value: Optional[bytes]  # None: there is no such key
+    version: int
+
+
+@dataclass(frozen=True)
+class TxnResult:
+    done: bool  # False: a comparison failed, and nothing was changed
+    found: list[Found]  # by its gets, in the state before it
+    reply: Reply
+
+
+async def txn(client: Client, ops: Sequence[Op], timeout_ms: int = 0) -> TxnResult:
+    """Up to 128 operations, together or not at all. AssentError: it was not confirmed; its error is CS_ERR_TIMEOUT if it may be yet."""
+    array = (_Op * len(ops))(*(_Op(op.kind, _address(op.key), len(op.key), _address(op.value), len(op.value), op.number)
+                               for op in ops))
+    reply = await client._request(
+        lambda n: int(_library().assent_txn(client._handle, array, c_size_t(len(ops)), timeout_ms, client._done, c_void_p(n))))
+    if reply.outcome != Outcome.CONFIRMED or reply.error not in (OK, _EXIST):
+        raise AssentError(reply.error, reply.reason)
+    found = _each(_library().assent_txn_each, reply, _Op, lambda f: Found(
+        ctypes.string_at(f.key, f.key_length), None if f.value is None else ctypes.string_at(f.value, f.value_length), f.number))
+    return TxnResult(reply.ok, found, reply)

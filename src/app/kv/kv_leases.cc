@@ -1,0 +1,205 @@
+#include "app/kv/kv_leases.h"
+
+#include <iterator>
+
+#include "app/kv/kv_format.h"
+
+namespace assent::kv {
+
+namespace {
+
+constexpr int kMostListed = 2'000;  // in one answer: below 1 MiB
+
+std::string lease_key(uint64_t id) { return std::string(kLeasePrefix) + number_bytes(id); }
+
+pb::KvResult result_with(pb::KvStatus status) {
+    pb::KvResult result;
+    result.set_status(status);
+    return result;
+}
+
+pb::KvResult state_of(const pb::KvLease& lease) {
+    pb::KvResult result;
+    result.set_id(lease.id());
+    result.set_number(lease.number());
+    result.set_ttl_ms(lease.terms().ttl_ms());
+    return result;
+}
+
+}  // namespace
+
+void Leases::load() {
+    if (!by_secret_.empty()) changes_.push_back({LeaseChange::Kind::anew});
+    by_secret_.clear();
+    queue_.clear();
+    keys_.clear();
+    bytes_ = 0;
+    std::string numbers;
+    numbers_from_ = store_.get(kNumbersKey, numbers) ? read_number(numbers).value_or(0) : 0;
+    const std::string leases(kLeasePrefix), keys(kLeasedPrefix);
+    store_.scan(leases, prefix_end(leases), [this](std::string_view, std::string_view value) {
+        pb::KvLease lease;
+        if (!lease.ParseFromArray(value.data(), int(value.size())) || has(lease.terms().secret()))
+            store_.damaged("one of its leases cannot be read");
+        note(add(std::move(lease)).lease);
+        return true;
+    });
+    store_.scan(keys, prefix_end(keys), [this](std::string_view key, std::string_view value) {
+        const uint64_t secret = read_number(value).value_or(0);
+        if (!has(secret)) store_.damaged("a key has a lease that is not there");
+        key.remove_prefix(kLeasedPrefix.size());
+        keys_.emplace(key, secret);
+        by_secret_[secret].keys.emplace(key);
+        bytes_ += bytes_of(key);
+        return true;
+    });
+}
+
+Leases::Held& Leases::add(pb::KvLease&& lease) {
+    Held& held = by_secret_[lease.terms().secret()];
+    held.lease = std::move(lease);
+    const pb::KvOpen& terms = held.lease.terms();
+    bytes_ += bytes_of(terms);
+    if (!terms.claim().empty()) queue_[{terms.claim(), held.lease.id()}] = &held;
+    return held;
+}
+
+Leases::Held* Leases::first_of(const std::string& claim) const {
+    const auto first = queue_.lower_bound({claim, 0});
+    return first != queue_.end() && first->first.first == claim ? first->second : nullptr;
+}
+
+void Leases::save(const Held& held) {
+    store_.put(lease_key(held.lease.id()), held.lease.SerializeAsString());
+    note(held.lease);
+}
+
+void Leases::note(const pb::KvLease& l) {
+    const pb::KvOwner& owner = l.terms().owner();
+    changes_.push_back({LeaseChange::Kind::set,
+                        {Index(l.id()), Index(l.renewed()), l.terms().secret(), l.number(),
+                         int64_t(l.terms().ttl_ms()) * 1000, EndsWith(l.terms().ends_with()), NodeId(owner.node()),
+                         Boot{owner.boot(), owner.pid_namespace()}, owner.pid()}});
+}
+
+pb::KvResult Leases::open(const pb::KvOpen& terms, Index at) {
+    if (const auto there = by_secret_.find(terms.secret()); there != by_secret_.end()) {
+        there->second.lease.set_renewed(at.value);
+        save(there->second);
+        return state_of(there->second.lease);
+    }
+    const Held* holder = first_of(terms.claim());
+    if (holder && terms.no_wait()) {
+        pb::KvResult taken = result_with(pb::KV_COMPARE_FAILED);
+        taken.set_number(holder->lease.number());
+        taken.set_holder(holder->lease.terms().holder());
+        return taken;
+    }
+    if (!has_room(bytes_of(terms))) return result_with(pb::KV_TOO_LARGE);
+    pb::KvLease lease;
+    *lease.mutable_terms() = terms;
+    lease.set_id(at.value);
+    lease.set_renewed(at.value);
+    if (!holder && !terms.claim().empty()) lease.set_number(numbers_from_ + at.value);
+    const Held& held = add(std::move(lease));
+    save(held);
+    return state_of(held.lease);
+}
+
+pb::KvResult Leases::renew(const pb::KvRenew& renewal, Index at) {
+    const auto found = by_secret_.find(renewal.secret());
+    if (found == by_secret_.end()) return result_with(pb::KV_LEASE_ENDED);
+    pb::KvLease& lease = found->second.lease;
+    if (renewal.id() && renewal.id() != lease.id()) return result_with(pb::KV_LEASE_ENDED);
+    lease.set_renewed(at.value);
+    if (renewal.ends_with() != pb::KV_SESSION && lease.terms().owner().boot())
+        lease.mutable_terms()->set_ends_with(renewal.ends_with());
+    save(found->second);
+    return renewal.id() && renewal.number() == lease.number() ? pb::KvResult() : state_of(lease);
+}
+
+// All go before any claim is given, so that one index is the number of one holder.
+std::vector<std::string> Leases::end(const pb::KvEnd& end, Index at) {
+    std::vector<std::string> keys;
+    std::vector<std::string> claims;
+    for (const pb::KvEnd::Lease& named : end.leases()) {
+        const auto found = by_secret_.find(named.secret());
+        if (found == by_secret_.end()) continue;
+        const pb::KvLease& lease = found->second.lease;
+        if (named.renewed() && named.renewed() != lease.renewed()) continue;
+        for (const std::string& key : std::exchange(found->second.keys, {})) {
+            detach(key);
+            keys.push_back(key);
+        }
+        if (lease.number()) claims.push_back(lease.terms().claim());
+        queue_.erase({lease.terms().claim(), lease.id()});
+        store_.erase(lease_key(lease.id()));
+        bytes_ -= bytes_of(lease.terms());
+        changes_.push_back({LeaseChange::Kind::ended});
+        changes_.back().lease.id = Index(lease.id());
+        by_secret_.erase(found);
+    }
+    for (const std::string& claim : claims) {
+        Held* next = first_of(claim);
+        if (!next) continue;
+        next->lease.set_number(numbers_from_ + at.value);
+        next->lease.mutable_terms()->set_now_ms(end.now_ms());
+        save(*next);
+    }
+    return keys;
+}
+
+void Leases::jump_numbers() {
+    constexpr uint64_t kJump = 1'000'000'000'000;  // more entries than any recovery loses
+    numbers_from_ += kJump;
+    store_.put(kNumbersKey, number_bytes(numbers_from_));
+}
+
+void Leases::attach(const std::string& key, uint64_t secret) {
+    keys_.emplace(key, secret);
+    by_secret_.at(secret).keys.insert(key);
+    bytes_ += bytes_of(key);
+    store_.put(std::string(kLeasedPrefix) + key, number_bytes(secret));
+}
+
+void Leases::detach(std::string_view key) {
+    const auto found = keys_.find(key);
+    if (found == keys_.end()) return;
+    by_secret_.at(found->second).keys.erase(found->first);
+    bytes_ -= bytes_of(key);
+    store_.erase(std::string(kLeasedPrefix) + found->first);
+    keys_.erase(found);
+}
+
+uint64_t Leases::number_of(const std::string& claim) const {
+    const Held* holder = first_of(claim);
+    return holder ? holder->lease.number() : 0;
+}
+
+void Leases::list(const pb::KvClaims& which, bool with_secrets, pb::KvAnswer& answer) const {
+    const Queue::key_type first(which.prefix(), 0), last_shown(which.after_claim(), which.after_id());
+    for (auto it = queue_.upper_bound(std::max(first, last_shown)); it != queue_.end(); ++it) {
+        if (!it->first.first.starts_with(which.prefix())) return;
+        if (answer.leases_size() == kMostListed) return answer.set_more(true);
+        pb::KvLease& listed = *answer.add_leases() = it->second->lease;
+        if (!with_secrets) listed.mutable_terms()->clear_secret();
+    }
+}
+
+void Leases::take_changes(std::vector<LeaseChange>& changes) {
+    changes.insert(changes.end(), changes_.begin(), changes_.end());
+    changes_.clear();
+}
+
+std::string Leases::ending(const std::vector<Lease>& leases, int64_t wall_ms) {
+    pb::KvWrite write;
+    write.mutable_end()->set_now_ms(uint64_t(wall_ms));
+    for (const Lease& lease : leases) {
+        pb::KvEnd::Lease& named = *write.mutable_end()->add_leases();
+        named.set_secret(lease.secret);
+        named.set_renewed(lease.renewed.value);
+    }
+    return write.SerializeAsString();
+}
+
+}  // namespace assent::kv

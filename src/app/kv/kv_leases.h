@@ -1,0 +1,69 @@
+// Leases, the claims that they hold or wait for, and the keys that end with them: a part of the kv machine's state. All of it is in memory,
+// and each change goes to the store. There is no clock in here: a lease ends by a write (group/lease_keeper.h).
+#pragma once
+
+#include <map>
+#include <set>
+#include <string>
+#include <unordered_map>
+#include <vector>
+
+#include "app/kv/kv_store.h"
+#include "app/lease.h"
+#include "proto/kv.pb.h"
+
+namespace assent::kv {
+
+// Of leases and the names of their keys. The same on every node and for ever: what is refused is part of the state.
+constexpr uint64_t kLeaseBytesKept = 64 << 20;
+
+class Leases {
+  public:
+    explicit Leases(KvStore& store) : store_(store) {}
+
+    // Forgets everything, and goes on with what is in the store.
+    void load();
+    // `at`: the index of the write.
+    pb::KvResult open(const pb::KvOpen& terms, Index at);
+    pb::KvResult renew(const pb::KvRenew& renewal, Index at);
+    // Returns the keys that are to be deleted.
+    std::vector<std::string> end(const pb::KvEnd& end, Index at);
+    // The cluster was founded anew, and indexes that were lost come again: fencing numbers jump past them.
+    void jump_numbers();
+
+    bool has(uint64_t secret) const { return by_secret_.contains(secret); }
+    bool has_room(uint64_t bytes) const { return bytes_ + bytes <= kLeaseBytesKept; }
+    static uint64_t bytes_of(const pb::KvOpen& terms) { return 512 + terms.claim().size() + terms.holder().size(); }
+    static uint64_t bytes_of(std::string_view key) { return 128 + 2 * key.size(); }
+    // The key, which has no lease, ends with this one.
+    void attach(const std::string& key, uint64_t secret);
+    void detach(std::string_view key);
+    // 0: nobody holds it.
+    uint64_t number_of(const std::string& claim) const;
+    void list(const pb::KvClaims& which, bool with_secrets, pb::KvAnswer& answer) const;
+
+    void take_changes(std::vector<LeaseChange>& changes);
+    static std::string ending(const std::vector<Lease>& leases, int64_t wall_ms);
+
+  private:
+    struct Held {
+        pb::KvLease lease;
+        std::set<std::string> keys;
+    };
+    using Queue = std::map<std::pair<std::string, uint64_t>, Held*>;  // by claim and id: the first of a claim holds it
+
+    Held& add(pb::KvLease&& lease);
+    Held* first_of(const std::string& claim) const;
+    void save(const Held& held);
+    void note(const pb::KvLease& lease);
+
+    KvStore& store_;
+    std::unordered_map<uint64_t, Held> by_secret_;
+    Queue queue_;
+    std::map<std::string, uint64_t, std::less<>> keys_;  // and the secrets of their leases
+    uint64_t bytes_ = 0;
+    uint64_t numbers_from_ = 0;  // a fencing number is this and the index at which it was given
+    std::vector<LeaseChange> changes_;
+};
+
+}  // namespace assent::kv

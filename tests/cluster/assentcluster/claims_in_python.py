@@ -1,0 +1,48 @@
+"""bindings/python/assent_kv.py against this host's assentd. Exit code 0: all is as it should be."""
+
+import asyncio
+import contextlib
+
+from assent import Client
+from assent_kv import Claim, Found, Taken, claims, delete, get, if_absent, if_claim, if_version, put, txn
+
+
+async def until(condition):
+    while not await condition():
+        await asyncio.sleep(0.01)
+
+
+async def main():
+    async with Client() as one, Client() as other:
+        async def names():
+            return [(c.holder, c.number) for c in await claims(one, "py")]
+
+        async with Claim(one, "py", holder="one", ttl_ms=600_000) as first:
+            assert first.good_ms > 0
+            with contextlib.suppress(Taken):
+                await Claim(other, "py", wait=False).take()
+                raise AssertionError("held twice")
+            with contextlib.suppress(asyncio.TimeoutError):
+                await asyncio.wait_for(Claim(other, "py", holder="gives up", ttl_ms=600_000).take(), 0.2)
+            second = Claim(other, "py", holder="other")
+            turn = asyncio.create_task(second.take())
+
+            async def in_line():
+                return await names() == [("one", first.number), ("other", 0)]
+            await until(in_line)
+            assert (await txn(one, [if_claim(first), if_absent(b"py/k"), put(b"py/k", b"a\0b", first), put(b"py/e", b"")])).done
+            found = (await txn(other, [get(b"py/k", version=True), get(b"py/e"), get(b"py/none")])).found
+            assert found == [Found(b"py/k", b"a\0b", found[0].version), Found(b"py/e", b"", 0), Found(b"py/none", None, 0)], found
+            assert not (await txn(other, [if_version(b"py/k", found[0].version + 1), delete(b"py/k")])).done
+        await turn
+        assert second.number > first.number and first.good_ms == 0
+        late = await txn(one, [if_claim(first), get(b"py/k"), put(b"py/late", b"1")])
+        assert not late.done and late.found[0].value is None, late
+
+        release = await asyncio.create_subprocess_exec("assentctl", "release", "py", "--force")
+        assert await release.wait() == 0
+        await second.lost()
+        assert second.good_ms == 0 and await second.release()
+
+
+asyncio.run(asyncio.wait_for(main(), 30))

@@ -1,0 +1,249 @@
+"""Claims, leases and txn on real hosts: with assentctl, and from C++ and Python."""
+
+import os
+import signal
+import sys
+
+from assentcluster import Cluster, wait_for
+from assentcluster.build import TOP
+from assentcluster.process import Process
+from assentcluster.testing import limit
+
+NOBODY = ["setpriv", "--clear-groups", "--reuid=nobody", "--regid=nogroup"]
+LONG = ("--ttl", "600")  # what ends such a claim within a test is not its ttl
+
+
+class Runs:
+    """Programs on the hosts, in a `with` inside that of the cluster."""
+
+    def __init__(self):
+        self.all = []
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *_):
+        for process in self.all:
+            process.kill()
+
+    def start(self, host, *argv):
+        process = Process(f"{argv[1:]} on node {host.node}", host.namespaces, list(argv),
+                          f"{host.folder}/log/run{len(self.all)}.log", env=dict(host.build.python_environment(), PATH=host.build.search_path()))
+        self.all.append(process)
+        process.start()
+        return process
+
+    def ctl(self, host, *arguments):
+        return self.start(host, host.build.program("assentctl"), *arguments)
+
+
+def lines(process):
+    return [line.strip() for line in process.log_tail(10_000) if not line.startswith("----")]
+
+
+def number_of(process):
+    return int(wait_for(lambda: lines(process), 30, f"{process.name} to hold its claim")[0].split()[0])
+
+
+def holders(host, name):
+    """The holder, then those who wait."""
+    claims = host.ctl("claims", name).json["claims"]
+    return [one["holder"] for claim in claims for one in [claim] + claim["waiting"]]
+
+
+def wait_holders(host, name, expected):
+    wait_for(lambda: holders(host, name) == expected, 30, f"{expected} to hold {name} and to wait for it", interval=0.05)
+
+
+def text(host, *arguments, **more):
+    answer = host.ctl(*arguments, as_json=False, **more)
+    assert answer.rc == 0, str(answer)
+    return answer.out
+
+
+@limit(90)
+def test_in_turn():
+    """Given back, killed, and with the master killed: each time the next one gets it, with a greater number."""
+    with Cluster() as cluster, Runs() as runs:
+        master = cluster.start()
+        names, waiting = [], []
+        for turn in range(4):
+            names.append(f"number {turn}")
+            waiting.append(runs.ctl(cluster[1 + turn % 3], "claim", "job", *LONG, "--holder", names[-1]))
+            wait_holders(master, "job", names)
+        numbers = [number_of(waiting[0])]
+        assert "number 3" in text(master, "claims") and not lines(waiting[1])
+        refused = master.ctl("claim", "job", "--no-wait")
+        assert refused.rc == 108 and "number 0" in refused.err, str(refused)
+        assert master.ctl("claim", "job", timeout=1, limit=20).rc == 124
+        wait_holders(master, "job", names)
+
+        assert waiting[0].stop() == 0
+        numbers.append(number_of(waiting[1]))
+        waiting[1].kill()
+        numbers.append(number_of(waiting[2]))
+        for host in cluster:  # no claim is lost by that, and no process forgotten
+            host.daemon.kill()
+            host.daemon.start()
+            cluster.wait_master(deadline=30)
+        wait_holders(master, "job", names[2:])
+        waiting[2].kill()
+        numbers.append(number_of(waiting[3]))
+        assert numbers == sorted(set(numbers)), numbers
+
+        assert master.ctl("release", "job").rc == 107
+        assert master.ctl("release", "job", "--force").rc == 0
+        assert holders(master, "job") == [] and master.ctl("release", "job").rc == 105
+
+
+@limit(120)
+def test_lock_ends_its_command():
+    """The command ignores SIGTERM, and has a child that has left it. Whatever happens, both are gone when the next one begins."""
+    stubborn = "trap '' TERM; child=$(setsid sleep 600 >/dev/null & echo $!); echo $ASSENT_CLAIM_NUMBER $$ $child $PPID; exec sleep 600"
+    with Cluster() as cluster, Runs() as runs:
+        master = cluster.start()
+        host = cluster.others(master.node)[0]
+        assert master.ctl("lock", "x", "--", "sh", "-c", 'test "$ASSENT_CLAIM" = x && exit 7').rc == 7
+        assert master.ctl("lock", "x", "--", "/no/such/program").rc == 127
+        assert holders(master, "x") == []
+
+        def cut_off(first, _):
+            cluster.switch.cut(host.node)
+            assert first.wait_exit(30) == 109
+
+        for fault in (lambda first, _: first.kill(), lambda _, guard: os.kill(guard, signal.SIGKILL),
+                      lambda first, _: first.pause(), lambda _, guard: (os.kill(guard, signal.SIGSTOP), host.daemon.pause()), cut_off):
+            first = runs.ctl(host, "lock", "x", "--ttl", "4", "--holder", "first", "--", "sh", "-c", stubborn)
+            number = number_of(first)
+            _, command, child, guard = map(int, lines(first)[0].split())
+            second = runs.ctl(master, "lock", "x", "--holder", "second", "--", "sh", "-c",
+                              f"echo $ASSENT_CLAIM_NUMBER; ! test -e /proc/{command} && ! test -e /proc/{child}")
+            wait_holders(master, "x", ["first", "second"])
+            fault(first, guard)
+            assert second.wait_exit(40) == 0, "the first command was still there"
+            assert number_of(second) > number
+            first.kill()
+            host.daemon.resume()
+            cluster.wait_master([master.node] if fault is cut_off else None, deadline=30)
+
+        polite = runs.ctl(master, "lock", "x", *LONG, "--", "sh", "-c", "trap 'exit 3' TERM; echo 1; sleep 600 & wait")
+        number_of(polite)
+        assert polite.stop() == 3 and holders(master, "x") == []
+
+
+@limit(120)
+def test_host_and_boot():
+    with Cluster() as cluster:
+        master = cluster.start()
+        host = cluster.others(master.node)[0]
+        for ends_with in ("host", "boot"):
+            text(host, "claim", ends_with, "--ends-with", ends_with, "--ttl", "1", "--holder", "it")
+        assert master.ctl("release", "host").rc == 107
+
+        def a_ttl_passes():
+            text(master, "claim", "session", "--ends-with", "session", "--ttl", "2", timeout=20)
+            wait_holders(master, "session", [])
+
+        host.daemon.kill()
+        a_ttl_passes()
+        assert holders(master, "") == ["it", "it"], "corosync is still there"
+        host.corosync.kill()
+        wait_holders(master, "host", [])
+        a_ttl_passes()
+        host.corosync.start()
+        host.daemon.start()
+        cluster.wait_master(deadline=30)
+        a_ttl_passes()
+        assert holders(master, "boot") == ["it"], "it is the same boot"
+
+        text(host, "claim", "host", "--ends-with", "host", *LONG)
+        text(host, "release", "host")
+        text(host, "claim", "host", "--ends-with", "host", *LONG)
+        host.daemon.kill()
+        host.run("sh", "-c", "cat /proc/sys/kernel/random/uuid >/run/boot_id && mount --bind /run/boot_id /proc/sys/kernel/random/boot_id")
+        host.daemon.start()
+        wait_holders(master, "", [])
+
+
+@limit(90)
+def test_leases_and_txn():
+    with Cluster(assent="kv {\nwrite: nobody\n}") as cluster, Runs() as runs:
+        master = cluster.start()
+        host = cluster.others(master.node)[0]
+        watch = runs.ctl(host, "watch", "--from", "1")
+
+        def txn(*operations):
+            return host.ctl("txn", "-", input="\n".join(operations))
+
+        assert txn("if absent a", 'put a "one\\ttwo"', "put b 2").rc == 0
+        version = txn("version a").json["found"][0]["version"]
+        assert host.put("a", "one\ttwo").rc == 0
+        failed = txn('if value a "one\\x09two"', f"if version a {version}", "del b", "get b", "get c")
+        assert (failed.rc, failed.json["failed"]) == (108, 2), str(failed)
+        assert failed.json["found"] == [{"key": "b", "value": "2"}, {"key": "c", "value": None}] and host.get("b") == "2"
+        wrong = txn("put a 1", "putt b 2")
+        assert wrong.rc == 65 and "line 2" in wrong.err, str(wrong)
+
+        number, lease = text(host, "claim", "job", "--ends-with", "session", *LONG).split()
+        assert txn(f"if claim job {number}", f"put leased 1 {lease}").rc == 0
+        for key, term in (("brief", "1"), ("kept", "1"), ("also", lease)):
+            assert host.ctl("put", "--lease", term, key, "v").rc == 0
+        assert host.put("kept", "for good").rc == 0
+        wait_for(lambda: host.get("brief") is None, 20, "the key to end with its lease")
+        assert host.ctl("lease", "renew", lease).json["number"] == int(number)
+
+        shown = wait_for(lambda: next(iter([line for line in lines(watch) if "leased" in line]), None), 20, "the watch")
+        assert lease not in shown and len(shown.split("\t")[-1]) == 16, shown
+        stolen = host.run(*NOBODY, host.build.program("assentctl"), "release", "job", "--force", check=False)
+        assert stolen.returncode == 77, stolen
+
+        assert host.ctl("lease", "end", lease).rc == 0
+        assert host.ctl("lease", "renew", lease).rc == 109 and host.ctl("put", "--lease", lease, "late", "v").rc == 108
+        assert txn(f"if claim job {number}", "put late 1").rc == 108
+        cluster.wait_same()
+        assert [entry["key"] for entry in cluster.check_same_contents()] == ["a", "b", "kept"]
+
+
+@limit(90)
+def test_from_programs():
+    with Cluster() as cluster, Runs() as runs:
+        cluster.start()
+        for argv in ([cluster.build.program("assent-test-claims")],
+                     [sys.executable, "-B", os.path.join(TOP, "tests/cluster/assentcluster/claims_in_python.py")]):
+            program = runs.start(cluster[2], *argv)
+            assert program.wait_exit(40) == 0, lines(program)
+
+
+@limit(150)
+def test_queue_of_jobs():
+    """examples/worker.py: four workers on three hosts, each killed again and again, and the master once."""
+    jobs = 40
+    example = (sys.executable, "-B", os.path.join(TOP, "examples/worker.py"))
+    with Cluster() as cluster, Runs() as runs:
+        master = cluster.start()
+        adding = runs.start(master, *example, "add", *(f"job {n}" for n in range(jobs)))
+        assert adding.wait_exit(30) == 0, lines(adding)
+        workers = [runs.start(cluster[1 + n % 3], *example, "work") for n in range(4)]
+
+        def done():
+            return {entry["key"]: entry["value"] for entry in master.ctl("scan", "queue/done/").json["entries"]}
+
+        kills = 0
+        for kills in range(1, 7):
+            worker = workers[kills % 4]
+            wait_for(lambda worker=worker: not worker.alive or any(f"[{worker.pid}]" in who for who in holders(master, "queue/")), 30,
+                     "a worker to be at a job")
+            worker.kill()
+            worker.start()
+        master.daemon.kill()
+        master.daemon.start()
+        for worker in workers:
+            if worker.wait_exit(90):  # it began while there was no master
+                worker.start()
+                assert worker.wait_exit(60) == 0, lines(worker)
+        results = done()
+        assert sorted(value.split(" by ")[0] for value in results.values()) == sorted(f"JOB {n}" for n in range(jobs)), results
+        said = [line for worker in workers for line in lines(worker) if line.startswith("done")]
+        assert len(said) == len(set(said)), f"a job was done twice: {said}"
+        assert master.ctl("scan", "queue/job/").json["entries"] == []
+        print(f"# {jobs} jobs done once each, with {kills} workers killed")

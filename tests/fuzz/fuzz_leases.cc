@@ -1,0 +1,50 @@
+// Any leases, claims and txn: what the kv machine lets through its check it applies, each claim has one holder, and a copy of the state
+// goes on alike.
+#include "app/kv/kv_machine.h"
+#include "core/assert.h"
+#include "fuzz/input.h"
+#include "sim/memory_store.h"
+
+namespace {
+
+using namespace assent;
+
+std::string result_of(kv::Machine& machine, const std::string& write) {
+    auto entry = std::make_shared<Entry>();
+    entry->index = next(machine.applied());
+    entry->data = write;
+    std::vector<AppliedResult> results;
+    machine.apply({entry}, results);
+    return results.empty() ? "" : results[0].result;
+}
+
+std::string claims_of(kv::Machine& machine) {
+    pb::KvQuery query;
+    query.mutable_secrets();
+    const std::string bytes = *machine.query(query.SerializeAsString(), machine.applied());
+    pb::KvAnswer answer;
+    ASSENT_ASSERT(answer.ParseFromString(bytes));
+    std::string before;
+    for (const pb::KvLease& lease : answer.leases())
+        ASSENT_ASSERT((lease.number() != 0) == (std::exchange(before, lease.terms().claim()) != lease.terms().claim()));
+    return bytes;
+}
+
+}  // namespace
+
+extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
+    fuzz::Input input(data, size);
+    sim::MemoryStore store, other_store;
+    kv::Machine machine(store, {}), copy(other_store, {});
+    for (bool copied = false; !input.empty();) {
+        const std::string write(input.piece());
+        if (machine.check_write(write)) {
+            const std::string result = result_of(machine, write);
+            ASSENT_ASSERT(!copied || (result_of(copy, write) == result && claims_of(copy) == claims_of(machine)));
+        } else if (!std::exchange(copied, true)) {
+            for (std::string bytes; !(bytes = machine.save(1'000)->bytes).empty();) ASSENT_ASSERT(copy.load(bytes));
+            ASSENT_ASSERT(copy.install(machine.applied(), {}));
+        }
+    }
+    return 0;
+}

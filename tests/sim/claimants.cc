@@ -1,0 +1,197 @@
+#include "claimants.h"
+
+namespace assent::sim {
+namespace {
+
+using HolderStage = lib::Holder::Stage;
+
+constexpr int64_t kAnswerUs = 1'500'000;
+
+bool outlives_process(const pb::KvOpen& terms) {
+    return terms.ends_with() == pb::KV_HOST || terms.ends_with() == pb::KV_BOOT;
+}
+
+}  // namespace
+
+void Claimants::start() {
+    for (size_t c = 0; c < all_.size(); ++c) step(c);
+}
+
+void Claimants::stop() {
+    stopped_ = true;
+    for (Claimant& c : all_) {
+        if (c.holder) end(c, false);
+    }
+    for (const uint64_t secret : lasting_) release(secret, true);
+}
+
+bool Claimants::all_ended() {
+    const Node* master = world_.master();
+    return all_.empty() || (master && !master->app().has_claims());
+}
+
+int64_t Claimants::clock_us(const Claimant& c) const { return world_.node(c.host).clock().awake_or_not_us(); }
+
+void Claimants::step(size_t which) {
+    if (stopped_ || world_.over()) return;
+    world_.schedule().after(world_.random().between(5'000, 60'000), [this, which] { step(which); });
+    Claimant& c = all_[which];
+    Random& random = world_.random();
+    const int64_t now = world_.schedule().now();
+    if (!c.holder) return begin(c);
+    if (c.boot != world_.node(c.host).boot().id) return end(c, false);
+    if (world_.node(c.host).paused() || now < c.stopped_until_us) return;
+    if (c.holder->stage(clock_us(c)) == HolderStage::ended) return end(c, false);
+    if (now >= c.ends_us) return end(c, c.outlived || random.one_in(2));
+    if (c.outlived) return;
+    if (c.was_held && outlives_process(c.holder->terms()) && random.one_in(4)) {
+        c.outlived = true;
+        disconnect(c);
+        return world_.node(c.host).end_process(c.pid);
+    }
+    if (random.one_in(40)) c.stopped_until_us = now + random.between(0, 2'000) * c.holder->terms().ttl_ms();
+    if (c.write && now - c.asked_us > kAnswerUs) disconnect(c);
+    ask(which);
+}
+
+void Claimants::begin(Claimant& c) {
+    Random& random = world_.random();
+    const NodeId host = world_.any_node();
+    if (!world_.node(host).running() || world_.node(host).given_up()) return;
+    c = Claimant();
+    c.host = host;
+    c.boot = world_.node(host).boot().id;
+    c.pid = ++pids_;
+    c.ends_us = world_.schedule().now() + random.between(0, 8'000'000);
+    pb::KvOpen terms;
+    terms.set_secret(random.next() | 1);
+    terms.set_claim(random.one_in(4) ? "other" : "one");
+    terms.set_ttl_ms(uint32_t(random.between(1'000, 2'000)));
+    terms.set_ends_with(pb::KvEndsWith(random.below(random.one_in(2) ? 4 : 2)));
+    terms.set_no_wait(random.one_in(8));
+    terms.mutable_owner()->set_node(host.value);
+    terms.mutable_owner()->set_boot(c.boot);
+    terms.mutable_owner()->set_pid(c.pid);
+    if (outlives_process(terms)) lasting_.insert(terms.secret());
+    c.holder.emplace(terms);
+}
+
+// Mostly to its own host's daemon.
+bool Claimants::connect(size_t which) {
+    Claimant& c = all_[which];
+    if (c.session) return true;
+    const NodeId node = world_.random().one_in(4) ? world_.any_node() : c.host;
+    if (world_.node(node).given_up()) return false;
+    Sessions::Ends ends;
+    ends.reply = [this, which](const pb::Reply& reply) { heard(which, reply); };
+    ends.lost = [this, which] { disconnect(all_[which]); };
+    c.session = sessions_.open(node, std::move(ends));
+    return c.session != 0;
+}
+
+// What was under way may still take effect, much later.
+void Claimants::disconnect(Claimant& c) {
+    sessions_.drop(std::exchange(c.session, 0));
+    pb::Reply unknown;
+    unknown.set_code(pb::UNKNOWN);
+    if (std::exchange(c.write, 0)) c.holder->written(unknown, clock_us(c));
+    if (std::exchange(c.wait, 0)) c.holder->waited(unknown, clock_us(c));
+}
+
+pb::Request Claimants::write_of(NodeId at, std::string data) {
+    pb::Request request;
+    request.set_id(++requests_);
+    if (world_.node(at).running())
+        request.mutable_client()->set_birth(world_.node(at).replica().confirmed_elsewhere().value);
+    request.mutable_client()->set_random(world_.random().next() | 1);
+    request.set_sequence(1);
+    request.set_first_unanswered(1);
+    request.mutable_write()->set_data(std::move(data));
+    return request;
+}
+
+void Claimants::ask(size_t which) {
+    if (!connect(which)) return;
+    Claimant& c = all_[which];
+    if (std::optional<std::string> data = c.holder->write_due(clock_us(c), 0)) {
+        const pb::Request request = write_of(sessions_.node_of(c.session), std::move(*data));
+        c.write = request.id();
+        c.asked_us = world_.schedule().now();
+        c.frozen_at_write_us = world_.node(c.host).frozen_us();
+        sessions_.ask(c.session, request);
+    }
+    if (const uint64_t lease = c.holder->wait_due(clock_us(c))) {
+        pb::Request request;
+        request.set_id(c.wait = ++requests_);
+        request.mutable_claim_wait()->set_lease_id(lease);
+        sessions_.ask(c.session, request);
+    }
+}
+
+void Claimants::heard(size_t which, const pb::Reply& reply) {
+    Claimant& c = all_[which];
+    if (c.boot != world_.node(c.host).boot().id) return;
+    if (reply.id() == c.write) {
+        c.write = 0;
+        const int64_t before_us = c.holder->good_until_us();
+        c.holder->written(reply, clock_us(c));
+        if (c.holder->good_until_us() != before_us) c.frozen_at_promise_us = c.frozen_at_write_us;
+    } else if (reply.id() == c.wait) {
+        c.wait = 0;
+        c.holder->waited(reply, clock_us(c));
+    }
+    check(c);
+}
+
+void Claimants::end(Claimant& c, bool gives_back) {
+    const pb::KvOpen terms = c.holder->terms();
+    const bool booted = c.boot != world_.node(c.host).boot().id;
+    disconnect(c);
+    c.holder.reset();
+    if (!booted) world_.node(c.host).end_process(c.pid);
+    // A boot is left to the daemon there.
+    if (gives_back || (outlives_process(terms) && !booted)) release(terms.secret(), outlives_process(terms));
+}
+
+void Claimants::release(uint64_t secret, bool until_done) {
+    if (world_.over()) return;
+    const NodeId node = world_.any_node();
+    const auto done = std::make_shared<bool>(false);
+    Sessions::Ends ends;
+    ends.reply = [done](const pb::Reply& reply) { *done = reply.code() == pb::DONE; };
+    ends.lost = [] {};
+    const uint64_t session = world_.node(node).given_up() ? 0 : sessions_.open(node, std::move(ends));
+    if (session) sessions_.ask(session, write_of(node, lib::Holder::ending(secret, 0)));
+    world_.schedule().after(session ? kAnswerUs : 100'000, [this, session, secret, done, until_done] {
+        sessions_.drop(session);
+        if (until_done && !*done) release(secret, true);
+    });
+}
+
+// One whose machine stood still with its clocks cannot keep its promise: that is what the number is for. A boot's needs no clock.
+bool Claimants::counts_on_it(const Claimant& c) const {
+    if (!c.holder || c.boot != world_.node(c.host).boot().id) return false;
+    if (c.was_held && c.holder->terms().ends_with() == pb::KV_BOOT) return true;
+    return c.holder->stage(clock_us(c)) == HolderStage::held &&
+           c.frozen_at_promise_us == world_.node(c.host).frozen_us();
+}
+
+// Nobody begins to count on a claim but by a reply.
+void Claimants::check(Claimant& c) {
+    if (c.holder->stage(clock_us(c)) != HolderStage::held) return;
+    c.was_held = true;
+    const std::string& name = c.holder->terms().claim();
+    const uint64_t number = c.holder->number(), secret = c.holder->terms().secret();
+    const std::string what = "the claim " + name + " with number " + std::to_string(number);
+    if (numbers_.emplace(std::pair(name, number), secret).first->second != secret)
+        world_.require("I10: " + what + " was another's before");
+    if (!counts_on_it(c)) return;
+    if (number < greatest_[name]) world_.require("I10: " + what + " is held after " + std::to_string(greatest_[name]));
+    greatest_[name] = number;
+    for (const Claimant& other : all_) {
+        if (&other != &c && counts_on_it(other) && other.holder->terms().claim() == name)
+            world_.require("I10: " + what + " is held beside " + std::to_string(other.holder->number()));
+    }
+}
+
+}  // namespace assent::sim

@@ -1,0 +1,80 @@
+// An application that wants the master on its node; and one that is older than the others.
+#include <gtest/gtest.h>
+
+#include "replica_bench.h"
+
+namespace assent {
+namespace {
+
+Status preferring(const Bench& b, uint32_t weight) {
+    Status s = b.status_of_other();
+    s.preference = weight;
+    s.connections = {NodeId(1), NodeId(2), NodeId(3)};
+    return s;
+}
+
+// Is it still master, long after node 2 said that?
+bool stays_master(
+    uint32_t own_weight, const std::function<void(Status&)>& change = [](Status&) {}) {
+    Bench b(3);
+    b.become_master_of_three();
+    b.give(event::Preference{own_weight});
+    Status said = preferring(b, 5);
+    change(said);
+    b.hear(2, said);
+    b.go_on(2'500'000, {2, 3});
+    EXPECT_EQ(b.view().role, Role::master) << "not in its first seconds";
+    b.go_on(2'000'000, {2, 3});
+    return b.view().role == Role::master;
+}
+
+TEST(Preference, TheMasterGoesWhereItIsWantedMore) {
+    EXPECT_FALSE(stays_master(4));
+    EXPECT_TRUE(stays_master(5));
+}
+
+TEST(Preference, NotToANodeThatServesWorse) {
+    EXPECT_TRUE(stays_master(0, [](Status& s) { s.application = AppState::hung; }));
+    EXPECT_TRUE(stays_master(0, [](Status& s) { s.no_space = true; }));
+    EXPECT_TRUE(stays_master(0, [](Status& s) { s.connections.clear(); }));
+}
+
+// From the loss of the other of two nodes, which had this weight, until this one stands.
+int64_t stands_after_us(uint32_t weight) {
+    Bench b(2, Bench::member(1), Bench::arbitrated(2, 1));
+    ArbiterRecord record;
+    record.in_sync = {Epoch(1), 1, {kFirst, kSecond}};
+    b.give(event::ArbitersNamed{{"a"}});
+    b.give(event::ArbiterConnection{"a", ArbiterId(7)});
+    b.all_here();
+    Status other = preferring(b, weight);
+    other.ballot = other.master_epoch = Epoch(1);
+    other.master = NodeId(2);
+    b.hear(2, other);
+    b.give(event::View{{NodeId(1), 8}, {NodeId(1)}});
+    int64_t waited_us = 0;
+    for (; b.view().state.ballot == Epoch(1) && waited_us < 5'000'000; waited_us += 10'000) b.arbitrate(10'000, record);
+    return waited_us;
+}
+
+TEST(Preference, TheOtherSideOfACutLinkGetsToTheArbitersFirst) {
+    EXPECT_LT(stands_after_us(0), 400'000);
+    EXPECT_GE(stands_after_us(1), 500'000);
+    EXPECT_LT(stands_after_us(1), 900'000);
+}
+
+TEST(ApplicationVersion, ANodeWithAnOlderOneIsNamedUntilItIsUpgraded) {
+    Options options = Bench::usual_options();
+    options.application_version = 2;
+    Bench b(2, Bench::fresh(), {}, options);
+    b.all_here();
+    Status other = b.status_of_other();
+    b.hear(2, other);
+    EXPECT_EQ(b.replica().older_application(), NodeId(2));
+    other.application_version = 2;
+    b.hear(2, other);
+    EXPECT_EQ(b.replica().older_application(), NodeId());
+}
+
+}  // namespace
+}  // namespace assent

@@ -1,0 +1,272 @@
+// Leases, claims and txn in the kv machine, over a store in memory; and a holder's side of them.
+#include <gtest/gtest.h>
+
+#include "../sim/memory_store.h"
+#include "app/kv/kv_format.h"
+#include "app/kv/kv_machine.h"
+#include "app/kv/kv_requests.h"
+#include "lib/holder.h"
+
+namespace assent::kv {
+namespace {
+
+using Op = pb::KvOp;
+using Stage = lib::Holder::Stage;
+
+pb::KvOpen terms_of(uint64_t secret, const std::string& claim = {}) {
+    pb::KvOpen terms;
+    terms.set_secret(secret);
+    terms.set_ttl_ms(10'000);
+    terms.set_claim(claim);
+    return terms;
+}
+
+Op op(Op::Kind kind, const std::string& key, const std::string& value = {}, uint64_t number = 0) {
+    Op one;
+    one.set_kind(kind);
+    one.set_key(key);
+    one.set_value(value);
+    kind == Op::PUT ? one.set_lease(number) : one.set_number(number);
+    return one;
+}
+
+std::string txn_of(const std::vector<Op>& ops) {
+    pb::KvWrite write;
+    for (const Op& one : ops) *write.mutable_txn()->add_ops() = one;
+    return write.SerializeAsString();
+}
+
+std::string opening(const pb::KvOpen& terms) {
+    pb::KvWrite write;
+    *write.mutable_open() = terms;
+    return write.SerializeAsString();
+}
+
+class LeasesTest : public ::testing::Test {
+  protected:
+    std::string apply(Entry entry) {
+        entry.index = next(machine_->applied());
+        std::vector<AppliedResult> results;
+        machine_->apply({std::make_shared<Entry>(std::move(entry))}, results);
+        return results.empty() ? "" : results[0].result;
+    }
+    pb::KvResult write(const std::string& data) {
+        EXPECT_TRUE(machine_->check_write(data));
+        Entry entry;
+        entry.kind = EntryKind::write;
+        entry.data = data;
+        pb::KvResult result;
+        result.ParseFromString(apply(std::move(entry)));
+        return result;
+    }
+    void join(ClusterId cluster, ClusterId from = {}) {
+        Entry entry;
+        entry.kind = EntryKind::config;
+        auto config = std::make_shared<Config>();
+        config->cluster = cluster;
+        config->ancestor.cluster = from;
+        entry.config = config;
+        apply(std::move(entry));
+    }
+    pb::KvResult open(uint64_t secret, const std::string& claim = {}) {
+        return write(opening(terms_of(secret, claim)));
+    }
+    void end(const std::vector<uint64_t>& secrets, uint64_t renewed = 0) {
+        std::vector<Lease> leases;
+        for (const uint64_t secret : secrets) leases.push_back({.renewed = Index(renewed), .secret = secret});
+        write(Leases::ending(leases, 0));
+    }
+    std::optional<std::string> get(const std::string& key) {
+        return decode_get(*machine_->query(encode_get(key), machine_->applied()))->value;
+    }
+    pb::KvAnswer ask(const std::string& query) {
+        pb::KvAnswer answer;
+        answer.ParseFromString(*machine_->query(query, machine_->applied()));
+        return answer;
+    }
+    // Secrets and numbers.
+    using Line = std::vector<std::pair<uint64_t, uint64_t>>;
+    Line line() {
+        pb::KvQuery query;
+        query.mutable_secrets();
+        Line all;
+        const pb::KvAnswer answer = ask(query.SerializeAsString());
+        for (const pb::KvLease& lease : answer.leases()) all.emplace_back(lease.terms().secret(), lease.number());
+        return all;
+    }
+    // It goes on from a copy of its state.
+    void move_to_another_store() {
+        auto store = std::make_unique<sim::MemoryStore>();
+        auto other = std::make_unique<Machine>(*store, Limits());
+        for (std::string bytes; !(bytes = machine_->save(100)->bytes).empty();) ASSERT_TRUE(other->load(bytes));
+        ASSERT_TRUE(other->install(machine_->applied(), machine_->cluster()));
+        machine_ = std::move(other);
+        store_ = std::move(store);
+    }
+    uint64_t format() {
+        std::string value;
+        store_->get(kFormatKey, value);
+        return read_number(value).value_or(0);
+    }
+
+    std::unique_ptr<sim::MemoryStore> store_ = std::make_unique<sim::MemoryStore>();
+    std::unique_ptr<Machine> machine_ = std::make_unique<Machine>(*store_, Limits());
+};
+
+TEST_F(LeasesTest, AClaimGoesToWhoWaitsLongest) {
+    EXPECT_EQ(open(7, "a").number(), 1u);
+    for (const uint64_t secret : {9, 3, 5}) EXPECT_EQ(open(secret, "a").number(), 0u);
+    EXPECT_EQ(open(9, "a").id(), 2u) << "opened again, it keeps its place";
+    move_to_another_store();
+    end({7, 9});
+    EXPECT_EQ(line(), (Line{{3, 6}, {5, 0}})) << "who ends with the holder never has it";
+    end({5});
+    end({3});
+    EXPECT_EQ(open(7, "a").number(), 9u);
+}
+
+TEST_F(LeasesTest, ARenewalWinsOverAnEndThatDidNotKnowOfIt) {
+    open(7, "a");
+    open(7, "a");
+    end({7}, 1);
+    EXPECT_EQ(line(), (Line{{7, 1}}));
+    end({7}, 2);
+    EXPECT_EQ(line(), Line());
+}
+
+TEST_F(LeasesTest, KeysEndWithTheLeaseOfTheirLastWrite) {
+    open(1);
+    open(2);
+    write(txn_of({op(Op::PUT, "goes", "v", 1), op(Op::PUT, "plain", "v", 1), op(Op::PUT, "moves", "v", 1)}));
+    write(encode_put("plain", "w"));
+    write(txn_of({op(Op::PUT, "moves", "w", 2)}));
+    move_to_another_store();
+    end({1});
+    EXPECT_EQ(get("goes"), std::nullopt);
+    EXPECT_EQ(get("plain"), "w");
+    EXPECT_EQ(get("moves"), "w");
+    EXPECT_EQ(write(txn_of({op(Op::DELETE, "plain"), op(Op::PUT, "late", "v", 1)})).status(), pb::KV_LEASE_ENDED);
+    EXPECT_EQ(get("plain"), "w");
+}
+
+TEST_F(LeasesTest, ATxnSeesTheStateBeforeIt) {
+    write(encode_put("a", ""));
+    const pb::KvResult done =
+        write(txn_of({op(Op::PUT, "a", "1"), op(Op::IF_VALUE, "a", ""), op(Op::GET, "a"), op(Op::IF_ABSENT, "b")}));
+    EXPECT_EQ(done.status(), pb::KV_OK);
+    EXPECT_TRUE(done.items(0).has_value() && done.items(0).value().empty());
+    EXPECT_EQ(write(txn_of({op(Op::DELETE, "a"), op(Op::IF_VALUE, "b", "")})).failed(), 2u);
+    EXPECT_EQ(write(txn_of({op(Op::IF_CLAIM, "nobody's", "", 0)})).failed(), 1u);
+    EXPECT_EQ(get("a"), "1");
+}
+
+TEST_F(LeasesTest, EachWriteMakesAnotherVersion) {
+    write(encode_put("a", "1"));
+    const auto version = [this] { return write(txn_of({op(Op::GET_VERSION, "a")})).items(0).version(); };
+    const auto is = [this](uint64_t v) {
+        return write(txn_of({op(Op::IF_VERSION, "a", "", v)})).status() == pb::KV_OK;
+    };
+    std::set<uint64_t> seen{0};
+    for (const std::string& data :
+         {encode_put("b", "1"), encode_put("a", "1"), encode_cas("a", "1", "1"), txn_of({op(Op::PUT, "a", "1")})}) {
+        write(data);
+        move_to_another_store();
+        const uint64_t now = version();
+        for (const uint64_t before : seen) EXPECT_FALSE(is(before));
+        EXPECT_TRUE(is(now) && seen.insert(now).second);
+    }
+    write(encode_del("a"));
+    EXPECT_TRUE(is(0));
+}
+
+TEST_F(LeasesTest, OlderVersionsCanReadTheStoreUntilTheFirstLease) {
+    write(encode_put("a", "1"));
+    EXPECT_EQ(format(), kFirstFormat);
+    open(1);
+    EXPECT_EQ(format(), kFormat);
+}
+
+TEST_F(LeasesTest, NumbersJumpPastWhatARecoveryLost) {
+    join({1, 1});
+    open(1, "a");
+    join({2, 2}, {1, 1});
+    move_to_another_store();
+    EXPECT_GT(open(2, "b").number(), 1'000'000'000'000u);
+}
+
+TEST_F(LeasesTest, TheyHaveABound) {
+    open(1);
+    std::vector<Op> ops(128);
+    pb::KvStatus status = pb::KV_OK;
+    for (int n = 0; n < 100 && status == pb::KV_OK; ++n) {
+        for (size_t i = 0; i < ops.size(); ++i)
+            ops[i] = op(Op::PUT, std::string(4'000, 'k') + std::to_string(n * 128 + i), "", 1);
+        status = write(txn_of(ops)).status();
+    }
+    EXPECT_EQ(status, pb::KV_TOO_LARGE);
+    end({1});
+    open(1);
+    EXPECT_EQ(write(txn_of(ops)).status(), pb::KV_OK);
+    write(encode_put("large", std::string(1 << 20, 'v')));
+    EXPECT_EQ(write(txn_of(std::vector(3, op(Op::GET, "large")))).status(), pb::KV_TOO_LARGE);
+}
+
+TEST_F(LeasesTest, WhatAnotherVersionWouldReadOtherwiseIsRefused) {
+    Op unknown = op(Op::PUT, "a");
+    unknown.set_kind(Op::Kind(9));
+    pb::KvOpen brief = terms_of(1), of_nobody = terms_of(1);
+    brief.set_ttl_ms(999);
+    of_nobody.set_ends_with(pb::KV_BOOT);
+    const std::string new_field("\x22\x09\x0a\x07\x08\x07\x12\x01k\x30\x01");
+    for (const std::string& data :
+         {txn_of({unknown}), txn_of(std::vector(129, op(Op::GET, "a"))), txn_of({op(Op::GET, "")}), opening(brief),
+          opening(of_nobody), opening(terms_of(0)), new_field})
+        EXPECT_FALSE(machine_->check_write(data));
+}
+
+TEST_F(LeasesTest, NeitherWatchersNorReadersAreToldASecret) {
+    const uint64_t secret = 0x4141414141414141;
+    pb::KvWrite renew;
+    renew.mutable_renew()->set_secret(secret);
+    for (const std::string& data : {opening(terms_of(secret, "a")), txn_of({op(Op::PUT, "k", "v", secret)}),
+                                    renew.SerializeAsString(), lib::Holder::ending(secret, 0)})
+        EXPECT_EQ(without_secrets(data, std::bit_not<uint64_t>())->find("AAAA"), std::string::npos);
+    open(secret, "a");
+    pb::KvQuery query;
+    query.mutable_secrets();
+    const std::string hidden = encode_get("k") + query.SerializeAsString();
+    EXPECT_TRUE(Machine::asks_for_secrets(query.SerializeAsString()));
+    EXPECT_TRUE(Machine::asks_for_secrets(hidden) || ask(hidden).leases(0).terms().secret() == 0);
+}
+
+class HolderTest : public LeasesTest {
+  protected:
+    static constexpr int64_t kSecond = 1'000'000;
+    void round(lib::Holder& holder, int64_t sent_us, int64_t heard_us) {
+        pb::Reply reply;
+        reply.set_result(write(holder.write_due(sent_us, 0).value()).SerializeAsString());
+        holder.written(reply, heard_us);
+    }
+};
+
+TEST_F(HolderTest, CountsHalfATtlFromBeforeItSent) {
+    lib::Holder holder(terms_of(1, "a"));
+    round(holder, 0, 3 * kSecond);
+    EXPECT_EQ(holder.stage(5 * kSecond - 1), Stage::held);
+    EXPECT_EQ(holder.stage(5 * kSecond), Stage::in_doubt);
+    round(holder, 9 * kSecond, 9 * kSecond);
+    EXPECT_EQ(holder.stage(13 * kSecond), Stage::held);
+    EXPECT_EQ(holder.number(), 1u);
+}
+
+TEST_F(HolderTest, ALeaseThatALateWriteOpensAgainIsNotItsOwn) {
+    lib::Holder holder(terms_of(1, "a"));
+    round(holder, 0, 0);
+    end({1});
+    open(1, "a");
+    round(holder, kSecond, kSecond);
+    EXPECT_EQ(holder.stage(kSecond), Stage::ended);
+}
+
+}  // namespace
+}  // namespace assent::kv
