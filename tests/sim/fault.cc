@@ -45,6 +45,8 @@ constexpr KindRow kKinds[] = {
     {"nodelist", 8},
     {"voters change", 6},
     {"arbiter", 0},  // drawn apart
+    {"forgetful voter", 0},
+    {"parted voters", 0},
 };
 static_assert(std::size(kKinds) == kFaultKinds);
 
@@ -55,10 +57,11 @@ constexpr Span kPaces[] = {{1'000, 200'000}, {50'000, 1'000'000}, {500'000, 4'00
 std::vector<uint32_t> choose_weights(Random& random) {
     std::vector<uint32_t> weights;
     uint64_t left_out = random.below(4);  // of four
-    for (const KindRow& row : kKinds) weights.push_back(random.below(4) < left_out ? 0 : row.weight);
+    for (size_t kind = 0; kind <= size_t(FaultKind::arbiter); ++kind)
+        weights.push_back(random.below(4) < left_out ? 0 : kKinds[kind].weight);
     weights[size_t(FaultKind::heal)] = kKinds[size_t(FaultKind::heal)].weight;
     // Half of the runs are mostly about one kind: what only a few of them in a row bring about is too rare otherwise.
-    if (random.one_in(2)) weights[random.below(kFaultKinds - 1)] += kFavoured;
+    if (random.one_in(2)) weights[random.below(size_t(FaultKind::arbiter))] += kFavoured;
     return weights;
 }
 

@@ -31,6 +31,9 @@ class Nemesis {
     void quick_masters(Node& master, Random& random);
     void voters_change(Random& random);
     void fail_at_a_step(NodeId master, Random& random);
+    void forgetful_voter(Random& random);
+    void parted_voters(Random& random);
+    void part_from_new_voters(NodeId master, Random& random);
     void split(Random& random);
     void relieve(NodeId n);
     void replace_disk(NodeId n);

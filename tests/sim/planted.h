@@ -16,7 +16,7 @@ struct Mutant {
     bool rare;          // needs some 250 seeds or more: not for a quick check
     bool arbiters;      // only a cluster that has arbiters can show it
     bool claims;        // likewise
-    bool voters;        // it takes many changes of them
+    bool voters;        // it takes faults that aim at them
 };
 extern const std::vector<Mutant> mutants;
 

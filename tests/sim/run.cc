@@ -192,7 +192,9 @@ class Run {
     std::vector<Fault> faults() const {
         std::vector<Fault> all = draw_faults(options_.seed, setup_.nodes, faults_us_);
         for (Fault& s : all) {
-            if (options_.voters && s.seed % 2) s.kind = FaultKind::voters_change;
+            constexpr FaultKind kAimed[] = {FaultKind::voters_change, FaultKind::forgetful_voter,
+                                            FaultKind::parted_voters};
+            if (options_.voters && s.seed % 4) s.kind = kAimed[options_.seed % std::size(kAimed)];
         }
         const std::vector<Fault> more = draw_arbiter_faults(options_.seed, setup_.arbiters, faults_us_);
         all.insert(all.end(), more.begin(), more.end());

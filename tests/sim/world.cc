@@ -354,6 +354,7 @@ void World::stepped(NodeId n, size_t event_kind, const Update& update) {
     if (update.persist && node(n).replica().is_master()) {
         for (const EntryPtr& e : update.persist->append) {
             if (e->kind == EntryKind::config) config_proposed(n);
+            if (e->kind == EntryKind::epoch) epoch_begun(n);
         }
     }
     for (const Decision& d : update.decisions) note("node " + std::to_string(n.value) + ": " + in_words(d));

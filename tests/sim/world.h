@@ -128,6 +128,8 @@ class World {
     std::function<void(NodeId)> application_refused = [](NodeId) {};
     // A master appends a CONFIG.
     std::function<void(NodeId)> config_proposed = [](NodeId) {};
+    // A master appends its EPOCH entry.
+    std::function<void(NodeId)> epoch_begun = [](NodeId) {};
     // A decision line, as "node 2: …".
     std::function<void(const std::string&)> decided;
 
