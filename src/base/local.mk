@@ -12,6 +12,7 @@ noinst_LIBRARIES += src/base/libassent_base.a
 src_base_libassent_base_a_CPPFLAGS = $(AM_CPPFLAGS) $(QB_CFLAGS)
 base_sources = \
 	src/base/aside.h \
+	src/base/boot_id.h \
 	src/base/clock.cc src/base/clock.h \
 	src/base/crc32c.cc src/base/crc32c.h \
 	src/base/descriptors.cc src/base/descriptors.h \

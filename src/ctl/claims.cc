@@ -25,14 +25,14 @@ class Signals : lib::Reactor::Source {
     ~Signals() { reactor_.remove(signals_.fd()); }
     // The first that asks to end, or 0.
     int ending() const { return ending_; }
-    std::function<void(int number)> pass_on;  // those that no terminal has sent to the command, too
+    std::function<void(const signalfd_siginfo&)> pass_on;
 
   private:
     void ready(uint32_t) override {
         while (const auto came = signals_.take()) {
             if (came->ssi_signo == SIGCHLD) continue;
             if (!ending_) ending_ = int(came->ssi_signo);
-            if (pass_on && came->ssi_code != SI_KERNEL) pass_on(int(came->ssi_signo));
+            if (pass_on) pass_on(*came);
         }
     }
 
@@ -59,8 +59,11 @@ class Taken {
             return print_failure(Exit::usage, "the name of the claim is empty", options_);
         if (const pb::Reply up = client_.connect(deadline); up.code() != pb::DONE) return print_failure(up, options_);
         claim_ = client_.claims.take(terms_);
+        bool usable = false;  // with less than a fifth of the ttl left, the next renewal is waited for
         const auto over = [&] {
-            return signals.ending() || state().stage == Stage::held || state().stage == Stage::ended;
+            usable = state().stage == Stage::held &&
+                     state().good_until_us - lib::boot_now_us() > int64_t(terms_.ttl_ms()) * 200;
+            return signals.ending() || usable || state().stage == Stage::ended;
         };
         if (options_.no_wait || options_.seconds_given || options_.key.empty()) {
             client_.run(deadline, over);
@@ -69,21 +72,26 @@ class Taken {
             client_.run(lib::kNever, over);
         }
         const lib::ClaimState now = state();
-        if (now.stage == Stage::held && !signals.ending()) return {};
+        if (usable && !signals.ending()) return {};
         if (now.stage == Stage::ended) return print_failure(exit_of(now.code), now.reason, options_);
         const std::string why = in_the_way();
-        give_back(std::chrono::seconds(1));
-        if (signals.ending()) return Printed{Exit(128 + signals.ending()), "", ""};
+        const std::string not_given_back = give_back(std::chrono::seconds(1));
         const bool no_majority = now.code != pb::DONE && now.code != pb::UNKNOWN;
-        return print_failure(no_majority ? exit_of(now.code) : Exit::timed_out, why, options_);
+        Printed failed = signals.ending()
+                             ? Printed{Exit(128 + signals.ending()), "", ""}
+                             : print_failure(no_majority ? exit_of(now.code) : Exit::timed_out, why, options_);
+        if (outlives_ttl() && (now.number || options_.key.empty())) failed.err += not_given_back;
+        return failed;
     }
     lib::ClaimState state() const { return *client_.claims.state(claim_); }
     // Empty, or what is to be said of its failure.
     std::string give_back(std::chrono::seconds limit = kGiveBackLimit) {
+        const std::string then =
+            outlives_ttl() ? "may stay until: assentctl lease end " + lease_text(state().secret) : "ends with its ttl";
         const pb::Reply reply = client_.call(*client_.claims.release(claim_), Clock::now() + limit);
         if (reply.code() == pb::DONE) return {};
-        return fmt::format("assentctl: the claim could not be given back, and ends with its ttl: {}\n",
-                           one_line(reply.reason()));
+        return fmt::format("assentctl: the claim could not be given back ({}), and {}\n", one_line(reply.reason()),
+                           then);
     }
     Printed lost() const {
         const lib::ClaimState now = state();
@@ -95,6 +103,7 @@ class Taken {
     }
 
   private:
+    bool outlives_ttl() const { return terms_.ends_with() == pb::KV_HOST || terms_.ends_with() == pb::KV_BOOT; }
     std::string in_the_way() const {
         const std::string reason = state().reason;
         return reason.empty() ? "somebody else holds the claim; see: assentctl claims" : reason;
@@ -133,7 +142,7 @@ std::variant<pb::KvAnswer, Printed> listed(const CommandLine& options, Context& 
         if (!page.ParseFromString(reply.result()))
             return print_failure(Exit::error, "the answer is not one of the kv application", options);
         all.MergeFrom(page);
-        if (secrets || !page.more() || page.leases().empty()) return all;
+        if (options.verb == Verb::release || !page.more() || page.leases().empty()) return all;
         which.set_after_claim(page.leases().rbegin()->terms().claim());
         which.set_after_id(page.leases().rbegin()->id());
     }
@@ -192,12 +201,16 @@ Printed run_lock(const CommandLine& options, lib::Reactor& reactor, lib::Client&
     Signals signals(reactor);
     Taken taken(options, client, pb::KV_SESSION);
     if (std::optional<Printed> failed = taken.wait(deadline, signals)) return *failed;
-    signals.pass_on = [&guard](int number) { guard.signal(number); };
+    signals.pass_on = [&guard](const signalfd_siginfo& came) { guard.signal(came); };
     client.run(lib::kNever, [&] {
         const lib::ClaimState state = taken.state();
         if (state.stage == Stage::held) guard.allow({state.number, state.secret, state.good_until_us});
         return guard.has_ended() || state.stage != Stage::held;
     });
+    if (!guard.has_ended()) {
+        const std::chrono::microseconds left(guard.revoke() - lib::boot_now_us());
+        client.run(Clock::now() + left, [&guard] { return guard.has_ended(); });
+    }
     const std::optional<int> code = guard.finish();
     Printed printed = code ? Printed{Exit(*code), "", ""} : taken.lost();
     const std::string failure = taken.give_back(code ? kGiveBackLimit : std::chrono::seconds(1));
@@ -226,7 +239,7 @@ Printed run_release(const CommandLine& options, Context& context) {
     const auto found = listed(options, context, true);
     if (const auto* failed = std::get_if<Printed>(&found)) return *failed;
     const pb::KvAnswer& all = std::get<pb::KvAnswer>(found);
-    if (all.leases().empty() || all.leases(0).terms().claim() != options.key)
+    if (options.key.empty() || all.leases().empty() || all.leases(0).terms().claim() != options.key)
         return {Exit::no_such_key, "", fmt::format("assentctl: nobody holds the claim {}\n", one_line(options.key))};
     const pb::KvOpen& terms = all.leases(0).terms();
     if (!options.force) {
@@ -244,8 +257,31 @@ Printed run_release(const CommandLine& options, Context& context) {
     return print_write(context.ask(lib::write_of(lib::Holder::ending(terms.secret(), lib::wall_ms()))), options);
 }
 
+Printed run_lease_list(const CommandLine& options, Context& context) {
+    const auto found = listed(options, context, true);
+    if (const auto* failed = std::get_if<Printed>(&found)) return *failed;
+    std::vector<Row> rows{{"LEASE", "CLAIM", "HOLDER", "NODE", "TTL", "ENDS WITH"}};
+    Json leases = Json::array();
+    for (const pb::KvLease& lease : std::get<pb::KvAnswer>(found).leases()) {
+        const pb::KvOpen& terms = lease.terms();
+        const uint32_t node = terms.owner().node();
+        rows.push_back({lease_text(terms.secret()), one_line(terms.claim()), one_line(terms.holder()),
+                        node ? std::to_string(node) : "-", fmt::format("{} s", terms.ttl_ms() / 1000),
+                        ends_with_of(lease)});
+        Json& one = leases.emplace_back(Json{{"lease", lease_text(terms.secret())},
+                                             {"node", node ? Json(node) : Json()},
+                                             {"ttl_ms", terms.ttl_ms()},
+                                             {"ends_with", ends_with_of(lease)}});
+        add_bytes(one, "claim", terms.claim());
+        add_bytes(one, "holder", terms.holder());
+    }
+    if (options.form == Form::json) return {Exit::done, dump({{"schema", 1}, {"leases", leases}}) + "\n", ""};
+    return {Exit::done, leases.empty() ? "there is no lease\n" : table(rows), ""};
+}
+
 Printed run_lease(const CommandLine& options, Context& context) {
-    const uint64_t secret = lease_of(options.lease);
+    const char* inherited = options.lease.empty() ? std::getenv("ASSENT_LEASE") : nullptr;
+    const uint64_t secret = lease_of(inherited ? inherited : options.lease);
     if (!secret) return print_failure(Exit::usage, "a lease has 16 hexadecimal digits", options, true);
     if (options.verb == Verb::lease_end)
         return print_write(context.ask(lib::write_of(lib::Holder::ending(secret, lib::wall_ms()))), options);

@@ -14,6 +14,7 @@ Printed run_lock(const CommandLine& options, lib::Reactor& reactor, lib::Client&
 
 Printed run_claims(const CommandLine& options, Context& context);
 Printed run_release(const CommandLine& options, Context& context);
+Printed run_lease_list(const CommandLine& options, Context& context);
 // renew and end
 Printed run_lease(const CommandLine& options, Context& context);
 

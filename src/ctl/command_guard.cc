@@ -21,7 +21,16 @@ namespace {
 
 constexpr char kTimeWasUp = 'T';  // from the guard
 
-void signal_descendants(int number) {
+// To the guard.
+struct Order {
+    CommandGuard::Permit permit;
+    int signal = 0;         // for the command
+    bool to_group = false;  // a terminal has sent it to assentctl's whole process group
+};
+
+// Of this process, without the spared ones and what is below those.
+std::set<pid_t> descendants(const std::set<pid_t>& spared = {}) {
+    std::set<pid_t> found;
     std::multimap<pid_t, pid_t> children;
     std::error_code ignored;
     for (const auto& entry : std::filesystem::directory_iterator("/proc", ignored)) {
@@ -36,11 +45,17 @@ void signal_descendants(int number) {
         const auto [first, last] = children.equal_range(parents.back());
         parents.pop_back();
         for (auto child = first; child != last; ++child) {
-            ::kill(child->second, number);
-            parents.push_back(child->second);
+            if (!spared.contains(child->second) && found.insert(child->second).second) parents.push_back(child->second);
         }
-        children.erase(first, last);
     }
+    return found;
+}
+
+// False: there is none.
+bool signal_descendants(int number, const std::set<pid_t>& spared = {}) {
+    const std::set<pid_t> all = descendants(spared);
+    for (const pid_t pid : all) ::kill(pid, number);
+    return !all.empty();
 }
 
 // Reaps; false: there is no child any more.
@@ -53,10 +68,10 @@ bool has_children(pid_t wanted, std::optional<int>& status) {
 }
 
 // One may fork while it is looked for.
-void kill_descendants(pid_t wanted, std::optional<int>& status) {
-    for (int pause_ms = 1; has_children(wanted, status); pause_ms = std::min(2 * pause_ms, 200)) {
-        signal_descendants(SIGKILL);
+void kill_descendants(pid_t wanted, std::optional<int>& status, const std::set<pid_t>& spared = {}) {
+    for (int pause_ms = 1; has_children(wanted, status) && signal_descendants(SIGKILL, spared);) {
         ::poll(nullptr, 0, pause_ms);
+        pause_ms = std::min(2 * pause_ms, 200);
     }
 }
 
@@ -69,11 +84,13 @@ class Watchdog {
 
     int run(const std::vector<std::string>& command, const std::string& claim,
             const std::function<void(uint64_t)>& give_back) {
-        // Ctrl-Z stops the others, and time goes on.
-        for (const int stop : {SIGTSTP, SIGTTIN, SIGTTOU, SIGQUIT}) block(stop);
+        sigset_t all;
+        sigfillset(&all);
+        ::sigprocmask(SIG_BLOCK, &all, nullptr);
+        if (group_ > 0) ::setpgid(0, 0);  // 0: it is outside of this pid namespace, and the command could not go back
         while (pipe_ && !permit_.good_until_us) wait(INT64_MAX);
         if (!permit_.good_until_us) return 0;
-        if (pipe_ && lib::boot_now_us() < term_us()) start(command, claim);
+        if (pipe_ && !status_ && lib::boot_now_us() < term_us()) start(command, claim);
         while (pipe_ && has_children(child_, status_) && !status_ && lib::boot_now_us() < term_us()) wait(term_us());
         if (!status_) (void)::send(pipe_.get(), &kTimeWasUp, 1, MSG_NOSIGNAL);
         end_all();
@@ -82,13 +99,6 @@ class Watchdog {
     }
 
   private:
-    static void block(int number) {
-        sigset_t one;
-        sigemptyset(&one);
-        sigaddset(&one, number);
-        ::sigprocmask(SIG_BLOCK, &one, nullptr);
-    }
-
     // Time is left to find and kill them all.
     int64_t kill_us() const { return permit_.good_until_us - grace_us_ / 4; }
     int64_t term_us() const { return permit_.good_until_us - grace_us_; }
@@ -102,7 +112,7 @@ class Watchdog {
         }
         if (child_ != 0) return;
         ::prctl(PR_SET_PDEATHSIG, SIGKILL);
-        if (::getppid() != guard) ::_exit(126);
+        if (::getppid() != guard || (group_ > 0 && ::setpgid(0, group_) != 0)) ::_exit(126);
         signals_.restore();
         ::setenv("ASSENT_CLAIM", claim.c_str(), 1);
         ::setenv("ASSENT_CLAIM_NUMBER", std::to_string(permit_.number).c_str(), 1);
@@ -130,20 +140,28 @@ class Watchdog {
         ::timerfd_settime(timer_.get(), TFD_TIMER_ABSTIME, &at, nullptr);
         pollfd all[] = {{pipe_.get(), POLLIN, 0}, {signals_.fd(), POLLIN, 0}, {timer_.get(), POLLIN, 0}};
         ::poll(all, 3, timer_ ? -1 : 10);
-        while (const auto came = signals_.take()) {
-            const bool from_assentctl = came->ssi_code == SI_USER && pid_t(came->ssi_pid) == parent_;
-            if (from_assentctl && child_ > 0 && !status_) ::kill(child_, int(came->ssi_signo));
+        while (signals_.take()) {
         }
-        for (CommandGuard::Permit permit; pipe_;) {
-            const ssize_t got = ::recv(pipe_.get(), &permit, sizeof permit, MSG_DONTWAIT);
+        for (Order order; pipe_;) {
+            const ssize_t got = ::recv(pipe_.get(), &order, sizeof order, MSG_DONTWAIT);
             if (got < 0 && errno == EAGAIN) break;
-            got == sizeof permit ? void(permit_ = permit) : pipe_.reset();
+            got == sizeof order ? obey(order) : pipe_.reset();
+        }
+    }
+
+    void obey(const Order& order) {
+        permit_ = order.permit;
+        if (!order.signal || status_) return;
+        if (child_ == 0) {
+            status_ = order.signal;  // as if it had ended the command
+        } else if (!order.to_group || ::getpgid(child_) != group_) {
+            ::kill(child_, order.signal);
         }
     }
 
     Fd pipe_;  // none: assentctl is gone
     const int64_t grace_us_;
-    const pid_t parent_ = ::getppid();
+    const pid_t group_ = ::getpgrp();  // assentctl's, and the command's
     const SignalFd signals_;
     const Fd timer_{::timerfd_create(CLOCK_BOOTTIME, TFD_CLOEXEC)};
     CommandGuard::Permit permit_;
@@ -173,7 +191,12 @@ std::optional<signalfd_siginfo> SignalFd::take() const {
 }
 
 CommandGuard::CommandGuard(const std::vector<std::string>& command, const std::string& claim, int64_t grace_us,
-                           const std::function<void(uint64_t)>& give_back) {
+                           const std::function<void(uint64_t)>& give_back)
+    : grace_us_(grace_us) {
+    std::error_code ignored;
+    if (std::filesystem::read_symlink("/proc/self", ignored) != std::to_string(::getpid()))
+        throw Failure("/proc does not show this process, so the command could not be ended in time: mount it");
+    if (has_children(0, status_)) spared_ = descendants();
     int ends[2];
     if (::socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, ends) != 0 || (pid_ = ::fork()) < 0)
         throw Failure(std::string("cannot start the command's guard: ") + std::strerror(errno));
@@ -185,13 +208,24 @@ CommandGuard::CommandGuard(const std::vector<std::string>& command, const std::s
     ::_exit(Watchdog(std::move(pipe_), grace_us).run(command, claim, give_back));
 }
 
-void CommandGuard::allow(const Permit& permit) {
-    if (std::exchange(allowed_until_us_, permit.good_until_us) != permit.good_until_us)
-        (void)::send(pipe_.get(), &permit, sizeof permit, MSG_NOSIGNAL | MSG_DONTWAIT);
+void CommandGuard::send(int signal, bool to_group) const {
+    const Order order{permit_, signal, to_group};
+    (void)::send(pipe_.get(), &order, sizeof order, MSG_NOSIGNAL | MSG_DONTWAIT);
 }
 
-void CommandGuard::signal(int number) const {
-    if (!status_) ::kill(pid_, number);
+void CommandGuard::allow(const Permit& permit) {
+    if (std::exchange(permit_, permit).good_until_us != permit.good_until_us) send(0, false);
+}
+
+int64_t CommandGuard::revoke() {
+    allow({permit_.number, permit_.secret, std::min(permit_.good_until_us, lib::boot_now_us() + grace_us_)});
+    return permit_.good_until_us;
+}
+
+// A terminal that hangs up tells the leader of its session alone.
+void CommandGuard::signal(const signalfd_siginfo& came) {
+    const bool to_leader = came.ssi_signo == SIGHUP && ::getsid(0) == ::getpid();
+    send(int(came.ssi_signo), came.ssi_code == SI_KERNEL && !to_leader);
 }
 
 bool CommandGuard::has_ended() {
@@ -201,7 +235,7 @@ bool CommandGuard::has_ended() {
 
 std::optional<int> CommandGuard::finish() {
     const bool by_itself = has_ended();
-    kill_descendants(pid_, status_);
+    if (!by_itself || !WIFEXITED(*status_)) kill_descendants(pid_, status_, spared_);
     char said = 0;
     for (int tries = 0; tries < 2 && !said; ++tries)  // the first may tell that the guard left a permit unread
         (void)::recv(pipe_.get(), &said, 1, MSG_DONTWAIT);

@@ -3,7 +3,7 @@
 //   assentctl (renews the claim) ── pipe: "good until" ──► guard ──► command ──► whatever that starts
 //
 // The guard ends all below it when the time is up or assentctl is gone; assentctl does when the guard is gone or late. Both are
-// subreapers, so nothing escapes by leaving its parent.
+// subreapers, so nothing escapes by leaving its parent. The guard has a process group of its own, so that no one signal ends both.
 #pragma once
 
 #include <sys/signalfd.h>
@@ -11,6 +11,7 @@
 #include <csignal>
 #include <functional>
 #include <optional>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -46,15 +47,22 @@ class CommandGuard {
                  const std::function<void(uint64_t secret)>& give_back);
 
     void allow(const Permit& permit);
-    void signal(int number) const;
+    // The command is to end as soon as it can. Returns by when it has, as good_until_us.
+    int64_t revoke();
+    // Passes on one that this process has got.
+    void signal(const signalfd_siginfo& came);
     bool has_ended();
     // Kills whatever is left, and waits until it is gone. The command's exit code; none: it was ended for want of a permit.
     std::optional<int> finish();
 
   private:
+    void send(int signal, bool to_group) const;
+
+    const int64_t grace_us_;
+    std::set<pid_t> spared_;  // children that this process was started with
     pid_t pid_ = 0;
     Fd pipe_;
-    int64_t allowed_until_us_ = 0;
+    Permit permit_;
     std::optional<int> status_;
 };
 

@@ -307,10 +307,11 @@ void Tree::add_claims() {
     const auto of_lease = [&](Verb which, const char* name, const char* help) {
         CLI::App* sub = lease->add_subcommand(name, help)->fallthrough();
         verbs[sub] = which;
-        sub->add_option("LEASE", options.lease, "as it was printed")->required()->type_name("");
+        sub->add_option("LEASE", options.lease, "as it was printed; default: $ASSENT_LEASE")->type_name("");
     };
     of_lease(Verb::lease_renew, "renew", "its ttl begins anew; exit code 109 if it has ended");
     of_lease(Verb::lease_end, "end", "delete its keys, and give back its claim");
+    verbs[lease->add_subcommand("list", "all of them, for an administrator")->fallthrough()] = Verb::lease_list;
 }
 
 void Tree::finish() {

@@ -42,6 +42,7 @@ enum class Verb {
     lease_grant,
     lease_renew,
     lease_end,
+    lease_list,
     try_out
 };
 enum class Form { text, json };

@@ -121,6 +121,7 @@ Printed run_verb(const CommandLine& options, TimePoint began) {
                             [&options](uint64_t secret) { end_lease(options, secret); });
         case Verb::claims: return run_claims(options, context);
         case Verb::release: return run_release(options, context);
+        case Verb::lease_list: return run_lease_list(options, context);
         case Verb::lease_renew:
         case Verb::lease_end: return run_lease(options, context);
         case Verb::try_out: return run_try(options);

@@ -6,20 +6,15 @@
 
 #include <cerrno>
 #include <climits>
-#include <fstream>
 
-#include "base/crc32c.h"
+#include "base/boot_id.h"
 
 namespace assent {
 
 Boot this_boot() {
     static const Boot boot = [] {
-        std::string id;
         struct stat pids {};
-        if (!std::getline(std::ifstream("/proc/sys/kernel/random/boot_id"), id) || id.empty()) return Boot();
-        if (::stat("/proc/self/ns/pid", &pids) != 0) return Boot();
-        const size_t half = id.size() / 2;
-        return Boot{uint64_t(crc32c(id.substr(0, half))) << 32 | crc32c(id.substr(half)), pids.st_ino};
+        return ::stat("/proc/self/ns/pid", &pids) == 0 ? Boot{boot_id(), pids.st_ino} : Boot();
     }();
     return boot;
 }

@@ -46,19 +46,20 @@ void LeaseKeeper::set(const Lease& lease, int64_t now_us) {
     if (other_terms && lease.ends_with != EndsWith::session) {
         const Boot boot = ports_.processes ? ports_.processes->boot() : Boot();
         kept.orphaned = lease.node == self_ && boot.id && lease.boot.id != boot.id;
-        if (lease.ends_with == EndsWith::host) in_ring_us_.emplace(lease.node, now_us);
+        if (lease.ends_with == EndsWith::host) ++hosts_.emplace(lease.node, Owner{now_us}).first->second.leases;
         if (is_process_here(lease)) {
             by_pid_[lease.pid].insert(lease.id);
             ports_.processes->watch(lease.pid);
         }
     }
-    look_us_ = std::min(look_us_, due_us(kept));
+    if (due_us(kept) < kept.look_us) schedule(kept);
 }
 
 void LeaseKeeper::forget(Index id) {
     const auto found = leases_.find(id);
     if (found == leases_.end()) return;
     unwatch(found->second.lease);
+    schedule_.erase({found->second.look_us, id});
     leases_.erase(found);
 }
 
@@ -70,6 +71,7 @@ bool LeaseKeeper::is_process_here(const Lease& lease) const {
 }
 
 void LeaseKeeper::unwatch(const Lease& lease) {
+    if (lease.ends_with == EndsWith::host && --hosts_.at(lease.node).leases == 0) hosts_.erase(lease.node);
     const auto found = by_pid_.find(lease.pid);
     if (found == by_pid_.end() || !found->second.erase(lease.id) || !found->second.empty()) return;
     by_pid_.erase(found);
@@ -79,8 +81,10 @@ void LeaseKeeper::unwatch(const Lease& lease) {
 void LeaseKeeper::on_process_gone(uint32_t pid) {
     const auto gone = by_pid_.extract(pid);
     if (!gone) return;
-    for (const Index id : gone.mapped()) leases_.at(id).orphaned = true;
-    look_us_ = 0;
+    for (const Index id : gone.mapped()) {
+        leases_.at(id).orphaned = true;
+        schedule(leases_.at(id));
+    }
     end_due(ports_.clock.raw_us());
 }
 
@@ -93,19 +97,24 @@ int64_t LeaseKeeper::due_us(const Kept& kept) const {
     if (master_since_us_ == kNever || lease.ends_with == EndsWith::boot) return kNever;
     int64_t due = std::max(kept.seen_us + lease.ttl_us, master_since_us_ + lease.ttl_us / 4);
     if (lease.ends_with == EndsWith::host)
-        due = std::max(due, std::max(in_ring_us_.at(lease.node), master_since_us_) + lease.ttl_us);
+        due = std::max(due, std::max(hosts_.at(lease.node).in_ring_us, master_since_us_) + lease.ttl_us);
     return std::max(due, kept.retry_us);
+}
+
+void LeaseKeeper::schedule(Kept& kept) {
+    schedule_.erase({kept.look_us, kept.lease.id});
+    kept.look_us = due_us(kept);
+    if (kept.look_us != kNever) schedule_.emplace(kept.look_us, kept.lease.id);
 }
 
 void LeaseKeeper::tick() {
     const int64_t now_us = ports_.clock.raw_us();
     if (hooks_.is_master() != (master_since_us_ != kNever)) {
         master_since_us_ = hooks_.is_master() ? now_us : kNever;
-        look_us_ = now_us;
+        for (auto& [id, kept] : leases_) schedule(kept);
     }
-    if (leases_.empty()) in_ring_us_.clear();
-    for (auto& [node, last_us] : in_ring_us_) {
-        if (hooks_.in_ring(node)) last_us = now_us;
+    for (auto& [node, host] : hosts_) {
+        if (hooks_.in_ring(node)) host.in_ring_us = now_us;
     }
     end_due(now_us);
     std::vector<Waiter> over;
@@ -118,11 +127,11 @@ void LeaseKeeper::tick() {
 
 // One write at a time. Whatever becomes of it: a lease that is still there is due again.
 void LeaseKeeper::end_due(int64_t now_us) {
-    if (writing_ || now_us < look_us_) return;
+    if (writing_) return;
     std::vector<Lease> due;
-    look_us_ = kNever;
-    for (auto& [id, kept] : leases_) {
-        if (now_us >= due_us(kept) && due.size() < kEndedAtOnce) {
+    while (!schedule_.empty() && now_us >= schedule_.begin()->first && due.size() < kEndedAtOnce) {
+        Kept& kept = leases_.at(schedule_.begin()->second);
+        if (now_us >= due_us(kept)) {
             if (!kept.retry_us && kept.lease.number)
                 ASSENT_LOG(LOG_INFO, "group %s: the claim with number %llu ends: %s", group_.c_str(),
                            static_cast<unsigned long long>(kept.lease.number),
@@ -130,7 +139,7 @@ void LeaseKeeper::end_due(int64_t now_us) {
             kept.retry_us = now_us + kEndAgainUs;
             due.push_back(kept.lease);
         }
-        look_us_ = std::min(look_us_, due_us(kept));
+        schedule(kept);
     }
     if (due.empty()) return;
     writing_ = true;

@@ -40,9 +40,14 @@ class LeaseKeeper {
   private:
     struct Kept {
         Lease lease;
-        int64_t seen_us = 0;    // its last renewal
-        int64_t retry_us = 0;   // its end is not asked for again before
-        bool orphaned = false;  // its process is gone, or its host has booted again
+        int64_t seen_us = 0;       // its last renewal
+        int64_t retry_us = 0;      // its end is not asked for again before
+        bool orphaned = false;     // its process is gone, or its host has booted again
+        int64_t look_us = kNever;  // in schedule_: it is not due before
+    };
+    struct Owner {
+        int64_t in_ring_us = 0;  // when it last was
+        size_t leases = 0;
     };
     struct Waiter {
         uint64_t session;
@@ -56,6 +61,7 @@ class LeaseKeeper {
     bool is_process_here(const Lease& lease) const;
     void unwatch(const Lease& lease);
     int64_t due_us(const Kept& kept) const;
+    void schedule(Kept& kept);
     void end_due(int64_t now_us);
     void tell(Index from, Index upto);
     void reply(const Waiter& waiter, pb::Code code, uint64_t number, const char* reason);
@@ -67,9 +73,9 @@ class LeaseKeeper {
     Index applied_;
     std::map<Index, Kept> leases_;
     std::map<uint32_t, std::set<Index>> by_pid_;  // of this host
-    std::map<NodeId, int64_t> in_ring_us_;        // when hosts that own leases last were
+    std::map<NodeId, Owner> hosts_;               // with which leases end
+    std::set<std::pair<int64_t, Index>> schedule_;
     int64_t master_since_us_ = kNever;
-    int64_t look_us_ = kNever;  // nothing is due before
     bool writing_ = false;
     Waiters waiters_;
 };

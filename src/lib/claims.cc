@@ -7,6 +7,7 @@
 #include <cerrno>
 #include <ctime>
 
+#include "base/boot_id.h"
 #include "base/failure.h"
 
 namespace assent::lib {
@@ -52,7 +53,8 @@ void explain_txn(pb::Reply& reply) {
     pb::KvResult result;
     if (reply.code() != pb::DONE || !result.ParseFromString(reply.result()) || result.status() == pb::KV_OK) return;
     const std::string operation = "operation " + std::to_string(result.failed());
-    reply.set_code(pb::COMPARE_FAILED);
+    // Who compares, and tries again on a failure, must not take a limit for one.
+    reply.set_code(result.status() == pb::KV_TOO_LARGE ? pb::BAD_REQUEST : pb::COMPARE_FAILED);
     reply.set_reason(result.status() == pb::KV_COMPARE_FAILED ? "the comparison in " + operation + " failed"
                      : result.status() == pb::KV_LEASE_ENDED
                          ? "the lease in " + operation + " has ended"
@@ -68,12 +70,13 @@ uint64_t Claims::take(pb::KvOpen terms, std::function<void()> changed) {
     return last_;
 }
 
+// The daemon knows who is at its socket. That may be ssh or a proxy, whose end says nothing of this process.
 void Claims::on_up(const pb::HelloReply& hello) {
-    if (!hello.boot()) return;
+    if (!hello.boot() || hello.boot() != boot_id()) return;
     owner_.set_node(hello.node());
     owner_.set_boot(hello.boot());
     owner_.set_pid_namespace(hello.pid_namespace());
-    owner_.set_pid(hello.pid());
+    owner_.set_pid(pid_t(hello.pid()) == ::getpid() ? hello.pid() : 0);
 }
 
 bool Claims::begins(const Claim& claim) const {
@@ -83,7 +86,7 @@ bool Claims::begins(const Claim& claim) const {
 // The daemon of another host knows nothing of this process, and the ttl has to do.
 void Claims::begin(Claim& claim) {
     pb::KvOpen terms = claim.terms;
-    if (!owner_.boot() && terms.ends_with() == pb::KV_PROCESS) terms.set_ends_with(pb::KV_SESSION);
+    if (!owner_.pid() && terms.ends_with() == pb::KV_PROCESS) terms.set_ends_with(pb::KV_SESSION);
     if (!owner_.boot() && terms.ends_with() != pb::KV_SESSION) {
         claim.refusal =
             "a claim that ends with its host or its boot is taken through the unix socket of that host's assentd";

@@ -65,9 +65,44 @@ static void model(void) {
     FIELD(assent_model_v1_data_t, key);
 }
 
+static void claims(void) {
+    SIZE(assent_claim_options_t);
+    FIELD(assent_claim_options_t, flags);
+    FIELD(assent_claim_options_t, name);
+    FIELD(assent_claim_options_t, holder);
+    FIELD(assent_claim_options_t, ends_with);
+    FIELD(assent_claim_options_t, ttl_ms);
+    SIZE(assent_claim_state_t);
+    FIELD(assent_claim_state_t, stage);
+    FIELD(assent_claim_state_t, number);
+    FIELD(assent_claim_state_t, good_ms);
+    FIELD(assent_claim_state_t, error);
+    FIELD(assent_claim_state_t, code);
+    FIELD(assent_claim_state_t, reason);
+    SIZE(assent_claimant_t);
+    FIELD(assent_claimant_t, ends_with);
+    FIELD(assent_claimant_t, name);
+    FIELD(assent_claimant_t, holder);
+    FIELD(assent_claimant_t, number);
+    FIELD(assent_claimant_t, since_ms);
+    FIELD(assent_claimant_t, node);
+    FIELD(assent_claimant_t, ttl_ms);
+    SIZE(assent_op_t);
+    FIELD(assent_op_t, key);
+    FIELD(assent_op_t, key_length);
+    FIELD(assent_op_t, value);
+    FIELD(assent_op_t, value_length);
+    FIELD(assent_op_t, number);
+    NUMBER(ASSENT_ENDS_WITH_BOOT);
+    NUMBER(ASSENT_CLAIM_NO_WAIT);
+    NUMBER(ASSENT_CLAIM_ENDED);
+    NUMBER(ASSENT_DELETE);
+}
+
 int main(void) {
     requests();
     model();
+    claims();
     NUMBER(ASSENT_MODEL_V1);
     NUMBER(ASSENT_ANSWERED);
     NUMBER(ASSENT_CONFIRMED);

@@ -1,6 +1,7 @@
 """Claims, leases and txn on real hosts: with assentctl, and from C++ and Python."""
 
 import os
+import pathlib
 import signal
 import sys
 
@@ -32,6 +33,11 @@ class Runs:
         self.all.append(process)
         process.start()
         return process
+
+    def python(self, host, program, *arguments):
+        path = pathlib.Path(host.folder, f"run{len(self.all)}.py")
+        path.write_text(program)
+        return self.start(host, sys.executable, str(path), *arguments)
 
     def ctl(self, host, *arguments):
         return self.start(host, host.build.program("assentctl"), *arguments)
@@ -129,6 +135,75 @@ def test_lock_ends_its_command():
         polite = runs.ctl(master, "lock", "x", *LONG, "--", "sh", "-c", "trap 'exit 3' TERM; echo 1; sleep 600 & wait")
         number_of(polite)
         assert polite.stop() == 3 and holders(master, "x") == []
+
+
+ON_A_TERMINAL = """
+import os, pty, sys
+pid, terminal = pty.fork()
+if not pid:
+    os.execvp(sys.argv[2], sys.argv[2:])
+os.read(terminal, 100)
+os.close(terminal) if sys.argv[1] == "hangup" else os.write(terminal, b"\\3")
+print(os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]))
+"""
+
+
+@limit(90)
+def test_lock_among_other_processes():
+    with Cluster(1) as cluster, Runs() as runs:
+        host = cluster.start()
+        ctl = host.build.program("assentctl")
+        lock = [ctl, "lock", "x", *LONG, "--"]
+        own_group = ["timeout", "600", "sh", "-c", "echo $$; exec sleep 600"]
+
+        job = runs.start(host, "setsid", "sh", "-c", 'echo $$; exec "$@"', "-", *lock, *own_group)
+        group, command = map(int, wait_for(lambda: len(lines(job)) == 2 and lines(job), 30, "the command"))
+        os.killpg(group, signal.SIGKILL)
+        wait_holders(host, "x", [])
+        assert not os.path.exists(f"/proc/{command}")
+
+        for event, code in ("hangup", 129), ("ctrl-c", 130):
+            session = runs.python(host, ON_A_TERMINAL, event, *lock, *own_group)
+            assert session.wait_exit(30) == 0 and lines(session) == [str(code)] and holders(host, "x") == [], lines(session)
+
+        piped = runs.start(host, "bash", "-c", f"({' '.join(lock)} echo hello > >(sort)) | cat")
+        assert piped.wait_exit(30) == 0 and lines(piped) == ["hello"], "what it was started with is not the command's"
+
+        forced = runs.ctl(host, "lock", "x", "--", "sh", "-c", "trap 'echo TERM; exit' TERM; echo 1; sleep 600 & wait")
+        number_of(forced)
+        text(host, "release", "x", "--force")
+        assert forced.wait_exit(30) == 109 and "TERM" in lines(forced), lines(forced)
+
+        blind = runs.start(host, "unshare", "--mount", "sh", "-c", 'mount -t tmpfs none /proc && exec "$@"', "-", *lock, "echo", "ran")
+        assert blind.wait_exit(30) != 0 and "ran" not in lines(blind)
+
+
+FORWARDER = """
+import select, socket, sys
+listener, daemon = socket.socket(socket.AF_UNIX), socket.socket(socket.AF_UNIX)
+listener.bind(sys.argv[1])
+listener.listen()
+print(1, flush=True)
+client = listener.accept()[0]
+daemon.connect(sys.argv[2])
+while True:
+    for one in select.select([client, daemon], [], [])[0]:
+        (daemon if one is client else client).sendall(one.recv(65536) or sys.exit())
+"""
+
+
+@limit(60)
+def test_through_a_forwarder():
+    """The daemon sees the forwarder's pid, whose end is not the holder's."""
+    with Cluster(1) as cluster, Runs() as runs:
+        host = cluster.start()
+        number_of(runs.python(host, FORWARDER, "/run/forwarded", "/run/assent/assentd.sock"))
+        number_of(runs.ctl(host, "-s", "/run/forwarded", "claim", "x", *LONG))
+        assert host.ctl("claims").json["claims"][0]["ends_with"] == "session"
+        lease = text(host, "lease", "grant", "--ends-with", "boot").strip()
+        assert [(one["lease"] == lease, one["claim"]) for one in host.ctl("lease", "list").json["leases"]] == [(True, ""), (False, "x")]
+        assert runs.start(host, "env", f"ASSENT_LEASE={lease}", host.build.program("assentctl"), "lease", "end").wait_exit(30) == 0
+        assert lease not in text(host, "lease", "list")
 
 
 @limit(120)

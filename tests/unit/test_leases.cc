@@ -191,7 +191,26 @@ TEST_F(LeasesTest, NumbersJumpPastWhatARecoveryLost) {
     open(1, "a");
     join({2, 2}, {1, 1});
     move_to_another_store();
-    EXPECT_GT(open(2, "b").number(), 1'000'000'000'000u);
+    EXPECT_GT(open(2, "b").number(), 100'000'000u);
+}
+
+TEST_F(LeasesTest, AClustersFirstNumberIsTheTime) {
+    const auto number_at = [this](uint64_t secret, uint64_t now_ms) {
+        pb::KvOpen terms = terms_of(secret, std::to_string(secret));
+        terms.set_now_ms(now_ms);
+        return write(opening(terms)).number();
+    };
+    join({1, 1});
+    EXPECT_EQ(number_at(1, 5'000'000), 5'000'000'000u);
+    move_to_another_store();
+    EXPECT_EQ(number_at(2, 9'000'000), 5'000'000'001u) << "no clock counts after that";
+    join({2, 2}, {1, 1});
+    move_to_another_store();
+    EXPECT_EQ(number_at(3, 8'000'000), 8'000'000'000u);
+    join({3, 3}, {2, 2});
+    EXPECT_GT(number_at(4, 0), 8'100'000'000u);
+    join({4, 4}, {3, 3});
+    EXPECT_LT(number_at(5, UINT64_MAX), uint64_t(1) << 53);
 }
 
 TEST_F(LeasesTest, TheyHaveABound) {
@@ -257,6 +276,18 @@ TEST_F(HolderTest, CountsHalfATtlFromBeforeItSent) {
     round(holder, 9 * kSecond, 9 * kSecond);
     EXPECT_EQ(holder.stage(13 * kSecond), Stage::held);
     EXPECT_EQ(holder.number(), 1u);
+}
+
+TEST_F(HolderTest, ATurnThatARestoreHasTakenBackIsOver) {
+    open(1, "a");
+    lib::Holder holder(terms_of(2, "a"));
+    round(holder, 0, 0);
+    pb::Reply turn;  // from the cluster before
+    turn.set_index(20);
+    holder.waited(turn, 0);
+    ASSERT_EQ(holder.stage(0), Stage::held);
+    round(holder, kSecond, kSecond);
+    EXPECT_EQ(holder.stage(kSecond), Stage::ended);
 }
 
 TEST_F(HolderTest, ALeaseThatALateWriteOpensAgainIsNotItsOwn) {

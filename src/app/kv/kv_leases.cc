@@ -1,5 +1,6 @@
 #include "app/kv/kv_leases.h"
 
+#include <algorithm>
 #include <iterator>
 
 #include "app/kv/kv_format.h"
@@ -35,7 +36,9 @@ void Leases::load() {
     keys_.clear();
     bytes_ = 0;
     std::string numbers;
-    numbers_from_ = store_.get(kNumbersKey, numbers) ? read_number(numbers).value_or(0) : 0;
+    const uint64_t saved = store_.get(kNumbersKey, numbers) ? read_number(numbers).value_or(0) : 0;
+    numbers_from_ = saved >> 1;
+    numbers_set_ = saved & 1;
     const std::string leases(kLeasePrefix), keys(kLeasedPrefix);
     store_.scan(leases, prefix_end(leases), [this](std::string_view, std::string_view value) {
         pb::KvLease lease;
@@ -60,12 +63,12 @@ Leases::Held& Leases::add(pb::KvLease&& lease) {
     held.lease = std::move(lease);
     const pb::KvOpen& terms = held.lease.terms();
     bytes_ += bytes_of(terms);
-    if (!terms.claim().empty()) queue_[{terms.claim(), held.lease.id()}] = &held;
+    queue_[{terms.claim(), held.lease.id()}] = &held;
     return held;
 }
 
 Leases::Held* Leases::first_of(const std::string& claim) const {
-    const auto first = queue_.lower_bound({claim, 0});
+    const auto first = claim.empty() ? queue_.end() : queue_.lower_bound({claim, 0});
     return first != queue_.end() && first->first.first == claim ? first->second : nullptr;
 }
 
@@ -100,7 +103,7 @@ pb::KvResult Leases::open(const pb::KvOpen& terms, Index at) {
     *lease.mutable_terms() = terms;
     lease.set_id(at.value);
     lease.set_renewed(at.value);
-    if (!holder && !terms.claim().empty()) lease.set_number(numbers_from_ + at.value);
+    if (!holder && !terms.claim().empty()) lease.set_number(number_at(at, terms.now_ms()));
     const Held& held = add(std::move(lease));
     save(held);
     return state_of(held.lease);
@@ -110,7 +113,9 @@ pb::KvResult Leases::renew(const pb::KvRenew& renewal, Index at) {
     const auto found = by_secret_.find(renewal.secret());
     if (found == by_secret_.end()) return result_with(pb::KV_LEASE_ENDED);
     pb::KvLease& lease = found->second.lease;
-    if (renewal.id() && renewal.id() != lease.id()) return result_with(pb::KV_LEASE_ENDED);
+    // Another id: a late write has opened it again. Another number: a restore has taken back its turn.
+    if ((renewal.id() && renewal.id() != lease.id()) || (renewal.number() && renewal.number() != lease.number()))
+        return result_with(pb::KV_LEASE_ENDED);
     lease.set_renewed(at.value);
     if (renewal.ends_with() != pb::KV_SESSION && lease.terms().owner().boot())
         lease.mutable_terms()->set_ends_with(renewal.ends_with());
@@ -142,18 +147,32 @@ std::vector<std::string> Leases::end(const pb::KvEnd& end, Index at) {
     for (const std::string& claim : claims) {
         Held* next = first_of(claim);
         if (!next) continue;
-        next->lease.set_number(numbers_from_ + at.value);
+        next->lease.set_number(number_at(at, end.now_ms()));
         next->lease.mutable_terms()->set_now_ms(end.now_ms());
         save(*next);
     }
     return keys;
 }
 
-void Leases::jump_numbers() {
-    constexpr uint64_t kJump = 1'000'000'000'000;  // more entries than any recovery loses
-    numbers_from_ += kJump;
-    store_.put(kNumbersKey, number_bytes(numbers_from_));
+// No state knows what was given after it was saved. So a cluster's first number is the time in microseconds, which grows faster than any
+// index: it is above those of all clusters before, even if it is founded from nothing.
+uint64_t Leases::number_at(Index at, uint64_t now_ms) {
+    constexpr uint64_t kLatestMs = 7'000'000'000'000;  // in 2191: numbers stay below 2^53, and exact in JSON
+    if (!std::exchange(numbers_set_, true)) {
+        numbers_from_ = std::max(numbers_from_ + at.value, std::min(now_ms, kLatestMs) * 1000) - at.value;
+        save_numbers();
+    }
+    return numbers_from_ + at.value;
 }
+
+void Leases::jump_numbers() {
+    constexpr uint64_t kJump = 100'000'000;  // for a clock that is behind: more entries than a recovery loses
+    numbers_from_ += kJump;
+    numbers_set_ = false;
+    save_numbers();
+}
+
+void Leases::save_numbers() { store_.put(kNumbersKey, number_bytes(numbers_from_ << 1 | uint64_t(numbers_set_))); }
 
 void Leases::attach(const std::string& key, uint64_t secret) {
     keys_.emplace(key, secret);
@@ -178,7 +197,8 @@ uint64_t Leases::number_of(const std::string& claim) const {
 
 void Leases::list(const pb::KvClaims& which, bool with_secrets, pb::KvAnswer& answer) const {
     const Queue::key_type first(which.prefix(), 0), last_shown(which.after_claim(), which.after_id());
-    for (auto it = queue_.upper_bound(std::max(first, last_shown)); it != queue_.end(); ++it) {
+    const Queue::key_type without_claim("", with_secrets ? 0 : UINT64_MAX);
+    for (auto it = queue_.upper_bound(std::max({first, last_shown, without_claim})); it != queue_.end(); ++it) {
         if (!it->first.first.starts_with(which.prefix())) return;
         if (answer.leases_size() == kMostListed) return answer.set_more(true);
         pb::KvLease& listed = *answer.add_leases() = it->second->lease;

@@ -50,10 +50,13 @@ class Leases {
         pb::KvLease lease;
         std::set<std::string> keys;
     };
-    using Queue = std::map<std::pair<std::string, uint64_t>, Held*>;  // by claim and id: the first of a claim holds it
+    using Queue = std::map<std::pair<std::string, uint64_t>,
+                           Held*>;  // by claim and id: the first of a claim holds it. "": no claim
 
     Held& add(pb::KvLease&& lease);
     Held* first_of(const std::string& claim) const;
+    uint64_t number_at(Index at, uint64_t now_ms);
+    void save_numbers();
     void save(const Held& held);
     void note(const pb::KvLease& lease);
 
@@ -63,6 +66,7 @@ class Leases {
     std::map<std::string, uint64_t, std::less<>> keys_;  // and the secrets of their leases
     uint64_t bytes_ = 0;
     uint64_t numbers_from_ = 0;  // a fencing number is this and the index at which it was given
+    bool numbers_set_ = false;   // by a clock, in this cluster
     std::vector<LeaseChange> changes_;
 };
 
