@@ -48,7 +48,8 @@ TEST(SimFaults, AllKindsOccurInTwoHundredSeeds) {
         for (const Fault& s : draw_faults(seed, 3, 10'000'000)) ++counts[size_t(s.kind)];
         for (const Fault& s : draw_arbiter_faults(seed, 3, 10'000'000)) ++counts[size_t(s.kind)];
     }
-    for (size_t kind = 0; kind < kFaultKinds; ++kind) EXPECT_GT(counts[kind], 10u) << name(FaultKind(kind));
+    for (size_t kind = 0; kind <= size_t(FaultKind::arbiter); ++kind)
+        EXPECT_GT(counts[kind], 10u) << name(FaultKind(kind));
 }
 
 TEST(SimFaults, AShorterTimeHasTheSameOnes) {
