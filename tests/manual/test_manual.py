@@ -252,6 +252,9 @@ class TestManual(unittest.TestCase):
                             code, text = run(["src/bench/assent-bench", "--help"])
                             for word in (arguments[0], *(a for a in arguments if a.startswith("-"))):
                                 self.assertRegex(text, rf"(?<![\w-]){re.escape(word)}(?![\w-])")
+                        elif program == "assent-try":  # it reads the options before --help
+                            options = arguments[:arguments.index("--")] if "--" in arguments else arguments
+                            self.assertEqual(run([f"{TOP}/src/try/assent-try", *options, "--help"])[0], 0)
                         elif program == "jobqueue":
                             code, text = run([jobqueue])
                             self.assertEqual((code, len(arguments)), (64, 2))
