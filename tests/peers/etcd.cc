@@ -1,4 +1,5 @@
 #include <nghttp2/nghttp2.h>
+#include <unistd.h>
 
 #include <algorithm>
 #include <array>
@@ -32,10 +33,11 @@ class Etcd : public Connection {
         call("/etcdserverpb.KV/Range", request, true, std::move(done));
     }
 
-  private:
+  protected:
     struct Call {
         std::string out;  // what was not sent yet
         size_t received = 0;
+        std::string* keep = nullptr;  // where the answer goes, if anywhere
         bool wants_value = false;
         std::string status;
     };
@@ -60,11 +62,13 @@ class Etcd : public Connection {
         const nghttp2_settings_entry settings{NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE, kWindow};
         nghttp2_submit_settings(session, NGHTTP2_FLAG_NONE, &settings, 1);
         nghttp2_session_set_local_window_size(session, NGHTTP2_FLAG_NONE, 0, kWindow);
-        up();
+        greet();
     }
+    virtual void greet() { up(); }
 
-    void call(const char* path, const std::string& request, bool wants_value, Done done) {
+    void call(const char* path, const std::string& request, bool wants_value, Done done, std::string* keep = nullptr) {
         auto call = std::make_unique<Call>();
+        call->keep = keep;
         call->wants_value = wants_value;
         call->out.push_back('\0');  // not compressed
         for (int shift = 24; shift >= 0; shift -= 8) call->out.push_back(char(request.size() >> shift));
@@ -87,7 +91,9 @@ class Etcd : public Connection {
         send();
     }
 
+  private:
     void send() {
+        if (receiving_) return;  // nghttp2 must not send from within its callbacks
         const uint8_t* bytes = nullptr;
         for (ssize_t n; (n = nghttp2_session_mem_send(session_.get(), &bytes)) > 0;)
             say({reinterpret_cast<const char*>(bytes), size_t(n)});
@@ -95,8 +101,10 @@ class Etcd : public Connection {
 
     size_t received(std::string_view in) override {
         if (in.empty()) return 0;
+        receiving_ = true;
         const ssize_t n =
             nghttp2_session_mem_recv(session_.get(), reinterpret_cast<const uint8_t*>(in.data()), in.size());
+        receiving_ = false;
         if (n < 0) throw Failure(nghttp2_strerror(int(n)));
         send();
         return size_t(n);
@@ -125,8 +133,10 @@ class Etcd : public Connection {
                 .append(reinterpret_cast<const char*>(value), value_size);
         return 0;
     }
-    static int on_data(nghttp2_session*, uint8_t, int32_t stream, const uint8_t*, size_t size, void* self) {
-        if (Call* call = static_cast<Etcd*>(self)->find(stream)) call->received += size;
+    static int on_data(nghttp2_session*, uint8_t, int32_t stream, const uint8_t* bytes, size_t size, void* self) {
+        Call* call = static_cast<Etcd*>(self)->find(stream);
+        if (call) call->received += size;
+        if (call && call->keep) call->keep->append(reinterpret_cast<const char*>(bytes), size);
         return 0;
     }
     static int on_close(nghttp2_session*, int32_t stream, uint32_t, void* me) {
@@ -148,11 +158,66 @@ class Etcd : public Connection {
     };
     const std::string where_;
     const bool local_;
+    bool receiving_ = false;
     std::unique_ptr<nghttp2_session, Free> session_;
     std::map<int32_t, std::unique_ptr<Call>> calls_;
 };
 
+// A put takes a lock of etcd's Lock service, and gives it back. One at a time.
+class EtcdLock : public Etcd {
+  public:
+    EtcdLock(lib::Reactor& reactor, const std::string& where) : Etcd(reactor, where, false) {}
+
+    void put(const std::string&, std::string, Done done) override {
+        std::string request;
+        put_field(1, lock_name(), request);
+        put_integer(2, lease_, request);
+        answer_.clear();
+        const auto taken = [this, done](int code, const std::string& reason) {
+            if (!reason.empty()) return done(code, reason);
+            std::string unlock;
+            put_field(1, key_in(answer_), unlock);
+            call("/v3lockpb.Lock/Unlock", unlock, false, done);
+        };
+        call("/v3lockpb.Lock/Lock", request, false, taken, &answer_);
+    }
+
+  private:
+    static constexpr uint64_t kLeaseS = 3600;  // it is never renewed
+
+    static void put_integer(uint32_t field, uint64_t value, std::string& out) {
+        wire::put_varint(field << 3, out);
+        wire::put_varint(value, out);
+    }
+
+    // The key is the last field, and begins with the lock's name.
+    static std::string key_in(const std::string& answer) {
+        const size_t at = answer.rfind(lock_name());
+        if (at == std::string::npos) throw Failure("etcd's answer to Lock has no key");
+        return answer.substr(at);
+    }
+
+    void greet() override {
+        static uint32_t leases = 0;
+        lease_ = uint64_t(::getpid()) << 32 | ++leases;
+        std::string request;
+        put_integer(1, kLeaseS, request);
+        put_integer(2, lease_, request);
+        call("/etcdserverpb.Lease/LeaseGrant", request, false, [this](int, const std::string& reason) {
+            if (reason.empty()) up();
+        });
+    }
+
+    uint64_t lease_ = 0;
+    std::string answer_;
+};
+
 }  // namespace
+
+std::unique_ptr<bench::Target> make_etcd_lock(lib::Reactor& reactor, const std::string& where,
+                                              const bench::BenchOptions&) {
+    return std::make_unique<EtcdLock>(reactor, where);
+}
 
 std::unique_ptr<bench::Target> make_etcd(lib::Reactor& reactor, const std::string& where,
                                          const bench::BenchOptions& options) {

@@ -1,6 +1,6 @@
 # What assent is measured beside: make bench-peers
 bench_programs = tests/peers/arbiter-load
-EXTRA_DIST += tests/peers/arbiter tests/peers/bench tests/peers/growth tests/peers/kills tests/peers/large-store tests/peers/two-builds tests/peers/qnetd tests/peers/strangers tests/peers/systems.py tests/peers/plot.py
+EXTRA_DIST += tests/peers/arbiter tests/peers/bench tests/peers/growth tests/peers/kills tests/peers/large-store tests/peers/locks tests/peers/two-builds tests/peers/qnetd tests/peers/strangers tests/peers/systems.py tests/peers/plot.py
 if HAVE_PEERS
 EXTRA_PROGRAMS += tests/peers/peer-load
 bench_programs += tests/peers/peer-load
@@ -24,3 +24,6 @@ bench-programs: $(BUILT_SOURCES)
 	$(MAKE) $(AM_MAKEFLAGS) $(bench_programs)
 bench-peers: all bench-programs
 	ASSENT_BUILD='$(abs_top_builddir)' $(top_srcdir)/tests/peers/bench $(BENCH_FLAGS)
+bench-locks: all bench-programs
+	ASSENT_BUILD='$(abs_top_builddir)' $(top_srcdir)/tests/peers/locks $(BENCH_FLAGS)
+.PHONY: bench-locks

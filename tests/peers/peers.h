@@ -4,6 +4,8 @@
 //   redis: SET, then WAIT 1: the master has synced it, and one replica has received it.
 #pragma once
 
+#include <unistd.h>
+
 #include <string>
 #include <vector>
 
@@ -18,5 +20,14 @@ int serve_floor(const std::vector<std::string>& arguments);
 std::unique_ptr<bench::Target> make_redis(lib::Reactor&, const std::string& where, const bench::BenchOptions&);
 // A linearizable read is sync, then getData: nearly one, as sync does not ask a majority whether the leader still leads.
 std::unique_ptr<bench::Target> make_zookeeper(lib::Reactor&, const std::string& where, const bench::BenchOptions&);
+
+// For these a put is: take a lock, and give it back. Each connection is one contender, so -c and -n must be equal.
+std::unique_ptr<bench::Target> make_etcd_lock(lib::Reactor&, const std::string& where, const bench::BenchOptions&);
+std::unique_ptr<bench::Target> make_zookeeper_lock(lib::Reactor&, const std::string& where, const bench::BenchOptions&);
+// Another for each run: the contenders of the one before stay in the queue until their sessions end.
+inline const std::string& lock_name() {
+    static const std::string name = "lock-" + std::to_string(::getpid());
+    return name;
+}
 
 }  // namespace assent::peers

@@ -85,10 +85,10 @@ class System:
         """Of everything that serves, by name."""
         return {process.pid: self.name for process in self.processes.values() if process.alive}
 
-    def measure(self, *arguments, to=None, cpu=True, timeout=300):
+    def measure(self, *arguments, to=None, cpu=True, timeout=300, load=None):
         """One run of the client; `to`: nodes, the leader by default. Returns what it reports, with the servers' processor time if
         all of them live to the end."""
-        argv = [*self.load, *(str(argument) for argument in arguments), "-o", "json"]
+        argv = [*(load or self.load), *(str(argument) for argument in arguments), "-o", "json"]
         for node in to or [self.leader()]:
             argv += ["-s", self.address(node)]
         pids = self.pids() if cpu else {}
@@ -176,7 +176,7 @@ class ZooKeeper(System):
                 file.write(str(node))
             with open(os.path.join(folder, "zoo.cfg"), "w") as file:
                 file.write(f"tickTime=2000\ninitLimit=10\nsyncLimit=5\ndataDir={STATE}\nclientPort=2181\n"
-                           f"4lw.commands.whitelist=srvr\nadmin.enableServer=false\n{servers}")
+                           f"4lw.commands.whitelist=srvr\nadmin.enableServer=false\nmaxClientCnxns=0\n{servers}")
             self.run(node, ["java", "-Xmx1000m", "-cp", "/usr/share/java/zookeeper.jar",
                             "org.apache.zookeeper.server.quorum.QuorumPeerMain", f"{STATE}/zoo.cfg"])
         self.wait_leader()

@@ -1,10 +1,13 @@
+#include <algorithm>
+
 #include "connection.h"
 #include "peers.h"
 
 namespace assent::peers {
 namespace {
 
-enum Operation : int32_t { kCreate = 1, kGetData = 4, kSetData = 5, kSync = 9 };
+enum Operation : int32_t { kCreate = 1, kDelete = 2, kGetData = 4, kSetData = 5, kGetChildren = 8, kSync = 9 };
+enum Mode : int32_t { kPersistent = 0, kEphemeralSequential = 3 };
 constexpr int32_t kNoNode = -101;
 constexpr int32_t kNodeExists = -110;
 constexpr int32_t kSessionMs = 30'000;
@@ -46,8 +49,13 @@ class ZooKeeper : public Connection {
         wait(uint64_t(ask(kGetData, key, std::string(1, '\0'))), std::move(done));
     }
 
-  private:
+  protected:
     static constexpr const char* kMissing = "there is no such node";
+
+    // What follows the header of the reply that is being handed over.
+    std::string_view answer() const { return answer_; }
+    // The node above all that this connection makes.
+    virtual std::string parent() const { return "bench"; }
 
     void connected() override {
         std::string hello;
@@ -74,17 +82,18 @@ class ZooKeeper : public Connection {
         return last_;
     }
 
-    int32_t create(const std::string& key, const std::string& value) {
+    int32_t create(const std::string& key, const std::string& value, Mode mode = kPersistent) {
         std::string body;
         put_bytes(value, body);
         put_number(1, 4, body);   // one rule:
         put_number(31, 4, body);  // all may be done
         put_bytes("world", body);
         put_bytes("anyone", body);
-        put_number(0, 4, body);  // it stays
+        put_number(mode, 4, body);
         return ask(kCreate, key, body);
     }
 
+  private:
     size_t received(std::string_view in) override {
         size_t taken = 0;
         while (in.size() - taken >= 4) {
@@ -100,13 +109,14 @@ class ZooKeeper : public Connection {
     void greeted(std::string_view frame) {
         if (frame.size() < 8 || get_int(frame.substr(4)) <= 0) throw Failure("it gives no session");
         greeted_ = true;
-        create("bench", "");  // above all keys; whether it was there does not matter
+        create(parent(), "");  // whether it was there does not matter
         up();
     }
 
     void reply(std::string_view frame) {
         if (frame.size() < 16) throw Failure("a reply is cut off");
         const int32_t error = get_int(frame.substr(12));
+        answer_ = frame.substr(16);
         const bool done = error == 0 || error == kNodeExists;
         finish(uint64_t(get_int(frame)), done               ? ""
                                          : error == kNoNode ? kMissing
@@ -116,9 +126,75 @@ class ZooKeeper : public Connection {
     const bool local_;
     bool greeted_ = false;
     int32_t last_ = 0;
+    std::string_view answer_;
+};
+
+// Takes the first string off `bytes`.
+std::string_view take_bytes(std::string_view& bytes) {
+    const auto size = size_t(get_int(bytes));
+    if (bytes.size() < 4 || bytes.size() - 4 < size) throw Failure("a reply is cut off");
+    const std::string_view taken = bytes.substr(4, size);
+    bytes.remove_prefix(4 + size);
+    return taken;
+}
+
+// A put takes a lock by the recipe of ZooKeeper's manual, and gives it back. One at a time.
+class ZooKeeperLock : public ZooKeeper {
+  public:
+    ZooKeeperLock(lib::Reactor& reactor, const std::string& where) : ZooKeeper(reactor, where, false) {}
+
+    void put(const std::string&, std::string, Done done) override {
+        done_ = std::move(done);
+        const int32_t number = create(parent() + "/n", "", kEphemeralSequential);
+        // Requests of a session are done in order, so the list need not wait for the answer: a round trip less.
+        wait(uint64_t(number), [this](int, const std::string& reason) {
+            std::string_view bytes = answer();
+            own_ = reason.empty() ? take_bytes(bytes).substr(parent().size() + 2) : "";
+        });
+        list();
+    }
+
+  private:
+    static constexpr uint64_t kWatchEvent = uint64_t(-1);  // comes like a reply with this number
+
+    std::string parent() const override { return lock_name(); }
+
+    void list() {
+        wait(uint64_t(ask(kGetChildren, parent(), std::string(1, '\0'))), [this](int code, const std::string& reason) {
+            if (!reason.empty()) return done_(code, reason);
+            if (own_.empty()) throw Failure("it makes no node for the lock");
+            std::string_view bytes = answer().substr(std::min<size_t>(4, answer().size())), before;
+            while (!bytes.empty())
+                if (const std::string_view child = take_bytes(bytes); child < own_) before = std::max(before, child);
+            before.empty() ? give_back() : watch(std::string(before));
+        });
+    }
+
+    void watch(const std::string& child) {
+        const int32_t number = ask(kGetData, parent() + "/" + child, std::string(1, '\1'));
+        wait(uint64_t(number), [this](int code, const std::string& reason) {
+            if (reason == kMissing) return list();
+            if (!reason.empty()) return done_(code, reason);
+            wait(kWatchEvent, [this](int lost, const std::string& why) { why.empty() ? list() : done_(lost, why); });
+        });
+    }
+
+    void give_back() {
+        std::string any_version;
+        put_number(uint32_t(-1), 4, any_version);
+        wait(uint64_t(ask(kDelete, parent() + "/" + own_, any_version)), done_);
+    }
+
+    Done done_;
+    std::string own_;
 };
 
 }  // namespace
+
+std::unique_ptr<bench::Target> make_zookeeper_lock(lib::Reactor& reactor, const std::string& where,
+                                                   const bench::BenchOptions&) {
+    return std::make_unique<ZooKeeperLock>(reactor, where);
+}
 
 std::unique_ptr<bench::Target> make_zookeeper(lib::Reactor& reactor, const std::string& where,
                                               const bench::BenchOptions& options) {
