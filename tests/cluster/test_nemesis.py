@@ -5,6 +5,7 @@ import os
 import subprocess
 
 from assentcluster.build import TOP
+from assentcluster.claims_episode import ClaimsEpisode
 from assentcluster.episode import Episode
 from assentcluster.testing import limit
 
@@ -34,3 +35,10 @@ def test_five_hosts():
 @limit(400)
 def test_seed_of_this_commit():
     run(seed_of_this_commit(), 3, 25)
+
+
+@limit(400)
+def test_claims():
+    """Longer: make nemesis-claims HOURS=n."""
+    figures = ClaimsEpisode("claims", 20).run()
+    print(f"# {sum(figures['faults'].values())} faults; {figures['claims']}")

@@ -55,7 +55,7 @@ class Episode:
 
     def run(self):
         """AssertionError or TimedOut: something is wrong; the folder is kept. Returns figures."""
-        plan = schedule(self.seed, self.size, self.seconds, self.kinds, self.with_arbiters)
+        plan = self._plan()
         with contextlib.ExitStack() as stack:
             cluster = self._cluster(stack)
             self.arbiters = stack.enter_context(Arbiters(cluster, arbiter_faults.COUNT if self.with_arbiters else 0))
@@ -74,6 +74,9 @@ class Episode:
         only = f" --faults {','.join(self.kinds)}" if self.kinds else ""
         arbiters = " --arbiters" if self.with_arbiters else ""
         return f"tests/cluster/nemesis --hosts {self.size}{arbiters} --seconds {self.seconds} --seed {self.seed}{only}"
+
+    def _plan(self):
+        return schedule(self.seed, self.size, self.seconds, self.kinds, self.with_arbiters)
 
     def _cluster(self, stack):
         # While a ring forms, a corosync with requests of a client in hand polls without pause. Five that do so at real-time

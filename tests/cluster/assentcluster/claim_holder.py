@@ -1,0 +1,57 @@
+"""A holder of the claims' nemesis: writes to the file server with its number, until that says "end" or "refused".
+
+usage: claim_holder.py SERVER RUN plain|stubborn|hidden     under `assentctl lock`
+       claim_holder.py SERVER RUN claim ASSENTCTL…          runs that, and writes as long as it runs
+"""
+
+import os
+import signal
+import socket
+import sys
+import time
+
+PAUSE_S = 0.03
+
+
+def write(server, run, number, holds=lambda: True):
+    with socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET) as link:
+        link.connect(server)
+        while holds():
+            link.send(f"{run} {number} {os.getpid()} {time.monotonic()}".encode())
+            if link.recv(16) != b"ok":
+                return
+            time.sleep(PAUSE_S)
+
+
+def locked(server, run, manner):
+    """The stubborn one takes no notice of SIGTERM. Nor does the hidden one, which is a child in another session, too."""
+    if manner != "plain":
+        signal.signal(signal.SIGTERM, signal.SIG_IGN)
+    if manner == "hidden":
+        if os.fork():
+            os.wait()
+            return 0
+        os.setsid()
+    write(server, run, int(os.environ["ASSENT_CLAIM_NUMBER"]))
+    return 0
+
+
+def claiming(server, run, argv):
+    """Returns the exit code of assentctl, as a shell would tell it."""
+    reading, writing = os.pipe()
+    pid = os.posix_spawnp("setpriv", ["setpriv", "--pdeathsig", "KILL", *argv], os.environ,
+                          file_actions=[(os.POSIX_SPAWN_DUP2, writing, 1)])
+    os.close(writing)
+    signal.signal(signal.SIGTERM, lambda *_: os.kill(pid, signal.SIGTERM))
+    number = os.read(reading, 32)
+    if number:
+        write(server, run, int(number), lambda: not os.waitid(os.P_PID, pid, os.WEXITED | os.WNOHANG | os.WNOWAIT))
+        os.kill(pid, signal.SIGTERM)
+    os.waitid(os.P_PID, pid, os.WEXITED | os.WNOWAIT)
+    signal.signal(signal.SIGTERM, signal.SIG_IGN)
+    code = os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
+    return code if code >= 0 else 128 - code
+
+
+if __name__ == "__main__":
+    sys.exit(claiming(*sys.argv[1:3], sys.argv[4:]) if sys.argv[3] == "claim" else locked(*sys.argv[1:]))

@@ -1,0 +1,120 @@
+"""One episode of the claims' nemesis: rounds of faults, of the cluster and of holders; after each, everybody must get a turn."""
+
+import random
+import signal
+import time
+
+from . import small_disk
+from .contenders import NAMES, TTLS_S, Contenders, freeze, send
+from .episode import DISK_MEGABYTES, RECOVERY, VALUE_BYTES, Episode
+from .faults import schedule
+from .shim import Shim
+from .site import Fault, Site
+from .wait import wait_for
+from .writer import Load
+
+ROUND_S = 10
+
+
+def assentctl_of(run, pids):
+    """That of `claim` is the child of its writer."""
+    return pids[:1] if run.name == "lock" else pids[1:]
+
+
+# What is done to a holder, given its run and its processes.
+HOLDER_FAULTS = {
+    "kill-assentctl": lambda run, pids: send(assentctl_of(run, pids), signal.SIGKILL),
+    "kill-writer": lambda run, pids: send([pid for pid in pids if pid == run.writer], signal.SIGKILL),
+    "stop-assentctl": lambda run, pids: send(assentctl_of(run, pids), signal.SIGSTOP),
+    "stop-writer": lambda run, pids: send([pid for pid in pids if pid == run.writer], signal.SIGSTOP),
+    "freeze-holder": freeze,
+}
+
+
+class ClaimsEpisode(Episode):
+    def __init__(self, seed, seconds, **more):
+        super().__init__(seed, 3, seconds, **more)
+        self.contenders = None
+
+    def command(self):
+        return f"tests/cluster/claims-nemesis --seconds {self.seconds} --seed {self.seed}"
+
+    def _plan(self):
+        """For each round, [(kind, Fault)] in order of time."""
+        rounds = []
+        for number in range(max(1, round(self.seconds / ROUND_S))):
+            rng = random.Random(f"{self.seed}/holders/{number}")
+            faults = schedule(f"{self.seed}/{number}", self.size, ROUND_S)
+            faults += [self._holder_fault(rng) for _ in range(4)]
+            rounds.append(sorted(faults, key=lambda entry: entry[1].at))
+        return rounds
+
+    def _holder_fault(self, rng):
+        kind, name = rng.choice(sorted(HOLDER_FAULTS)), rng.choice(NAMES)
+        hit = []
+
+        def begin(_):
+            hit.extend(self.contenders.keep_holder(name) or ())
+            if hit:
+                self.log(f"      that is {hit[0]}")
+                self.contenders.counts[f"holders hit by {kind}"] += 1
+                HOLDER_FAULTS[kind](*hit)
+
+        def end(_):
+            if hit:
+                send(reversed(hit[1]), signal.SIGCONT)
+                hit[0].kept = False
+
+        seconds = 0 if kind.startswith("kill") else rng.uniform(0.1, max(TTLS_S) + 1)
+        # It claims nothing of the cluster, and so does not begin beside a fault that waits for all to be well.
+        return kind, Fault(rng.uniform(0, ROUND_S - seconds), seconds, f"{kind} of {name}", frozenset(), begin, end)
+
+    def _run(self, plan):
+        cluster = self.cluster
+        self.shims = {host.node: Shim(host) for host in cluster}
+        for host in cluster:
+            small_disk.mount(host, DISK_MEGABYTES)
+        self.site = Site(cluster, self.shims, self.log)
+        self.site.caught_up = self._caught_up
+        cluster.start(deadline=90)
+        # Other writes make the ledger drop entries: then claims have to come through snapshots, too.
+        self.load = self.site.load = Load(cluster, clients=self.size, rate=10, value_bytes=4 * VALUE_BYTES)
+        with self.load, Contenders(cluster, self.seed) as self.contenders:
+            for host in cluster:
+                self.site.copy_ledger(host.node)
+            for faults in plan:
+                self._torment(faults, self.contenders)
+                self._recover()
+                began = time.monotonic()
+                self.contenders.wait_turns(RECOVERY)
+                self.log(f"each contender has had a turn after {time.monotonic() - began:.1f} s more")
+            for name in NAMES:
+                wait_for(lambda name=name: self._sleeper_is_refused(name), RECOVERY, f"a holder of {name} that slept to be refused")
+            self.contenders.finish(RECOVERY)
+        figures = self.contenders.check()
+        self.load.check()
+        self._compare_ledgers()
+        self._check_logs()
+        self.log(f"all is well: {figures}")
+        return {"faults": self.faults, "claims": figures}
+
+    def _still_alive(self, clients):
+        clients.check_alive()
+
+    def _sleeper_is_refused(self, name):
+        """A holder sleeps until another has written. Its writer wakes first, and so has not heard of it. False if there was no
+        holder just now, or it was at its end."""
+        found = self.contenders.keep_holder(name)
+        if not found:
+            return False
+        run, pids = found
+        freeze(run, pids)
+        try:
+            wait_for(lambda: self.contenders.latest[name].number > run.number, RECOVERY, f"another holder than the sleeping {run}")
+            send([pid for pid in pids if pid == run.writer], signal.SIGCONT)
+            woke = time.monotonic()
+            wait_for(lambda: run.refused or time.monotonic() > woke + 2, 10, "the sleeper's write")
+            return run.refused
+        finally:
+            send(pids, signal.SIGCONT)
+            run.kept = False

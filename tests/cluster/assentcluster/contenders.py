@@ -1,0 +1,231 @@
+"""Processes on all hosts that take turns at two claims, and the file server that they write to with their numbers."""
+
+import collections
+import contextlib
+import glob
+import os
+import random
+import selectors
+import signal
+import socket
+import sys
+import threading
+import time
+from dataclasses import dataclass
+
+from .build import PROGRAMS
+from .process import Process
+from .wait import wait_for
+
+NAMES = ("lock", "claim")  # of the claims: each is taken with that verb of assentctl
+TTLS_S = (1, 1, 2, 3)
+AFTER_FAILURE_S = 0.5
+# Done; assentd is not there, is busy, has no quorum; lost; outcome unknown, no master, timed out; SIGTERM, SIGKILL.
+EXIT_CODES = {0, 69, 75, 106, 109, 112, 114, 124, 143, 137}
+
+
+@dataclass
+class Run:
+    """One assentctl, from its start. Times are of CLOCK_MONOTONIC, which all hosts share."""
+
+    name: str
+    node: int
+    ttl_s: int
+    turn_s: float  # so long it may write
+    pid: int
+    asked: float
+    number: int = 0
+    writer: int = 0  # pid
+    first: float = 0  # write, by the writer's own look at the clock
+    last: float = 0
+    refused: bool = False
+    kept: bool = False  # a fault is at it: its turn does not end
+    guard_stopped: bool = False
+
+
+def family(pid):
+    """It and all its descendants."""
+    found = [pid]
+    for path in glob.glob(f"/proc/{pid}/task/*/children"):
+        with contextlib.suppress(OSError), open(path, encoding="ascii") as children:
+            found += [one for child in children.read().split() for one in family(int(child))]
+    return found
+
+
+class Contenders:
+    """Use it in a `with`. A thread of its own serves the files and starts the next run, also while a fault waits for something."""
+
+    def __init__(self, cluster, seed):
+        self.cluster = cluster
+        self.runs = []
+        self.latest = {}  # name: the run whose write was accepted last
+        self.counts = collections.Counter()
+        self._rng = random.Random(seed)
+        self._path = os.path.join(cluster.folder, "files.sock")
+        self._processes = {(name, host.node): Process(f"{name} of node {host.node}", host.namespaces, [],
+                                                      os.path.join(host.folder, f"log/{name}.log"))
+                           for name in NAMES for host in cluster}
+        self._due = dict.fromkeys(self._processes, 0.0)
+        self._ending = self._ended = False
+        self._failure = None
+        self._thread = threading.Thread(target=self._work)
+
+    def __enter__(self):
+        self._thread.start()
+        return self
+
+    def __exit__(self, *_):
+        self._ended = True
+        self._thread.join()
+        for process in self._processes.values():
+            process.kill()
+        with open(os.path.join(self.cluster.folder, "runs.log"), "w", encoding="ascii") as log:
+            log.writelines(f"{index} {run}\n" for index, run in enumerate(self.runs))
+
+    def _file(self, name):
+        return os.path.join(self.cluster.folder, f"{name}.file")
+
+    # The thread -----------------------------------------------------------------------------------------------------
+    def _work(self):
+        with selectors.DefaultSelector() as links, socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET) as door:
+            try:
+                door.bind(self._path)
+                door.listen()
+                links.register(door, selectors.EVENT_READ)
+                while not self._ended:
+                    self._start_due()
+                    for key, _ in links.select(0.05):
+                        if key.fileobj is door:
+                            links.register(door.accept()[0], selectors.EVENT_READ)
+                        elif not self._serve(key.fileobj):
+                            links.unregister(key.fileobj).fileobj.close()
+            except Exception as error:  # for the main thread
+                self._failure = error
+
+    def _start_due(self):
+        for place, process in self._processes.items():
+            if place not in self._due and not process.alive:
+                code = process.exit_code if process.exit_code >= 0 else 128 - process.exit_code
+                assert code in EXIT_CODES, f"{process.name}: exit code {code}: {''.join(process.log_tail(5))}"
+                self.counts[f"{place[0]} exit {code}"] += 1
+                self._due[place] = time.monotonic() + (AFTER_FAILURE_S if code else 0)
+            if place in self._due and time.monotonic() >= self._due[place] and not self._ending:
+                self._start(*place, process)
+                del self._due[place]
+
+    def _start(self, name, node, process):
+        ttl_s = self._rng.choice(TTLS_S)
+        turn_s = self._rng.uniform(1, 4) if self._rng.random() < 0.15 else self._rng.uniform(0, 0.6)
+        ctl = [self.cluster.build.program("assentctl"), name, name, "--ttl", str(ttl_s), "--holder", f"run{len(self.runs)}"]
+        holder = [sys.executable, "-ISB", os.path.join(PROGRAMS, "claim_holder.py"), self._path, str(len(self.runs))]
+        manner = self._rng.choice(("plain", "stubborn", "hidden"))
+        process.argv = [*ctl, "--", *holder, manner] if name == "lock" else [*holder, "claim", *ctl]
+        asked = time.monotonic()
+        process.start()
+        self.runs.append(Run(name, node, ttl_s, turn_s, process.pid, asked))
+
+    def _serve(self, link):
+        """False once the writer is gone."""
+        try:
+            words = link.recv(200).split()
+            if words:
+                link.send(self._write(int(words[0]), int(words[1]), int(words[2]), float(words[3])))
+            return bool(words)
+        except ConnectionError:
+            return False
+
+    def _write(self, index, number, writer, at):
+        """All that a store has to do: refuse a number below the greatest seen."""
+        run = self.runs[index]
+        run.number, run.writer, run.first, run.last = number, writer, run.first or at, at
+        if run.name in self.latest and number < self.latest[run.name].number:
+            run.refused = True
+            self.counts[f"{run.name} writes refused"] += 1
+            return b"refused"
+        with open(self._file(run.name), "a", encoding="ascii") as file:
+            file.write(f"{number} {index} {at}\n")
+        self.latest[run.name] = run
+        self.counts["writes accepted"] += 1
+        if run.kept or (at < run.first + run.turn_s and not self._ending):
+            return b"ok"
+        run.writer = 0
+        return b"end"
+
+    # For the episode ------------------------------------------------------------------------------------------------
+    def check_alive(self):
+        if self._failure:
+            raise AssertionError(f"contenders: {self._failure!r}") from self._failure
+
+    def keep_holder(self, name):
+        """(run, its processes) of who writes now; its turn lasts until `kept` is taken back. None if nobody does."""
+        run = self.latest.get(name)
+        if not run or run.kept:
+            return None
+        run.kept = True
+        process = self._processes[name, run.node]
+        pids = family(run.pid) if process.pid == run.pid and process.alive else []
+        if run.writer in pids:
+            return run, pids
+        run.kept = False
+        return None
+
+    def wait_turns(self, deadline):
+        """Until each contender has had a turn that began after this moment."""
+        since = time.monotonic()
+
+        def all_served():
+            self.check_alive()
+            left = set(self._processes) - {(run.name, run.node) for run in self.runs if run.first > since and not run.refused}
+            if left:
+                raise LookupError(f"no turn for {sorted(left)}; claims: {self.cluster[1].ctl('claims').out if late() else '…'}")
+            return True
+
+        def late():
+            return time.monotonic() > since + deadline - 1
+
+        wait_for(all_served, deadline, "a turn for each contender", interval=0.1)
+
+    def finish(self, deadline):
+        """Who waits still gets a turn of one write. Then nothing may be left of them."""
+        self._ending = True
+        wait_for(lambda: self.check_alive() or len(self._due) == len(self._processes), deadline, "all contenders to end")
+        wait_for(lambda: self.cluster[1].ctl("claims").json["claims"] == [], deadline, "no claim to be left", interval=0.2)
+
+    def check(self):
+        holders = 0
+        for name in NAMES:
+            runs = sorted((run for run in self.runs if run.name == name and run.number), key=lambda run: run.number)
+            check_numbers(runs)
+            if name == "lock":
+                check_no_overlap([run for run in runs if not run.guard_stopped])
+            with open(self._file(name), encoding="ascii") as file:
+                numbers = [int(line.split()[0]) for line in file]
+            assert numbers == sorted(numbers), f"{self._file(name)} has a write with an old number"
+            holders += len(runs)
+        return dict(self.counts, holders=holders)
+
+
+def check_numbers(runs):
+    """`runs` by number. None has another's, and none asked for its own after a greater one was in use."""
+    last_to_ask = runs[0]
+    for before, run in zip(runs, runs[1:]):
+        assert run.number != before.number, f"one number was given twice: {before} and {run}"
+        assert run.first > last_to_ask.asked, f"the number went back: first {run}, then {last_to_ask}"
+        last_to_ask = max(last_to_ask, run, key=lambda one: one.asked)
+
+
+def check_no_overlap(runs):
+    for before, run in zip(runs, runs[1:]):
+        assert before.last < run.first, f"two commands ran under one lock, for {before.last - run.first:.3f} s: {before} and {run}"
+
+
+def send(pids, number):
+    for pid in pids:
+        with contextlib.suppress(ProcessLookupError):
+            os.kill(pid, number)
+
+
+def freeze(run, pids):
+    """As when its machine stands still: nobody is left to end the command in time."""
+    run.guard_stopped = True
+    send(pids, signal.SIGSTOP)
