@@ -141,6 +141,11 @@ HOURS = 1
 nemesis: all
 	ASSENT_BUILD='$(abs_top_builddir)' $(top_srcdir)/tests/cluster/nemesis --hours $(HOURS) $(if $(SEED),--seed $(SEED))
 
+# Holders of claims under faults: make nemesis-claims HOURS=N [SEED=S]
+nemesis-claims: all
+	ASSENT_BUILD='$(abs_top_builddir)' $(top_srcdir)/tests/cluster/claims-nemesis --hours $(HOURS) $(if $(SEED),--seed $(SEED))
+.PHONY: nemesis-claims
+
 # Packages on hosts that boot, which needs root. Each of FROM, TO and DEBIAN13 is a commit, or a folder with .deb files:
 # make check-upgrade [FROM=v0.9.0] [TO=HEAD] [DEBIAN13=HEAD|no] [LIMIT=seconds for a request], make check-readme [TO=HEAD]
 check-upgrade:
@@ -212,8 +217,12 @@ endif
 sosdir = $(sysconfdir)/sos/extras.d
 dist_sos_DATA = init/sos/assent
 
-# Pacemaker's agent
-dist_ocf_SCRIPTS = pacemaker/master
+# A cluster on one machine
+dist_bin_SCRIPTS = src/try/assent-try
+
+# Pacemaker's agents, and CTDB's cluster lock
+dist_ocf_SCRIPTS = pacemaker/claim pacemaker/master
+dist_pkglibexec_SCRIPTS = ctdb/ctdb-lock
 
 # What shells complete: assentctl itself says it.
 bashcompletiondir = $(datadir)/bash-completion/completions
@@ -259,6 +268,7 @@ dist_man_MANS = \
 	man/assent-arbiterd.8 \
 	man/assent-bench.1 \
 	man/assent-exporter.8 \
+	man/assent-try.1 \
 	man/assent.conf.5 \
 	man/assent_keys.7 \
 	man/assent_overview.7 \

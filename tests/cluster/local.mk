@@ -37,6 +37,7 @@ EXTRA_DIST += tests/cluster/ageing tests/cluster/bench tests/cluster/demo.py \
 	tests/cluster/test_basic.py tests/cluster/test_check.py \
 	tests/cluster/test_clients.py tests/cluster/test_compaction.py \
 	tests/cluster/test_recovery.py \
+	tests/cluster/test_ctdb.py tests/cluster/test_ocf_claim.py \
 	tests/cluster/test_device.py \
 	tests/cluster/test_disk.py \
 	tests/cluster/test_exporter.py \
@@ -55,9 +56,10 @@ EXTRA_DIST += tests/cluster/ageing tests/cluster/bench tests/cluster/demo.py \
 	tests/cluster/test_runbook.py tests/cluster/day \
 	tests/cluster/test_security.py \
 	tests/cluster/test_status.py \
+	tests/cluster/test_try.py \
 	tests/cluster/test_voters.py \
 	tests/cluster/test_watch.py \
-	tests/cluster/nemesis
+	tests/cluster/nemesis tests/cluster/claims-nemesis
 
 # An attached application of the cluster tests.
 noinst_PROGRAMS += tests/cluster/assent-test-application

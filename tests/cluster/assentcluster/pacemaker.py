@@ -1,4 +1,5 @@
-"""Pacemaker on a host of a cluster, with one resource, which is to run once in the whole cluster: a dummy, or an address at the master."""
+"""Pacemaker on a host of a cluster, with one resource, which is to run once in the whole cluster: a dummy, with or without a
+claim before it, or an address at the master."""
 
 import contextlib
 import os
@@ -40,6 +41,19 @@ CIB = """\
 </cib>
 """
 ALONE = '<primitive id="alone" class="ocf" provider="pacemaker" type="Dummy"/>'
+CLAIM_TTL_S = 8
+CLAIMED = f"""\
+<group id="claimed">
+        <primitive id="mine" class="ocf" provider="assent" type="claim">
+          <instance_attributes id="mine-options">
+            <nvpair id="mine-claim" name="claim" value="service"/><nvpair id="mine-ttl" name="ttl" value="{CLAIM_TTL_S}"/>
+          </instance_attributes>
+          <operations>
+            <op id="mine-start" name="start" interval="0" timeout="90s"/><op id="mine-look" name="monitor" interval="1s" timeout="20s"/>
+          </operations>
+        </primitive>
+        {ALONE}
+      </group>"""
 # As doc/RUNBOOK.md has it.
 AT_MASTER = f"""\
 <clone id="assent-masters">
@@ -81,7 +95,7 @@ esac
 class Pacemaker:
     """Use it in a `with`, while corosync runs there. Where hosts are fenced, somebody has to call power_off()."""
 
-    def __init__(self, host, fencing=False, at_master=False):
+    def __init__(self, host, fencing=False, at_master=False, claimed=False):
         self.host = host
         for folder in FOLDERS:
             os.makedirs(os.path.join(host.folder, folder))
@@ -89,14 +103,15 @@ class Pacemaker:
         cib = os.path.join(host.folder, "lib/pacemaker/cib/cib.xml")
         with open(os.open(cib, os.O_WRONLY | os.O_CREAT, 0o600), "w", encoding="ascii") as file:
             file.write(CIB.format(fencing=str(fencing).lower(), device=DEVICE if fencing else "",
-                                  resources=AT_MASTER if at_master else ALONE, constraints=ONLY_THERE if at_master else ""))
+                                  resources=AT_MASTER if at_master else CLAIMED if claimed else ALONE,
+                                  constraints=ONLY_THERE if at_master else ""))
         shutil.chown(cib, USER, GROUP)
         if fencing:
             agent = os.path.join(host.folder, "lib/agent")
             with open(os.open(agent, os.O_WRONLY | os.O_CREAT, 0o755), "w", encoding="ascii") as file:
                 file.write(AGENT)
             host.run("mount", "--bind", "/var/lib/agent", "/usr/sbin/fence_legacy")
-        if at_master:
+        if at_master or claimed:
             agents = os.path.join(host.folder, "lib/resource.d")
             shutil.copytree(AGENTS, agents)
             shutil.copytree(os.path.join(TOP, "pacemaker"), os.path.join(agents, "assent"))

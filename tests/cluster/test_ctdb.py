@@ -1,0 +1,104 @@
+"""ctdb/ctdb-lock: by CTDB's protocol for helpers, and under a real CTDB. $ASSENT_ROUNDS (1) times each fault."""
+
+import os
+import select
+import signal
+import subprocess
+import time
+
+from assentcluster import Cluster, wait_for
+from assentcluster.arbiters import Arbiters
+from assentcluster.build import TOP
+from assentcluster.ctdb import Ctdb
+from assentcluster.testing import limit
+
+ROUNDS = int(os.environ.get("ASSENT_ROUNDS", "1"))
+HELPER = f"{TOP}/ctdb/ctdb-lock"
+
+
+def start(host, *argv):
+    return subprocess.Popen(host.namespaces.command(argv), stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
+                            env={"PATH": host.build.search_path()})
+
+
+def says(helper):
+    """Nothing, once nobody has the pipe any more: that is how CTDB learns that the lock is lost."""
+    assert select.select([helper.stdout], [], [], 30)[0], "the helper says nothing"
+    return os.read(helper.stdout.fileno(), 10).decode()
+
+
+@limit(120)
+def test_helper():
+    with Cluster(1) as cluster:
+        host = cluster.start()
+
+        def wait_free():
+            wait_for(lambda: host.ctl("claims").json["claims"] == [], 30, "the claim to be free")
+
+        for number in (signal.SIGTERM, signal.SIGKILL):
+            holder = start(host, HELPER, "--ttl", "600")
+            assert says(holder) == "0"
+            assert says(start(host, HELPER)) == "1"
+            holder.send_signal(number)
+            assert says(holder) == ""
+            wait_free()
+
+        parent = start(host, "sh", "-c", '"$0" --ttl 600 & wait', HELPER)
+        assert says(parent) == "0"
+        parent.kill()
+        assert says(parent) == ""
+        wait_free()
+
+        assert says(start(host, HELPER, "--ttl")) == "3"
+        holder = start(host, HELPER, "--ttl", "4", "other")
+        assert says(holder) == "0"
+        host.daemon.kill()
+        assert says(holder) == ""
+        assert says(start(host, HELPER)) in ("2", "3")
+        wait_for(lambda: host.namespaces.processes() == [host.corosync.pid], 30, "all of the helpers to be gone")
+
+
+def killed(cluster, ctdb, old, others):
+    """ctdbd alone: its helper has to notice."""
+    ctdb.of[old].kill()
+    yield ctdb.wait_leader(others)
+    ctdb.kill(old)
+    ctdb.of[old].start()
+
+
+def cut_off(cluster, ctdb, old, others):
+    """The old leader's CTDB lets go of the lock before the new one has it, and takes none while it is alone."""
+    lost, taken, taken_by_others = ctdb.logged([old], ctdb.LOST), ctdb.logged([old], ctdb.TAKEN), ctdb.logged(others, ctdb.TAKEN)
+    cluster.switch.cut(old)
+    wait_for(lambda: ctdb.logged(others, ctdb.TAKEN) > taken_by_others, 90, "another node to take the lock")
+    assert ctdb.logged([old], ctdb.LOST) > lost, "two nodes have the lock"
+    yield ctdb.wait_leader(others)
+    assert ctdb.logged([old], ctdb.TAKEN) == taken, "the node that is cut off has taken the lock"
+    cluster.switch.heal()
+    cluster.wait_corosync(deadline=60)
+
+
+def leader_changes(cluster, faults, settled=lambda: None):
+    nodes = list(cluster.hosts)
+    with Ctdb(cluster) as ctdb:
+        for fault in faults * ROUNDS:
+            old = ctdb.wait_leader(nodes)
+            settled()
+            began = time.monotonic()
+            for new in fault(cluster, ctdb, old, [node for node in nodes if node != old]):
+                print(f"# {fault.__name__}: node {new} leads in place of node {old}, and has recovered, after {time.monotonic() - began:.1f} s")
+
+
+@limit(300 * ROUNDS)
+def test_two_nodes_and_arbiter():
+    with Cluster(2, assent=Arbiters.conf(1), quorum="two_node: 0") as cluster, Arbiters(cluster, 1) as arbiters:
+        arbiters.start(cluster.start())
+        leader_changes(cluster, (killed, cut_off), lambda: arbiters.wait_agreed(60))
+
+
+@limit(300 * ROUNDS)
+def test_three_nodes():
+    """Not in ./check."""
+    with Cluster(3) as cluster:
+        cluster.start()
+        leader_changes(cluster, (cut_off, killed))

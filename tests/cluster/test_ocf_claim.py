@@ -1,0 +1,62 @@
+"""ocf:assent:claim under a real Pacemaker, first in a group with a dummy."""
+
+import contextlib
+import os
+import signal
+import time
+
+from assentcluster import Cluster, wait_for
+from assentcluster.arbiters import Arbiters
+from assentcluster.pacemaker import Pacemaker
+from assentcluster.testing import limit
+from test_quorum import both_online
+
+
+def holder_pid(host):
+    for pid in host.namespaces.processes():
+        with contextlib.suppress(OSError), open(f"/proc/{pid}/cmdline", "rb") as words:
+            if b"\0pacemaker mine\0" in words.read():
+                return pid
+    raise LookupError(f"no assentctl holds the claim on node {host.node}")
+
+
+def runs_with_number(pacemakers, above):
+    """Until the dummy runs where the claim is held, and the attribute there has its number. Returns that Pacemaker, and the number."""
+    def found():
+        [claim] = pacemakers[0].host.ctl("claims").json["claims"]
+        [there] = [one for one in pacemakers if one.host.node == claim["node"]]
+        told = there.host.run("attrd_updater", "-n", "assent-claim-mine", "-Q", check=False).stdout
+        return claim["number"] > above and f'value="{claim["number"]}"' in told and there.runs_since() and (there, claim["number"])
+    return wait_for(found, 60, f"the group to run with a number above {above}", interval=0.2)
+
+
+@limit(240)
+def test_group_follows_the_claim():
+    """With two_node and no fencing both sides of a split have quorum: without the claim, both would run the dummy."""
+    with Cluster(2, assent=Arbiters.conf(1), quorum="two_node: 1") as cluster, Arbiters(cluster, 1) as arbiters:
+        arbiters.start(cluster.start())
+        arbiters.wait_agreed()
+        number, lease = cluster[1].ctl("claim", "service", "--ends-with", "boot", as_json=False).out.split()
+        with Pacemaker(cluster[1], claimed=True) as one, Pacemaker(cluster[2], claimed=True) as two:
+            wait_for(lambda: cluster[1].ctl("claims").json["claims"][0]["waiting"], 60, "Pacemaker to wait for the claim", interval=0.2)
+            assert not one.runs_since() and not two.runs_since(), "the dummy runs while somebody else has the claim"
+            assert cluster[1].ctl("lease", "end", lease).rc == 0
+            old, number = runs_with_number([one, two], int(number))
+            for fault in (signal.SIGKILL, signal.SIGSTOP):
+                both_online(old.host)
+                os.kill(holder_pid(old.host), fault)
+                old, number = runs_with_number([one, two], number)
+
+            both_online(old.host)
+            arbiters.wait_agreed()
+            new = two if old is one else one
+            cluster.switch.cut(old.host.node)
+            cut = time.time()
+            wait_for(lambda: not old.runs_since(), 60, "the dummy to be stopped on the side without master")
+            stopped = time.time()
+            runs_with_number([new], number)
+            print(f"# after the cut: stopped after {stopped - cut:.1f} s, started on the other side after {new.runs_since() - cut:.1f} s")
+
+            new.host.run("crm_resource", "--meta", "--resource", "claimed", "--set-parameter", "target-role", "-v", "Stopped")
+            wait_for(lambda: new.host.ctl("claims").json["claims"] == [], 60, "the claim to be given back", interval=0.2)
+            assert not new.runs_since() and not old.runs_since()
