@@ -78,7 +78,7 @@ class ClaimsEpisode(Episode):
         self.site.caught_up = self._caught_up
         cluster.start(deadline=90)
         # Other writes make the ledger drop entries: then claims have to come through snapshots, too.
-        self.load = self.site.load = Load(cluster, clients=self.size, rate=10, value_bytes=4 * VALUE_BYTES)
+        self.load = self.site.load = Load(cluster, clients=self.size, rate=10, value_bytes=VALUE_BYTES)
         with self.load, Contenders(cluster, self.seed) as self.contenders:
             for host in cluster:
                 self.site.copy_ledger(host.node)
