@@ -35,7 +35,7 @@ class Trial:
 
     def start(self, *arguments):
         with open(f"{self.folder}/said", "w", encoding="utf-8") as said:
-            self.process = subprocess.Popen([*self.user, "assent-try", *arguments], stdout=said, stderr=said, **self.how)
+            self.process = subprocess.Popen([*self.user, *arguments], stdout=said, stderr=said, **self.how)
         wait_for(lambda: "Ctrl-C" in self.said() or self.process.poll() is not None, 70, "it to say how it is used")
         assert self.process.poll() is None, self.said()
         self.sockets = re.findall(r"^  node \d: (.*)$", self.said(), flags=re.M)
@@ -94,7 +94,7 @@ def test_counter_without_root():
     if not allowed:
         print("# as root: users may make no namespaces here")
     with trial(NOBODY if allowed else DIES_WITH_US) as one:
-        one.start("--group", "counter", "--", sys.executable, "counter.py", "{dir}/store{node}", "{socket}")
+        one.start("assentctl", "-g", "counter", "try", "--", sys.executable, "counter.py", "{dir}/store{node}", "{socket}")
         for node in (1, 2, 3):
             wait_for(lambda node=node: one.ctl(node, "-g", "counter", "status").returncode == 0, 60, f"node {node} to take writes", 0.2)
         assert [one.ctl(node, "-g", "counter", "write", input="+5").stdout for node in (1, 2, 3)] == ["5", "10", "15"]
@@ -111,12 +111,13 @@ def test_root_leaves_the_machine_alone():
     with trial(DIES_WITH_US) as one:
         for wrong in (["--nodes", "0"], ["--nodes"], ["--group", "a}"], ["true"], ["--", "no-such-program"]):
             assert one.run("assent-try", *wrong).returncode == 64, wrong
-        one.start("--nodes", "1", "--", "sh", "-c", "sleep 600 & wait")
+        one.start("assent-try", "--nodes", "1", "--", "sh", "-c", "sleep 600 & wait")
         assert of_the_machine() == before
         assert one.ctl(1, "put", "color", "green").returncode == 0
+        assert one.ctl(1, "lock", "job", "--", "true").returncode == 0  # the daemon cannot see the pid of who is outside
         os.kill(one.pid(1, "assentd"), signal.SIGKILL)
         wait_for(lambda: one.ctl(1, "get", "color").stdout == "green\n", 60, "assentd to be started again", interval=0.5)
         one.end(signal.SIGTERM)
-        one.start("--nodes", "1", "--", "sleep", "600")
+        one.start("assent-try", "--nodes", "1", "--", "sleep", "600")
         one.process.kill()
         wait_for(lambda: not one.processes(), 20, "all its processes to be gone after kill -9")
