@@ -67,6 +67,7 @@ struct LedgerFigures {
     uint64_t kept_bytes = 0;
     uint64_t retain_bytes = 0;  // for nodes that are away
     uint64_t quota_bytes = 0;
+    uint64_t free_bytes = 0;               // on its disk, a moment ago
     Index compaction_point;                // what is at or below it may go, as far as this ledger goes
     bool exceeds_tail = false;             // something else than retain_bytes keeps the oldest entries
     bool tight = false;                    // there is hardly any room: nothing is kept for nodes that are away
@@ -105,11 +106,22 @@ class Arbiters {
     virtual void ask(const ClusterId& cluster, const ArbiterQuestion& question) = 0;
 };
 
+// The processes of this host, for leases that end with one.
+class Processes {
+  public:
+    virtual ~Processes() = default;
+    virtual Boot boot() const = 0;
+    // Group::on_process_gone() is called once when it has ended, if that can be known. To watch it twice is to watch it once.
+    virtual void watch(uint32_t pid) = 0;
+    virtual void unwatch(uint32_t pid) = 0;
+};
+
 class Clock {
   public:
     virtual ~Clock() = default;
     virtual Now now() const = 0;
-    virtual int64_t raw_us() const = 0;  // now().raw_us, and cheaper
+    virtual int64_t raw_us() const = 0;            // now().raw_us, and cheaper
+    virtual int64_t wall_ms() const { return 0; }  // for people
     // Calls Group::on_time() then (kNever: not at all) instead of when the last call said.
     virtual void wake_at(int64_t raw_us) = 0;
     // Another batch is to follow this one at once.
@@ -128,6 +140,7 @@ struct Ports {
     ports::Clock& clock;
     ApplicationThread* application = nullptr;  // that is part of the daemon; null: one attaches
     ports::Arbiters* arbiters = nullptr;       // null: there are none
+    ports::Processes* processes = nullptr;     // null: nothing is known of them
 };
 
 }  // namespace assent
