@@ -88,12 +88,16 @@ def of_the_machine():
                 [sorted(os.listdir(folder)) for folder in ("/etc/corosync", "/var/lib/corosync")], os.path.exists("/run/corosync.pid"))
 
 
+def anybody():
+    if subprocess.run([*NOBODY, "unshare", "--user", "--map-root-user", "--net", "true"], check=False).returncode == 0:
+        return NOBODY
+    print("# as root: users may make no namespaces here")
+    return DIES_WITH_US
+
+
 @limit(180)
 def test_counter_without_root():
-    allowed = subprocess.run([*NOBODY, "unshare", "--user", "--map-root-user", "--net", "true"], check=False).returncode == 0
-    if not allowed:
-        print("# as root: users may make no namespaces here")
-    with trial(NOBODY if allowed else DIES_WITH_US) as one:
+    with trial(anybody()) as one:
         one.start("assentctl", "-g", "counter", "try", "--", sys.executable, "counter.py", "{dir}/store{node}", "{socket}")
         for node in (1, 2, 3):
             wait_for(lambda node=node: one.ctl(node, "-g", "counter", "status").returncode == 0, 60, f"node {node} to take writes", 0.2)
@@ -114,10 +118,19 @@ def test_root_leaves_the_machine_alone():
         one.start("assent-try", "--nodes", "1", "--", "sh", "-c", "sleep 600 & wait")
         assert of_the_machine() == before
         assert one.ctl(1, "put", "color", "green").returncode == 0
-        assert one.ctl(1, "lock", "job", "--", "true").returncode == 0  # the daemon cannot see the pid of who is outside
+        with subprocess.Popen(["assentctl", "-s", one.sockets[0], "claim", "job", "--ttl", "600"], stdout=subprocess.PIPE,
+                              **one.how) as holder:
+            assert holder.stdout.readline()
+            holder.kill()
+        assert one.ctl(1, "lock", "job", "--", "true").returncode == 0, "assentd has not seen the end of a process outside"
         os.kill(one.pid(1, "assentd"), signal.SIGKILL)
         wait_for(lambda: one.ctl(1, "get", "color").stdout == "green\n", 60, "assentd to be started again", interval=0.5)
         one.end(signal.SIGTERM)
+
+
+@limit(120)
+def test_killed():
+    with trial(anybody()) as one:
         one.start("assent-try", "--nodes", "1", "--", "sleep", "600")
         one.process.kill()
         wait_for(lambda: not one.processes(), 20, "all its processes to be gone after kill -9")
