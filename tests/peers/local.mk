@@ -1,6 +1,6 @@
 # What assent is measured beside: make bench-peers
 bench_programs = tests/peers/arbiter-load
-EXTRA_DIST += tests/peers/arbiter tests/peers/bench tests/peers/growth tests/peers/kills tests/peers/large-store tests/peers/locks tests/peers/two-builds tests/peers/qnetd tests/peers/strangers tests/peers/systems.py tests/peers/plot.py
+EXTRA_DIST += tests/peers/arbiter tests/peers/bench tests/peers/growth tests/peers/kills tests/peers/large-store tests/peers/locks tests/peers/two-builds tests/peers/qnetd tests/peers/strangers tests/peers/loads.py tests/peers/systems.py tests/peers/plot.py
 if HAVE_PEERS
 EXTRA_PROGRAMS += tests/peers/peer-load
 bench_programs += tests/peers/peer-load
