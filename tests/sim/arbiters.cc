@@ -72,6 +72,7 @@ void Arbiters::ask(NodeId node, const ClusterId& cluster, const ArbiterQuestion&
     const size_t which = at(question.address);
     Conn& conn = all_[which].conns[node];
     if (!conn.up) return;
+    if (std::holds_alternative<InSyncSet>(question.request)) last_set_ = Asked{node, cluster, question, 0};
     conn.last_due = std::max(conn.last_due, schedule_.now() + random_.pick(times_.deliver));
     schedule_.after(conn.last_due - schedule_.now(), [this, which,
                                                       asked = Asked{node, cluster, question, conn.generation}] {
@@ -82,6 +83,14 @@ void Arbiters::ask(NodeId node, const ClusterId& cluster, const ArbiterQuestion&
             if (all_[which].life == life && all_[which].up) arrived(which, asked);
         });
     });
+}
+
+std::function<void()> Arbiters::last_set_again() {
+    return [this, asked = last_set_] {
+        for (size_t i = 0; asked && i < all_.size(); ++i) {
+            if (all_[i].up) arrived(i, *asked);
+        }
+    };
 }
 
 void Arbiters::arrived(size_t which, const Asked& asked) {

@@ -4,6 +4,7 @@
 
 #include <functional>
 #include <map>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -39,6 +40,9 @@ class Arbiters {
     // It wants to be connected to these.
     void reach(NodeId node, const std::vector<std::string>& addresses);
     void ask(NodeId node, const ClusterId& cluster, const ArbiterQuestion& question);
+
+    // What makes the set that was sent last arrive again, at all that run.
+    std::function<void()> last_set_again();
 
     void stop(size_t which);
     void start(size_t which);
@@ -93,6 +97,7 @@ class Arbiters {
     std::map<NodeId, uint64_t> life_;  // of each node's daemon; 0: it does not run
     uint64_t lives_ = 0;
     uint64_t ids_ = 0;
+    std::optional<Asked> last_set_;
 };
 
 }  // namespace assent::sim

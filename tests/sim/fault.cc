@@ -45,8 +45,7 @@ constexpr KindRow kKinds[] = {
     {"nodelist", 8},
     {"voters change", 6},
     {"arbiter", 0},  // drawn apart
-    {"forgetful voter", 0},
-    {"parted voters", 0},
+    {"aimed", 0},
 };
 static_assert(std::size(kKinds) == kFaultKinds);
 

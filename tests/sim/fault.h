@@ -45,9 +45,7 @@ enum class FaultKind : uint8_t {
     nodelist,             // a node is taken out of it, or put back, or has other votes
     voters_change,        // the same, where some reject what others take, and masters fail at a step of the change
     arbiter,              // one of those stops, stands still, is wiped or cut off from a node
-    // With --voters only:
-    forgetful_voter,  // it loses its disk while the master is off, and others lag
-    parted_voters,    // a change at whose last step the master is cut off, and then the next one from the new voters
+    aimed,                // with --aim only: see aimed.cc
     count
 };
 constexpr size_t kFaultKinds = size_t(FaultKind::count);

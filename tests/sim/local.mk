@@ -112,7 +112,7 @@ sim_runner = \
 	tests/sim/claimants.cc tests/sim/claimants.h \
 	tests/sim/clients.cc tests/sim/clients.h \
 	tests/sim/last_resort.cc tests/sim/last_resort.h \
-	tests/sim/nemesis.cc tests/sim/nemesis.h \
+	tests/sim/aimed.cc tests/sim/nemesis.cc tests/sim/nemesis.h \
 	tests/sim/options.cc tests/sim/options.h \
 	tests/sim/planted.h \
 	tests/sim/rare.cc tests/sim/rare.h \

@@ -19,9 +19,7 @@ constexpr int kNoProcess = 71;
 // A line each, for tools/mutants: name, rule, marks, what is wrong.
 int list_mutants() {
     for (const planted::Mutant& m : planted::mutants) {
-        std::printf("%s\t%s\t%s%s%s%s%s\t%s\n", m.name, m.rule, m.attached ? "attached " : "",
-                    m.arbiters ? "arbiters " : "", m.claims ? "claims " : "", m.voters ? "voters " : "",
-                    m.rare ? "rare" : "", m.wrong);
+        std::printf("%s\t%s\t%s\t%s\n", m.name, m.rule, m.marks, m.wrong);
     }
     return 0;
 }

@@ -18,7 +18,10 @@ std::string ms(int64_t us) { return std::to_string(us / 1000) + " ms"; }
 
 }  // namespace
 
-Nemesis::Nemesis(World& world, std::vector<Fault> faults) : world_(world), faults_(std::move(faults)) {}
+Nemesis::Nemesis(World& world, std::vector<Fault> faults, std::string aim)
+    : world_(world), faults_(std::move(faults)), aim_(std::move(aim)) {
+    if (aim_ == "new-arbiters-lost") lose_new_arbiters();
+}
 
 void Nemesis::later(int64_t delay, std::function<void()> what) {
     world_.schedule().after(delay, [this, what = std::move(what)] {
@@ -273,8 +276,7 @@ bool Nemesis::fault_around(const Fault& fault, Random& random) {
     switch (fault.kind) {
         case FaultKind::nodelist: world_.change_nodelist(fault.node, uint32_t(random.below(3))); return true;
         case FaultKind::voters_change: voters_change(random); return true;
-        case FaultKind::forgetful_voter: forgetful_voter(random); return true;
-        case FaultKind::parted_voters: parted_voters(random); return true;
+        case FaultKind::aimed: (this->*kAims.at(aim_))(fault.node, random); return true;
         case FaultKind::move_master: move_master(random.one_in(2) ? fault.node : NodeId()); return true;
         case FaultKind::clock_drift: {
             int64_t most = world_.setup().clock_ppm;
@@ -317,51 +319,6 @@ void Nemesis::fail_at_a_step(NodeId master, Random& random) {
             later(off, [this, n] { world_.boot(n); });
         }
     }
-}
-
-// What the master confirmed last is on two disks. One of them is off, and the other one empty, when those who lag elect.
-void Nemesis::forgetful_voter(Random& random) {
-    const NodeId voter(uint32_t(1 + random.below(world_.size())));
-    if (!world_.master() || world_.master()->id() == voter || !world_.may_lose(voter)) return;
-    const NodeId master = world_.master()->id();
-    const int64_t lag_us = random.between(100'000, 1'500'000);
-    for (uint32_t m = 1; m <= world_.size(); ++m) {
-        if (NodeId(m) != master && NodeId(m) != voter && !random.one_in(3)) power(NodeId(m), lag_us + 1'000);
-    }
-    later(lag_us, [this, voter, master] {
-        if (!world_.may_lose(voter)) return;
-        replace_disk(voter);
-        power(master, 4'000'000);
-        later(1'000, [this, voter] { world_.boot(voter); });
-    });
-}
-
-// The CONFIG that ends a change stays with its master. The next master has the joint one, and only the old voters around it.
-void Nemesis::parted_voters(Random& random) {
-    std::vector<ListedNode> voters;
-    for (uint32_t m = 1; m <= world_.size(); ++m) {
-        if (random.one_in(2)) voters.push_back({NodeId(m), 1});
-    }
-    world_.change_nodelist(std::move(voters));
-    world_.config_proposed = [this](NodeId master) {
-        if (stopped_ || !world_.node(master).replica().view().config.outgoing.empty()) return;
-        std::vector<uint32_t> alone(world_.size() + 1, 0);
-        alone[master.value] = 1;
-        later(0, [this, alone] { world_.split(alone); });
-        later(5'000'000, [this] { world_.heal(); });
-    };
-    world_.epoch_begun = [this, random](NodeId master) mutable { part_from_new_voters(master, random); };
-}
-
-void Nemesis::part_from_new_voters(NodeId master, Random& random) {
-    const Config config = world_.node(master).replica().view().config;
-    if (stopped_ || config.outgoing.empty()) return;
-    std::vector<uint32_t> component(world_.size() + 1, 0);
-    for (const Voter& v : config.outgoing) component[v.node.value] = 1;
-    for (const Voter& v : config.voters) component[v.node.value] &= uint32_t(random.one_in(3));
-    component[master.value] = 1;
-    later(0, [this, component] { world_.split(component); });
-    later(random.between(2'000'000, 6'000'000), [this] { world_.heal(); });
 }
 
 // ---- the master, whoever it is: where leases and rounds have to hold

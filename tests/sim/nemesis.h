@@ -8,7 +8,8 @@ namespace assent::sim {
 
 class Nemesis {
   public:
-    Nemesis(World& world, std::vector<Fault> faults);
+    Nemesis(World& world, std::vector<Fault> faults, std::string aim = {});
+    static bool is_aim(const std::string& name);
 
     void start();
     // No more faults: all is repaired, but for the nodes that are to stay off.
@@ -31,9 +32,6 @@ class Nemesis {
     void quick_masters(Node& master, Random& random);
     void voters_change(Random& random);
     void fail_at_a_step(NodeId master, Random& random);
-    void forgetful_voter(Random& random);
-    void parted_voters(Random& random);
-    void part_from_new_voters(NodeId master, Random& random);
     void split(Random& random);
     void relieve(NodeId n);
     void replace_disk(NodeId n);
@@ -44,8 +42,26 @@ class Nemesis {
     void note(const std::string& line) { world_.note("nemesis: " + line); }
     void later(int64_t delay, std::function<void()> what);
 
+    // aimed.cc
+    using Strike = void (Nemesis::*)(NodeId, Random&);
+    static const std::map<std::string, Strike> kAims;
+    void forgetful_voter(NodeId voter, Random& random);
+    void parted_voters(NodeId, Random& random);
+    void part_from_new_voters(NodeId master, Random& random);
+    void rejected_in_a_change(NodeId, Random& random);
+    void late_set(NodeId n, Random&);
+    void old_set(NodeId n, Random&);
+    void arbiter_replaced(NodeId, Random&);
+    void long_tail(NodeId, Random& random);
+    void first_start(NodeId n, Random& random);
+    void lose_new_arbiters();
+    void change_voters(Random& random);
+    void cut_off(NodeId n, int64_t for_us);
+    void nothing(NodeId, Random&) {}
+
     World& world_;
     std::vector<Fault> faults_;
+    const std::string aim_;
     FaultCounts counts_{};
     bool stopped_ = false;
     bool wiped_arbiter_ = false;

@@ -5,6 +5,8 @@
 #include <cstring>
 #include <sstream>
 
+#include "nemesis.h"
+
 namespace assent::sim {
 namespace {
 
@@ -51,8 +53,8 @@ bool take_switch(Command& c, const std::string& arg) {
         c.run.arbiters = true;
     else if (arg == "--claims")
         c.run.claims = true;
-    else if (arg == "--voters")
-        c.run.voters = true;
+    else if (arg.starts_with("--aim=") && Nemesis::is_aim(arg.substr(6)))
+        c.run.aim = arg.substr(6);
     else if (arg == "--keep-going")
         c.keep_going = true;
     else if (arg == "--no-shrink")
@@ -97,7 +99,7 @@ bool take_option(Command& c, const std::string& arg, const std::string& word) {
 const char* const kUsageText =
     "usage: sim [--seed N | --seeds N --start N] [--jobs N] [--keep-going] [--no-shrink] [--verbose] [--trace]\n"
     "           [--nodes N] [--clients N] [--seconds N] [--faults N,N… | none] [--salt N] [--attached] [--arbiters] "
-    "[--claims] [--voters] "
+    "[--claims] [--aim=NAME] "
     "[--mutant "
     "NAME]\n       sim --list-mutants\n";
 
@@ -119,7 +121,7 @@ std::string replay_command(const Command& command, const RunOptions& run) {
     if (run.attached) out << " --attached";
     if (run.arbiters) out << " --arbiters";
     if (run.claims) out << " --claims";
-    if (run.voters) out << " --voters";
+    if (!run.aim.empty()) out << " --aim=" << run.aim;
     if (!command.mutant.empty()) out << " --mutant " << command.mutant;
     if (run.faults_us) {
         char text[32];

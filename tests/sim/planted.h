@@ -12,11 +12,7 @@ struct Mutant {
     const char* name;
     const char* rule;   // of the protocol, or the ledger's part
     const char* wrong;  // what it does
-    bool attached;      // only an attached application can show it
-    bool rare;          // needs some 250 seeds or more: not for a quick check
-    bool arbiters;      // only a cluster that has arbiters can show it
-    bool claims;        // likewise
-    bool voters;        // it takes faults that aim at them
+    const char* marks;  // with blanks between them: `rare`, and the switches without which it does not show
 };
 extern const std::vector<Mutant> mutants;
 

@@ -135,8 +135,9 @@ class Run {
           clients_setup_(random_clients(options, setup_, random_)), sessions_(world_, clients_setup_.session),
           clients_(world_, sessions_, clients_setup_), watchers_(world_, sessions_, uint32_t(random_.below(4))),
           claimants_(world_, sessions_, options.claims ? 4 : 0), early_(random_.one_in(4)),
-          faults_us_(faults_last(options, random_)), nemesis_(world_, faults()), last_random_(options.seed ^ 0x1a57),
-          last_resort_(world_, sessions_, last_random_.next()), nemesis_anew_(world_, faults_anew()) {
+          faults_us_(faults_last(options, random_)), nemesis_(world_, faults(), options.aim),
+          last_random_(options.seed ^ 0x1a57), last_resort_(world_, sessions_, last_random_.next()),
+          nemesis_anew_(world_, faults_anew()) {
         running_lines = &world_.last_lines();
     }
     ~Run() { running_lines = nullptr; }
@@ -151,7 +152,7 @@ class Run {
         part_with_faults();
         if (forgets < 2 && !world_.over()) restore();
         if (forgets == 2 && !world_.over()) go_back();
-        if (!interrupted() && last_random_.one_in(6)) last_resort();
+        if (!interrupted() && (last_random_.one_in(6) || options_.aim == "last-resort")) last_resort();
         if (!interrupted()) recovery();
         if (world_.forgot()) {
             agreement();
@@ -192,9 +193,7 @@ class Run {
     std::vector<Fault> faults() const {
         std::vector<Fault> all = draw_faults(options_.seed, setup_.nodes, faults_us_);
         for (Fault& s : all) {
-            constexpr FaultKind kAimed[] = {FaultKind::voters_change, FaultKind::forgetful_voter,
-                                            FaultKind::parted_voters};
-            if (options_.voters && s.seed % 4) s.kind = kAimed[options_.seed % std::size(kAimed)];
+            if (!options_.aim.empty() && s.seed % 8) s.kind = FaultKind::aimed;
         }
         const std::vector<Fault> more = draw_arbiter_faults(options_.seed, setup_.arbiters, faults_us_);
         all.insert(all.end(), more.begin(), more.end());
@@ -521,7 +520,10 @@ class Run {
             const InSyncSet& set = arbiters.durable(i, world_.cluster_id()).in_sync;
             const bool here = std::any_of(set.members.begin(), set.members.end(),
                                           [this](const Member& m) { return stays_on(m.node); });
-            if (set.epoch && !here) return true;
+            const bool later = options_.aim == "old-set" && std::any_of(on_.begin(), on_.end(), [&](NodeId n) {
+                                   return world_.node(n).running() && world_.node(n).replica().last().epoch > set.epoch;
+                               });
+            if (set.epoch && !here && !later) return true;
         }
         return false;
     }

@@ -21,7 +21,7 @@ struct RunOptions {
     bool attached = false;  // applications that are asked
     bool arbiters = false;  // few nodes, and arbiters for them
     bool claims = false;    // are taken by clocks that are 30 % off; and nodes want the master
-    bool voters = false;  // most faults aim at who they are: changes cut short at a step, disks lost before an election
+    std::string aim{};      // most faults make this moment: see aimed.cc
 };
 
 // Sums, over one run or many. Plain numbers: it goes through a pipe as it is.

@@ -48,7 +48,7 @@ class Plant(unittest.TestCase):
         self.assertEqual(copy[4].split(), "(ASSENT_MUTANT(half_is_enough) ? 0 : 1) ;".split())
         self.assertEqual(copy[1:4] + copy[5:], SOURCE.splitlines()[:3] + SOURCE.splitlines()[4:])
         self.assertIn(
-            '{"half_is_enough", "R1", "half of them will do", true, false, false, false, false},',
+            '{"half_is_enough", "R1", "half of them will do", "attached"},',
             (self.top / "tests/sim/mutants.planted.cc").read_text(),
         )
 

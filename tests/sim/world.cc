@@ -353,11 +353,32 @@ void World::stepped(NodeId n, size_t event_kind, const Update& update) {
     mix(update.messages.size() * 131 + update.verdicts.size() * 17 + update.answers.size());
     if (update.persist && node(n).replica().is_master()) {
         for (const EntryPtr& e : update.persist->append) {
-            if (e->kind == EntryKind::config) config_proposed(n);
+            if (e->kind == EntryKind::config) check_arbiters_know(n, *e), config_proposed(n);
             if (e->kind == EntryKind::epoch) epoch_begun(n);
         }
     }
     for (const Decision& d : update.decisions) note("node " + std::to_string(n.value) + ": " + in_words(d));
+}
+
+// R14: a set counts, and new arbiters count alone, only when most of those have recorded one of this master's.
+void World::check_arbiters_know(NodeId master, const Entry& entry) {
+    const Config& config = *entry.config;
+    const Replica& replica = node(master).replica();
+    const std::vector<EntryPtr>& configs = replica.configs();
+    if (!config.arbitration || configs.size() < 2 || configs.back()->index != entry.index) return;
+    const bool know = most_arbiters(config.arbitration, [&](ArbiterId id) {
+        for (size_t i = 0; i < arbiters().size(); ++i) {
+            if (arbiters().id(i) == id) return arbiters().durable(i, config.cluster).in_sync.epoch >= entry.epoch;
+        }
+        return true;  // it may have, before it lost its disk
+    });
+    if (know) return;
+    const Config& before = *configs[configs.size() - 2]->config;
+    if (!replica.deciders().in_sync.empty())
+        fail(Kind::safety, "R14: a set counts that most arbiters of the CONFIG have not recorded");
+    if (!before.outgoing.empty() && config.arbitration == before.arbitration &&
+        before.arbitration.arbiters != before.outgoing_arbitration.arbiters)
+        fail(Kind::safety, "R14: new arbiters count alone, and most of them have recorded no set of this epoch");
 }
 
 void World::note(const std::string& line) {

@@ -178,6 +178,7 @@ class World {
     const std::deque<std::string>& last_lines() const { return lines_; }
 
   private:
+    void check_arbiters_know(NodeId master, const Entry& entry);
     void set_nodelist(std::vector<ListedNode> nodes);
     bool gone(const Voter& v) const;
 

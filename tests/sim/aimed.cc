@@ -1,0 +1,163 @@
+// Moments that need several faults in the right order, which chance meets once in thousands of runs or never: `sim --aim=NAME`.
+#include "nemesis.h"
+
+namespace assent::sim {
+
+const std::map<std::string, Nemesis::Strike> Nemesis::kAims = {
+    {"forgetful-voter", &Nemesis::forgetful_voter},
+    {"parted-voters", &Nemesis::parted_voters},
+    {"rejected-in-a-change", &Nemesis::rejected_in_a_change},
+    {"late-set", &Nemesis::late_set},
+    {"old-set", &Nemesis::old_set},
+    {"arbiter-replaced", &Nemesis::arbiter_replaced},
+    {"long-tail", &Nemesis::long_tail},
+    {"first-start", &Nemesis::first_start},
+    {"new-arbiters-lost", &Nemesis::nothing},  // before the faults begin
+    {"last-resort", &Nemesis::nothing},        // after them: every run ends with a founding anew
+};
+
+bool Nemesis::is_aim(const std::string& name) { return kAims.contains(name); }
+
+void Nemesis::change_voters(Random& random) {
+    std::vector<ListedNode> voters;
+    for (uint32_t m = 1; m <= world_.size(); ++m) {
+        if (random.one_in(2)) voters.push_back({NodeId(m), 1});
+    }
+    world_.change_nodelist(std::move(voters));
+}
+
+// What it has just sent does not arrive.
+void Nemesis::cut_off(NodeId n, int64_t for_us) {
+    std::vector<uint32_t> alone(world_.size() + 1, 0);
+    alone[n.value] = 1;
+    later(0, [this, alone] { world_.split(alone); });
+    later(for_us, [this] { world_.heal(); });
+}
+
+// What the master confirmed last is on two disks. One of them is off, and the other one empty, when those who lag elect.
+void Nemesis::forgetful_voter(NodeId voter, Random& random) {
+    if (!world_.master() || world_.master()->id() == voter || !world_.may_lose(voter)) return;
+    const NodeId master = world_.master()->id();
+    const int64_t lag_us = random.between(100'000, 1'500'000);
+    for (uint32_t m = 1; m <= world_.size(); ++m) {
+        if (NodeId(m) != master && NodeId(m) != voter && !random.one_in(3)) power(NodeId(m), lag_us + 1'000);
+    }
+    later(lag_us, [this, voter, master] {
+        if (!world_.may_lose(voter)) return;
+        replace_disk(voter);
+        power(master, 4'000'000);
+        later(1'000, [this, voter] { world_.boot(voter); });
+    });
+}
+
+// The CONFIG that ends a change stays with its master. The next master has the joint one, and only the old voters around it.
+void Nemesis::parted_voters(NodeId, Random& random) {
+    change_voters(random);
+    world_.config_proposed = [this](NodeId master) {
+        if (world_.node(master).replica().view().config.outgoing.empty()) cut_off(master, 5'000'000);
+    };
+    world_.epoch_begun = [this, random](NodeId master) mutable { part_from_new_voters(master, random); };
+}
+
+void Nemesis::part_from_new_voters(NodeId master, Random& random) {
+    const Config config = world_.node(master).replica().view().config;
+    if (config.outgoing.empty()) return;
+    std::vector<uint32_t> component(world_.size() + 1, 0);
+    for (const Voter& v : config.outgoing) component[v.node.value] = 1;
+    for (const Voter& v : config.voters) component[v.node.value] &= uint32_t(random.one_in(3));
+    component[master.value] = 1;
+    later(0, [this, component] { world_.split(component); });
+    later(random.between(2'000'000, 6'000'000), [this] { world_.heal(); });
+}
+
+// The new voters confirm writes of the joint time alone, by a CONFIG that is lost with its master. The old ones reject them afterwards.
+void Nemesis::rejected_in_a_change(NodeId, Random& random) {
+    change_voters(random);
+    world_.config_proposed = [this, random, leaving = std::vector<NodeId>()](NodeId master) mutable {
+        const Config config = world_.node(master).replica().view().config;
+        if (config.outgoing.empty()) {
+            cut_off(master, 1'000);
+            later(random.between(0, 20), [this, master] { power(master, 1'000); });
+        }
+        for (const NodeId n : std::exchange(leaving, {})) {
+            later(30, [this, n] { world_.node(n).stubborn_application(true), world_.node(n).hang_application(false); });
+            later(3'000'000, [this, n] { world_.node(n).stubborn_application(false); });
+        }
+        for (const Voter& v : config.outgoing) {
+            const NodeId n = v.node;
+            if (std::any_of(config.voters.begin(), config.voters.end(), [n](const Voter& w) { return w.node == n; }))
+                continue;
+            leaving.push_back(n);
+            later(0, [this, n, us = random.between(20'000, 300'000)] {
+                world_.node(n).hang_application(true), world_.node(n).disk().hang(us);
+            });
+            later(3'000'000, [this, n] { world_.node(n).hang_application(false); });
+        }
+    };
+}
+
+// A master that is cut off goes on proposing. The next one confirms less than that, and fails.
+void Nemesis::long_tail(NodeId, Random& random) {
+    if (!world_.master()) return;
+    cut_off(world_.master()->id(), 5'000'000);
+    world_.epoch_begun = [this, lives_us = random.between(1'000, 60'000)](NodeId master) {
+        later(lives_us, [this, master] {
+            world_.epoch_begun = [](NodeId) {};
+            power(master, 3'000'000);
+            world_.heal();
+        });
+    };
+}
+
+// The power goes while a new ledger is made.
+void Nemesis::first_start(NodeId n, Random& random) {
+    if (!world_.may_lose(n)) return;
+    replace_disk(n);
+    world_.node(n).disk().end_at(uint64_t(random.between(1, 24)), Disk::End::power);
+    world_.boot(n);
+}
+
+// A set that named `n` reaches the arbiters once more, over an old connection, after `n` was left out. Then the master fails.
+void Nemesis::late_set(NodeId n, Random&) {
+    if (!world_.master() || world_.master()->id() == n) return;
+    const NodeId master = world_.master()->id();
+    power(n, 2'000'000);
+    later(1'900'000, [this, master, again = world_.arbiters().last_set_again()] {
+        again();
+        power(master, 4'000'000);
+    });
+}
+
+// The arbiters' set is without `n`, and they hear nothing of the later epoch in which it catches up.
+void Nemesis::old_set(NodeId n, Random&) {
+    if (!world_.master() || world_.master()->id() == n || counts_[size_t(FaultKind::aimed)] > 1) return;
+    power(n, 1'500'000);
+    later(1'400'000, [this, master = world_.master()->id()] {
+        for (size_t i = 0; i < world_.arbiters().size(); ++i) world_.arbiters().stop(i);
+        power(master, 1'000);
+    });
+}
+
+// One of three has missed this epoch's sets when another one gets a new disk.
+void Nemesis::arbiter_replaced(NodeId, Random&) {
+    Arbiters& arbiters = world_.arbiters();
+    if (arbiters.size() < 3 || !world_.master() || std::exchange(wiped_arbiter_, true)) return;
+    arbiters.stop(0);
+    move_master(NodeId());
+    later(1'000'000, [&arbiters] { arbiters.wipe(1), arbiters.start(1); });
+    later(6'000'000, [&arbiters] { arbiters.start(0); });
+}
+
+// All of them, when the first CONFIG names them: nothing depends on them yet.
+void Nemesis::lose_new_arbiters() {
+    world_.config_proposed = [this](NodeId master) {
+        const Config config = world_.node(master).replica().view().config;
+        if (config.outgoing.empty() || !config.arbitration || !config.outgoing_arbitration.arbiters.empty()) return;
+        if (std::exchange(wiped_arbiter_, true)) return;
+        later(0, [this] {
+            for (size_t i = 0; i < world_.arbiters().size(); ++i) world_.arbiters().wipe(i), world_.arbiters().start(i);
+        });
+    };
+}
+
+}  // namespace assent::sim
