@@ -193,7 +193,7 @@ fuzz-programs: $(BUILT_SOURCES)
 clean-local:
 	rm -rf fuzz-work planted
 
-.PHONY: bench-arbiter bench-peers bench-programs everything unit-tests check-cluster check-mutants nemesis check-sim fuzz fuzz-merge fuzz-programs
+.PHONY: bench-arbiter bench-locks bench-peers bench-programs everything unit-tests check-cluster check-mutants nemesis check-sim fuzz fuzz-merge fuzz-programs
 
 # ---- What a host needs beside the programs
 init_substitute = $(AM_V_GEN)$(MKDIR_P) init && $(SED) \
@@ -333,7 +333,7 @@ dist_man_MANS += \
 
 # ---- The distribution
 EXTRA_DIST += debian/assent-arbiter.install debian/assent-arbiter.postinst debian/assent.dirs debian/assent.docs debian/assent.install \
-	debian/assent.postinst debian/assent.postrm debian/changelog debian/control debian/copyright \
+	debian/assent.preinst debian/assent.postrm debian/changelog debian/control debian/copyright \
 	debian/libassent-dev.install debian/libassent1.install debian/python3-assent.install debian/rules debian/source/format tests/package/run tests/package/units
 EXTRA_DIST += doc/figures/cpu.svg doc/figures/failover.svg doc/figures/growth-connections.svg doc/figures/growth-keys.svg \
 	doc/figures/growth-nodes.svg doc/figures/growth-sizes.svg doc/figures/latency.svg doc/PERFORMANCE.md
