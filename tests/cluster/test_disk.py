@@ -171,3 +171,17 @@ def test_deletes_make_room():
             assert answer.rc == 0, f"{key} of {len(keys)}: {answer}"
         wait_for(lambda: master.put("after", value).rc == 0, 60, "room for new writes", interval=0.5)
         print(f"# {len(keys)} values of 60 kB were deleted")
+
+
+@limit(60)
+def test_wall_clock_steps_at_a_start():
+    """RocksDB's deadlines are by the wall clock. One that had passed ended the daemon while it read its own store."""
+    with Cluster(1) as cluster:
+        shim = Shim(cluster[1])
+        host = cluster.start()
+        assert host.ctl("put", "--lease", "600", "key", "value").rc == 0
+        host.daemon.stop()
+        shim.wall_clock(-86_400)
+        host.daemon.start()
+        cluster.wait_master(deadline=30)
+        assert host.ctl("scan", "key").rc == 0

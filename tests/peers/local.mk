@@ -26,4 +26,3 @@ bench-peers: all bench-programs
 	ASSENT_BUILD='$(abs_top_builddir)' $(top_srcdir)/tests/peers/bench $(BENCH_FLAGS)
 bench-locks: all bench-programs
 	ASSENT_BUILD='$(abs_top_builddir)' $(top_srcdir)/tests/peers/locks $(BENCH_FLAGS)
-.PHONY: bench-locks

@@ -455,6 +455,7 @@ class RocksStore::Moment : public KvStore::View {
     Moment(const Moment&) = delete;
     Moment& operator=(const Moment&) = delete;
     bool takes_memory() const override { return !recent_->empty(); }
+    void without_deadline() { has_deadline_ = false; }
     void scan(std::string_view from, std::string_view end, const Each& each) override {
         auto next = recent_->lower_bound(from);
         const auto changed_before = [&](std::string_view key) {
@@ -513,9 +514,7 @@ class RocksStore::Moment : public KvStore::View {
         options.snapshot = snapshot_.snapshot();
         options.iterate_upper_bound = &end_slice_;
         options.fill_cache = false;
-        options.deadline =
-            std::chrono::duration_cast<std::chrono::microseconds>(std::chrono::system_clock::now().time_since_epoch()) +
-            kLongestScan;
+        if (has_deadline_) options.deadline = std::chrono::microseconds(db_->GetEnv()->NowMicros()) + kLongestScan;
         if (reads_ahead_) options.readahead_size = kAheadBytes;
         at_.reset(db_->NewIterator(options));
     }
@@ -529,6 +528,7 @@ class RocksStore::Moment : public KvStore::View {
     rocksdb::Slice end_slice_;  // of it
     std::unique_ptr<rocksdb::Iterator> at_;
     bool reads_ahead_ = false;
+    bool has_deadline_ = true;
     int64_t begun_us_ = 0;
 };
 
@@ -558,7 +558,12 @@ void RocksStore::add(const Recent& recent, Changes& to) {
     }
 }
 
-void RocksStore::scan(std::string_view from, std::string_view end, const Each& each) { view()->scan(from, end, each); }
+// RocksDB's deadlines are by the wall clock, whose step may fail a client's scan, but not one that the store cannot do without.
+void RocksStore::scan(std::string_view from, std::string_view end, const Each& each) {
+    const std::unique_ptr<View> now = view();
+    static_cast<Moment&>(*now).without_deadline();
+    now->scan(from, end, each);
+}
 
 void RocksStore::put(std::string_view key, std::string_view value) {
     whole_ = false;
