@@ -10,18 +10,54 @@ from __future__ import annotations
 import asyncio
 import ctypes
 import enum
+import inspect
+import json
 import os
 import sys
 import traceback
+from collections import deque
+from contextlib import suppress
 from ctypes import CFUNCTYPE, POINTER, byref, c_char_p, c_int, c_int32, c_size_t, c_uint32, c_uint64, c_void_p
 from dataclasses import dataclass
+from functools import partial
 from types import TracebackType
-from typing import Any, AsyncIterator, Callable, Optional, Type, TypeVar
+from typing import Any, AsyncIterator, Awaitable, Callable, Coroutine, Generator, Optional, Type, TypeVar, Union
 
 OK, TRY_AGAIN, NOT_EXIST = 1, 6, 12
 _FAIL_FAST = 1
-_TOO_BIG = 26
 _DISPATCH_ALL = 2
+
+_V = TypeVar("_V")
+Later = Union[_V, Awaitable[_V]]  # what a method returns that may be a coroutine
+
+
+class Error(enum.IntEnum):
+    """The values of cs_error_t that libassent uses: Reply.error and AssentError.error."""
+
+    OK = 1
+    LIBRARY = 2
+    TIMEOUT = 5
+    TRY_AGAIN = 6
+    INVALID_PARAM = 7
+    NO_MEMORY = 8
+    BAD_HANDLE = 9
+    BUSY = 10
+    ACCESS = 11
+    NOT_EXIST = 12
+    EXIST = 14
+    NO_RESOURCES = 18
+    NOT_SUPPORTED = 19
+    BAD_OPERATION = 20
+    FAILED_OPERATION = 21
+    TOO_BIG = 26
+
+
+def _named(error: int) -> int:
+    """A newer library may have more errors: those stay numbers."""
+    try:
+        return Error(error)
+    except ValueError:
+        return error
 
 
 class Outcome(enum.IntEnum):
@@ -45,11 +81,11 @@ class Attachment(enum.IntEnum):
 
 
 class AssentError(Exception):
-    """A call that was refused; `error` is a cs_error_t."""
+    """A call that was refused; `error` is an Error."""
 
     def __init__(self, error: int, detail: str) -> None:
         super().__init__(detail)
-        self.error = error
+        self.error = _named(error)
 
 
 class Cannot(Exception):
@@ -102,6 +138,35 @@ class Watched:
     data: bytes
 
 
+@dataclass(frozen=True)
+class Status:
+    """Whether the group can write through this node. `details` is what `assentctl -o json status` prints."""
+
+    can_write: bool
+    code: int
+    reason: str
+    details: dict[str, Any]
+
+
+@dataclass(frozen=True)
+class State:
+    """What the library knows without asking the daemon: assent_state_get(3)."""
+
+    connected: bool
+    attached: Attachment
+    master: bool
+    node: int
+    outstanding: int
+    max_outstanding: int
+    queued_bytes: int
+    max_queued_bytes: int
+    max_request_bytes: int
+    cluster: Cluster
+    delivered: int
+    applied: int
+    connects: int
+
+
 # ---- The C interface
 
 
@@ -125,6 +190,13 @@ class _Entry(ctypes.Structure):
 class _State(ctypes.Structure):
     _fields_ = [("size", c_uint32), ("state", c_int), ("code", c_int32), ("reason", c_char_p), ("cluster", _Cluster),
                 ("next", c_uint64)]
+
+
+class _HandleState(ctypes.Structure):
+    _fields_ = [("size", c_uint32), ("connected", c_uint32), ("attached", c_uint32), ("master", c_uint32), ("node", c_uint32),
+                ("outstanding", c_uint32), ("max_outstanding", c_uint32), ("queued_bytes", c_uint32),
+                ("max_queued_bytes", c_uint32), ("max_request_bytes", c_uint32), ("cluster", _Cluster),
+                ("delivered", c_uint64), ("applied", c_uint64), ("connects", c_uint64)]
 
 
 class _Watched(ctypes.Structure):
@@ -164,6 +236,9 @@ def _load() -> ctypes.CDLL:
         "finalize": [h],
         "fd_get": [h, POINTER(c_int)],
         "dispatch": [h, c_int],
+        "state_get": [h, POINTER(_HandleState)],
+        "status": [h, c_uint32, _ReplyFn, c_void_p],
+        "prefer_master": [h, c_uint32],
         "write": [h, c_char_p, size, c_uint32, _ReplyFn, c_void_p],
         "write_as": [h, POINTER(_WriteId), c_uint64, c_char_p, size, c_uint32, _ReplyFn, c_void_p],
         "identity": [h, c_uint32, _ReplyFn, c_void_p],
@@ -211,6 +286,11 @@ def _id(i: _WriteId) -> WriteId:
     return WriteId(i.birth, i.random, i.sequence)
 
 
+def _entry(entry: Any) -> Entry:
+    e = entry.contents
+    return Entry(e.index, e.epoch, _bytes(e.data, e.length))
+
+
 def _text(text: Optional[bytes]) -> str:
     return (text or b"").decode(errors="replace")
 
@@ -239,9 +319,10 @@ class _Handle:
     """What client and application have in common: the handle and its descriptor in the event loop."""
 
     def __init__(self, group: str, address: Optional[str], timeout_ms: int, max_pending: int, key: Optional[str] = None,
-                 flags: int = 0) -> None:
+                 flags: int = 0, program: Optional[str] = None) -> None:
         self._model = _Model(model=1, size=ctypes.sizeof(_Model), flags=flags, group=group.encode(), key=key.encode() if key else None,
-                             address=address.encode() if address else None, timeout_ms=timeout_ms, max_pending=max_pending)
+                             address=address.encode() if address else None, timeout_ms=timeout_ms, max_pending=max_pending,
+                             program=program.encode() if program else None)
         self._handle = c_uint64(0)
         self._fd = -1
         self._process = os.getpid()
@@ -264,6 +345,13 @@ class _Handle:
         _check(_library().assent_dispatch(self._handle, _DISPATCH_ALL))
         if self._thrown is not None:
             self.close()
+
+    def state(self) -> State:
+        s = _HandleState(size=ctypes.sizeof(_HandleState))
+        _check(_library().assent_state_get(self._handle, byref(s)))
+        return State(bool(s.connected), Attachment(s.attached), bool(s.master), s.node, s.outstanding, s.max_outstanding,
+                     s.queued_bytes, s.max_queued_bytes, s.max_request_bytes, Cluster(s.cluster.high, s.cluster.low),
+                     s.delivered, s.applied, s.connects)
 
     def close(self) -> None:
         """Ends it. Writes that were submitted may still take effect."""
@@ -320,10 +408,10 @@ class Client(_Handle):
     daemon, or several with commas between, which are tried in turn."""
 
     def __init__(self, group: str = "kv", address: Optional[str] = None, timeout_ms: int = 0, key: Optional[str] = None,
-                 fail_fast: bool = False) -> None:
+                 fail_fast: bool = False, program: Optional[str] = None) -> None:
         """`key`: the file with the key for HOST:PORT. `fail_fast`: where there is no master, no majority or no daemon, requests end at
-        once, and not only when their time is over."""
-        super().__init__(group, address, timeout_ms, 0, key, _FAIL_FAST if fail_fast else 0)
+        once, and not only when their time is over. `program`: the name in the daemon's log and status."""
+        super().__init__(group, address, timeout_ms, 0, key, _FAIL_FAST if fail_fast else 0, program)
         self._waiting: dict[int, asyncio.Future[Reply]] = {}
         self._watches: dict[int, asyncio.Queue[Optional[Watched]]] = {}
         self._errors: dict[int, AssentError] = {}
@@ -337,13 +425,13 @@ class Client(_Handle):
         future = self._waiting.pop(user)
         r = reply.contents
         if not future.done():
-            future.set_result(Reply(Outcome(r.outcome), r.error, r.code, r.index, r.epoch, _id(r.id),
+            future.set_result(Reply(Outcome(r.outcome), _named(r.error), r.code, r.index, r.epoch, _id(r.id),
                                     _bytes(r.data, r.length), _text(r.reason)))
 
     def _finished(self) -> None:
         for future in self._waiting.values():
             if not future.done():
-                future.set_exception(AssentError(9, "the client was closed: the outcome is unknown"))
+                future.set_exception(AssentError(Error.BAD_HANDLE, "the client was closed: the outcome is unknown"))
         for queue in self._watches.values():
             queue.put_nowait(None)
         self._room.set()  # who waits for it finds the handle gone
@@ -385,6 +473,13 @@ class Client(_Handle):
         return await self._request(
             lambda n: int(_library().assent_read(self._handle, level, index, query, len(query), timeout_ms, self._done, n)))
 
+    async def status(self, timeout_ms: int = 0) -> Status:
+        """Raises AssentError if the daemon does not answer."""
+        reply = await self._request(lambda n: int(_library().assent_status(self._handle, timeout_ms, self._done, n)))
+        if not reply.ok:
+            raise AssentError(reply.error, reply.reason)
+        return Status(reply.code == 0, reply.code, reply.reason, json.loads(reply.data))
+
     async def outcome(self, write: WriteId, timeout_ms: int = 0) -> Reply:
         wanted = _WriteId(write.birth, write.random, write.sequence)
         return await self._request(
@@ -417,21 +512,56 @@ class Client(_Handle):
             raise self._errors.pop(number)
 
 
+# A call of the application and its answer to the library. It yields what the method returned, and is sent the value of that, or thrown its
+# exception. Unlike a coroutine it needs no task, so a plain method still answers inside the library's callback.
+_Steps = Generator[Any, Any, None]
+
+
+def _begin(steps: _Steps) -> Optional[Awaitable[Any]]:
+    """Runs it to its end, or returns what it has to wait for."""
+    returned = next(steps, None)
+    if inspect.isawaitable(returned):
+        return returned
+    with suppress(StopIteration):
+        steps.send(returned)
+    return None
+
+
+async def _finish(steps: _Steps, awaited: Awaitable[Any]) -> None:
+    with suppress(StopIteration):
+        try:
+            value = await awaited
+        except Exception as error:  # pylint: disable=broad-except
+            steps.throw(error)
+        else:
+            steps.send(value)
+
+
+def _throw(error: BaseException, *_: Any) -> None:
+    raise error
+
+
 class Application(_Handle):
     """The application of a group on this node. Override prepare, confirm and query, and what else is of interest; then
-    `async with App("jobs") as app: app.attach(applied, cluster); await app.wait_closed()`."""
+    `async with App("jobs") as app: app.attach(applied, cluster); await app.wait_closed()`.
 
-    def __init__(self, group: str = "kv", address: Optional[str] = None, max_pending: int = 0) -> None:
-        super().__init__(group, address, 0, max_pending)
+    prepare, confirm, query, snapshot_save and snapshot_load may be coroutines. Queries then run beside everything else. All other
+    methods are still called one at a time and in order: each waits until the coroutine before it has ended."""
+
+    def __init__(self, group: str = "kv", address: Optional[str] = None, max_pending: int = 0, program: Optional[str] = None) -> None:
+        super().__init__(group, address, 0, max_pending, program=program)
+        self._turns: deque[_Steps] = deque()  # the first one is under way
+        self._tasks: set[asyncio.Task[None]] = set()
+        self._last_word: Any = None
         guarded, m = self._guarded, self._model
         m.prepare = _EntryFn(guarded(self._prepare))
         m.confirm = _EntryFn(guarded(self._confirm))
-        m.cancel = _CancelFn(guarded(lambda _h, index, reason, _c: self.cancel(index, _text(reason))))
-        m.withdraw = _IndexFn(guarded(lambda _h, index, _c: self.withdraw(index)))
+        m.cancel = _CancelFn(guarded(lambda _h, index, reason, _c: self._tell(self.cancel, index, _text(reason))))
+        m.withdraw = _IndexFn(guarded(lambda _h, index, _c: self._tell(self.withdraw, index)))
         m.query = _QueryFn(guarded(self._query))
         if type(self).promised is not Application.promised:
             m.promised = _EntryFn(guarded(self._promised))
-        m.role = _RoleFn(guarded(lambda _h, master, epoch, _c: self.role(bool(master), epoch)))
+        m.role = _RoleFn(guarded(lambda _h, master, epoch, _c: self._tell(self.role, bool(master), epoch)))
         m.application = _StateFn(guarded(self._state))
         if type(self).snapshot_save is not Application.snapshot_save:
             m.snapshot_save = _SaveFn(guarded(self._save))
@@ -441,19 +571,20 @@ class Application(_Handle):
 
     # ---- to be overridden
 
-    def prepare(self, entry: Entry) -> None:
+    def prepare(self, entry: Entry) -> Later[None]:
         """Returning accepts, for ever; raising Cannot rejects. What that may depend on is in assent_accept(3)."""
+        return None
 
     def promised(self, entry: Entry) -> None:
         """Accepted before the daemon or this program was started again, and not decided yet: an application that decides by its state counts
         it. If this is not overridden, prepare is called for it, and its answer changes nothing."""
 
-    def confirm(self, entry: Entry) -> bytes:
+    def confirm(self, entry: Entry) -> Later[bytes]:
         """Apply it, durably, and return the client's result. (One that syncs later overrides `durable` as well.) Of one above 1 MiB the
         client hears that the write is confirmed, and its result not known."""
         raise NotImplementedError
 
-    def query(self, data: bytes) -> bytes:
+    def query(self, data: bytes) -> Later[bytes]:
         """Answer, in at most 1 MiB, or raise Cannot. Of any other exception the client is told, too, and the loop's exception handler."""
         raise NotImplementedError
 
@@ -473,11 +604,11 @@ class Application(_Handle):
     def attached(self, state: Attachment, reason: str, cluster: Cluster) -> None:
         """The attachment changed. Keep the cluster in the store."""
 
-    def snapshot_save(self, fd: int) -> int:
+    def snapshot_save(self, fd: int) -> Later[int]:
         """Write the state into fd, and return its applied index."""
         raise NotImplementedError
 
-    def snapshot_load(self, fd: int, length: int, index: int, cluster: Cluster) -> None:
+    def snapshot_load(self, fd: int, length: int, index: int, cluster: Cluster) -> Later[None]:
         """Replace the state, durably, by what is in fd; its applied index is `index`."""
         raise NotImplementedError
 
@@ -495,31 +626,87 @@ class Application(_Handle):
         """More of what is applied is on the disk now."""
         _check(_library().assent_applied(self._handle, applied, durable, None, 0))
 
-    # ---- what the library calls
+    def prefer_master(self, weight: int) -> None:
+        """Mastership goes to the healthy node whose application says the greatest weight: assent_prefer_master(3)."""
+        _check(_library().assent_prefer_master(self._handle, weight))
+
+    # ---- answers given later
+
+    def _in_turn(self, steps: _Steps) -> None:
+        if self._turns:
+            self._turns.append(steps)
+        elif (awaited := _begin(steps)) is not None:
+            self._turns.append(steps)
+            self._start(self._take_turns(awaited))
+
+    async def _take_turns(self, awaited: Optional[Awaitable[Any]]) -> None:
+        while self._turns:
+            if awaited is not None:
+                await _finish(self._turns[0], awaited)
+            self._turns.popleft()
+            awaited = _begin(self._turns[0]) if self._turns else None
+
+    def _start(self, work: Coroutine[Any, Any, None]) -> None:
+        task = asyncio.create_task(work)
+        self._tasks.add(task)
+        task.add_done_callback(self._task_ended)
+
+    def _task_ended(self, task: asyncio.Task[None]) -> None:
+        """An exception ends the handle, as that of a plain method does. So does a cancelled coroutine: its answer would never come."""
+        self._tasks.discard(task)
+        error = RuntimeError("assent: a coroutine of the application was cancelled") if task.cancelled() else task.exception()
+        if error is None or self._fd < 0 or self._last_word is not None:
+            return
+        # Only inside a callback does the handle end as if the process had died, which counts against the write in hand. So ask for one.
+        self._last_word = _ReplyFn(self._guarded(partial(_throw, error)))
+        if _library().assent_status(self._handle, 1, self._last_word, None) != OK:
+            self._thrown = error
+            self.close()
+
+    def _finished(self) -> None:
+        self._turns.clear()
+        for task in self._tasks:
+            task.cancel()
+
+    def _tell(self, method: Callable[..., Any], *arguments: Any) -> None:
+        def steps() -> _Steps:
+            yield method(*arguments)
+
+        self._in_turn(steps())
+
+    # ---- what the library calls. What it passes is valid only until the callback returns.
 
     def _prepare(self, _handle: int, entry: Any, _context: int) -> None:
-        e = entry.contents
-        try:
-            self.prepare(Entry(e.index, e.epoch, _bytes(e.data, e.length)))
-        except Cannot as why:
-            _library().assent_reject(self._handle, e.ask, _reason(why))
-        else:
-            _library().assent_accept(self._handle, e.ask)
+        def steps(write: Entry, ask: int) -> _Steps:
+            try:
+                yield self.prepare(write)
+            except Cannot as why:
+                _library().assent_reject(self._handle, ask, _reason(why))
+            else:
+                _library().assent_accept(self._handle, ask)
+
+        self._in_turn(steps(_entry(entry), entry.contents.ask))
 
     def _promised(self, _handle: int, entry: Any, _context: int) -> None:
-        e = entry.contents
-        self.promised(Entry(e.index, e.epoch, _bytes(e.data, e.length)))
+        self._tell(self.promised, _entry(entry))
 
     def _confirm(self, _handle: int, entry: Any, _context: int) -> None:
-        e = entry.contents
-        result = self.confirm(Entry(e.index, e.epoch, _bytes(e.data, e.length)))
-        error = _library().assent_applied(self._handle, e.index, self.durable(e.index), result, len(result))
-        if error != _TOO_BIG:  # it is applied all the same, here as on every node
-            _check(error)
+        def steps(write: Entry) -> _Steps:
+            result = yield self.confirm(write)
+            error = _library().assent_applied(self._handle, write.index, self.durable(write.index), result, len(result))
+            if error != Error.TOO_BIG:  # it is applied all the same, here as on every node
+                _check(error)
+
+        self._in_turn(steps(_entry(entry)))
 
     def _query(self, _handle: int, query: int, data: int, length: int, _context: int) -> None:
+        steps = self._answer(query, _bytes(data, length))
+        if (awaited := _begin(steps)) is not None:
+            self._start(_finish(steps, awaited))
+
+    def _answer(self, query: int, data: bytes) -> _Steps:
         try:
-            answer = self.query(_bytes(data, length))
+            answer = yield self.query(data)
             if not isinstance(answer, bytes):
                 raise TypeError(f"the answer is {type(answer).__name__}, not bytes")
         except Cannot as why:
@@ -534,19 +721,25 @@ class Application(_Handle):
 
     def _state(self, _handle: int, state: Any, _context: int) -> None:
         s = state.contents
-        self.attached(Attachment(s.state), _text(s.reason), Cluster(s.cluster.high, s.cluster.low))
+        self._tell(self.attached, Attachment(s.state), _text(s.reason), Cluster(s.cluster.high, s.cluster.low))
 
     def _digest(self, _handle: int, index: int, _context: int) -> None:
-        _library().assent_digest(self._handle, index, self.digest(index))
+        self._tell(lambda: _library().assent_digest(self._handle, index, self.digest(index)))
 
     def _save(self, _handle: int, snapshot: int, fd: int, _context: int) -> None:
-        try:
-            index = self.snapshot_save(fd)
-        except OSError as why:
-            _library().assent_snapshot_saved(self._handle, snapshot, 0, _reason(why))
-        else:
-            _library().assent_snapshot_saved(self._handle, snapshot, index, None)
+        def steps() -> _Steps:
+            try:
+                index = yield self.snapshot_save(fd)
+            except OSError as why:
+                _library().assent_snapshot_saved(self._handle, snapshot, 0, _reason(why))
+            else:
+                _library().assent_snapshot_saved(self._handle, snapshot, index, None)
+
+        self._in_turn(steps())
 
     def _restore(self, _handle: int, snapshot: int, fd: int, length: int, index: int, cluster: Any, _context: int) -> None:
-        self.snapshot_load(fd, length, index, Cluster(cluster.contents.high, cluster.contents.low))
-        _library().assent_snapshot_loaded(self._handle, snapshot, None)
+        def steps(whose: Cluster) -> _Steps:
+            yield self.snapshot_load(fd, length, index, whose)
+            _library().assent_snapshot_loaded(self._handle, snapshot, None)
+
+        self._in_turn(steps(Cluster(cluster.contents.high, cluster.contents.low)))

@@ -8,13 +8,14 @@ import ctypes
 import os
 import sys
 import unittest
-from typing import Any, Awaitable, Callable, List
+from collections import defaultdict
+from typing import Any, Awaitable, Callable, DefaultDict, List
 
 os.environ.setdefault("ASSENT_LIBRARY", os.path.abspath("src/lib/.libs/libassent.so"))
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 
 import assent  # noqa: E402  pylint: disable=wrong-import-position
-from assent import Application, AssentError, Attachment, Cannot, Client, Cluster, Entry, Outcome, WriteId  # noqa: E402
+from assent import Application, AssentError, Attachment, Cannot, Client, Cluster, Entry, Error, Later, Outcome, WriteId  # noqa: E402
 from scripted_daemon import LIMIT, Daemon, message, parse  # noqa: E402
 
 
@@ -71,6 +72,43 @@ class LateApp(App):
         self.lines = [f"loaded {text.decode()} {length} {index} {cluster.high} {cluster.low}"]
 
 
+class SlowApp(Application):
+    """Each of its coroutines ends when the test opens the gate of that name."""
+
+    def __init__(self, path: str) -> None:
+        super().__init__("jobs", path, program="slow")
+        self.lines: List[str] = []
+        self.gates: DefaultDict[bytes, asyncio.Event] = defaultdict(asyncio.Event)
+
+    async def later(self, data: bytes) -> bytes:
+        await self.gates[data].wait()
+        if data == b"bad":
+            raise Cannot("it is bad")
+        if data == b"bug":
+            raise RuntimeError("a bug")
+        self.lines.append(data.decode())
+        return data
+
+    async def prepare(self, entry: Entry) -> None:
+        await self.later(entry.data)
+
+    def confirm(self, entry: Entry) -> Later[bytes]:
+        return entry.data if entry.data == b"plain" else self.later(entry.data)
+
+    async def query(self, data: bytes) -> bytes:
+        return await self.later(data)
+
+    def digest(self, index: int) -> int:
+        return len(self.lines)
+
+    async def snapshot_save(self, fd: int) -> int:
+        os.write(fd, await self.later(b"state"))
+        return 7
+
+    async def snapshot_load(self, fd: int, length: int, index: int, cluster: Cluster) -> None:
+        await self.later(os.read(fd, length))
+
+
 def runs(test: Callable[[Any], Awaitable[None]]) -> Callable[[Any], None]:
     return lambda self: asyncio.run(asyncio.wait_for(test(self), 3 * LIMIT))
 
@@ -107,6 +145,22 @@ class TestClient(unittest.TestCase):
             with self.assertRaisesRegex(AssentError, "compacted"):
                 await looking
             self.assertEqual(seen, [(4, b"x"), (5, b"")])
+
+    @runs
+    async def test_status_state_and_program(self) -> None:
+        async with Daemon() as daemon, Client("jobs", daemon.path, program="teller") as client:
+            peer = None
+            for code in (0, 114):
+                asking = asyncio.ensure_future(client.status())
+                if peer is None:
+                    peer = await daemon.accept()
+                    self.assertEqual((await peer.greet())[2], [b"teller"])
+                peer.send(_2=message(_1=(await peer.request(10))[1][0], _3=b"why", _9=b'{"epoch": 4}', _13=code))
+                self.assertEqual(await asking, assent.Status(code == 0, code, "why", {"epoch": 4}))
+            self.assertEqual((client.state().connected, client.state().connects, client.state().master), (True, 1, False))
+        async with Client("jobs", daemon.path) as client:
+            with self.assertRaises(AssentError):
+                await client.status(timeout_ms=50)
 
     @runs
     async def test_close_ends_what_waits(self) -> None:
@@ -184,8 +238,9 @@ class TestClient(unittest.TestCase):
     @runs
     async def test_refused_calls_raise(self) -> None:
         async with Daemon() as daemon, Client("jobs", daemon.path) as client:
-            with self.assertRaises(AssentError):
+            with self.assertRaises(AssentError) as caught:
                 await client.write(bytes((2 << 20) + 1))
+            self.assertIs(caught.exception.error, Error.TOO_BIG)
         with self.assertRaises(AssentError):
             async with Client("jobs", "nothing"):
                 pass
@@ -252,6 +307,14 @@ class TestApplication(unittest.TestCase):
                 await peer.receive()
 
     @runs
+    async def test_prefer_master(self) -> None:
+        async with Daemon() as daemon, App(daemon.path) as app:
+            app.prefer_master(3)
+            app.attach()
+            peer = await daemon.application()
+            self.assertEqual(parse((await peer.said())[12][0]), {1: [3]})
+
+    @runs
     async def test_synced(self) -> None:
         async with Daemon() as daemon, LateApp(daemon.path) as app:
             app.attach()
@@ -310,6 +373,66 @@ class TestApplication(unittest.TestCase):
                 await peer.receive()
 
 
+class TestAnswersGivenLater(unittest.TestCase):
+    @runs
+    async def test_verdicts_stay_in_order_and_queries_run_beside_them(self) -> None:
+        async with Daemon() as daemon, SlowApp(daemon.path) as app:
+            app.attach()
+            peer = await daemon.application()
+            for index, data in enumerate((b"first", b"second", b"plain"), 1):
+                peer.send(_4=message(_3=message(_1=index, _15=data)))
+            peer.send(_4=message(_15=message(_1=3)))
+            for number, data in enumerate((b"never", b"bad", b"q"), 1):
+                peer.send(_4=message(_6=message(_1=number, _15=data)))
+            app.gates[b"second"].set()
+            app.gates[b"q"].set()
+            self.assertEqual(parse((await peer.said())[4][0]), {1: [3], 15: [b"q"]})
+            app.gates[b"bad"].set()
+            self.assertEqual(parse((await peer.said())[4][0])[3], [b"it is bad"])
+            state = app.state()
+            self.assertEqual((state.attached, state.delivered, state.applied), (Attachment.ATTACHED, 3, 0))
+            app.gates[b"first"].set()
+            for index, data in enumerate((b"first", b"second", b"plain"), 1):
+                self.assertEqual(parse((await peer.said())[3][0]), {1: [index], 2: [index], 3: [data]})
+            self.assertEqual(parse((await peer.said())[10][0]), {1: [3], 2: [3]})
+            self.assertEqual(app.lines, ["q", "first", "second"])
+
+    @runs
+    async def test_prepare_and_snapshots(self) -> None:
+        async with Daemon() as daemon, SlowApp(daemon.path) as app:
+            app.attach()
+            peer = await daemon.application()
+            for name in (b"good", b"bad", b"state"):
+                app.gates[name].set()
+            peer.send(_4=message(_2=message(_1=1, _2=1, _15=b"good")))
+            self.assertEqual(parse((await peer.said())[1][0]), {1: [1], 2: [1]})
+            peer.send(_4=message(_2=message(_1=2, _2=2, _15=b"bad")))
+            self.assertEqual(parse((await peer.said())[2][0])[3], [b"it is bad"])
+            peer.send(_4=message(_9=message(_1=1, _2=8, _3=8)))
+            self.assertEqual(parse((await peer.said())[6][0])[15], [b"state"])
+            self.assertEqual(parse((await peer.said())[7][0])[4], [7])
+            peer.send(_4=message(_10=message(_1=2, _2=6, _3=5, _4=4, f5=7, f6=9)))
+            peer.send(_4=message(_11=message(_1=2, _15=b"state")))
+            await peer.said()
+            peer.send(_4=message(_12=message(_1=2, _5=5)))
+            self.assertEqual(parse((await peer.said())[9][0]), {1: [2]})
+            self.assertEqual(app.lines, ["good", "state", "state"])
+
+    @runs
+    async def test_an_exception_ends_it_and_what_waits_behind(self) -> None:
+        async with Daemon() as daemon, SlowApp(daemon.path) as app:
+            app.attach()
+            peer = await daemon.application()
+            for index, data in enumerate((b"bug", b"next"), 1):
+                app.gates[data].set()
+                peer.send(_4=message(_3=message(_1=index, _15=data)))
+            with self.assertRaisesRegex(RuntimeError, "a bug"):
+                await asyncio.wait_for(app.wait_closed(), LIMIT)
+            self.assertEqual(app.lines, [])
+            with self.assertRaises(asyncio.IncompleteReadError):  # as if it had died of that write
+                await peer.receive()
+
+
 class TestLayout(unittest.TestCase):
     def test_structs_are_those_of_the_header(self) -> None:
         """As tests/abi/layout.txt has them."""
@@ -318,7 +441,8 @@ class TestLayout(unittest.TestCase):
             sizes = dict(line.split() for line in file)
         for name, struct_type in {
                 "assent_reply_t": assent._Reply, "assent_entry_t": assent._Entry, "assent_watched_t": assent._Watched,
-                "assent_application_state_t": assent._State, "assent_model_v1_data_t": assent._Model}.items():
+                "assent_application_state_t": assent._State, "assent_model_v1_data_t": assent._Model,
+                "assent_state_t": assent._HandleState}.items():
             self.assertEqual(ctypes.sizeof(struct_type), int(sizes[name]), name)
         self.assertEqual(assent._Model.snapshot_load.offset, int(sizes["assent_model_v1_data_t.snapshot_load"]))
 
