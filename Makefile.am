@@ -109,6 +109,7 @@ include tests/abi/local.mk
 include tests/manual/local.mk
 endif
 include bindings/python/local.mk
+include etcd/local.mk
 
 # `make check`: the unit and scenario tests.
 TESTS = $(check_PROGRAMS) $(script_tests)
@@ -202,7 +203,7 @@ init/assentd.sysv: $(top_srcdir)/init/assentd.sysv.in Makefile
 	$(init_substitute)
 
 if WITH_SYSTEMD
-nodist_systemdsystemunit_DATA = init/assent-arbiterd.service init/assent-exporter.service init/assentd.service
+nodist_systemdsystemunit_DATA = init/assent-arbiterd.service init/assent-etcd.service init/assent-exporter.service init/assentd.service
 endif
 if WITH_SYSV
 all-local: init/assentd.sysv
@@ -223,7 +224,7 @@ install-data-hook: src/ctl/assentctl
 	src/ctl/assentctl completion bash >'$(DESTDIR)$(bashcompletiondir)/assentctl'
 	src/ctl/assentctl completion zsh >'$(DESTDIR)$(zshcompletiondir)/_assentctl'
 
-install-data-local:
+install-data-local: install-etcd
 	$(MKDIR_P) '$(DESTDIR)$(sysconfdir)/default'
 	for daemon in assentd assent-arbiterd assent-exporter; do \
 	    test -e '$(DESTDIR)$(sysconfdir)/default/'$$daemon || \
@@ -244,7 +245,7 @@ if WITH_SYSV
 	$(INSTALL_SCRIPT) init/assentd.sysv '$(DESTDIR)$(sysvinitdir)/assentd'
 endif
 
-uninstall-local:
+uninstall-local: uninstall-etcd
 	rm -f '$(DESTDIR)$(bashcompletiondir)/assentctl' '$(DESTDIR)$(zshcompletiondir)/_assentctl'
 	rm -f '$(DESTDIR)$(sysconfdir)/default/assentd' '$(DESTDIR)$(sysconfdir)/corosync/uidgid.d/assent'
 	rm -f '$(DESTDIR)$(sysconfdir)/default/assent-arbiterd'
@@ -258,6 +259,7 @@ dist_man_MANS = \
 	man/assent-arbiterctl.8 \
 	man/assent-arbiterd.8 \
 	man/assent-bench.1 \
+	man/assent-etcd.8 \
 	man/assent-exporter.8 \
 	man/assent.conf.5 \
 	man/assent_keys.7 \

@@ -41,9 +41,9 @@ mount --bind /etc/corosync all/corosync
 mount --rbind all /etc"""
 
 
-def sections():
+def sections(path=PATH):
     """Title → its blocks of commands."""
-    with open(PATH, encoding="utf-8") as file:
+    with open(path, encoding="utf-8") as file:
         parts = re.split(r"^## (.*)\n", file.read(), flags=re.M)
     return {title: re.findall(r"^```sh\n(.*?)^```$", text, flags=re.M | re.S) for title, text in zip(parts[1::2], parts[2::2])}
 

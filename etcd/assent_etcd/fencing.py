@@ -1,0 +1,147 @@
+"""A leader's host that is known to be off need not be waited for: the master ends its leases at once.
+
+Silence only starts the fencing. What ends a lease is the word of a fence agent or of Pacemaker, given after the lease's last renewal."""
+
+import asyncio
+import errno
+import logging
+import os
+import signal
+import socket
+import time
+from contextlib import suppress
+from datetime import datetime
+from xml.etree import ElementTree
+
+from .config import Fence
+from .group import Group
+from .leases import Leases
+from .messages import Refused
+from .replica import Replica
+
+PROBES, PROBE_EVERY_S, SILENCE_S = 4, 0.1, 0.5  # one lost packet is no silence
+AGENT_TIMEOUT_S = 60
+RETRY_S = 5
+MAX_OUTPUT_BYTES = 1 << 20
+log = logging.getLogger(__name__)
+
+
+async def is_silent(addresses: list[str], port: int) -> bool:
+    """A refused connection is an answer too: the kernel runs, so PostgreSQL may."""
+    async def answers(address: str, delay_s: float) -> bool:
+        await asyncio.sleep(delay_s)
+        try:
+            with socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET) as probe:
+                probe.setblocking(False)
+                async with asyncio.timeout(SILENCE_S - delay_s):
+                    await asyncio.get_running_loop().sock_connect(probe, (address, port))
+            return True
+        except OSError as error:
+            return not isinstance(error, TimeoutError) and error.errno not in (errno.EHOSTUNREACH, errno.ENETUNREACH)
+
+    probes = [asyncio.create_task(answers(address, n * PROBE_EVERY_S)) for address in addresses for n in range(PROBES)]
+    try:
+        for probe in asyncio.as_completed(probes):
+            if await probe:
+                return False
+        return True
+    finally:
+        for task in probes:
+            task.cancel()
+
+
+async def output_of(argv: list[str], given: str, timeout_s: float) -> bytes:
+    """Raises OSError, with the end of what it printed, unless it succeeds in time."""
+    process = await asyncio.create_subprocess_exec(*argv, stdin=asyncio.subprocess.PIPE, stdout=asyncio.subprocess.PIPE,
+                                                   stderr=asyncio.subprocess.STDOUT, start_new_session=True)
+    assert process.stdin and process.stdout
+    output = b""
+    try:
+        async with asyncio.timeout(timeout_s):
+            process.stdin.write(given.encode())
+            process.stdin.close()
+            while more := await process.stdout.read(1 << 16):
+                output = (output + more)[-MAX_OUTPUT_BYTES:]
+            code = await process.wait()
+    except TimeoutError:
+        raise OSError(f"{argv[0]} did not end within {timeout_s} s") from None
+    finally:
+        if process.returncode is None:
+            with suppress(ProcessLookupError):
+                os.killpg(process.pid, signal.SIGKILL)
+    if code:
+        raise OSError(f"{argv[0]} ended with {code}: {output[-300:].decode(errors='replace').strip() or 'it says nothing'}")
+    return output
+
+
+def fencings(history: bytes, name: str) -> set[float]:
+    """When a host was switched off or restarted with success, by the XML of stonith_admin."""
+    try:
+        return {datetime.fromisoformat(event.attrib["completed"].replace(" +", "+").replace(" -", "-")).timestamp()
+                for event in ElementTree.fromstring(history).iter("fence_event")
+                if (event.get("target"), event.get("status")) == (name, "success") and event.get("action") in ("off", "reboot")}
+    except (ElementTree.ParseError, KeyError, ValueError) as error:
+        raise OSError(f"the history of stonith_admin is not understood: {error!r}") from error
+
+
+class Fencing:
+    """Of one other node."""
+
+    def __init__(self, fence: Fence, replica: Replica, group: Group, leases: Leases) -> None:
+        self._fence, self._replica, self._group, self._leases = fence, replica, group, leases
+
+    def _wanted(self) -> bool:
+        return self._replica.master and self._group.node not in (0, self._fence.node) and self._fence.node in self._replica.leaders()
+
+    async def keep_watching(self) -> None:
+        fence = self._fence
+        while True:
+            if not self._wanted():
+                await self._replica.news.wait(1)
+                continue
+            try:
+                if await is_silent(fence.addresses, fence.port):
+                    await self._fence_once()
+                else:
+                    await asyncio.sleep(0.5)
+            except Refused as why:
+                log.info("node %d is not fenced, as this one may not be the master: %s", fence.node, why)
+                await asyncio.sleep(0.1)
+            except OSError as error:
+                log.error("node %d is not known to be off, so its leases run their time: %s", fence.node, error)
+                await asyncio.sleep(RETRY_S)
+
+    async def _fence_once(self) -> None:
+        fence = self._fence
+        await self._group.ask("status", {})  # fails on a master that is cut off and does not know it yet
+        if not self._wanted():
+            return
+        before = self._leases.of_node(fence.node)
+        log.warning("node %d holds a leader key and does not answer: %s", fence.node,
+                    f"calling {fence.agent}" if fence.agent else "waiting for Pacemaker to fence it")
+        if fence.agent:
+            await output_of([fence.agent], "".join(f"{name}={value}\n" for name, value in fence.parameters.items()), AGENT_TIMEOUT_S)
+        elif not await self._fenced_by_pacemaker():
+            return
+        log.warning("node %d was fenced", fence.node)
+        # Until these are gone or renewed, whoever is master by now: a write that fails is no reason to cut the power again.
+        give_up_at = time.monotonic() + AGENT_TIMEOUT_S
+        while (left := dict(before.items() & self._replica.store.leases.items())) and time.monotonic() < give_up_at:
+            await self._leases.end(left, f"node {fence.node} was fenced")
+            await asyncio.sleep(0.1)
+
+    async def _fenced_by_pacemaker(self) -> bool:
+        """Both new in the history and of a later time: nodes that meet merge their histories, and clocks can be set."""
+        fence, began = self._fence, time.time()
+
+        async def history() -> set[float]:
+            return fencings(await output_of(["stonith_admin", "--history", fence.pacemaker, "--output-as", "xml"], "", 10), fence.pacemaker)
+
+        known = await history()
+        while self._wanted():
+            if any(completed >= int(began) for completed in await history() - known):
+                return True
+            if not await is_silent(fence.addresses, fence.port):
+                break
+            await asyncio.sleep(0.05)
+        return False

@@ -1,0 +1,199 @@
+"""assent-etcd on the hosts of a cluster, a client of etcd's JSON interface, and Debian's etcd to compare with."""
+
+import base64
+import http.client
+import json
+import os
+import socket
+from contextlib import ExitStack, contextmanager
+
+from .arbiters import Arbiters
+from .build import TOP
+from .cluster import Cluster
+from .process import Process
+from .wait import wait_for
+
+PROGRAM = os.path.join(TOP, "etcd/assent-etcd")
+CONFIG = "/etc/corosync/assent-etcd.conf"
+GROUP = "\nkv {\napplication: attached\ndigest_every: 50\nwrite: key:*\n}\n"  # kv, as Host.ctl asks for that one
+EVERYTHING = {"key": "AA==", "range_end": "AA=="}
+# It tells what it was asked, and waits for its exit code.
+AGENT = """#!/bin/sh
+cat >/var/log/fence.new && mv /var/log/fence.new /var/log/fence-asked
+until [ -s /var/log/fence-answer ]; do sleep 0.02; done
+code=$(cat /var/log/fence-answer)
+rm /var/log/fence-asked /var/log/fence-answer
+exit "$code"
+"""
+
+
+def text(value):
+    return base64.b64encode(value.encode() if isinstance(value, str) else value).decode()
+
+
+class Refused(ValueError):
+    def __init__(self, status, answer):
+        super().__init__(f"{status} {answer}")
+        self.code = answer["code"]
+
+
+class Client:
+    """On a host. With `uid`, its connections belong to that unix user."""
+
+    def __init__(self, host, port=2379, address="127.0.0.1", uid=0, token=None, tls=None):
+        self.host, self.end, self.uid, self.token, self.tls = host, (address, port), uid, token, tls
+        self._http = None
+
+    def connect(self):
+        connection = self.host.namespaces.socket(socket.AF_INET6 if ":" in self.end[0] else socket.AF_INET)
+        os.fchown(connection.fileno(), self.uid, -1)
+        connection.settimeout(30)
+        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        connection.connect(self.end)
+        return self.tls.wrap_socket(connection, server_hostname=self.end[0]) if self.tls else connection
+
+    def _post(self, connection, path, body):
+        if not connection:
+            connection = http.client.HTTPConnection(*self.end)
+            connection.sock, connection.auto_open = self.connect(), False
+        connection.request("POST", path if path.startswith("/") else "/v3/" + path, body if isinstance(body, str) else json.dumps(body),
+                           {"Authorization": self.token} if self.token else {})
+        return connection, connection.getresponse()
+
+    def ask(self, path, body):
+        """(HTTP status, answer). OSError if the connection fails; the next call makes a new one."""
+        connection, self._http = self._http, None
+        try:
+            connection, response = self._post(connection, path, body)
+            answer = json.loads(response.read())
+        except http.client.HTTPException as error:
+            raise OSError(repr(error)) from error
+        self._http = None if response.will_close else connection
+        return response.status, answer
+
+    def call(self, path, **body):
+        status, answer = self.ask(path, body)
+        if status != 200:
+            raise Refused(status, answer)
+        return answer
+
+    def put(self, key, value="", **more):
+        """Returns its revision."""
+        return int(self.call("kv/put", key=text(key), value=text(value), **more)["header"]["revision"])
+
+    def get(self, key):
+        found = self.call("kv/range", key=text(key)).get("kvs")
+        return base64.b64decode(found[0].get("value", "")).decode() if found else None
+
+    def hold(self, key, ttl_s):
+        """The key, under a new lease. Returns that."""
+        lease = self.call("lease/grant", TTL=ttl_s)["ID"]
+        self.put(key, "held", lease=lease)
+        return lease
+
+    def renew(self, lease):
+        """Is it still there?"""
+        return "TTL" in self.call("lease/keepalive", ID=lease)["result"]
+
+    def watch(self, **request):
+        """Its results, until the server ends it."""
+        try:
+            _, response = self._post(None, "watch", {"create_request": request})
+            with response:
+                if response.status != 200:
+                    raise Refused(response.status, json.loads(response.read()))
+                for line in response:
+                    yield json.loads(line)["result"]
+        except http.client.HTTPException as error:
+            raise OSError(repr(error)) from error
+
+    def wait_ready(self):
+        wait_for(lambda: self.call("maintenance/status"), 60, f"an answer at {self.end} of host {self.host.node}", interval=0.05)
+        return self
+
+
+def environment(build):
+    found = build.python_environment()
+    return {**found, "PYTHONPATH": found["PYTHONPATH"] + ":" + os.path.join(TOP, "etcd")}
+
+
+def logged(process):
+    with open(process.log, errors="replace") as log:
+        return log.read()
+
+
+def answer_fencing(host, exit_code):
+    with open(f"{host.folder}/log/fence-answer", "w", encoding="ascii") as file:
+        file.write(str(exit_code))
+
+
+def install_agent(host):
+    with open(os.open(f"{host.folder}/lib/fence", os.O_WRONLY | os.O_CREAT, 0o755), "w", encoding="ascii") as file:
+        file.write(AGENT)
+    return "/var/lib/fence"
+
+
+class Pair:
+    """Two nodes with assent-etcd, and an arbiter. Use it in a `with`. `config(host)` gives more lines for a host's configuration."""
+
+    def __init__(self, config=lambda host: "", assent="", **more):
+        self._config, self._more = config, dict(more, assent=Arbiters.conf(1) + GROUP + assent)
+        self._stack = ExitStack()
+        self.servers = {}
+
+    def __enter__(self):
+        with ExitStack() as stack:
+            self.cluster = stack.enter_context(Cluster(2, **self._more))
+            self.arbiters = stack.enter_context(Arbiters(self.cluster, 1))
+            stack.push(self._end_servers)
+            for host in self.cluster:
+                self.configure(host, self._config(host))
+                self.servers[host.node] = Process(f"assent-etcd of node {host.node}", host.namespaces, [PROGRAM, "-c", CONFIG],
+                                                  f"{host.folder}/log/assent-etcd.log", env=environment(host.build))
+                self.servers[host.node].start()
+            self.arbiters.start(self.cluster.start())
+            self.wait_well()
+            self._stack = stack.pop_all()
+        return self
+
+    def __exit__(self, *error):
+        return self._stack.__exit__(*error)
+
+    def _end_servers(self, failed, *_):
+        for server in self.servers.values():
+            server.kill()
+            if failed:
+                print(f"==== {server.name}\n" + "".join(server.log_tail(25)))
+        assert failed or not any("Traceback" in logged(server) for server in self.servers.values()), "an exception is in a log"
+
+    @staticmethod
+    def configure(host, lines):
+        host.write_secret("assent-etcd.conf", ("[assent-etcd]\ngroup = kv\nstore = /var/lib/store.sqlite\nusers = /etc/corosync/users\n"
+                                               + lines).encode())
+
+    @staticmethod
+    def run(host, *arguments, **more):
+        """assent-etcd, to its end."""
+        return host.namespaces.run([PROGRAM, "-c", CONFIG, *arguments], timeout=30, env={**os.environ, **environment(host.build)}, **more)
+
+    def wait_well(self):
+        self.arbiters.wait_agreed(60)
+        for host in self.cluster:
+            wait_for(lambda host=host: host.status()["application"]["state"] == "healthy", 60, f"assent-etcd of node {host.node}")
+
+    def wait_master_is(self, node):
+        wait_for(lambda: self.cluster.wait_master().node == node, 60, f"node {node} to be the master", interval=0.2)
+        self.wait_well()
+
+
+@contextmanager
+def real_etcd(host, port=23790):
+    """A client of Debian's etcd, which runs alone on that host."""
+    url = f"http://127.0.0.1:{port}"
+    process = Process("etcd", host.namespaces, ["etcd", "--data-dir", "/run/etcd", "--listen-client-urls", url,
+                                                "--advertise-client-urls", url], f"{host.folder}/log/etcd.log")
+    process.start()
+    try:
+        yield Client(host, port).wait_ready()
+    finally:
+        process.kill()

@@ -1,0 +1,220 @@
+"""Patroni and PostgreSQL on two hosts, set up by the commands of doc/PATRONI.md, and a writer of rows on each."""
+
+import os
+import re
+import shlex
+import signal
+import time
+from contextlib import suppress
+from typing import NamedTuple
+
+from .build import PROGRAMS, TOP
+from .etcd import AGENT, PROGRAM, Client, environment
+from .process import Process
+from .runbook import Operator, sections
+from .wait import wait_for
+
+DOCUMENT = os.path.join(TOP, "doc/PATRONI.md")
+NAMES = {1: "alpha", 2: "beta"}
+AS_POSTGRES = ["setpriv", "--reuid", "postgres", "--regid", "postgres", "--clear-groups", "--pdeathsig", "KILL"]
+# As after the packages were installed. The hosts share their processes, so each has a user postgres of its own.
+PACKAGES = f"""\
+mkdir -p /etc/assent-etcd /etc/patroni /var/lib/assent-etcd /var/lib/postgresql /run/postgresql /run/bin
+cp {shlex.quote(TOP)}/etcd/assent-etcd.conf /etc/assent-etcd/
+sed -i '/^assent-etcd:/d; /^postgres:/d' /etc/passwd
+printf '%s\\n' assent-etcd:x:0:0::/:/usr/sbin/nologin "postgres:x:$1:$1::/var/lib/postgresql:/bin/sh" >>/etc/passwd
+chown postgres /var/lib/postgresql /run/postgresql
+printf %s {shlex.quote(AGENT)} >/run/bin/fence_ipmilan && chmod +x /run/bin/fence_ipmilan"""
+
+
+class Row(NamedTuple):
+    began: float
+    ended: float
+    node: int
+    number: int
+
+
+class Administrator(Operator):
+    """Follows doc/PATRONI.md, with the addresses of the test's hosts."""
+
+    def __init__(self, lab):
+        super().__init__(lab.cluster)
+        self.lab = lab
+        self.names = {host.address: host for host in (*lab.cluster, lab.arbiter)}
+
+    def steps(self, title, count):
+        found = sections(DOCUMENT)
+        assert len(found[title]) == count, f'PATRONI.md, "{title}" has {len(found[title])} blocks of commands, and its test {count}'
+        variables = "".join(f"export {name}={shlex.quote(value)}\n" for name, value in environment(self.cluster.build).items())
+        addresses = found["Install"][0].replace("192.0.2.3", self.lab.arbiter.address).replace("192.0.2.", "10.77.0.")
+        first = f"{variables}{addresses}export LC_ALL=C.UTF-8 PATH={shlex.quote(os.path.dirname(PROGRAM))}:$PATH\n"
+        return [lambda host, block=block: self.run(host, first + block.replace("/usr/sbin/fence_", "/run/bin/fence_"), deadline=120)
+                for block in found[title]]
+
+    def systemctl(self, host, verb, *units):
+        ours = [unit for unit in units if unit in self.lab.units[host.node]]
+        if set(units) - set(ours) - {"--now"}:
+            super().systemctl(host, verb, *(unit for unit in units if unit not in ours))
+        for unit in ours:
+            process = self.lab.units[host.node][unit]
+            if verb in ("stop", "disable", "restart"):
+                process.stop(60)
+            if verb in ("start", "enable", "restart"):
+                process.start()
+
+
+class Lab:
+    """Use it in a `with`, inside those of cluster and arbiters."""
+
+    def __init__(self, cluster, arbiters):
+        self.cluster, self.arbiters, self.arbiter = cluster, arbiters, arbiters[0]
+        self.administrator = Administrator(self)
+        self.synchronous = False
+        self.units, self.writers = {}, {}
+        self.uids = {host.node: 1_000_000 + 4 * os.getpid() + host.node for host in cluster}
+        self.administrator.own_etc()
+        for host in cluster:
+            host.run("sh", "-ec", PACKAGES, "sh", str(self.uids[host.node]))
+            self.units[host.node] = {
+                "assent-etcd": Process("assent-etcd", host.namespaces, [PROGRAM], f"{host.folder}/log/assent-etcd.log",
+                                       env=environment(host.build)),
+                "patroni": Process("patroni", host.namespaces, ["unshare", "--ipc", *AS_POSTGRES, "patroni", "/etc/patroni/config.yml"],
+                                   f"{host.folder}/log/patroni.log", env={"HOME": "/var/lib/postgresql", "LC_ALL": "C.UTF-8"}),
+                "etcd": self._etcd(host, f"{host.folder}/log/etcd.log")}
+        self.third_etcd = self._etcd(self.arbiter, f"{cluster.folder}/etcd.log")
+        self.on_etcd = False
+
+    def _etcd(self, host, log):
+        members = ",".join(f"{one.address}=http://{one.address}:2380" for one in (*self.cluster, self.arbiter))
+        own = f"http://{host.address}"
+        return Process("etcd", host.namespaces, [
+            "etcd", "--name", host.address, "--data-dir", "/var/lib/etcd", "--initial-cluster", members, "--listen-peer-urls", f"{own}:2380",
+            "--initial-advertise-peer-urls", f"{own}:2380", "--listen-client-urls", "http://0.0.0.0:2379",
+            "--advertise-client-urls", f"{own}:2379"], log)
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, failed, *_):
+        self.third_etcd.kill()
+        for node in NAMES:
+            self.kill_all(node)
+            for unit in self.units[node].values() if failed else ():
+                print(f"==== {unit.log}\n" + "".join(unit.log_tail(25)))
+
+    # ---- Setting up
+
+    def install_store(self):
+        _, configure, start, introduce, *_ = self.administrator.steps("Install", 7)
+        self.on_etcd = False
+        self.arbiter.daemon.start()
+        configure(self.cluster[1])
+        for host in self.cluster:
+            start(host)
+        introduce(self.cluster[1])
+
+    def install_etcd(self):
+        self.on_etcd = True
+        for process in (self.third_etcd, *(units["etcd"] for units in self.units.values())):
+            process.start()
+        Client(self.cluster[1]).wait_ready()
+
+    def install_patroni(self):
+        *_, configure, start, show = self.administrator.steps("Install", 7)
+        configure(self.cluster[1])
+        for host in self.cluster:
+            start(host)
+        self.sql(self.wait_well(), "CREATE TABLE rows(node int, number bigint)")
+        assert re.search("(?s)Leader.*Replica|Replica.*Leader", show(self.cluster[1]))
+        password = re.search('password: "(.*?)"', self.cluster[1].run("cat", "/etc/patroni/config.yml").stdout)[1]
+        for host in self.cluster:
+            self.writers[host.node] = Process("writer", host.namespaces, ["/usr/bin/python3", "-B", f"{PROGRAMS}/row_writer.py", str(host.node),
+                                                                          host.address, password], f"{host.folder}/log/rows.log")
+            self.writers[host.node].start()
+
+    # ---- Looking
+
+    def sql(self, node, *statements):
+        """None if it fails."""
+        done = self.cluster[node].namespaces.run([*AS_POSTGRES, "psql", "-Atq", *(f"--command={one}" for one in statements)], timeout=30, check=False)
+        return done.stdout.strip() if done.returncode == 0 else None
+
+    def status(self, node):
+        return self.cluster[node].ctl("status", group="etcd", timeout=2, limit=30).json
+
+    def patronictl(self, node, *words):
+        return self.cluster[node].namespaces.run(["patronictl", "-c", "/etc/patroni/config.yml", *words], timeout=120,
+                                                 env=dict(os.environ, LC_ALL="C.UTF-8")).stdout
+
+    def wait_well(self):
+        """Until the replica streams, Patroni knows that, and the store can lose either host. Returns the primary."""
+        def well():
+            [primary] = [node for node in NAMES if self.sql(node, "SELECT pg_is_in_recovery()") == "f"]
+            if self.sql(primary, "SELECT state, sync_state FROM pg_stat_replication") != f"streaming|{'sync' if self.synchronous else 'async'}":
+                raise ValueError(f"the replica does not stream from node {primary}")
+            store = Client(self.cluster[primary])
+            if store.get("/service/main/leader") != NAMES[primary] or '"running"' not in store.get(f"/service/main/members/{NAMES[3 - primary]}"):
+                raise ValueError("Patroni does not know yet")
+            if self.synchronous and f'"sync_standby":"{NAMES[3 - primary]}"' not in store.get("/service/main/sync"):
+                raise ValueError("the replica is not the synchronous one yet")
+            if not self.on_etcd:
+                status = self.status(primary)
+                if (status["master"], status["in_sync"], status["steps"], status["arbiters"][0]["agrees"]) != (primary, [1, 2], [], True):
+                    raise ValueError(f"the store is not well, or its master not beside node {primary}: {status}")
+            return primary
+
+        return wait_for(well, 180, "a primary with a replica", interval=1)
+
+    def rows(self, since=0):
+        found = []
+        for node, writer in self.writers.items():
+            with open(writer.log, encoding="ascii", errors="replace") as log:
+                lines = re.findall(r"^(\d+) ([\d.]+) ([\d.]+)\n", log.read()[-400_000:], re.M)[1:]
+            found += [Row(float(began), float(ended), node, int(number)) for number, began, ended in lines if float(began) > since]
+        return sorted(found)
+
+    def first_row(self, since, nodes):
+        """Seconds until one of these nodes had acknowledged a row that was begun after that moment."""
+        return wait_for(lambda: [row for row in self.rows(since) if row.node in nodes], 120, f"a row of nodes {nodes}", interval=0.5)[0].ended - since
+
+    def check_rows(self, since, primary):
+        """Since then the primary has changed once at most, and never were there two. Returns how many acknowledged rows are lost."""
+        rows = self.rows(since)
+        changes = [(one, other) for one, other in zip(rows, rows[1:]) if one.node != other.node]
+        assert len(changes) <= 1 and all(one.ended < other.ended for one, other in changes), f"two writable primaries: {changes[:4]}"
+        have = set(self.sql(primary, f"SELECT node, number FROM rows WHERE number > {int((since - 1) * 1e9)}").split())
+        lost = [row for row in rows if f"{row.node}|{row.number}" not in have]
+        assert not (self.synchronous and lost), f"{len(lost)} acknowledged rows are lost, the first: {lost[0]}"
+        return len(lost)
+
+    # ---- Faults
+
+    def kill_all(self, node, uid=None):
+        """All processes of a host, or those of one user."""
+        def none_left():
+            found = False
+            for pid in self.cluster[node].namespaces.processes():
+                with suppress(ProcessLookupError, FileNotFoundError):
+                    if uid in (None, os.stat(f"/proc/{pid}").st_uid):
+                        os.kill(pid, signal.SIGKILL)
+                        found = True
+            return not found
+        wait_for(none_left, 30, f"the processes of node {node} to end")
+
+    def power_off(self, node):
+        """Nothing answers any more, not even with a reset. Returns the moment."""
+        self.cluster.switch.cut(node)
+        moment = time.monotonic()
+        self.kill_all(node)
+        return moment
+
+    def boot(self, node, still_off=()):
+        """Starts what does not run there."""
+        host, units = self.cluster[node], self.units[node]
+        self.cluster.switch.heal()
+        for other in still_off:
+            self.cluster.switch.cut(other)
+        store = [units["etcd"]] if self.on_etcd else [host.corosync, host.daemon, units["assent-etcd"]]
+        for process in (*store, units["patroni"], self.writers[node]):
+            if not process.alive:
+                process.start()
