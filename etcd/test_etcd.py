@@ -71,7 +71,7 @@ class TestReplica(Case):
         deep = {}
         for _ in range(40):
             deep = {"success": [{"request_txn": deep}]}
-        for data in (b"", b"\xff", b"[" * 100000, b'["put",{},"",0,0]', b'["grant",{"ID":1},"",-1,0]', b'["grant",{"ID":1},"\\ud800",0,0]',
+        for data in (b"", b"\xff", b"[" * 2000, b'["put",{},"",0,0]', b'["grant",{"ID":1},"",-1,0]', b'["grant",{"ID":1},"\\ud800",0,0]',
                      b'["txn",{"success":[{}]},"",0,0]', b'["range",{"key":"YQ==","sort_target":9},"",0,0]',
                      json.dumps(["txn", deep, "", 0, 0]).encode()):
             self.assertRaises(Cannot, self.replica.prepare, Entry(1, 1, data))

@@ -95,6 +95,13 @@ class Fencing:
 
     async def keep_watching(self) -> None:
         fence = self._fence
+        # A wrong address is always silent, and so is a host that boots more slowly than this one.
+        if await is_silent(fence.addresses, fence.port):
+            log.warning("node %d does not answer at %s, port %d: it cannot be fenced before it has once", fence.node,
+                        " ".join(fence.addresses), fence.port)
+            while await is_silent(fence.addresses, fence.port):
+                await asyncio.sleep(0.5)
+        log.info("node %d answers, and is fenced if it falls silent with a leader key", fence.node)
         while True:
             if not self._wanted():
                 await self._replica.news.wait(1)

@@ -3,6 +3,7 @@
 import base64
 import json
 import re
+import reprlib
 from collections.abc import Iterator
 from typing import Any
 
@@ -13,6 +14,7 @@ INVALID, TIMED_OUT, NOT_FOUND, DENIED, EXHAUSTED, PRECONDITION, OUT_OF_RANGE, UN
 HTTP_STATUS = {INVALID: 400, TIMED_OUT: 504, NOT_FOUND: 404, DENIED: 403, EXHAUSTED: 429, PRECONDITION: 412, OUT_OF_RANGE: 400,
                UNSUPPORTED: 501, INTERNAL: 500, NO_TOKEN: 401}
 MAX_OPERATIONS = 128
+MAX_MESSAGES = 2048
 MAX_DEPTH = 32
 MAX_TTL_S = 9_000_000_000
 
@@ -51,6 +53,8 @@ SCHEMAS: dict[str, Message] = {
 
 
 def loaded(data: bytes) -> Any:
+    if data.count(b"{") + data.count(b"[") > MAX_MESSAGES:  # before they are parsed, which would keep everything else waiting
+        raise Refused(INVALID, "etcdserver: too many operations in txn request")
     try:
         return json.loads(data or b"{}")
     except (ValueError, RecursionError) as error:
@@ -86,13 +90,13 @@ def _field(name: str, kind: Any, given: Any, depth: int) -> Any:
             return kind[given] if type(given) is int and given >= 0 else kind[kind.index(given)]
         if kind is bytes:
             return base64.b64decode(given, validate=True)
-        if kind is int and re.fullmatch(r"-?[0-9]{1,19}", str(given)) and -1 << 63 <= int(given) < 1 << 63:
+        if kind is int and type(given) in (int, str) and re.fullmatch(r"-?[0-9]{1,19}", str(given)) and -1 << 63 <= int(given) < 1 << 63:
             return int(given)
         if kind in (bool, str) and isinstance(given, kind):
             return given
     except (ValueError, TypeError, IndexError):
         pass
-    raise Refused(INVALID, f"assent-etcd: {name} cannot be {str(given)[:40]!r}")
+    raise Refused(INVALID, f"assent-etcd: {name} cannot be {reprlib.repr(given)}")
 
 
 def shown(value: Any) -> Any:
@@ -129,9 +133,7 @@ def validate(call: str, request: Message) -> None:
         raise Refused(OUT_OF_RANGE, "etcdserver: too large lease TTL")
     if call == "txn":
         _count(request, MAX_OPERATIONS)
-    for number, (part, _) in enumerate(parts(call, request)):
-        if number >= 8 * MAX_OPERATIONS:
-            raise Refused(INVALID, "etcdserver: too many operations in txn request")
+    for part, _ in parts(call, request):
         if "key" not in part:
             raise Refused(INVALID, "etcdserver: key is not provided")
         for field in ("value", "lease"):

@@ -205,6 +205,7 @@ def test_fence_agent():
         there.hold("a/leader", FOR_EVER_S)
         there.hold("lock", FOR_EVER_S)
         here.renew(there.hold("shared", FOR_EVER_S))
+        wait_for(lambda: "node 1 answers" in logged(pair.servers[kept.node]), 30, "the other host to be seen")
         pair.wait_master_is(lost.node)
         # Its kernel answers, so its PostgreSQL may be running: the lease has to expire.
         there.hold("b/leader", 3)
