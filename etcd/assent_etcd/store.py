@@ -68,8 +68,9 @@ class Branch(NamedTuple):
     operations: list[tuple[Message, "Branch | None"]]
 
 
-def _hash(value: object) -> int:
-    return int.from_bytes(hashlib.blake2b(repr(value).encode(), digest_size=8).digest(), "big")
+def _hash(*fields: object) -> int:
+    data = b"".join(b"%d:%b" % (len(one), one) if isinstance(one, bytes) else f"{one},".encode() for one in fields)
+    return int.from_bytes(hashlib.blake2b(data, digest_size=8).digest(), "big")
 
 
 class Store:
@@ -154,13 +155,13 @@ class Store:
         old = self.keys.pop(key, None)
         if old:
             self._bytes -= old.cost_bytes
-            self._digest ^= _hash(tuple(old))
+            self._digest ^= _hash(*old)
             if old.lease:
                 self.leased[old.lease].remove(key)
         if new:
             self.keys[key] = new
             self._bytes += new.cost_bytes
-            self._digest ^= _hash(tuple(new))
+            self._digest ^= _hash(*new)
             if new.lease:
                 self.leased[new.lease].add(key)
         if new and not old:
@@ -172,12 +173,12 @@ class Store:
     def _set_lease(self, lease_id: int, new: Lease | None) -> None:
         if old := self.leases.pop(lease_id, None):
             self._bytes -= LEASE_COST_BYTES
-            self._digest ^= _hash((lease_id, *old))
+            self._digest ^= _hash(lease_id, *old)
         if new:
             self.leases[lease_id] = new
             self.leased.setdefault(lease_id, set())
             self._bytes += LEASE_COST_BYTES
-            self._digest ^= _hash((lease_id, *new))
+            self._digest ^= _hash(lease_id, *new)
         else:
             del self.leased[lease_id]
         self._unsaved.leases[lease_id] = new

@@ -293,11 +293,12 @@ def check_local_users(pair, host):
     refused(DENIED, next, Client(host, uid=65534).watch(**EVERYTHING))
     refused(DENIED, Client(host, address="::1", uid=65534).put, "k")
     Client(host, address="::1", uid=4711).put("k")
-    # The kernel says that a socket is root's once it is closed.
+    # The kernel says that a socket is root's once it is closed, and its end acknowledged.
     pair.servers[host.node].pause()
     body = json.dumps({"key": text("closed")})
     with Client(host, uid=65534).connect() as connection:
         connection.sendall(f"POST /v3/kv/put HTTP/1.1\r\nHost: x\r\nContent-Length: {len(body)}\r\n\r\n{body}".encode())
+    wait_for(lambda: host.run("ss", "-Htn", "state", "fin-wait-2", "dport", "2379").stdout, 20, "its end to be acknowledged")
     pair.servers[host.node].resume()
     Client(host).put("after")
     assert Client(host).get("closed") is None
