@@ -121,7 +121,7 @@ class TestStore(Case):
         self.do("put", key=b"more", value=bytes(600_000))
 
     def test_disk_and_snapshot_have_the_state_and_a_bounded_history(self):
-        position = disk.Position(7, 3, Cluster(1 << 63, 5))
+        position = disk.Position(7, Cluster(1 << 63, 5))
         self.do("grant", Caller("web", 2, 100), ID=-4)
         with closing(disk.open_store(f"{self.folder}/store")) as db:
             for number in range(60):

@@ -15,8 +15,8 @@ TABLES = f"""
     CREATE TABLE history(key BLOB, create_revision INT, mod_revision INT, version INT, value BLOB, lease INT);
     CREATE INDEX history_by_revision ON history(mod_revision);
     CREATE TABLE lease(id INTEGER PRIMARY KEY, ttl_s INT, renewed INT, user TEXT, node INT, uid INT);
-    CREATE TABLE position(revision INT, oldest INT, applied INT, epoch INT, cluster_high TEXT, cluster_low TEXT);
-    INSERT INTO position VALUES(1, 0, 0, 0, '0', '0');
+    CREATE TABLE position(revision INT, oldest INT, applied INT, cluster_high TEXT, cluster_low TEXT);
+    INSERT INTO position VALUES(1, 0, 0, '0', '0');
     PRAGMA user_version = {FORMAT};
     COMMIT;"""
 
@@ -25,7 +25,6 @@ class Position(NamedTuple):
     """Where in which ledger a state stands."""
 
     applied: int = 0
-    epoch: int = 0
     cluster: Cluster = Cluster()
 
 
@@ -42,11 +41,11 @@ def read(db: sqlite3.Connection) -> tuple[Changes, Position]:
     found = db.execute("PRAGMA user_version").fetchone()[0]
     if found != FORMAT:
         raise sqlite3.DatabaseError(f"it has format {found}, and this version of assent-etcd reads {FORMAT}")
-    revision, oldest, applied, epoch, high, low = db.execute("SELECT * FROM position").fetchone()
+    revision, oldest, applied, high, low = db.execute("SELECT * FROM position").fetchone()
     whole = Changes(revision, {row[0]: KeyValue(*row) for row in db.execute("SELECT * FROM kv")},
                     {row[0]: Lease(*row[1:]) for row in db.execute("SELECT * FROM lease")},
                     [KeyValue(*row) for row in db.execute("SELECT * FROM history ORDER BY rowid")], oldest)
-    return whole, Position(applied, epoch, Cluster(int(high), int(low)))
+    return whole, Position(applied, Cluster(int(high), int(low)))
 
 
 def write(db: sqlite3.Connection, changes: Changes, position: Position, replace: bool = False) -> None:
@@ -60,9 +59,8 @@ def write(db: sqlite3.Connection, changes: Changes, position: Position, replace:
         db.executemany("INSERT INTO lease VALUES(?, ?, ?, ?, ?, ?)", ((one, *lease) for one, lease in changes.leases.items() if lease))
         db.executemany("INSERT INTO history VALUES(?, ?, ?, ?, ?, ?)", changes.history)
         db.execute("DELETE FROM history WHERE mod_revision < ?", (changes.oldest,))
-        db.execute("UPDATE position SET (revision, oldest, applied, epoch, cluster_high, cluster_low) = (?, ?, ?, ?, ?, ?)",
-                   (changes.revision, changes.oldest, position.applied, position.epoch, str(position.cluster.high),
-                    str(position.cluster.low)))
+        db.execute("UPDATE position SET (revision, oldest, applied, cluster_high, cluster_low) = (?, ?, ?, ?, ?)",
+                   (changes.revision, changes.oldest, position.applied, str(position.cluster.high), str(position.cluster.low)))
 
 
 def save_snapshot(fd: int, whole: Changes, position: Position) -> None:

@@ -13,7 +13,6 @@ class Group:
     def __init__(self, client: Client, local: Client, replica: Replica, timeout_ms: int) -> None:
         """`local` talks to this host's daemon and to no other."""
         self._client, self._local, self._replica, self._timeout_ms = client, local, replica, timeout_ms
-        self._term = 0
         self.node = 0  # of this host, once its daemon has told it
 
     async def local_status(self) -> Message:
@@ -28,11 +27,9 @@ class Group:
         return self.node or (await self.local_status())["node"] or 0
 
     def header(self) -> Message:
-        """The term never goes back: Patroni 4 takes that for a stale member."""
-        position = self._replica.position
-        self._term = max(self._term, position.epoch, 1)
-        return {"cluster_id": str(position.cluster.high ^ position.cluster.low or 1), "member_id": str(self.node or 1),
-                "raft_term": str(self._term)}
+        """The term never changes. Patroni 4 tells stale members by it, of which there are none, and would drop its watch at each election."""
+        cluster = self._replica.position.cluster
+        return {"cluster_id": str(cluster.high ^ cluster.low or 1), "member_id": str(self.node or 1), "raft_term": "1"}
 
     async def ask(self, call: str, request: Message, caller: Caller = Caller()) -> Message:
         """Reads come from the master, also those that would take a stale answer."""
@@ -54,7 +51,6 @@ class Group:
         result = json.loads(reply.data)
         if "answer" not in result:
             raise Refused(result["code"], result["text"])
-        self._term = max(self._term, result["epoch"])
         answer: Message = result["answer"]
         answer["header"].update(self.header())
         return answer

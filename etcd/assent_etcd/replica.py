@@ -89,7 +89,7 @@ class Replica(Application):
             raise Cannot(why.text) from why
 
     def confirm(self, entry: Entry) -> bytes:
-        self.position = self.position._replace(applied=entry.index, epoch=entry.epoch)
+        self.position = self.position._replace(applied=entry.index)
         revision = self.store.revision
         result = self._run(entry.data, entry.index)
         if self.store.revision != revision:
@@ -113,7 +113,7 @@ class Replica(Application):
                 raise Refused(INVALID, "assent-etcd: a query cannot write")
             answer = self.store.run(call, request, caller, index)
             self._count(call, request.get("ID", 0), index, answer)
-            return dumped({"answer": answer, "epoch": self.position.epoch})
+            return dumped({"answer": answer})
         except Refused as why:
             return dumped({"code": why.code, "text": why.text})
         except (ValueError, TypeError, LookupError, AttributeError) as bug:

@@ -166,11 +166,11 @@ class Connection:
                          h11.EndOfMessage())
 
     async def _stream(self, messages: AsyncGenerator[Message, None]) -> None:
-        """The connection ends with it: Patroni takes no notice of `canceled`."""
+        """The connection ends with it, as Patroni 3.0 takes no notice of `canceled`. But it must not say `Connection: close`: Python's
+        http.client then forgets the socket, and Patroni, which ends a watch by that socket, waits for ever."""
         async def send_all(first: Message) -> None:
             with suppress(OSError, Refused):
-                await self._send(h11.Response(status_code=200, reason="OK", headers=JSON + [("connection", "close")]),
-                                 h11.Data(data=dumped(first) + b"\n"))
+                await self._send(h11.Response(status_code=200, reason="OK", headers=JSON), h11.Data(data=dumped(first) + b"\n"))
                 async for message in messages:
                     await self._send(h11.Data(data=dumped(message) + b"\n"))
                 await self._send(h11.EndOfMessage())

@@ -5,7 +5,7 @@ import http.client
 import json
 import os
 import socket
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 
 from .arbiters import Arbiters
 from .build import TOP
@@ -98,10 +98,11 @@ class Client:
     def watch(self, **request):
         """Its results, until the server ends it."""
         try:
-            _, response = self._post(None, "watch", {"create_request": request})
-            with response:
+            connection, response = self._post(None, "watch", {"create_request": request})
+            with closing(connection), response:
                 if response.status != 200:
                     raise Refused(response.status, json.loads(response.read()))
+                assert connection.sock, "Patroni could not end this watch, which it does by the connection's socket"
                 for line in response:
                     yield json.loads(line)["result"]
         except http.client.HTTPException as error:
