@@ -1,20 +1,24 @@
 #!/usr/bin/python3
 """The parts of assent-etcd that need no cluster. Run by `make check`."""
 
+import asyncio
 import json
 import os
 import re
+import socket
 import sys
 import tempfile
+import time
 import unittest
 from contextlib import closing
+from unittest import mock
 
 HERE = os.path.dirname(os.path.realpath(__file__))
 sys.path[:0] = [HERE, f"{HERE}/../bindings/python", f"{HERE}/../tests/cluster"]
 sys.dont_write_bytecode = True
 
 from assent import Cannot, Cluster, Entry  # noqa: E402 (the path comes first)
-from assent_etcd import calls, config, disk, fencing, messages, rights, store  # noqa: E402
+from assent_etcd import calls, config, disk, fencing, leases, messages, rights, store  # noqa: E402
 from assent_etcd.messages import Refused  # noqa: E402
 from assent_etcd.replica import Replica, encoded, only_reads  # noqa: E402
 from assent_etcd.store import Caller, Changes, Store  # noqa: E402
@@ -120,6 +124,17 @@ class TestStore(Case):
         self.do("revoke", ID=1)
         self.do("put", key=b"more", value=bytes(600_000))
 
+    def test_the_work_of_one_request_is_bounded(self):
+        self.do("grant", ID=1)
+        for number in range(store.MAX_CHANGES):
+            self.do("put", key=b"%d" % number, lease=1)
+        self.refused(messages.EXHAUSTED, "put", key=b"more", lease=1)
+        self.do("put", key=b"0", lease=1)
+        self.do("put", key=b"more")
+        self.refused(messages.EXHAUSTED, "deleterange", key=b"\0", range_end=b"\0")
+        self.do("revoke", ID=1)
+        self.assertRaises(Refused, messages.parsed, messages.WATCH, {"create_request": {"filters": [1] * 129}})
+
     def test_disk_and_snapshot_have_the_state_and_a_bounded_history(self):
         position = disk.Position(7, Cluster(1 << 63, 5))
         self.do("grant", Caller("web", 2, 100), ID=-4)
@@ -158,11 +173,14 @@ class TestSettings(Case):
         self.assertEqual({*vars(config.Config()), *vars(config.Fence(1))} - set(items), {"node", "fences"})
 
     def test_what_is_wrong_is_named(self):
+        os.symlink(sys.executable, f"{self.folder}/fence_scsi")
         fence = "[node 1]\naddresses = 192.0.2.1\n"
         for text, words in (("[assent-etcd]\nlisen = x", "no key lisen"), ("[assent-etcd]\nlisten = 0.0.0.0:2379", "loopback"),
                             ("[assent-etcd]\ntls_listen = 0.0.0.0:2379", "tls_certificate"), ("[alpha]", "no section"),
                             (fence, "either agent"), (fence + "agent = /nowhere", "no program"),
-                            (fence + "agent = true\nparameters = action=status", "reboot or off")):
+                            (fence + "agent = true\nparameters = action=status", "reboot or off"),
+                            (fence + "agent = true\nparameters = method=cycle", "before the power is off"),
+                            (fence + f"agent = {self.folder}/fence_scsi", "does not switch a host off")):
             self.assertRaisesRegex(config.Unusable, words, self.read, text)
 
     def test_a_range_stays_inside_the_prefix(self):
@@ -171,6 +189,25 @@ class TestSettings(Case):
             user.check({"key": key, "range_end": end}, True)
         for key, end in ((b"/a", b""), (b"/a/", b"/a0\0"), (b"/a/", b"\0"), (b"/", b"/a0"), (b"/a0", b"")):
             self.assertRaises(Refused, user.check, {"key": key, "range_end": end}, False)
+
+
+class TestHosts(unittest.TestCase):
+    def test_a_busy_loop_makes_no_host_silent(self):
+        async def probe(port):
+            one, other = socket.socketpair()
+            with one, other:
+                other.send(b"x")
+                asyncio.get_running_loop().add_reader(one, time.sleep, 0.55)
+                silent = await fencing.is_silent(["127.0.0.1"], port)
+                asyncio.get_running_loop().remove_reader(one)
+                return silent
+
+        with socket.create_server(("127.0.0.1", 0)) as listener:
+            self.assertFalse(asyncio.run(probe(listener.getsockname()[1])))
+
+    def test_in_a_container_no_user_is_known_to_have_left(self):
+        with mock.patch("builtins.open", mock.mock_open(read_data=b"2 (bash) S 1")):
+            self.assertIsNone(leases.has_process(4711))
 
     def test_only_a_success_of_pacemaker_counts(self):
         events = [("reboot", "beta", "success"), ("on", "beta", "success"), ("off", "beta", "failed"), ("off", "alpha", "success")]

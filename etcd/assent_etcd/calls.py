@@ -67,7 +67,7 @@ class Calls:
         if call == "grant":
             message.setdefault("ID", secrets.randbits(62) + 1)
         caller = Caller(user.name)
-        if call in ("grant", "keepalive") and request.uid is not None:
+        if call in ("grant", "keepalive") and request.uid is not None and self._rights.is_local_user(request.uid):  # others may be proxies
             caller = Caller(user.name, await self._group.own_node(), request.uid)
             await self._leases.note_holder(request.uid)
         answer = await self._group.ask(call, message, caller)

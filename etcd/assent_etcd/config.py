@@ -9,6 +9,7 @@ import shutil
 from dataclasses import dataclass, field
 
 PATH = "/etc/assent-etcd/assent-etcd.conf"
+LEAVE_IT_RUNNING = ("aws_vpc_net", "brocade", "cisco_mds", "dummy", "heuristics_ping", "ifmib", "mpath", "sanbox2", "scsi")  # fence agents
 
 
 class Unusable(Exception):
@@ -105,6 +106,10 @@ def _fence(node: int, section: configparser.SectionProxy) -> Fence:
         raise ValueError(f"[node {node}]: there is no program {fence.agent or 'stonith_admin'}: install it")
     if fence.parameters.setdefault("action", "reboot") not in ("off", "reboot"):  # any other succeeds while the host runs on
         raise ValueError(f"[node {node}]: action is reboot or off")
+    if fence.parameters.get("method", "").lower() == "cycle":
+        raise ValueError(f"[node {node}]: with method=cycle an agent may succeed before the power is off: leave it out")
+    if os.path.basename(fence.agent).removeprefix("fence_") in LEAVE_IT_RUNNING:
+        raise ValueError(f"[node {node}]: {fence.agent} does not switch a host off, so its PostgreSQL would run on: take one that does")
     return fence
 
 

@@ -6,10 +6,11 @@ import asyncio
 import errno
 import logging
 import os
+import select
 import signal
 import socket
 import time
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from datetime import datetime
 from xml.etree import ElementTree
 
@@ -19,35 +20,43 @@ from .leases import Leases
 from .messages import Refused
 from .replica import Replica
 
-PROBES, PROBE_EVERY_S, SILENCE_S = 4, 0.1, 0.5  # one lost packet is no silence
+PROBES, PROBE_EVERY_S = 4, 0.1  # one lost packet is no silence
+NO_ROUTE = (errno.EHOSTUNREACH, errno.ENETUNREACH)
 AGENT_TIMEOUT_S = 60
 RETRY_S = 5
 MAX_OUTPUT_BYTES = 1 << 20
 log = logging.getLogger(__name__)
 
 
-async def is_silent(addresses: list[str], port: int) -> bool:
-    """A refused connection is an answer too: the kernel runs, so PostgreSQL may."""
-    async def answers(address: str, delay_s: float) -> bool:
-        await asyncio.sleep(delay_s)
-        try:
-            with socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET) as probe:
+def _probe(addresses: list[str], port: int) -> bool:
+    with ExitStack() as stack:
+        waiting, probes = select.poll(), {}
+        for step in range(PROBES + 1):
+            for address in addresses if step < PROBES else ():
+                probe = stack.enter_context(socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET))
                 probe.setblocking(False)
-                async with asyncio.timeout(SILENCE_S - delay_s):
-                    await asyncio.get_running_loop().sock_connect(probe, (address, port))
-            return True
-        except OSError as error:
-            return not isinstance(error, TimeoutError) and error.errno not in (errno.EHOSTUNREACH, errno.ENETUNREACH)
+                error = probe.connect_ex((address, port))
+                if error == errno.EINPROGRESS:
+                    probes[probe.fileno()] = probe
+                    waiting.register(probe, select.POLLOUT)
+                elif error not in NO_ROUTE:
+                    return False
+            end = time.monotonic() + PROBE_EVERY_S
+            while ready := waiting.poll(max(end - time.monotonic(), 0) * 1000):
+                for fd, _ in ready:
+                    if probes[fd].getsockopt(socket.SOL_SOCKET, socket.SO_ERROR) not in NO_ROUTE:
+                        return False
+                    waiting.unregister(fd)
+    return True
 
-    probes = [asyncio.create_task(answers(address, n * PROBE_EVERY_S)) for address in addresses for n in range(PROBES)]
+
+async def is_silent(addresses: list[str], port: int) -> bool:
+    """A refused connection is an answer too: the kernel runs, so PostgreSQL may. In a thread: on a busy loop a timer can fire before an
+    answer that has come is seen."""
     try:
-        for probe in asyncio.as_completed(probes):
-            if await probe:
-                return False
-        return True
-    finally:
-        for task in probes:
-            task.cancel()
+        return await asyncio.to_thread(_probe, addresses, port)
+    except OSError:  # as for lack of descriptors, which says nothing about that host
+        return False
 
 
 async def output_of(argv: list[str], given: str, timeout_s: float) -> bytes:
@@ -115,13 +124,19 @@ class Fencing:
                 log.info("node %d is not fenced, as this one may not be the master: %s", fence.node, why)
                 await asyncio.sleep(0.1)
             except OSError as error:
-                log.error("node %d is not known to be off, so its leases run their time: %s", fence.node, error)
+                why_not = str(error)
+                for name, value in fence.parameters.items():  # agents repeat a line that they do not know, as a misspelt password
+                    why_not = why_not.replace(f"{name}={value}", f"{name}=...")
+                log.error("node %d is not known to be off, so its leases run their time: %s", fence.node, why_not)
                 await asyncio.sleep(RETRY_S)
 
     async def _fence_once(self) -> None:
         fence = self._fence
-        await self._group.ask("status", {})  # fails on a master that is cut off and does not know it yet
-        if not self._wanted():
+        # A write that changes nothing. Unlike a read under the master's lease, it fails on a master that is cut off and does not know it yet.
+        await self._group.ask("keepalive", {})
+        status = await self._group.local_status()
+        heard = fence.node in status["in_sync"] and fence.node in status["view"]["members"]  # so only the probes are dropped
+        if heard or status["master"] != self._group.node or not self._wanted():
             return
         before = self._leases.of_node(fence.node)
         log.warning("node %d holds a leader key and does not answer: %s", fence.node,

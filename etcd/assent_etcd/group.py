@@ -1,5 +1,6 @@
 """Asks the group: a request goes to assentd as a read or a write, and its answer comes back with etcd's header."""
 
+import asyncio
 import json
 
 from assent import AssentError, Client, Error, Outcome
@@ -35,10 +36,13 @@ class Group:
         """Reads come from the master, also those that would take a stale answer."""
         data = encoded(call, request, caller)
         try:
-            if only_reads(call, request):
-                reply = await self._client.read(data, timeout_ms=self._timeout_ms)
-            else:
-                reply = await self._client.write(data, self._timeout_ms)
+            async with asyncio.timeout(self._timeout_ms / 1000 + 0.3):  # the library's time begins only when its queue has room
+                if only_reads(call, request):
+                    reply = await self._client.read(data, timeout_ms=self._timeout_ms)
+                else:
+                    reply = await self._client.write(data, self._timeout_ms)
+        except TimeoutError as error:
+            raise Refused(TIMED_OUT, "etcdserver: request timed out (too many requests wait for assentd)") from error
         except AssentError as error:
             if error.error == Error.TOO_BIG:
                 raise Refused(INVALID, "etcdserver: request is too large") from error

@@ -17,6 +17,12 @@ log = logging.getLogger(__name__)
 
 def has_process(uid: int) -> bool | None:
     """Does any process of this unix user run? None: processes are hidden from us."""
+    try:
+        with open("/proc/2/stat", "rb") as file:  # a container, or hidepid, does not show the kernel's threads
+            if not file.read().startswith(b"2 (kthreadd) "):
+                return None
+    except OSError:
+        return None
     for pid in filter(str.isdigit, os.listdir("/proc")):
         try:
             with open(f"/proc/{pid}/status", "rb") as file:
@@ -76,7 +82,7 @@ class Leases:
     # ---- Leaving in order
 
     async def note_holder(self, uid: int) -> None:
-        """In a container, or under hidepid, we see no process of a user who has some. So absence counts only after presence."""
+        """A socket can have been made by another user than its holder. So absence counts only after presence."""
         if not self._visible.get(uid):
             self._visible[uid] = bool(await asyncio.to_thread(has_process, uid))
 

@@ -85,6 +85,8 @@ def _field(name: str, kind: Any, given: Any, depth: int) -> Any:
         return parsed(kind, given, depth + 1)
     try:
         if isinstance(kind, list) and isinstance(given, list):
+            if len(given) > MAX_OPERATIONS:
+                raise Refused(INVALID, "etcdserver: too many operations in txn request")
             return [_field(name, kind[0], one, depth) for one in given]
         if isinstance(kind, tuple):
             return kind[given] if type(given) is int and given >= 0 else kind[kind.index(given)]

@@ -14,7 +14,7 @@ import h11
 
 from .calls import Calls, Request
 from .config import Config, Unusable
-from .messages import DENIED, HTTP_STATUS, INVALID, NO_TOKEN, TIMED_OUT, UNSUPPORTED, Message, Refused, dumped
+from .messages import DENIED, EXHAUSTED, HTTP_STATUS, INVALID, NO_TOKEN, TIMED_OUT, UNSUPPORTED, Message, Refused, dumped
 from .rights import Rights, peer_uid
 
 MAX_BODY_BYTES = 1_000_000  # less than assentd's max_write_bytes
@@ -100,6 +100,7 @@ class Connection:
                  tls: bool) -> None:
         self._server, self._reader, self._writer, self._uid, self._who, self._tls = server, reader, writer, uid, who, tls
         self._http = h11.Connection(h11.SERVER, MAX_HEAD_BYTES)
+        self._token = ""  # of the last request
 
     async def serve(self) -> None:
         idle_s = REQUEST_S
@@ -113,14 +114,19 @@ class Connection:
                     return await self._stream(answer)
                 await self._reply(200, answer)
             except Refused as why:
-                if why.code in (TIMED_OUT, DENIED, NO_TOKEN, UNSUPPORTED) or "authentication failed" in why.text:
+                if why.code in (TIMED_OUT, DENIED, EXHAUSTED, NO_TOKEN, UNSUPPORTED) or "authentication failed" in why.text:
                     self._server.complain(str(why.code), f"refused a request of {self._who}: {why.text}")
                 await self._reply(HTTP_STATUS[why.code], {"error": why.text, "message": why.text, "code": why.code})
             if self._http.states != {h11.CLIENT: h11.DONE, h11.SERVER: h11.DONE}:
                 return
             self._http.start_next_cycle()
-            idle_s = IDLE_S
+            idle_s = IDLE_S if self._has_rights() else REQUEST_S
             await asyncio.sleep(0)  # requests that are refused at once must not keep the loop to themselves
+
+    def _has_rights(self) -> bool:
+        with suppress(Refused):
+            return bool(self._server.rights.user(self._uid, self._token))
+        return False
 
     async def _next(self) -> object:
         try:
@@ -141,6 +147,7 @@ class Connection:
         if "origin" in headers:
             raise Refused(DENIED, "assent-etcd: a web page does not get the rights of the browser's user")
         token, body = headers.get("authorization", ""), bytearray()
+        self._token = token
         async with asyncio.timeout(REQUEST_S):
             if self._http.they_are_waiting_for_100_continue:
                 await self._send(h11.InformationalResponse(status_code=100, headers=JSON))

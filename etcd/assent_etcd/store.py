@@ -14,6 +14,7 @@ QUOTA_BYTES = 16 << 20
 KEY_COST_BYTES, LEASE_COST_BYTES = 256, 1024  # what each counts beside its contents
 MAX_ANSWER_BYTES = (1 << 20) - 1024           # assent carries 1 MiB
 MAX_VISITS = 200_000                          # keys that one request may look at: nothing else is served meanwhile
+MAX_CHANGES = 4096                            # keys that one request may change, or one lease hold
 HISTORY_BYTES = 8 << 20
 MIN_TTL_S = 2
 
@@ -253,6 +254,8 @@ class Store:
         new = KeyValue(key, base.create_revision, revision, base.version + 1,
                        base.value if request.get("ignore_value") else request.get("value", b""),
                        base.lease if request.get("ignore_lease") else request.get("lease", 0))
+        if new.lease and new.lease != base.lease and len(self.leased[new.lease]) >= MAX_CHANGES:
+            raise Refused(EXHAUSTED, f"assent-etcd: a lease holds {MAX_CHANGES} keys at most")
         self._set_key(key, new)
         self._events.append((new, old))
         return {"header": self._header(), "prev_kv": self._told([old])[0] if old and request.get("prev_kv") else None}
@@ -264,8 +267,11 @@ class Store:
 
     def _delete_range(self, request: Message) -> Message:
         kvs = self._find(request)
+        if len(self._events) + len(kvs) > MAX_CHANGES:
+            raise Refused(EXHAUSTED, f"assent-etcd: the request deletes more than {MAX_CHANGES} keys: split it")
+        previous = self._told(kvs) if request.get("prev_kv") else []
         self._delete(kvs)
-        return {"header": self._header(), "deleted": len(kvs), "prev_kvs": self._told(kvs) if request.get("prev_kv") else []}
+        return {"header": self._header(), "deleted": len(kvs), "prev_kvs": previous}
 
     # ---- Transactions
 

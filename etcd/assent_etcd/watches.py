@@ -59,7 +59,7 @@ class Watches:
             yield self._result(request, revision, watch_id=-1, created=True, canceled=True, cancel_reason="mvcc: watcher range is empty")
             return
         store, first, told_at = self._replica.store, request.get("start_revision", revision + 1), time.monotonic()
-        hidden = request.get("filters", [])
+        hidden = set(request.get("filters", []))
         self._open += 1
         try:
             yield self._result(request, revision, created=True)
