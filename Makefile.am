@@ -31,22 +31,25 @@ CLEANFILES += $(generated)
 proto/%.pb.cc proto/%.pb.h: $(top_srcdir)/proto/%.proto
 	$(AM_V_GEN)$(MKDIR_P) proto && $(PROTOC) --proto_path=$(top_srcdir) --cpp_out=. $<
 
-# client.proto is compiled once for programs and for libassent.
-proto/others.cc: $(generated)
-	$(AM_V_GEN)printf '#include "%s"\n' $(filter-out proto/client.pb.cc,$(protos:.proto=.pb.cc)) >$@
+# client.proto and kv.proto are compiled once for programs and for libassent.
+proto/others.cc: $(generated) Makefile
+	$(AM_V_GEN)printf '#include "%s"\n' $(filter-out proto/client.pb.cc proto/kv.pb.cc,$(protos:.proto=.pb.cc)) >$@
 CLEANFILES += proto/others.cc
 proto_cppflags = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS)
 # For what becomes a part of libassent too, whose interface is that of assent.h alone.
 hidden_cxxflags = $(AM_CXXFLAGS) -fvisibility=hidden -fvisibility-inlines-hidden
 proto_cxxflags = $(hidden_cxxflags) -w
-noinst_LTLIBRARIES = proto/libclient.la proto/libothers.la
+noinst_LTLIBRARIES = proto/libclient.la proto/libkv.la proto/libothers.la
+nodist_proto_libkv_la_SOURCES = proto/kv.pb.cc
+proto_libkv_la_CPPFLAGS = $(proto_cppflags)
+proto_libkv_la_CXXFLAGS = $(proto_cxxflags)
 nodist_proto_libclient_la_SOURCES = proto/client.pb.cc
 proto_libclient_la_CPPFLAGS = $(proto_cppflags)
 proto_libclient_la_CXXFLAGS = $(proto_cxxflags)
 nodist_proto_libothers_la_SOURCES = proto/others.cc
 proto_libothers_la_CPPFLAGS = $(proto_cppflags)
 proto_libothers_la_CXXFLAGS = $(proto_cxxflags)
-proto_libs = proto/libothers.la proto/libclient.la $(PROTOBUF_LIBS)
+proto_libs = proto/libothers.la proto/libkv.la proto/libclient.la $(PROTOBUF_LIBS)
 
 # ---- The files of a folder, or of a test program, are compiled as one, TARGET.parts.cc, which includes EXTRA_TARGET_SOURCES:
 # most of the compiler's time went into headers. `configure --enable-single-files` compiles each of src by itself.
@@ -78,7 +81,7 @@ include examples/local.mk
 # What only tests is compiled a third quicker so, and runs as long; what runs a second or two, in half of the time.
 tests/%.$(OBJEXT) planted/%.$(OBJEXT): CXXFLAGS := $(CXXFLAGS:-O2=-O1)
 quickly_compiled = tests/unit/test_%.$(OBJEXT) tests/regress/%.$(OBJEXT) tests/scenario/%.$(OBJEXT) tests/cluster/%_probe.$(OBJEXT) \
-	tests/cluster/assent_test_history-%.$(OBJEXT) tests/cluster/ledger_dump.$(OBJEXT) tests/cluster/switch/test_fabric.$(OBJEXT)
+	tests/cluster/assent_test_history-%.$(OBJEXT) tests/cluster/claims.$(OBJEXT) tests/cluster/ledger_dump.$(OBJEXT) tests/cluster/switch/test_fabric.$(OBJEXT)
 # clang++ does not know g++'s parameters. Distributions ask for _FORTIFY_SOURCE, which warns without optimization.
 test_cxxflags := $(filter-out --param=%,$(CXXFLAGS)) -U_FORTIFY_SOURCE
 $(quickly_compiled): CXXFLAGS := $(test_cxxflags:-O2=-O0) $(test_headers:%=-include-pch %)
@@ -142,6 +145,11 @@ HOURS = 1
 nemesis: all
 	ASSENT_BUILD='$(abs_top_builddir)' $(top_srcdir)/tests/cluster/nemesis --hours $(HOURS) $(if $(SEED),--seed $(SEED))
 
+# Holders of claims under faults: make nemesis-claims HOURS=N [SEED=S]
+nemesis-claims: all
+	ASSENT_BUILD='$(abs_top_builddir)' $(top_srcdir)/tests/cluster/claims-nemesis --hours $(HOURS) $(if $(SEED),--seed $(SEED))
+.PHONY: nemesis-claims
+
 # Packages on hosts that boot, which needs root. Each of FROM, TO and DEBIAN13 is a commit, or a folder with .deb files:
 # make check-upgrade [FROM=v0.9.0] [TO=HEAD] [DEBIAN13=HEAD|no] [LIMIT=seconds for a request], make check-readme [TO=HEAD]
 check-upgrade:
@@ -153,7 +161,7 @@ EXTRA_DIST += tests/package/hosts.py tests/package/load tests/package/prepare te
 	tests/package/versions debian/assent-arbiter.lintian-overrides debian/assent-arbiter.postrm debian/assent.lintian-overrides \
 	debian/libassent1.lintian-overrides
 
-# Many random runs of a simulated cluster: make check-sim [SEEDS=N START=N JOBS=N | SEED=N] [ARBITERS=1] [ATTACHED=1]
+# Many random runs of a simulated cluster: make check-sim [SEEDS=N START=N JOBS=N | SEED=N] [ARBITERS=1] [ATTACHED=1] [CLAIMS=1]
 check-sim: $(BUILT_SOURCES)
 	$(MAKE) $(AM_MAKEFLAGS) $(sim_program)
 	ASSENT_COMMIT=`git -C $(top_srcdir) describe --always --dirty 2>/dev/null` $(sim_program) $(SIM_FLAGS)
@@ -213,8 +221,12 @@ endif
 sosdir = $(sysconfdir)/sos/extras.d
 dist_sos_DATA = init/sos/assent
 
-# Pacemaker's agent
-dist_ocf_SCRIPTS = pacemaker/master
+# A cluster on one machine
+dist_bin_SCRIPTS = src/try/assent-try
+
+# Pacemaker's agents, and CTDB's cluster lock
+dist_ocf_SCRIPTS = pacemaker/claim pacemaker/master
+dist_pkglibexec_SCRIPTS = ctdb/ctdb-lock
 
 # What shells complete: assentctl itself says it.
 bashcompletiondir = $(datadir)/bash-completion/completions
@@ -261,7 +273,9 @@ dist_man_MANS = \
 	man/assent-bench.1 \
 	man/assent-etcd.8 \
 	man/assent-exporter.8 \
+	man/assent-try.1 \
 	man/assent.conf.5 \
+	man/assent_claims.7 \
 	man/assent_keys.7 \
 	man/assent_overview.7 \
 	man/assent_porting.7 \
@@ -276,6 +290,12 @@ dist_man_MANS += \
 	man/assent_application_attach.3 \
 	man/assent_application_detach.3 \
 	man/assent_applied.3 \
+	man/assent_claim.3 \
+	man/assent_claim_check.3 \
+	man/assent_claim_wait.3 \
+	man/assent_claims.3 \
+	man/assent_claims_each.3 \
+	man/assent_claims_wait.3 \
 	man/assent_context_get.3 \
 	man/assent_context_set.3 \
 	man/assent_digest.3 \
@@ -289,13 +309,21 @@ dist_man_MANS += \
 	man/assent_model_initialize.3 \
 	man/assent_outcome.3 \
 	man/assent_outcome_wait.3 \
+	man/assent_prefer_master.3 \
 	man/assent_read.3 \
 	man/assent_read_wait.3 \
 	man/assent_reject.3 \
+	man/assent_release.3 \
+	man/assent_release_wait.3 \
 	man/assent_reply_free.3 \
 	man/assent_snapshot_loaded.3 \
 	man/assent_snapshot_saved.3 \
 	man/assent_state_get.3 \
+	man/assent_status.3 \
+	man/assent_status_wait.3 \
+	man/assent_txn.3 \
+	man/assent_txn_each.3 \
+	man/assent_txn_wait.3 \
 	man/assent_unwatch.3 \
 	man/assent_version.3 \
 	man/assent_watch.3 \
