@@ -472,7 +472,8 @@ HostedGroup* Daemon::find(const std::string& group) {
 std::string Daemon::no_group(const std::string& name) const {
     std::string there;
     for (const auto& [group, unused] : groups_) there += (there.empty() ? "" : ", ") + group;
-    return "there is no group '" + name + "' on this node, but: " + there + "; see 'groups' in corosync.conf";
+    return "there is no group '" + name + "' on this node, but: " + there +
+           "; name one with -g, or see 'groups' in corosync.conf";
 }
 
 std::string Daemon::not_open() const {
