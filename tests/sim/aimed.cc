@@ -5,6 +5,8 @@ namespace assent::sim {
 
 const std::map<std::string, Nemesis::Strike> Nemesis::kAims = {
     {"forgetful-voter", &Nemesis::forgetful_voter},
+    {"older-voter", &Nemesis::older_voter},
+    {"older-ballot", &Nemesis::older_ballot},
     {"parted-voters", &Nemesis::parted_voters},
     {"rejected-in-a-change", &Nemesis::rejected_in_a_change},
     {"late-set", &Nemesis::late_set},
@@ -47,6 +49,39 @@ void Nemesis::forgetful_voter(NodeId voter, Random& random) {
         replace_disk(voter);
         power(master, 4'000'000);
         later(1'000, [this, voter] { world_.boot(voter); });
+    });
+}
+
+// The same with a copy from an earlier epoch in place of an empty disk. Those who lag know that it had more.
+void Nemesis::older_voter(NodeId voter, Random& random) {
+    if (!world_.master() || !world_.may_lose(voter) || world_.schedule().now() < next_strike_us_) return;
+    next_strike_us_ = world_.schedule().now() + 3'000'000;
+    const auto copy = std::make_shared<Node::Copy>(world_.node(voter).copy());
+    move_master(voter);  // all hear its ballot
+    later(150'000, [this, back = world_.master()->id()] { move_master(back); });
+    later(300'000, [this, voter, copy, lag_us = random.between(100'000, 1'500'000)] {
+        if (!world_.master() || world_.master()->id() == voter) return;
+        const NodeId master = world_.master()->id();
+        std::vector<uint32_t> component(world_.size() + 1, 0);
+        component[voter.value] = component[master.value] = 1;
+        world_.split(component);
+        later(lag_us, [this, voter, master, copy, lag_us] {
+            if (bring_back(voter, *copy, 300'000 + lag_us, 1'000)) power(master, 4'000'000);
+            world_.heal();
+        });
+    });
+}
+
+// A master that slept through an election wakes beside a copy from its own epoch.
+void Nemesis::older_ballot(NodeId voter, Random& random) {
+    if (!world_.master() || world_.master()->id() == voter || world_.schedule().now() < next_strike_us_) return;
+    next_strike_us_ = world_.schedule().now() + 3'000'000;
+    const auto copy = std::make_shared<Node::Copy>(world_.node(voter).copy());
+    world_.master()->freeze(1'500'000 + random.between(0, 600'000));
+    later(1'500'000, [this, voter, copy] {
+        Node* successor = world_.master();
+        if (bring_back(voter, *copy, 1'500'000, 1'000) && successor && successor->id() != voter)
+            successor->pause(1'000'000);
     });
 }
 
@@ -130,10 +165,14 @@ void Nemesis::late_set(NodeId n, Random&) {
 
 // The arbiters' set is without `n`, and they hear nothing of the later epoch in which it catches up.
 void Nemesis::old_set(NodeId n, Random&) {
-    if (!world_.master() || world_.master()->id() == n || counts_[size_t(FaultKind::aimed)] > 1) return;
+    if (!world_.master() || world_.master()->id() == n || world_.schedule().now() < next_strike_us_) return;
+    next_strike_us_ = world_.schedule().now() + 4'000'000;
+    world_.arbiters().fix();
     power(n, 1'500'000);
     later(1'400'000, [this, master = world_.master()->id()] {
-        for (size_t i = 0; i < world_.arbiters().size(); ++i) world_.arbiters().stop(i);
+        for (size_t i = 0; i < world_.arbiters().size(); ++i) {
+            for (uint32_t m = 1; m <= world_.size(); ++m) world_.arbiters().cut(i, NodeId(m), true);
+        }
         power(master, 1'000);
     });
 }

@@ -216,16 +216,20 @@ bool Nemesis::fault_application(const Fault& fault, Random& random) {
 
 void Nemesis::older_copy(NodeId n, int64_t age_us, int64_t off_us) {
     const auto copy = std::make_shared<Node::Copy>(world_.node(n).copy());
-    later(age_us, [this, n, copy, age_us, off_us] {
-        Node& node = world_.node(n);
-        const bool same =
-            copy->disk.synced.state.ledger && copy->disk.synced.state.ledger == node.disk().synced().state.ledger;
-        if (!same || node.disk().damaged() || world_.lost(n) || !world_.may_lose(n)) return;
-        note("node " + num(n) + " has the disks of " + ms(age_us) + " ago");
-        world_.power_off(n);
-        node.bring_back(*copy);
-        later(off_us, [this, n] { world_.boot(n); });
-    });
+    later(age_us, [this, n, copy, age_us, off_us] { bring_back(n, *copy, age_us, off_us); });
+}
+
+// False: the cluster could not bear it now.
+bool Nemesis::bring_back(NodeId n, const Node::Copy& copy, int64_t age_us, int64_t off_us) {
+    Node& node = world_.node(n);
+    const bool same =
+        copy.disk.synced.state.ledger && copy.disk.synced.state.ledger == node.disk().synced().state.ledger;
+    if (!same || node.disk().damaged() || world_.lost(n) || !world_.may_lose(n)) return false;
+    note("node " + num(n) + " has the disks of " + ms(age_us) + " ago");
+    world_.power_off(n);
+    node.bring_back(copy);
+    later(off_us, [this, n] { world_.boot(n); });
+    return true;
 }
 
 void Nemesis::power(NodeId n, int64_t off_us) {

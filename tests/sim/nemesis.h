@@ -37,6 +37,7 @@ class Nemesis {
     void replace_disk(NodeId n);
     void power(NodeId n, int64_t off_us);
     void older_copy(NodeId n, int64_t age_us, int64_t off_us);
+    bool bring_back(NodeId n, const Node::Copy& copy, int64_t age_us, int64_t off_us);
     void break_connections_of(NodeId n);
     void move_master(NodeId target);
     void note(const std::string& line) { world_.note("nemesis: " + line); }
@@ -46,6 +47,8 @@ class Nemesis {
     using Strike = void (Nemesis::*)(NodeId, Random&);
     static const std::map<std::string, Strike> kAims;
     void forgetful_voter(NodeId voter, Random& random);
+    void older_voter(NodeId voter, Random& random);
+    void older_ballot(NodeId voter, Random& random);
     void parted_voters(NodeId, Random& random);
     void part_from_new_voters(NodeId master, Random& random);
     void rejected_in_a_change(NodeId, Random& random);
@@ -63,6 +66,7 @@ class Nemesis {
     std::vector<Fault> faults_;
     const std::string aim_;
     FaultCounts counts_{};
+    int64_t next_strike_us_ = 0;
     bool stopped_ = false;
     bool wiped_arbiter_ = false;
     uint64_t tokens_ = 1ull << 60;
