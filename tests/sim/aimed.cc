@@ -52,24 +52,27 @@ void Nemesis::forgetful_voter(NodeId voter, Random& random) {
     });
 }
 
-// The same with a copy from an earlier epoch in place of an empty disk. Those who lag know that it had more.
+// The same with an older copy in place of an empty disk. The master fails as soon as it has told it so.
 void Nemesis::older_voter(NodeId voter, Random& random) {
-    if (!world_.master() || !world_.may_lose(voter) || world_.schedule().now() < next_strike_us_) return;
+    if (!world_.master() || world_.master()->id() == voter || world_.schedule().now() < next_strike_us_) return;
     next_strike_us_ = world_.schedule().now() + 3'000'000;
+    const NodeId master = world_.master()->id();
     const auto copy = std::make_shared<Node::Copy>(world_.node(voter).copy());
-    move_master(voter);  // all hear its ballot
-    later(150'000, [this, back = world_.master()->id()] { move_master(back); });
-    later(300'000, [this, voter, copy, lag_us = random.between(100'000, 1'500'000)] {
-        if (!world_.master() || world_.master()->id() == voter) return;
-        const NodeId master = world_.master()->id();
-        std::vector<uint32_t> component(world_.size() + 1, 0);
-        component[voter.value] = component[master.value] = 1;
-        world_.split(component);
-        later(lag_us, [this, voter, master, copy, lag_us] {
-            if (bring_back(voter, *copy, 300'000 + lag_us, 1'000)) power(master, 4'000'000);
-            world_.heal();
-        });
+    const int64_t lag_us = random.between(300'000, 1'500'000);
+    std::vector<uint32_t> component(world_.size() + 1, 0);
+    component[voter.value] = component[master.value] = 1;
+    world_.split(component);
+    later(lag_us, [this, voter, master, copy, lag_us] {
+        bring_back(voter, *copy, lag_us, 1'000) ? fail_once_told(master, voter) : world_.heal();
     });
+}
+
+void Nemesis::fail_once_told(NodeId master, NodeId voter) {
+    const bool told = world_.node(voter).running() && world_.node(voter).replica().view().state.older_copy;
+    if (!told && world_.schedule().now() < next_strike_us_)
+        return later(100, [this, master, voter] { fail_once_told(master, voter); });
+    power(master, 4'000'000);
+    world_.heal();
 }
 
 // A master that slept through an election wakes beside a copy from its own epoch.

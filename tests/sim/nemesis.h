@@ -48,6 +48,7 @@ class Nemesis {
     static const std::map<std::string, Strike> kAims;
     void forgetful_voter(NodeId voter, Random& random);
     void older_voter(NodeId voter, Random& random);
+    void fail_once_told(NodeId master, NodeId voter);
     void older_ballot(NodeId voter, Random& random);
     void parted_voters(NodeId, Random& random);
     void part_from_new_voters(NodeId master, Random& random);
