@@ -188,6 +188,9 @@ def test_ledger_quota():
         while (answer := write(cluster[1], "x" * 500_000, timeout=20)).rc == 0:
             done += 1
             assert done < 200, "nothing is refused"
+        if answer.rc == 112:  # it was under way when the full master handed over, and the next one had no room to tell more
+            assert "at their quota" in str(answer), str(answer)[-500:]
+            answer = write(cluster[1], "x" * 500_000, timeout=20)
         assert answer.rc == 75 and "at their quota" in str(answer), str(answer)[-500:]
         assert done > 80, done
         for name, application in zip(lazy, applications.of.values()):
