@@ -35,6 +35,8 @@ int64_t suspended_us() {
 
 int64_t raw_now_us() { return read_us(CLOCK_MONOTONIC_RAW); }
 
+int64_t boot_now_us() { return read_us(CLOCK_BOOTTIME); }
+
 int64_t wall_now_ms() { return read_us(CLOCK_REALTIME) / 1000; }
 
 }  // namespace assent

@@ -12,7 +12,10 @@ int64_t raw_now_us();
 // The time spent in suspend, in microseconds; with the above it is to be read first. Any thread.
 int64_t suspended_us();
 
-// The wall clock in milliseconds since 1970: for people and status keys, never for a decision. Any thread.
+// CLOCK_BOOTTIME in microseconds, for a promise that runs out during a suspend, too. Any thread.
+int64_t boot_now_us();
+
+// The wall clock in milliseconds since 1970: for people, status keys and the first fencing number, never for a deadline. Any thread.
 int64_t wall_now_ms();
 
 }  // namespace assent

@@ -28,14 +28,12 @@ class KvTarget : public Target {
 
     void put(const std::string& key, std::string value, Done done) override {
         if (claims_) return take_and_give_back(key, std::move(done));
-        pb::Request request;
-        request.mutable_write()->set_data(kv::encode_put(key, value));
-        submit(std::move(request), [done = std::move(done)](pb::Reply&& reply) { done(reply.code(), reply.reason()); });
+        submit(lib::write_of(kv::encode_put(key, value)),
+               [done = std::move(done)](pb::Reply&& reply) { done(reply.code(), reply.reason()); });
     }
     void del(const std::string& key, Done done) override {
-        pb::Request request;
-        request.mutable_write()->set_data(kv::encode_del(key));
-        submit(std::move(request), [done = std::move(done)](pb::Reply&& reply) { done(reply.code(), reply.reason()); });
+        submit(lib::write_of(kv::encode_del(key)),
+               [done = std::move(done)](pb::Reply&& reply) { done(reply.code(), reply.reason()); });
     }
     void get(const std::string& key, Done done) override {
         pb::Request request;

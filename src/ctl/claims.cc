@@ -61,8 +61,8 @@ class Taken {
         claim_ = client_.claims.take(terms_);
         bool usable = false;  // with less than a fifth of the ttl left, the next renewal is waited for
         const auto over = [&] {
-            usable = state().stage == Stage::held &&
-                     state().good_until_us - lib::boot_now_us() > int64_t(terms_.ttl_ms()) * 200;
+            usable =
+                state().stage == Stage::held && state().good_until_us - boot_now_us() > int64_t(terms_.ttl_ms()) * 200;
             return signals.ending() || usable || state().stage == Stage::ended;
         };
         if (options_.no_wait || options_.seconds_given || options_.key.empty()) {
@@ -149,7 +149,7 @@ std::variant<pb::KvAnswer, Printed> listed(const CommandLine& options, Context& 
 }
 
 uint64_t age_s(const pb::KvLease& lease) {
-    const uint64_t now_ms = lib::wall_ms();
+    const uint64_t now_ms = uint64_t(wall_now_ms());
     return (now_ms - std::min(now_ms, lease.terms().now_ms())) / 1000;
 }
 
@@ -208,7 +208,7 @@ Printed run_lock(const CommandLine& options, lib::Reactor& reactor, lib::Client&
         return guard.has_ended() || state.stage != Stage::held;
     });
     if (!guard.has_ended()) {
-        const std::chrono::microseconds left(guard.revoke() - lib::boot_now_us());
+        const std::chrono::microseconds left(guard.revoke() - boot_now_us());
         client.run(Clock::now() + left, [&guard] { return guard.has_ended(); });
     }
     const std::optional<int> code = guard.finish();
@@ -254,7 +254,8 @@ Printed run_release(const CommandLine& options, Context& context) {
                             terms.holder()),
                 options, true);
     }
-    return print_write(context.ask(lib::write_of(lib::Holder::ending(terms.secret(), lib::wall_ms()))), options);
+    return print_write(context.ask(lib::write_of(lib::Holder::ending(terms.secret(), uint64_t(wall_now_ms())))),
+                       options);
 }
 
 Printed run_lease_list(const CommandLine& options, Context& context) {
@@ -284,17 +285,17 @@ Printed run_lease(const CommandLine& options, Context& context) {
     const uint64_t secret = lease_of(inherited ? inherited : options.lease);
     if (!secret) return print_failure(Exit::usage, "a lease has 16 hexadecimal digits", options, true);
     if (options.verb == Verb::lease_end)
-        return print_write(context.ask(lib::write_of(lib::Holder::ending(secret, lib::wall_ms()))), options);
+        return print_write(context.ask(lib::write_of(lib::Holder::ending(secret, uint64_t(wall_now_ms())))), options);
     pb::KvWrite write;
     write.mutable_renew()->set_secret(secret);
-    const int64_t sent_us = lib::boot_now_us();
+    const int64_t sent_us = boot_now_us();
     const pb::Reply reply = context.ask(lib::write_of(write.SerializeAsString()));
     pb::KvResult result;
     if (reply.code() != pb::DONE) return print_write(reply, options);
     if (!result.ParseFromString(reply.result()) || !result.id())
         return {Exit::cancelled, "",
                 "assentctl: the lease has ended: its keys are deleted, and its claim may be another's\n"};
-    const int64_t good_ms = std::max<int64_t>(result.ttl_ms() / 2 - (lib::boot_now_us() - sent_us) / 1000 - 1, 0);
+    const int64_t good_ms = std::max<int64_t>(result.ttl_ms() / 2 - (boot_now_us() - sent_us) / 1000 - 1, 0);
     if (options.form == Form::text)
         return {Exit::done, fmt::format("renewed: good for {:.1f} s\n", double(good_ms / 100) / 10), ""};
     Json json = write_json(reply, options);

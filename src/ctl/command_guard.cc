@@ -13,8 +13,9 @@
 #include <fstream>
 #include <map>
 
+#include "base/clock.h"
 #include "base/failure.h"
-#include "lib/claims.h"
+#include "ctl/argv.h"
 
 namespace assent::ctl {
 namespace {
@@ -90,8 +91,8 @@ class Watchdog {
         if (group_ > 0) ::setpgid(0, 0);  // 0: it is outside of this pid namespace, and the command could not go back
         while (pipe_ && !permit_.good_until_us) wait(INT64_MAX);
         if (!permit_.good_until_us) return 0;
-        if (pipe_ && !status_ && lib::boot_now_us() < term_us()) start(command, claim);
-        while (pipe_ && has_children(child_, status_) && !status_ && lib::boot_now_us() < term_us()) wait(term_us());
+        if (pipe_ && !status_ && boot_now_us() < term_us()) start(command, claim);
+        while (pipe_ && has_children(child_, status_) && !status_ && boot_now_us() < term_us()) wait(term_us());
         if (!status_) (void)::send(pipe_.get(), &kTimeWasUp, 1, MSG_NOSIGNAL);
         end_all();
         if (!pipe_) give_back(permit_.secret);
@@ -116,9 +117,7 @@ class Watchdog {
         signals_.restore();
         ::setenv("ASSENT_CLAIM", claim.c_str(), 1);
         ::setenv("ASSENT_CLAIM_NUMBER", std::to_string(permit_.number).c_str(), 1);
-        std::vector<char*> argv;
-        for (const std::string& word : command) argv.push_back(const_cast<char*>(word.c_str()));
-        argv.push_back(nullptr);
+        const std::vector<char*> argv = argv_of(command);
         ::execvp(argv[0], argv.data());
         const int error = errno;
         std::fprintf(stderr, "assentctl: cannot run %s: %s\n", argv[0], std::strerror(error));
@@ -129,8 +128,8 @@ class Watchdog {
     void end_all() {
         if (!has_children(child_, status_)) return;
         signal_descendants(SIGTERM);
-        const int64_t until_us = std::min(kill_us(), lib::boot_now_us() + grace_us_);
-        while (has_children(child_, status_) && lib::boot_now_us() < until_us) wait(until_us);
+        const int64_t until_us = std::min(kill_us(), boot_now_us() + grace_us_);
+        while (has_children(child_, status_) && boot_now_us() < until_us) wait(until_us);
         kill_descendants(child_, status_);
     }
 
@@ -218,7 +217,7 @@ void CommandGuard::allow(const Permit& permit) {
 }
 
 int64_t CommandGuard::revoke() {
-    allow({permit_.number, permit_.secret, std::min(permit_.good_until_us, lib::boot_now_us() + grace_us_)});
+    allow({permit_.number, permit_.secret, std::min(permit_.good_until_us, boot_now_us() + grace_us_)});
     return permit_.good_until_us;
 }
 

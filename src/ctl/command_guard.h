@@ -38,7 +38,7 @@ class CommandGuard {
     struct Permit {
         uint64_t number = 0;
         uint64_t secret = 0;
-        int64_t good_until_us = 0;  // by lib::boot_now_us()
+        int64_t good_until_us = 0;  // by boot_now_us()
     };
 
     // Forks the guard, which starts the command with the first permit. `grace_us`: from SIGTERM to SIGKILL. `give_back` is called in the

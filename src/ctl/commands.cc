@@ -29,11 +29,7 @@ pb::Reply read(const CommandLine& options, const std::string& query, Context& co
     return context.ask(std::move(request));
 }
 
-pb::Reply write(std::string data, Context& context) {
-    pb::Request request;
-    request.mutable_write()->set_data(std::move(data));
-    return context.ask(std::move(request));
-}
+pb::Reply write(std::string data, Context& context) { return context.ask(lib::write_of(std::move(data))); }
 
 // What a failed comparison found, as a reason.
 std::string found_instead(const CommandLine& options, const std::optional<std::string>& current) {

@@ -1,6 +1,7 @@
 noinst_LIBRARIES += src/ctl/libassent_ctl.a
 src_ctl_libassent_ctl_a_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS) $(FMT_CFLAGS)
 ctl_sources = \
+	src/ctl/argv.h \
 	src/ctl/check.cc src/ctl/check.h \
 	src/ctl/claims.cc src/ctl/claims.h \
 	src/ctl/command_guard.cc src/ctl/command_guard.h \

@@ -75,8 +75,9 @@ struct Tree {
     std::string shell;  // of `completion`; else empty
     std::map<CLI::App*, Verb> verbs;
 
-    CLI::App* verb(Verb which, const char* name, const char* help) {
-        CLI::App* sub = app.add_subcommand(name, help)->fallthrough();
+    CLI::App* verb(Verb which, const char* name, const char* help) { return verb(&app, which, name, help); }
+    CLI::App* verb(CLI::App* parent, Verb which, const char* name, const char* help) {
+        CLI::App* sub = parent->add_subcommand(name, help)->fallthrough();
         verbs[sub] = which;
         return sub;
     }
@@ -146,8 +147,7 @@ void Tree::add_cluster() {
     verb(Verb::status, "status", "can this node write and read, and why not; master, voters, indexes");
 
     CLI::App* master = verb(Verb::master, "master", "who is the master; move it");
-    CLI::App* move = master->add_subcommand("move", "hand mastership over to NODE, or to the best node")->fallthrough();
-    verbs[move] = Verb::move_master;
+    CLI::App* move = verb(master, Verb::move_master, "move", "hand mastership over to NODE, or to the best node");
     move->add_option("NODE", options.node, "node id")->check(positive())->type_name("");
 
     verb(Verb::members, "members", "voters and observers");
@@ -165,16 +165,15 @@ void Tree::add_cluster() {
         app.add_subcommand("recover", "go on without voters that are lost for good, where they were a majority")
             ->fallthrough();
     recover->require_subcommand(1);
-    verbs[recover->add_subcommand("plan", "what would be kept, and what lost")->fallthrough()] = Verb::recover_plan;
-    CLI::App* apply = recover->add_subcommand("apply", "found the cluster anew from this node's ledger")->fallthrough();
-    verbs[apply] = Verb::recover_apply;
+    verb(recover, Verb::recover_plan, "plan", "what would be kept, and what lost");
+    CLI::App* apply = verb(recover, Verb::recover_apply, "apply", "found the cluster anew from this node's ledger");
     apply->add_flag("--force", options.force, "yes, after reading the plan");
 
     CLI::App* arbiter =
         app.add_subcommand("arbiter", "arbiters, which help where a majority of the nodes is not there")->fallthrough();
     arbiter->require_subcommand(1);
-    verbs[arbiter->add_subcommand("key", "print the line, a secret, for 'assent-arbiterctl add -' on an arbiter's host")
-              ->fallthrough()] = Verb::arbiter_key;
+    verb(arbiter, Verb::arbiter_key, "key",
+         "print the line, a secret, for 'assent-arbiterctl add -' on an arbiter's host");
 
     verb(Verb::check, "check", "what will hurt: looks at corosync, its file on all nodes and assent together")
         ->add_option("--conf", options.conf, "this host's corosync.conf")
@@ -190,11 +189,9 @@ void Tree::add_cluster() {
 
     CLI::App* ledger = app.add_subcommand("ledger", "this node's ledger")->fallthrough();
     ledger->require_subcommand(1);
-    verbs[ledger->add_subcommand("status", "how large it is, and what it is kept for")->fallthrough()] =
-        Verb::ledger_status;
+    verb(ledger, Verb::ledger_status, "status", "how large it is, and what it is kept for");
     const auto of_files = [&](Verb which, const char* name, const char* help) {
-        CLI::App* sub = ledger->add_subcommand(name, help)->fallthrough();
-        verbs[sub] = which;
+        CLI::App* sub = verb(ledger, which, name, help);
         sub->add_option("--dir", options.file, "its folder; without it, /var/lib/assent/GROUP")->type_name("FOLDER");
     };
     of_files(Verb::ledger_verify, "verify", "read all of it and check it; its assentd must not run");
@@ -203,8 +200,7 @@ void Tree::add_cluster() {
     CLI::App* snapshot = app.add_subcommand("snapshot", "the state of the application, in a file")->fallthrough();
     snapshot->require_subcommand(1);
     const auto of_snapshot = [&](Verb which, const char* name, const char* help) {
-        CLI::App* sub = snapshot->add_subcommand(name, help)->fallthrough();
-        verbs[sub] = which;
+        CLI::App* sub = verb(snapshot, which, name, help);
         sub->add_option("FILE", options.file)->required()->type_name("");
         return sub;
     };
@@ -300,18 +296,16 @@ void Tree::add_claims() {
 
     CLI::App* lease = app.add_subcommand("lease", "leases, with which keys and claims end")->fallthrough();
     lease->require_subcommand(1);
-    CLI::App* grant = lease->add_subcommand("grant", "open one, and print it")->fallthrough();
-    verbs[grant] = Verb::lease_grant;
+    CLI::App* grant = verb(lease, Verb::lease_grant, "grant", "open one, and print it");
     add_terms(grant);
     add_ends_with(grant, "default: session, which has to be renewed");
     const auto of_lease = [&](Verb which, const char* name, const char* help) {
-        CLI::App* sub = lease->add_subcommand(name, help)->fallthrough();
-        verbs[sub] = which;
+        CLI::App* sub = verb(lease, which, name, help);
         sub->add_option("LEASE", options.lease, "as it was printed; default: $ASSENT_LEASE")->type_name("");
     };
     of_lease(Verb::lease_renew, "renew", "its ttl begins anew; exit code 109 if it has ended");
     of_lease(Verb::lease_end, "end", "delete its keys, and give back its claim");
-    verbs[lease->add_subcommand("list", "all of them, for an administrator")->fallthrough()] = Verb::lease_list;
+    verb(lease, Verb::lease_list, "list", "all of them, for an administrator");
 }
 
 void Tree::finish() {

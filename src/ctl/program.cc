@@ -9,6 +9,7 @@
 #include <cstring>
 
 #include "base/descriptors.h"
+#include "ctl/argv.h"
 #include "ctl/check.h"
 #include "ctl/claims.h"
 #include "ctl/commands.h"
@@ -67,7 +68,8 @@ lib::ClientOptions client_options(const CommandLine& options, const std::string&
 void end_lease(const CommandLine& options, uint64_t secret) {
     lib::Reactor reactor;
     lib::Client(reactor, client_options(options, options.group))
-        .call(lib::write_of(lib::Holder::ending(secret, lib::wall_ms())), Clock::now() + std::chrono::seconds(5));
+        .call(lib::write_of(lib::Holder::ending(secret, uint64_t(wall_now_ms()))),
+              Clock::now() + std::chrono::seconds(5));
 }
 
 // Returns only if it cannot be run.
@@ -75,9 +77,7 @@ Printed run_try(const CommandLine& options) {
     std::vector<std::string> words{"assent-try", "--group", options.group, "--nodes", std::to_string(options.nodes)};
     if (!options.command.empty()) words.push_back("--");
     words.insert(words.end(), options.command.begin(), options.command.end());
-    std::vector<char*> argv;
-    for (std::string& word : words) argv.push_back(word.data());
-    argv.push_back(nullptr);
+    const std::vector<char*> argv = argv_of(words);
     ::execvp(argv[0], argv.data());
     return print_failure(Exit::error,
                          std::string("cannot run assent-try, which is installed beside assentctl: ") +

@@ -20,6 +20,7 @@
 #include "base/fd.h"
 #include "ctl/status_text.h"
 #include "proto/host.pb.h"
+#include "ctl/argv.h"
 
 namespace assent::ctl {
 namespace {
@@ -29,9 +30,7 @@ using Command = std::vector<std::string>;
 
 // Its process; 0: it could not be started.
 pid_t spawn(Command command, int out, int err) {
-    std::vector<char*> argv;
-    for (std::string& word : command) argv.push_back(word.data());
-    argv.push_back(nullptr);
+    const std::vector<char*> argv = argv_of(command);
     posix_spawn_file_actions_t actions;
     ::posix_spawn_file_actions_init(&actions);
     ::posix_spawn_file_actions_addopen(&actions, STDIN_FILENO, "/dev/null", O_RDONLY, 0);

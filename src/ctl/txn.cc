@@ -7,6 +7,8 @@
 #include <cstring>
 #include <nlohmann/json.hpp>
 
+#include "app/kv/kv_write.h"
+
 namespace assent::ctl {
 namespace {
 
@@ -55,26 +57,27 @@ Result<Words> words_in(std::string_view rest) {
     return words;
 }
 
+struct OpForm {
+    const char* name;
+    pb::KvOp::Kind kind;
+    const char* last;  // what follows the key
+};
+constexpr OpForm kForms[] = {{"if value", pb::KvOp::IF_VALUE, " VALUE"},
+                             {"if version", pb::KvOp::IF_VERSION, " NUMBER"},
+                             {"if absent", pb::KvOp::IF_ABSENT, ""},
+                             {"if claim", pb::KvOp::IF_CLAIM, " NUMBER"},
+                             {"get", pb::KvOp::GET, ""},
+                             {"version", pb::KvOp::GET_VERSION, ""},
+                             {"put", pb::KvOp::PUT, " VALUE"},
+                             {"del", pb::KvOp::DELETE, ""}};
+
 Result<pb::KvOp> op_of(Words words) {
-    struct Form {
-        const char* name;
-        pb::KvOp::Kind kind;
-        const char* last;  // what follows the key
-    };
-    static constexpr Form kForms[] = {{"if value", pb::KvOp::IF_VALUE, " VALUE"},
-                                      {"if version", pb::KvOp::IF_VERSION, " NUMBER"},
-                                      {"if absent", pb::KvOp::IF_ABSENT, ""},
-                                      {"if claim", pb::KvOp::IF_CLAIM, " NUMBER"},
-                                      {"get", pb::KvOp::GET, ""},
-                                      {"version", pb::KvOp::GET_VERSION, ""},
-                                      {"put", pb::KvOp::PUT, " VALUE"},
-                                      {"del", pb::KvOp::DELETE, ""}};
     if (words[0] == "if" && words.size() > 1) {
         words[1] = "if " + words[1];
         words.erase(words.begin());
     }
-    const Form* form =
-        std::find_if(std::begin(kForms), std::end(kForms), [&](const Form& f) { return words[0] == f.name; });
+    const OpForm* form =
+        std::find_if(std::begin(kForms), std::end(kForms), [&](const OpForm& f) { return words[0] == f.name; });
     if (form == std::end(kForms))
         return Error{"it begins with none of: if value, if version, if absent, if claim, get, version, put, del"};
     pb::KvOp op;
@@ -125,6 +128,13 @@ Printed print_txn(const pb::KvWrite& txn, const CommandLine& options, Context& c
 
 }  // namespace
 
+const char* op_name(pb::KvOp::Kind kind) {
+    for (const OpForm& form : kForms) {
+        if (form.kind == kind) return form.name;
+    }
+    return "";
+}
+
 std::string lease_text(uint64_t secret) { return fmt::format("{:016x}", secret); }
 
 uint64_t lease_of(std::string_view text) {
@@ -141,7 +151,8 @@ Result<pb::KvTxn> parse_txn(std::string_view text) {
         if (words && words->empty()) continue;
         Result<pb::KvOp> op = words ? op_of(std::move(*words)) : Result<pb::KvOp>(Error{words.error()});
         if (!op) return Error{fmt::format("line {}: {}", line, op.error())};
-        if (txn.ops_size() == 128) return Error{fmt::format("line {}: a txn has at most 128 operations", line)};
+        if (txn.ops_size() == kv::kMaxOperations)
+            return Error{fmt::format("line {}: a txn has at most 128 operations", line)};
         *txn.add_ops() = std::move(*op);
     }
     return txn;

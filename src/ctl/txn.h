@@ -9,6 +9,8 @@ namespace assent::ctl {
 
 // An operation a line, as assent_claims(7) has them. The error names the line.
 Result<pb::KvTxn> parse_txn(std::string_view text);
+// The words with which its line begins.
+const char* op_name(pb::KvOp::Kind kind);
 // 16 hexadecimal digits, and back; 0: it is no lease.
 std::string lease_text(uint64_t secret);
 uint64_t lease_of(std::string_view text);

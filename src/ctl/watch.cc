@@ -42,7 +42,6 @@ std::string kv_line(uint64_t index, const kv::Write& write, const CommandLine& o
 
 // A line for each operation but gets. A watcher is shown a hash of each lease.
 std::string txn_lines(uint64_t index, const pb::KvTxn& txn, const CommandLine& options) {
-    constexpr const char* kOps[] = {"", "if value", "if version", "if absent", "if claim", "", "", "put", "del"};
     const auto concerns = [&options](const pb::KvOp& op) {
         return op.kind() >= pb::KvOp::PUT && op.key().starts_with(options.key);
     };
@@ -50,15 +49,15 @@ std::string txn_lines(uint64_t index, const pb::KvTxn& txn, const CommandLine& o
     std::string text;
     Json ops = Json::array();
     for (const pb::KvOp& op : txn.ops()) {
-        if (!*kOps[op.kind()]) continue;
+        if (op.kind() == pb::KvOp::GET || op.kind() == pb::KvOp::GET_VERSION) continue;
         const bool has_value = op.kind() == pb::KvOp::PUT || op.kind() == pb::KvOp::IF_VALUE;
         const bool has_number = op.kind() == pb::KvOp::IF_VERSION || op.kind() == pb::KvOp::IF_CLAIM;
-        Json& one = ops.emplace_back(Json{{"op", kOps[op.kind()]}});
+        Json& one = ops.emplace_back(Json{{"op", op_name(op.kind())}});
         add_bytes(one, "key", op.key());
         if (has_value) add_bytes(one, "value", op.value());
         if (has_number) one["number"] = op.number();
         if (op.lease()) one["lease"] = lease_text(op.lease());
-        text += std::to_string(index) + "\t" + kOps[op.kind()] + "\t" + one_line(op.key()) +
+        text += std::to_string(index) + "\t" + op_name(op.kind()) + "\t" + one_line(op.key()) +
                 (has_value ? "\t" + one_line(op.value()) : "") +
                 (has_number ? "\t" + std::to_string(op.number()) : "") +
                 (op.lease() ? "\t" + lease_text(op.lease()) : "") + "\n";

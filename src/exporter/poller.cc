@@ -8,8 +8,7 @@ namespace {
 // The library's own advice is the group assent, whose members may do everything.
 constexpr const char* kNoRight =
     "assent-exporter has not the right 'status': give it to its user in corosync.conf. RIGHTS in assent-exporter(8) "
-    "has "
-    "the lines";
+    "has the lines";
 
 GroupSample group_sample(const std::string& name, const pb::Reply& reply) {
     if (const Value status = Value::parse(reply.json())) return {name, status};

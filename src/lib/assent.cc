@@ -148,6 +148,23 @@ pb::Request status_request() {
     return r;
 }
 
+// Of a request that has nothing to check but its timeout.
+cs_error_t ask(assent_handle_t handle, pb::Request (*request)(), uint32_t timeout_ms, assent_reply_fn_t done,
+               void* user) {
+    return with(handle, [&](Handle& h) {
+        if (const cs_error_t error = check_request(nullptr, 0, timeout_ms); error != CS_OK) return error;
+        return h.submit(request(), timeout_ms, done, user);
+    });
+}
+
+cs_error_t ask_and_wait(assent_handle_t handle, pb::Request (*request)(), uint32_t timeout_ms, assent_reply_t** reply) {
+    if (reply) *reply = nullptr;
+    return with(handle, [&](Handle& h) {
+        if (const cs_error_t error = check_request(nullptr, 0, timeout_ms); error != CS_OK) return error;
+        return call(h, request(), timeout_ms, reply);
+    });
+}
+
 bool is_level(assent_read_level_t level) { return level >= ASSENT_READ_MASTER && level <= ASSENT_READ_APPLIED_AFTER; }
 
 bool is_id(const assent_write_id_t* id) { return id && id->random != 0 && id->sequence != 0; }
@@ -298,33 +315,19 @@ cs_error_t assent_write_as_wait(assent_handle_t handle, const assent_write_id_t*
 }
 
 cs_error_t assent_identity(assent_handle_t handle, uint32_t timeout_ms, assent_reply_fn_t done, void* user) {
-    return with(handle, [&](Handle& h) {
-        if (const cs_error_t error = check_request(nullptr, 0, timeout_ms); error != CS_OK) return error;
-        return h.submit(identity_request(), timeout_ms, done, user);
-    });
+    return ask(handle, identity_request, timeout_ms, done, user);
 }
 
 cs_error_t assent_identity_wait(assent_handle_t handle, uint32_t timeout_ms, assent_reply_t** reply) {
-    if (reply) *reply = nullptr;
-    return with(handle, [&](Handle& h) {
-        if (const cs_error_t error = check_request(nullptr, 0, timeout_ms); error != CS_OK) return error;
-        return call(h, identity_request(), timeout_ms, reply);
-    });
+    return ask_and_wait(handle, identity_request, timeout_ms, reply);
 }
 
 cs_error_t assent_status(assent_handle_t handle, uint32_t timeout_ms, assent_reply_fn_t done, void* user) {
-    return with(handle, [&](Handle& h) {
-        if (const cs_error_t error = check_request(nullptr, 0, timeout_ms); error != CS_OK) return error;
-        return h.submit(status_request(), timeout_ms, done, user);
-    });
+    return ask(handle, status_request, timeout_ms, done, user);
 }
 
 cs_error_t assent_status_wait(assent_handle_t handle, uint32_t timeout_ms, assent_reply_t** reply) {
-    if (reply) *reply = nullptr;
-    return with(handle, [&](Handle& h) {
-        if (const cs_error_t error = check_request(nullptr, 0, timeout_ms); error != CS_OK) return error;
-        return call(h, status_request(), timeout_ms, reply);
-    });
+    return ask_and_wait(handle, status_request, timeout_ms, reply);
 }
 
 cs_error_t assent_read(assent_handle_t handle, assent_read_level_t level, uint64_t index, const void* query,

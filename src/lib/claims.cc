@@ -5,7 +5,6 @@
 
 #include <algorithm>
 #include <cerrno>
-#include <ctime>
 
 #include "base/boot_id.h"
 #include "base/failure.h"
@@ -16,12 +15,6 @@ namespace {
 
 constexpr size_t kMostClaims = 1'024;
 
-int64_t clock_us(clockid_t clock) {
-    timespec t{};
-    ::clock_gettime(clock, &t);
-    return int64_t(t.tv_sec) * 1'000'000 + t.tv_nsec / 1000;
-}
-
 std::string usual_holder(const std::string& program) {
     char host[65] = "";
     (void)::gethostname(host, sizeof host - 1);
@@ -29,10 +22,6 @@ std::string usual_holder(const std::string& program) {
 }
 
 }  // namespace
-
-int64_t boot_now_us() { return clock_us(CLOCK_BOOTTIME); }
-
-uint64_t wall_ms() { return uint64_t(clock_us(CLOCK_REALTIME) / 1000); }
 
 uint64_t fresh_secret() {
     uint64_t secret = 0;
@@ -99,12 +88,12 @@ void Claims::begin(Claim& claim) {
 
 void Claims::ask(uint64_t name, const std::shared_ptr<Holder>& holder, Time now) {
     const std::chrono::milliseconds limit(std::min<uint32_t>(holder->terms().ttl_ms() / 2, 60'000));
-    if (std::optional<std::string> data = holder->write_due(boot_now_us(), wall_ms())) {
+    if (std::optional<std::string> data = holder->write_due(boot_now_us(), uint64_t(wall_now_ms()))) {
         requests_.submit(write_of(std::move(*data)), now + limit, [this, name, holder, limit](pb::Reply&& reply) {
             // What released it meanwhile may have been confirmed before what opened it.
             if (holder->opens() && !table_.contains(name) && reply.code() == pb::DONE)
-                requests_.submit(write_of(Holder::ending(holder->terms().secret(), wall_ms())), Clock::now() + limit,
-                                 nullptr);
+                requests_.submit(write_of(Holder::ending(holder->terms().secret(), uint64_t(wall_now_ms()))),
+                                 Clock::now() + limit, nullptr);
             holder->written(reply, boot_now_us());
         });
     }
@@ -156,7 +145,7 @@ std::optional<ClaimState> Claims::state(uint64_t claim) const {
 std::optional<pb::Request> Claims::release(uint64_t claim) {
     const auto gone = table_.extract(claim);
     if (!gone) return {};
-    return write_of(Holder::ending(state_of(gone.mapped()).secret, wall_ms()));
+    return write_of(Holder::ending(state_of(gone.mapped()).secret, uint64_t(wall_now_ms())));
 }
 
 }  // namespace assent::lib

@@ -6,6 +6,7 @@
 #include <memory>
 #include <optional>
 
+#include "base/clock.h"
 #include "lib/client_requests.h"
 #include "lib/holder.h"
 
@@ -13,9 +14,6 @@ namespace assent::lib {
 
 constexpr uint32_t kUsualTtlMs = 10'000;
 
-// CLOCK_BOOTTIME: a promise runs out during a suspend, too.
-int64_t boot_now_us();
-uint64_t wall_ms();
 // For a lease: from the kernel's random numbers. Throws Failure.
 uint64_t fresh_secret();
 pb::Request write_of(std::string data);

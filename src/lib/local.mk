@@ -35,6 +35,7 @@ src_lib_libassent_la_LDFLAGS = $(AM_LDFLAGS) -version-info 4:0:3 \
 	-Wl,--version-script=$(top_srcdir)/src/lib/libassent.versions -Wl,-z,nodelete
 src_lib_libassent_la_LIBADD = src/lib/libassent_client.la src/net/libassent_channel.la proto/libclient.la proto/libkv.la $(PROTOBUF_LIBS) $(GNUTLS_LIBS)
 libassent_sources = \
+	src/base/clock.cc src/base/clock.h \
 	src/base/event_fd.cc src/base/event_fd.h \
 	src/lib/assent.cc src/lib/assent_kv.cc src/lib/calls.h \
 	src/lib/attached.cc src/lib/attached.h \
