@@ -78,11 +78,12 @@ def test_link_broken_in_a_state():
         shutil.rmtree(f"{lost.state_folder}/kv")
         lost.daemon.start()
         # It is begun anew where one of the two daemons ends in the middle.
-        sender = wait_for(lambda: begun(lost), 60, "the state to come")[-1]
-        for ended in (lost, cluster[sender]):
+        wait_for(lambda: begun(lost), 60, "the state to come")
+        for role in ("receiver", "sender"):
             # Of a state of which nothing has come yet another run may give all, and nothing is begun anew.
             wait_for(lambda: loaded_bytes(lost, lost), 60, "some of the state to come")
-            times = len(begun(lost))
+            senders = begun(lost)  # after its restart it may have asked another node
+            times, ended = len(senders), lost if role == "receiver" else cluster[senders[-1]]
             ended.daemon.kill()
             ended.daemon.start()
             wait_for(lambda: len(begun(lost)) > times, 60, "the state to come again")
