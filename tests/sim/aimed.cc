@@ -14,8 +14,11 @@ const std::map<std::string, Nemesis::Strike> Nemesis::kAims = {
     {"arbiter-replaced", &Nemesis::arbiter_replaced},
     {"long-tail", &Nemesis::long_tail},
     {"first-start", &Nemesis::first_start},
+    {"damaged-ballot", &Nemesis::damaged_ballot},
+    {"confirmed-alone", &Nemesis::confirmed_alone},
     {"new-arbiters-lost", &Nemesis::nothing},  // before the faults begin
     {"last-resort", &Nemesis::nothing},        // after them: every run ends with a founding anew
+    {"forgotten-accepts", &Nemesis::nothing},  // after them: Run::forget_accepts()
 };
 
 bool Nemesis::is_aim(const std::string& name) { return kAims.contains(name); }
@@ -26,6 +29,12 @@ void Nemesis::change_voters(Random& random) {
         if (random.one_in(2)) voters.push_back({NodeId(m), 1});
     }
     world_.change_nodelist(std::move(voters));
+}
+
+// As soon as the condition holds, or when the time for this fault is over.
+void Nemesis::once(std::function<bool()> condition, std::function<void()> what) {
+    if (condition() || world_.schedule().now() >= next_strike_us_) return what();
+    later(100, [this, condition, what] { once(condition, what); });
 }
 
 // What it has just sent does not arrive.
@@ -68,11 +77,8 @@ void Nemesis::older_voter(NodeId voter, Random& random) {
 }
 
 void Nemesis::fail_once_told(NodeId master, NodeId voter) {
-    const bool told = world_.node(voter).running() && world_.node(voter).replica().view().state.older_copy;
-    if (!told && world_.schedule().now() < next_strike_us_)
-        return later(100, [this, master, voter] { fail_once_told(master, voter); });
-    power(master, 4'000'000);
-    world_.heal();
+    once([&node = world_.node(voter)] { return node.running() && node.view().state.older_copy; },
+         [this, master] { power(master, 4'000'000), world_.heal(); });
 }
 
 // A master that slept through an election wakes beside a copy from its own epoch.
@@ -138,7 +144,11 @@ void Nemesis::rejected_in_a_change(NodeId, Random& random) {
 void Nemesis::long_tail(NodeId, Random& random) {
     if (!world_.master()) return;
     cut_off(world_.master()->id(), 5'000'000);
-    world_.epoch_begun = [this, lives_us = random.between(1'000, 60'000)](NodeId master) {
+    fail_next_master(random.between(1'000, 60'000));
+}
+
+void Nemesis::fail_next_master(int64_t lives_us) {
+    world_.epoch_begun = [this, lives_us](NodeId master) {
         later(lives_us, [this, master] {
             world_.epoch_begun = [](NodeId) {};
             power(master, 3'000'000);
@@ -153,6 +163,34 @@ void Nemesis::first_start(NodeId n, Random& random) {
     replace_disk(n);
     world_.node(n).disk().end_at(uint64_t(random.between(1, 24)), Disk::End::power);
     world_.boot(n);
+}
+
+// One copy of the ballot goes bad, and the next start has only the other one.
+void Nemesis::damaged_ballot(NodeId n, Random&) {
+    if (!world_.may_lose(n) || world_.lost(n)) return;
+    const std::string what = world_.node(n).disk().damage("/state");
+    if (what.empty()) return;
+    note("disk of node " + std::to_string(n.value) + ": " + what);
+    power(n, 1'000);
+}
+
+// The master confirms a write without `n`, and both forget that. Elected again, it fails after its first set; `n` rejects the write.
+void Nemesis::confirmed_alone(NodeId n, Random& random) {
+    if (!world_.master() || world_.master()->id() == n || world_.schedule().now() < next_strike_us_) return;
+    next_strike_us_ = world_.schedule().now() + 5'000'000;
+    Node& master = *world_.master();
+    Node& late = world_.node(n);
+    late.hang_application(true);
+    const auto without_it = [&master, &late] {
+        return !master.running() || !late.running() || master.replica().confirmed() > late.view().accepted_index;
+    };
+    once(without_it, [this, &master, &late, lives_us = random.between(1'000, 100'000)] {
+        power(master.id(), 1'000);
+        power(late.id(), 1'000);
+        late.stubborn_application(true), late.hang_application(false);
+        later(6'000'000, [&late] { late.stubborn_application(false); });
+        fail_next_master(lives_us);
+    });
 }
 
 // A set that named `n` reaches the arbiters once more, over an old connection, after `n` was left out. Then the master fails.

@@ -396,9 +396,11 @@ void Disk::bring_back(const Copy& copy) {
     unsynced_ = copy.unsynced;
 }
 
-std::string Disk::damage() {
+std::string Disk::damage(std::string_view in_path) {
     auto files = env_.durable();
-    std::erase_if(files, [](const auto& file) { return file.second.empty(); });
+    std::erase_if(files, [in_path](const auto& file) {
+        return file.second.empty() || file.first.find(in_path) == std::string::npos;
+    });
     if (damaged_ || files.empty()) return "";
     const Place place = any_place(files);
     const bool seen = random_.one_in(2);

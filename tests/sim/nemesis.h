@@ -58,7 +58,11 @@ class Nemesis {
     void arbiter_replaced(NodeId, Random&);
     void long_tail(NodeId, Random& random);
     void first_start(NodeId n, Random& random);
+    void damaged_ballot(NodeId n, Random&);
+    void confirmed_alone(NodeId n, Random& random);
     void lose_new_arbiters();
+    void fail_next_master(int64_t lives_us);
+    void once(std::function<bool()> condition, std::function<void()> what);
     void change_voters(Random& random);
     void cut_off(NodeId n, int64_t for_us);
     void nothing(NodeId, Random&) {}

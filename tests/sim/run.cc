@@ -146,12 +146,13 @@ class Run {
 
     RunResult go() {
         uint64_t cpu = cpu_us();
-        const uint64_t forgets = restored_random_.below(8);
+        const uint64_t forgets = options_.aim == "forgotten-accepts" ? 3 : restored_random_.below(8);
         if (forgets < 2) back_up();
         if (forgets == 2) save_memory();
         part_with_faults();
         if (forgets < 2 && !world_.over()) restore();
         if (forgets == 2 && !world_.over()) go_back();
+        if (options_.aim == "forgotten-accepts" && !interrupted()) forget_accepts();
         if (!interrupted() && (last_random_.one_in(6) || options_.aim == "last-resort")) last_resort();
         if (!interrupted()) recovery();
         if (world_.forgot()) {
@@ -238,14 +239,15 @@ class Run {
         if (on_.empty()) world_.schedule().after(random.between(0, 4'000'000), [this] { prefer_anew(); });
     }
 
-    // A copy of each machine; that of one is made later, when another master was elected. None of a machine that has
-    // nothing yet, or still waits for its application's state (RUNBOOK).
+    // None of a machine that has nothing yet, or still waits for its application's state (RUNBOOK).
+    void copy(NodeId n) {
+        Node& node = world_.node(n);
+        if (!node.running() || !node.replica().last().index || node.disk().damaged()) return;
+        if (next(node.app().durable_applied()) >= node.disk().first()) copies_.emplace(n, node.copy());
+    }
+
+    // A copy of each machine; that of one is made later, when another master was elected.
     void back_up() {
-        const auto copy = [this](NodeId n) {
-            Node& node = world_.node(n);
-            if (!node.running() || !node.replica().last().index || node.disk().damaged()) return;
-            if (next(node.app().durable_applied()) >= node.disk().first()) copies_.emplace(n, node.copy());
-        };
         for (size_t i = 0; i < world_.arbiters().size(); ++i) {
             world_.schedule().after(restored_random_.between(3'000'000, 3'000'000 + faults_us_), [this, i] {
                 if (restored_random_.one_in(2)) folders_.emplace(i, world_.arbiters().folder(i));
@@ -256,7 +258,7 @@ class Run {
         for (NodeId n : all_nodes()) {
             const bool last = n == last_copied_;
             const int64_t after_us = restored_random_.between(0, restored_random_.one_in(2) ? 10'000 : 1'000'000);
-            world_.schedule().after(at_us + (last ? 2'000'000 : 0) + after_us, [copy, n] { copy(n); });
+            world_.schedule().after(at_us + (last ? 2'000'000 : 0) + after_us, [this, n] { copy(n); });
             world_.schedule().after(at_us + 1'000'000, [this, n] {
                 if (world_.node(n).running()) world_.node(n).give(event::MoveMaster{Token(~n.value), NodeId()});
             });
@@ -285,7 +287,41 @@ class Run {
             const int64_t later_us = late ? restored_random_.between(0, 10'000'000) : 0;
             world_.schedule().after(later_us + restored_random_.between(0, 500'000), [this, n = n] { world_.boot(n); });
         }
-        world_.run(world_.schedule().now() + 8'000'000, [this] { return too_busy(); });
+        let_pass(8'000'000);
+    }
+
+    void let_pass(int64_t us) {
+        world_.run(world_.schedule().now() + us, [this] { return too_busy(); });
+    }
+
+    // All machines but one go back to copies that have the last writes, not yet accepted. Now their applications reject them, and that
+    // one comes late, having applied them. Nothing is written afterwards that would cover the difference.
+    void forget_accepts() {
+        nemesis_.stop({});
+        let_pass(3'000'000);
+        for (NodeId n : all_nodes()) world_.node(n).hang_application(true);
+        let_pass(restored_random_.between(10'000, 200'000));
+        clients_.stop();
+        let_pass(50'000);
+        for (NodeId n : all_nodes()) copy(n);
+        for (NodeId n : all_nodes()) world_.node(n).hang_application(false);
+        let_pass(restored_random_.between(50'000, 1'000'000));
+        if (copies_.size() < world_.size() || interrupted()) return;
+        world_.forget("all machines but one are restored, and reject what they had accepted");
+        const NodeId spared = world_.any_node();
+        std::vector<uint32_t> alone(world_.size() + 1, 0);
+        alone[spared.value] = 1;
+        world_.split(alone);
+        if (restored_random_.one_in(2)) world_.power_off(spared);
+        copies_.erase(spared);
+        for (const auto& [n, copy] : copies_) {
+            world_.power_off(n);
+            world_.node(n).wipe();
+            world_.node(n).bring_back(copy);
+            world_.node(n).stubborn_application(true);
+            world_.boot(n);
+        }
+        let_pass(5'000'000);
     }
 
     // Some machines as a hypervisor saves them, with their memory.
@@ -308,7 +344,7 @@ class Run {
         nemesis_.stop({});
         world_.forget("a machine is rolled back with its memory");
         if (world_.over()) return;
-        world_.run(world_.schedule().now() + 1'000'000, [this] { return too_busy(); });
+        let_pass(1'000'000);
         for (const auto& [n, memory] : memories_) {
             const int64_t off_us = restored_random_.one_in(2) ? 0 : restored_random_.between(0, 4'000'000);
             world_.power_off(n);
@@ -317,7 +353,7 @@ class Run {
                 world_.node(n).go_back(*memory);
             });
         }
-        world_.run(world_.schedule().now() + 8'000'000, [this] { return too_busy(); });
+        let_pass(8'000'000);
         for (int i = 0; setup_.arbiters && i < 10; ++i) in_sync_have_everything();
     }
 
@@ -327,7 +363,7 @@ class Run {
         if (!master || !master->replica().is_with_master()) return;
         const NodeId was = master->id();
         const Position confirmed = *master->replica().position_at(master->replica().confirmed());
-        world_.run(world_.schedule().now() + 500'000, [this] { return too_busy(); });
+        let_pass(500'000);
         if (world_.master() != &world_.node(was)) return;
         for (size_t i = 0; i < world_.arbiters().size(); ++i) {
             const InSyncSet& set = world_.arbiters().durable(i, world_.cluster_id()).in_sync;
@@ -368,9 +404,11 @@ class Run {
         const Node* master = world_.master();
         if (!master || world_.failed()) return false;
         const Index end = master->replica().last().index;
-        const auto is_level = [end](Node& n) {
+        // One that has not heard of this master yet matches another one, whose ledger may be just as long.
+        const auto is_level = [end, master](Node& n) {
             return n.running() && n.has_application() && n.replica().applied() == end &&
-                   n.replica().last().index == end && n.replica().matched() == end;
+                   n.replica().last().index == end && n.replica().matched() == end &&
+                   n.view().state.ballot == master->view().state.ballot;
         };
         if (!std::all_of(on_.begin(), on_.end(), [&](NodeId n) { return is_level(world_.node(n)); })) return false;
         for (NodeId n : on_) {
@@ -422,7 +460,7 @@ class Run {
         if (setup_.arbiters) last_resort_.lose_arbiters();
         if (last_random_.one_in(2) || setup_.arbiters) world_.power_off(survivor);
         world_.boot(survivor);
-        world_.run(world_.schedule().now() + kUnderWayUs, [this] { return too_busy(); });
+        let_pass(kUnderWayUs);
         if (last_resort_.survivor() != survivor || world_.over()) return;
         last_resort_.begin(survivor);
         limit_ = world_.schedule().now() + kRecoveryUs;
@@ -442,7 +480,7 @@ class Run {
             }))
             return give_up("the cluster that was founded anew does not go on:" + clients_.pending());
         nemesis_anew_.start();
-        world_.run(world_.schedule().now() + faults_us_ / 2, [this] { return too_busy(); });
+        let_pass(faults_us_ / 2);
         for (NodeId n : others) last_resort_.move_away(n);
         nemesis_anew_.stop({});
     }
