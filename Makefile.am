@@ -199,11 +199,12 @@ clean-local:
 # ---- What a host needs beside the programs
 init_substitute = $(AM_V_GEN)$(MKDIR_P) init && $(SED) \
 	-e 's,[@]sbindir[@],$(sbindir),g' -e 's,[@]bindir[@],$(bindir),g' -e 's,[@]sysconfdir[@],$(sysconfdir),g' $< >$@
-init_templates = init/assent-arbiterd.service.in init/assent-exporter.service.in init/assentd.service.in init/assentd.sysv.in
+init_templates = init/assent-arbiterd.service.in init/assent-exporter.service.in init/assent-report.service.in \
+	init/assentd.service.in init/assentd.sysv.in
 EXTRA_DIST += $(init_templates) init/assentd.default init/assent.sysusers init/assent.tmpfiles init/assent.uidgid \
 	init/assent-arbiterd.default init/assent-arbiter.sysusers init/assent-arbiter.tmpfiles \
 	init/assent-exporter.default init/assent-exporter.sysusers
-CLEANFILES += init/assent-arbiterd.service init/assent-exporter.service init/assentd.service init/assentd.sysv
+CLEANFILES += init/assent-arbiterd.service init/assent-exporter.service init/assent-report.service init/assentd.service init/assentd.sysv
 
 init/%.service: $(top_srcdir)/init/%.service.in Makefile
 	$(init_substitute)
@@ -211,7 +212,9 @@ init/assentd.sysv: $(top_srcdir)/init/assentd.sysv.in Makefile
 	$(init_substitute)
 
 if WITH_SYSTEMD
-nodist_systemdsystemunit_DATA = init/assent-arbiterd.service init/assent-etcd.service init/assent-exporter.service init/assentd.service
+nodist_systemdsystemunit_DATA = init/assent-arbiterd.service init/assent-etcd.service init/assent-exporter.service init/assentd.service \
+	init/assent-report.service
+dist_systemdsystemunit_DATA = init/assent-report.timer
 endif
 if WITH_SYSV
 all-local: init/assentd.sysv
