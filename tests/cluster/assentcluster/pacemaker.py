@@ -92,6 +92,13 @@ esac
 """
 
 
+def pacemakerd(host):
+    """It looks for its parts by name among all processes: those of another host must not be there."""
+    return Process(f"pacemakerd of node {host.node}", host.namespaces,
+                   ["unshare", "--pid", "--ipc", "--fork", "--kill-child", "--mount-proc", "pacemakerd"],
+                   os.path.join(host.folder, "log/pacemakerd.log"), env={"PCMK_logfacility": "none", "PATH": host.build.search_path()})
+
+
 class Pacemaker:
     """Use it in a `with`, while corosync runs there. Where hosts are fenced, somebody has to call power_off()."""
 
@@ -116,11 +123,7 @@ class Pacemaker:
             shutil.copytree(AGENTS, agents)
             shutil.copytree(os.path.join(TOP, "pacemaker"), os.path.join(agents, "assent"))
             host.run("mount", "--bind", "/var/lib/resource.d", AGENTS)
-        # It looks for its parts by name among all processes: those of another host must not be there.
-        self.process = Process(f"pacemakerd of node {host.node}", host.namespaces,
-                               ["unshare", "--pid", "--fork", "--kill-child", "--mount-proc", "pacemakerd"],
-                               os.path.join(host.folder, "log/pacemakerd.log"),
-                               env={"PCMK_logfacility": "none", "PATH": host.build.search_path()})
+        self.process = pacemakerd(host)
 
     def __enter__(self):
         self.process.start()

@@ -3,20 +3,15 @@
 import os
 import re
 import shlex
-import signal
-import time
-from contextlib import suppress
-from typing import NamedTuple
 
-from .build import PROGRAMS, TOP
+from .build import TOP
+from .databases import AS_POSTGRES, NAMES, Databases
 from .etcd import AGENT, PROGRAM, Client, environment
 from .process import Process
 from .runbook import Operator, sections
 from .wait import wait_for
 
 DOCUMENT = os.path.join(TOP, "doc/PATRONI.md")
-NAMES = {1: "alpha", 2: "beta"}
-AS_POSTGRES = ["setpriv", "--reuid", "postgres", "--regid", "postgres", "--clear-groups", "--pdeathsig", "KILL"]
 # As after the packages were installed. The hosts share their processes, so each has a user postgres of its own.
 PACKAGES = f"""\
 mkdir -p /etc/assent-etcd /etc/patroni /var/lib/assent-etcd /var/lib/postgresql /run/postgresql /run/bin
@@ -25,13 +20,6 @@ sed -i '/^assent-etcd:/d; /^postgres:/d' /etc/passwd
 printf '%s\\n' assent-etcd:x:0:0::/:/usr/sbin/nologin "postgres:x:$1:$1::/var/lib/postgresql:/bin/sh" >>/etc/passwd
 chown postgres /var/lib/postgresql /run/postgresql
 printf %s {shlex.quote(AGENT)} >/run/bin/fence_ipmilan && chmod +x /run/bin/fence_ipmilan"""
-
-
-class Row(NamedTuple):
-    began: float
-    ended: float
-    node: int
-    number: int
 
 
 class Administrator(Operator):
@@ -63,14 +51,14 @@ class Administrator(Operator):
                 process.start()
 
 
-class Lab:
+class Lab(Databases):
     """Use it in a `with`, inside those of cluster and arbiters."""
 
     def __init__(self, cluster, arbiters):
-        self.cluster, self.arbiters, self.arbiter = cluster, arbiters, arbiters[0]
+        super().__init__(cluster)
+        self.arbiters, self.arbiter = arbiters, arbiters[0]
         self.administrator = Administrator(self)
-        self.synchronous = False
-        self.units, self.writers = {}, {}
+        self.units = {}
         self.uids = {host.node: 1_000_000 + 4 * os.getpid() + host.node for host in cluster}
         self.administrator.own_etc()
         for host in cluster:
@@ -127,17 +115,9 @@ class Lab:
         self.sql(self.wait_well(), "CREATE TABLE rows(node int, number bigint)")
         assert re.search("(?s)Leader.*Replica|Replica.*Leader", show(self.cluster[1]))
         password = re.search('password: "(.*?)"', self.cluster[1].run("cat", "/etc/patroni/config.yml").stdout)[1]
-        for host in self.cluster:
-            self.writers[host.node] = Process("writer", host.namespaces, ["/usr/bin/python3", "-B", f"{PROGRAMS}/row_writer.py", str(host.node),
-                                                                          host.address, password], f"{host.folder}/log/rows.log")
-            self.writers[host.node].start()
+        self.start_writers(password)
 
     # ---- Looking
-
-    def sql(self, node, *statements):
-        """None if it fails."""
-        done = self.cluster[node].namespaces.run([*AS_POSTGRES, "psql", "-Atq", *(f"--command={one}" for one in statements)], timeout=30, check=False)
-        return done.stdout.strip() if done.returncode == 0 else None
 
     def status(self, node):
         return self.cluster[node].ctl("status", group="etcd", timeout=2, limit=30).json
@@ -165,48 +145,7 @@ class Lab:
 
         return wait_for(well, 180, "a primary with a replica", interval=1)
 
-    def rows(self, since=0):
-        found = []
-        for node, writer in self.writers.items():
-            with open(writer.log, encoding="ascii", errors="replace") as log:
-                lines = re.findall(r"^(\d+) ([\d.]+) ([\d.]+)\n", log.read()[-400_000:], re.M)[1:]
-            found += [Row(float(began), float(ended), node, int(number)) for number, began, ended in lines if float(began) > since]
-        return sorted(found)
-
-    def first_row(self, since, nodes):
-        """Seconds until one of these nodes had acknowledged a row that was begun after that moment."""
-        return wait_for(lambda: [row for row in self.rows(since) if row.node in nodes], 120, f"a row of nodes {nodes}", interval=0.5)[0].ended - since
-
-    def check_rows(self, since, primary):
-        """Since then the primary has changed once at most, and never were there two. Returns how many acknowledged rows are lost."""
-        rows = self.rows(since)
-        changes = [(one, other) for one, other in zip(rows, rows[1:]) if one.node != other.node]
-        assert len(changes) <= 1 and all(one.ended < other.ended for one, other in changes), f"two writable primaries: {changes[:4]}"
-        have = set(self.sql(primary, f"SELECT node, number FROM rows WHERE number > {int((since - 1) * 1e9)}").split())
-        lost = [row for row in rows if f"{row.node}|{row.number}" not in have]
-        assert not (self.synchronous and lost), f"{len(lost)} acknowledged rows are lost, the first: {lost[0]}"
-        return len(lost)
-
     # ---- Faults
-
-    def kill_all(self, node, uid=None):
-        """All processes of a host, or those of one user."""
-        def none_left():
-            found = False
-            for pid in self.cluster[node].namespaces.processes():
-                with suppress(ProcessLookupError, FileNotFoundError):
-                    if uid in (None, os.stat(f"/proc/{pid}").st_uid):
-                        os.kill(pid, signal.SIGKILL)
-                        found = True
-            return not found
-        wait_for(none_left, 30, f"the processes of node {node} to end")
-
-    def power_off(self, node):
-        """Nothing answers any more, not even with a reset. Returns the moment."""
-        self.cluster.switch.cut(node)
-        moment = time.monotonic()
-        self.kill_all(node)
-        return moment
 
     def boot(self, node, still_off=()):
         """Starts what does not run there."""

@@ -21,6 +21,7 @@ NODES = ("alpha", "beta", "gamma")
 
 PRELUDE = """\
 trap 'code=$?; [[ " {allowed} " == *" $code "* ]] || {{ echo "exit $code: $BASH_COMMAND"; exit $code; }}' ERR
+trap 'echo >&{ask}' EXIT  # a daemon that was started here keeps the pipe open
 declare -A hosts=({hosts})
 ssh() {{ local pid=${{hosts[${{1#root@}}]}}; shift; nsenter -t "$pid" --net --mount --uts sh -c "$*"; }}
 systemctl() {{ echo "$*" >&{ask}; read -r _ <&{answer}; }}
