@@ -16,6 +16,9 @@ const std::map<std::string, Nemesis::Strike> Nemesis::kAims = {
     {"first-start", &Nemesis::first_start},
     {"damaged-ballot", &Nemesis::damaged_ballot},
     {"confirmed-alone", &Nemesis::confirmed_alone},
+    {"second-thoughts", &Nemesis::second_thoughts},
+    {"longer-lease", &Nemesis::longer_lease},
+    {"paused-master", &Nemesis::paused_master},
     {"new-arbiters-lost", &Nemesis::nothing},  // before the faults begin
     {"last-resort", &Nemesis::nothing},        // after them: every run ends with a founding anew
     {"forgotten-accepts", &Nemesis::nothing},  // after them: Run::forget_accepts()
@@ -191,6 +194,43 @@ void Nemesis::confirmed_alone(NodeId n, Random& random) {
         later(6'000'000, [&late] { late.stubborn_application(false); });
         fail_next_master(lives_us);
     });
+}
+
+// An application accepts writes that the others hold up. It starts again, is asked again, and now rejects them.
+void Nemesis::second_thoughts(NodeId n, Random& random) {
+    for (uint32_t m = 1; m <= world_.size(); ++m) world_.node(NodeId(m)).hang_application(NodeId(m) != n);
+    later(random.between(10'000, 200'000),
+          [&node = world_.node(n)] { node.stubborn_application(true), node.restart_application(); });
+    later(random.between(500'000, 1'500'000), [this] {
+        for (uint32_t m = 1; m <= world_.size(); ++m) relieve(NodeId(m));
+    });
+}
+
+// The next master may ask for longer leases. It is cut off while they run, and its voters start again.
+void Nemesis::longer_lease(NodeId, Random& random) {
+    if (!world_.master() || world_.schedule().now() < next_strike_us_) return;
+    next_strike_us_ = world_.schedule().now() + 2'000'000;
+    move_master(NodeId());
+    later(random.between(100'000, 500'000), [this] {
+        if (!world_.master()) return;
+        const NodeId master = world_.master()->id();
+        world_.node(master).pause(1'500'000);  // or it would step down before its lease ends
+        cut_off(master, 1'500'000);
+        for (uint32_t m = 1; m <= world_.size(); ++m) {
+            if (NodeId(m) == master) continue;
+            world_.node(NodeId(m)).stop();
+            later(100, [this, m] { world_.boot(NodeId(m)); });
+        }
+    });
+}
+
+// The master sleeps through an election and the writes after it, and wakes cut off, with reads waiting.
+void Nemesis::paused_master(NodeId, Random& random) {
+    if (!world_.master() || world_.schedule().now() < next_strike_us_) return;
+    const int64_t pause_us = random.between(1'000'000, 2'500'000);
+    next_strike_us_ = world_.schedule().now() + pause_us + 500'000;
+    world_.master()->pause(pause_us);
+    cut_off(world_.master()->id(), pause_us + 100'000);
 }
 
 // A set that named `n` reaches the arbiters once more, over an old connection, after `n` was left out. Then the master fails.

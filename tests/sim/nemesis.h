@@ -60,6 +60,9 @@ class Nemesis {
     void first_start(NodeId n, Random& random);
     void damaged_ballot(NodeId n, Random&);
     void confirmed_alone(NodeId n, Random& random);
+    void second_thoughts(NodeId n, Random& random);
+    void longer_lease(NodeId, Random& random);
+    void paused_master(NodeId, Random& random);
     void lose_new_arbiters();
     void fail_next_master(int64_t lives_us);
     void once(std::function<bool()> condition, std::function<void()> what);

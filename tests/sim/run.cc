@@ -70,6 +70,7 @@ Setup random_setup(const RunOptions& options, Random& random) {
     if (random.one_in(8)) s.process = {1, 20'000};
     if (random.one_in(8)) s.atomic_bytes = 500;
     if (random.one_in(6)) s.leases_us = {100'000, 300'000, 900'000, 0};
+    if (options.aim == "longer-lease") s.leases_us = {100'000, 900'000};
     if (random.one_in(8)) {
         s.read = {250'000, 1'500'000};
         s.transport.connection_bytes = s.options.fetch_bytes = 1 << 20;
