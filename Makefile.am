@@ -145,6 +145,12 @@ HOURS = 1
 nemesis: all
 	ASSENT_BUILD='$(abs_top_builddir)' $(top_srcdir)/tests/cluster/nemesis --hours $(HOURS) $(if $(SEED),--seed $(SEED))
 
+# Real Pacemaker and PostgreSQL under failures, which needs root: make check-postgresql-pacemaker [ROUNDS=2] [WORDS="of events"]
+EXTRA_DIST += doc/POSTGRESQL-PACEMAKER.md tests/cluster/postgresql-pacemaker
+check-postgresql-pacemaker: all
+	ASSENT_BUILD='$(abs_top_builddir)' $(top_srcdir)/tests/cluster/postgresql-pacemaker $(ROUNDS:%=--rounds %) $(WORDS)
+.PHONY: check-postgresql-pacemaker
+
 # Holders of claims under faults: make nemesis-claims HOURS=N [SEED=S]
 nemesis-claims: all
 	ASSENT_BUILD='$(abs_top_builddir)' $(top_srcdir)/tests/cluster/claims-nemesis --hours $(HOURS) $(if $(SEED),--seed $(SEED))

@@ -76,9 +76,3 @@ noinst_PROGRAMS += tests/cluster/assent-test-bench-application
 tests_cluster_assent_test_bench_application_SOURCES = tests/cluster/bench_application.c
 tests_cluster_assent_test_bench_application_CFLAGS = -std=c11 -D_GNU_SOURCE -Wall -Wextra $(ASSENT_CFLAGS)
 tests_cluster_assent_test_bench_application_LDADD = src/lib/libassent.la
-
-# Real Pacemaker and PostgreSQL under failures, which needs root: make check-postgresql-pacemaker [ROUNDS=2] [WORDS="of events"]
-EXTRA_DIST += doc/POSTGRESQL-PACEMAKER.md tests/cluster/postgresql-pacemaker
-check-postgresql-pacemaker: all
-	ASSENT_BUILD='$(abs_top_builddir)' $(top_srcdir)/tests/cluster/postgresql-pacemaker $(ROUNDS:%=--rounds %) $(WORDS)
-.PHONY: check-postgresql-pacemaker
