@@ -1,0 +1,59 @@
+#!/bin/bash
+# Which of two PostgreSQL standbys has more? One would guess the one with the greater pg_last_wal_receive_lsn(), as what is replayed
+# has been received before. Pacemaker's agent pgsqlms (PAF 2.3.0) chooses whom to promote by it, and starts every node as a standby first.
+#
+# But a standby that has reached no primary since its start reports the beginning of its current WAL segment, up to 16 MB below
+# what it has. So the old primary, with every row, loses against a replica that lacks some and was not restarted.
+# What helps: the greater of that and pg_last_wal_replay_lsn(); with pgsqlms, keep the replica in standby until the other is promoted.
+#
+# Seen with postgresql-15 15.18-0+deb12u1 (Debian 12) on 2026-12-26:
+#   old primary: 200 rows, received 0/3000000, replayed 0/3019298
+#   replica: 100 rows, received 0/30178E0, replayed 0/30178E0
+#
+# Exit code: 0 still so, 1 it changed, 2 could not be tried.
+# shellcheck source=findings/hosts.bash
+. "$(dirname "$(readlink -f "$0")")/hosts.bash"
+
+version=15.18-0+deb12u1
+packages="postgresql-15=$version postgresql-client-15=$version libpq5=$version libicu72=72.1-3+deb12u1"
+hosts 1
+bin=$PWD/root/usr/lib/postgresql/15/bin
+chmod 755 . && install -d -o nobody db && cd db || exit 2
+
+pg() { ip netns exec host1 setpriv --reuid nobody --regid nogroup --clear-groups "$bin/$1" "${@:2}" || untried "$* failed"; }
+start() { pg pg_ctl -s -D "$1" -l "$1.log" -o "-p $1 -k ''" start; }
+sql() { pg psql -h 127.0.0.1 -p "$1" -d postgres -qAtc "$2"; }
+# soon PORT QUESTION: until it is true.
+soon() {
+    for _ in $(seq 300); do
+        [ "$(sql "$1" "$2" 2>/dev/null)" = t ] && return
+        sleep 0.1
+    done
+    untried "never true: $2"
+}
+
+primary=5001 replica=5002 # ports, and folders
+pg initdb -D $primary --auth=trust --no-locale --no-sync >/dev/null
+start $primary
+pg pg_basebackup -h 127.0.0.1 -p $primary -D $replica --checkpoint=fast --write-recovery-conf
+start $replica
+sql $primary "CREATE TABLE rows AS SELECT generate_series(1, 100) AS n"
+soon $replica "SELECT count(*) = 100 FROM rows"
+
+# Replication breaks, and the primary goes on. Then it is stopped, and started as pgsqlms does it: following an address that nobody has.
+nobody="ALTER SYSTEM SET primary_conninfo = 'host=127.0.0.1 port=5003'"
+sql $replica "$nobody"
+sql $replica "SELECT pg_reload_conf()" >/dev/null
+soon $primary "SELECT count(*) = 0 FROM pg_stat_replication"
+sql $primary "INSERT INTO rows SELECT generate_series(101, 200)"
+sql $primary "$nobody"
+pg pg_ctl -s -D $primary stop
+touch $primary/standby.signal
+start $primary
+soon $primary "SELECT pg_last_wal_receive_lsn() IS NOT NULL"
+
+state="SELECT count(*) || ' rows, received ' || pg_last_wal_receive_lsn() || ', replayed ' || pg_last_wal_replay_lsn() FROM rows"
+echo "old primary: $(sql $primary "$state")"
+echo "replica: $(sql $replica "$state")"
+of_replica=$(sql $replica "SELECT pg_last_wal_receive_lsn()")
+[ "$(sql $primary "SELECT pg_last_wal_receive_lsn() < '$of_replica' AND pg_last_wal_replay_lsn() > '$of_replica'")" = t ] || exit 1
