@@ -8,7 +8,7 @@
 
 namespace assent::exporter {
 
-enum class Level : uint8_t { good, busy, warning, bad };  // busy: it mends by itself
+enum class Level : uint8_t { good, busy, warning, bad };  // busy: it ends by itself
 
 // The class in page.css.
 const char* word(Level level);
