@@ -254,7 +254,13 @@ void Group::on_dialled(NodeId by) {
 }
 
 void Group::on_message(wire::Envelope&& envelope, bool by_cpg) {
-    run(event::Received{envelope.header, std::move(envelope.message), by_cpg});
+    // Filled in place: GCC 14 takes the message of a temporary for uninitialized.
+    Event e(std::in_place_type<event::Received>);
+    auto& received = std::get<event::Received>(e);
+    received.header = envelope.header;
+    received.message = std::move(envelope.message);
+    received.by_cpg = by_cpg;
+    run(std::move(e));
 }
 
 void Group::on_forwarded(NodeId from, const pb::Forwarded& forwarded) {
