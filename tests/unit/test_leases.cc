@@ -73,7 +73,10 @@ class LeasesTest : public ::testing::Test {
     }
     void end(const std::vector<uint64_t>& secrets, uint64_t renewed = 0) {
         std::vector<Lease> leases;
-        for (const uint64_t secret : secrets) leases.push_back({.renewed = Index(renewed), .secret = secret});
+        for (const uint64_t secret : secrets) {
+            leases.emplace_back().secret = secret;
+            leases.back().renewed = Index(renewed);
+        }
         write(Leases::ending(leases, 0));
     }
     std::optional<std::string> get(const std::string& key) {
