@@ -47,6 +47,10 @@ class Databases:
             found += [Row(float(began), float(ended), node, int(number)) for number, began, ended in lines if float(began) > since]
         return sorted(found)
 
+    def took_rows(self, node, since):
+        """Of that node alone: a primary that is switched off may begin one more row before it dies."""
+        return any(row.node == node for row in self.rows(since))
+
     def first_row(self, since, nodes):
         """Seconds until one of these nodes had acknowledged a row that was begun after that moment."""
         return wait_for(lambda: [row for row in self.rows(since) if row.node in nodes], 120, f"a row of nodes {nodes}", interval=0.5)[0].ended - since
