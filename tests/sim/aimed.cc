@@ -42,9 +42,7 @@ void Nemesis::once(std::function<bool()> condition, std::function<void()> what) 
 
 // What it has just sent does not arrive.
 void Nemesis::cut_off(NodeId n, int64_t for_us) {
-    std::vector<uint32_t> alone(world_.size() + 1, 0);
-    alone[n.value] = 1;
-    later(0, [this, alone] { world_.split(alone); });
+    later(0, [this, n] { world_.split(world_.alone(n)); });
     later(for_us, [this] { world_.heal(); });
 }
 

@@ -347,11 +347,9 @@ void Nemesis::lonely_master(Node& master, Random& random) {
             later(lasts, [this, n] { world_.node(n).slow_down(1); });
             break;
     }
-    std::vector<uint32_t> alone(world_.size() + 1, 0);
-    alone[n.value] = 1;
     const uint64_t cut = random.below(3);
-    if (cut == 1) world_.cpg().set_components(alone);
-    if (cut == 2) world_.split(alone);
+    if (cut == 1) world_.cpg().set_components(world_.alone(n));
+    if (cut == 2) world_.split(world_.alone(n));
     if (cut != 0) later(lasts + random.between(-50'000, 1'000'000), [this] { world_.heal(); });
     note("node " + num(n) + " for " + ms(lasts) + (cut == 0 ? "" : cut == 1 ? ", alone in CPG" : ", alone"));
     // A voter that forgets what it granted.

@@ -310,9 +310,7 @@ class Run {
         if (copies_.size() < world_.size() || interrupted()) return;
         world_.forget("all machines but one are restored, and reject what they had accepted");
         const NodeId spared = world_.any_node();
-        std::vector<uint32_t> alone(world_.size() + 1, 0);
-        alone[spared.value] = 1;
-        world_.split(alone);
+        world_.split(world_.alone(spared));
         if (restored_random_.one_in(2)) world_.power_off(spared);
         copies_.erase(spared);
         for (const auto& [n, copy] : copies_) {

@@ -98,6 +98,12 @@ class World {
     void start_corosync(NodeId n);
     // CPG and peer connection: nodes with the same number reach each other.
     void split(const std::vector<uint32_t>& component_of_node);
+    // The components in which `n` has nobody, and the others have each other.
+    std::vector<uint32_t> alone(NodeId n) const {
+        std::vector<uint32_t> component(size() + 1, 0);
+        component[n.value] = 1;
+        return component;
+    }
     void heal();
 
     // Its disk was damaged or wiped, and the new one is not voted in yet.
