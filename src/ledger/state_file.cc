@@ -51,14 +51,16 @@ bool StateFile::load(StateBlock& block, Env::Access access) {
         throw Failure("no copy of the ballot is whole: " + path(0) + " and " + path(1) + " are damaged or missing." +
                       advice(dir_));
     }
+    if (access != Env::Access::write) return true;
     // A missing one is made empty; the next save fills it.
-    for (int copy = 0; copy < 2 && access == Env::Access::write; ++copy) {
+    for (int copy = 0; copy < 2; ++copy) {
         if (files_[copy]) continue;
         auto file = env_.open(path(copy), Env::Access::create);
         if (!file) throw Failure(file.error());
         files_[copy] = std::move(*file);
-        if (const Trouble t = env_.sync_dir(dir_)) throw Failure(t->text);
     }
+    // Also if both were there: the run that named them may have been killed before it synced the folder.
+    if (const Trouble t = env_.sync_dir(dir_)) throw Failure(t->text);
     return true;
 }
 

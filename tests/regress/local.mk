@@ -4,6 +4,7 @@ nodist_tests_regress_test_regress_SOURCES = tests/regress/test_regress.parts.cc
 EXTRA_tests_regress_test_regress_SOURCES = \
 	tests/regress/back_behind_a_start.cc \
 	tests/regress/back_to_old_voters.cc \
+	tests/regress/ballot_names_not_synced.cc \
 	tests/regress/ballot_older_than_ledger.cc \
 	tests/regress/ballot_written_over.cc \
 	tests/regress/cancelled_after_a_restore.cc \
