@@ -183,6 +183,12 @@ class TestSettings(Case):
                             (fence + f"agent = {self.folder}/fence_scsi", "does not switch a host off")):
             self.assertRaisesRegex(config.Unusable, words, self.read, text)
 
+    def test_a_new_password_is_synced_with_its_name(self):
+        path, synced = f"{self.folder}/users", []
+        with mock.patch("os.fsync", lambda fd: synced.append((os.fstat(fd).st_ino, os.path.exists(path)))):
+            rights.add_user(path, "web", "write", "/a/", "secret")
+        self.assertEqual(synced, [(os.stat(path).st_ino, False), (os.stat(self.folder).st_ino, True)])
+
     def test_a_range_stays_inside_the_prefix(self):
         user = rights.User("web", prefix="/a/")
         for key, end in ((b"/a/", b""), (b"/a/", b"/a0"), (b"/a/x", b"/a/y")):

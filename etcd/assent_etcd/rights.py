@@ -93,6 +93,11 @@ def add_user(path: str, name: str, right: str, prefix: str, password: str) -> No
         file.flush()
         os.fsync(file.fileno())
     os.replace(path + ".new", path)
+    folder = os.open(os.path.dirname(path) or ".", os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        os.fsync(folder)  # else a power loss may bring the old password back
+    finally:
+        os.close(folder)
 
 
 class Rights:
