@@ -5,7 +5,7 @@ import os
 import signal
 import sys
 
-from assentcluster import Cluster, wait_for
+from assentcluster import Build, Cluster, wait_for
 from assentcluster.process import Process
 from assentcluster.tapswitch import TapSwitch
 
@@ -118,6 +118,20 @@ class Assent(System):
         self.cluster.write_conf(nodes=SERVERS)
         self.cluster.start(nodes=SERVERS)
         self.processes = {node: self.cluster[node].daemon for node in SERVERS}
+
+    def restart(self, folder):
+        """With the programs of that build folder, the same disks and the same master."""
+        build, master = Build(folder), self.leader()
+        self.load = [build.program("assent-bench")]
+        for process in self.processes.values():
+            process.stop()
+        for process in self.processes.values():
+            process.argv[0] = build.program("assentd")
+            process.start()
+        self.cluster.wait_master(nodes=SERVERS, deadline=120)  # each reads its ledger first
+        wait_for(lambda: self.leader() == master or self.cluster[master].ctl("master", "move", master, timeout=20).rc == 0,
+                 120, f"node {master} to be master again")
+        self.cluster.wait_same(nodes=SERVERS, deadline=120)
 
     def leader(self):
         return self.cluster.wait_master(nodes=SERVERS).node
