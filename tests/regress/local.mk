@@ -31,6 +31,7 @@ EXTRA_tests_regress_test_regress_SOURCES = \
 	tests/regress/lease_over_a_suspend.cc \
 	tests/regress/left_itself_out.cc \
 	tests/regress/long_lease_for_a_moment.cc \
+	tests/regress/longest_lacks_state.cc \
 	tests/regress/master_started_again.cc \
 	tests/regress/member_stands_still.cc \
 	tests/regress/full_disk_no_match.cc \
