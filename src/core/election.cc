@@ -113,8 +113,7 @@ void follow_election(Self& me) {
     } else {
         voters = members_for(me, votes);
         if (!me.election.few_since_us) me.election.few_since_us = me.now();
-        // With another voter it stands without a state too: that one may need a master to apply as far as this ledger begins.
-        if ((lacks_state(me) && voters.size() == 1) || !arbiters_would_elect(me, voters)) {
+        if (may_not_stand_alone(me, voters) || !arbiters_would_elect(me, voters)) {
             me.election.stand_at_us = kNever;
             return;
         }

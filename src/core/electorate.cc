@@ -73,6 +73,12 @@ Epoch highest_ballot(const Self& me) {
     return highest;
 }
 
+// A node that lacks a state, or is an older copy, needs another voter to get what it lacks from. With one it does stand: that one
+// may need a master to apply as far as this ledger begins.
+bool may_not_stand_alone(const Self& me, const std::vector<Member>& voters) {
+    return voters == std::vector{me.self()} && (lacks_state(me) || me.state.older_copy);
+}
+
 // These and the arbiters, by what those said last: would they elect this node? Asks them if that is not known.
 bool arbiters_would_elect(Self& me, const std::vector<Member>& voters) {
     if (!arbitrated(me) || !could_elect(me.log.config(), among(voters))) return false;
@@ -94,8 +100,7 @@ bool enough(const Self& me, const std::function<bool(const Voter&)>& holds) {
     if (me.mastership && decides(deciders(me, *me.mastership), holds)) return true;
     if (is_majority(me.log.config(), holds)) return true;
     const std::vector<Member> those = members_for(me, holds);
-    // Alone it does not stand: see follow_election() and eligible().
-    if (!me.mastership && those == std::vector{me.self()} && (lacks_state(me) || me.state.older_copy)) return false;
+    if (!me.mastership && may_not_stand_alone(me, those)) return false;
     const VoteFor request{next(highest_ballot(me)), me.self(), those, me.log.last().epoch};
     const auto helps = [&](ArbiterId id) {
         const Arbiter* a = arbiter(me, id);
