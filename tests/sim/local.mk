@@ -115,7 +115,9 @@ sim_runner = \
 	tests/sim/aimed.cc tests/sim/nemesis.cc tests/sim/nemesis.h \
 	tests/sim/options.cc tests/sim/options.h \
 	tests/sim/planted.h \
+	tests/sim/random_setup.cc tests/sim/random_setup.h \
 	tests/sim/rare.cc tests/sim/rare.h \
+	tests/sim/restores.cc tests/sim/restores.h \
 	tests/sim/sessions.cc tests/sim/sessions.h \
 	tests/sim/run.cc tests/sim/run.h \
 	tests/sim/shrink.cc tests/sim/shrink.h \

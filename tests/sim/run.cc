@@ -5,120 +5,22 @@
 
 #include "claimants.h"
 #include "clients.h"
-#include "core/digest.h"
+#include "group/words.h"
 #include "last_resort.h"
 #include "nemesis.h"
+#include "random_setup.h"
+#include "restores.h"
 #include "watchers.h"
-#include "group/words.h"
 
 namespace assent::sim {
 namespace {
 
 // Virtual time that everything pending may take once nothing fails any more.
 constexpr int64_t kRecoveryUs = 60'000'000;
-constexpr int64_t kSlowEntryUs = 60'000;  // of a ledger that is read slowly
-constexpr uint64_t kStepsAtMost = 3'000'000;
+constexpr int64_t kSlowEntryUs = 60'000;     // of a ledger that is read slowly
 constexpr int64_t kUnderWayUs = 10'000'000;  // what is under way to a node has come
 constexpr int64_t kProbeUs = 5'000'000;
 constexpr uint32_t kAnewFrom = 200'000;  // numbers of faults after the cluster was founded anew
-
-template <typename T> T choose(Random& random, std::initializer_list<T> of) {
-    return *(of.begin() + random.below(of.size()));
-}
-
-// Bounds small enough that the rare branches are taken.
-void choose_options(Options& o, TransportOptions& t, Random& random) {
-    o.lease_us = choose<int64_t>(random, {300'000, 300'000, 100'000, 0});
-    t.ack_by_cpg = random.one_in(8);
-    t.cpg_batch_bytes = choose<uint64_t>(random, {48 << 10, 1'000, 300});
-    t.cpg_in_flight = o.proposals_in_flight = choose<uint32_t>(random, {4, 1, 16});
-    t.unread_bytes = choose<uint64_t>(random, {16 << 20, 2'000, 0});
-    t.cpg_entry_bytes = choose<uint64_t>(random, {128 << 10, 2'000});
-    o.undecided_bytes = choose<uint64_t>(random, {32 << 20, 10'000, 1'000});
-    o.queue_bytes = choose<uint64_t>(random, {16 << 20, 10'000});
-    o.tail_bytes = o.unsynced_bytes = choose<uint64_t>(random, {64 << 20, 50'000});
-    t.connection_bytes = o.fetch_bytes = choose<uint64_t>(random, {1 << 20, 4'000});
-    o.max_clients = choose<uint32_t>(random, {65'536, 65'536, 3});
-    o.compaction_point_bytes = choose<uint64_t>(random, {64 << 20, 3'000, 400});
-    o.max_outcomes = choose<uint32_t>(random, {4'096, 4'096, 3});
-    if (t.cpg_entry_bytes == 2'000) t.cpg_most_bytes = 8'000;
-}
-
-Setup random_setup(const RunOptions& options, Random& random) {
-    Setup s;
-    s.seed = options.seed ^ (options.salt << 40);
-    s.nodes = choose<uint32_t>(random, {3, 3, 3, 3, 5, 5, 1, 2, 4, 6, 7});
-    if (options.nodes) s.nodes = options.nodes;
-    if (random.one_in(6)) {
-        for (uint32_t n = 0; n < s.nodes; ++n) s.votes.push_back(n == 0 ? 1 : uint32_t(random.below(3)));
-    }
-    s.quorate_lies = random.one_in(4);
-    choose_options(s.options, s.transport, random);
-    s.options.accept_at_once = options.claims || (!options.attached && !random.one_in(3));
-    if (!s.options.accept_at_once) {
-        s.manners.has_rules = random.one_in(2);
-        s.manners.moody_permille = choose<uint32_t>(random, {0, 0, 30, 300});
-        s.manners.late_permille = choose<uint32_t>(random, {0, 100, 600});
-        s.digest_every = choose<uint64_t>(random, {0, 1, 16});
-    }
-    if (random.one_in(4)) s.disk = {1'000, 60'000};
-    s.segment_bytes = choose<uint64_t>(random, {4'096, 8'192, 16 << 10});
-    if (random.one_in(4)) s.cpg.deliver = {100, 30'000};
-    if (random.one_in(4)) s.cpg.detect = {5'000'000, 9'000'000};  // with corosync's default timeouts
-    if (random.one_in(4)) s.side.deliver = {100, 60'000};
-    if (random.one_in(4)) s.cpg.quorum = {100, 6'000'000};
-    if (random.one_in(8)) s.process = {1, 20'000};
-    if (random.one_in(8)) s.atomic_bytes = 500;
-    if (random.one_in(6)) s.leases_us = {100'000, 300'000, 900'000, 0};
-    if (options.aim == "longer-lease") s.leases_us = {100'000, 900'000};
-    if (random.one_in(8)) {
-        s.read = {250'000, 1'500'000};
-        s.transport.connection_bytes = s.options.fetch_bytes = 1 << 20;
-        s.options.tail_bytes = s.options.unsynced_bytes = 64 << 20;
-    }
-    if (random.one_in(8)) s.options.shrink_after_us = choose<int64_t>(random, {500'000, 3'000'000});
-    if (options.arbiters) {
-        s.nodes = options.nodes ? options.nodes : choose<uint32_t>(random, {2, 2, 2, 2, 3, 4, 5});
-        s.votes.clear();
-        s.arbiters = choose<uint32_t>(random, {1, 3, 3});
-        s.last_man = s.nodes % 2 || random.one_in(3);
-    }
-    s.settings_differ = random.one_in(4);
-    s.clocks_at_bounds = random.one_in(3);
-    if (options.claims && !random.one_in(4)) {  // the master's lease wants better ones
-        s.clock_ppm = 300'000;
-        s.clocks_at_bounds = !random.one_in(3);
-        s.options.lease_us = 0;
-        s.leases_us.clear();
-    }
-    s.trace = options.trace;
-    s.small_writes = Rare::small_writes;
-    return s;
-}
-
-ClientsSetup random_clients(const RunOptions& options, const Setup& setup, Random& random) {
-    ClientsSetup c;
-    c.clients = uint32_t(random.between(1, 8));
-    if (options.clients) c.clients = options.clients;
-    c.window = uint32_t(random.between(1, 4));
-    c.think.max_us = random.one_in(3) ? 20'000 : 300'000;
-    c.session.slow_permille = choose<uint32_t>(random, {0, 10, 50});
-    c.lost_permille = choose<uint32_t>(random, {0, 20, 200});
-    c.hurried_permille = choose<uint32_t>(random, {0, 300, 1000});
-    if (random.one_in(6)) {
-        c.uniform_bytes = uniform_request_bytes();
-        c.big_permille = 0;
-    }
-    c.table_forgets = setup.options.max_clients < 100 || setup.options.max_outcomes < 100;
-    return c;
-}
-
-// 2 to 30 s, and short as often as long: most of what goes wrong does so within a few faults.
-int64_t faults_last(const RunOptions& options, Random& random) {
-    const int64_t from_us = int64_t(2'000'000) << random.below(4);
-    const int64_t by_seed = random.between(from_us, std::min<int64_t>(2 * from_us, 30'000'000));
-    return options.faults_us ? options.faults_us : by_seed;
-}
 
 uint64_t cpu_us() {
     timespec t{};
@@ -137,8 +39,8 @@ class Run {
           clients_(world_, sessions_, clients_setup_), watchers_(world_, sessions_, uint32_t(random_.below(4))),
           claimants_(world_, sessions_, options.claims ? 4 : 0), early_(random_.one_in(4)),
           faults_us_(faults_last(options, random_)), nemesis_(world_, faults(), options.aim),
-          last_random_(options.seed ^ 0x1a57), last_resort_(world_, sessions_, last_random_.next()),
-          nemesis_anew_(world_, faults_anew()) {
+          restores_(world_, nemesis_, clients_, options), last_random_(options.seed ^ 0x1a57),
+          last_resort_(world_, sessions_, last_random_.next()), nemesis_anew_(world_, faults_anew()) {
         running_lines = &world_.last_lines();
     }
     ~Run() { running_lines = nullptr; }
@@ -147,15 +49,11 @@ class Run {
 
     RunResult go() {
         uint64_t cpu = cpu_us();
-        const uint64_t forgets = options_.aim == "forgotten-accepts" ? 3 : restored_random_.below(8);
-        if (forgets < 2) back_up();
-        if (forgets == 2) save_memory();
+        restores_.schedule_copies(faults_us_);
         part_with_faults();
-        if (forgets < 2 && !world_.over()) restore();
-        if (forgets == 2 && !world_.over()) go_back();
-        if (options_.aim == "forgotten-accepts" && !interrupted()) forget_accepts();
-        if (!interrupted() && (last_random_.one_in(6) || options_.aim == "last-resort")) last_resort();
-        if (!interrupted()) recovery();
+        restores_.carry_out();
+        if (!world_.interrupted() && (last_random_.one_in(6) || options_.aim == "last-resort")) last_resort();
+        if (!world_.interrupted()) recovery();
         if (world_.forgot()) {
             agreement();
         } else {
@@ -231,7 +129,7 @@ class Run {
         if (!early_) world_.run(5'000'000, [this] { return world_.cluster().decided().value > 1; });
         faults_from_ = world_.schedule().now();
         nemesis_.start();
-        world_.run(faults_from_ + faults_us_, [this] { return too_busy(); });
+        world_.run(faults_from_ + faults_us_, [this] { return world_.too_busy(); });
     }
 
     void prefer_anew() {
@@ -240,162 +138,17 @@ class Run {
         if (on_.empty()) world_.schedule().after(random.between(0, 4'000'000), [this] { prefer_anew(); });
     }
 
-    // None of a machine that has nothing yet, or still waits for its application's state (RUNBOOK).
-    void copy(NodeId n) {
-        Node& node = world_.node(n);
-        if (!node.running() || !node.replica().last().index || node.disk().damaged()) return;
-        if (next(node.app().durable_applied()) >= node.disk().first()) copies_.emplace(n, node.copy());
-    }
-
-    // A copy of each machine; that of one is made later, when another master was elected.
-    void back_up() {
-        for (size_t i = 0; i < world_.arbiters().size(); ++i) {
-            world_.schedule().after(restored_random_.between(3'000'000, 3'000'000 + faults_us_), [this, i] {
-                if (restored_random_.one_in(2)) folders_.emplace(i, world_.arbiters().folder(i));
-            });
-        }
-        last_copied_ = NodeId(uint32_t(restored_random_.between(1, int64_t(setup_.nodes))));
-        const int64_t at_us = restored_random_.between(3'000'000, 3'000'000 + faults_us_ * 3 / 4);
-        for (NodeId n : all_nodes()) {
-            const bool last = n == last_copied_;
-            const int64_t after_us = restored_random_.between(0, restored_random_.one_in(2) ? 10'000 : 1'000'000);
-            world_.schedule().after(at_us + (last ? 2'000'000 : 0) + after_us, [this, n] { copy(n); });
-            world_.schedule().after(at_us + 1'000'000, [this, n] {
-                if (world_.node(n).running()) world_.node(n).give(event::MoveMaster{Token(~n.value), NodeId()});
-            });
-        }
-    }
-
-    // All, or all but one, are put back to those, and take writes before the last one is up: epochs and indexes come twice.
-    void restore() {
-        if (copies_.size() < world_.size() || !world_.cluster().decided()) return;
-        nemesis_.stop(all_nodes());
-        world_.forget("all machines are restored from copies that were made in turn");
-        if (world_.over()) return;
-        for (const auto& [i, folder] : folders_) {
-            world_.arbiters().bring_back(i, folder);
-            world_.arbiters().start(i);
-        }
-        const NodeId spared = restored_random_.one_in(3) ? all_nodes()[restored_random_.below(setup_.nodes)] : NodeId();
-        for (const auto& [n, copy] : copies_) {
-            if (n == spared) {
-                world_.power_off(n);
-            } else {
-                world_.node(n).wipe();
-                world_.node(n).bring_back(copy);
-            }
-            const bool late = n == (spared ? spared : last_copied_);
-            const int64_t later_us = late ? restored_random_.between(0, 10'000'000) : 0;
-            world_.schedule().after(later_us + restored_random_.between(0, 500'000), [this, n = n] { world_.boot(n); });
-        }
-        let_pass(8'000'000);
-    }
-
-    void let_pass(int64_t us) {
-        world_.run(world_.schedule().now() + us, [this] { return too_busy(); });
-    }
-
-    // All machines but one go back to copies that have the last writes, not yet accepted. Now their applications reject them, and that
-    // one comes late, having applied them. Nothing is written afterwards that would cover the difference.
-    void forget_accepts() {
-        nemesis_.stop({});
-        let_pass(3'000'000);
-        for (NodeId n : all_nodes()) world_.node(n).hang_application(true);
-        let_pass(restored_random_.between(10'000, 200'000));
-        clients_.stop();
-        let_pass(50'000);
-        for (NodeId n : all_nodes()) copy(n);
-        for (NodeId n : all_nodes()) world_.node(n).hang_application(false);
-        let_pass(restored_random_.between(50'000, 1'000'000));
-        if (copies_.size() < world_.size() || interrupted()) return;
-        world_.forget("all machines but one are restored, and reject what they had accepted");
-        const NodeId spared = world_.any_node();
-        world_.split(world_.alone(spared));
-        if (restored_random_.one_in(2)) world_.power_off(spared);
-        copies_.erase(spared);
-        for (const auto& [n, copy] : copies_) {
-            world_.power_off(n);
-            world_.node(n).wipe();
-            world_.node(n).bring_back(copy);
-            world_.node(n).stubborn_application(true);
-            world_.boot(n);
-        }
-        let_pass(5'000'000);
-    }
-
-    // Some machines as a hypervisor saves them, with their memory.
-    void save_memory() {
-        for (NodeId n : all_nodes()) world_.node(n).remember();
-        const int64_t at_us = restored_random_.between(2'000'000, 2'000'000 + faults_us_);
-        for (int64_t later_us = 0; later_us < 300'000; later_us += 10'000) {
-            world_.schedule().after(at_us + later_us, [this] {
-                const Node* master = world_.master();
-                if (!memories_.empty() || !master) return;
-                const NodeId n = restored_random_.one_in(2) ? master->id() : world_.any_node();
-                if (auto memory = world_.node(n).memory()) memories_.emplace(n, std::move(memory));
-            });
-        }
-    }
-
-    // They go on from there, after some time or none.
-    void go_back() {
-        if (memories_.empty() || !world_.cluster().decided()) return;
-        nemesis_.stop({});
-        world_.forget("a machine is rolled back with its memory");
-        if (world_.over()) return;
-        let_pass(1'000'000);
-        for (const auto& [n, memory] : memories_) {
-            const int64_t off_us = restored_random_.one_in(2) ? 0 : restored_random_.between(0, 4'000'000);
-            world_.power_off(n);
-            world_.schedule().after(off_us, [this, n = n, memory = memory] {
-                world_.start_corosync(n);
-                world_.node(n).go_back(*memory);
-            });
-        }
-        let_pass(8'000'000);
-        for (int i = 0; setup_.arbiters && i < 10; ++i) in_sync_have_everything();
-    }
-
-    // Whom the arbiters know as in sync may be elected without the others: a heartbeat round later it has what was confirmed.
-    void in_sync_have_everything() {
-        const Node* master = world_.master();
-        if (!master || !master->replica().is_with_master()) return;
-        const NodeId was = master->id();
-        const Position confirmed = *master->replica().position_at(master->replica().confirmed());
-        let_pass(500'000);
-        if (world_.master() != &world_.node(was)) return;
-        for (size_t i = 0; i < world_.arbiters().size(); ++i) {
-            const InSyncSet& set = world_.arbiters().durable(i, world_.cluster_id()).in_sync;
-            if (set.epoch != world_.node(was).view().master_epoch) continue;
-            for (const Member& m : set.members) {
-                const Node& node = world_.node(m.node);
-                if (!node.running()) continue;
-                const std::optional<Position> there = node.replica().position_at(confirmed.index);
-                if (there == confirmed && agree(there->digest, confirmed.digest)) continue;
-                world_.disagree("the arbiters have node " + std::to_string(m.node.value) +
-                                " as in sync, and it lacks " + text(confirmed));
-            }
-        }
-    }
-
-    std::vector<NodeId> all_nodes() const {
-        std::vector<NodeId> all;
-        for (uint32_t n = 1; n <= setup_.nodes; ++n) all.emplace_back(n);
-        return all;
-    }
-
-    bool interrupted() const { return world_.over() || world_.forgot(); }
-
     // After a loss that no rule can help: everybody has the same again, or says that it has not.
     void agreement() {
         forgot_ = true;
-        on_ = all_nodes();
+        on_ = world_.all_nodes();
         nemesis_.stop({});
         clients_.stop();
         claimants_.stop();
         world_.whole_nodelist();
         limit_ = world_.schedule().now() + 3 * kRecoveryUs;
-        if (!world_.run(limit_, [this] { return too_busy() || all_agree(); }) && !world_.failed() && !all_say_so())
+        if (!world_.run(limit_, [this] { return world_.too_busy() || all_agree(); }) && !world_.failed() &&
+            !all_say_so())
             world_.disagree("nodes have different data, and nobody says so:" + nodes());
     }
 
@@ -442,24 +195,17 @@ class Run {
         world_.schedule().after(3'000'000, [&disk] { disk.slow_down(1); });
     }
 
-    bool too_busy() {
-        if (world_.steps() > kStepsAtMost) world_.fail(Kind::liveness, "the nodes are busy with nothing");
-        return false;
-    }
-
     // All but one node are lost for good, if one has everything. It founds the cluster anew, and new ones join it under faults.
     void last_resort() {
         const NodeId survivor = last_resort_.survivor();
         if (!survivor) return;
-        std::vector<NodeId> others;
-        for (uint32_t n = 1; n <= world_.size(); ++n) {
-            if (NodeId(n) != survivor) others.emplace_back(n);
-        }
+        std::vector<NodeId> others = world_.all_nodes();
+        std::erase(others, survivor);
         nemesis_.stop(others);
         if (setup_.arbiters) last_resort_.lose_arbiters();
         if (last_random_.one_in(2) || setup_.arbiters) world_.power_off(survivor);
         world_.boot(survivor);
-        let_pass(kUnderWayUs);
+        world_.let_pass(kUnderWayUs);
         if (last_resort_.survivor() != survivor || world_.over()) return;
         last_resort_.begin(survivor);
         limit_ = world_.schedule().now() + kRecoveryUs;
@@ -479,7 +225,7 @@ class Run {
             }))
             return give_up("the cluster that was founded anew does not go on:" + clients_.pending());
         nemesis_anew_.start();
-        let_pass(faults_us_ / 2);
+        world_.let_pass(faults_us_ / 2);
         for (NodeId n : others) last_resort_.move_away(n);
         nemesis_anew_.stop({});
     }
@@ -650,16 +396,17 @@ class Run {
             return;
         }
         for (NodeId n : on_) {
-            if (!interrupted()) compare(n);
+            if (!world_.interrupted()) compare(n);
         }
     }
 
     bool comes_about(const std::function<bool()>& what) {
-        return world_.run(limit_, [this, &what] { return too_busy(), interrupted() || what(); }) || interrupted();
+        return world_.run(limit_, [this, &what] { return world_.too_busy() || world_.interrupted() || what(); }) ||
+               world_.interrupted();
     }
 
     void give_up(const std::string& what) {
-        if (interrupted()) return;
+        if (world_.interrupted()) return;
         if (nobody_may()) return world_.excuse("nobody who is here has what was confirmed last");
         if (changed_since()) return world_.excuse("the voters began to change after the others were switched off");
         if (new_arbiters_lost()) return world_.excuse("a node and most arbiters were lost while these were added");
@@ -765,12 +512,8 @@ class Run {
     const bool early_;
     const int64_t faults_us_;
     Nemesis nemesis_;
+    Restores restores_;
     Random last_random_;
-    Random restored_random_{options_.seed ^ 0xc0b1e5};
-    std::map<NodeId, Node::Copy> copies_;  // see back_up()
-    std::map<size_t, Arbiters::Folder> folders_;
-    std::map<NodeId, std::shared_ptr<const Node::Memory>> memories_;  // see save_memory()
-    NodeId last_copied_;
     LastResort last_resort_;
     Nemesis nemesis_anew_;
     bool founded_anew_ = false;

@@ -178,6 +178,12 @@ ClusterId World::cluster_id() const {
     return config ? config->cluster : ClusterId();
 }
 
+std::vector<NodeId> World::all_nodes() const {
+    std::vector<NodeId> all;
+    for (uint32_t n = 1; n <= size(); ++n) all.emplace_back(n);
+    return all;
+}
+
 std::vector<NodeId> World::unlisted() const {
     std::vector<NodeId> all;
     for (const ListedNode& l : whole_nodelist_) {
@@ -265,6 +271,17 @@ bool World::run(int64_t until_us, const std::function<bool()>& enough) {
         if (!schedule_.run_one(until_us)) return false;
     }
     return false;
+}
+
+void World::let_pass(int64_t us) {
+    run(schedule_.now() + us, [this] { return too_busy(); });
+}
+
+bool World::too_busy() {
+    constexpr uint64_t kStepsAtMost = 3'000'000;
+    if (steps_ <= kStepsAtMost) return false;
+    fail(Kind::liveness, "the nodes are busy with nothing");
+    return failed();
 }
 
 PacketPtr World::packet(NodeId from, const std::string& bytes) {

@@ -77,6 +77,7 @@ class World {
     OlderCopies& copies() { return copies_; }
     uint32_t size() const { return setup_.nodes; }
     Node& node(NodeId n) { return *nodes_[n.value - 1]; }
+    std::vector<NodeId> all_nodes() const;
     NodeId any_node() { return NodeId(uint32_t(1 + random_.below(setup_.nodes))); }
     const std::vector<ListedNode>& nodelist() const { return nodelist_; }
     std::vector<NodeId> unlisted() const;
@@ -127,6 +128,9 @@ class World {
 
     // Until then in virtual time, or until a failure, or until `enough` (asked after everything that happens).
     bool run(int64_t until_us, const std::function<bool()>& enough = nullptr);
+    void let_pass(int64_t us);
+    // Fails the run if it has taken more steps than any needs.
+    bool too_busy();
 
     // An answer came out of a node's replica.
     std::function<void(Node&, const Answer&)> answered = [](Node&, const Answer&) {};
@@ -178,6 +182,7 @@ class World {
     // different data do not take it for the same: disagree().
     void forget(const std::string& why);
     bool forgot() const { return forgot_; }
+    bool interrupted() const { return over() || forgot_; }
     void disagree(const std::string& what);
     Kind failure() const { return failure_; }
     const std::string& what() const { return what_; }
