@@ -80,7 +80,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Group {{ $labels.group }}: the disk of node {{ $labels.node }} is nearly full"
-          description: "Or its ledger is at its quota. Make room; 'assentctl ledger status' there says what is kept."
+          description: "Or its ledger is at its quota. Free disk space; 'assentctl ledger status' there says what is kept."
       - alert: AssentLedgerNearQuota
         expr: assent_ledger_size_bytes / (assent_ledger_quota_bytes > 0) > 0.8
         for: 10m

@@ -45,9 +45,9 @@ class Application {
     virtual Result<bool> check_write(std::string_view request) const = 0;
     // Is the result of this write empty, whatever the state? Then nobody waits for it. Any thread.
     virtual bool is_plain([[maybe_unused]] std::string_view request) const { return false; }
-    // Does this write leave more room on the disk, in the end? Then it is taken where there is no room for others. Any thread.
+    // Does this write leave more disk space, in the end? Then it is taken where there is no space for others. Any thread.
     virtual bool frees_space([[maybe_unused]] std::string_view request) const { return false; }
-    // Can entries be applied now? False: its store has no room for them. It is asked again soon, and answers questions
+    // Can entries be applied now? False: its store has no space for them. It is asked again soon, and answers questions
     // meanwhile.
     virtual bool ready() { return true; }
     // Decided entries of every kind, in index order without holes, starting right after the last one applied. WRITEs
@@ -83,7 +83,7 @@ class Application {
     virtual void expect([[maybe_unused]] const std::vector<std::string_view>& requests) {}
     // Now what query_beside() found may be kept for query_at_once(). Called before anything else that may change the state.
     virtual void learn() {}
-    // What is applied is to be durable soon: the ledger beside it needs the room of what it keeps for that.
+    // What is applied is to be durable soon: the ledger beside it needs the space of what it keeps for that.
     virtual void settle() {}
     // It is closed soon: no call waits for long any more, though it fails by that. Any thread.
     virtual void hurry() {}

@@ -102,7 +102,7 @@ Trouble RecordFile::append(std::string_view batch) {
     Trouble trouble = write(RecordKind::entry, batch);
     if (!trouble) trouble = file_.file->sync();
     if (!trouble) trouble = write(RecordKind::close, {});
-    if (trouble) trouble->lack = false;  // there was room, and a second sync would prove nothing
+    if (trouble) trouble->lack = false;  // there was disk space, and a second sync would prove nothing
     return trouble;
 }
 

@@ -35,7 +35,7 @@ class RecordStore {
 
     // Locks the folder, reads what is there, or makes it. Throws Failure, for people, if that cannot be.
     RecordStore(ledger::Env& env, const std::string& dir, const StoreLimits& limits, Writer::FailedFn on_failed);
-    // What changed is on the disk then, if there is room for it.
+    // What changed is on the disk then, if there is space for it.
     ~RecordStore();
     RecordStore(const RecordStore&) = delete;
     RecordStore& operator=(const RecordStore&) = delete;

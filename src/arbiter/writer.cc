@@ -7,7 +7,7 @@
 namespace assent::arbiter {
 
 namespace {
-constexpr auto kLook = std::chrono::seconds(1);  // for room
+constexpr auto kLook = std::chrono::seconds(1);  // for disk space
 }
 
 Writer::Writer(RecordFile file, FailedFn on_failed)
@@ -70,7 +70,7 @@ void Writer::run() {
     }
 }
 
-// False: it failed, or there was no room up to the end.
+// False: it failed, or there was no disk space up to the end.
 bool Writer::work(std::string batch, bool whole) {
     ledger::Trouble trouble;
     while ((trouble = whole ? file_.replace(batch) : file_.append(batch))) {
@@ -81,19 +81,19 @@ bool Writer::work(std::string batch, bool whole) {
             changed_.notify_all();
             return false;
         }
-        if (!wait_for_room(trouble->text)) return false;
+        if (!wait_for_space(trouble->text)) return false;
     }
     room_ = file_.room();
     const std::lock_guard guard(mutex_);
-    if (!trouble_.empty()) ASSENT_NOTICE("there is room on the disk again: questions are answered");
+    if (!trouble_.empty()) ASSENT_NOTICE("there is disk space again: questions are answered");
     trouble_.clear();
     return true;
 }
 
-bool Writer::wait_for_room(const std::string& why) {
+bool Writer::wait_for_space(const std::string& why) {
     std::unique_lock lock(mutex_);
     if (trouble_ != why) {
-        ASSENT_ERROR("%s: what would change a record is not answered until there is room", why.c_str());
+        ASSENT_ERROR("%s: what would change a record is not answered until there is disk space", why.c_str());
         trouble_ = why;
         changed_.notify_all();
     }

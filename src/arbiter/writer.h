@@ -21,7 +21,7 @@ class Writer {
 
     // The file is there; from now on the thread alone uses it.
     Writer(RecordFile file, FailedFn on_failed);
-    // Finishes what it has, unless there is no room for it.
+    // Finishes what it has, unless there is no disk space for it.
     ~Writer();
     Writer(const Writer&) = delete;
     Writer& operator=(const Writer&) = delete;
@@ -31,18 +31,18 @@ class Writer {
     void write(std::string batch, bool whole);
 
     bool idle() const;
-    // Waits for that, but not for room.
+    // Waits for that, but not for disk space.
     void wait();
     // Readable when it became idle; drained by its reader.
     EventFd& done() { return done_; }
     uint64_t syncs() const;
-    // Why it waits for room, which it does for as long as it takes; empty: it does not.
+    // Why it waits for disk space, which it does for as long as it takes; empty: it does not.
     std::string trouble() const;
 
   private:
     void run();
     bool work(std::string batch, bool whole);
-    bool wait_for_room(const std::string& why);
+    bool wait_for_space(const std::string& why);
 
     RecordFile file_;
     const FailedFn on_failed_;

@@ -255,7 +255,7 @@ WriteAvailability availability(const Self& me, const Mastership& my) {
     auto is_well = [&](const Voter& v) { return std::find(all_well.begin(), all_well.end(), v) != all_well.end(); };
     WriteAvailability o;
     o.read = may_read(me, my) && me.app_healthy();
-    if (Reason why = no_room_for_new(me, my)) {  // the cause of much that follows
+    if (Reason why = no_space_for_new(me, my)) {  // the cause of much that follows
         o.reason = std::move(why);
     } else if (!enough(me, is_well)) {
         o.blocked = true;

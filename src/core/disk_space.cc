@@ -11,13 +11,13 @@ void on(Self& me, const event::Disk& e) {
     me.status.wanted = true;
     me.disk.space = e.space;
     me.assessed.again_us = 0;
-    me.say(me.disk.space == DiskSpace::enough ? "the ledger has room again"
+    me.say(me.disk.space == DiskSpace::enough ? "the ledger has disk space again"
            : me.disk.space == DiskSpace::scarce
-               ? "the ledger has hardly any room: takes what is under way, and nothing new"
-               : "the ledger has no room: takes no writes until it has");
+               ? "the ledger is low on disk space: takes what is under way, and nothing new"
+               : "the ledger is out of disk space: takes no writes until there is some");
 }
 
-// What makes room is taken as long as anything fits, or nobody could delete what fills the disks.
+// What frees space is taken as long as anything fits, or nobody could delete what fills the disks.
 bool takes_deletes(const Self& me) {
     const auto not_full = [&me](const Voter& v) {
         const auto status = me.others.latest.find(v.node);
@@ -37,8 +37,8 @@ Reason full_disks(const Self& me) {
     return why;
 }
 
-// With room elsewhere a master whose own disk is full hands over (consider_handover), and takes writes until then.
-Reason no_room_for_new(const Self& me, const Mastership& my) {
+// With space elsewhere a master whose own disk is full hands over (consider_handover), and takes writes until then.
+Reason no_space_for_new(const Self& me, const Mastership& my) {
     if (Reason why = full_disks(me)) return why;
     const NodeId better = me.disk.space == DiskSpace::enough ? NodeId() : better_master(me, my);
     if (me.disk.space == DiskSpace::enough || (me.disk.space == DiskSpace::scarce && better && has_space(me, better)))

@@ -92,7 +92,7 @@ void on(Self& me, Mastership& my, event::Submit& e) {
         me.answer(e.token, AnswerKind::no_majority);
         return;
     }
-    if (Reason why = no_room_for_new(me, my); why && !(e.frees_space && takes_deletes(me))) {
+    if (Reason why = no_space_for_new(me, my); why && !(e.frees_space && takes_deletes(me))) {
         me.answer(e.token, AnswerKind::busy, std::move(why));
         return;
     }
@@ -113,7 +113,7 @@ void on(Self& me, Mastership& my, const event::AskOutcome& e) {
     WriteId id{e.client, e.sequence};
     if (decided_already(me, e.token, id)) return;
     // Nor where nothing is decided for long: each question would leave a CANCEL behind.
-    const bool too_many = undecided_bytes(me) >= 2 * me.options.undecided_bytes || no_room_for_new(me, my);
+    const bool too_many = undecided_bytes(me) >= 2 * me.options.undecided_bytes || no_space_for_new(me, my);
     if (!may_propose(me, my) || queued(my, id) || too_many) {
         me.answer(e.token, AnswerKind::not_master);
         return;
@@ -168,7 +168,7 @@ void refuse_queue(Self& me, Mastership& my, AnswerKind kind, const Reason& why, 
 // What is queued goes out in batches, few enough of them on their way that sending never has to wait.
 void propose_queued(Self& me, Mastership& my) {
     if (my.queue.empty()) return;
-    if (const Reason why = no_room_for_new(me, my)) refuse_queue(me, my, AnswerKind::busy, why, takes_deletes(me));
+    if (const Reason why = no_space_for_new(me, my)) refuse_queue(me, my, AnswerKind::busy, why, takes_deletes(me));
     forget_stored(me, my);
     while (!my.queue.empty() && may_propose(me, my) && takes_another(me, my) &&
            undecided_bytes(me) < me.options.undecided_bytes) {

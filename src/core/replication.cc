@@ -96,7 +96,7 @@ void rest(Self& me) { me.fetching.rest(me.now(), me.disk.durability.durable() >=
 void fetch(Self& me, const std::string& why) {
     if (me.followed.differs || !me.master || !me.fetching.may_ask(me.now())) return;
     if (tail_full(me)) return;  // the disk has to come first
-    // Without room it asks only up to where it matches a new master: what waits for that may make room.
+    // Without space it asks only up to where it matches a new master: what waits for that may free space.
     if (me.disk.space == DiskSpace::none && me.followed.matched == me.log.last().index) return;
     std::vector<NodeId> servers = {me.master};
     for (NodeId n : me.view.connections) {

@@ -399,7 +399,7 @@ class Search {
 
     std::string for_writes() const {
         const bool quorate = status_.value("quorate", Json()) != Json(false);
-        if (quorate && found("disk-full")) return "make room on those disks; if that is not it: assentctl status";
+        if (quorate && found("disk-full")) return "free space on those disks; if that is not it: assentctl status";
         if (quorate) return "see who is missing with: assentctl status";
         return "start corosync on the other nodes; if it runs there, see that its UDP port is open (5405) and "
                "/etc/corosync/authkey the same on all nodes. If they are lost for good: assentctl recover plan";
@@ -476,7 +476,8 @@ class Search {
         if (full.empty()) return;
         add("disk-full", Severity::outage, "these nodes take nothing new, and fall behind",
             "the disk with /var/lib/assent is nearly full, or the ledger at its quota, on " + listed(full),
-            "make room there or enlarge the file system; 'assentctl ledger status' there says what the ledger takes "
+            "free disk space there or enlarge the file system; 'assentctl ledger status' there says what the ledger "
+            "takes "
             "and what for");
     }
 
@@ -499,7 +500,8 @@ class Search {
     void set_aside() {
         const Json folders = status_.value("set_aside", Json::array());
         if (!folders.is_array() || folders.empty() || !folders.front().is_string()) return;
-        add("data-set-aside", Severity::advice, "writes that were confirmed once may be in it alone, and it takes room",
+        add("data-set-aside", Severity::advice,
+            "writes that were confirmed once may be in it alone, and it takes disk space",
             "this node had data that was not the others': it was set aside in " +
                 one_line(folders.front().get<std::string>()),
             "read its file \"why\", and what is in it: assentctl -o json ledger dump --dir FOLDER. Then remove the "

@@ -220,7 +220,8 @@ Printed run_report(const CommandLine& options, Context& context) {
     if (!pack(files, archive.get())) {
         ::unlink(options.file.c_str());
         return print_failure(Exit::error,
-                             "no report was made: it needs tar and gzip, and room in $TMPDIR and for " + options.file,
+                             "no report was made: it needs tar and gzip, and disk space in $TMPDIR and for " +
+                                 options.file,
                              options);
     }
     if (options.form == Form::json)

@@ -221,7 +221,8 @@ void HostedGroup::on_ledger() {
     if (const PersistSeq upto = ledger_->completed()) group_->on_event(event::Persisted{upto});
     const ledger::LedgerSpace found = ledger_->space();
     if (std::exchange(space_, found.space) == found.space) return;
-    if (space_ != DiskSpace::enough) ASSENT_WARNING("group %s: no room: %s", options_.name.c_str(), found.why.c_str());
+    if (space_ != DiskSpace::enough)
+        ASSENT_WARNING("group %s: no disk space: %s", options_.name.c_str(), found.why.c_str());
     group_->on_event(event::Disk{space_});
 }
 

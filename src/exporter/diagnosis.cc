@@ -64,8 +64,9 @@ void find_in_member(const Value& status, const Member& m, Findings& all) {
                            " there, much longer than on the others. See what else uses that disk."});
     }
     if (m.row["disk"].text() == "nearly full") {
-        all.push_back({Level::warning, called(m) + " has a nearly full disk",
-                       "Or its ledger is at its quota. Make room; 'assentctl ledger status' there says what is kept."});
+        all.push_back(
+            {Level::warning, called(m) + " has a nearly full disk",
+             "Or its ledger is at its quota. Free disk space; 'assentctl ledger status' there says what is kept."});
     }
 }
 

@@ -72,7 +72,7 @@ class Group : private Core, private HostListener {
 
     // ---- from outside
 
-    // What needs nothing but the core: views and quorum, what is durable, the room on the disk.
+    // What needs nothing but the core: views and quorum, what is durable, the disk space.
     void on_event(Event event) { run(std::move(event)); }
     // `taken_out`: a newer nodelist has this node no more.
     void on_nodelist(const Cluster& cluster, bool taken_out);

@@ -38,7 +38,7 @@ class PeerSnapshots {
     void go_on();
     SnapshotProgress progress() const;
     // Up to there the ledger is not needed here: what has come, and waits for the ledger to get so far, has it all.
-    // That may need the room.
+    // That may need the space.
     Index needless() const { return coming_ ? coming_->end.index : Index(); }
 
   private:

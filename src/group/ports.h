@@ -70,7 +70,7 @@ struct LedgerFigures {
     uint64_t free_bytes = 0;               // on its disk, a moment ago
     Index compaction_point;                // what is at or below it may go, as far as this ledger goes
     bool exceeds_tail = false;             // something else than retain_bytes keeps the oldest entries
-    bool tight = false;                    // there is hardly any room: nothing is kept for nodes that are away
+    bool tight = false;                    // there is hardly any space: nothing is kept for nodes that are away
     std::vector<std::string> set_aside{};  // folders with data that gave way to the others', the oldest first
 };
 
@@ -89,7 +89,7 @@ class Ledger {
     virtual void release(Index applied) = 0;
     // Kept over restarts: why the application's state is another one than the others'; empty: it is not.
     virtual void keep_diverged(const std::string& why) = 0;
-    // Likewise, and durable once this returns, if the disk has room: an attached application that has applied this entry or a
+    // Likewise, and durable once this returns, if the disk has space: an attached application that has applied this entry or a
     // later one has them from a history that was given up. 0: none has.
     virtual void keep_void(Index from) = 0;
     // The next start begins with an empty ledger, and keeps all that is here in another place.

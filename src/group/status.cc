@@ -198,7 +198,7 @@ std::string kept_here_for(const GroupStatus& s) {
 // Who keeps the oldest entries from going, by the rule of the ledger (Store::compact); a clause.
 std::string kept_for(const GroupStatus& s) {
     if (!s.first) return "nobody: it is empty";
-    if (s.ledger.tight) return kept_here_for(s) + "; for nodes that are away there is too little room";
+    if (s.ledger.tight) return kept_here_for(s) + "; for nodes that are away there is too little disk space";
     if (s.ledger.exceeds_tail) return kept_here_for(s);
     std::string text = "nodes that may be away: the last " + std::to_string(s.ledger.retain_bytes >> 20) +
                        " MiB at least (assent.ledger_retain_bytes)";

@@ -7,7 +7,7 @@ namespace assent {
 namespace {
 
 constexpr const char* kForGood = "; if they are lost for good, see 'assentctl recover plan'";
-constexpr const char* kRoomAgain = "writes are taken again as soon as there is room";
+constexpr const char* kSpaceAgain = "writes are taken again as soon as there is space";
 constexpr const char* kFixNodelist =
     "corosync is not quorate: take the lost nodes out of the nodelist in corosync.conf, and a quorum device with its "
     "expected_votes too, then 'corosync-cfgtool -R'";
@@ -139,12 +139,13 @@ std::string of_cluster(const Reason& r) {
 std::string of_master(const Reason& r) {
     switch (r.why) {
         case Why::disks_full:
-            return concat("no room: the disks of too many nodes are nearly full, or their ledgers at their quota (",
-                          list(r.nodes), "); ", kRoomAgain);
+            return concat(
+                "no disk space: the disks of too many nodes are nearly full, or their ledgers at their quota (",
+                list(r.nodes), "); ", kSpaceAgain);
         case Why::master_full:
-            return concat("no room: the disk of the master, node ", r.node,
+            return concat("no disk space: the disk of the master, node ", r.node,
                           ", is nearly full, or its ledger at its quota, and no other node can take over; ",
-                          kRoomAgain);
+                          kSpaceAgain);
         case Why::applications:
             return concat("no majority of the applications takes writes: ", troubles(r), more(r, "; "));
         case Why::in_doubt:

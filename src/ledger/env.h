@@ -18,7 +18,7 @@ constexpr size_t kPage = 4096;
 struct Fault : Error {
     Fault(Error error, bool lack = false)
         : Error(std::move(error)), lack(lack) {}  // NOLINT(google-explicit-constructor)
-    bool lack = false;  // of room, descriptors or memory: nothing is broken, and the same may work later
+    bool lack = false;  // of space, descriptors or memory: nothing is broken, and the same may work later
 };
 
 // Nothing: it was done. Else what went wrong, naming the file.
@@ -28,7 +28,7 @@ using Trouble = std::optional<Fault>;
 struct Space {
     uint64_t free = UINT64_MAX;
     uint64_t total = UINT64_MAX;
-    // So much is not for new writes, so that what is under way, and the store of the built-in application, find room.
+    // So much is not for new writes, so that what is under way, and the store of the built-in application, find space.
     uint64_t reserve() const { return std::min<uint64_t>(total / 20, 256 << 20); }
 };
 

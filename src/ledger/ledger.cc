@@ -32,12 +32,12 @@ class ThreadedLedger : public Ledger {
         handler_ = [dir = dir_](const std::string& what) {
             std::fprintf(
                 stderr,
-                "assentd: the ledger in %s failed: %s. What to do: see to the disk (room, errors in the system "
+                "assentd: the ledger in %s failed: %s. What to do: see to the disk (space, errors in the system "
                 "log) and start again; the process ends now, as nothing that it says could be relied on.\n",
                 dir.c_str(), what.c_str());
             ::_exit(1);
         };
-        store_->wait_for_room([this](const std::string& why) { return wait_for_room(why); });
+        store_->wait_for_space([this](const std::string& why) { return wait_for_space(why); });
         thread_ = std::thread([this] { run(); });
     }
 
@@ -119,7 +119,7 @@ class ThreadedLedger : public Ledger {
 
   private:
     static constexpr size_t kSyncTimes = 1024;              // the p99 is of the last so many
-    static constexpr std::chrono::milliseconds kLook{500};  // at the room that there is
+    static constexpr std::chrono::milliseconds kLook{500};  // at the space that there is
 
     // What a unit that is not done yet truncates.
     struct Hidden {
@@ -223,7 +223,7 @@ class ThreadedLedger : public Ledger {
     }
 
     // On the thread, in the middle of a write.
-    bool wait_for_room(const std::string& why) {
+    bool wait_for_space(const std::string& why) {
         tell({DiskSpace::none, why});
         std::unique_lock lock(mutex_);
         gave_up_ = wake_.wait_for(lock, kLook, [this] { return stop_; });
@@ -265,8 +265,8 @@ class ThreadedLedger : public Ledger {
     bool scarce_ = false;  // as last told
     bool nearly_scarce_ = false;
     uint64_t free_bytes_ = 0;
-    bool try_next_ = true;  // to make the next segment: where there was no room for it, at the next look again
-    bool gave_up_ = false;  // waiting for room, since the process is to end
+    bool try_next_ = true;  // to make the next segment: where there was no space for it, at the next look again
+    bool gave_up_ = false;  // waiting for space, since the process is to end
 
     mutable std::mutex mutex_;  // of what follows; never held during I/O
     std::condition_variable wake_;

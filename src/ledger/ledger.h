@@ -21,7 +21,7 @@ struct LedgerOptions {
     uint64_t retain_bytes = 0;             // of entries that nobody here needs: for peers that are behind
     NodeId node;                           // a ledger of another node id is refused
     LedgerId fresh_ledger;                 // random; used if the ledger has to be formatted
-    uint64_t quota_bytes = UINT64_MAX;     // as much as it may take; then there is no room
+    uint64_t quota_bytes = UINT64_MAX;     // as much as it may take; then there is no space
     bool create = true;
 };
 
@@ -45,7 +45,7 @@ struct LedgerStats {
     uint64_t kept_bytes = 0;        // that its files take
     uint64_t free_bytes = 0;        // on its disk, when it last looked
     bool exceeds_tail = false;      // something else than retain_bytes keeps the oldest entries
-    bool tight = false;             // there is hardly any room: nothing is kept for peers
+    bool tight = false;             // there is hardly any space: nothing is kept for peers
     Index compaction_point;         // of the newest; 0: none yet
     int64_t oldest_pending_us = 0;  // CLOCK_MONOTONIC time at which the oldest unfinished unit came; 0: none
 };
@@ -75,7 +75,7 @@ class Ledger {
     // of ever moving again.
     virtual PersistSeq completed() = 0;
 
-    // Looked at from time to time. Where nothing can be written before there is room the thread waits for it; that is no
+    // Looked at from time to time. Where nothing can be written before there is space the thread waits for it; that is no
     // failure, and nothing is completed meanwhile.
     virtual LedgerSpace space() const = 0;
 

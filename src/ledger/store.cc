@@ -12,8 +12,9 @@ constexpr uint64_t kTail = 64 << 10;  // is read of an entry after which there i
 
 void must(const Trouble& trouble) {
     if (!trouble) return;
-    throw Failure(trouble->text +
-                  ". What to do: see to it that the disk works and has room, then start again; that loses nothing.");
+    throw Failure(
+        trouble->text +
+        ". What to do: see to it that the disk works and has free space, then start again; that loses nothing.");
 }
 
 // From `from` on, at these offsets; `end` is that of the last one.

@@ -30,24 +30,24 @@ class Store {
     Trouble sync();
 
     void release(Index applied);  // as Ledger::release()
-    // Drops what may go; nothing may be between write() and sync(). `tight`: there is hardly any room, and what is kept for peers
+    // Drops what may go; nothing may be between write() and sync(). `tight`: there is hardly any space, and what is kept for peers
     // and for later goes, too.
     Trouble compact(bool tight = false);
     // Does something else than retain_bytes keep the oldest segment, as compact() saw it last?
     bool exceeds_tail() const { return current_.number > state_.first_segment + tail_; }
     // Is it time to make the next segment?
     bool wants_next() const;
-    // Do not wait for an idle moment: if there is no room for one, what is under way has to fit into the rest of this.
+    // Do not wait for an idle moment: if there is no space for one, what is under way has to fit into the rest of this.
     bool wants_next_soon() const;
-    // One step of that: at most a mebibyte is written. If there is no room for it that is no failure: lack() says so.
+    // One step of that: at most a mebibyte is written. If there is no space for it that is no failure: lack() says so.
     Trouble prepare_next();
     // Why there is no next segment although it is time; empty: there is one, or nothing keeps it from being made.
     const std::string& lack() const { return lack_; }
     // Of what surely can be written, the rest of the present segment, hardly anything is left.
     bool used_up() const { return ended_ || end() + options_.segment_bytes / 4 > current_.capacity; }
-    // Called where nothing can be written before there is room. False gives up, and is a failure. Without it each lack is one.
+    // Called where nothing can be written before there is space. False gives up, and is a failure. Without it each lack is one.
     using WaitFn = std::function<bool(const std::string& why)>;
-    void wait_for_room(WaitFn wait) { wait_ = std::move(wait); }
+    void wait_for_space(WaitFn wait) { wait_ = std::move(wait); }
     // Notes that all was synced, so that the next start can tell any damage from an unfinished write.
     Trouble close();
 

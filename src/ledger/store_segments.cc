@@ -26,7 +26,7 @@ Trouble Store::prepare_next() {
     return t ? poison(*t) : t;
 }
 
-// What was begun gives its room back. Nothing of the ledger was in it.
+// What was begun gives its space back. Nothing of the ledger was in it.
 Trouble Store::no_next(Fault fault) {
     if (!fault.lack || !wait_) return poison(fault);
     if (zeroing_) {
@@ -37,7 +37,7 @@ Trouble Store::no_next(Fault fault) {
     return fault;
 }
 
-// After it there is a segment to go on to (whole), or we are one step nearer; or there is no room for one.
+// After it there is a segment to go on to (whole), or we are one step nearer; or there is no space for one.
 Trouble Store::make_next(bool whole) {
     if (poison_) return poison_;
     if (state_.last_segment >= std::max<uint64_t>(state_.first_segment, current_.number + 1ull)) {

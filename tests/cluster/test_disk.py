@@ -33,7 +33,7 @@ def test_slow_reads():
 def refused(host):
     """The put is refused in words, with 75; the daemon still answers reads."""
     answer = host.put("new", "x")
-    return answer if answer.rc == 75 and "no room" in answer.out + answer.err else None
+    return answer if answer.rc == 75 and "no disk space" in answer.out + answer.err else None
 
 
 def fill_all(cluster):
@@ -44,12 +44,12 @@ def fill_all(cluster):
 
 
 def says_full(status):
-    return status and not status["can_write"] and status["can_read"] and "no room" in status["reason"]
+    return status and not status["can_write"] and status["can_read"] and "no disk space" in status["reason"]
 
 
 def check_full(cluster):
     """Nothing new is taken anywhere, it is said why, and what there is can be read."""
-    wait_for(lambda: fill_all(cluster), 40, "all nodes to refuse a write since there is no room", interval=0.5)
+    wait_for(lambda: fill_all(cluster), 40, "all nodes to refuse a write since there is no space", interval=0.5)
     for host in cluster:
         assert host.get("before") == "1" and host.get("before", level="local") == "1"
 
@@ -79,7 +79,7 @@ def test_full_disks():
         for host in cluster:
             small_disk.fill(host, leave=24 << 20)
         with Load(cluster, clients=6, rate=0, value_bytes=50_000) as load:
-            wait_for(lambda: "no room" in (master.status() or {"reason": ""})["reason"], 60, "the disks to be full")
+            wait_for(lambda: "no disk space" in (master.status() or {"reason": ""})["reason"], 60, "the disks to be full")
         print(f"# {load.counts()}")
         check_full(cluster)
         [look] = Operator(cluster).steps("A disk is full", 1)
@@ -155,7 +155,7 @@ def test_slow_master():
 
 @limit(150)
 def test_deletes_make_room():
-    """Writes fill all disks. Whoever wrote them can delete them, and then there is room again."""
+    """Writes fill all disks. Whoever wrote them can delete them, and then there is space again."""
     with Cluster(assent=SMALL) as cluster:
         for host in cluster:
             small_disk.mount(host, megabytes=640)  # a twentieth is kept back
@@ -165,11 +165,11 @@ def test_deletes_make_room():
         value, keys = "x" * 60_000, []
         while (answer := master.put(f"fill/{len(keys)}", value)).rc == 0:
             keys.append(f"fill/{len(keys)}")
-        assert answer.rc == 75 and "no room" in answer.out + answer.err, str(answer)
+        assert answer.rc == 75 and "no disk space" in answer.out + answer.err, str(answer)
         for key in keys:
             answer = master.ctl("del", key)
             assert answer.rc == 0, f"{key} of {len(keys)}: {answer}"
-        wait_for(lambda: master.put("after", value).rc == 0, 60, "room for new writes", interval=0.5)
+        wait_for(lambda: master.put("after", value).rc == 0, 60, "space for new writes", interval=0.5)
         print(f"# {len(keys)} values of 60 kB were deleted")
 
 

@@ -220,7 +220,7 @@ def test_fence_agent():
         wait_for(lambda: asked_to_fence(kept), 30, "the agent to be called again")
         assert here.get("a/leader") and here.get("lock")
 
-        # It comes back before the agent has ended: what it takes now is of its next life.
+        # It comes back before the agent has ended: what it takes now is of its next incarnation.
         pair.cluster.switch.heal()
         lost.daemon.start()
         wait_for(lambda: Client(lost).hold("new", FOR_EVER_S), 60, "the host to be back")

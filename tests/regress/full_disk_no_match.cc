@@ -1,5 +1,5 @@
 // What went wrong: a ledger at its quota asked a new master for nothing, so it never matched him. The application's
-// state, which came from another node and would have made room, waited for that. The fix: without room it still asks
+// state, which came from another node and would have freed space, waited for that. The fix: without space it still asks
 // where it matches.
 #include <gtest/gtest.h>
 

@@ -57,7 +57,7 @@ TEST_F(FullDisks, WithTwoOfThreeNewWritesAreRefusedInWords) {
     lead();
     tell(2, true);
     tell(3, true);
-    EXPECT_NE(refusal().find("no room"), std::string::npos);
+    EXPECT_NE(refusal().find("no disk space"), std::string::npos);
     EXPECT_FALSE(b_.status().availability.write);
     EXPECT_TRUE(b_.status().availability.read);
     EXPECT_NE(in_words(b_.status().availability.reason).find("2, 3"), std::string::npos)

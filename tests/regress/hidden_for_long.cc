@@ -1,5 +1,5 @@
-// A full disk held up a truncation. Confirmed entries far below it could not be read until there was room, since an earlier one,
-// long over, had begun there: the application got no further, and so the ledger could not make room either.
+// A full disk held up a truncation. Confirmed entries far below it could not be read until there was space, since an earlier one,
+// long over, had begun there: the application got no further, and so the ledger could not free space either.
 #include <poll.h>
 
 #include <future>
@@ -34,7 +34,7 @@ class HiddenForLong : public ::testing::Test {
         unit.truncate_from = Index(10);
         submit(std::move(unit));
     }
-    // More than there is room for, and an end of it that is truncated again.
+    // More than there is space for, and an end of it that is truncated again.
     void fill_disk() {
         submit(appending(30, 300, 2, 1000));
         submit(truncating(320));
@@ -55,13 +55,13 @@ class HiddenForLong : public ::testing::Test {
 TEST_F(HiddenForLong, ByATruncationThatIsOver) {
     change_master();
     until([this] { return ledger_->completed() == PersistSeq(seq_); });
-    env_.set_room(0);
+    env_.set_free_bytes(0);
     fill_disk();
     expect_readable();
 }
 
 TEST_F(HiddenForLong, ByOneThatWasNotOverWhenTheNextCame) {
-    env_.set_room(0);
+    env_.set_free_bytes(0);
     std::promise<void> stands, go_on;
     env_.on_operation([&, stood = false](FaultEnv::Op op, const std::string&) mutable {
         if (op != FaultEnv::Op::sync || std::exchange(stood, true)) return;

@@ -174,7 +174,7 @@ TEST(OlderCopy, IsHeardAgain) {
     b.hear(2, returned, 902);
     EXPECT_EQ(b.view().messages_dropped, dropped + 1);
     b.hear(2, b.status_of_other(), 1'003);
-    EXPECT_EQ(b.view().messages_dropped, dropped + 2) << "the life that the disk has forgotten";
+    EXPECT_EQ(b.view().messages_dropped, dropped + 2) << "the incarnation that the disk has forgotten";
 }
 
 // It votes only when all are there, and one of them never will be: what is left has to be recovered by hand, and says so.

@@ -2,7 +2,7 @@
 // disk, and only then those on CPG of the incarnation before. What the new incarnation had said counted from then on as
 // said by an earlier one on its ledger: it was told so, took its ledger for an older copy, and was no voter until it
 // had caught up (seed 3900180826, --attached). Where it had been started twice by then, it was not heard any more. The
-// fix: what was said is kept by lives, and CPG's order goes for each that was heard on connections alone.
+// fix: what was said is kept by incarnations, and CPG's order goes for each that was heard on connections alone.
 #include <gtest/gtest.h>
 
 #include "../unit/replica_bench.h"

@@ -3,7 +3,7 @@
 
 namespace assent::sim {
 
-const std::map<std::string, Nemesis::Strike> Nemesis::kAims = {
+const std::map<std::string, Nemesis::Inject> Nemesis::kAims = {
     {"forgetful-voter", &Nemesis::forgetful_voter},
     {"older-voter", &Nemesis::older_voter},
     {"older-ballot", &Nemesis::older_ballot},

@@ -71,8 +71,8 @@ std::string encode(const Report& r) {
     out.append(reinterpret_cast<const char*>(&r.counts), sizeof r.counts);
     put(out, r.rare.size());
     for (const auto& [name, count] : r.rare) put(out, name), put(out, count.asked), put(out, count.taken);
-    put(out, r.struck.size());
-    for (uint32_t number : r.struck) put(out, uint64_t(number));
+    put(out, r.injected.size());
+    for (uint32_t number : r.injected) put(out, uint64_t(number));
     put(out, uint64_t(r.faults_us));
     put(out, uint64_t(r.clients));
     put(out, uint64_t(r.nodes));
@@ -91,7 +91,7 @@ Report decode(const std::string& bytes) {
         std::string name = in.text();
         r.rare[name] = {in.number(), in.number()};
     }
-    for (uint64_t left = in.number(); left > 0; --left) r.struck.push_back(uint32_t(in.number()));
+    for (uint64_t left = in.number(); left > 0; --left) r.injected.push_back(uint32_t(in.number()));
     r.faults_us = int64_t(in.number());
     r.clients = uint32_t(in.number());
     r.nodes = uint32_t(in.number());
@@ -161,7 +161,7 @@ Report run_here(const RunOptions& options, bool twice) {
     if (result.failure == Kind::none) r.lines.clear();
     r.counts = result.counts;
     r.rare = std::move(result.rare);
-    r.struck = std::move(result.struck);
+    r.injected = std::move(result.injected);
     r.faults_us = result.faults_us;
     r.clients = result.clients;
     r.nodes = result.nodes;

@@ -24,7 +24,7 @@ struct Report {
     std::string lines;  // the last ones of the run
     Counts counts;
     RareCounts rare;
-    std::vector<uint32_t> struck;
+    std::vector<uint32_t> injected;
     int64_t faults_us = 0;
     uint32_t clients = 0;
     uint32_t nodes = 0;

@@ -21,9 +21,9 @@ struct AppValue {
 };
 
 struct AppManners {
-    bool has_rules = false;       // rejects what is against its rules, the same on every node
-    uint32_t moody_permille = 0;  // rejects for no reason, and may take it the next time
-    uint32_t late_permille = 0;   // leaves a question for later
+    bool has_rules = false;               // rejects what is against its rules, the same on every node
+    uint32_t random_reject_permille = 0;  // rejects for no reason, and may take it the next time
+    uint32_t late_permille = 0;           // leaves a question for later
 };
 
 class App : public kv::KvRequests {

@@ -24,10 +24,10 @@ size_t Arbiters::at(const std::string& address) const { return std::stoul(addres
 
 // ---- connections
 
-void Arbiters::process_up(NodeId node) { life_[node] = ++lives_; }
+void Arbiters::process_up(NodeId node) { incarnation_[node] = ++incarnations_; }
 
 void Arbiters::process_down(NodeId node) {
-    life_[node] = 0;
+    incarnation_[node] = 0;
     for (Arbiter& a : all_) {
         Conn& conn = a.conns[node];
         conn.wanted = conn.up = false;
@@ -48,7 +48,7 @@ void Arbiters::check_later(size_t which, NodeId node, Span when) {
 void Arbiters::check(size_t which, NodeId node) {
     const Arbiter& a = all_[which];
     const Conn& conn = a.conns.at(node);
-    const bool can = life_[node] && conn.wanted && a.up && !conn.cut;
+    const bool can = incarnation_[node] && conn.wanted && a.up && !conn.cut;
     if (can != conn.up) set_up(which, node, can);
 }
 
@@ -58,7 +58,8 @@ void Arbiters::set_up(size_t which, NodeId node, bool on) {
     conn.up = on;
     ++conn.generation;
     conn.last_due = schedule_.now();
-    if (life_[node]) deliver_(node, event::ArbiterConnection{"a" + std::to_string(which + 1), on ? a.id : ArbiterId()});
+    if (incarnation_[node])
+        deliver_(node, event::ArbiterConnection{"a" + std::to_string(which + 1), on ? a.id : ArbiterId()});
 }
 
 // ---- questions
@@ -74,15 +75,17 @@ void Arbiters::ask(NodeId node, const ClusterId& cluster, const ArbiterQuestion&
     if (!conn.up) return;
     if (std::holds_alternative<InSyncSet>(question.request)) last_set_ = Asked{node, cluster, question, 0};
     conn.last_due = std::max(conn.last_due, schedule_.now() + random_.pick(times_.deliver));
-    schedule_.after(conn.last_due - schedule_.now(), [this, which,
-                                                      asked = Asked{node, cluster, question, conn.generation}] {
-        Arbiter& a = all_[which];
-        const Conn& now = a.conns[asked.node];
-        if (now.generation != asked.generation || !a.up || now.cut) return;
-        schedule_.after(std::max<int64_t>(0, a.paused_until - schedule_.now()), [this, which, asked, life = a.life] {
-            if (all_[which].life == life && all_[which].up) arrived(which, asked);
-        });
-    });
+    schedule_.after(conn.last_due - schedule_.now(),
+                    [this, which, asked = Asked{node, cluster, question, conn.generation}] {
+                        Arbiter& a = all_[which];
+                        const Conn& now = a.conns[asked.node];
+                        if (now.generation != asked.generation || !a.up || now.cut) return;
+                        schedule_.after(std::max<int64_t>(0, a.paused_until - schedule_.now()),
+                                        [this, which, asked, incarnation = a.incarnation] {
+                                            if (all_[which].incarnation == incarnation && all_[which].up)
+                                                arrived(which, asked);
+                                        });
+                    });
 }
 
 std::function<void()> Arbiters::last_set_again() {
@@ -98,9 +101,9 @@ void Arbiters::arrived(size_t which, const Asked& asked) {
     ArbiterRecord& record = a.now[asked.cluster];
     const bool yes = judge(record, asked.question.request);
     const event::ArbiterSaid said{asked.question.address, asked.question.id, yes, record};
-    schedule_.after(random_.pick(times_.sync), [this, which, asked, said, life = a.life] {
+    schedule_.after(random_.pick(times_.sync), [this, which, asked, said, incarnation = a.incarnation] {
         Arbiter& then = all_[which];
-        if (then.life != life || !then.up) return;  // it ended before its sync
+        if (then.incarnation != incarnation || !then.up) return;  // it ended before its sync
         // Where a later sync was faster, it had this answer in it.
         const auto age = [](const ArbiterRecord& r) { return std::make_pair(r.ballot, r.in_sync.age()); };
         ArbiterRecord& durable = then.durable[asked.cluster];
@@ -113,7 +116,7 @@ void Arbiters::arrived(size_t which, const Asked& asked) {
 void Arbiters::answer(size_t which, NodeId node, const event::ArbiterSaid& said, uint64_t generation) {
     schedule_.after(random_.pick(times_.deliver), [this, which, node, said, generation] {
         const Conn& conn = all_[which].conns[node];
-        if (conn.generation == generation && conn.up && !conn.cut && life_[node]) deliver_(node, said);
+        if (conn.generation == generation && conn.up && !conn.cut && incarnation_[node]) deliver_(node, said);
     });
 }
 
@@ -123,7 +126,7 @@ void Arbiters::stop(size_t which) {
     Arbiter& a = all_[which];
     if (!a.up) return;
     a.up = false;
-    ++a.life;
+    ++a.incarnation;
     for (auto& [node, conn] : a.conns) check_later(which, node, times_.detect);
 }
 
@@ -134,7 +137,7 @@ void Arbiters::start(size_t which) {
     a.paused_until = 0;
     a.now = a.durable;
     for (auto& [node, conn] : a.conns) {
-        if (conn.up) set_up(which, node, false);  // of the life before
+        if (conn.up) set_up(which, node, false);  // of the incarnation before
         check_later(which, node, times_.connect);
     }
 }

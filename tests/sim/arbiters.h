@@ -75,7 +75,7 @@ class Arbiters {
     struct Arbiter {
         ArbiterId id;
         bool up = true;
-        uint64_t life = 0;
+        uint64_t incarnation = 0;
         int64_t paused_until = 0;
         std::map<ClusterId, ArbiterRecord> now;
         std::map<ClusterId, ArbiterRecord> durable;
@@ -94,8 +94,8 @@ class Arbiters {
     Cpg::Deliver deliver_;
     Synced synced_;
     std::vector<Arbiter> all_;
-    std::map<NodeId, uint64_t> life_;  // of each node's daemon; 0: it does not run
-    uint64_t lives_ = 0;
+    std::map<NodeId, uint64_t> incarnation_;  // of each node's daemon; 0: it does not run
+    uint64_t incarnations_ = 0;
     uint64_t ids_ = 0;
     std::optional<Asked> last_set_;
 };

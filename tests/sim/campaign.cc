@@ -108,11 +108,11 @@ class Campaign {
 
     void tell_smaller(const RunOptions& run, const Report& r) {
         Shrunk small = shrink(run, r, kShrinkUs);
-        const std::vector<uint32_t>& struck = small.run.faults;
-        std::printf("the smallest run found that fails alike, in %u tries: %zu faults\n", small.tries, struck.size());
+        const std::vector<uint32_t>& injected = small.run.faults;
+        std::printf("the smallest run found that fails alike, in %u tries: %zu faults\n", small.tries, injected.size());
         uint32_t nodes = small.report.nodes;  // 0: it crashed, and nobody knows
         for (const Fault& s : nodes ? draw_faults(run.seed, nodes, small.run.faults_us) : std::vector<Fault>()) {
-            if (!std::binary_search(struck.begin(), struck.end(), s.number)) continue;
+            if (!std::binary_search(injected.begin(), injected.end(), s.number)) continue;
             std::printf("  fault %u at %.6f s: %s, node %u\n", s.number, double(s.at_us) / 1e6, name(s.kind),
                         s.node.value);
         }

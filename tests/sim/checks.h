@@ -19,7 +19,7 @@ class AcceptCheck {
     // It has another node's state, with everything up to there.
     void loaded(Index upto) { loaded_ = upto; }
     void told_healthy(bool healthy) { healthy_ = healthy; }
-    // The mark moves over no WRITE that the application did not take (R5). Empty, or what is wrong.
+    // The accepted index moves over no WRITE that the application did not take (R5). Empty, or what is wrong.
     // What lies at or below `applied` it has applied, or knows to be cancelled.
     std::string accepted(const Replica& replica, Index accepted_index, bool asked, Index applied);
     void cut(Index from) { accepted_index_ = std::min(accepted_index_, prior(from)); }

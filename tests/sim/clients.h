@@ -25,7 +25,7 @@ struct ClientsSetup {
     uint32_t del_permille = 150;
     uint32_t lost_permille = 20;      // connections that break with a request
     uint32_t abandon_permille = 100;  // writes given up for good at the deadline
-    uint32_t hasty_permille = 30;     // or as soon as one attempt was in vain
+    uint32_t hasty_permille = 30;     // or as soon as one attempt has failed
     uint32_t hurried_permille = 300;  // requests with less time than an election may take
     uint32_t content_permille = 300;  // told that nothing was done, it is left at that
     uint32_t big_permille = 20;       // writes larger than a CPG entry may be

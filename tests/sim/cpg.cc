@@ -46,7 +46,7 @@ std::vector<NodeId> Cpg::reachable(NodeId n) const {
 std::vector<Cpg::Process> Cpg::members_of(const Ring& ring) const {
     std::vector<Process> members = ghosts_;
     for (NodeId n : ring.nodes) {
-        if (at(n).joined && at(n).ring.get() == &ring) members.push_back({n, at(n).life});
+        if (at(n).joined && at(n).ring.get() == &ring) members.push_back({n, at(n).incarnation});
     }
     std::sort(members.begin(), members.end());
     return members;
@@ -58,7 +58,7 @@ void Cpg::corosync_up(NodeId n) {
     Node& node = at(n);
     if (node.up) return;
     node.up = true;
-    ++node.corosync_life;
+    ++node.corosync_incarnation;
     form({n}, RingId{n, node.ring_sequence + 1});  // alone at first
     topology_changed();
 }
@@ -67,8 +67,8 @@ void Cpg::corosync_down(NodeId n, bool power) {
     Node& node = at(n);
     if (!node.up) return;
     node.up = false;
-    ++node.corosync_life;
-    ++node.life;
+    ++node.corosync_incarnation;
+    ++node.incarnation;
     node.ring.reset();
     node.queue.clear();
     node.busy_until = 0;
@@ -104,9 +104,10 @@ void Cpg::topology_changed() {
         bool lost = !std::includes(now.begin(), now.end(), at(n).ring->nodes.begin(), at(n).ring->nodes.end());
         for (NodeId peer : at(n).ring->nodes) lost |= at(peer).ring != at(n).ring;  // it restarted meanwhile
         if (lost) lose_token(at(n).ring);
-        schedule_.after(random_.pick(lost ? times_.detect : times_.merge), [this, n, life = at(n).corosync_life] {
-            if (at(n).corosync_life == life) settle(n);
-        });
+        schedule_.after(random_.pick(lost ? times_.detect : times_.merge),
+                        [this, n, incarnation = at(n).corosync_incarnation] {
+                            if (at(n).corosync_incarnation == incarnation) settle(n);
+                        });
     }
 }
 
@@ -185,8 +186,8 @@ void Cpg::tell_quorum_of(const Ring& ring) {
     for (NodeId n : ring.nodes) here += votes_[n.value];
     bool quorate = quorate_lies_ || here * 2 > all;
     for (NodeId n : ring.nodes) {
-        schedule_.after(random_.pick(times_.quorum), [this, n, quorate, life = at(n).life, id = ring.id] {
-            if (at(n).life == life && at(n).ring && at(n).ring->id == id) tell_quorum(n, quorate);
+        schedule_.after(random_.pick(times_.quorum), [this, n, quorate, incarnation = at(n).incarnation, id = ring.id] {
+            if (at(n).incarnation == incarnation && at(n).ring && at(n).ring->id == id) tell_quorum(n, quorate);
         });
     }
 }
@@ -196,9 +197,9 @@ void Cpg::tell_quorum_of(const Ring& ring) {
 void Cpg::join(NodeId n) {
     Node& node = at(n);
     if (!node.up) return;
-    ++node.life;
-    schedule_.after(random_.pick(times_.order), [this, n, life = node.life] {
-        if (at(n).life != life) return;
+    ++node.incarnation;
+    schedule_.after(random_.pick(times_.order), [this, n, incarnation = node.incarnation] {
+        if (at(n).incarnation != incarnation) return;
         begin_process(n);
         change_members(n);
         tell_quorum_of(*at(n).ring);
@@ -219,7 +220,7 @@ void Cpg::begin_process(NodeId n) {
 
 void Cpg::end_process(NodeId n) {
     Node& node = at(n);
-    ++node.life;
+    ++node.incarnation;
     node.joined = false;
     node.outbox.reset();
     node.waiting.clear();
@@ -228,7 +229,7 @@ void Cpg::end_process(NodeId n) {
 void Cpg::leave(NodeId n, bool ghost) {
     Node& node = at(n);
     bool was = node.joined;
-    if (was && ghost) ghosts_.push_back({n, node.life});
+    if (was && ghost) ghosts_.push_back({n, node.incarnation});
     end_process(n);
     while (!node.queue.empty() && random_.one_in(2)) node.queue.pop_back();  // a suffix is lost
     if (!was || !node.ring || node.ring->frozen) return;
@@ -276,10 +277,11 @@ void Cpg::flush(NodeId n) {
         return;
     }
     node.retrying = true;
-    schedule_.after(node.retry_us, [this, n, life = node.life] {
+    schedule_.after(node.retry_us, [this, n, incarnation = node.incarnation] {
         at(n).retrying = false;
         if (!at(n).joined) return;
-        if (at(n).life == life && !stands_still(n)) at(n).retry_us = std::min(at(n).retry_us * 2, kRetryMaxUs);
+        if (at(n).incarnation == incarnation && !stands_still(n))
+            at(n).retry_us = std::min(at(n).retry_us * 2, kRetryMaxUs);
         flush(n);
     });
 }
@@ -325,8 +327,8 @@ void Cpg::append(const std::shared_ptr<Ring>& ring, Item item, NodeId sender) {
 void Cpg::schedule_delivery(NodeId n, size_t upto, int64_t delay) {
     Node& node = at(n);
     node.last_due = std::max(node.last_due, schedule_.now() + delay);
-    schedule_.after(node.last_due - schedule_.now(), [this, n, upto, ring = node.ring, life = node.life] {
-        if (at(n).ring == ring && at(n).life == life && at(n).joined) deliver_upto(n, upto);
+    schedule_.after(node.last_due - schedule_.now(), [this, n, upto, ring = node.ring, incarnation = node.incarnation] {
+        if (at(n).ring == ring && at(n).incarnation == incarnation && at(n).joined) deliver_upto(n, upto);
     });
 }
 

@@ -82,7 +82,7 @@ class Cpg {
   private:
     struct Process {
         NodeId node;
-        uint64_t life = 0;
+        uint64_t incarnation = 0;
         auto operator<=>(const Process&) const = default;
     };
     struct Item {
@@ -99,7 +99,7 @@ class Cpg {
         bool up = false;
         uint32_t component = 0;
         uint64_t ring_sequence = 0;
-        uint64_t corosync_life = 0;
+        uint64_t corosync_incarnation = 0;
         int64_t busy_until = 0;
         std::shared_ptr<Ring> ring;
         size_t cursor = 0;         // next item of the ring for this process
@@ -111,7 +111,7 @@ class Cpg {
         // The process.
         bool joined = false;
         bool fresh = false;  // it joined in this ring, and has not been told of it
-        uint64_t life = 0;
+        uint64_t incarnation = 0;
         std::vector<Process> told;  // members, the last time
         ViewTracker views;
         std::unique_ptr<Outbox> outbox;

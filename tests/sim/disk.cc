@@ -16,7 +16,7 @@ using ledger::Trouble;
 
 constexpr const char* kFolder = "/ledger";
 constexpr uint64_t kSector = 512;
-constexpr int64_t kLookUs = 500'000;  // at the room that there is
+constexpr int64_t kLookUs = 500'000;  // at the space that there is
 
 bool same(const DiskContent& a, const DiskContent& b) {
     if (a.accepted_index != b.accepted_index || a.entries.size() != b.entries.size()) return false;
@@ -38,7 +38,7 @@ size_t entries_in(const std::vector<Persist>& batch) {
 
 std::string text(const DiskContent& c) {
     return std::to_string(c.entries.size()) + " entries, the last " +
-           (c.entries.empty() ? "none" : assent::text(c.entries.back()->position())) + ", mark " +
+           (c.entries.empty() ? "none" : assent::text(c.entries.back()->position())) + ", accepted " +
            std::to_string(c.accepted_index.value) + ", ballot " + std::to_string(c.state.ballot.value) + " for node " +
            std::to_string(c.state.voted_for.value) + ", longest lease " + std::to_string(c.state.longest_lease_us) +
            (c.state.older_copy ? ", an older copy" : "") + ", later run " + std::to_string(c.state.later_run);
@@ -115,7 +115,7 @@ Disk::Opening Disk::open(LedgerId fresh) {
         return o;
     }
     o.open = true;
-    store_->wait_for_room([this](const std::string&) { return wait_for_room(); });
+    store_->wait_for_space([this](const std::string&) { return wait_for_space(); });
     o.broken = lost(o.content);
     for (const Persist& unit : unsynced_) {
         for (const EntryPtr& e : unit.append) {
@@ -160,15 +160,15 @@ std::string Disk::lost(const DiskContent& found) const {
 }
 
 void Disk::forget() {
-    ++life_;
+    ++incarnation_;
     store_.reset();
     queue_.clear();
     unsynced_.insert(unsynced_.end(), std::make_move_iterator(batch_.begin()), std::make_move_iterator(batch_.end()));
     batch_.clear();
     busy_ = false;
     woken_ = false;
-    room_ = DiskSpace::enough;
-    if (std::exchange(waits_, false) && full()) env_.set_room(0);
+    space_ = DiskSpace::enough;
+    if (std::exchange(waits_, false) && full()) env_.set_free_bytes(0);
 }
 
 void Disk::kill() {
@@ -190,8 +190,8 @@ void Disk::submit(Persist unit) {
     if (busy_ || woken_) return;
     // The ledger's thread takes all that is there by then.
     woken_ = true;
-    schedule_.after(random_.between(0, 50), [this, life = life_] {
-        if (life != life_) return;
+    schedule_.after(random_.between(0, 50), [this, incarnation = incarnation_] {
+        if (incarnation != incarnation_) return;
         woken_ = false;
         work();
     });
@@ -236,7 +236,7 @@ void Disk::sync() {
     }
     hooks_.completed(batch.back().seq);
     look_at_space();
-    if (!done([this] { return store_->compact(room_ != DiskSpace::enough); })) return;
+    if (!done([this] { return store_->compact(space_ != DiskSpace::enough); })) return;
     if (may_prepare() && store_->wants_next_soon()) return prepare();
     busy_ = false;
     work();
@@ -256,8 +256,8 @@ void Disk::prepare() {
 
 void Disk::later(void (Disk::*what)()) {
     const int64_t takes = random_.pick(latency_) * int64_t(factor_);
-    schedule_.after(std::max(takes, stands_for()), [this, what, life = life_] {
-        if (life != life_) return;
+    schedule_.after(std::max(takes, stands_for()), [this, what, incarnation = incarnation_] {
+        if (incarnation != incarnation_) return;
         if (stands_for() > 0) return later(what);
         if (what == &Disk::work) busy_ = false;
         (this->*what)();
@@ -280,8 +280,8 @@ template <typename F> bool Disk::done(F&& operation) {
 }
 
 void Disk::ended(End how, const std::string& why) {
-    schedule_.after(0, [this, how, why, life = life_] {
-        if (life == life_) hooks_.ended(how, why);
+    schedule_.after(0, [this, how, why, incarnation = incarnation_] {
+        if (incarnation == incarnation_) hooks_.ended(how, why);
     });
 }
 
@@ -309,27 +309,27 @@ std::vector<EntryPtr> Disk::stored(Index from) {
     }
 }
 
-// ---- room
+// ---- space
 
-void Disk::fill(uint64_t room, int64_t for_us) {
-    env_.set_room(room);
+void Disk::fill(uint64_t space, int64_t for_us) {
+    env_.set_free_bytes(space);
     full_until_ = schedule_.now() + for_us;
     if (store_) look_at_space();
     schedule_.after(for_us, [this] {
-        if (!full()) make_room();
+        if (!full()) free_space();
     });
 }
 
-void Disk::make_room() {
+void Disk::free_space() {
     full_until_ = 0;
     waits_ = false;
-    env_.set_room(UINT64_MAX);
+    env_.set_free_bytes(UINT64_MAX);
     if (!store_) return;
     look_at_space();
     if (!busy_) work();  // the next segment is made now, or at one of the next looks
     if (store_->lack().empty()) return;
-    schedule_.after(kLookUs, [this, life = life_] {
-        if (life == life_ && !full()) make_room();
+    schedule_.after(kLookUs, [this, incarnation = incarnation_] {
+        if (incarnation == incarnation_ && !full()) free_space();
     });
 }
 
@@ -337,13 +337,13 @@ void Disk::look_at_space() {
     DiskSpace found = full() ? DiskSpace::scarce : DiskSpace::enough;
     if (!store_->lack().empty()) found = store_->used_up() ? DiskSpace::none : DiskSpace::scarce;
     if (waits_) found = DiskSpace::none;
-    if (std::exchange(room_, found) != found) hooks_.room(found);
+    if (std::exchange(space_, found) != found) hooks_.space(found);
 }
 
-// The write goes on at once, and is done when there is room: nobody sees it before.
-bool Disk::wait_for_room() {
+// The write goes on at once, and is done when there is space: nobody sees it before.
+bool Disk::wait_for_space() {
     waits_ = full();
-    env_.set_room(UINT64_MAX);
+    env_.set_free_bytes(UINT64_MAX);
     look_at_space();
     return true;
 }
@@ -370,7 +370,7 @@ void Disk::fix() {
     loses_batch_ = false;
     failing_starts_.clear();
     env_.fail_nothing();
-    make_room();
+    free_space();
 }
 
 void Disk::wipe() {

@@ -33,7 +33,7 @@ class Disk {
         std::function<void(const Persist&)> synced;  // each unit, in order,
         std::function<void(PersistSeq)> completed;   // then the last one's number
         std::function<void(End, const std::string&)> ended;
-        std::function<void(DiskSpace)> room;
+        std::function<void(DiskSpace)> space;
         std::function<void(bool)> small_writes = {};  // are wanted while the ledger writes, or no more
         // What was decided up to there: this ledger has dropped it, or never had it.
         std::function<std::vector<EntryPtr>(Index upto)> decided = {};
@@ -71,8 +71,8 @@ class Disk {
     void hang(int64_t for_us) { hangs_until_ = schedule_.now() + for_us; }
     int64_t hangs_for() const { return std::max<int64_t>(0, hangs_until_ - schedule_.now()); }
     void fail(ledger::FaultEnv::Op op, uint64_t nth) { env_.fail(op, nth); }
-    // Others take all but so many bytes for a while. The ledger's thread waits for room.
-    void fill(uint64_t room, int64_t for_us);
+    // Others take all but so many bytes for a while. The ledger's thread waits for space.
+    void fill(uint64_t space, int64_t for_us);
     // Tells of it if it changed, as the ledger's thread does; at a start it is enough until then.
     void look_at_space();
     // The process or the power ends at the nth operation on the files from now on, and before it is done.
@@ -120,8 +120,8 @@ class Disk {
     void later(void (Disk::*what)());
     void forget();
     bool full() const { return schedule_.now() < full_until_; }
-    void make_room();
-    bool wait_for_room();
+    void free_space();
+    bool wait_for_space();
     int64_t stands_for() const { return std::max(hangs_for(), waits_ ? full_until_ - schedule_.now() : 0); }
     bool may_prepare() const { return store_->wants_next() && (store_->lack().empty() || !full()); }
     // False: it failed, and whoever owns the disk will be told.
@@ -142,18 +142,18 @@ class Disk {
     std::vector<Persist> batch_;  // being written and synced
     bool busy_ = false;
     bool woken_ = false;
-    uint64_t life_ = 0;  // what an earlier incarnation began changes nothing
+    uint64_t incarnation_ = 0;  // what an earlier incarnation began changes nothing
 
     DiskContent synced_;             // as was reported
     std::vector<Persist> unsynced_;  // batches after it that may be there, in part
-    std::set<Position> accepted_;    // entries whose record had the mark in it, and was not synced
+    std::set<Position> accepted_;    // entries whose record had the accepted index in it, and was not synced
 
     Span latency_;
     uint64_t factor_ = 1;
     int64_t hangs_until_ = 0;
     int64_t full_until_ = 0;
-    bool waits_ = false;  // for room, in the middle of a write
-    DiskSpace room_ = DiskSpace::enough;
+    bool waits_ = false;  // for space, in the middle of a write
+    DiskSpace space_ = DiskSpace::enough;
     uint64_t end_at_ = 0;  // 0: nothing is planned
     End end_how_ = End::kill;
     std::pair<uint64_t, End> then_{0, End::kill};

@@ -37,10 +37,10 @@ void failing(World& world, NodeId n, Random& random) {
 }
 
 void full(World& world, NodeId n, Random& random) {
-    const uint64_t room = random.one_in(2) ? 0 : random.below(20'000);
+    const uint64_t space = random.one_in(2) ? 0 : random.below(20'000);
     const int64_t us = random.between(10'000, 5'000'000);
-    say(world, n, "has room for " + std::to_string(room) + " bytes for " + std::to_string(us / 1000) + " ms");
-    world.node(n).disk().fill(room, us);
+    say(world, n, "has space for " + std::to_string(space) + " bytes for " + std::to_string(us / 1000) + " ms");
+    world.node(n).disk().fill(space, us);
 }
 
 void cut_short(World& world, NodeId n, Random& random) {

@@ -90,7 +90,7 @@ sim_world = \
 	tests/sim/disk.cc tests/sim/disk.h \
 	tests/sim/disk_faults.cc tests/sim/disk_faults.h \
 	tests/sim/memory_store.cc tests/sim/memory_store.h \
-	tests/sim/node.cc tests/sim/node.h \
+	tests/sim/node.cc tests/sim/node.h tests/sim/node_checks.cc tests/sim/node_clocks.cc \
 	tests/sim/older_copies.cc tests/sim/older_copies.h \
 	tests/sim/process.cc tests/sim/process.h \
 	tests/sim/random.h tests/sim/schedule.h \

@@ -44,8 +44,8 @@ class Nemesis {
     void later(int64_t delay, std::function<void()> what);
 
     // aimed.cc
-    using Strike = void (Nemesis::*)(NodeId, Random&);
-    static const std::map<std::string, Strike> kAims;
+    using Inject = void (Nemesis::*)(NodeId, Random&);
+    static const std::map<std::string, Inject> kAims;
     void forgetful_voter(NodeId voter, Random& random);
     void older_voter(NodeId voter, Random& random);
     void fail_once_told(NodeId master, NodeId voter);

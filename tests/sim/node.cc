@@ -1,17 +1,14 @@
 #include "node.h"
 
-#include "base/failure.h"
-
 #include <algorithm>
 
-#include "core/quorum.h"
+#include "base/failure.h"
 #include "world.h"
 
 namespace assent::sim {
 
 // From the end of a daemon that failed to its next start.
 constexpr Span kRestart{100'000, 2'000'000};
-constexpr int64_t kUpAtBootUs = 1'000'000;  // by the clocks, when the daemon may first run
 constexpr size_t kEntriesAtOnce = 16;
 // A daemon that reads late reads by then.
 constexpr int64_t kSlowestTurnUs = 3'000'000;
@@ -79,7 +76,7 @@ Disk::Hooks Node::disk_hooks() {
             },
             [this](PersistSeq upto) { give(event::Persisted{upto}); },
             [this](Disk::End how, const std::string& why) { disk_ended(how, why); },
-            [this](DiskSpace room) { give(event::Disk{room}); },
+            [this](DiskSpace space) { give(event::Disk{space}); },
             world_.setup().small_writes,
             [this](Index upto) {
                 std::vector<EntryPtr> all = world_.cluster().decided_upto(upto);
@@ -92,7 +89,7 @@ Disk::Hooks Node::disk_hooks() {
 void Node::start() {
     if (running() || refused_) return;
     if (disk_.hangs_for() > 0) return boot_later(disk_.hangs_for());
-    ++life_;
+    ++incarnation_;
     options_.fresh_cluster = ClusterId{world_.random().next() | 1, world_.random().next()};
     options_.random_seed = world_.random().next();
     const std::vector<int64_t>& leases = world_.setup().leases_us;  // the administrator changes his mind
@@ -214,7 +211,7 @@ void Node::go_back(const Memory& m) {
     bring_back(m.copy);
     booted_at_ = world_.schedule().now() + kUpAtBootUs - m.clock.raw_us - m.clock.suspended_us;
     suspended_us_ = drifted_in_suspend_us_ = 0;
-    ++life_;
+    ++incarnation_;
     options_ = m.options;
     if (!disk_.open(LedgerId(1)).open) return boot_later(0);
     std::unique_ptr<Replica> replica = recovered(m.found, m.applied);
@@ -237,8 +234,8 @@ void Node::go_back(const Memory& m) {
 }
 
 void Node::boot_later(int64_t delay_us) {
-    world_.schedule().after(delay_us, [this, life = life_] {
-        if (life == life_) world_.boot(id_);
+    world_.schedule().after(delay_us, [this, incarnation = incarnation_] {
+        if (incarnation == incarnation_) world_.boot(id_);
     });
 }
 
@@ -253,7 +250,7 @@ void Node::power_loss() {
 }
 
 bool Node::end() {
-    ++life_;
+    ++incarnation_;
     if (!running()) return false;
     group_.reset();
     inbox_.clear();
@@ -324,8 +321,8 @@ void Node::restart_application() {
 
 void Node::attach_later() {
     if (!process_ || !running()) return;
-    world_.schedule().after(world_.random().pick(kAttach), [this, life = life_] {
-        if (life == life_) give(kFromApplication, [this](Group& group) { attach(group); });
+    world_.schedule().after(world_.random().pick(kAttach), [this, incarnation = incarnation_] {
+        if (incarnation == incarnation_) give(kFromApplication, [this](Group& group) { attach(group); });
     });
 }
 
@@ -451,105 +448,22 @@ void Node::send(std::string message) {
 void Node::read(ports::Reader, Index from, Index upto, uint64_t max_bytes, ReadFn done) {
     const int64_t now = world_.schedule().now();
     reads_until_ = std::max(reads_until_, now) + world_.random().pick(world_.setup().read);
-    world_.schedule().after(reads_until_ - now, [this, from, upto, max_bytes, done = std::move(done), life = life_] {
-        if (life != life_) return;
-        std::vector<EntryPtr> all;
-        // A store that reads one entry at a time is asked again at once: it is the disk that is slow, not each piece.
-        for (Index at = from; at <= upto && all.size() < kEntriesAtOnce;) {
-            auto entries = disk_.read(at, upto, max_bytes);
-            if (!entries || entries->empty()) break;
-            all.insert(all.end(), entries->begin(), entries->end());
-            at = next(all.back()->index);
-        }
-        give(kFromDisk, [done, all = std::move(all)](Group&) { done(all); });
-    });
+    world_.schedule().after(reads_until_ - now,
+                            [this, from, upto, max_bytes, done = std::move(done), incarnation = incarnation_] {
+                                if (incarnation != incarnation_) return;
+                                std::vector<EntryPtr> all;
+                                // A store that reads one entry at a time is asked again at once: it is the disk that is slow, not each piece.
+                                for (Index at = from; at <= upto && all.size() < kEntriesAtOnce;) {
+                                    auto entries = disk_.read(at, upto, max_bytes);
+                                    if (!entries || entries->empty()) break;
+                                    all.insert(all.end(), entries->begin(), entries->end());
+                                    at = next(all.back()->index);
+                                }
+                                give(kFromDisk, [done, all = std::move(all)](Group&) { done(all); });
+                            });
 }
 
-// ---- the clocks
-
-void Node::pause(int64_t for_us) {
-    end_suspend();
-    end_freeze();
-    stops_for_ = 0;
-    paused_until_ = world_.schedule().now() + for_us;
-    was_paused_ |= for_us > 0;
-    awake_ = false;
-    if (running()) wake();
-}
-
-bool Node::paused() const { return paused_until_ > world_.schedule().now(); }
-
-void Node::freeze(int64_t for_us) {
-    pause(for_us);
-    frozen_since_ = world_.schedule().now();
-    frozen_until_ = frozen_since_ + for_us;
-    world_.leases_outlive(for_us + options_.lease_us);
-}
-
-void Node::end_freeze() {
-    if (!frozen_since_) return;
-    frozen_us_ = frozen_us();
-    frozen_since_ = 0;
-    world_.leases_outlive(options_.lease_us);
-}
-
-int64_t Node::frozen_us() const {
-    return frozen_us_ + (frozen_since_ ? std::min(world_.schedule().now(), frozen_until_) - frozen_since_ : 0);
-}
-
-void Node::suspend(int64_t for_us) {
-    pause(for_us);
-    suspended_since_ = world_.schedule().now();
-}
-
-void Node::end_suspend() {
-    if (!suspended_since_) return;
-    const int64_t lasted = world_.schedule().now() - suspended_since_;
-    suspended_us_ += lasted;
-    drifted_in_suspend_us_ += lasted * rates_.raw_ppm / 1'000'000;
-    suspended_since_ = 0;
-}
-
-int64_t Node::suspended_us() const {
-    return suspended_us_ + (suspended_since_ ? world_.schedule().now() - suspended_since_ : 0);
-}
-
-void Node::reboot_clock() {
-    ++boots_;
-    booted_at_ = world_.schedule().now();
-    drifted_us_ = rate_since_ = drifted_in_suspend_us_ = 0;
-    suspended_us_ = 0;
-    suspended_since_ = 0;
-    frozen_us_ = frozen_since_ = frozen_until_ = 0;
-    looked_at_.reset();
-    read_ = Now();
-}
-
-int64_t Node::up_us() const { return world_.schedule().now() - booted_at_ - frozen_us() + kUpAtBootUs; }
-
-void Node::drift(int64_t raw_ppm) {
-    if (suspended_since_) {  // what is over has had its rate
-        end_suspend();
-        suspended_since_ = world_.schedule().now();
-    }
-    int64_t awake = up_us() - suspended_us();
-    drifted_us_ += (awake - rate_since_) * rates_.raw_ppm / 1'000'000;
-    rate_since_ = awake;
-    rates_.raw_ppm = raw_ppm;
-}
-
-Now Node::clock() const {
-    const int64_t suspended = suspended_us();
-    int64_t awake = up_us() - suspended;
-    int64_t raw = awake + drifted_us_ + (awake - rate_since_) * rates_.raw_ppm / 1'000'000;
-    const int64_t not_over = suspended - suspended_us_;
-    return Now{raw, suspended + drifted_in_suspend_us_ + not_over * rates_.raw_ppm / 1'000'000};
-}
-
-int64_t Node::until_raw(int64_t raw_us) const {
-    int64_t left = raw_us - clock().raw_us;
-    return std::max<int64_t>(1, left - left * rates_.raw_ppm / 1'000'000 + 1);
-}
+// ---- the daemon's loop
 
 void Node::give(uint32_t source, Call call) {
     if (!running()) return;
@@ -579,8 +493,8 @@ void Node::wake() {
     awake_ = true;
     int64_t delay = std::min(world_.random().pick(world_.setup().process) * slow_, kSlowestTurnUs);
     int64_t stopped = paused_until_ - world_.schedule().now();
-    world_.schedule().after(std::max(delay, stopped), [this, life = life_] {
-        if (life != life_ || !awake_) return;
+    world_.schedule().after(std::max(delay, stopped), [this, incarnation = incarnation_] {
+        if (incarnation != incarnation_ || !awake_) return;
         awake_ = false;
         if (paused()) {
             wake();
@@ -603,8 +517,8 @@ void Node::work() {
     const int64_t for_us = std::exchange(stops_for_, 0);
     paused_until_ = world_.schedule().now() + for_us;
     awake_ = true;  // nothing else is read meanwhile
-    world_.schedule().after(for_us, [this, life = life_] {
-        if (life != life_) return;
+    world_.schedule().after(for_us, [this, incarnation = incarnation_] {
+        if (incarnation != incarnation_) return;
         awake_ = false;
         work_on();
         wake();
@@ -711,103 +625,11 @@ bool Node::after(const Replica& replica, const Update& update) {
     return !world_.over();
 }
 
-bool Node::breaks_its_word(const Update& update) {
-    if (update.persist) world_.copies().persisted(id_, *update.persist);
-    for (const Outgoing& out : update.messages) {
-        if (world_.copies().breaks_its_word(id_, out)) return true;
-        if (world_.copies().acts_below(id_, out))
-            world_.fail(Kind::safety,
-                        "R15: node " + std::to_string(id_.value) +
-                            " was told of a later ballot of its own, and acts below it: " + name(out.message) +
-                            " in epoch " + std::to_string(OlderCopies::said_in(out.message).ballot.value));
-        world_.copies().sent(id_, out);
-    }
-    return false;
-}
-
-// Nothing that was decided is missing any more, nor what may still depend on what it forgot.
-void Node::see_whether_whole() {
-    if (world_.forgot() || !world_.copies().lacks(id_) || !running()) return;
-    const OlderCopies::Said& said = world_.copies().said(id_);
-    const DiskContent& has = disk_.synced();
-    const Index last(has.entries.size());
-    const Index decided = world_.cluster().decided();
-    if (has.state.ballot < said.ballot || last < world_.cluster().rests_on() || !decided) return;
-    if (has.state.ballot == said.ballot && (last < said.durable || has.state.voted_for))
-        return;                                      // it may vote twice in it
-    if (has.accepted_index < said.accepted) return;  // its rejections would still be taken for a proof (R7)
-    if (same_entry(*has.entries[decided.value - 1], *world_.cluster().decided(decided))) world_.copies().whole(id_);
-}
-
-// R15: nobody votes before all who are here had their say, or the time for it.
-void Node::check_votes(const ReplicaView& after) {
-    const int64_t now = read_.raw_us;
-    for (NodeId n : after.members) waits_for_.try_emplace(n, now);
-    std::erase_if(waits_for_, [&](const auto& w) {
-        return w.second != INT64_MAX && !std::binary_search(after.members.begin(), after.members.end(), w.first);
-    });
-    if (!after.state.voted_for || after.state.ballot == before_.state.ballot) return;
-    for (const auto& [n, since] : waits_for_) {
-        if (n == id_ || since == INT64_MAX || now - since >= kSilentUs || world_.node(n).given_up()) continue;
-        world_.fail(Kind::safety, "R15: node " + std::to_string(id_.value) + " votes before node " +
-                                      std::to_string(n.value) + " could tell it whether its ledger went back");
-    }
-}
-
-// A corosync keeps what a process that stands still does not read: nobody goes on for long with it while connections
-// reach a majority that does not.
-bool Node::watches_pouring() {
-    const bool connected = is_majority(before_.config, [this](const Voter& voter) {
-        const auto answered = answered_us_.find(voter.node);
-        const bool answers = answered != answered_us_.end() && read_.raw_us - answered->second <= kSilentUs;
-        return voter.node == id_ ||
-               (answers && std::find(connections_.begin(), connections_.end(), voter.node) != connections_.end());
-    });
-    std::erase_if(poured_, [&](const auto& p) {
-        return !connected || p.second.epoch != before_.master_epoch ||
-               !std::binary_search(before_.members.begin(), before_.members.end(), p.first);
-    });
-    return connected;
-}
-
-void Node::check_pouring(const Message& multicast) {
-    const auto* propose = std::get_if<Propose>(&multicast);
-    if (!propose || propose->entries.empty() || !watches_pouring()) return;
-    for (NodeId n : before_.members) {
-        Poured& p = poured_.try_emplace(n, Poured{before_.master_epoch, read_.raw_us, 0}).first->second;
-        const bool silent = n != id_ && read_.raw_us - p.since > kSilentUs;
-        if (silent && p.bytes > transport_.unread_bytes)
-            world_.fail(Kind::safety, "node " + std::to_string(id_.value) + " multicasts on and on, and node " +
-                                          std::to_string(n.value) + " reads nothing");
-        for (const EntryPtr& e : propose->entries) p.bytes += weight(*e);
-    }
-}
-
-void Node::check_further(const ReplicaView& after, const Update& update) {
-    check_votes(after);
-    if (after.state.older_copy && !world_.copies().ever(id_) && !disk_.damaged())
-        world_.fail(Kind::safety, "R15: node " + std::to_string(id_.value) + " takes its ledger for an older copy");
-    if (update.persist && update.persist->truncate_from) accepts_.cut(update.persist->truncate_from);
-    if (update.persist && update.persist->accepted_index)
-        world_.require(accepts_.accepted(replica(), *update.persist->accepted_index, !options_.accept_at_once,
-                                         process_ ? app_.applied() : Index()));
-    for (const Outgoing& out : update.messages) {
-        const auto* vote = std::get_if<Vote>(&out.message);
-        const auto* request = std::get_if<VoteRequest>(&out.message);
-        if (vote && vote->granted) world_.voted(*this, vote->epoch, out.header.to);
-        if (request) world_.voted(*this, request->epoch, id_);
-        const auto* answer = std::get_if<HeartbeatAnswer>(&out.message);
-        if (answer && answer->lease_granted) world_.granted(id_, answer->epoch);
-    }
-    if (!update.verdicts.empty())
-        world_.require(world_.tables().decided(id_, update.verdicts.back().entry->index, replica().clients()));
-}
-
 void Node::wake_at(int64_t raw_us) {
     ++timer_;
     if (raw_us == kNever) return;
-    world_.schedule().after(until_raw(raw_us), [this, timer = timer_, life = life_] {
-        if (life == life_ && timer == timer_) give(kFromTimer, [](Group& group) { group.on_time(); });
+    world_.schedule().after(until_raw(raw_us), [this, timer = timer_, incarnation = incarnation_] {
+        if (incarnation == incarnation_ && timer == timer_) give(kFromTimer, [](Group& group) { group.on_time(); });
     });
 }
 

@@ -20,6 +20,8 @@ namespace assent::sim {
 
 class World;
 
+constexpr int64_t kUpAtBootUs = 1'000'000;  // by the clocks, when the daemon may first run
+
 // What brings something to a daemon, besides a connection from each node.
 constexpr uint32_t kFromCpg = 1'000;
 constexpr uint32_t kFromDisk = 1'001;
@@ -118,7 +120,7 @@ class Node : private ports::Clients,
     ReplicaStatus status() const { return replica().status(); }
     const App& app() const { return app_; }
     Disk& disk() { return disk_; }
-    uint64_t life() const { return life_; }
+    uint64_t incarnation() const { return incarnation_; }
 
   private:
     struct Input {
@@ -253,7 +255,7 @@ class Node : private ports::Clients,
     std::map<NodeId, Poured> poured_;        // by this master on CPG since a member last answered
     std::map<NodeId, int64_t> answered_us_;  // a heartbeat of this node's
     std::map<NodeId, int64_t> waits_for_;    // who is in the view and has said nothing since the start, and since when
-    uint64_t life_ = 0;
+    uint64_t incarnation_ = 0;
     uint64_t timer_ = 0;
 };
 

@@ -24,7 +24,7 @@ OlderCopies::Said OlderCopies::said_in(const Message& message) {
 }
 
 void OlderCopies::started(NodeId n, Incarnation incarnation) {
-    lives_[n] = incarnation;
+    incarnations_[n] = incarnation;
     past_[n].insert(incarnation);
     heard_.erase(n);
     tellers_.erase(n);
@@ -44,8 +44,9 @@ bool OlderCopies::received(NodeId n, const Header& h, const Message& message) {
     Said said = said_in(message);
     if (h.to && h.to != n) said = {said.ballot, {}, {}};  // of what CPG brings for others only the ballot is noted
     Heard& heard = heard_[n][h.from];
-    const bool present = h.incarnation == lives_[h.from];
-    if (!present && heard.incarnation == lives_[h.from]) return false;  // of an earlier incarnation, and too late
+    const bool present = h.incarnation == incarnations_[h.from];
+    if (!present && heard.incarnation == incarnations_[h.from])
+        return false;  // of an earlier incarnation, and too late
     if (present) heard.incarnation = h.incarnation;
     heard.said[h.incarnation].add(said);
     all_[h.from].add(said);
@@ -74,7 +75,7 @@ void OlderCopies::multicast(NodeId n, const Header& header, const Message& messa
     if (!status) return;
     for (const auto& [other, lost] : lost_) {
         const Heard& heard = heard_[n][other];
-        if (heard.incarnation != lives_[other] || !knows(n, other)) continue;
+        if (heard.incarnation != incarnations_[other] || !knows(n, other)) continue;
         // It may still take what it heard for a message of an earlier incarnation.
         const bool knows =
             std::any_of(status->known.begin(), status->known.end(),

@@ -69,8 +69,8 @@ class OlderCopies {
     };
     using Teller = std::tuple<NodeId, Incarnation, uint64_t>;  // its message
 
-    std::map<NodeId, Incarnation> lives_;
-    std::map<NodeId, std::set<Incarnation>> past_;       // lives since its disk went back
+    std::map<NodeId, Incarnation> incarnations_;
+    std::map<NodeId, std::set<Incarnation>> past_;       // incarnations since its disk went back
     std::map<NodeId, std::set<Incarnation>> forgotten_;  // those before
     std::map<NodeId, Epoch> elects_in_;                  // since then
     std::map<NodeId, Said> all_;                         // that anybody received, or a decision rests on

@@ -23,7 +23,7 @@ void Process::joined(const ClusterId& cluster) {
 }
 
 void Process::detached() {
-    ++life_;
+    ++incarnation_;
     working_ = false;
     heard_.clear();
     put_off_.clear();
@@ -43,18 +43,19 @@ void Process::hear(const std::string& message) {
 void Process::work() {
     if (working_ || hooks_.hangs() || (heard_.empty() && put_off_.empty())) return;
     working_ = true;
-    schedule_.after(random_.pick(latency_), [this, life = life_] {
-        if (life != life_) return;
+    schedule_.after(random_.pick(latency_), [this, incarnation = incarnation_] {
+        if (incarnation != incarnation_) return;
         working_ = false;
         if (hooks_.hangs()) return;
         for (const auto& prepare : std::exchange(put_off_, {})) take(prepare);
-        for (uint64_t n = heard_.empty() ? 0 : 1 + random_.below(heard_.size()); n > 0 && life == life_; --n) {
+        for (uint64_t n = heard_.empty() ? 0 : 1 + random_.below(heard_.size()); n > 0 && incarnation == incarnation_;
+             --n) {
             pb::ToApplication message;
             message.ParseFromString(heard_.front());
             heard_.pop_front();
             take(message);
         }
-        if (life == life_) work();
+        if (incarnation == incarnation_) work();
     });
 }
 
@@ -101,8 +102,8 @@ void Process::take(const pb::ToApplication::Prepare& prepare) {
             why = "not now";
         } else if (manners_.has_rules && against_rules(prepare.data())) {
             why = "against the rules";
-        } else if (manners_.moody_permille && random_.below(1000) < manners_.moody_permille) {
-            why = "in a bad mood";
+        } else if (manners_.random_reject_permille && random_.below(1000) < manners_.random_reject_permille) {
+            why = "random reject";
         }
     }
     pb::FromApplication answer;

@@ -62,7 +62,7 @@ class Process {
     ClusterId cluster_;
     std::deque<std::string> heard_;
     std::deque<pb::ToApplication::Prepare> put_off_;
-    uint64_t life_ = 0;  // sessions and processes: what came before is not worked on any more
+    uint64_t incarnation_ = 0;  // sessions and processes: what came before is not worked on any more
     bool working_ = false;
     bool stubborn_ = false;
 };

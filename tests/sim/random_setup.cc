@@ -42,7 +42,7 @@ Setup random_setup(const RunOptions& options, Random& random) {
     s.options.accept_at_once = options.claims || (!options.attached && !random.one_in(3));
     if (!s.options.accept_at_once) {
         s.manners.has_rules = random.one_in(2);
-        s.manners.moody_permille = choose<uint32_t>(random, {0, 0, 30, 300});
+        s.manners.random_reject_permille = choose<uint32_t>(random, {0, 0, 30, 300});
         s.manners.late_permille = choose<uint32_t>(random, {0, 100, 600});
         s.digest_every = choose<uint64_t>(random, {0, 1, 16});
     }

@@ -83,9 +83,9 @@ class Run {
         r.clients = clients_setup_.clients;
         r.nodes = setup_.nodes;
         for (const Fault& s : faults()) {
-            if (s.at_us < r.faults_us) r.struck.push_back(s.number);
+            if (s.at_us < r.faults_us) r.injected.push_back(s.number);
         }
-        for (const Fault& s : faults_anew()) r.struck.push_back(s.number);
+        for (const Fault& s : faults_anew()) r.injected.push_back(s.number);
         return r;
     }
 
@@ -489,9 +489,9 @@ class Run {
             all += "\n    node " + std::to_string(n.value) + ": role " + std::to_string(int(v.role)) + " ballot " +
                    std::to_string(v.state.ballot.value) + " master " + std::to_string(v.master.value) + " last " +
                    text(v.last) + " durable " + std::to_string(v.durable.value) + " matched " +
-                   std::to_string(v.matched.value) + " mark " + std::to_string(v.accepted_index.value) + " stored " +
-                   std::to_string(v.stored.value) + " confirmed " + std::to_string(v.confirmed.value) + " applied " +
-                   std::to_string(v.applied.value) + " view of " + std::to_string(v.members.size()) +
+                   std::to_string(v.matched.value) + " accepted " + std::to_string(v.accepted_index.value) +
+                   " stored " + std::to_string(v.stored.value) + " confirmed " + std::to_string(v.confirmed.value) +
+                   " applied " + std::to_string(v.applied.value) + " view of " + std::to_string(v.members.size()) +
                    (v.quorate ? " quorate " : " not quorate ") + in_words(v.availability.reason);
             for (const Step& step : v.availability.steps)
                 all += "\n        " + in_words(step.what) + ": waits for " + in_words(step.waits_for);

@@ -55,7 +55,7 @@ struct RunResult {
     RareCounts rare;
     // What shrinking begins with: the faults that were carried out, how long faults lasted or, if less, how long until
     // the failure, and how many clients and nodes there were.
-    std::vector<uint32_t> struck;
+    std::vector<uint32_t> injected;
     int64_t faults_us = 0;
     uint32_t clients = 0;
     uint32_t nodes = 0;

@@ -16,9 +16,9 @@ void Sessions::up(uint64_t id, Node::Call call) {
     int64_t travel = world_.random().pick(times_.travel);
     if (world_.random().permille(times_.slow_permille)) travel = world_.random().between(100'000, 10'000'000);
     s.up_due = std::max(s.up_due, now + travel);
-    const uint64_t life = world_.node(s.node).life();
-    world_.schedule().after(s.up_due - now, [this, id, node = s.node, life, call = std::move(call)] {
-        if (world_.node(node).life() != life || cut_.count(id)) return;
+    const uint64_t incarnation = world_.node(s.node).incarnation();
+    world_.schedule().after(s.up_due - now, [this, id, node = s.node, incarnation, call = std::move(call)] {
+        if (world_.node(node).incarnation() != incarnation || cut_.count(id)) return;
         world_.node(node).give(kFromClients + uint32_t(id % 64), call);
     });
 }

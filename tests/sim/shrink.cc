@@ -28,7 +28,7 @@ class Shrinker {
             shorter();
             fewer_clients();
         }
-        if (best_.report.clients) best_.run.faults = best_.report.struck;  // no others came to be
+        if (best_.report.clients) best_.run.faults = best_.report.injected;  // no others came to be
         return best_;
     }
 
@@ -41,7 +41,7 @@ class Shrinker {
         RunOptions run = best_.run;
         run.all_faults = false;
         if (best_.report.clients) {
-            run.faults = best_.report.struck;
+            run.faults = best_.report.injected;
             run.faults_us = best_.report.faults_us;
             run.clients = best_.report.clients;
         } else if (best_.run.all_faults) {

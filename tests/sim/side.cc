@@ -10,8 +10,8 @@ constexpr int64_t kSlowestWayUs = 5'000'000;
 Side::Side(Schedule& schedule, Random& random, const SideTimes& times, uint32_t nodes, Cpg::Deliver deliver,
            Forward forward, Dialled dialled)
     : schedule_(schedule), random_(random), times_(times), deliver_(std::move(deliver)), forward_(std::move(forward)),
-      dialled_(std::move(dialled)), up_(nodes + 1), life_(nodes + 1), cut_(nodes + 1, std::vector<bool>(nodes + 1)),
-      factor_(nodes + 1, std::vector<uint64_t>(nodes + 1, 1)) {
+      dialled_(std::move(dialled)), up_(nodes + 1), incarnation_(nodes + 1),
+      cut_(nodes + 1, std::vector<bool>(nodes + 1)), factor_(nodes + 1, std::vector<uint64_t>(nodes + 1, 1)) {
     for (uint32_t a = 1; a <= nodes; ++a) {
         for (uint32_t b = 1; b <= nodes; ++b) {
             if (a != b) conns_[{NodeId(a), NodeId(b)}];
@@ -21,10 +21,10 @@ Side::Side(Schedule& schedule, Random& random, const SideTimes& times, uint32_t 
 
 void Side::process_up(NodeId n) {
     up_[n.value] = true;
-    ++life_[n.value];
+    ++incarnation_[n.value];
     for (auto& [pair, conn] : conns_) {
         if (pair.first != n && pair.second != n) continue;
-        break_connection(pair.first, pair.second);  // of the life before, if its end was not noticed yet
+        break_connection(pair.first, pair.second);  // of the incarnation before, if its end was not noticed yet
         check_later(pair);
     }
 }
@@ -32,7 +32,7 @@ void Side::process_up(NodeId n) {
 void Side::process_down(NodeId n) {
     if (!up_[n.value]) return;
     up_[n.value] = false;
-    ++life_[n.value];
+    ++incarnation_[n.value];
     for (auto& [pair, conn] : conns_) {
         const bool was_up = conn.up;
         if (pair.first == n || pair.second == n) break_connection(pair.first, pair.second);
@@ -43,7 +43,7 @@ void Side::process_down(NodeId n) {
 void Side::power_lost(NodeId n) {
     if (!up_[n.value]) return;
     up_[n.value] = false;
-    ++life_[n.value];
+    ++incarnation_[n.value];
     for (auto& [pair, conn] : conns_) {
         if (pair.first != n && pair.second != n) continue;
         ++conn.generation;  // what is under way is lost
@@ -73,12 +73,12 @@ void Side::close(Pair pair) {
     conn.to_close = false;
     const NodeId from = pair.first;
     const NodeId to = pair.second;
-    schedule_.after(random_.pick(times_.deliver),
-                    [this, from, to, generation = conn.generation, life = life_[to.value]] {
-                        if (conns_.at({from, to}).generation != generation || life_[to.value] != life || !up_[to.value])
-                            return;
-                        if (reaches(from, to)) deliver_(to, event::ConnectionClosed{from});
-                    });
+    schedule_.after(random_.pick(times_.deliver), [this, from, to, generation = conn.generation,
+                                                   incarnation = incarnation_[to.value]] {
+        if (conns_.at({from, to}).generation != generation || incarnation_[to.value] != incarnation || !up_[to.value])
+            return;
+        if (reaches(from, to)) deliver_(to, event::ConnectionClosed{from});
+    });
 }
 
 void Side::set_reach(NodeId from, NodeId to, bool on) {
@@ -111,8 +111,8 @@ void Side::check(Pair pair) {
 
 void Side::tell(NodeId n) {
     if (!up_[n.value]) return;
-    schedule_.after(random_.pick(times_.tell), [this, n, life = life_[n.value]] {
-        if (life_[n.value] != life) return;
+    schedule_.after(random_.pick(times_.tell), [this, n, incarnation = incarnation_[n.value]] {
+        if (incarnation_[n.value] != incarnation) return;
         event::Connections connections;
         for (const auto& [pair, conn] : conns_) {
             if (conn.up && pair.first == n) connections.up.push_back(pair.second);

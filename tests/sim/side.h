@@ -62,7 +62,7 @@ class Side {
     Forward forward_;
     Dialled dialled_;
     std::vector<bool> up_;
-    std::vector<uint64_t> life_;
+    std::vector<uint64_t> incarnation_;
     std::vector<std::vector<bool>> cut_;
     std::vector<std::vector<uint64_t>> factor_;
     std::map<Pair, Conn> conns_;

@@ -17,7 +17,7 @@ class SimDisk : public ::testing::Test {
                                                        ended_ = how;
                                                        why_ = why;
                                                    },
-                                                   [this](DiskSpace room) { rooms_.push_back(room); }});
+                                                   [this](DiskSpace space) { spaces_.push_back(space); }});
     }
     Disk::Opening start() {
         ended_.reset();
@@ -57,7 +57,7 @@ class SimDisk : public ::testing::Test {
     std::vector<PersistSeq> completed_;
     std::optional<Disk::End> ended_;
     std::string why_;
-    std::vector<DiskSpace> rooms_;
+    std::vector<DiskSpace> spaces_;
 };
 
 TEST_F(SimDisk, WhatCameDuringASyncGoesIntoTheNextOne) {
@@ -151,8 +151,8 @@ TEST_F(SimDisk, WithoutRoomItWaitsAlsoAfterAStart) {
         const int64_t until = schedule_.now() + 1'000'000;
         while (schedule_.run_one(until)) {
         }
-        EXPECT_EQ(rooms_.back(), DiskSpace::none);
-        rooms_.clear();
+        EXPECT_EQ(spaces_.back(), DiskSpace::none);
+        spaces_.clear();
         return completed_.back() < PersistSeq(next + 70);
     };
     EXPECT_TRUE(waits());
@@ -161,7 +161,7 @@ TEST_F(SimDisk, WithoutRoomItWaitsAlsoAfterAStart) {
     EXPECT_TRUE(waits());
     run();
     EXPECT_EQ(completed_.back().value, disk_->synced().entries.size());
-    EXPECT_EQ(rooms_, std::vector{DiskSpace::enough});
+    EXPECT_EQ(spaces_, std::vector{DiskSpace::enough});
     EXPECT_FALSE(ended_) << why_;
 }
 

@@ -59,9 +59,9 @@ class FaultEnv::MemoryFile : public File {
         }
         const uint64_t size = inode_->cached.at.size();
         const uint64_t growth = offset + bytes.size() > size ? offset + bytes.size() - size : 0;
-        const uint64_t room = env_.take_room(growth);
-        write(offset, std::string(bytes.substr(0, bytes.size() - std::min<uint64_t>(growth - room, bytes.size()))));
-        if (room < growth) return Fault(Error{"cannot write " + path_ + ": No space left on device"}, true);
+        const uint64_t space = env_.take_space(growth);
+        write(offset, std::string(bytes.substr(0, bytes.size() - std::min<uint64_t>(growth - space, bytes.size()))));
+        if (space < growth) return Fault(Error{"cannot write " + path_ + ": No space left on device"}, true);
         return {};
     }
 
@@ -141,10 +141,10 @@ bool FaultEnv::fails(Op op, const std::string& path) {
     return true;
 }
 
-uint64_t FaultEnv::take_room(uint64_t bytes) {
-    const uint64_t taken = std::min(bytes, room_);
+uint64_t FaultEnv::take_space(uint64_t bytes) {
+    const uint64_t taken = std::min(bytes, free_bytes_);
     if (taken < bytes) ++failed_;
-    if (room_ != UINT64_MAX) room_ -= taken;
+    if (free_bytes_ != UINT64_MAX) free_bytes_ -= taken;
     return taken;
 }
 
@@ -176,7 +176,7 @@ Result<std::unique_ptr<File>> FaultEnv::open(const std::string& path, Access acc
     const bool makes = access == Access::create || access == Access::create_secret;
     if (it == names_.end()) {
         if (!makes) return Error{"cannot open " + path + ": No such file or directory"};
-        if (take_room(1) == 0) return Error{"cannot open " + path + ": No space left on device"};
+        if (take_space(1) == 0) return Error{"cannot open " + path + ": No space left on device"};
         const NameChange made{"", path, std::make_shared<Inode>()};
         apply_change(names_, made);
         changes_.push_back(made);
@@ -230,7 +230,7 @@ Trouble FaultEnv::sync_dir(const std::string& dir) {
 
 Space FaultEnv::space(const std::string&) {
     const std::lock_guard guard(mutex_);
-    return {room_, room_};
+    return {free_bytes_, free_bytes_};
 }
 
 Result<std::unique_ptr<Env::Lock>> FaultEnv::lock(const std::string& dir) {
@@ -269,9 +269,9 @@ void FaultEnv::fail_nothing() {
     failing_ = {};
 }
 
-void FaultEnv::set_room(uint64_t bytes) {
+void FaultEnv::set_free_bytes(uint64_t bytes) {
     const std::lock_guard guard(mutex_);
-    room_ = bytes;
+    free_bytes_ = bytes;
 }
 
 void FaultEnv::on_operation(std::function<void(Op, const std::string&)> hook) {

@@ -45,7 +45,7 @@ class FaultEnv : public Env {
     // Nothing of that kind is to fail any more.
     void fail_nothing();
     // Files can grow by so many bytes together, then the disk is full.
-    void set_room(uint64_t bytes);
+    void set_free_bytes(uint64_t bytes);
     // Called before each operation, with the path: a test counts, or throws itself out. Empty: none.
     void on_operation(std::function<void(Op, const std::string&)> hook);
 
@@ -79,7 +79,7 @@ class FaultEnv : public Env {
 
     uint64_t chance();
     bool fails(Op op, const std::string& path);  // counts; false: goes on
-    uint64_t take_room(uint64_t bytes);          // how many of them there is room for
+    uint64_t take_space(uint64_t bytes);         // how many of them there is space for
     void apply_write(Inode& inode, uint64_t offset, const std::string& bytes, Loss loss);
     static void apply_change(std::map<std::string, std::shared_ptr<Inode>>& names, const NameChange& change);
 
@@ -93,7 +93,7 @@ class FaultEnv : public Env {
     std::array<uint64_t, kOps> failing_{};  // 0: does not fail
     std::array<uint64_t, kOps> counts_{};
     uint64_t failed_ = 0;
-    uint64_t room_ = UINT64_MAX;
+    uint64_t free_bytes_ = UINT64_MAX;
     std::function<void(Op, const std::string&)> hook_;
 };
 

@@ -122,7 +122,7 @@ TEST(ArbiterRecords, NoRoomChangesNothing) {
     script.run(env, 4);
     RecordFile file(env, kDir);
     ASSERT_TRUE(file.load([](std::string_view) {}));
-    env.set_room(1000);
+    env.set_free_bytes(1000);
     const ledger::Trouble trouble = file.replace("all");
     ASSERT_TRUE(trouble);
     EXPECT_TRUE(trouble->lack);

@@ -153,13 +153,13 @@ TEST_F(ArbiterServer, ARestartBetweenQuestionAndAnswerIsNoMatter) {
     EXPECT_NE(ask(one, vote(3, 4, kOne)).yes, second);
 }
 
-// Its disk has no room: nothing that changes a record is answered.
+// Its disk is full: nothing that changes a record is answered.
 TEST_F(ArbiterServer, WhoDoesNotAnswerIsNoticed) {
     net::ArbiterClientOptions impatient;
     impatient.answer_timeout_us = 100'000;
     Connection one(loop_, port_, key('a'), 1, impatient);
     EXPECT_TRUE(until([&] { return one.connection.up(); }));
-    env_.set_room(0);
+    env_.set_free_bytes(0);
     uint64_t epoch = 1;
     while (store_->trouble().empty()) {  // until the file has to be made anew
         (void)store_->ask(*store_->find(key('a').identity), vote(1, epoch++, kOne));
@@ -170,7 +170,7 @@ TEST_F(ArbiterServer, WhoDoesNotAnswerIsNoticed) {
     EXPECT_TRUE(until([&] { return one.downs > 0; }));
     EXPECT_NE(one.trouble.find("does not answer"), std::string::npos) << one.trouble;
     EXPECT_TRUE(until([&] { return server_->waiting() == 0; })) << "each time that it comes again there would be more";
-    env_.set_room(UINT64_MAX);
+    env_.set_free_bytes(UINT64_MAX);
     EXPECT_TRUE(until([&] { return store_->trouble().empty() && one.connection.up(); }));
     EXPECT_TRUE(ask(one, vote(8, epoch, kOne)).yes);
 }

@@ -164,7 +164,7 @@ TEST_F(ArbiterStore, TheFileDoesNotGrowWithTheQuestions) {
 
 TEST_F(ArbiterStore, AFullDiskIsWaitedFor) {
     add('a');
-    env_.set_room(0);
+    env_.set_free_bytes(0);
     uint64_t epoch = 1;
     uint64_t batch = 0;
     while (store_->trouble().empty() && epoch < 100'000) {  // up to the next time that the file is made anew
@@ -174,7 +174,7 @@ TEST_F(ArbiterStore, AFullDiskIsWaitedFor) {
     }
     ASSERT_NE(store_->trouble(), "");
     EXPECT_LT(store_->durable(), batch);
-    env_.set_room(UINT64_MAX);
+    env_.set_free_bytes(UINT64_MAX);
     EXPECT_TRUE(wait(batch));
     EXPECT_EQ(store_->trouble(), "");
     EXPECT_FALSE(failed_);

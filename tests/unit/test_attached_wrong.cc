@@ -145,12 +145,12 @@ TEST_F(AttachedBench, BreaksTheProtocol) {
 
 TEST_F(AttachedBench, DiesThreeTimesWithTheSameEntryInHand) {
     for (uint64_t i = 1; i <= 3; ++i) append(write_at(i));
-    for (int life = 1; life <= 3; ++life) {
+    for (int incarnation = 1; incarnation <= 3; ++incarnation) {
         EXPECT_TRUE(rejected_.empty());
-        Played& app = attach(0, 100 + life);
+        Played& app = attach(0, 100 + incarnation);
         prepare(around_.ledger);
         const Words asked = app.take();
-        if (life == 1) {
+        if (incarnation == 1) {
             EXPECT_EQ(asked, (Words{"prepare 1", "prepare 2", "prepare 3"}));
             accept(app, 1);
         } else {
@@ -175,8 +175,8 @@ TEST_F(AttachedBench, DyingWithAConfirmInHandIsNoReject) {
     append(write_at(1));
     append(write_at(2));
     decide(1);
-    for (int life = 1; life <= 4; ++life) {
-        Played& app = attach(0, 100 + life);
+    for (int incarnation = 1; incarnation <= 4; ++incarnation) {
+        Played& app = attach(0, 100 + incarnation);
         prepare({around_.ledger[1]});
         const Words got = app.take();
         ASSERT_FALSE(got.empty());
@@ -189,8 +189,8 @@ TEST_F(AttachedBench, DyingWithAConfirmInHandIsNoReject) {
 
 TEST_F(AttachedBench, LeavingInGoodOrderIsNoDeath) {
     append(write_at(1));
-    for (int life = 1; life <= 4; ++life) {
-        Played& app = attach(0, 100 + life);
+    for (int incarnation = 1; incarnation <= 4; ++incarnation) {
+        Played& app = attach(0, 100 + incarnation);
         prepare({around_.ledger[0]});
         app.take();
         pb::FromApplication m;

@@ -265,7 +265,7 @@ TEST(FullDisks, AreTheReasonWithoutAMasterToo) {
     full.no_space = true;
     b.hear(2, full);
     EXPECT_EQ(in_words(b.status().availability.reason)
-                  .find("no master, and no room: the disks of too many nodes are nearly full"),
+                  .find("no master, and no disk space: the disks of too many nodes are nearly full"),
               0u)
         << in_words(b.status().availability.reason);
 }

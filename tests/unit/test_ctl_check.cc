@@ -333,7 +333,7 @@ TEST(Findings, AFullDiskThatStopsWrites) {
     f.status["can_write"] = false;
     f.status["voters"] = Json::parse(R"([{"node":1,"disk":"nearly full"},{"node":2,"disk":"nearly full"},{"node":3}])");
     EXPECT_EQ(ids(f), (Ids{"disk-full", "no-writes"}));
-    EXPECT_EQ(find_problems(f)[1].remedy, "make room on those disks; if that is not it: assentctl status");
+    EXPECT_EQ(find_problems(f)[1].remedy, "free space on those disks; if that is not it: assentctl status");
 }
 
 TEST(Findings, ASlowDisk) {

@@ -220,7 +220,7 @@ TEST_F(FullDisk, AScanGoesOnWhenWritesAreTakenAgain) {
     EXPECT_EQ(second->entries.size(), 2u);
 }
 
-// Another node's state comes beside the one there is. What finds no room gives back what it took.
+// Another node's state comes beside the one there is. What finds no space gives back what it took.
 class StateOnAFullDisk : public FullDisk {
   protected:
     void SetUp() override {
@@ -265,7 +265,7 @@ TEST_F(StateOnAFullDisk, IsDroppedAndTheRoomIsFreeAgain) {
     fs::resize_file(filler(), fs::file_size(filler()) - (10 << 20));
     const auto loaded = load_all();
     ASSERT_FALSE(loaded);
-    EXPECT_NE(loaded.error().find("has no room for another state"), std::string::npos) << loaded.error();
+    EXPECT_NE(loaded.error().find("has no space for another state"), std::string::npos) << loaded.error();
     kv_->end_load();
     other_->end_save();
     EXPECT_FALSE(fs::exists(options_.dir + ".new"));
@@ -277,13 +277,13 @@ TEST_F(StateOnAFullDisk, IsDroppedAndTheRoomIsFreeAgain) {
     EXPECT_EQ(kv_->digest(), other_->digest());
 }
 
-// The last room went while the files of the new state were being written: they wait for what they have themselves.
+// The last space went while the files of the new state were being written: they wait for what they have themselves.
 TEST_F(StateOnAFullDisk, IsDroppedWhereNotAByteIsLeft) {
     ASSERT_TRUE(load_all());
     fill();
     const auto installed = kv_->install(Index(200), {});
     ASSERT_FALSE(installed);
-    EXPECT_NE(installed.error().find("has no room for another state"), std::string::npos) << installed.error();
+    EXPECT_NE(installed.error().find("has no space for another state"), std::string::npos) << installed.error();
     kv_->end_load();
     EXPECT_FALSE(fs::exists(options_.dir + ".new"));
     EXPECT_TRUE(has(1));

@@ -231,8 +231,8 @@ TEST_F(LedgerStore, ATailIsKeptForOthers) {
     EXPECT_GE(whole, 4u);  // and the one that is being written
     EXPECT_LE(whole, 5u);  // and the next one
     EXPECT_GT(store_->first(), Index(1));
-    ASSERT_FALSE(
-        compact(*store_, Index(300), true));  // a node that refuses writes for want of room can keep nothing for others
+    ASSERT_FALSE(compact(*store_, Index(300),
+                         true));  // a node that refuses writes for want of space can keep nothing for others
     EXPECT_GT(store_->first(), Index(280));
     EXPECT_LE(store_->kept_bytes(), 3u * 4096);
     EXPECT_LE(env_.list(kDir)->size(), 2u + 1u + 3u);
@@ -371,12 +371,12 @@ TEST_F(LedgerStore, WalksItsRecords) {
 TEST_F(LedgerStore, AFullDiskIsWaitedFor) {
     open();
     unsigned waited = 0;
-    store_->wait_for_room([&](const std::string& why) {
+    store_->wait_for_space([&](const std::string& why) {
         EXPECT_NE(why.find("MiB left"), std::string::npos) << why;
-        if (++waited == 3) env_.set_room(UINT64_MAX);
+        if (++waited == 3) env_.set_free_bytes(UINT64_MAX);
         return true;
     });
-    env_.set_room(1000);
+    env_.set_free_bytes(1000);
     keep(*store_, appending(1, 100, 1, 200));
     ASSERT_TRUE(store_->wants_next());
     ASSERT_FALSE(store_->prepare_next());
@@ -390,17 +390,17 @@ TEST_F(LedgerStore, AFullDiskIsWaitedFor) {
     EXPECT_EQ(all(*store_).size(), 400u);
 }
 
-// An application was away, and all of the ledger had to be kept. It comes back while a write waits for room: that comes from there.
+// An application was away, and all of the ledger had to be kept. It comes back while a write waits for space: that comes from there.
 TEST_F(LedgerStore, RoomIsMadeInTheMiddleOfAWrite) {
     options_.segment_bytes = 4096;
     open();
     for (uint64_t i = 1; i <= 100; ++i) keep(*store_, appending(i, 1));
     keep(*store_, compacted({Epoch(1), Index(100)}));
-    env_.set_room(0);
+    env_.set_free_bytes(0);
     unsigned waited = 0;
-    store_->wait_for_room([&](const std::string&) {
+    store_->wait_for_space([&](const std::string&) {
         store_->release(Index(100));
-        if (++waited == 2 && !env_.exists(segment_path(1))) env_.set_room(UINT64_MAX);
+        if (++waited == 2 && !env_.exists(segment_path(1))) env_.set_free_bytes(UINT64_MAX);
         return waited < 5;
     });
     keep(*store_, appending(101, 100));
@@ -411,11 +411,11 @@ TEST_F(LedgerStore, RoomIsMadeInTheMiddleOfAWrite) {
 TEST_F(LedgerStore, ASegmentThatFindsNoRoomGivesBackWhatItTook) {
     options_.segment_bytes = 4 << 20;
     open();
-    store_->wait_for_room([](const std::string&) { return true; });
+    store_->wait_for_space([](const std::string&) { return true; });
     keep(*store_, appending(1, 20, 1, 100000));
     ASSERT_FALSE(store_->prepare_next());
     EXPECT_TRUE(env_.exists(std::string(kDir) + "/new"));
-    env_.set_room(1 << 20);
+    env_.set_free_bytes(1 << 20);
     for (int i = 0; i < 4 && store_->lack().empty(); ++i) ASSERT_FALSE(store_->prepare_next());
     EXPECT_NE(store_->lack(), "");
     EXPECT_FALSE(env_.exists(std::string(kDir) + "/new"));
@@ -424,7 +424,7 @@ TEST_F(LedgerStore, ASegmentThatFindsNoRoomGivesBackWhatItTook) {
 // What could not be synced is another matter (R4).
 TEST_F(LedgerStore, AFailedSyncIsNotWaitedFor) {
     open();
-    store_->wait_for_room([](const std::string&) -> bool { throw std::runtime_error("it waits"); });
+    store_->wait_for_space([](const std::string&) -> bool { throw std::runtime_error("it waits"); });
     ASSERT_FALSE(store_->write(std::vector<Persist>{appending(1, 1)}));
     env_.fail(FaultEnv::Op::sync);
     EXPECT_TRUE(store_->sync());

@@ -183,7 +183,7 @@ TEST_P(LedgerPoison, AFailureIsSaidOnceAndNothingIsCompletedAfterIt) {
     EXPECT_NE(said[0].find("made to fail"), std::string::npos);
 }
 
-// Room is told while something still fits, and there is room again once the application has what is kept.
+// Space is told while something still fits, and there is space again once the application has what is kept.
 TEST_F(LedgerThread, ItsQuotaIsNoFailure) {
     options_.quota_bytes = 8 * options_.segment_bytes;
     auto ledger = Ledger::open(posix_env(), options_, opened_);
@@ -266,25 +266,25 @@ TEST(LedgerOnAFullDisk, TellsOfRoomAndGoesOnByItself) {
         }
     };
     EXPECT_EQ(ledger->space().space, DiskSpace::enough);
-    env.set_room(0);
+    env.set_free_bytes(0);
     Persist unit = appending(1, 500, 1, 200);  // more than a segment
     unit.seq = PersistSeq(1);
     ledger->submit(std::move(unit));
     wait_for([&] { return ledger->space().space == DiskSpace::none; });
     EXPECT_NE(ledger->space().why, "");
     EXPECT_EQ(ledger->completed(), PersistSeq(0));
-    env.set_room(UINT64_MAX);
+    env.set_free_bytes(UINT64_MAX);
     wait_for([&] { return ledger->completed() == PersistSeq(1); });
     wait_for([&] { return ledger->space().space == DiskSpace::enough; });
 }
 
 // What is under way needs what is left of the segment: were it told later, the thread would stand in the middle of a write,
-// and no ballot would reach the disk until there is room.
+// and no ballot would reach the disk until there is space.
 TEST(LedgerOnAFullDisk, TellsWhileMuchStillFits) {
     FaultEnv env;
     Opened opened;
     auto ledger = Ledger::open(env, test_options(), opened);
-    env.set_room(0);
+    env.set_free_bytes(0);
     uint64_t seq = 0, last = 0;
     const auto write = [&](uint64_t bytes) {
         for (const uint64_t until = last + bytes / 200; last < until; last += 10) {
@@ -297,13 +297,13 @@ TEST(LedgerOnAFullDisk, TellsWhileMuchStillFits) {
     write(32 << 10);
 }
 
-// Its end does not wait for room.
+// Its end does not wait for space.
 TEST(LedgerOnAFullDisk, Ends) {
     FaultEnv env;
     Opened opened;
     auto ledger = Ledger::open(env, test_options(), opened);
     ledger->on_failure([](const std::string& what) { ADD_FAILURE() << what; });
-    env.set_room(0);
+    env.set_free_bytes(0);
     Persist unit = appending(1, 500, 1, 200);
     unit.seq = PersistSeq(1);
     ledger->submit(std::move(unit));

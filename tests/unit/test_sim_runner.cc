@@ -18,7 +18,7 @@ class Mutant {
     ~Mutant() { planted::chosen = 0; }
 };
 
-// A small run in which both kinds that the simulator's own mutants wait for are struck.
+// A small run in which both kinds that the simulator's own mutants wait for are injected.
 RunOptions run_with_both() {
     RunOptions run;
     run.nodes = 3;
@@ -77,7 +77,7 @@ TEST(SimApart, ARunIsTheSameInAnotherProcess) {
     EXPECT_EQ(here.outcome, Outcome::fine) << here.what;
     EXPECT_EQ(here.counts.steps, there.counts.steps);
     EXPECT_EQ(here.counts.simulated_us, there.counts.simulated_us);
-    EXPECT_EQ(here.struck, there.struck);
+    EXPECT_EQ(here.injected, there.injected);
 }
 
 TEST(SimApart, ARunThatIsNotRepeatedIsToldApart) {

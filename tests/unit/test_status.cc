@@ -211,7 +211,7 @@ TEST(Status, WhatTheOldestEntriesAreKeptFor) {
     const std::string application = "the application here, which has everything up to index 35 for good";
     EXPECT_EQ(kept_for(), application);
     s.ledger.tight = true;
-    const std::string no_space = "; for nodes that are away there is too little room";
+    const std::string no_space = "; for nodes that are away there is too little disk space";
     EXPECT_EQ(kept_for(), application + no_space);
     s.application.durable = Index(46);
     EXPECT_EQ(kept_for(), "nobody: the newest entries always stay" + no_space);

@@ -30,7 +30,7 @@ class CopyReader {
 class CopyWriter {
   public:
     explicit CopyWriter(KvStore& store) : store_(store) {}
-    // Error: no copy has such bytes, or there is no room for it.
+    // Error: no copy has such bytes, or there is no space for it.
     Result<bool> add(std::string_view bytes);
     // Error: something is missing, or it cannot be the state of this index and cluster. (No write may lie between its own index
     // and this one.)

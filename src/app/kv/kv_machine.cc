@@ -51,7 +51,7 @@ void Machine::check_format() {
         store_.damaged("it holds data without a format mark, so it was not made by assentd");
     });
     format_ = kFirstFormat;
-    store_.put(kFormatKey, number_bytes(format_));  // written with the first entries: there may be no room now
+    store_.put(kFormatKey, number_bytes(format_));  // written with the first entries: there may be no space now
 }
 
 Index Machine::load_number(std::string_view key) {

@@ -42,7 +42,7 @@ class KvStore {
     class View {
       public:
         virtual ~View() = default;
-        // Much of it: there was no room on the disk.
+        // Much of it: there was no disk space.
         virtual bool takes_memory() const { return false; }
         // May throw ReadTimeout.
         virtual void scan(std::string_view from, std::string_view end, const Each& each) = 0;
@@ -59,10 +59,10 @@ class KvStore {
 
     // ---- another state in place of this one
 
-    // In the order of the keys. Nothing of it is seen before install(). Error: there is no room for it.
+    // In the order of the keys. Nothing of it is seen before install(). Error: there is no space for it.
     virtual Result<bool> load(std::string_view key, std::string_view value) = 0;
     // What was loaded takes the place of what is here: at once, also for what a crash leaves, and durably. There is no view.
-    // Error: there is no room for it.
+    // Error: there is no space for it.
     virtual Result<bool> install(Index applied) = 0;
     // It is not wanted any more.
     virtual void drop_load() = 0;

@@ -26,7 +26,7 @@ IOStatus failed(const char* doing, const std::string& path, int error) {
     return error == ENOSPC || error == EDQUOT ? IOStatus::NoSpace(what) : IOStatus::IOError(what);
 }
 
-// RocksDB's own does not tell how much of a write had been done when there was no more room.
+// RocksDB's own does not tell how much of a write had been done when there was no more space.
 class RetryingFile : public rocksdb::FSWritableFile {
   public:
     RetryingFile(RetryingFiles& files, Fd fd, std::string path)

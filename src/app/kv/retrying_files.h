@@ -1,4 +1,4 @@
-// RocksDB's files on a disk that may be full: what finds no room, or no descriptor, waits until there is some. RocksDB never
+// RocksDB's files on a disk that may be full: what finds no space, or no descriptor, waits until there is some. RocksDB never
 // hears of it: after an ENOSPC it takes no writes any more, and Debian's build ends the process at one of its assertions.
 #pragma once
 

@@ -1,7 +1,7 @@
 // Another store of RocksDB, filled once. The keys come in order: so they go straight into files as RocksDB has them, which it takes
 // over as they are, each key written once and never merged.
 //
-// Nothing waits for room on the disk, as it does for the store in use: the loader can begin anew.
+// Nothing waits for disk space, as it does for the store in use: the loader can begin anew.
 #pragma once
 
 #include <rocksdb/options.h>

@@ -39,13 +39,13 @@ namespace {
 
 rocksdb::Slice slice(std::string_view bytes) { return {bytes.data(), bytes.size()}; }
 
-constexpr uint64_t kRoomToOpen = 1 << 20;   // RocksDB writes some small files then
-constexpr uint64_t kRoomToClose = 8 << 20;  // beside what it has in memory
+constexpr uint64_t kSpaceToOpen = 1 << 20;   // RocksDB writes some small files then
+constexpr uint64_t kSpaceToClose = 8 << 20;  // beside what it has in memory
 constexpr uint64_t kReserve = 4 << 20;
 constexpr std::chrono::seconds kClosing{5};
 constexpr std::chrono::minutes kLongestScan{10};  // as long as a request may take
 constexpr size_t kOlder = 2;                      // generations
-constexpr uint64_t kLookBytes = 1 << 20;          // of another state, between two looks for room
+constexpr uint64_t kLookBytes = 1 << 20;          // of another state, between two looks for space
 constexpr uint64_t kMostKeptFree = 256 << 20;
 constexpr uint64_t kAheadAtMost = 1 << 20;  // of values that are read together
 constexpr size_t kAheadBytes = 512 << 10;   // read at once by a long scan
@@ -57,7 +57,7 @@ constexpr std::chrono::milliseconds kTimeout{20};  // until the changes before a
 
 // Deleted keys, before files are merged for them: what is left is written again each time.
 constexpr double kGone = 0.5;
-constexpr double kGoneOfFull = 0.25;  // where there is little room
+constexpr double kGoneOfFull = 0.25;  // where there is little space
 
 // Not for merges, nor for another state beside this one.
 uint64_t kept_free(const std::filesystem::space_info& space) {
@@ -72,7 +72,7 @@ void sync_folder(const std::filesystem::path& folder) {
         throw Failure("cannot sync the folder " + folder.string() + ": " + std::strerror(errno));
 }
 
-// RocksDB's words go where ours go, and not into a file of its own that may find no room.
+// RocksDB's words go where ours go, and not into a file of its own that may find no space.
 class Log : public rocksdb::Logger {
   public:
     Log() : Logger(rocksdb::WARN_LEVEL) {}
@@ -117,7 +117,7 @@ rocksdb::Options store_options(const RocksOptions& options, rocksdb::Env* env) {
 RocksStore::RocksStore(const RocksOptions& options)
     : options_(options), files_(std::make_shared<RetryingFiles>()), env_(rocksdb::NewCompositeEnv(files_)),
       batch_(std::make_unique<rocksdb::WriteBatch>()), young_(std::make_unique<Recent>(options.recent_bytes)) {
-    // All stores of this process share RocksDB's threads, and each may have to wait for room.
+    // All stores of this process share RocksDB's threads, and each may have to wait for space.
     static std::atomic<int> stores = 0;
     const int threads = ++stores;
     share_ = options.first_share;
@@ -138,7 +138,7 @@ RocksStore::~RocksStore() {
     // Best effort: what is not on the disk is applied again from the ledger.
     try {
         end_turn();
-        if (options_.flush_on_close && whole_ && !read_only_ && has_room(kRoomToClose + 2 * young_->bytes())) {
+        if (options_.flush_on_close && whole_ && !read_only_ && has_space(kSpaceToClose + 2 * young_->bytes())) {
             keep(*young_, applied_);
         }
     } catch (const std::exception& e) {
@@ -162,7 +162,7 @@ void RocksStore::check(const rocksdb::Status& status, const char* doing) const {
         "is lost by that");
 }
 
-bool RocksStore::has_room(uint64_t bytes) const {
+bool RocksStore::has_space(uint64_t bytes) const {
     std::error_code error;
     const auto space = std::filesystem::space(std::filesystem::path(options_.dir).parent_path(), error);
     return error || space.available >= bytes;
@@ -171,7 +171,7 @@ bool RocksStore::has_room(uint64_t bytes) const {
 // Best effort.
 void RocksStore::keep_reserve() const {
     const std::string path = options_.dir + ".reserve";
-    if (std::filesystem::exists(path) || !has_room(8 * kReserve)) return;
+    if (std::filesystem::exists(path) || !has_space(8 * kReserve)) return;
     const Fd fd(::open(path.c_str(), O_WRONLY | O_CREAT | O_CLOEXEC, 0640));
     if (!fd || ::posix_fallocate(fd.get(), 0, kReserve) != 0) ::unlink(path.c_str());
 }
@@ -195,16 +195,16 @@ void RocksStore::take_whole() const {
 void RocksStore::open() {
     take_whole();
     std::error_code told_by_open;
-    std::filesystem::remove(changes_file(options_), told_by_open);  // of a run that was killed: its room may be needed
+    std::filesystem::remove(changes_file(options_), told_by_open);  // of a run that was killed: its space may be needed
     std::filesystem::create_directory(options_.dir, told_by_open);  // RocksDB makes it too, with an error in the log
     rocksdb::DB* db = nullptr;
     rocksdb::Options options = store_options(options_, env_.get());
-    if (!has_room(kRoomToOpen) && ::unlink((options_.dir + ".reserve").c_str()) == 0) {
+    if (!has_space(kSpaceToOpen) && ::unlink((options_.dir + ".reserve").c_str()) == 0) {
         ASSENT_WARNING("%s: the disk is full; it is opened with what was kept for that", name().c_str());
     }
-    read_only_ = !has_room(kRoomToOpen);
+    read_only_ = !has_space(kSpaceToOpen);
     if (read_only_ && !std::filesystem::exists(options_.dir + "/CURRENT")) {
-        throw Failure(name() + " cannot be made: the disk is full. Make room there, and start assentd again");
+        throw Failure(name() + " cannot be made: the disk is full. Free space there, and start assentd again");
     }
     if (read_only_) {
         ASSENT_WARNING("%s can only be read: the disk is full", name().c_str());
@@ -250,10 +250,10 @@ bool RocksStore::deletes_free_space() {
     constexpr uint64_t kLook = 64;  // deletes
     if (erased_ < looked_at_erased_ + kLook) return false;
     looked_at_erased_ = erased_;
-    if (has_ample_room()) return false;
+    if (has_ample_space()) return false;
     const auto [keys, bytes] = in_files();
     const double left = 1 - std::min(double(erased_) / (keys + 1), 1.0);
-    return double(erased_) >= kGoneOfFull * keys && has_room_to_merge(uint64_t(left * bytes));
+    return double(erased_) >= kGoneOfFull * keys && has_space_to_merge(uint64_t(left * bytes));
 }
 
 RocksStore::InFiles RocksStore::in_files() const {
@@ -264,15 +264,15 @@ RocksStore::InFiles RocksStore::in_files() const {
     return {double(keys), double(bytes)};
 }
 
-bool RocksStore::has_ample_room() const {
+bool RocksStore::has_ample_space() const {
     std::error_code error;
     const auto space = std::filesystem::space(options_.dir, error);
     return error || space.available > 2 * kept_free(space);
 }
 
-bool RocksStore::has_room_to_merge(uint64_t left) const {
+bool RocksStore::has_space_to_merge(uint64_t left) const {
     constexpr uint64_t kMostMerged = 1 << 30;  // at once, about
-    return has_room(std::min(left + left / 8, kMostMerged));
+    return has_space(std::min(left + left / 8, kMostMerged));
 }
 
 bool RocksStore::ready() {
@@ -286,13 +286,13 @@ void RocksStore::settle() {
     if (whole_ && (young_->has_changes() || shown_)) (void)turn({});
 }
 
-// What is under way when the disk is full, or merged to make room, still goes into memory.
+// What is under way when the disk is full, or merged to free space, still goes into memory.
 bool RocksStore::may_wait() const {
     return !read_only_ && (files_->waits() || merging_) && young_->bytes() < options_.under_way_bytes &&
            weight_ < options_.under_way_bytes;
 }
 
-// False: the last one is not over, or there is no room.
+// False: the last one is not over, or there is no space.
 bool RocksStore::turn(std::chrono::milliseconds timeout) {
     ahead_.reset();
     if (turning_.valid() && turning_.wait_for(timeout) != std::future_status::ready) return false;
@@ -331,13 +331,13 @@ bool RocksStore::has_too_many_files() const {
     return !errors && db_->GetIntProperty(rocksdb::DB::Properties::kIsWriteStopped, &stopped) && stopped != 0;
 }
 
-// One that takes writes. It was opened to be read only if there was no room.
+// One that takes writes. It was opened to be read only if there was no space.
 bool RocksStore::has_db() {
     if (!read_only_) return true;
-    if (!has_room(kRoomToOpen)) return false;
+    if (!has_space(kSpaceToOpen)) return false;
     db_.reset();
     open();
-    if (!read_only_) ASSENT_NOTICE("%s takes writes again: there is room", name().c_str());
+    if (!read_only_) ASSENT_NOTICE("%s takes writes again: there is disk space", name().c_str());
     return !read_only_;
 }
 
@@ -532,7 +532,7 @@ class RocksStore::Moment : public KvStore::View {
     int64_t begun_us_ = 0;
 };
 
-// RocksDB gets the changes first. If it has to wait for room on the disk, or for a slow one, the view takes a copy of them:
+// RocksDB gets the changes first. If it has to wait for disk space, or for a slow one, the view takes a copy of them:
 // all views then have the same one, for nothing new is written for long.
 std::unique_ptr<KvStore::View> RocksStore::view() {
     for (int i = 0; i < 10 && turning_.valid() && !files_->waits(); ++i) {
@@ -585,7 +585,7 @@ void RocksStore::write(Index applied, uint64_t weight) {
 }
 
 // What RocksDB has to hear. Not of deleted keys that it never had: it would count them as keys less, and a merge for which there
-// seems to be room would fill the disk. Most are told by the filters.
+// seems to be space would fill the disk. Most are told by the filters.
 std::vector<Recent::Change> RocksStore::changes_of(const Recent& recent) const {
     std::vector<Recent::Change> changes = recent.changes();
     std::string unused;
@@ -609,7 +609,7 @@ bool RocksStore::show(const Recent& recent) {
     return shown_ = true;
 }
 
-// The room of what was deleted comes back, and scans get past it, only when files are merged. RocksDB leaves that until
+// The space of what was deleted comes back, and scans get past it, only when files are merged. RocksDB leaves that until
 // they are many: here it is told as soon as half of what lies between the first and the last deleted key is gone.
 void RocksStore::clear_up(const std::vector<Recent::Change>& changes) {
     for (const Recent::Change& c : changes) {
@@ -625,12 +625,12 @@ void RocksStore::clear_up(const std::vector<Recent::Change>& changes) {
     db_->GetApproximateSizes(&between, 1, &bytes);
     const auto [all_keys, all_bytes] = in_files();
     const double keys = all_keys + double(deleted_) + 1;  // RocksDB has taken off what was deleted
-    const bool ample = has_ample_room();
+    const bool ample = has_ample_space();
     if (double(deleted_) * (all_bytes + 1) < (ample ? kGone : kGoneOfFull) * double(bytes) * keys) return;
     if (ample) {  // what it does not take comes in its time
         (void)rocksdb::experimental::SuggestCompactRange(db_.get(), &from, &upto);
-    } else if (has_room_to_merge(uint64_t(all_keys / keys * all_bytes))) {
-        // All at once, or it would take more room first.
+    } else if (has_space_to_merge(uint64_t(all_keys / keys * all_bytes))) {
+        // All at once, or it would take more space first.
         rocksdb::CompactRangeOptions all;
         all.canceled = &closing_;
         merging_ = true;
@@ -673,7 +673,7 @@ void RocksStore::keep(const Recent& recent, Index applied) {
 Result<bool> RocksStore::load(std::string_view key, std::string_view value) {
     unlooked_bytes_ += key.size() + value.size();
     if (!coming_ || unlooked_bytes_ >= kLookBytes) {
-        if (std::string why = no_room_to_load(); !why.empty()) return Error{why};
+        if (std::string why = no_space_to_load(); !why.empty()) return Error{why};
         unlooked_bytes_ = 0;
     }
     if (!coming_) coming_ = std::make_unique<RocksLoad>(options_.dir + ".new", store_options(options_, env_.get()));
@@ -687,18 +687,18 @@ Result<bool> RocksStore::loaded(const rocksdb::Status& status) const {
 }
 
 // The state that is here stays until the other one is whole, and the ledger beside it goes on meanwhile.
-std::string RocksStore::no_room_to_load() const {
+std::string RocksStore::no_space_to_load() const {
     std::error_code error;
     const auto space = std::filesystem::space(options_.dir, error);
     const uint64_t kept = kept_free(space);
     if (error || space.available >= kept) return {};
     return "the file system of " + options_.dir +
-           " has no room for another state beside the one there: " + std::to_string(space.available >> 20) +
+           " has no space for another state beside the one there: " + std::to_string(space.available >> 20) +
            " MiB are left, and " + std::to_string(kept >> 20) + " are not for it";
 }
 
 Result<bool> RocksStore::install(Index applied) {
-    if (std::string why = no_room_to_load(); !why.empty()) return Error{why};
+    if (std::string why = no_space_to_load(); !why.empty()) return Error{why};
     if (auto whole = loaded(coming_->finish()); !whole) return whole;
     coming_.reset();
     ahead_.reset();

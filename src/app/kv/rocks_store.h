@@ -9,8 +9,8 @@
 // second sorting. Then the oldest one is forgotten, so a key's newest value is in the first generation that has it. Questions are
 // answered from all of them; small ones, for writing to a large one costs more.
 //
-// On a full disk it goes on as long as its memory does, and can be read. A small file beside it gives up its room where it has
-// to be opened on a full disk; if somebody else took that, it can only be read until there is room.
+// On a full disk it goes on as long as its memory does, and can be read. A small file beside it gives up its space where it has
+// to be opened on a full disk; if somebody else took that, it can only be read until there is space.
 #pragma once
 
 #include <atomic>
@@ -58,11 +58,11 @@ class RocksStore : public KvStore {
     void opened(Index applied);
     // Any thread.
     Index durable() const { return Index(durable_.load()); }
-    // False: there are too many changes for memory, and RocksDB has no room on the disk, or too slow a disk.
+    // False: there are too many changes for memory, and RocksDB has no disk space, or too slow a disk.
     bool ready();
     // Writes what is in memory to the disk, if nothing else is being written.
     void settle();
-    // Any thread. From some seconds from now on nothing waits for room on the disk.
+    // Any thread. From some seconds from now on nothing waits for disk space.
     void hurry();
 
     bool get(std::string_view key, std::string& value) override;
@@ -88,20 +88,20 @@ class RocksStore : public KvStore {
     void open();
     void take_whole() const;
     void leave_zero();
-    std::string no_room_to_load() const;
+    std::string no_space_to_load() const;
     Result<bool> loaded(const rocksdb::Status& status) const;
     bool has_db();
     bool has_too_many_files() const;
     bool may_wait() const;
     bool turn(std::chrono::milliseconds timeout);
     void end_turn();
-    bool has_ample_room() const;
+    bool has_ample_space() const;
     struct InFiles {
         double keys, bytes;
     };
     InFiles in_files() const;  // of RocksDB, about
     bool deletes_free_space();
-    bool has_room_to_merge(uint64_t left) const;
+    bool has_space_to_merge(uint64_t left) const;
     void clear_up(const std::vector<Recent::Change>& changes);
     std::vector<Recent::Change> changes_of(const Recent& recent) const;
     void keep(const Recent& recent, Index applied);
@@ -112,7 +112,7 @@ class RocksStore : public KvStore {
     void remember_found();
     void remember(std::string_view key, Recent::Value value);
     uint64_t share_of(uint64_t bytes) const { return uint64_t(share_ * double(bytes)); }
-    bool has_room(uint64_t bytes) const;
+    bool has_space(uint64_t bytes) const;
     void keep_reserve() const;
     void check(const rocksdb::Status& status, const char* doing) const;
 
@@ -141,7 +141,7 @@ class RocksStore : public KvStore {
     uint64_t unlooked_bytes_ = 0;
     bool read_only_ = false;
     std::atomic<bool> closing_ = false;
-    std::atomic<bool> merging_ = false;  // to make room on a nearly full disk
+    std::atomic<bool> merging_ = false;  // to free space on a nearly full disk
     uint64_t erased_ = 0;                // keys since the last turn
     uint64_t looked_at_erased_ = 0;
     uint64_t deleted_ = 0;  // keys since clear_up() did something, and where

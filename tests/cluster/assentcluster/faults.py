@@ -96,7 +96,7 @@ SLIPS = {
 
 def bad_reload(rng, size):
     """corosync.conf is written with a typo on some nodes and reloaded; later it is fixed and reloaded again. No daemon is
-    started meanwhile: that one would refuse, as it must. Nor is a disk full: a start waits for room."""
+    started meanwhile: that one would refuse, as it must. Nor is a disk full: a start waits for space."""
     typo = rng.choice(sorted(SLIPS))
     (old, new), key = SLIPS[typo]
     nodes = some_nodes(rng, size)
@@ -243,7 +243,7 @@ def failing_write(rng, size):
 
 
 def full_disk(rng, size):
-    """Somebody else's file takes all room, on several nodes at once perhaps. Nobody may end, and who is started then must start."""
+    """Somebody else's file takes all disk space, on several nodes at once perhaps. Nobody may end, and who is started then must start."""
     nodes = some_nodes(rng, size)
     return Fault(0, rng.uniform(2, 12), f"the disk is full on {names(nodes)}", claims_of(nodes, ("disk",)),
                  lambda site: [small_disk.fill(site.cluster[node]) for node in nodes],

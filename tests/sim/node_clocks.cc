@@ -1,0 +1,93 @@
+// A node's clocks: they drift, and a daemon is paused, its machine suspended or frozen.
+#include <algorithm>
+
+#include "node.h"
+#include "world.h"
+
+namespace assent::sim {
+
+void Node::pause(int64_t for_us) {
+    end_suspend();
+    end_freeze();
+    stops_for_ = 0;
+    paused_until_ = world_.schedule().now() + for_us;
+    was_paused_ |= for_us > 0;
+    awake_ = false;
+    if (running()) wake();
+}
+
+bool Node::paused() const { return paused_until_ > world_.schedule().now(); }
+
+void Node::freeze(int64_t for_us) {
+    pause(for_us);
+    frozen_since_ = world_.schedule().now();
+    frozen_until_ = frozen_since_ + for_us;
+    world_.leases_outlive(for_us + options_.lease_us);
+}
+
+void Node::end_freeze() {
+    if (!frozen_since_) return;
+    frozen_us_ = frozen_us();
+    frozen_since_ = 0;
+    world_.leases_outlive(options_.lease_us);
+}
+
+int64_t Node::frozen_us() const {
+    return frozen_us_ + (frozen_since_ ? std::min(world_.schedule().now(), frozen_until_) - frozen_since_ : 0);
+}
+
+void Node::suspend(int64_t for_us) {
+    pause(for_us);
+    suspended_since_ = world_.schedule().now();
+}
+
+void Node::end_suspend() {
+    if (!suspended_since_) return;
+    const int64_t lasted = world_.schedule().now() - suspended_since_;
+    suspended_us_ += lasted;
+    drifted_in_suspend_us_ += lasted * rates_.raw_ppm / 1'000'000;
+    suspended_since_ = 0;
+}
+
+int64_t Node::suspended_us() const {
+    return suspended_us_ + (suspended_since_ ? world_.schedule().now() - suspended_since_ : 0);
+}
+
+void Node::reboot_clock() {
+    ++boots_;
+    booted_at_ = world_.schedule().now();
+    drifted_us_ = rate_since_ = drifted_in_suspend_us_ = 0;
+    suspended_us_ = 0;
+    suspended_since_ = 0;
+    frozen_us_ = frozen_since_ = frozen_until_ = 0;
+    looked_at_.reset();
+    read_ = Now();
+}
+
+int64_t Node::up_us() const { return world_.schedule().now() - booted_at_ - frozen_us() + kUpAtBootUs; }
+
+void Node::drift(int64_t raw_ppm) {
+    if (suspended_since_) {  // what is over has had its rate
+        end_suspend();
+        suspended_since_ = world_.schedule().now();
+    }
+    int64_t awake = up_us() - suspended_us();
+    drifted_us_ += (awake - rate_since_) * rates_.raw_ppm / 1'000'000;
+    rate_since_ = awake;
+    rates_.raw_ppm = raw_ppm;
+}
+
+Now Node::clock() const {
+    const int64_t suspended = suspended_us();
+    int64_t awake = up_us() - suspended;
+    int64_t raw = awake + drifted_us_ + (awake - rate_since_) * rates_.raw_ppm / 1'000'000;
+    const int64_t not_over = suspended - suspended_us_;
+    return Now{raw, suspended + drifted_in_suspend_us_ + not_over * rates_.raw_ppm / 1'000'000};
+}
+
+int64_t Node::until_raw(int64_t raw_us) const {
+    int64_t left = raw_us - clock().raw_us;
+    return std::max<int64_t>(1, left - left * rates_.raw_ppm / 1'000'000 + 1);
+}
+
+}  // namespace assent::sim
