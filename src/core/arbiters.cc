@@ -98,11 +98,10 @@ void ask_for_votes(Self& me, const std::vector<Member>& voters, Epoch last_epoch
                  [&](ArbiterId id) { return told.count(id) != 0; });
 }
 
-// "nodes 1, 3"
-std::string names(const InSyncSet& set) {
-    std::string text;
-    for (const Member& m : set.members) text += concat(text.empty() ? "" : ", ", m.node);
-    return set.epoch ? concat(set.members.size() == 1 ? "node " : "nodes ", text) : "nobody yet";
+std::vector<NodeId> nodes_of(const InSyncSet& set) {
+    std::vector<NodeId> nodes;
+    for (const Member& m : set.members) nodes.push_back(m.node);
+    return nodes;
 }
 
 }  // namespace assent::core

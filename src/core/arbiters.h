@@ -18,6 +18,6 @@ void ask_arbiters(Self& me, const ArbiterRequest& request, const std::function<b
 bool has_epoch_of(const Self& me, const InSyncSet& set);
 void ask_for_votes(Self& me, const std::vector<Member>& voters, Epoch last_epoch,
                    const std::map<ArbiterId, ArbiterRecord>& told);
-std::string names(const InSyncSet& set);
+std::vector<NodeId> nodes_of(const InSyncSet& set);
 
 }  // namespace assent::core

@@ -30,7 +30,7 @@ void look_whether_went_back(Self& me, const std::string& address, const InSyncSe
     const bool had_it =
         has_epoch_of(me, set) && set.epoch <= std::max({me.past.begun.ballot, me.past.cut_off, me.log.last().epoch});
     if (!me.past.whole_in && !had_it && std::binary_search(set.members.begin(), set.members.end(), me.self()))
-        went_back(me, concat("arbiter ", address, " had it in sync in epoch ", set.epoch), Incarnation());
+        went_back(me, {Because::was_in_sync, {.epoch = set.epoch, .name = address}}, Incarnation());
 }
 
 void heard_arbiter(Self& me, Mastership& my, const Arbiter& arbiter, const ArbiterRequest& request, bool yes) {
@@ -41,7 +41,7 @@ void heard_arbiter(Self& me, Mastership& my, const Arbiter& arbiter, const Arbit
             if (s.set != *set) continue;
             const bool was = recorded(me, s);
             s.recorded.insert(arbiter.id);
-            if (!was && recorded(me, s)) me.say(concat("in sync are ", names(*set), ", say the arbiters"));
+            if (!was && recorded(me, s)) me.say(Did::in_sync_recorded, {.nodes = nodes_of(*set)});
         }
         renew_in_sync(me, my);
         return;
@@ -60,7 +60,7 @@ void heard_arbiter(Self& me, Mastership& my, const Arbiter& arbiter, const Arbit
     };
     if (arbiters_say(me.log.config(), willing) || !reaches_arbiters(me)) return;
     multicast(me, StepDown{me.state.ballot});
-    leave_epoch(me, my, concat("the arbiters have ballot ", arbiter.record.ballot, " above epoch ", me.state.ballot));
+    leave_epoch(me, my, {Because::arbiters_have_ballot, {.epoch = arbiter.record.ballot}});
     me.granted.end();
     me.election.stand_at_us = me.now();
 }
@@ -72,14 +72,12 @@ void on(Self& me, const event::ArbiterConnection& e) {
     if (!known) return;
     Arbiter& arbiter = *known;
     if (arbiter.up == bool(e.id) && (!e.id || arbiter.id == e.id)) return;
-    me.say(concat("arbiter ", e.address, e.id ? " answers" : " does not answer"));
+    me.say(e.id ? Did::arbiter_answers : Did::arbiter_silent, {.name = e.address});
     arbiter.up = bool(e.id);
     if (e.id) arbiter.id = e.id;
     for (const auto& [address, other] : me.arbiters.talk.all) {
         if (address != e.address && e.id && other.up && other.id == e.id)
-            me.say(concat("ALARM: ", address, " and ", e.address,
-                          " are one arbiter, and count once: its host was cloned, or both names lead "
-                          "to it. Wipe the copy (assent-arbiterd(8))"));
+            me.say(Did::arbiter_cloned, {.name = address, .other_name = e.address});
     }
     arbiter.asked.reset();
     arbiter.given_up = ClusterId();
@@ -99,7 +97,7 @@ void on(Self& me, const event::ArbiterSaid& e) {
     if (question->cluster) {
         if (e.record.in_sync.epoch != kGivenUp || arbiter.given_up == question->cluster) return;
         arbiter.given_up = question->cluster;
-        me.say(concat("arbiter ", e.address, " helps the cluster that was given up no more"));
+        me.say(Did::arbiter_gave_up_cluster, {.name = e.address});
         return;
     }
     const bool news = arbiter.record.in_sync != e.record.in_sync;
@@ -109,9 +107,8 @@ void on(Self& me, const event::ArbiterSaid& e) {
     look_whether_went_back(me, e.address, e.record.in_sync);
     if (!refuses_votes(me)) retry_vote_requests(me);
     if (const auto* vote = std::get_if<VoteFor>(&request); vote && vote->epoch == me.state.ballot) {
-        me.say(
-            concat("arbiter ", e.address, e.yes ? " votes" : " does not vote", " for this node in epoch ", vote->epoch,
-                   e.yes ? "" : concat(": its ballot is ", e.record.ballot, ", in sync is ", names(e.record.in_sync))));
+        me.say(e.yes ? Did::arbiter_votes : Did::arbiter_refuses_vote,
+               {.epoch = e.record.ballot, .name = e.address, .nodes = nodes_of(e.record.in_sync)});
         if (e.yes && me.candidacy && has_epoch_of(me, e.record.in_sync))
             me.candidacy->arbiter_records[arbiter.id] = e.record;
         if (e.yes && me.mastership) me.mastership->arbiter_records[arbiter.id] = e.record;

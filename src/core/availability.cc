@@ -191,7 +191,7 @@ bool renew_availability(Self& me) {
     }
     o.refuses = o.blocked && me.now() >= refuses_from_us(me);
     if (o.refuses && (!me.assessed.availability.refuses || o.reason != me.assessed.availability.reason))
-        me.say("nothing can be written through this node", o.reason);
+        me.say(Did::refuses_writes).reason = o.reason;
     return std::exchange(me.assessed.availability, o) != o;
 }
 

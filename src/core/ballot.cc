@@ -8,7 +8,7 @@
 namespace assent::core {
 
 void become_master(Self& me, std::vector<Member> voters, std::map<ArbiterId, ArbiterRecord> told) {
-    me.say(concat("master of epoch ", me.state.ballot, " from ", me.log.last()));
+    me.say(Did::becomes_master);
     me.election.failed = 0;
     me.candidacy.reset();
     Mastership& my = me.mastership.emplace();
@@ -31,8 +31,8 @@ void become_master(Self& me, std::vector<Member> voters, std::map<ArbiterId, Arb
     send_heartbeats(me, my);
 }
 
-void forget_master(Self& me, const std::string& why) {
-    if (me.master) me.say(concat("no master: ", why));
+void forget_master(Self& me, const Cause& why) {
+    if (me.master) me.say(Did::forgets_master, {}, why);
     me.master = NodeId();
     me.others.heard.clear();
     me.election.stand_at_us = kNever;
@@ -51,8 +51,8 @@ void let_others_stand(Self& me, int64_t at_least_us) {
 }
 
 // Its entries stay undecided: the next master decides them. Waiting clients go on waiting for that, reads go elsewhere.
-void leave_epoch(Self& me, Mastership& my, const std::string& why) {
-    me.say(concat("no longer master of epoch ", me.state.ballot, ": ", why));
+void leave_epoch(Self& me, Mastership& my, const Cause& why) {
+    me.say(Did::leaves_epoch, {}, why);
     if (my.handover && my.handover->token) me.answer(my.handover->token, AnswerKind::refused);
     for (const WaitingRead& r : my.reads) me.answer(r.token, AnswerKind::not_master);
     refuse_queue(me, my, AnswerKind::not_master);
@@ -62,19 +62,19 @@ void leave_epoch(Self& me, Mastership& my, const std::string& why) {
     me.status.next_us = me.now();
 }
 
-void leave_epoch(Self& me, Followed& theirs, const std::string&) {
+void leave_epoch(Self& me, Followed& theirs, const Cause&) {
     me.fetching.begin_epoch();
     me.master = NodeId();
     theirs = Followed();
 }
 
-void step_down(Self& me, Mastership& my, const std::string& why) {
+void step_down(Self& me, Mastership& my, const Cause& why) {
     multicast(me, StepDown{me.state.ballot});
     freed(me, my, why);
 }
 
 // This node is master no more, and lets others go first.
-void freed(Self& me, Mastership& my, const std::string& why) {
+void freed(Self& me, Mastership& my, const Cause& why) {
     leave_epoch(me, my, why);
     me.granted.free(me.state.ballot);
     me.granted.end();
@@ -90,7 +90,7 @@ void take_back_promises(Self& me) {
 }
 
 // From here on this node does not act in an epoch below.
-void raise_ballot(Self& me, Epoch epoch, NodeId voted_for, const std::string& why) {
+void raise_ballot(Self& me, Epoch epoch, NodeId voted_for, const Cause& why) {
     ASSENT_ASSERT(epoch > me.state.ballot);
     me.in_role([&](auto& role) { leave_epoch(me, role, why); });
     me.state.ballot = epoch;

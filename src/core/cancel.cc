@@ -3,6 +3,7 @@
 #include "core/arbiters.h"
 #include "core/progress.h"
 #include "core/proposals.h"
+#include "core/text.h"
 
 namespace assent::core {
 
@@ -98,8 +99,7 @@ void cancel_rejected(Self& me, Mastership& my) {
         entry->kind = EntryKind::cancel;
         entry->cancel.index = i;
         entry->data = reason_of(me, my, i);
-        me.mention(
-            concat("CANCEL at ", entry->index, " for ", i, ": rejected in the way of a majority; ", entry->data));
+        me.mention(Did::cancels_rejected, {.index = i, .at = entry->position(), .name = entry->data});
         batch.push_back(entry);
     }
     if (!batch.empty()) propose(me, my, batch);

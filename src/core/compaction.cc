@@ -78,7 +78,7 @@ void serve_compaction_point(Self& me, const event::EntriesRead& e) {
 // Entries above it stay if this ledger has its position. False: it does not fit.
 bool take_compaction_point(Self& me, const Header& h, const CompactionPointPtr& compaction_point) {
     if (compaction_point->at.epoch > me.state.ballot) {
-        me.say(concat("node ", h.from, " sends a compaction point of a later epoch: ", compaction_point->at));
+        me.say(Did::later_compaction_point, {.node = h.from, .at = compaction_point->at});
         return false;
     }
     // Of what was decided long ago digests are known no more: then the beginnings of epochs have to tell.
@@ -88,8 +88,7 @@ bool take_compaction_point(Self& me, const Header& h, const CompactionPointPtr& 
         differ(me);
         return false;
     }
-    me.say(concat("begins anew after ", compaction_point->at, ": node ", h.from, " has dropped what follows ",
-                  me.log.last()));
+    me.say(Did::begins_anew, {.node = h.from, .at = compaction_point->at});
     begin_after(me, compaction_point);
     return true;
 }

@@ -10,10 +10,10 @@ void on(Self& me, const event::TransportReport& e) {
     const bool was_silent = std::exchange(me.view.transport, e).cpg_silent;
     if (e.cpg_silent == was_silent) return;
     if (was_silent) {
-        if (!me.view.members.empty()) me.say("CPG carries messages again");
+        if (!me.view.members.empty()) me.say(Did::cpg_carries);
         return;
     }
-    me.say("CPG is silent: peer connections carry its messages");
+    me.say(Did::cpg_silent);
     // What it took last is stuck in it.
     probe_cpg(me);
     if (me.candidacy) me.candidacy->asked = false;

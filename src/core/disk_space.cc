@@ -11,10 +11,9 @@ void on(Self& me, const event::Disk& e) {
     me.status.wanted = true;
     me.disk.space = e.space;
     me.assessed.again_us = 0;
-    me.say(me.disk.space == DiskSpace::enough ? "the ledger has disk space again"
-           : me.disk.space == DiskSpace::scarce
-               ? "the ledger is low on disk space: takes what is under way, and nothing new"
-               : "the ledger is out of disk space: takes no writes until there is some");
+    me.say(e.space == DiskSpace::enough   ? Did::space_enough
+           : e.space == DiskSpace::scarce ? Did::space_scarce
+                                          : Did::space_none);
 }
 
 // What frees space is taken as long as anything fits, or nobody could delete what fills the disks.

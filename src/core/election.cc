@@ -57,7 +57,7 @@ void on(Self& me, const Header& h, const Status& s) {
     }
     me.in_role([&](auto& role) { give_way(me, role, h, s); });
     if (me.candidacy && s.ballot > me.state.ballot && belongs(me, h))
-        give_up_candidacy(me, concat("node ", h.from, " is ahead"));
+        give_up_candidacy(me, {Because::node_is_ahead, {.node = h.from}});
     consider_founding(me);
     follow_election(me);
 }
@@ -66,7 +66,7 @@ void on(Self& me, const Header& h, const Status& s) {
 void give_way(Self& me, Mastership& my, const Header& h, const Status& s) {
     if (s.ballot <= me.state.ballot || !belongs(me, h)) return;
     multicast(me, StepDown{me.state.ballot});
-    leave_epoch(me, my, concat("node ", h.from, " has ballot ", s.ballot, " above epoch ", me.state.ballot));
+    leave_epoch(me, my, {Because::node_has_ballot, {.node = h.from, .epoch = s.ballot}});
     me.granted.end();
     me.election.stand_at_us = me.now();
     me.others.heard[h.from] = {h, s, me.now()};
@@ -113,7 +113,7 @@ void follow_election(Self& me) {
     } else {
         voters = members_for(me, votes);
         if (!me.election.few_since_us) me.election.few_since_us = me.now();
-        if (may_not_stand_alone(me, voters) || !arbiters_would_elect(me, voters)) {
+        if (alone_without_state(me, voters) || !arbiters_would_elect(me, voters)) {
             me.election.stand_at_us = kNever;
             return;
         }
@@ -135,13 +135,11 @@ void follow_election(Self& me) {
         me.election.stand_at_us = std::max(me.election.stand_at_us, earliest);
     }
     if (me.election.stand_at_us > me.now()) return;
-    stand(me, false,
-          concat("rank ", rank + 1, " of those heard from, last ", me.log.last(),
-                 majority ? "" : ", with the arbiters' help"));
+    stand(me, false, {majority ? Because::rank : Because::rank_with_arbiters, {.number = rank + 1}});
     if (!majority) me.candidacy->ask_arbiters_us = me.now();
 }
 
-void stand(Self& me, bool handover, const std::string& why) {
+void stand(Self& me, bool handover, const Cause& why) {
     const bool best = best_of_all(me);
     raise_ballot(me, next(highest_ballot(me)), me.node, why);
     me.candidacy.emplace();
@@ -151,7 +149,7 @@ void stand(Self& me, bool handover, const std::string& why) {
     const int64_t timeout = timeout_us(me, me.election.failed);
     me.candidacy->until_us = me.now() + timeout + me.random_us(timeout / 2);
     me.election.stand_at_us = kNever;
-    me.say(concat("stands for epoch ", me.state.ballot, ": ", why));
+    me.say(Did::stands, {}, why);
 }
 
 void election_timers(Self& me) {
@@ -164,14 +162,14 @@ void election_timers(Self& me) {
         if (me.candidacy && me.now() >= me.candidacy->until_us) {
             ++me.election.failed;
             me.others.heard.clear();
-            give_up_candidacy(me, "not enough votes came in time");
+            give_up_candidacy(me, {Because::votes_timed_out});
         }
     }
     if (me.role() == Role::follower && knows_master(me) && !probed_cpg(me) && me.now() >= probes_cpg_us(me))
         probe_cpg(me);
     if (me.master && !knows_master(me)) {
-        std::string silent = concat(" not heard from for ", (me.now() - me.election.master_heard_us) / 1000, " ms");
-        forget_master(me, concat("master ", me.master, in_view(me, me.master) ? silent : " left the view"));
+        const Because why = in_view(me, me.master) ? Because::master_silent : Because::master_left_view;
+        forget_master(me, {why, {.node = me.master, .number = whole_ms(me.now() - me.election.master_heard_us)}});
     }
     if (!wants_status(me)) {
         me.status.next_us = kNever;

@@ -10,7 +10,7 @@ void give_way(Self& me, Mastership& my, const Header& h, const Status& s);
 bool eligible(const Self& me);
 // stand now, later, or not
 void follow_election(Self& me);
-void stand(Self& me, bool handover, const std::string& why);
+void stand(Self& me, bool handover, const Cause& why);
 void election_timers(Self& me);
 
 inline void give_way(const Self&, const Followed&, const Header&, const Status&) {}

@@ -73,10 +73,10 @@ Epoch highest_ballot(const Self& me) {
     return highest;
 }
 
-// A node that lacks a state, or is an older copy, needs another voter to get what it lacks from. With one it does stand: that one
-// may need a master to apply as far as this ledger begins.
-bool may_not_stand_alone(const Self& me, const std::vector<Member>& voters) {
-    return voters == std::vector{me.self()} && (lacks_state(me) || me.state.older_copy);
+// Such a node does not stand: it needs another voter to get a state from. With one it does, as that one may need a master to apply as
+// far as this ledger begins.
+bool alone_without_state(const Self& me, const std::vector<Member>& voters) {
+    return lacks_state(me) && voters == std::vector{me.self()};
 }
 
 // These and the arbiters, by what those said last: would they elect this node? Asks them if that is not known.
@@ -100,7 +100,9 @@ bool enough(const Self& me, const std::function<bool(const Voter&)>& holds) {
     if (me.mastership && decides(deciders(me, *me.mastership), holds)) return true;
     if (is_majority(me.log.config(), holds)) return true;
     const std::vector<Member> those = members_for(me, holds);
-    if (!me.mastership && may_not_stand_alone(me, those)) return false;
+    if (!me.mastership && alone_without_state(me, those)) return false;
+    // An older copy waits to hear from all others: see may_vote_for().
+    if (!me.mastership && me.state.older_copy && those == std::vector{me.self()}) return false;
     const VoteFor request{next(highest_ballot(me)), me.self(), those, me.log.last().epoch};
     const auto helps = [&](ArbiterId id) {
         const Arbiter* a = arbiter(me, id);
@@ -124,9 +126,7 @@ Reason last_confirmed(const Self& me) {
     const InSyncSet& set =
         std::max_element(me.arbiters.talk.all.begin(), me.arbiters.talk.all.end(), later)->second.record.in_sync;
     if (!set.epoch) return {};
-    Reason why{Why::last_confirmed};
-    for (const Member& m : set.members) why.nodes.push_back(m.node);
-    return why;
+    return {.why = Why::last_confirmed, .nodes = nodes_of(set)};
 }
 
 // Who hears from less than half lets the larger side win if it can; and those who are there get the time to say so. Where only the

@@ -25,7 +25,7 @@ int64_t vote_takes_us(const Self& me);
 bool silent_may_sync(const Self& me);
 bool best_of_all(const Self& me);
 Epoch highest_ballot(const Self& me);
-bool may_not_stand_alone(const Self& me, const std::vector<Member>& voters);
+bool alone_without_state(const Self& me, const std::vector<Member>& voters);
 bool arbiters_would_elect(Self& me, const std::vector<Member>& voters);
 bool enough(const Self& me, const std::function<bool(const Voter&)>& holds);
 Reason no_arbiters(const Self& me, const std::function<bool(const Voter&)>& holds);

@@ -28,7 +28,7 @@ void append(Self& me, const EntryPtr& e) {
     if (e->kind == EntryKind::cancel) undo_verdict(me, e->cancel.index);
     if (e->announced.confirm) decide(me, e->announced);
     if (e->kind == EntryKind::config)
-        me.say(concat("CONFIG at ", e->position(), ": ", e->config->voters.size(), " voters"));
+        me.say(Did::appends_config, {.at = e->position(), .number = e->config->voters.size()});
     if (!me.options.accept_at_once && e->kind == EntryKind::write) me.update.prepare.push_back(e);
 }
 
@@ -38,9 +38,9 @@ void append_own(Self& me, const std::shared_ptr<Entry>& e) {
     append(me, e);
 }
 
-void truncate(Self& me, Index from, const std::string& why) {
+void truncate(Self& me, Index from, const Cause& why) {
     ASSENT_ASSERT(from > me.confirm);
-    me.say(concat("truncated from ", from, " (last was ", me.log.last(), "): ", why));
+    me.say(Did::truncates, {.index = from}, why);
     me.past.cut_off = std::max(me.past.cut_off, me.log.last().epoch);
     for (Index i = from; i <= me.log.last().index; i = next(i)) {
         const Entry& e = *me.log.entry(i);

@@ -7,7 +7,7 @@ namespace assent::core {
 
 void append(Self& me, const EntryPtr& e);
 void append_own(Self& me, const std::shared_ptr<Entry>& e);
-void truncate(Self& me, Index from, const std::string& why);
+void truncate(Self& me, Index from, const Cause& why);
 void append_config(Self& me, Epoch epoch, Config&& config, VerdictPair announced = {});
 
 }  // namespace assent::core

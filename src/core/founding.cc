@@ -45,11 +45,11 @@ void consider_founding(Self& me) {
     const bool all_heard = std::all_of(me.view.members.begin(), me.view.members.end(),
                                        [&me](NodeId n) { return n == me.node || me.others.heard.count(n); });
     if (!all || !all_heard || has_ledger(me)) return;
-    found(me, concat("all ", me.view.nodelist.size(), " nodes of the nodelist are here, with empty ledgers"));
+    found(me, {Because::all_are_here, {.number = me.view.nodelist.size()}});
 }
 
 // With all who can. Those who come later are voted in, as new nodes are.
-void found(Self& me, const std::string& why) {
+void found(Self& me, const Cause& why) {
     Config config;
     config.cluster = me.options.fresh_cluster;
     config.arbiter_key = me.options.fresh_arbiter_key;
@@ -59,7 +59,7 @@ void found(Self& me, const std::string& why) {
         config.voters.push_back({n.node, self ? me.state.ledger : me.others.heard.at(n.node).header.ledger, n.votes});
     }
     if (config.voters.empty()) return;
-    me.say(concat("founds the cluster: ", why));
+    me.say(Did::founds, {}, why);
     append_config(me, Epoch(0), std::move(config));
 }
 
@@ -96,7 +96,7 @@ void take_own_cluster(Self& me) {
 bool adopt_cluster(Self& me, const Header& h) {
     if (me.state.cluster) return true;
     if (!h.cluster || me.log.last().index) return false;
-    me.say(concat("joins the cluster of node ", h.from));
+    me.say(Did::joins, {.node = h.from});
     me.state.cluster = h.cluster;
     me.save_state();
     return true;
@@ -118,7 +118,7 @@ void found_from(Self& me, const Ancestor& snapshot) {
     compaction_point->runs = {{Epoch(0), Index(1)}};
     compaction_point->configs = {std::move(last)};
     compaction_point->clients.horizon = snapshot.upto;  // whose writes it has is not known
-    me.say(concat("founds the cluster from a snapshot of index ", snapshot.upto, ", as its only voter"));
+    me.say(Did::founds_from_snapshot, {.index = snapshot.upto});
     begin_after(me, compaction_point);
     append_config(me, Epoch(0), std::move(config));  // tells the application
 }

@@ -9,7 +9,7 @@ bool may_found(const Self& me);
 Trouble no_founder(const Self& me, const ListedNode& n);
 NodeId has_ledger(const Self& me);
 void consider_founding(Self& me);
-void found(Self& me, const std::string& why);
+void found(Self& me, const Cause& why);
 void take_own_cluster(Self& me);
 bool adopt_cluster(Self& me, const Header& h);
 void found_from(Self& me, const Ancestor& snapshot);

@@ -36,16 +36,16 @@ void follow_preference(Self& me, Mastership& my) {
     const bool keeps_up = !is_behind(me, f) && me.now() - f.heard_us < 2 * me.options.heartbeat_us;
     if (!keeps_up || !there.connected || !there.has_space || !there.quick || there.preference <= me.app.preference)
         return;
-    me.say(concat("hands over to node ", target, ": its application wants the master there"));
+    me.say(Did::hands_over, {.node = target}, {Because::preferred});
     my.handover = Handover{target, Token(), me.now() + me.options.master_timeout_us};
 }
 
 // The master of this ballot gives its epoch up: what it was granted in it is void. False: this does not concern us.
-bool given_up(Self& me, const Header& h, Epoch epoch, const std::string& how) {
+bool given_up(Self& me, const Header& h, Epoch epoch, const Cause& how) {
     if (epoch != me.state.ballot || (me.master && me.master != h.from)) return false;
     me.granted.free(epoch);
     if (me.granted.is_to(h.from)) me.granted.end();
-    forget_master(me, concat("node ", h.from, how));
+    forget_master(me, how);
     return true;
 }
 
@@ -69,7 +69,7 @@ void on(Self& me, Mastership& my, const event::MoveMaster& e) {
         me.answer(e.token, AnswerKind::refused);
         return;
     }
-    me.say(concat("hands over to node ", target, ": asked to"));
+    me.say(Did::hands_over, {.node = target}, {Because::asked_to_hand_over});
     my.handover = Handover{target, e.token, me.now() + me.options.master_timeout_us};
 }
 
@@ -85,7 +85,7 @@ void send_waiting_elsewhere(Self& me) {
 // majority, while another's do, is not the best one any more; nor is one that was voted out.
 void consider_handover(Self& me, Mastership& my) {
     if (my.handover && me.now() >= my.handover->until_us) {
-        me.say(concat("keeps mastership: node ", my.handover->target, " did not get the whole ledger in time"));
+        me.say(Did::keeps_mastership, {.node = my.handover->target});
         if (my.handover->token) me.answer(my.handover->token, AnswerKind::refused);
         my.handover.reset();
         my.no_handover_before_us = me.now() + me.options.master_timeout_us;
@@ -110,14 +110,14 @@ void consider_handover(Self& me, Mastership& my) {
         slow && !is_behind(me, my.followers[target]) && sync_us_of(me, target) && !has_slow_disk(me, target);
     if (!must_go && !cut_off && !full && !quicker) return;
     if (!must_go && (!connections_reach_majority(me, s.connections, target) || (!cut_off && s.no_space))) return;
-    me.say(concat("hands over to node ", target, ": ",
-                  voted_out           ? "this node is no voter any more"
-                  : !me.app_healthy() ? "the application here does not answer"
-                  : disk_hangs        ? "the disk here does not answer"
-                  : cut_off           ? "the connections here reach no majority"
-                  : full              ? "the disk here is nearly full"
-                                      : concat("a sync takes ", sync_us_of(me, me.node) / 1000, " ms here, and ",
-                                               sync_us_of(me, target) / 1000, " ms there")));
+    const Because why = voted_out           ? Because::voted_out
+                        : !me.app_healthy() ? Because::application_hangs
+                        : disk_hangs        ? Because::disk_hangs
+                        : cut_off           ? Because::cut_off
+                        : full              ? Because::disk_full
+                                            : Because::slower_disk;
+    me.say(Did::hands_over, {.node = target},
+           {why, {.number = whole_ms(sync_us_of(me, me.node)), .other_number = whole_ms(sync_us_of(me, target))}});
     my.handover = Handover{target, Token(), me.now() + me.options.master_timeout_us};
 }
 
@@ -131,21 +131,23 @@ bool handed_over(Self& me, Mastership& my) {
     multicast(me, Transfer{me.state.ballot, target});
     if (my.handover->token) me.answer(my.handover->token, AnswerKind::done);
     my.handover.reset();
-    freed(me, my, concat("handed over to node ", target));
+    freed(me, my, {Because::handed_over_to, {.node = target}});
     return true;
 }
 
 void on(Self& me, const Header& h, const StepDown& m) {
-    if (given_up(me, h, m.epoch, concat(" stepped down in epoch ", m.epoch))) retry_vote_requests(me);
+    if (given_up(me, h, m.epoch, {Because::master_stepped_down, {.node = h.from, .epoch = m.epoch}}))
+        retry_vote_requests(me);
 }
 
 void on(Self& me, const Header& h, const Transfer& m) {
-    if (!given_up(me, h, m.epoch, concat(" handed epoch ", m.epoch, " over to node ", m.target))) return;
+    if (!given_up(me, h, m.epoch, {Because::master_handed_over, {.node = h.from, .other = m.target, .epoch = m.epoch}}))
+        return;
     if (m.target != me.node) {
         let_others_stand(me, me.options.master_timeout_us / 2);
         retry_vote_requests(me);
     } else if (eligible(me) && !refuses_votes(me)) {
-        stand(me, true, concat("node ", h.from, " handed over"));
+        stand(me, true, {Because::handed_over_by, {.node = h.from}});
     }
 }
 

@@ -25,8 +25,7 @@ bool has_masters_epoch(Self& me) {
 
 // Its machine was rolled back while it ran. This node's STATUS tells it, and it ends.
 bool master_went_back(Self& me, Index twice) {
-    me.say(concat("ALARM: master ", me.master, " has sent two different entries for index ", twice,
-                  ": its machine was rolled back while it ran"));
+    me.say(Did::master_rolled_back, {.node = me.master, .index = twice});
     me.status.wanted = true;
     return false;
 }
@@ -91,8 +90,7 @@ bool cut_for_master(Self& me, Index from, Epoch theirs) {
     }
     const Epoch mine = *me.log.epoch_at(from);
     truncate(me, from,
-             mine == theirs ? std::string("the master has another entry there")
-                            : concat("the master has epoch ", theirs, " there, mine was ", mine));
+             {mine == theirs ? Because::other_entry : Because::other_epoch, {.epoch = theirs, .at = {mine, from}}});
     return true;
 }
 
@@ -120,9 +118,7 @@ void differ(Self& me) {
         master_went_back(me, me.confirm);
         return;
     }
-    me.say(concat("ALARM: the ledger of master ", me.master,
-                  " is not this one's, and both have confirmed entries there. This one has them up to ",
-                  me.log.at(me.confirm)));
+    me.say(Did::master_differs, {.node = me.master, .at = me.log.at(me.confirm)});
     me.followed.differs = true;
     me.status.wanted = true;
 }
@@ -140,8 +136,7 @@ Index decided_otherwise(const Self& me, const Entry& e) {
 // The entries are the same; what was decided of them is not.
 void differ_by_verdict(Self& me, Index of) {
     if (!me.followed.begins.index || std::exchange(me.followed.differs, true)) return;  // its next heartbeat tells
-    me.say(concat("ALARM: entry ", of, " was decided otherwise here than master ", me.master,
-                  " has it. This ledger is confirmed up to ", me.log.at(me.confirm)));
+    me.say(Did::verdict_differs, {.node = me.master, .index = of, .at = me.log.at(me.confirm)});
     me.status.wanted = true;
 }
 
@@ -149,10 +144,7 @@ void differ_by_verdict(Self& me, Index of) {
 void give_way_to_history(Self& me, const Followed& theirs) {
     if (!theirs.differs || !theirs.announced || !others_agree(me, theirs)) return;
     me.update.sets_aside = true;
-    me.update.fatal = concat(
-        "this ledger, confirmed up to ", me.confirm, ", is not the one that a majority has with master ", me.master,
-        ": after a disk was restored, writes were made that do not know of each other. Its data is set aside, and "
-        "the next start gets everything from the others");
+    me.update.fatal = me.decision(Did::ends_set_aside, {.node = me.master, .index = me.confirm}, {});
 }
 
 // A voter tells what it knows as confirmed. A node that lacks that is no master of it, however long its ledger.
@@ -163,9 +155,7 @@ bool same_history(Self& me, const Header& h, const Position& confirmed) {
         return true;
     }
     if (me.others.histories.insert_or_assign(other, confirmed).second)
-        me.say(concat("ALARM: node ", h.from, " has confirmed entries up to ", confirmed,
-                      " that are not in this ledger, confirmed up to ", me.log.at(me.confirm),
-                      ": its vote does not count"));
+        me.say(Did::voter_differs, {.node = h.from, .at = me.log.at(me.confirm), .other_at = confirmed});
     me.status.wanted = true;
     return false;
 }

@@ -157,7 +157,7 @@ void keep_in_sync(Self& me, Mastership& my) {
             const uint64_t generation = my.sets.empty() ? 1 : my.sets.back().set.generation + 1;
             my.sets.push_back(
                 {{me.state.ballot, generation, std::move(members), me.log.at(my.epoch_entry).digest}, {}});
-            me.say(concat("in sync are to be ", names(my.sets.back().set)));
+            me.say(Did::proposes_in_sync, {.nodes = nodes_of(my.sets.back().set)});
         }
     } else {
         my.waited_for.clear();  // they may be gone by now
@@ -188,9 +188,7 @@ void renew_in_sync(Self& me, Mastership& my) {
 void look_whether_forgotten(Self& me, Mastership& my, const std::string& address, const Arbiter& arbiter) {
     for (SentSet& s : my.sets) {
         if (arbiter.record.in_sync.age() >= s.set.age() || !s.recorded.erase(arbiter.id)) continue;
-        me.say(concat("ALARM: arbiter ", address,
-                      " has forgotten what it had recorded: its folder is an older copy. It records it "
-                      "again; wipe one that was restored (assent-arbiterd(8))"));
+        me.say(Did::arbiter_forgot, {.name = address});
     }
     renew_in_sync(me, my);
 }

@@ -15,6 +15,7 @@ core_sources = \
 	src/core/clients.cc src/core/clients.h \
 	src/core/compaction.cc src/core/compaction.h \
 	src/core/compaction_point.h \
+	src/core/decision.h \
 	src/core/digest.cc src/core/digest.h \
 	src/core/disk_space.cc src/core/disk_space.h \
 	src/core/durability.cc src/core/durability.h \

@@ -27,19 +27,18 @@ bool answered_by_electors(const Self& me, const Mastership& my) {
     return arbitrated(me) && in_view(me, me.node) && elects(me.log.config(), answers, helps);
 }
 
-// Why a master has to step down; empty: it goes on.
-std::string lost_epoch(Self& me, Mastership& my) {
+// Why a master has to step down; none: it goes on.
+std::optional<Cause> lost_epoch(Self& me, Mastership& my) {
     if (me.now() - my.majority_heard_us >= me.options.master_timeout_us && !answered_by_electors(me, my))
-        return concat("no majority answered for ", me.options.master_timeout_us / 1000, " ms");
+        return Cause{Because::no_majority_answers, {.number = whole_ms(me.options.master_timeout_us)}};
     constexpr int64_t kLongestReadUs = 60'000'000;  // a disk that answers no more is no master's
     const int64_t stalled_us = me.now() - std::max(my.progress_us, me.serving.served_us);
     const int64_t timeout = reads_for_voter(me) ? kLongestReadUs : timeout_us(me, me.election.epochs_not_stored);
     if (me.stored < my.epoch_entry && stalled_us >= timeout) {
         ++me.election.epochs_not_stored;
-        return "the EPOCH entry could not be stored in time";
+        return Cause{Because::epoch_not_stored};
     }
-    if (stuck_on_large(me, my))
-        return concat("entry ", my.missing, " is too large for CPG, and the connections here reach no majority");
+    if (stuck_on_large(me, my)) return Cause{Because::large_without_connections, {.index = my.missing}};
     return {};
 }
 
@@ -49,8 +48,8 @@ void on(Self& me, Mastership& my, const event::Tick&) {
     if (me.now() >= std::min(my.next_heartbeat_us, my.confirm_at_us)) send_heartbeats(me, my);
     forget_longer_leases(me);
     tell_given_up(me);
-    if (const std::string why = lost_epoch(me, my); !why.empty()) {
-        step_down(me, my, why);
+    if (const std::optional<Cause> why = lost_epoch(me, my)) {
+        step_down(me, my, *why);
     } else {
         consider_handover(me, my);
     }

@@ -26,14 +26,12 @@ void hear_of_dropped(Self& me, const Header& h, const Status& s) {
     Dropped& dropped = me.past.dropped_by.try_emplace(h.from, Dropped{me.now(), me.now()}).first->second;
     if (me.now() - dropped.upto_us > kDroppedUs) dropped.from_us = me.now();
     dropped.upto_us = me.now();
-    if (me.now() - dropped.from_us > kDroppedUs) end_as_rolled_back(me, h.from, "a later start of this node");
+    if (me.now() - dropped.from_us > kDroppedUs) end_as_rolled_back(me, h.from, {Because::knows_later_start});
 }
 
 // Nothing can be fixed here: the others drop what has a number that they have seen. The next start is told of it as any.
-void end_as_rolled_back(Self& me, NodeId knows, const std::string& later) {
-    me.update.fatal =
-        concat("node ", knows, " has heard ", later, ", and this process is at ", me.log.last(), " in ballot ",
-               me.state.ballot, ": its machine was rolled back while it ran. It ends, to be started again");
+void end_as_rolled_back(Self& me, NodeId knows, const Cause& later) {
+    me.update.fatal = me.decision(Did::ends_rolled_back, {.node = knows}, later);
 }
 
 // After a start, or when somebody comes, this ledger may still hear that it went back: until then at most. 0: nothing more.
@@ -94,7 +92,7 @@ void see_whether_whole(Self& me) {
     me.state.older_copy = false;
     me.save_state();
     me.status.wanted = true;
-    me.say(concat("this ledger has caught up to ", *whole, ": it is a voter again"));
+    me.say(Did::is_whole_again, {.index = *whole});
 }
 
 }  // namespace assent::core

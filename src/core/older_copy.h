@@ -7,7 +7,7 @@
 namespace assent::core {
 
 void hear_of_dropped(Self& me, const Header& h, const Status& s);
-void end_as_rolled_back(Self& me, NodeId knows, const std::string& later);
+void end_as_rolled_back(Self& me, NodeId knows, const Cause& later);
 int64_t untold_until_us(const Self& me);
 // somebody in the view may still have to say that this ledger went back
 bool untold(const Self& me);

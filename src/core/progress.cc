@@ -94,10 +94,9 @@ VerdictPair announced(const Self& me, const Mastership& my) {
 
 void on(Self& me, const event::Application& e) {
     if (me.app_healthy() != takes_writes(e.state)) {
-        const char* text =
-            takes_writes(e.state) ? "application answers again" : "application does not answer: accepts nothing more";
+        const Did what = takes_writes(e.state) ? Did::application_answers : Did::application_silent;
         const bool comes_or_goes = e.state == AppState::absent || me.app.state == AppState::absent;
-        comes_or_goes ? me.mention(text) : me.say(text);  // its host has said that
+        me.say(what).routine = comes_or_goes;  // its host has said that
     }
     if (me.app.state == e.state) return;
     me.app.state = e.state;
@@ -120,7 +119,7 @@ void on(Self& me, const event::Opinions& e) {
     note_reject_streak(me, !e.accepted.empty(), e.rejected.size());
     for (const Rejection& r : e.rejected) {
         if (!asked(r.index)) continue;
-        me.mention(concat("the application rejects ", r.index, ": ", r.reason));
+        me.mention(Did::application_rejects, {.index = r.index, .name = r.reason});
         me.app.opinions.reject(r);
         if (me.app.offer_again_us == kNever) me.app.offer_again_us = me.now() + me.options.master_timeout_us;
     }

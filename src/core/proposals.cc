@@ -124,8 +124,7 @@ void on(Self& me, Mastership& my, const event::AskOutcome& e) {
     entry->kind = EntryKind::cancel;
     entry->cancel.client = e.client;
     entry->cancel.sequence = e.sequence;
-    me.mention(concat("CANCEL at ", entry->index, " for client ", e.client.birth, "-", e.client.random, " sequence ",
-                      e.sequence, ": asked for its outcome, and nowhere found"));
+    me.mention(Did::cancels_not_found, {.at = entry->position(), .write = {e.client, e.sequence}});
     me.waiting.emplace(entry->index, e.token);
     propose(me, my, {entry});
 }

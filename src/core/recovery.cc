@@ -92,15 +92,14 @@ void on(Self& me, const event::Recover& e) {
         me.answer(e.token, AnswerKind::refused, {Why::fix_nodelist});
         return;
     }
-    raise_ballot(me, next(me.state.ballot), me.node, "the cluster is founded anew");
+    raise_ballot(me, next(me.state.ballot), me.node, {Because::founded_anew});
     Config config;
     // No epoch comes twice on this ledger, so neither does this.
     config.cluster = {me.options.fresh_cluster.high, me.options.fresh_cluster.low ^ me.state.ballot.value};
     config.voters = {{me.node, me.state.ledger, 1}};
     config.ancestor = {me.state.cluster, me.confirm};
     config.arbiter_key = me.log.config().arbiter_key;
-    me.say(concat("ALARM: founds the cluster anew from this ledger, which ends at ", me.log.last(),
-                  ", as its only voter"));
+    me.say(Did::founds_anew);
     // What is known to be confirmed is so after a restart, too.
     const VerdictPair known = me.confirm ? VerdictPair{me.confirm, me.stored} : VerdictPair();
     // A node that has just joined a cluster founded anew may have only what was before that: its application's state is of that one.
@@ -132,7 +131,7 @@ void on(Self& me, const event::Found& e) {
                !std::all_of(me.view.nodelist.begin(), me.view.nodelist.end(), here)) {
         me.answer(e.token, AnswerKind::refused, me.view.quorate ? availability(me).reason : Reason{Why::not_quorate});
     } else {
-        e.ancestor.upto ? found_from(me, e.ancestor) : found(me, "asked to, with those who are here");
+        e.ancestor.upto ? found_from(me, e.ancestor) : found(me, {Because::asked_to_found});
         me.founding = e.token;
     }
 }

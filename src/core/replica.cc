@@ -62,8 +62,7 @@ void on(Self& me, const event::Start& e) {
     me.granted.start(me.now(), me.state.longest_lease_us);
     me.past.arbiters_tell_until_us = me.now() + kSilentUs;
     me.status.next_us = me.now();
-    me.say(concat("start: ballot ", me.state.ballot, ", last ", me.log.last(), ", accepted ", me.disk.accepted_index,
-                  me.state.cluster ? "" : ", no cluster yet"));
+    me.say(Did::starts, {.index = me.disk.accepted_index, .number = bool(me.state.cluster)});
 }
 
 void on(Self& me, const event::Persisted& e) {

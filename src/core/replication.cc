@@ -30,18 +30,18 @@ bool follow(Self& me, const Header& h, Epoch epoch, bool from_master) {
     }
     if (epoch > me.state.ballot) {
         if (!adopt_cluster(me, h)) return false;
-        raise_ballot(me, epoch, NodeId(), concat("node ", h.from, " is in epoch ", epoch));
+        raise_ballot(me, epoch, NodeId(), {Because::node_is_in_epoch, {.node = h.from, .epoch = epoch}});
     } else if (!adopt_cluster(me, h)) {
         return false;
     }
     me.candidacy.reset();
     if (!from_master || me.granted.is_freed(epoch)) return true;
     if (me.master && me.master != h.from) {
-        me.say(concat("ALARM: nodes ", me.master, " and ", h.from, " both act as master of epoch ", epoch));
+        me.say(Did::two_masters, {.node = me.master, .other = h.from, .epoch = epoch});
         return false;
     }
     if (!me.master) {
-        me.say(concat("follows master ", h.from, " of epoch ", epoch));
+        me.say(Did::follows, {.node = h.from, .epoch = epoch});
         me.election.failed = 0;
         me.master = h.from;
     }
@@ -93,7 +93,7 @@ void hold_proposal(Self& me, Propose&& p) {
 
 void rest(Self& me) { me.fetching.rest(me.now(), me.disk.durability.durable() >= me.log.last().index); }
 
-void fetch(Self& me, const std::string& why) {
+void fetch(Self& me, const Cause& why) {
     if (me.followed.differs || !me.master || !me.fetching.may_ask(me.now())) return;
     if (tail_full(me)) return;  // the disk has to come first
     // Without space it asks only up to where it matches a new master: what waits for that may free space.
@@ -119,7 +119,7 @@ void fetch(Self& me, const std::string& why) {
         f.last = f.matched = me.log.at(me.confirm);
         f.runs.clear();
     }
-    if (!why.empty()) me.mention(concat("fetches from node ", server, ": ", why));
+    if (why) me.mention(Did::fetches, {.node = server}, why);
     send(me, server, std::move(f), me.ballot_seq());
 }
 
@@ -129,7 +129,7 @@ void take_held_proposals(Self& me) {
         if (p.previous.index > me.log.last().index) return;
         if (me.log.has(p.previous)) {
             take_entries(me, p.previous, p.entries);
-            if (p.last > me.log.last().index) fetch(me, concat("entry ", p.last, " is too large for CPG"));
+            if (p.last > me.log.last().index) fetch(me, {Because::too_large_for_cpg, {.index = p.last}});
         }
         me.followed.held.pop_front();
         if (me.followed.held.empty()) me.followed.held_bytes = 0;
@@ -155,10 +155,10 @@ void on(Self& me, const Header& h, Propose& p) {
     VerdictPair verdicts = p.verdicts;
     if (goes_on_from(me, p.previous, {})) {
         take_entries(me, p.previous, p.entries);
-        if (p.last > me.log.last().index) fetch(me, concat("entry ", p.last, " is too large for CPG"));
+        if (p.last > me.log.last().index) fetch(me, {Because::too_large_for_cpg, {.index = p.last}});
         take_held_proposals(me);
     } else {
-        std::string why = concat("gap: proposal goes on from ", p.previous, ", mine ends at ", me.log.last());
+        const Cause why{Because::gap, {.at = p.previous}};
         hold_proposal(me, std::move(p));
         fetch(me, why);
     }
@@ -177,7 +177,7 @@ void on(Self& me, Followed& theirs, const Header& h, Entries& m) {
     const uint64_t bytes = std::accumulate(m.entries.begin(), m.entries.end(), uint64_t(0),
                                            [](uint64_t sum, const EntryPtr& e) { return sum + weight(*e); });
     if (!goes_on_from(me, m.previous, m.entries) || !take_entries(me, m.previous, m.entries)) {
-        me.say(concat("ENTRIES of node ", h.from, " after ", m.previous, " do not fit: mine ends at ", me.log.last()));
+        me.say(Did::entries_do_not_fit, {.node = h.from, .at = m.previous});
         return;
     }
     if (me.log.last().index > end) me.fetching.overtaken();
@@ -189,10 +189,10 @@ void on(Self& me, Followed& theirs, const Header& h, Entries& m) {
                              me.options.master_timeout_us);
             rest(me);
         }
-        fetch(me, "");
+        fetch(me, {});
     } else if (!m.entries.empty()) {
         me.fetching.caught_up();
-        me.mention(concat("caught up to ", me.log.last()));
+        me.mention(Did::caught_up);
     }
 }
 
@@ -200,8 +200,8 @@ void on(Self& me, Followed&, const event::Persisted&) { rest(me); }
 
 void on(Self& me, Followed&, const event::Tick&) {
     if (me.fetching.throttle_is_over(me.now()))
-        fetch(me, "");  // if it cannot now, heartbeats will say that something is missing
-    if (me.fetching.timed_out(me.now())) fetch(me, "no answer in time, tries the next one");
+        fetch(me, {});  // if it cannot now, heartbeats will say that something is missing
+    if (me.fetching.timed_out(me.now())) fetch(me, {Because::fetch_timed_out});
 }
 
 void on(Self& me, const Header& h, const Heartbeat& b) {
@@ -219,7 +219,7 @@ void on(Self& me, const Header& h, const Heartbeat& b) {
         me.followed.behind = Position();
     } else if (me.followed.behind.index && me.followed.behind.index <= b.last.index) {
         // Still missing a heartbeat later: no proposal will bring it.
-        fetch(me, concat("heartbeat says last ", b.last, ", mine is ", me.log.last()));
+        fetch(me, {Because::heartbeat_has_more, {.at = b.last}});
     } else {
         me.followed.behind = b.last;
     }

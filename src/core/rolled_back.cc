@@ -24,33 +24,34 @@ void hear_of_self(Self& me, const Header& h, const Status& s) {
     if (self->incarnation > me.options.incarnation) {
         me.past.replaces = std::max(me.past.replaces, self->incarnation);
         me.status.wanted = true;
-        if (!me.past.whole_in) went_back(me, concat("node ", h.from, " heard a later start of it"), self->incarnation);
+        if (!me.past.whole_in) went_back(me, {Because::later_start_heard, {.node = h.from}}, self->incarnation);
         return;
     }
     const Said& said = self->now;
-    if (said.ballot > me.state.ballot) return end_as_rolled_back(me, h.from, concat("ballot ", said.ballot, " of it"));
+    if (said.ballot > me.state.ballot)
+        return end_as_rolled_back(me, h.from, {Because::knows_ballot, {.epoch = said.ballot}});
     if (said.ballot == me.state.ballot && said.durable.epoch > me.past.cut_off && !me.log.has(said.durable))
-        return end_as_rolled_back(me, h.from, concat(said.durable, " of it"));
+        return end_as_rolled_back(me, h.from, {Because::knows_position, {.at = said.durable}});
     // Entries of its epoch come from nobody else, unless there were two masters of that number (R16).
     if (me.mastership && s.last.epoch == me.state.ballot && !me.log.has(s.last) &&
         agree(s.begins, me.log.runs().back().digest))
-        return end_as_rolled_back(me, h.from, concat(s.last, " of it"));
+        return end_as_rolled_back(me, h.from, {Because::knows_position, {.at = s.last}});
     me.past.told_by.insert(h.from);
     if (before.ballot > me.past.whole_in) {
-        std::string had = concat("node ", h.from, " heard of it ballot ", before.ballot, ", durable ", before.durable,
-                                 ", accepted ", before.accepted);
+        const Cause had{Because::more_was_heard,
+                        {.node = h.from, .epoch = before.ballot, .index = before.accepted, .at = before.durable}};
         bool lost = !me.past.begun.log.has(before.durable) || me.past.begun.accepted_index < before.accepted;
         if (before.ballot > me.past.begun.ballot || (before.ballot == me.past.begun.ballot && lost))
             went_back(me, had, Incarnation());
     }
     if (before.ballot > me.state.ballot) {
-        raise_ballot(me, before.ballot, NodeId(), "its ballot is older than what this node said");
+        raise_ballot(me, before.ballot, NodeId(), {Because::ballot_went_back});
     }
     if (before.ballot == me.state.ballot) me.followed.had = std::max(me.followed.had, before.durable.index);
     if (!refuses_votes(me)) retry_vote_requests(me);
 }
 
-void went_back(Self& me, const std::string& why, Incarnation later) {
+void went_back(Self& me, const Cause& why, Incarnation later) {
     constexpr uint32_t kMostRuns = 1 << 30;  // more is no run of this ledger
     const uint32_t run = run_of(later);
     if (run > me.state.later_run && run - run_of(me.options.incarnation) < kMostRuns) {
@@ -58,10 +59,7 @@ void went_back(Self& me, const std::string& why, Incarnation later) {
         me.save_state();
     }
     if (me.state.older_copy) return;
-    me.say(concat(
-        "this ledger is an older copy of itself (a restored backup, or a machine that was rolled back): it ends at ",
-        me.log.last(), ", ballot ", me.state.ballot, ", but ", why,
-        ". No vote from here until it has caught up with a master"));
+    me.say(Did::is_older_copy, {}, why);
     me.state.older_copy = true;
     me.save_state();
     me.status.wanted = true;
@@ -74,8 +72,8 @@ void went_back(Self& me, const std::string& why, Incarnation later) {
 void give_up_unstored(Self& me, Mastership& my) {
     if (me.stored >= my.epoch_entry) return;
     const Index from = my.epoch_entry;
-    step_down(me, my, "its ledger went back");
-    truncate(me, from, "its ledger went back");  // else it would look like the newest of all
+    step_down(me, my, {Because::ledger_went_back});
+    truncate(me, from, {Because::ledger_went_back});  // else it would look like the newest of all
 }
 
 }  // namespace assent::core

@@ -6,7 +6,7 @@
 namespace assent::core {
 
 void hear_of_self(Self& me, const Header& h, const Status& s);
-void went_back(Self& me, const std::string& why, Incarnation later);
+void went_back(Self& me, const Cause& why, Incarnation later);
 void give_up_unstored(Self& me, Mastership& my);
 
 inline void give_up_unstored(const Self&, const Followed&) {}

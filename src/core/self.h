@@ -9,6 +9,7 @@
 #include <random>
 #include <set>
 #include <string>
+#include <tuple>
 #include <vector>
 
 #include "core/arbiter_talk.h"
@@ -21,7 +22,6 @@
 #include "core/quorum.h"
 #include "core/recovered.h"
 #include "core/roles.h"
-#include "core/text.h"
 #include "core/view.h"
 
 namespace assent::core {
@@ -44,12 +44,6 @@ struct Disk {
     uint64_t compacted_bytes = 0;         // Verdicts::handed_bytes then
     bool compaction_point_dirty = false;
     bool begins_anew = false;
-};
-
-struct WriteId {
-    ClientId client;
-    uint64_t sequence = 0;
-    auto operator<=>(const WriteId&) const = default;
 };
 
 struct UnderWay {
@@ -159,8 +153,8 @@ struct Others {
     std::map<Member, Position> histories;        // who has confirmed what this ledger lacks, and up to where
     std::vector<NodeId> told_differs;            // of whom the last STATUS told that
     std::set<Incarnation> dropped_incarnations;  // see Status::dropped
-    std::set<std::string> logged_drops;
-    uint64_t dropped = 0;  // messages
+    std::set<std::tuple<NodeId, size_t, Because>> logged_drops;  // by sender and kind of message
+    uint64_t dropped = 0;                                        // messages
 };
 
 // A ledger as the start found it.
@@ -304,9 +298,17 @@ struct Self {
     Member self() const { return {node, state.ledger}; }
     bool app_healthy() const { return takes_writes(app.state); }
 
-    void say(std::string line, const Reason& why) { update.decisions.push_back({std::move(line), false, why}); }
-    void say(std::string line) { update.decisions.push_back({std::move(line)}); }
-    void mention(std::string line) { update.decisions.push_back({std::move(line), true}); }
+    Decision decision(Did what, Facts facts, Cause cause) const {
+        return {what, std::move(facts), std::move(cause), state.ballot, log.last()};
+    }
+    // A line in the log.
+    Decision& say(Did what, Facts facts = {}, Cause cause = {}) {
+        return update.decisions.emplace_back(decision(what, std::move(facts), std::move(cause)));
+    }
+    // One at the level debug.
+    void mention(Did what, Facts facts = {}, Cause cause = {}) {
+        say(what, std::move(facts), std::move(cause)).routine = true;
+    }
     void answer(Token token, AnswerKind kind, Index index = Index(), Epoch epoch = Epoch(), std::string reason = {}) {
         update.answers.push_back({token, kind, index, epoch, std::move(reason)});
     }

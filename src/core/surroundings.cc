@@ -21,9 +21,9 @@ constexpr size_t kMostRingChanges = 64;
 void look_for_death(Self& me, NodeId node, const Peer& peer) {
     if (!peer.left || peer.left != peer.connection_closed) return;
     if (!me.granted.runs_for(node, peer.left, me.now())) return;
-    me.say(concat("the process of node ", node, " is gone, and its lease with it"));
+    me.say(Did::process_gone, {.node = node});
     me.granted.end();
-    if (me.master == node) forget_master(me, concat("master ", node, " is gone"));
+    if (me.master == node) forget_master(me, {Because::master_gone, {.node = node}});
     if (!refuses_votes(me)) retry_vote_requests(me);
     follow_election(me);
 }
@@ -39,9 +39,7 @@ void on(Self& me, const event::View& e) {
     const std::vector<NodeId> before = std::exchange(me.view.members, e.members);
     me.view.ring_nodes = e.ring_nodes;
     expect_to_be_told(me, before);
-    std::string list;
-    for (NodeId n : me.view.members) list += concat(list.empty() ? "" : " ", n);
-    me.say(concat("view ", me.view.ring.representative, ".", me.view.ring.sequence, ": members ", list));
+    me.say(Did::view, {.node = me.view.ring.representative, .number = me.view.ring.sequence, .nodes = me.view.members});
     me.others.heard.clear();
     me.election.stand_at_us = kNever;
     // A view change never proves continuity: say where this ledger stands at every one of them.
@@ -60,7 +58,7 @@ void on(Self& me, Mastership& my, const event::View&) {
 }
 
 void on(Self& me, const event::CpgLost&) {
-    if (!me.view.members.empty()) me.say("CPG lost: no view");
+    if (!me.view.members.empty()) me.say(Did::cpg_lost);
     me.view.members.clear();
     me.assessed.again_us = 0;
     me.others.heard.clear();
@@ -69,9 +67,7 @@ void on(Self& me, const event::CpgLost&) {
 
 void on(Self& me, const event::Quorum& e) {
     if (me.view.quorate != e.quorate)
-        me.say(e.quorate        ? "quorate"
-               : arbitrated(me) ? "corosync is not quorate: the arbiters count here"
-                                : "not quorate: neither stands nor proposes");
+        me.say(e.quorate ? Did::quorate : arbitrated(me) ? Did::not_quorate_with_arbiters : Did::not_quorate);
     me.view.quorate = e.quorate;
     me.assessed.again_us = 0;
     consider_founding(me);  // a cluster of one hears nobody's STATUS

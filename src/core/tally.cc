@@ -23,8 +23,7 @@ void move_confirm(Self& me, Mastership& my, Index accepted) {
         upto = i;
     }
     if (upto <= me.confirm) return;
-    if (me.confirm < my.epoch_entry && upto >= my.epoch_entry)
-        me.say(concat("epoch ", me.state.ballot, " confirmed at ", upto));
+    if (me.confirm < my.epoch_entry && upto >= my.epoch_entry) me.say(Did::epoch_confirmed, {.index = upto});
     decide(me, {upto, me.stored});
     // Those that rejected go on only when they hear of it.
     my.confirm_at_us = std::min(my.confirm_at_us, me.now() + (cancels ? 0 : me.options.confirm_delay_us));
@@ -54,7 +53,7 @@ void on(Self& me, Mastership& my, const Header& h, const Ack& a) {
     if (!f || a.accepted > a.durable) return;
     // It acks only what it has from this master.
     const Position had{me.log.epoch_at(a.durable).value_or(a.epoch), a.durable, a.digest};
-    if (!me.log.has(had)) return end_as_rolled_back(me, h.from, concat(had, " of it"));
+    if (!me.log.has(had)) return end_as_rolled_back(me, h.from, {Because::knows_position, {.at = had}});
     Progress& p = f->progress;
     if (a.durable > p.durable && find_voter(me.log.config(), h.from, h.ledger)) my.progress_us = me.now();
     // The latest counts, not the greatest: a machine that was rolled back has less than it said.

@@ -1,4 +1,4 @@
-// Puts decision lines together. Lines are rare; nothing on the path of a write makes one.
+// Puts text together from the core's types. Slow: nothing on the path of a confirmed write uses it.
 #pragma once
 
 #include <sstream>

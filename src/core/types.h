@@ -84,6 +84,12 @@ struct ClientId {
     auto operator<=>(const ClientId&) const = default;
 };
 
+struct WriteId {
+    ClientId client;
+    uint64_t sequence = 0;
+    auto operator<=>(const WriteId&) const = default;
+};
+
 enum class EntryKind : uint8_t {
     write = 1,   // the application's
     epoch = 2,   // a master's first

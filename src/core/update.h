@@ -6,6 +6,7 @@
 #include <memory>
 
 #include "core/arbiter.h"
+#include "core/decision.h"
 #include "core/message.h"
 
 namespace assent {
@@ -73,15 +74,8 @@ struct Answer {
 
 constexpr int64_t kNever = std::numeric_limits<int64_t>::max();
 
-// What the replica decided, with its reason, for people.
-struct Decision {
-    std::string text;
-    bool routine = false;  // part of good running: it comes all the time and changes no state
-    Reason why{};
-};
-
 struct Update {
-    std::string fatal;        // not empty: this process has to end, and nothing of the rest is to be done; for people
+    std::optional<Decision> fatal;  // this process has to end, and nothing of the rest is to be done
     bool sets_aside = false;  // then: the next start begins with an empty ledger, and keeps this one in another place
     // Entries from here on come to another verdict, or to none, than an application may have been told before this
     // process began; 0: none.

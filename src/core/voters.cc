@@ -5,6 +5,7 @@
 #include "core/presence.h"
 #include "core/progress.h"
 #include "core/proposals.h"
+#include "core/text.h"
 #include "core/trouble.h"
 
 namespace assent::core {
@@ -230,8 +231,8 @@ void change_voters(Self& me, Mastership& my) {
     }
     auto config = std::make_shared<Config>(next_config(me, my));
     if (*config == me.log.config() || !may_propose(me, my)) return;
-    me.say(concat("the voters are to be ", list(after(*config)),
-                  config->outgoing.empty() ? "" : concat(", together with ", list(before(*config)), " at first")));
+    me.say(Did::proposes_voters,
+           {.name = list(after(*config)), .other_name = config->outgoing.empty() ? "" : list(before(*config))});
     auto entry = std::make_shared<Entry>();
     entry->index = next(me.log.last().index);
     entry->epoch = me.state.ballot;

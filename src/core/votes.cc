@@ -41,13 +41,13 @@ bool may_be_elected(const Self& me, const Candidacy& mine) {
 }
 
 void hear_refusal(Self& me, const Header& h, const Vote& v) {
-    me.say(concat("node ", h.from, " refused its vote: ballot ", v.ballot, ", last ", v.last));
+    me.say(Did::was_refused, {.node = h.from, .epoch = v.ballot, .at = v.last});
     if (!belongs(me, h)) return;
     hear_ballot(me, h, v.ballot, v.last);
     me.others.heard[h.from].status.older_copy = v.older_copy;
     me.candidacy->refused.insert({h.from, h.ledger});
     if (v.ballot > me.state.ballot) {
-        give_up_candidacy(me, concat("node ", h.from, " is ahead"));
+        give_up_candidacy(me, {Because::node_is_ahead, {.node = h.from}});
     } else {
         consider_refusals(me);
     }
@@ -59,26 +59,25 @@ void answer_vote_request(Self& me, const Header& h, const VoteRequest& r) {
         (me.master == h.from || r.last >= me.log.last())) {
         vote.granted = true;  // asked again: the same answer, unless it has another disk since
     } else if (r.epoch <= me.state.ballot) {
-        me.say(concat("vote for node ", h.from, " refused: epoch ", r.epoch, " is not above ballot ", me.state.ballot));
+        me.say(Did::refuses_vote, {.node = h.from}, {Because::epoch_not_above, {.epoch = r.epoch}});
     } else if (r.last < me.log.last()) {
-        me.say(concat("vote for node ", h.from, " refused: its last ", r.last, " < mine ", me.log.last()));
+        me.say(Did::refuses_vote, {.node = h.from}, {Because::shorter_ledger, {.at = r.last}});
         if (me.candidacy && belongs(me, h)) {
             hear_ballot(me, h, r.epoch, r.last);
-            give_up_candidacy(me, concat("node ", h.from, " stands for epoch ", r.epoch));
+            give_up_candidacy(me, {Because::node_stands, {.node = h.from, .epoch = r.epoch}});
         }
     } else if (!may_vote_for(me, r.last)) {
-        me.say(concat("vote for node ", h.from, " refused: this ledger is an older copy, and has to catch up first"));
+        me.say(Did::refuses_vote, {.node = h.from}, {Because::older_copy});
     } else {
         if (!me.state.cluster && !me.log.last().index && r.first_config && r.first_config->config &&
             find_voter(*r.first_config->config, me.node, me.state.ledger)) {
             me.state.cluster = h.cluster;
         }
-        raise_ballot(me, r.epoch, h.from, concat("node ", h.from, " stands for epoch ", r.epoch));
+        raise_ballot(me, r.epoch, h.from, {Because::node_stands, {.node = h.from, .epoch = r.epoch}});
         let_others_stand(me, longer_each_time_us(me, me.options.master_timeout_us / 4));
         vote.granted = true;
         vote.ballot = r.epoch;
-        me.say(
-            concat("vote for node ", h.from, " in epoch ", r.epoch, ": its last ", r.last, " >= mine ", me.log.last()));
+        me.say(Did::votes, {.node = h.from, .epoch = r.epoch, .at = r.last});
     }
     // Named, or another candidate of that epoch would count it.
     send(me, h.from, vote, me.ballot_seq());
@@ -106,7 +105,7 @@ void count_votes(Self& me, Candidacy& mine) {
 // The same ones may refuse again: others get their turn before.
 void consider_refusals(Self& me) {
     if (may_be_elected(me, *me.candidacy)) return;
-    give_up_candidacy(me, "too many refused their vote");
+    give_up_candidacy(me, {Because::too_many_refused});
     let_others_stand(me, me.random_us(longer_each_time_us(me, kRefusedUs)));
 }
 
@@ -118,9 +117,7 @@ void on(Self& me, const Header& h, const Vote& v) {
     }
     // An older copy gives its vote when all voters are here, and may not know all of them any more (R15).
     bool counts = !v.older_copy || me.candidacy->best_of_all;
-    if (!counts)
-        me.say(
-            concat("the vote of node ", h.from, " does not count: its ledger is an older copy, and not all are here"));
+    if (!counts) me.say(Did::vote_of_older_copy, {.node = h.from});
     counts &= same_history(me, h, v.confirmed);
     if (counts && find_voter(me.log.config(), h.from, h.ledger)) me.candidacy->votes.insert({h.from, h.ledger});
     count_votes(me, *me.candidacy);
@@ -150,8 +147,8 @@ void retry_vote_requests(Self& me) {
 
 // An epoch that cannot be won is given up at once: a node that waits in it is overtaken again and again, perhaps by others that lack what
 // only this node has.
-void give_up_candidacy(Self& me, const std::string& why) {
-    me.say(concat("cannot be elected in epoch ", me.state.ballot, ": ", why));
+void give_up_candidacy(Self& me, const Cause& why) {
+    me.say(Did::gives_up_candidacy, {}, why);
     me.candidacy.reset();
     me.election.stand_not_before_us = me.now() + me.random_us(2 * kStandDelayUs);
     me.status.next_us = me.now();

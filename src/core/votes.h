@@ -10,6 +10,6 @@ void consider_refusals(Self& me);
 void on(Self& me, const Header& h, const Vote& v);
 void on(Self& me, const Header& h, VoteRequest& request);
 void retry_vote_requests(Self& me);
-void give_up_candidacy(Self& me, const std::string& why);
+void give_up_candidacy(Self& me, const Cause& why);
 
 }  // namespace assent::core

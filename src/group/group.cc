@@ -90,10 +90,10 @@ void Group::drain() {
 
 void Group::perform(Update&& u) {
     if (u.sets_aside) {
-        ASSENT_ERROR("group %s: %s", name().c_str(), u.fatal.c_str());  // should that fail
-        ports_.ledger.set_aside(u.fatal);
+        ASSENT_ERROR("group %s: %s", name().c_str(), in_words(*u.fatal).c_str());  // should that fail
+        ports_.ledger.set_aside(in_words(*u.fatal));
     }
-    if (!u.fatal.empty()) throw Failure(u.fatal);
+    if (u.fatal) throw Failure(in_words(*u.fatal));
     timings_.after_step(u, step_us_);
     const Epoch ballot = u.persist && u.persist->state ? u.persist->state->ballot : last_ballot_;
     const bool begins_anew = u.persist && u.persist->begins_anew;  // no verdicts come of what was dropped elsewhere

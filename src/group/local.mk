@@ -31,7 +31,7 @@ group_sources = \
 
 # Apart, as tests of the core want it without the rest.
 noinst_LIBRARIES += src/group/libassent_words.a
-src_group_libassent_words_a_SOURCES = src/group/words.cc src/group/words.h
+src_group_libassent_words_a_SOURCES = src/group/decision_words.cc src/group/words.cc src/group/words.h
 
 if SINGLE_FILES
 src_group_libassent_group_a_SOURCES = $(group_sources)

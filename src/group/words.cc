@@ -288,8 +288,4 @@ std::string in_words(const Reason& reason) {
     return concat("a reason that this version does not know (", unsigned(reason.why), ")");
 }
 
-std::string in_words(const Decision& decision) {
-    return decision.why ? decision.text + ": " + in_words(decision.why) : decision.text;
-}
-
 }  // namespace assent

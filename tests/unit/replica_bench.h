@@ -136,7 +136,7 @@ class Bench {
         questions_.insert(questions_.end(), u.questions.begin(), u.questions.end());
         prepared_.insert(prepared_.end(), u.prepare.begin(), u.prepare.end());
         deadline_ = u.deadline_us;
-        if (!u.fatal.empty()) fatal_ = u.fatal;
+        if (u.fatal) fatal_ = in_words(*u.fatal);
         if (u.undone_from) undone_.push_back(u.undone_from);
         for (const Outgoing& out : on_cpg) transport_.hear(event::Received{out.header, out.message, true}, time_);
         return u;
