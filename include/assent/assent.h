@@ -287,7 +287,7 @@ cs_error_t assent_write_wait(assent_handle_t handle, const void* data, size_t le
        knows it may write as this client;
      - every write below the sequence `first_wanted` has an outcome that the caller has noted: these are forgotten, for good.
        0: all below this one. Of one client id 4096 outcomes are kept at the most;
-     - a client id that has no write without outcome and rests for longer than a second is given up for a fresh one: when 65536
+     - a client id that has no write without outcome and is idle for longer than a second is given up for a fresh one: when 65536
        other clients have written since, it is forgotten, and a write under it stays ASSENT_UNKNOWN.
    Returns and reports as assent_write, but never ASSENT_NOT_DONE: an earlier incarnation may have sent it.
    CS_ERR_INVALID_PARAM  as assent_write; id names no write; first_wanted is above its sequence */

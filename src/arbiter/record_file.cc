@@ -9,8 +9,8 @@ namespace assent::arbiter {
 
 using ledger::Env;
 using ledger::kBlockBytes;
+using ledger::MaybeFault;
 using ledger::RecordKind;
-using ledger::Trouble;
 
 namespace {
 
@@ -45,7 +45,7 @@ bool RecordFile::load(const std::function<void(std::string_view)>& each) {
     file_.path = path_;
     file_.file = must(env_.open(path_, Env::Access::write));
     // What is read must be what is on the disk, under this name, and not what a failed sync left in the cache.
-    Trouble trouble = env_.sync_dir(dir_);
+    MaybeFault trouble = env_.sync_dir(dir_);
     if (!trouble) trouble = file_.file->sync();
     if (!trouble) trouble = file_.file->forget_cache();
     if (trouble) throw Failure(trouble->text + "." + kAdvice);
@@ -86,27 +86,27 @@ size_t RecordFile::room() const {
     return left < 2 * kMarker + ledger::kRecordAlign ? 0 : left - 2 * kMarker - ledger::kRecordAlign;
 }
 
-Trouble RecordFile::write(RecordKind kind, std::string_view batch) {
+MaybeFault RecordFile::write(RecordKind kind, std::string_view batch) {
     std::string bytes(ledger::kRecordHeaderBytes, '\0');
     bytes += batch;
     ledger::RecordHeader header{.prev = prev_, .use = file_.use, .durable = uint32_t(at_), .kind = kind};
     finish_record(bytes, 0, header);
-    if (Trouble t = file_.file->write_at(at_, bytes)) return t;
+    if (MaybeFault t = file_.file->write_at(at_, bytes)) return t;
     if (kind == RecordKind::close) return {};
     at_ += bytes.size();
     prev_ = header.crc;
     return {};
 }
 
-Trouble RecordFile::append(std::string_view batch) {
-    Trouble trouble = write(RecordKind::entry, batch);
+MaybeFault RecordFile::append(std::string_view batch) {
+    MaybeFault trouble = write(RecordKind::entry, batch);
     if (!trouble) trouble = file_.file->sync();
     if (!trouble) trouble = write(RecordKind::close, {});
     if (trouble) trouble->lack = false;  // there was disk space, and a second sync would prove nothing
     return trouble;
 }
 
-Trouble RecordFile::replace(std::string_view batch) {
+MaybeFault RecordFile::replace(std::string_view batch) {
     if (batch.size() > ledger::kMaxPayload)
         return ledger::Fault(Error{path_ + " would be too long: this arbiter has too many clusters"}, true);
     const std::string fresh = path_ + ".new";
@@ -118,12 +118,12 @@ Trouble RecordFile::replace(std::string_view batch) {
     next.file_ = {kNumber, use_of(block), block.capacity, block.capacity, path_, std::move(*file)};
     next.at_ = kBlockBytes;
     ledger::File& to = *next.file_.file;
-    if (Trouble t = to.write_at(0, encode_segment(block))) return t;
-    if (Trouble t = next.write(RecordKind::entry, batch)) return t;
-    if (Trouble t = to.write_at(next.at_, std::string(block.capacity - next.at_, '\0'))) return t;
-    if (Trouble t = to.sync()) return t;
-    if (Trouble t = env_.rename(fresh, path_)) return t;
-    if (Trouble t = env_.sync_dir(dir_)) {
+    if (MaybeFault t = to.write_at(0, encode_segment(block))) return t;
+    if (MaybeFault t = next.write(RecordKind::entry, batch)) return t;
+    if (MaybeFault t = to.write_at(next.at_, std::string(block.capacity - next.at_, '\0'))) return t;
+    if (MaybeFault t = to.sync()) return t;
+    if (MaybeFault t = env_.rename(fresh, path_)) return t;
+    if (MaybeFault t = env_.sync_dir(dir_)) {
         t->lack = false;
         return t;
     }

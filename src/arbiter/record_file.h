@@ -29,11 +29,11 @@ class RecordFile {
     size_t room() const;
     // Both: on the disk when they return without trouble. After trouble of append() the file is of no use. After that of
     // replace() the old one is as it was, unless it was no lack: then nobody knows which of them is there.
-    ledger::Trouble append(std::string_view batch);
-    ledger::Trouble replace(std::string_view batch);
+    ledger::MaybeFault append(std::string_view batch);
+    ledger::MaybeFault replace(std::string_view batch);
 
   private:
-    ledger::Trouble write(ledger::RecordKind kind, std::string_view batch);
+    ledger::MaybeFault write(ledger::RecordKind kind, std::string_view batch);
 
     ledger::Env& env_;
     const std::string path_;

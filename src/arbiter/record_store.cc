@@ -44,7 +44,7 @@ RecordStore::RecordStore(ledger::Env& env, const std::string& dir, const StoreLi
     RecordFile file(env, dir);
     std::map<uint64_t, std::string> identities;
     if (!file.load([&](std::string_view batch) { load(batch, identities); })) {
-        if (const ledger::Trouble t = file.replace(""))
+        if (const ledger::MaybeFault t = file.replace(""))
             throw Failure("cannot make the records of this arbiter: " + t->text);
     }
     for (const auto& [identity, cluster] : clusters_) groups_ += cluster.groups.size();

@@ -72,7 +72,7 @@ void Writer::run() {
 
 // False: it failed, or there was no disk space up to the end.
 bool Writer::work(std::string batch, bool whole) {
-    ledger::Trouble trouble;
+    ledger::MaybeFault trouble;
     while ((trouble = whole ? file_.replace(batch) : file_.append(batch))) {
         if (!trouble->lack) {
             on_failed_(trouble->text);

@@ -44,7 +44,7 @@ constexpr AppState app_state(std::string_view name, bool takes) {
     return takes ? AppState::healthy : AppState::hung;
 }
 
-// How much has come of the state of another node's application; 0 of 0: none is on its way.
+// How much of a snapshot transfer has come; 0 of 0: there is none.
 struct Loading {
     uint64_t bytes = 0;
     uint64_t about_bytes = 0;  // all of it, roughly; 0: not known

@@ -27,8 +27,8 @@ bool takes_deletes(const Self& me) {
 
 Reason full_disks(const Self& me) {
     const auto present = [&me](const Voter& v) { return in_view(me, v.node); };
-    const auto roomy = [&me](const Voter& v) { return in_view(me, v.node) && has_space(me, v.node); };
-    if (!enough(me, present) || enough(me, roomy)) return {};
+    const auto with_space = [&me](const Voter& v) { return in_view(me, v.node) && has_space(me, v.node); };
+    if (!enough(me, present) || enough(me, with_space)) return {};
     Reason why{Why::disks_full};
     for (const Voter& v : me.log.config().voters) {
         if (in_view(me, v.node) && !has_space(me, v.node)) why.nodes.push_back(v.node);

@@ -64,7 +64,7 @@ void Fetching::size_pieces(int64_t took_us, uint64_t bytes, int64_t timeout_us) 
     }
 }
 
-void Fetching::rest(int64_t now_us, bool durable) {
+void Fetching::throttle(int64_t now_us, bool durable) {
     constexpr int64_t kShare = 4;
     if (!piece_) return;
     const auto [asked_us, latest_us] = *piece_;

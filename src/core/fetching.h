@@ -40,8 +40,8 @@ class Fetching {
 
     // Those who write wait for the same connections, disks and processors: as long as it gains on them, this node is at
     // work a quarter of the time, until the last piece is durable. Where they cannot go on without it, nothing is
-    // written, and it does not rest.
-    void rest(int64_t now_us, bool durable);
+    // written, and it is not throttled.
+    void throttle(int64_t now_us, bool durable);
     // True, once: it has rested, and may ask again.
     bool throttle_is_over(int64_t now_us);
     // True: nothing came in time. The next one is asked, and waited for twice as long.

@@ -55,7 +55,7 @@ void watch_voters(Self& me, Mastership& my) {
     for (auto& [node, f] : my.followers) f.heard_us = me.now();
 }
 
-// To wait for it costs all writes up to T/2: who is left out again soon rests twice as long.
+// To wait for it costs all writes up to T/2: who is left out again soon backs off twice as long.
 void leave_out(const Self& me, Follower& f) {
     const int64_t since_us = me.now() - f.left_out_us;
     const bool again = f.backoff_us && since_us < 8 * f.backoff_us;
@@ -76,9 +76,9 @@ void look_for_members(const Self& me, Mastership& my, const std::vector<Member>&
             return true;
         }
         const Follower* f = follower(me, my, v);
-        const bool rests = f && f->left_out_us && me.now() - f->left_out_us < f->backoff_us;
+        const bool backs_off = f && f->left_out_us && me.now() - f->left_out_us < f->backoff_us;
         const bool is_far = !f || f->lag_us > me.options.master_timeout_us / 2;
-        if (is_in || !(rests || is_far)) (in_sync(me, my, v) ? next : late).insert(m);
+        if (is_in || !(backs_off || is_far)) (in_sync(me, my, v) ? next : late).insert(m);
         return true;
     });
 }

@@ -127,7 +127,8 @@ void Invariants::persisted(const ReplicaView& before, const ReplicaView& after, 
     }
     // An accepted index may tell of what an earlier unit appended, but not of what is not there.
     require(!unit.accepted_index || *unit.accepted_index <= last, "R5",
-            "marks " + num(unit.accepted_index.value_or(Index())) + " accepted, the ledger ends at " + num(last));
+            "the accepted index is " + num(unit.accepted_index.value_or(Index())) + ", the ledger ends at " +
+                num(last));
 }
 
 // Verdicts wait for the node's own sync, so they may lag behind the confirm index.

@@ -91,7 +91,7 @@ void hold_proposal(Self& me, Propose&& p) {
     me.followed.held.push_back(std::move(p));
 }
 
-void rest(Self& me) { me.fetching.rest(me.now(), me.disk.durability.durable() >= me.log.last().index); }
+void throttle(Self& me) { me.fetching.throttle(me.now(), me.disk.durability.durable() >= me.log.last().index); }
 
 void fetch(Self& me, const Cause& why) {
     if (me.followed.differs || !me.master || !me.fetching.may_ask(me.now())) return;
@@ -187,7 +187,7 @@ void on(Self& me, Followed& theirs, const Header& h, Entries& m) {
         if (awaited) {
             me.fetching.came(*awaited, me.now(), m.entries.size(), bytes, std::max(me.confirm, theirs.verdicts.confirm),
                              me.options.master_timeout_us);
-            rest(me);
+            throttle(me);
         }
         fetch(me, {});
     } else if (!m.entries.empty()) {
@@ -196,7 +196,7 @@ void on(Self& me, Followed& theirs, const Header& h, Entries& m) {
     }
 }
 
-void on(Self& me, Followed&, const event::Persisted&) { rest(me); }
+void on(Self& me, Followed&, const event::Persisted&) { throttle(me); }
 
 void on(Self& me, Followed&, const event::Tick&) {
     if (me.fetching.throttle_is_over(me.now()))

@@ -10,7 +10,7 @@ namespace assent::core {
 
 namespace {
 
-uint32_t run_of(Incarnation incarnation) { return uint32_t(incarnation.value >> 32); }
+uint32_t start_number_of(Incarnation incarnation) { return uint32_t(incarnation.value >> 32); }
 
 }  // namespace
 
@@ -52,10 +52,10 @@ void hear_of_self(Self& me, const Header& h, const Status& s) {
 }
 
 void went_back(Self& me, const Cause& why, Incarnation later) {
-    constexpr uint32_t kMostRuns = 1 << 30;  // more is no run of this ledger
-    const uint32_t run = run_of(later);
-    if (run > me.state.later_run && run - run_of(me.options.incarnation) < kMostRuns) {
-        me.state.later_run = run;
+    constexpr uint32_t kMostStarts = 1 << 30;  // more is no start of this ledger
+    const uint32_t start = start_number_of(later);
+    if (start > me.state.later_start && start - start_number_of(me.options.incarnation) < kMostStarts) {
+        me.state.later_start = start;
         me.save_state();
     }
     if (me.state.older_copy) return;

@@ -224,7 +224,7 @@ struct NodeState {
     NodeId voted_for;               // in `ballot`; 0: nobody
     uint64_t longest_lease_us = 0;  // the longest lease granted that may still run (R8)
     bool older_copy = false;        // it was brought back from one, and has not caught up since: no voter (R15)
-    uint32_t later_run = 0;         // of a start that this ledger has forgotten: the next one is above it
+    uint32_t later_start = 0;       // of a start that this ledger has forgotten: the next one is above it
     bool operator==(const NodeState&) const = default;
 };
 

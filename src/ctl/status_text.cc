@@ -50,7 +50,7 @@ std::string mib(const Json& json, const char* name) {
     return bytes.is_number_unsigned() ? std::to_string(bytes.get<uint64_t>() >> 20) : "-";
 }
 
-// Of the state of another node's application, on its way.
+// Of a snapshot transfer.
 std::string loading_text(const Json& node) {
     const Json& all = at(node, {"loading", "about_bytes"});
     const Json& speed = at(node, {"bytes_per_second"});

@@ -28,7 +28,7 @@ constexpr int64_t kLeaveUs = 2'000'000;  // how long a hand-over may hold an exi
 constexpr char kKeysGroup[] = ".links";  // of CPG; no configured group has a dot in its name
 
 void make_folder(const std::string& path, mode_t mode) {
-    const ledger::Trouble trouble = ledger::make_folder(ledger::posix_env(), path, mode);
+    const ledger::MaybeFault trouble = ledger::make_folder(ledger::posix_env(), path, mode);
     if (!trouble) return;
     throw Failure(
         trouble->text +
@@ -114,7 +114,7 @@ void Daemon::run() {
     corosync_->start();
     beat();
     loop_.run();
-    guard_.rest();
+    guard_.pause();
     if (failure_) throw *failure_;
 }
 
@@ -168,7 +168,7 @@ void Daemon::on_config(Section section) {
 void Daemon::take_config(DaemonConfig config) {
     for (const std::string& w : config.warnings) ASSENT_WARNING("configuration: %s", w.c_str());
     use_log_level(config.log_level);
-    guard_.rest();  // users may be in a directory that is slow
+    guard_.pause();  // users may be in a directory that is slow
     use_rights(FoundRights(config.groups));
     guard_.beat();
     config_ = std::move(config);
@@ -258,7 +258,7 @@ void Daemon::on_cluster(const Cluster& cluster) {
 
 // The others may drop a node before the reload that takes it out has reached it: then only its file tells.
 void Daemon::tell_nodelist() {
-    for (auto& [name, group] : groups_) (*group)->on_nodelist(*cluster_, !listed_ || !hosts_->is_in_file());
+    for (auto& [name, group] : groups_) (*group)->on_nodelist(*cluster_, !listed_ || !host_reports_->is_in_file());
 }
 
 bool Daemon::has_ledgers() const {
@@ -284,7 +284,7 @@ std::string Daemon::config_problem() const {
 }
 
 void Daemon::open_groups() {
-    guard_.rest();  // ledgers are read
+    guard_.pause();  // ledgers are read
     net::PeerConnectionOptions connection;
     connection.node = cluster_->local;
     connection.listen = own_addresses();
@@ -309,8 +309,8 @@ void Daemon::open_groups() {
             for (auto& [name, group] : groups_) (*group)->on_event(event::ConnectionClosed{by});
         });
     exchange_keys();
-    hosts_ = std::make_unique<Hosts>(cluster_->local, options_.conf,
-                                     [this](NodeId to, const pb::Host& own) { tell_host(to, own); });
+    host_reports_ = std::make_unique<HostReports>(cluster_->local, options_.conf,
+                                                  [this](NodeId to, const pb::Host& own) { tell_host(to, own); });
     server_->ask_for_keys(config_->client_port ? config_->client_keys : "");
     server_->let_everybody_in(rights_.has_others());
     if (const std::string trouble = listen_for_clients(); !trouble.empty())
@@ -399,7 +399,7 @@ std::string Daemon::listen_for_clients() {
     return address ? server_->listen({*address}) : address.error();
 }
 
-// Every run tells its secret to anyone who may not have heard it: at each view, and to a run not heard of before.
+// Every incarnation tells its secret to anyone who may not have heard it: at each view, and to one not heard of before.
 void Daemon::exchange_keys() {
     CpgCallbacks callbacks;
     const auto tell = [this] {
@@ -436,7 +436,7 @@ void Daemon::on_frame(NodeId from, net::FrameKind kind, std::string_view payload
         if (!forwarded.ParseFromArray(payload.data(), static_cast<int>(payload.size()))) {
             ASSENT_WARNING("node %u forwarded something malformed", from.value);
         } else if (forwarded.group().empty()) {
-            hosts_->on_told(from, forwarded.reply());
+            host_reports_->on_told(from, forwarded.reply());
         } else if (HostedGroup* g = find(forwarded.group())) {
             (*g)->on_forwarded(from, forwarded);
         }
@@ -453,7 +453,7 @@ void Daemon::on_frame(NodeId from, net::FrameKind kind, std::string_view payload
 
 void Daemon::on_connections(const std::vector<NodeId>& up) {
     for (auto& [name, group] : groups_) (*group)->on_connections(up);
-    hosts_->on_connections(up);
+    host_reports_->on_connections(up);
 }
 
 void Daemon::tell_host(NodeId to, const pb::Host& own) {
@@ -571,7 +571,7 @@ void Daemon::answer_sessions(const net::SessionInfo& session, const pb::Request&
 
 // A status is for those who have a right in its group.
 void Daemon::answer_hosts(const net::SessionInfo& session, const pb::Request& request) {
-    pb::Hosts hosts = hosts_->all();
+    pb::Hosts hosts = host_reports_->all();
     for (pb::Host& host : *hosts.mutable_hosts()) {
         for (pb::GroupReport& report : *host.mutable_groups()) {
             if (!find(report.group()) || rights_.of(session, report.group()) < Right::status) report.Clear();
@@ -629,9 +629,9 @@ void Daemon::report_groups() {
         reports.push_back((*group)->report(with_status));
         reports.back().set_status_ms(uint64_t(wall_now_ms()));
     }
-    const bool was_in_file = hosts_->is_in_file();
-    hosts_->refresh(std::move(reports));
-    if (hosts_->is_in_file() != was_in_file) tell_nodelist();
+    const bool was_in_file = host_reports_->is_in_file();
+    host_reports_->refresh(std::move(reports));
+    if (host_reports_->is_in_file() != was_in_file) tell_nodelist();
 }
 
 void Daemon::publish() {
@@ -639,7 +639,7 @@ void Daemon::publish() {
     follow_rights();
     listen_for_clients();  // its address may have changed
     use_arbiter_key();
-    const pb::Hosts hosts = hosts_->all();
+    const pb::Hosts hosts = host_reports_->all();
     StatusKeys keys;
     for (auto& [name, group] : groups_) {
         (*group)->set_config_problem(config_problem());

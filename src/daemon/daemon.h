@@ -15,7 +15,7 @@
 #include "daemon/arbiter_connections.h"
 #include "daemon/guard.h"
 #include "daemon/hosted_group.h"
-#include "daemon/hosts.h"
+#include "daemon/host_reports.h"
 #include "daemon/rights_lookup.h"
 #include "ledger/env.h"
 #include "net/client_server.h"
@@ -125,7 +125,7 @@ class Daemon : private ports::Clients, private ports::Peers {
     std::unique_ptr<net::ClientServer> server_;
     std::unique_ptr<net::PeerConnections> connections_;
     std::unique_ptr<ArbiterConnections> arbiters_;
-    std::unique_ptr<Hosts> hosts_;
+    std::unique_ptr<HostReports> host_reports_;
     bool listed_ = true;    // in the nodelist that corosync runs with
     uint64_t reports_ = 0;  // sent to them
     std::unique_ptr<Corosync> corosync_;

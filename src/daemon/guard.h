@@ -21,7 +21,7 @@ class Guard {
     // The loop turns. The first beat begins the count.
     void beat() { say('b'); }
     // What comes now may take as long as it likes (a large ledger is read), up to the next beat.
-    void rest() { say('r'); }
+    void pause() { say('r'); }
 
   private:
     void say(char what);

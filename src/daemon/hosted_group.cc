@@ -139,7 +139,7 @@ HostedGroup::HostedGroup(Loop& loop, Corosync& corosync, ledger::Env& env, const
 
     Options core = options_.core;
     core.node = options_.node;
-    core.incarnation = Incarnation(opened.run << 32 | random_u64() >> 32);
+    core.incarnation = Incarnation(opened.start_number << 32 | random_u64() >> 32);
     core.fresh_cluster = {random_u64(), random_u64()};
     while (core.fresh_arbiter_key.size() < kArbiterKeyBytes) {
         const uint64_t bytes = random_u64();

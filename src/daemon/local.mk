@@ -6,7 +6,7 @@ daemon_sources = \
 	src/daemon/daemon.cc src/daemon/daemon.h \
 	src/daemon/guard.cc src/daemon/guard.h \
 	src/daemon/hosted_group.cc src/daemon/hosted_group.h \
-	src/daemon/hosts.cc src/daemon/hosts.h \
+	src/daemon/host_reports.cc src/daemon/host_reports.h \
 	src/daemon/processes.cc src/daemon/processes.h \
 	src/daemon/program.cc src/daemon/program.h \
 	src/daemon/rights.cc src/daemon/rights.h \

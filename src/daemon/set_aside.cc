@@ -33,7 +33,7 @@ bool is_own(const std::string& file) {
            file == "diverged" || file == "store-void" || file.starts_with("segment-") || file.starts_with("spare-");
 }
 
-void require(const ledger::Trouble& trouble) {
+void require(const ledger::MaybeFault& trouble) {
     if (trouble) throw Failure("cannot set the group's data aside: " + trouble->text);
 }
 

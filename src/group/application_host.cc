@@ -95,7 +95,7 @@ std::string ApplicationHost::take_snapshot(const pb::FromApplication& message) {
     }
 }
 
-// It may have finished what it had in hand when the daemon was started again, which nobody has confirmed to this run yet.
+// It may have finished what it had in hand when the daemon was started again, which nobody has confirmed to this incarnation yet.
 std::string ApplicationHost::saved(pb::SnapshotEnd end) {
     const Index index(end.index());
     if (end.code() == pb::DONE && index > session()->given() && index <= core_.durable()) {

@@ -31,7 +31,7 @@ void PeerSnapshots::on_forwarded(NodeId from, const pb::Forwarded& f) {
     if (!f.to_server().empty()) {
         pb::ClientFrame frame;
         if (frame.ParseFromString(f.to_server())) take(from, f, frame);
-    } else if (coming_ && coming_->from == from && coming_->key == f.key() && f.run() == incarnation_.value) {
+    } else if (coming_ && coming_->from == from && coming_->key == f.key() && f.incarnation() == incarnation_.value) {
         pb::ServerFrame frame;
         if (!frame.ParseFromString(f.to_client())) return;
         // It was started again, or had given this up: then it begins anew, with a later state.
@@ -46,10 +46,12 @@ void PeerSnapshots::on_forwarded(NodeId from, const pb::Forwarded& f) {
 
 void PeerSnapshots::take(NodeId from, const pb::Forwarded& f, const pb::ClientFrame& frame) {
     auto found = receivers_.find(from);
-    const bool known = found != receivers_.end() && found->second.key == f.key() && found->second.run == f.run();
+    const bool known =
+        found != receivers_.end() && found->second.key == f.key() && found->second.incarnation == f.incarnation();
     if (frame.has_request() && frame.request().has_snapshot_save() && !known) {
         if (found != receivers_.end()) forget(found);
-        found = receivers_.try_emplace(from, *this, from, f.key(), f.run(), ++last_copy_, clock_.raw_us()).first;
+        found =
+            receivers_.try_emplace(from, *this, from, f.key(), f.incarnation(), ++last_copy_, clock_.raw_us()).first;
         return host_->save_snapshot({0, f.key(), kNever, &found->second});
     }
     if (!known) return;
@@ -83,7 +85,7 @@ void PeerSnapshots::to_receiver(const Receiver& receiver, const pb::ServerFrame&
     pb::Forwarded f;
     f.set_group(group_);
     f.set_key(receiver.key);
-    f.set_run(receiver.run);
+    f.set_incarnation(receiver.incarnation);
     f.set_copy(receiver.copy);
     f.set_digest(receiver.digest);
     f.set_epoch_digest(receiver.epoch_digest);
@@ -127,7 +129,7 @@ void PeerSnapshots::taken(const pb::ServerFrame& frame) {
     coming_->moved_us = clock_.raw_us();
     if (!std::exchange(coming_->ready, true)) return ask(coming_->moved_us);
     coming_->taken_bytes = frame.snapshot_taken().bytes();
-    rest();
+    throttle();
 }
 
 bool PeerSnapshots::is_here(NodeId node) const {
@@ -159,7 +161,7 @@ void PeerSnapshots::ask(int64_t now_us) {
 
 // While others write, the state comes half of the time: their writes wait for the same disks, connections and
 // processors. Not if the last one came when no ledger had what was written meanwhile: it would never end.
-void PeerSnapshots::rest() {
+void PeerSnapshots::throttle() {
     if (coming_->taken_bytes < coming_->come.bytes) return;
     const int64_t now_us = clock_.raw_us();
     const bool written = coming_->matched != std::exchange(coming_->matched, core_.matched());
@@ -186,7 +188,7 @@ void PeerSnapshots::to_giver(const pb::ClientFrame& frame) {
     pb::Forwarded f;
     f.set_group(group_);
     f.set_key(coming_->key);
-    f.set_run(incarnation_.value);
+    f.set_incarnation(incarnation_.value);
     frame.SerializeToString(f.mutable_to_server());
     peers_.forward(coming_->from, f.SerializeAsString());
 }

@@ -44,16 +44,16 @@ class PeerSnapshots {
   private:
     // Another node that saves a snapshot here.
     struct Receiver final : SnapshotPeer {
-        Receiver(PeerSnapshots& snapshots, NodeId peer, uint64_t its_key, uint64_t its_run, uint64_t number,
+        Receiver(PeerSnapshots& snapshots, NodeId peer, uint64_t its_key, uint64_t its_incarnation, uint64_t number,
                  int64_t now_us)
-            : all(snapshots), node(peer), key(its_key), run(its_run), copy(number), heard_us(now_us) {}
+            : all(snapshots), node(peer), key(its_key), incarnation(its_incarnation), copy(number), heard_us(now_us) {}
         void reply(const pb::Reply& reply) override { all.saved(*this, reply); }
         void send(const pb::ServerFrame& frame) override;
         PeerSnapshots& all;
         const NodeId node;
         const uint64_t key;
-        const uint64_t run;
-        const uint64_t copy;  // no two have the same, whichever node and run gives it
+        const uint64_t incarnation;
+        const uint64_t copy;  // no two have the same, whichever node and incarnation gives it
         int64_t heard_us;
         std::deque<pb::SnapshotChunk> kept;  // sent, and not taken yet: at most a window
         std::optional<pb::Reply> end;
@@ -103,7 +103,7 @@ class PeerSnapshots {
     void forget(std::map<NodeId, Receiver>::iterator receiver);
     void begin(int64_t now_us);
     void ask(int64_t now_us);
-    void rest();
+    void throttle();
     void tell_taken();
     void install();
     bool is_of_another_history() const;

@@ -256,7 +256,7 @@ bool Requests::to_peer(uint64_t key, Pending& p, NodeId node) {
     pb::Forwarded f;
     f.set_group(options_.group);
     f.set_key(key);
-    f.set_run(options_.incarnation.value);
+    f.set_incarnation(options_.incarnation.value);
     if (p.request.has_read()) f.set_asker(asker_of(p.origin));
     request.SerializeToString(f.mutable_request());
     request.set_deadline_ms(deadline_ms);
@@ -269,7 +269,7 @@ bool Requests::to_peer(uint64_t key, Pending& p, NodeId node) {
 
 void Requests::on_forwarded(NodeId from, const pb::Forwarded& f) {
     if (f.request().empty()) {
-        if (f.run() != options_.incarnation.value) return;  // asked by this node before it was started again
+        if (f.incarnation() != options_.incarnation.value) return;  // asked by this node before it was started again
         on_peer_reply(from, f);
         // The same node again only with the next tick: it may not know for a while that it is the master.
         if (f.not_master() && core_.master() != from) on_surroundings();
@@ -277,7 +277,7 @@ void Requests::on_forwarded(NodeId from, const pb::Forwarded& f) {
     }
     pb::Request request;
     if (!request.ParseFromString(f.request())) return;
-    submit({Origin::Kind::peer, from.value, f.key(), Incarnation(f.run()), f.asker()}, std::move(request));
+    submit({Origin::Kind::peer, from.value, f.key(), Incarnation(f.incarnation()), f.asker()}, std::move(request));
 }
 
 void Requests::on_peer_reply(NodeId from, const pb::Forwarded& f) {
@@ -465,7 +465,7 @@ pb::Forwarded Requests::answer_to(const Origin& peer) const {
     pb::Forwarded f;
     f.set_group(options_.group);
     f.set_key(peer.request);
-    f.set_run(peer.incarnation.value);
+    f.set_incarnation(peer.incarnation.value);
     return f;
 }
 

@@ -36,7 +36,7 @@ struct RequestCounters {
 struct RequestOptions {
     NodeId self;
     Incarnation
-        incarnation;  // another one at each start, or late answers to an earlier run would be taken for those to this one
+        incarnation;  // another one at each start, or late answers to an earlier incarnation would be taken for those to this one
     std::string group;
     int64_t timeout_us = 5'000'000;                        // of requests that name none
     std::function<void(const pb::Reply&)> to_daemon = {};  // takes the answers to this daemon's own requests

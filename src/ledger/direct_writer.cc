@@ -19,7 +19,7 @@ std::optional<DirectWriter> DirectWriter::open(int fd) {
     return DirectWriter(std::move(direct));
 }
 
-// It was written by somebody else: by an earlier run, as a rule.
+// It was written by somebody else: by an earlier incarnation, as a rule.
 bool DirectWriter::read_page(uint64_t page) {
     if (::pread(fd_.get(), piece_.get(), kPage, off_t(page)) != ssize_t(kPage)) return false;
     std::memcpy(last(), piece_.get(), kPage);

@@ -39,7 +39,7 @@ class PosixFile : public File {
         return got;
     }
 
-    Trouble write_at(uint64_t offset, std::string_view bytes) override {
+    MaybeFault write_at(uint64_t offset, std::string_view bytes) override {
         while (!bytes.empty()) {
             const ssize_t n = ::pwrite(fd_.get(), bytes.data(), bytes.size(), off_t(offset));
             if (n < 0 && errno == EINTR) continue;
@@ -50,7 +50,7 @@ class PosixFile : public File {
         return {};
     }
 
-    Trouble write_pages(uint64_t offset, std::string_view bytes) override {
+    MaybeFault write_pages(uint64_t offset, std::string_view bytes) override {
         if (!direct_ && may_go_direct_) direct_ = DirectWriter::open(fd_.get());
         if (direct_ && direct_->write(offset, bytes)) return {};
         may_go_direct_ = false;
@@ -60,7 +60,7 @@ class PosixFile : public File {
 
     void end_pages() override { direct_.reset(); }
 
-    Trouble write_zeros(uint64_t offset, size_t size) override {
+    MaybeFault write_zeros(uint64_t offset, size_t size) override {
         alignas(kPage) static std::array<char, 1 << 20> zeros;
         const int flags = ::fcntl(fd_.get(), F_GETFL);
         if (::fcntl(fd_.get(), F_SETFL, flags | O_DIRECT) != 0) return File::write_zeros(offset, size);
@@ -72,10 +72,10 @@ class PosixFile : public File {
             size -= size_t(n);
         }
         (void)::fcntl(fd_.get(), F_SETFL, flags);
-        return size > 0 ? File::write_zeros(offset, size) : Trouble();  // which also says what is wrong
+        return size > 0 ? File::write_zeros(offset, size) : MaybeFault();  // which also says what is wrong
     }
 
-    Trouble sync() override {
+    MaybeFault sync() override {
         // Not tried again, whatever the error: the kernel reports a lost page once.
         if (::fdatasync(fd_.get()) != 0) return failed("sync", path_, errno);
         return {};
@@ -87,7 +87,7 @@ class PosixFile : public File {
         return uint64_t(st.st_size);
     }
 
-    Trouble forget_cache() override {
+    MaybeFault forget_cache() override {
         const int error = ::posix_fadvise(fd_.get(), 0, 0, POSIX_FADV_DONTNEED);
         // Advice only: a file system that does not know it (EINVAL, ENOSYS) does not keep us from starting.
         if (error != 0 && error != EINVAL && error != ENOSYS) return failed("drop the cache of", path_, error);
@@ -138,17 +138,17 @@ class PosixEnv : public Env {
         return names;
     }
 
-    Trouble rename(const std::string& from, const std::string& to) override {
+    MaybeFault rename(const std::string& from, const std::string& to) override {
         if (::rename(from.c_str(), to.c_str()) != 0) return failed("rename " + from + " to", to, errno);
         return {};
     }
 
-    Trouble unlink(const std::string& path) override {
+    MaybeFault unlink(const std::string& path) override {
         if (::unlink(path.c_str()) != 0) return failed("remove", path, errno);
         return {};
     }
 
-    Trouble sync_dir(const std::string& dir) override {
+    MaybeFault sync_dir(const std::string& dir) override {
         Fd fd = SpareFds::all().open([&] { return ::open(dir.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC); });
         if (!fd) return failed("open the folder", dir, errno);
         if (::fsync(fd.get()) != 0) return failed("sync the folder", dir, errno);

@@ -22,7 +22,7 @@ struct Fault : Error {
 };
 
 // Nothing: it was done. Else what went wrong, naming the file.
-using Trouble = std::optional<Fault>;
+using MaybeFault = std::optional<Fault>;
 
 // Of a file system, in bytes.
 struct Space {
@@ -39,18 +39,18 @@ class File {
     // Fewer bytes than asked for only at the file's end.
     virtual Result<size_t> read_at(uint64_t offset, char* to, size_t size) = 0;
     // All of it or an error (then any part may have been written). Grows the file if need be.
-    virtual Trouble write_at(uint64_t offset, std::string_view bytes) = 0;
+    virtual MaybeFault write_at(uint64_t offset, std::string_view bytes) = 0;
     // The same where the file has bytes already, for those that are synced at once and read by nobody soon. They end with a page.
-    virtual Trouble write_pages(uint64_t offset, std::string_view bytes) { return write_at(offset, bytes); }
+    virtual MaybeFault write_pages(uint64_t offset, std::string_view bytes) { return write_at(offset, bytes); }
     // No more write_pages: what it needs is given back.
     virtual void end_pages() {}
     // Zeros that nobody will read: past the cache, if the file system can. `offset` and `size` are of whole pages.
-    virtual Trouble write_zeros(uint64_t offset, size_t size) { return write_at(offset, std::string(size, '\0')); }
+    virtual MaybeFault write_zeros(uint64_t offset, size_t size) { return write_at(offset, std::string(size, '\0')); }
     // fdatasync. After an error nothing is known about any earlier write, and a second try proves nothing.
-    virtual Trouble sync() = 0;
+    virtual MaybeFault sync() = 0;
     virtual Result<uint64_t> size() = 0;
     // After a sync: later reads come from the disk, not from pages that a failed sync left behind in the cache.
-    virtual Trouble forget_cache() = 0;
+    virtual MaybeFault forget_cache() = 0;
 };
 
 class Env {
@@ -67,10 +67,10 @@ class Env {
     virtual Result<std::unique_ptr<File>> open(const std::string& path, Access access) = 0;
     // Names in the folder, in any order.
     virtual Result<std::vector<std::string>> list(const std::string& dir) = 0;
-    virtual Trouble rename(const std::string& from, const std::string& to) = 0;
-    virtual Trouble unlink(const std::string& path) = 0;
+    virtual MaybeFault rename(const std::string& from, const std::string& to) = 0;
+    virtual MaybeFault unlink(const std::string& path) = 0;
     // Names made, changed and removed in the folder so far are on the disk after it.
-    virtual Trouble sync_dir(const std::string& dir) = 0;
+    virtual MaybeFault sync_dir(const std::string& dir) = 0;
     // Where the folder is. Unlimited if that cannot be told.
     virtual Space space(const std::string& dir) = 0;
     // Surely not there any more, though a file of that name is open. Needs no descriptor.

@@ -8,7 +8,7 @@
 
 namespace assent::ledger {
 
-Trouble make_folder(Env& env, const std::string& path, mode_t mode) {
+MaybeFault make_folder(Env& env, const std::string& path, mode_t mode) {
     const bool made = ::mkdir(path.c_str(), mode) == 0;
     // With the whole mode, whatever the umask: the group assent has to get through the folder of the socket.
     if (made ? ::chmod(path.c_str(), mode) != 0 : errno != EEXIST)
@@ -19,7 +19,7 @@ Trouble make_folder(Env& env, const std::string& path, mode_t mode) {
     struct stat above {};
     const bool is_mount =
         ::stat(path.c_str(), &own) == 0 && ::stat(parent.c_str(), &above) == 0 && own.st_dev != above.st_dev;
-    return is_mount ? Trouble() : env.sync_dir(parent);  // a mount's name is not ours to keep
+    return is_mount ? MaybeFault() : env.sync_dir(parent);  // a mount's name is not ours to keep
 }
 
 }  // namespace assent::ledger

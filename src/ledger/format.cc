@@ -88,7 +88,7 @@ std::string encode_state(const StateBlock& b) {
     w.put(b.state.node.value);
     w.put(b.state.voted_for.value);
     w.put(uint32_t(b.state.older_copy ? 1 : 0));
-    w.put(b.state.later_run);
+    w.put(b.state.later_start);
     seal_block(block);
     return block;
 }
@@ -107,9 +107,10 @@ BlockError decode_state(std::string_view bytes, StateBlock& b) {
     b.state.node = NodeId(r.get<uint32_t>());
     b.state.voted_for = NodeId(r.get<uint32_t>());
     b.state.older_copy = (r.get<uint32_t>() & 1) != 0;
-    b.state.later_run = r.get<uint32_t>();
+    b.state.later_start = r.get<uint32_t>();
     const bool sane = b.first_segment >= 1 && b.last_segment < UINT32_MAX && b.first_segment <= b.last_segment + 1 &&
-                      b.sequence < UINT32_MAX && b.state.later_run < UINT32_MAX;  // the next run is above both
+                      b.sequence < UINT32_MAX &&
+                      b.state.later_start < UINT32_MAX;  // the next start number is above both
     return sane ? BlockError::none : BlockError::damaged;
 }
 
@@ -149,7 +150,7 @@ void finish_record(std::string& buffer, size_t at, RecordHeader& h) {
     Writer w(buffer.data() + at + 4);
     w.put(h.prev);
     w.put(h.use);
-    w.put(h.run);
+    w.put(h.start_number);
     w.put(h.durable);
     w.put(h.size);
     w.put(uint8_t(h.kind));
@@ -168,7 +169,7 @@ bool parse_record(std::string_view bytes, RecordHeader& h) {
     h.crc = r.get<uint32_t>();
     h.prev = r.get<uint32_t>();
     h.use = r.get<uint32_t>();
-    h.run = r.get<uint32_t>();
+    h.start_number = r.get<uint32_t>();
     h.durable = r.get<uint32_t>();
     h.size = r.get<uint32_t>();
     const auto kind = r.get<uint8_t>();

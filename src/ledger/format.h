@@ -21,7 +21,7 @@ enum class BlockError { none, damaged, newer, older };
 
 // What the files state-a and state-b hold.
 struct StateBlock {
-    uint64_t sequence = 0;  // of two valid copies the greater one counts; also the run's number
+    uint64_t sequence = 0;  // of two valid copies the greater one counts; also the start number
     NodeState state;
     uint64_t first_segment = 1;  // these and all between must be there
     uint64_t last_segment = 0;   // below the first: none yet
@@ -54,12 +54,12 @@ enum class RecordKind : uint8_t {
 constexpr uint8_t kAccepted = 1;  // flag of an entry: the accepted index is at its index
 
 struct RecordHeader {
-    uint32_t crc = 0;      // of all that follows it, padding included
-    uint32_t prev = 0;     // crc of the record before: the chain
-    uint32_t use = 0;      // use_of(SegmentBlock): not what an older use of the file left, nor what a client wrote
-    uint32_t run = 0;      // low bits of StateBlock::sequence when the writing process opened the ledger
-    uint32_t durable = 0;  // all bytes of the segment below this offset were synced when this was written
-    uint32_t size = 0;     // of the payload
+    uint32_t crc = 0;           // of all that follows it, padding included
+    uint32_t prev = 0;          // crc of the record before: the chain
+    uint32_t use = 0;           // use_of(SegmentBlock): not what an older use of the file left, nor what a client wrote
+    uint32_t start_number = 0;  // low bits of StateBlock::sequence when the writing process opened the ledger
+    uint32_t durable = 0;       // all bytes of the segment below this offset were synced when this was written
+    uint32_t size = 0;          // of the payload
     RecordKind kind = RecordKind::entry;
     uint8_t flags = 0;
     uint64_t index = 0;

@@ -139,7 +139,7 @@ class ThreadedLedger : public Ledger {
             if (!batch.empty()) working_since_us_ = queued_since_us_;
             const bool stop = stop_;
             lock.unlock();
-            Trouble trouble = work(batch, stop);
+            MaybeFault trouble = work(batch, stop);
             batch.clear();  // entries are freed outside the lock
             if (!trouble) trouble = look_around();
             lock.lock();
@@ -157,19 +157,19 @@ class ThreadedLedger : public Ledger {
         }
     }
 
-    Trouble work(const std::vector<Persist>& batch, bool stop) {
+    MaybeFault work(const std::vector<Persist>& batch, bool stop) {
         if (!batch.empty()) {
-            if (Trouble t = store_->write(batch)) return t;
+            if (MaybeFault t = store_->write(batch)) return t;
             const int64_t before = monotonic_us();
-            if (Trouble t = store_->sync()) return t;
+            if (MaybeFault t = store_->sync()) return t;
             complete(batch.back().seq, uint64_t(monotonic_us() - before));
             if (!store_->lack().empty()) look_at_space();  // what is left goes quickly
         }
-        if (Trouble t = store_->compact(tight())) return t;
+        if (MaybeFault t = store_->compact(tight())) return t;
         if (stop) return store_->close();
         const bool step = may_prepare() && (batch.empty() || store_->wants_next_soon());
         if (!step) return {};
-        if (Trouble t = store_->prepare_next()) return t;
+        if (MaybeFault t = store_->prepare_next()) return t;
         try_next_ = store_->lack().empty();
         if (!try_next_) look_at_space();  // the core has to hear of it at once
         return {};
@@ -181,7 +181,7 @@ class ThreadedLedger : public Ledger {
     bool may_prepare() const { return try_next_ && store_->wants_next(); }
 
     // What is acked from files that have no name any more is gone with this process.
-    Trouble look_around() {
+    MaybeFault look_around() {
         const auto now = std::chrono::steady_clock::now();
         if (now - looked_ < kLook) return {};
         looked_ = now;

@@ -32,9 +32,9 @@ struct Opened {
     Position last;
     CompactionPointPtr compaction_point;  // null: none, and nothing was ever dropped
     Index accepted_index;
-    bool formatted = false;   // it was made just now
-    uint64_t torn_bytes = 0;  // an unfinished last record was cut
-    uint64_t run = 0;         // greater at each start
+    bool formatted = false;     // it was made just now
+    uint64_t torn_bytes = 0;    // an unfinished last record was cut
+    uint64_t start_number = 0;  // greater at each start
 };
 
 struct LedgerStats {

@@ -56,7 +56,7 @@ class Walker {
             apply(segment, h, record->payload);
             begun_ = true;
             found_.prev = h.crc;
-            found_.run = h.run;
+            found_.start_number = h.start_number;
             found_.offset += record_bytes(h.size);
         }
         return true;
@@ -76,7 +76,7 @@ class Walker {
             damaged(segment, found_.offset,
                     std::string("its ") + name_of(h.kind) + " record contradicts those before it (" + what + ")");
         };
-        require(h.run >= found_.run, "run");
+        require(h.start_number >= found_.start_number, "start number");
         require((h.kind == RecordKind::start) == (found_.offset == kBlockBytes), "place");
         switch (h.kind) {
             case RecordKind::start: {
@@ -207,7 +207,7 @@ CompactionPointPtr refuse_unsound(Env& env, const std::string& dir, const StateB
                       ", and nothing in it stands for those before." + advice(dir));
     }
     // Votes may have been given that it does not know.
-    if (std::max<uint64_t>(state.sequence, state.state.later_run) < found.run) {
+    if (std::max<uint64_t>(state.sequence, state.state.later_start) < found.start_number) {
         throw Failure(both_ballots(dir) +
                       " is older than the last record of the ledger: an old copy was put back, or a disk lies." +
                       advice(dir));

@@ -11,9 +11,9 @@ namespace {
 Result<BlockError> read_copy(File& file, Env::Access access, StateBlock& block) {
     // What is read must be what is on the disk, not what a failed sync left in the cache.
     if (access == Env::Access::write) {
-        if (const Trouble t = file.sync()) return *t;
+        if (const MaybeFault t = file.sync()) return *t;
     }
-    if (const Trouble t = file.forget_cache()) return *t;
+    if (const MaybeFault t = file.forget_cache()) return *t;
     std::string bytes(kBlockBytes, '\0');
     auto got = file.read_at(0, bytes.data(), bytes.size());
     if (!got) return Error{got.error()};
@@ -59,36 +59,36 @@ bool StateFile::load(StateBlock& block, Env::Access access) {
         if (!file) throw Failure(file.error());
         files_[copy] = std::move(*file);
     }
-    // Also if both were there: the run that named them may have been killed before it synced the folder.
-    if (const Trouble t = env_.sync_dir(dir_)) throw Failure(t->text);
+    // Also if both were there: the process that named them may have been killed before it synced the folder.
+    if (const MaybeFault t = env_.sync_dir(dir_)) throw Failure(t->text);
     return true;
 }
 
-Trouble StateFile::format(const StateBlock& block) {
+MaybeFault StateFile::format(const StateBlock& block) {
     for (int copy = 0; copy < 2; ++copy) {
         auto file = env_.open(path(copy) + ".new", Env::Access::create);
         if (!file) return Error{file.error()};
         files_[copy] = std::move(*file);
-        if (Trouble t = write(*files_[copy], block)) return t;
+        if (MaybeFault t = write(*files_[copy], block)) return t;
     }
     for (int copy = 0; copy < 2; ++copy) {
-        if (Trouble t = env_.rename(path(copy) + ".new", path(copy))) return t;
+        if (MaybeFault t = env_.rename(path(copy) + ".new", path(copy))) return t;
     }
     return env_.sync_dir(dir_);
 }
 
-Trouble StateFile::save(const StateBlock& block) {
+MaybeFault StateFile::save(const StateBlock& block) {
     for (int copy : {1 - whole_, whole_}) {
-        if (Trouble t = write(*files_[copy], block)) return t;
+        if (MaybeFault t = write(*files_[copy], block)) return t;
         whole_ = copy;
     }
     return {};
 }
 
-Trouble StateFile::write(File& file, const StateBlock& block) {
+MaybeFault StateFile::write(File& file, const StateBlock& block) {
     ++syncs_;
-    if (Trouble t = file.write_at(0, encode_state(block))) return t;
-    Trouble t = file.sync();
+    if (MaybeFault t = file.write_at(0, encode_state(block))) return t;
+    MaybeFault t = file.sync();
     if (t) t->lack = false;  // whatever the reason: a second sync would prove nothing (R4)
     return t;
 }

@@ -15,15 +15,15 @@ class StateFile {
     // With Access::read nothing is changed, and neither format() nor save() may follow.
     bool load(StateBlock& block, Env::Access access = Env::Access::write);
     // Makes both copies; a crash leaves none, or one that is whole.
-    Trouble format(const StateBlock& block);
+    MaybeFault format(const StateBlock& block);
     // Both copies, each synced; they must have been loaded or formatted.
-    Trouble save(const StateBlock& block);
+    MaybeFault save(const StateBlock& block);
     uint64_t syncs() const { return syncs_; }
 
     static constexpr const char* kNames[2] = {"state-a", "state-b"};
 
   private:
-    Trouble write(File& file, const StateBlock& block);
+    MaybeFault write(File& file, const StateBlock& block);
     std::string path(int copy) const { return dir_ + "/" + kNames[copy]; }
 
     Env& env_;

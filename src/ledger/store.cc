@@ -10,7 +10,7 @@ namespace {
 
 constexpr uint64_t kTail = 64 << 10;  // is read of an entry after which there is none yet
 
-void must(const Trouble& trouble) {
+void must(const MaybeFault& trouble) {
     if (!trouble) return;
     throw Failure(
         trouble->text +
@@ -82,7 +82,7 @@ void Store::recover(Opened& opened) {
         in_segments_ += segment.bytes;
         segments_.emplace(uint32_t(n), segment);
     }
-    // Before it is read: what is found must be on the disk (R4). A sync that failed in an earlier run may have left
+    // Before it is read: what is found must be on the disk (R4). A sync that failed in an earlier incarnation may have left
     // pages in the cache that look written; only the last segments can have such.
     for (auto& [number, segment] : segments_) {
         must(segment.file->sync());
@@ -99,10 +99,10 @@ void Store::recover(Opened& opened) {
     ended_ = segments_.empty() || found.ended;
     offset_ = synced_ = found.offset;
     prev_ = found.prev;
-    // Both copies are whole again, and this run has a number of its own: should a record that was cut be written once
-    // more, what followed the old one does not follow the new one. Nor is it that of a run which this ledger has forgotten.
-    state_.sequence = std::max<uint64_t>(state_.sequence, state_.state.later_run) + 1;
-    run_ = uint32_t(state_.sequence);
+    // Both copies are whole again, and this start has a number of its own: should a record that was cut be written once
+    // more, what followed the old one does not follow the new one. Nor is it that of a start which this ledger has forgotten.
+    state_.sequence = std::max<uint64_t>(state_.sequence, state_.state.later_start) + 1;
+    start_number_ = uint32_t(state_.sequence);
     must(state_file_.save(state_));
     collect_spares();
     if (segments_.empty()) must(make_next(true));
@@ -111,7 +111,7 @@ void Store::recover(Opened& opened) {
     opened.last = outline_.last;
     opened.accepted_index = outline_.accepted_index;
     opened.torn_bytes = found.torn_bytes;
-    opened.run = state_.sequence;
+    opened.start_number = state_.sequence;
 }
 
 void Store::format() {
@@ -158,14 +158,14 @@ void Store::collect_spares() {
     must(retire(unused));
 }
 
-Trouble Store::poison(Error error) {
+MaybeFault Store::poison(Error error) {
     if (!poison_) poison_ = std::move(error);
     return poison_;
 }
 
-Trouble Store::save_state() {
+MaybeFault Store::save_state() {
     ++state_.sequence;
-    while (Trouble t = state_file_.save(state_)) {  // its blocks are there; but a file system may copy on write
+    while (MaybeFault t = state_file_.save(state_)) {  // its blocks are there; but a file system may copy on write
         if (!may_retry(*t)) return poison(*t);
     }
     return {};

@@ -25,14 +25,14 @@ class Store {
 
     // Carried out in order but for the last state in it, which is written and synced first. Nothing else is durable,
     // and nothing can be read, before sync().
-    Trouble write(std::span<const Persist> batch);
+    MaybeFault write(std::span<const Persist> batch);
     // One fdatasync of the segment that write() left (those it filled were synced when it went on to the next).
-    Trouble sync();
+    MaybeFault sync();
 
     void release(Index applied);  // as Ledger::release()
     // Drops what may go; nothing may be between write() and sync(). `tight`: there is hardly any space, and what is kept for peers
     // and for later goes, too.
-    Trouble compact(bool tight = false);
+    MaybeFault compact(bool tight = false);
     // Does something else than retain_bytes keep the oldest segment, as compact() saw it last?
     bool exceeds_tail() const { return current_.number > state_.first_segment + tail_; }
     // Is it time to make the next segment?
@@ -40,7 +40,7 @@ class Store {
     // Do not wait for an idle moment: if there is no space for one, what is under way has to fit into the rest of this.
     bool wants_next_soon() const;
     // One step of that: at most a mebibyte is written. If there is no space for it that is no failure: lack() says so.
-    Trouble prepare_next();
+    MaybeFault prepare_next();
     // Why there is no next segment although it is time; empty: there is one, or nothing keeps it from being made.
     const std::string& lack() const { return lack_; }
     // Of what surely can be written, the rest of the present segment, hardly anything is left.
@@ -49,7 +49,7 @@ class Store {
     using WaitFn = std::function<bool(const std::string& why)>;
     void wait_for_space(WaitFn wait) { wait_ = std::move(wait); }
     // Notes that all was synced, so that the next start can tell any damage from an unfinished write.
-    Trouble close();
+    MaybeFault close();
 
     // What is durable. `unreadable` is set if there is such an entry and it cannot be read; any other error: there is none.
     Result<std::vector<EntryPtr>> read(Index from, Index upto, uint64_t max_bytes, bool* unreadable = nullptr) const;
@@ -74,27 +74,27 @@ class Store {
     void collect_spares();
     std::string path(const std::string& name) const { return options_.dir + "/" + name; }
 
-    Trouble poison(Error error);
+    MaybeFault poison(Error error);
     bool may_retry(const Fault& fault) { return fault.lack && wait_ && wait_(fault.text); }
-    Trouble save_state();
+    MaybeFault save_state();
     // Writing (store_write.cc).
-    Trouble put(const Persist& unit);
-    Trouble put_entry(const Entry& entry, bool accepted);
-    Trouble put_compaction_point(const CompactionPoint& compaction_point, bool begins_anew);
-    template <typename Encode> Trouble put_record(RecordHeader header, const Encode& encode, Location& where);
-    Trouble put_note(RecordKind kind, Index index, Epoch epoch = {});
+    MaybeFault put(const Persist& unit);
+    MaybeFault put_entry(const Entry& entry, bool accepted);
+    MaybeFault put_compaction_point(const CompactionPoint& compaction_point, bool begins_anew);
+    template <typename Encode> MaybeFault put_record(RecordHeader header, const Encode& encode, Location& where);
+    MaybeFault put_note(RecordKind kind, Index index, Epoch epoch = {});
     void put_start();
     void finish(size_t at, RecordHeader header);
     uint64_t end() const { return offset_ + buffer_.size(); }
     bool fits(uint64_t bytes) const;
-    Trouble next_segment();
-    Trouble flush();
+    MaybeFault next_segment();
+    MaybeFault flush();
     // Segments (store_segments.cc).
-    Trouble no_next(Fault fault);
-    Trouble make_next(bool whole);
-    Trouble adopt(const std::string& from, std::unique_ptr<File> file);
+    MaybeFault no_next(Fault fault);
+    MaybeFault make_next(bool whole);
+    MaybeFault adopt(const std::string& from, std::unique_ptr<File> file);
     std::vector<Segment> drop_segments();
-    Trouble retire(const std::vector<Segment>& dropped, size_t most_spares = kMostSpares);
+    MaybeFault retire(const std::vector<Segment>& dropped, size_t most_spares = kMostSpares);
 
     struct Change {
         Index index;
@@ -121,7 +121,7 @@ class Store {
     uint64_t synced_ = 0;        // in current_: everything below is durable
     bool unsynced_ = false;
     uint32_t prev_ = 0;
-    uint32_t run_ = 0;
+    uint32_t start_number_ = 0;
     std::string buffer_;           // records that are not written yet
     std::vector<Change> changes_;  // for table_, once they are durable
 

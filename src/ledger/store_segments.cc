@@ -19,15 +19,15 @@ bool Store::wants_next() const {
 
 bool Store::wants_next_soon() const { return wants_next() && end() > current_.capacity / 4; }
 
-Trouble Store::prepare_next() {
+MaybeFault Store::prepare_next() {
     if (poison_) return poison_;
-    Trouble t = make_next(false);
+    MaybeFault t = make_next(false);
     if (t && t->lack && wait_) return {};
     return t ? poison(*t) : t;
 }
 
 // What was begun gives its space back. Nothing of the ledger was in it.
-Trouble Store::no_next(Fault fault) {
+MaybeFault Store::no_next(Fault fault) {
     if (!fault.lack || !wait_) return poison(fault);
     if (zeroing_) {
         zeroing_.reset();
@@ -38,7 +38,7 @@ Trouble Store::no_next(Fault fault) {
 }
 
 // After it there is a segment to go on to (whole), or we are one step nearer; or there is no space for one.
-Trouble Store::make_next(bool whole) {
+MaybeFault Store::make_next(bool whole) {
     if (poison_) return poison_;
     if (state_.last_segment >= std::max<uint64_t>(state_.first_segment, current_.number + 1ull)) {
         lack_.clear();
@@ -68,18 +68,18 @@ Trouble Store::make_next(bool whole) {
     do {
         // Really written: blocks that are merely allocated would be converted, with a journal write, by the first sync.
         const uint64_t step = std::min(kZeroStep, options_.segment_bytes - zeroed_);
-        if (Trouble t = zeroing_->write_zeros(zeroed_, step)) return no_next(*t);
+        if (MaybeFault t = zeroing_->write_zeros(zeroed_, step)) return no_next(*t);
         zeroed_ += step;
         if (whole && zeroed_ < options_.segment_bytes) continue;
         ++syncs_;
-        if (Trouble t = zeroing_->sync()) return no_next(*t);
+        if (MaybeFault t = zeroing_->sync()) return no_next(*t);
         if (zeroed_ == options_.segment_bytes) return adopt(path("new"), std::move(zeroing_));
     } while (whole);
     return {};
 }
 
 // A file of the right size becomes the next segment. It counts only once the state says so; then its header is durable.
-Trouble Store::adopt(const std::string& from, std::unique_ptr<File> file) {
+MaybeFault Store::adopt(const std::string& from, std::unique_ptr<File> file) {
     const auto number = uint32_t(state_.last_segment + 1);
     SegmentBlock block{state_.state.ledger, number, options_.segment_bytes};
     while (!block.salt) {
@@ -87,12 +87,12 @@ Trouble Store::adopt(const std::string& from, std::unique_ptr<File> file) {
     }
     const std::string to = path(segment_name(number));
     ++syncs_;
-    if (Trouble t = file->write_at(0, encode_segment(block))) return poison(*t);
-    if (Trouble t = file->sync()) return poison(*t);
-    if (Trouble t = env_.rename(from, to)) return no_next(*t);
-    if (Trouble t = env_.sync_dir(options_.dir)) return poison(*t);
+    if (MaybeFault t = file->write_at(0, encode_segment(block))) return poison(*t);
+    if (MaybeFault t = file->sync()) return poison(*t);
+    if (MaybeFault t = env_.rename(from, to)) return no_next(*t);
+    if (MaybeFault t = env_.sync_dir(options_.dir)) return poison(*t);
     state_.last_segment = number;
-    if (Trouble t = save_state()) return t;
+    if (MaybeFault t = save_state()) return t;
     in_segments_ += block.capacity;
     lack_.clear();
     const std::lock_guard guard(mutex_);
@@ -100,17 +100,17 @@ Trouble Store::adopt(const std::string& from, std::unique_ptr<File> file) {
     return {};
 }
 
-Trouble Store::compact(bool tight) {
+MaybeFault Store::compact(bool tight) {
     if (poison_) return poison_;
     if (tight) {
         for (const std::string& name : std::exchange(spares_, {})) {
-            if (Trouble t = env_.unlink(path(name))) return poison(*t);
+            if (MaybeFault t = env_.unlink(path(name))) return poison(*t);
         }
     }
     tail_ = tight ? 0 : (options_.retain_bytes + options_.segment_bytes - 1) / options_.segment_bytes;
     const std::vector<Segment> dropped = drop_segments();
     if (dropped.empty()) return {};
-    if (Trouble t = save_state()) return t;
+    if (MaybeFault t = save_state()) return t;
     return retire(dropped, tight ? 0 : kMostSpares);
 }
 
@@ -147,7 +147,7 @@ std::vector<Segment> Store::drop_segments() {
 }
 
 // No longer part of the ledger, as the state says durably: spare, or gone.
-Trouble Store::retire(const std::vector<Segment>& dropped, size_t most_spares) {
+MaybeFault Store::retire(const std::vector<Segment>& dropped, size_t most_spares) {
     std::vector<std::string> spares;
     for (const Segment& segment : dropped) {
         auto file = env_.open(segment.path, Env::Access::read);
@@ -156,14 +156,14 @@ Trouble Store::retire(const std::vector<Segment>& dropped, size_t most_spares) {
         if (!size) return poison(Error{size.error()});
         if (*size == options_.segment_bytes && spares_.size() + spares.size() < most_spares) {
             spares.push_back(spare_name(segment.number));
-            if (Trouble t = env_.rename(segment.path, path(spares.back()))) return poison(*t);
-        } else if (Trouble t = env_.unlink(segment.path)) {
+            if (MaybeFault t = env_.rename(segment.path, path(spares.back()))) return poison(*t);
+        } else if (MaybeFault t = env_.unlink(segment.path)) {
             return poison(*t);
         }
     }
     // Only then may they be written to: else a crash could leave one file under two names.
     if (!dropped.empty()) {
-        if (Trouble t = env_.sync_dir(options_.dir)) return poison(*t);
+        if (MaybeFault t = env_.sync_dir(options_.dir)) return poison(*t);
     }
     spares_.insert(spares_.end(), spares.begin(), spares.end());
     return {};

@@ -12,7 +12,7 @@ constexpr size_t kKeptBuffer = 4 << 20;
 
 }  // namespace
 
-Trouble Store::write(std::span<const Persist> batch) {
+MaybeFault Store::write(std::span<const Persist> batch) {
     if (poison_) return poison_;
     const NodeState* state = nullptr;
     bool records = false;
@@ -26,38 +26,38 @@ Trouble Store::write(std::span<const Persist> batch) {
             return poison(Error{"the ledger in " + options_.dir + " was told to change its node or ledger id"});
         }
         state_.state = *state;
-        if (Trouble t = save_state()) return t;
+        if (MaybeFault t = save_state()) return t;
     }
     if (!records) return {};
     for (const Persist& unit : batch) {
-        if (Trouble t = put(unit)) return poison(*t);
+        if (MaybeFault t = put(unit)) return poison(*t);
     }
     return flush();
 }
 
-Trouble Store::put(const Persist& unit) {
+MaybeFault Store::put(const Persist& unit) {
     if (unit.truncate_from && outline_.would_truncate(unit.truncate_from)) {
-        if (Trouble t = put_note(RecordKind::truncate, unit.truncate_from)) return t;
+        if (MaybeFault t = put_note(RecordKind::truncate, unit.truncate_from)) return t;
         outline_.truncate(unit.truncate_from);
         changes_.push_back({unit.truncate_from, {}, true});
     }
     if (unit.compaction_point) {
-        if (Trouble t = put_compaction_point(*unit.compaction_point, unit.begins_anew)) return t;
+        if (MaybeFault t = put_compaction_point(*unit.compaction_point, unit.begins_anew)) return t;
     }
     for (const EntryPtr& entry : unit.append) {
         // The accepted index rides on the last entry if it is there.
         const bool accepted =
             unit.accepted_index && *unit.accepted_index == entry->index && entry == unit.append.back();
-        if (Trouble t = put_entry(*entry, accepted)) return t;
+        if (MaybeFault t = put_entry(*entry, accepted)) return t;
     }
     if (unit.accepted_index && *unit.accepted_index != outline_.accepted_index) {
-        if (Trouble t = put_note(RecordKind::accepted_index, *unit.accepted_index)) return t;
+        if (MaybeFault t = put_note(RecordKind::accepted_index, *unit.accepted_index)) return t;
         outline_.accepted_index = *unit.accepted_index;
     }
     return {};
 }
 
-Trouble Store::put_entry(const Entry& entry, bool accepted) {
+MaybeFault Store::put_entry(const Entry& entry, bool accepted) {
     if (!outline_.may_append(entry.position())) {
         return Error{"the ledger in " + options_.dir + " ends at " + text(outline_.last) + " and was given entry " +
                      text(entry.position()) + " to append"};
@@ -68,7 +68,7 @@ Trouble Store::put_entry(const Entry& entry, bool accepted) {
     header.flags = accepted ? kAccepted : 0;
     header.index = entry.index.value;
     header.epoch = entry.epoch.value;
-    if (Trouble t = put_record(
+    if (MaybeFault t = put_record(
             header, [&entry](std::string& to) { wire::encode_entry(entry, to); }, where))
         return t;
     changes_.push_back({entry.index, where});
@@ -77,12 +77,12 @@ Trouble Store::put_entry(const Entry& entry, bool accepted) {
     return {};
 }
 
-Trouble Store::put_compaction_point(const CompactionPoint& compaction_point, bool begins_anew) {
+MaybeFault Store::put_compaction_point(const CompactionPoint& compaction_point, bool begins_anew) {
     RecordHeader header;
     header.kind = begins_anew ? RecordKind::begin : RecordKind::compaction_point;
     header.index = compaction_point.at.index.value;
     header.epoch = compaction_point.at.epoch.value;
-    if (Trouble t = put_record(
+    if (MaybeFault t = put_record(
             header, [&compaction_point](std::string& to) { wire::encode_compaction_point(compaction_point, to); },
             compaction_point_))
         return t;
@@ -93,9 +93,9 @@ Trouble Store::put_compaction_point(const CompactionPoint& compaction_point, boo
     return {};
 }
 
-template <typename Encode> Trouble Store::put_record(RecordHeader header, const Encode& encode, Location& where) {
+template <typename Encode> MaybeFault Store::put_record(RecordHeader header, const Encode& encode, Location& where) {
     if (ended_) {
-        if (Trouble t = next_segment()) return t;
+        if (MaybeFault t = next_segment()) return t;
     }
     if (end() == kBlockBytes) put_start();
     size_t at = buffer_.size();
@@ -109,7 +109,7 @@ template <typename Encode> Trouble Store::put_record(RecordHeader header, const 
         const std::string payload = buffer_.substr(at + kRecordHeaderBytes);
         buffer_.resize(at);
         if (!fits(record_bytes(uint32_t(payload.size())))) {
-            if (Trouble t = next_segment()) return t;
+            if (MaybeFault t = next_segment()) return t;
             put_start();
         }
         at = buffer_.size();
@@ -120,9 +120,9 @@ template <typename Encode> Trouble Store::put_record(RecordHeader header, const 
     return {};
 }
 
-Trouble Store::put_note(RecordKind kind, Index index, Epoch epoch) {
+MaybeFault Store::put_note(RecordKind kind, Index index, Epoch epoch) {
     if (ended_ || !fits(kRecordHeaderBytes)) {
-        if (Trouble t = next_segment()) return t;
+        if (MaybeFault t = next_segment()) return t;
     }
     if (end() == kBlockBytes) put_start();
     const size_t at = buffer_.size();
@@ -148,7 +148,7 @@ void Store::put_start() {
 void Store::finish(size_t at, RecordHeader header) {
     header.prev = prev_;
     header.use = current_.use;
-    header.run = run_;
+    header.start_number = start_number_;
     header.durable = uint32_t(synced_);
     finish_record(buffer_, at, header);
     prev_ = header.crc;
@@ -161,7 +161,7 @@ bool Store::fits(uint64_t bytes) const {
 }
 
 // The full segment is durable before the next one gets its first byte, so that only the last one can be torn.
-Trouble Store::next_segment() {
+MaybeFault Store::next_segment() {
     if (!ended_) {
         const size_t at = buffer_.size();
         buffer_.append(kRecordHeaderBytes, '\0');
@@ -169,17 +169,17 @@ Trouble Store::next_segment() {
         header.kind = RecordKind::end;
         finish(at, header);
         ended_ = true;
-        if (Trouble t = flush()) return t;
+        if (MaybeFault t = flush()) return t;
         ++syncs_;
-        if (Trouble t = current_.file->sync()) return poison(*t);
+        if (MaybeFault t = current_.file->sync()) return poison(*t);
         unsynced_ = false;
         current_.file->end_pages();
     }
-    while (Trouble t = make_next(true)) {
+    while (MaybeFault t = make_next(true)) {
         if (poison_ || !may_retry(*t)) return poison(*t);
         // All before is on the disk, and much of it may not be needed any more.
-        if (Trouble failed = sync()) return failed;
-        if (Trouble failed = compact(true)) return failed;
+        if (MaybeFault failed = sync()) return failed;
+        if (MaybeFault failed = compact(true)) return failed;
     }
     current_ = segments_.at(current_.number == 0 ? uint32_t(state_.first_segment) : current_.number + 1);
     offset_ = synced_ = kBlockBytes;
@@ -187,7 +187,7 @@ Trouble Store::next_segment() {
     return {};
 }
 
-Trouble Store::flush() {
+MaybeFault Store::flush() {
     if (buffer_.empty()) return {};
     const size_t size = buffer_.size();
     const uint64_t page_end = (end() + kPage - 1) / kPage * kPage;
@@ -195,7 +195,7 @@ Trouble Store::flush() {
     if (fits) buffer_.resize(page_end - offset_, '\0');
     unsynced_ = true;
     File& file = *current_.file;
-    while (Trouble t = fits ? file.write_pages(offset_, buffer_) : file.write_at(offset_, buffer_)) {
+    while (MaybeFault t = fits ? file.write_pages(offset_, buffer_) : file.write_at(offset_, buffer_)) {
         if (!may_retry(*t)) return poison(*t);
     }
     bytes_ += size;
@@ -212,11 +212,11 @@ Trouble Store::flush() {
     return {};
 }
 
-Trouble Store::sync() {
+MaybeFault Store::sync() {
     if (poison_) return poison_;
     if (unsynced_) {
         ++syncs_;
-        if (Trouble t = current_.file->sync()) return poison(*t);
+        if (MaybeFault t = current_.file->sync()) return poison(*t);
         unsynced_ = false;
         synced_ = offset_;
     }
@@ -233,15 +233,15 @@ Trouble Store::sync() {
     return {};
 }
 
-Trouble Store::close() {
+MaybeFault Store::close() {
     if (poison_) return poison_;
     const bool room = !ended_ && end() > kBlockBytes && end() + 2 * kRecordHeaderBytes <= current_.capacity;
     if (room) {
-        if (Trouble t = sync()) return t;
-        if (Trouble t = put_note(RecordKind::close, outline_.last.index, outline_.last.epoch)) return poison(*t);
-        if (Trouble t = flush()) return t;
+        if (MaybeFault t = sync()) return t;
+        if (MaybeFault t = put_note(RecordKind::close, outline_.last.index, outline_.last.epoch)) return poison(*t);
+        if (MaybeFault t = flush()) return t;
     }
-    if (Trouble t = sync()) return t;
+    if (MaybeFault t = sync()) return t;
     poison(Error{"the ledger in " + options_.dir + " is closed"});
     lock_.reset();
     return {};

@@ -62,7 +62,7 @@ uint64_t ClientRequests::submit(pb::Request&& request, Time deadline, Done done,
     p.deadline = deadline;
     p.done = std::move(done);
     p.repeat = repeat;
-    if (p.request.sequence() != 0) {  // chosen by the caller, an earlier run of which may have sent it
+    if (p.request.sequence() != 0) {  // chosen by the caller, an earlier incarnation of which may have sent it
         p.era = std::make_shared<Era>();
         p.era->unanswered = {p.request.first_unanswered(), p.request.sequence()};
         p.maybe_done = true;

@@ -152,7 +152,7 @@ void ArbiterClient::watch() {
     wait(limit - passed, &ArbiterClient::watch);
 }
 
-// The next address at once; after a round through all of them a rest.
+// The next address at once; after a round through all of them a backoff.
 void ArbiterClient::lost(const std::string& why) {
     const bool was_up = up();
     const bool turned_away = !was_up && stream_ && stream_->ended_there();

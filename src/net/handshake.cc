@@ -28,7 +28,7 @@ Handshake::Handshake(const Keyring& keys) : keys_(keys), dialled_(false) {
 std::string Handshake::hello(bool tls) const {
     pb::ConnectionHello hello;
     if (dialled_) hello.set_node(own().key.node.value);  // the other one was dialled by its own
-    hello.set_run(own().key.run.value);
+    hello.set_incarnation(own().key.incarnation.value);
     hello.set_nonce(own().nonce);
     hello.set_tls(tls);
     hello.set_knows(!dialled_ && knows_peer());
@@ -41,7 +41,7 @@ bool Handshake::greet(std::string_view payload) {
     if (greeted() || !hello.ParseFromArray(payload.data(), int(payload.size()))) return false;
     if (hello.nonce().size() != own().nonce.size()) return false;
     if (!dialled_) other().key.node = NodeId(hello.node());
-    other().key.run = Incarnation(hello.run());
+    other().key.incarnation = Incarnation(hello.incarnation());
     other().nonce = hello.nonce();
     wants_tls_ = hello.tls();
     knows_us_ = hello.knows();
@@ -70,7 +70,7 @@ std::string Handshake::sign(std::string_view purpose, std::string_view terms) co
     add(text, purpose);
     for (const End* end : {&dialler_, &acceptor_}) {
         add(text, std::to_string(end->key.node.value));
-        add(text, std::to_string(end->key.run.value));
+        add(text, std::to_string(end->key.incarnation.value));
         add(text, end->nonce);
         add(text, end->address);
     }

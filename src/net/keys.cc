@@ -37,7 +37,7 @@ Keyring::Keyring(NodeId self, std::vector<TlsKey> files) : files_(std::move(file
     ::madvise(pages, size, MADV_DONTDUMP);  // nor into a core dump
     slots_ = static_cast<Slot*>(pages);
     slots_->id.node = self;
-    random_bytes(GNUTLS_RND_KEY, &slots_->id.run.value, sizeof slots_->id.run.value);
+    random_bytes(GNUTLS_RND_KEY, &slots_->id.incarnation.value, sizeof slots_->id.incarnation.value);
     random_bytes(GNUTLS_RND_KEY, slots_->secret, kSecretBytes);
 }
 
@@ -62,7 +62,7 @@ bool Keyring::knows(const KeyId& id) const { return find(id) != nullptr; }
 
 std::string Keyring::announcement() const {
     pb::ConnectionKey key;
-    key.set_run(slots_->id.run.value);
+    key.set_incarnation(slots_->id.incarnation.value);
     key.set_secret(slots_->secret, kSecretBytes);
     return key.SerializeAsString();
 }
@@ -71,7 +71,7 @@ Keyring::Heard Keyring::hear(NodeId from, std::string_view announcement) {
     pb::ConnectionKey key;
     if (!key.ParseFromArray(announcement.data(), int(announcement.size())) || key.secret().size() != kSecretBytes)
         return Heard::malformed;
-    const KeyId id{from, Incarnation(key.run())};
+    const KeyId id{from, Incarnation(key.incarnation())};
     if (from == slots_->id.node || knows(id)) return Heard::known;
     Slot* slot = find(from);
     if (!slot && used_ < kMostNodes) slot = slots_ + used_++;

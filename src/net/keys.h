@@ -16,16 +16,16 @@ namespace assent::net {
 constexpr size_t kSecretBytes = 32;
 constexpr size_t kProofBytes = 32;  // HMAC-SHA256
 
-// One daemon from its start to its end. The run is random.
+// One daemon from its start to its end. The incarnation is random.
 struct KeyId {
     NodeId node;
-    Incarnation run;
+    Incarnation incarnation;
     bool operator==(const KeyId&) const = default;
 };
 
 class Keyring {
   public:
-    // Makes a secret for this run. Throws Failure without random numbers or memory. `files`: keys that all nodes have in a file,
+    // Makes a secret for this incarnation. Throws Failure without random numbers or memory. `files`: keys that all nodes have in a file,
     // where corosync tells secrets to anyone who listens; the first one that both ends of a connection have counts with theirs.
     explicit Keyring(NodeId self, std::vector<TlsKey> files = {});
     ~Keyring();
@@ -33,7 +33,7 @@ class Keyring {
     Keyring& operator=(const Keyring&) = delete;
 
     KeyId self() const;
-    // What the others must hear of this run: a secret, for corosync alone.
+    // What the others must hear of this incarnation: a secret, for corosync alone.
     std::string announcement() const;
 
     enum class Heard : uint8_t { malformed, known, fresh };

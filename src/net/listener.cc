@@ -168,7 +168,7 @@ void Listener::pause(bool paused) {
 void Listener::ready() {
     const int64_t end_us = raw_now_us() + kPassUs;
     for (int i = 0; i < kAcceptsPerPass && !paused_ && (i % 16 || raw_now_us() < end_us); ++i) {
-        if (!SpareFds::all().enough()) return rest();
+        if (!SpareFds::all().enough()) return back_off();
         sockaddr_storage from{};
         socklen_t size = sizeof from;
         Fd socket(::accept4(fd_.get(), reinterpret_cast<sockaddr*>(&from), &size, SOCK_NONBLOCK | SOCK_CLOEXEC));
@@ -177,14 +177,14 @@ void Listener::ready() {
             on_accept_(std::move(socket), Address(from));
             continue;
         }
-        if (errno == EMFILE || errno == ENFILE || errno == ENOBUFS || errno == ENOMEM) return rest();
+        if (errno == EMFILE || errno == ENFILE || errno == ENOBUFS || errno == ENOMEM) return back_off();
         if (errno == EAGAIN || errno == EWOULDBLOCK) return;
         // Anything else is about that one connection.
     }
 }
 
 // Out of file descriptors: the connection stays ready, and the loop would spin on it.
-void Listener::rest() {
+void Listener::back_off() {
     if (!std::exchange(told_, true))
         ASSENT_WARNING("cannot accept a connection: %s; new ones wait", std::strerror(errno));
     loop_.mod_fd(fd_.get(), 0);

@@ -39,7 +39,7 @@ class Listener {
   private:
     void watch();
     void ready();
-    void rest();
+    void back_off();
     Fd make_socket();
     bool is_there() const;
     void look();

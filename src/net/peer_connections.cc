@@ -39,7 +39,7 @@ PeerConnections::PeerConnections(Loop& loop, PeerConnectionOptions options, Fram
                                  DialledFn on_dialled, ClosedFn on_closed)
     : loop_(loop), options_(std::move(options)), on_frame_(std::move(on_frame)), on_changed_(std::move(on_changed)),
       on_dialled_(std::move(on_dialled)), on_closed_(std::move(on_closed)), keys_(options_.node, options_.keys),
-      random_(keys_.self().run.value) {
+      random_(keys_.self().incarnation.value) {
     if (options_.tls) (void)Tls(-1, TlsKey{kPeerIdentity, "x"});  // a host that allows no TLS 1.3 is told now
     listen(options_.listen);
     if (std::none_of(doors_.begin(), doors_.end(), [](const Door& d) { return d.listener != nullptr; }))
@@ -235,7 +235,7 @@ int64_t PeerConnections::backoff(size_t rounds) {
     return most / 2 + int64_t(random_() % uint64_t(most / 2 + 1));
 }
 
-// The next address at once; after a round through all of them a rest.
+// The next address at once; after a round through all of them a backoff.
 void PeerConnections::redial(Peer& peer, const std::string& why) {
     const std::string address = peer.address().text();
     if (peer.up)
@@ -248,9 +248,9 @@ void PeerConnections::redial(Peer& peer, const std::string& why) {
     peer.trouble = address + ": " + why;
     peer.failures = failures;
     peer.at = (peer.at + 1) % peer.addresses.size();
-    const bool rest = failures % peer.addresses.size() == 0;
+    const bool all_tried = failures % peer.addresses.size() == 0;
     peer.redial =
-        loop_.timer_once(rest ? backoff(failures / peer.addresses.size() - 1) : 0, [this, &peer] { dial(peer); });
+        loop_.timer_once(all_tried ? backoff(failures / peer.addresses.size() - 1) : 0, [this, &peer] { dial(peer); });
 }
 
 // Leaves the peer without connection and timer.

@@ -77,7 +77,7 @@ class PeerConnections {
     PeerConnections(const PeerConnections&) = delete;
     PeerConnections& operator=(const PeerConnections&) = delete;
 
-    // This run's secret, to be told to the other nodes over corosync alone.
+    // This incarnation's secret, to be told to the other nodes over corosync alone.
     std::string key() const { return keys_.announcement(); }
     // What another node told of its own: a connection needs it. True: it was not known, so that node may not know this one's.
     bool hear_key(NodeId from, std::string_view key);

@@ -154,7 +154,7 @@ def test_slow_master():
 
 
 @limit(150)
-def test_deletes_make_room():
+def test_deletes_free_space():
     """Writes fill all disks. Whoever wrote them can delete them, and then there is space again."""
     with Cluster(assent=SMALL) as cluster:
         for host in cluster:

@@ -13,7 +13,7 @@ using namespace assent::ledger;
 constexpr uint64_t kSegments = 2;
 
 // What distinguishes a record from the right one (make_seeds knows the bits).
-enum Twist : uint8_t { none = 0, wrong_chain = 1, other_use = 2, later_run = 4, synced = 8, raw = 16, torn = 32 };
+enum Twist : uint8_t { none = 0, wrong_chain = 1, other_use = 2, later_start = 4, synced = 8, raw = 16, torn = 32 };
 
 class Writer {
   public:
@@ -83,7 +83,7 @@ class Writer {
         std::string& bytes = bytes_[segment_];
         h.prev = twist & wrong_chain ? ~prev_ : prev_;
         h.use = use_of({kLedger, segment_ + (twist & other_use ? 1 : 0)});
-        h.run = run_ += twist & later_run ? 1 : 0;
+        h.start_number = start_number_ += twist & later_start ? 1 : 0;
         h.durable = twist & synced ? uint32_t(bytes.size()) : kBlockBytes;
         const size_t at = bytes.size();
         bytes.append(kRecordHeaderBytes, '\0');
@@ -97,7 +97,7 @@ class Writer {
     std::string bytes_[kSegments + 1];
     uint64_t segment_ = 1;
     uint32_t prev_ = 0;
-    uint32_t run_ = 0;
+    uint32_t start_number_ = 0;
     uint64_t index_ = 0;
     uint64_t epoch_ = 1;
 };

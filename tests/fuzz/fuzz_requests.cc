@@ -106,7 +106,7 @@ class Around : public test::Surroundings, public test::PlainHost {
         pb::Reply reply;
         pb::Forwarded f;
         f.set_key(asked.key());
-        f.set_run(asked.run());
+        f.set_incarnation(asked.incarnation());
         f.set_not_master(not_master);
         f.set_reply(std::string(bytes));
         // One that speaks of another write is not taken: here most shall be.

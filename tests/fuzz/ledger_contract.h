@@ -64,7 +64,8 @@ inline bool check_recovery(ledger::FaultEnv& env) {
         ASSENT_ASSERT(!why.empty() && why.size() < 1024);
         if (!store) return false;
     }
-    if (opened.last.index.value >= UINT64_MAX - 1 || opened.run >= UINT32_MAX) return true;  // not in a thousand years
+    if (opened.last.index.value >= UINT64_MAX - 1 || opened.start_number >= UINT32_MAX)
+        return true;  // not in a thousand years
     Persist unit;
     unit.append.push_back(entry_after(opened.last, "on"));
     const Position added = unit.append[0]->position();

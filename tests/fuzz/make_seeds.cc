@@ -121,7 +121,7 @@ void wire_seeds(Seeds& seeds) {
                       forwarded.SerializeAsString());
     pb::ConnectionHello hello;
     hello.set_node(2);
-    hello.set_run(3);
+    hello.set_incarnation(3);
     hello.set_nonce(std::string(32, 'n'));
     const std::string greeting = framed(char(net::FrameKind::hello) + hello.SerializeAsString());
     const std::string proof = framed(char(net::FrameKind::proof) + std::string(32, 'p') + "terms");

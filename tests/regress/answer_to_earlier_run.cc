@@ -11,8 +11,8 @@ TEST_F(AnswerToEarlierRun, IsNotTaken) {
     master_ = NodeId(2);
     request(write());
     Sent before = sent_.at(0);
-    ASSERT_EQ(before.f.run(), kRun.value);
-    before.f.set_run(kRun.value - 1);
+    ASSERT_EQ(before.f.incarnation(), kIncarnation.value);
+    before.f.set_incarnation(kIncarnation.value - 1);
     peer_replies(before, pb::DONE);
     peer_is_not_master(before);  // nor does it send anything a second time
     wait(Requests::kTickUs);
@@ -30,10 +30,10 @@ TEST_F(AnswerToEarlierRun, NamesTheRunThatAsked) {
     answer(second, AnswerKind::not_master);
     ASSERT_EQ(sent_.size(), 1u);
     EXPECT_TRUE(sent_[0].f.not_master());
-    EXPECT_EQ(sent_[0].f.run(), 41u);
+    EXPECT_EQ(sent_[0].f.incarnation(), 41u);
     answer(Token(second.value - 1), AnswerKind::cancelled, Index(11));
     ASSERT_EQ(sent_.size(), 2u);
-    EXPECT_EQ(sent_[1].f.run(), 40u);
+    EXPECT_EQ(sent_[1].f.incarnation(), 40u);
 }
 
 TEST_F(AnswerToEarlierRun, OfAnotherWriteIsNotTaken) {

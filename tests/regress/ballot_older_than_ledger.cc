@@ -1,6 +1,6 @@
 // What went wrong: state-a and state-b were put back from an older copy, with the segments as they were. The start took them: the
-// node had forgotten the votes and leases it had given since. (Found by fuzz_ledger, with a run number that wrapped around.)
-// The fix: a record says in which run it was written; a ballot that has not come so far is refused.
+// node had forgotten the votes and leases it had given since. (Found by fuzz_ledger, with a start number that wrapped around.)
+// The fix: a record says in which start it was written; a ballot that has not come so far is refused.
 #include "../unit/ledger_helpers.h"
 
 namespace assent::ledger {

@@ -1,7 +1,7 @@
 // What went wrong: two machines were restored from copies that were made one after the other. The later copy's attached
 // application had applied a write that the earlier copy had not accepted yet, and now rejected: it was cancelled, and
 // the stores differed for ever, at the same index (seed 7004358, attached). The other way round, a CANCEL that an
-// application had been told was cut off. The fix: the core says which verdicts of an earlier run come otherwise; a
+// application had been told was cut off. The fix: the core says which verdicts of an earlier incarnation come otherwise; a
 // store that has them is void, and replaced (R16). Where a majority was restored and this node was not, what it has
 // given its application is as confirmed as an entry: it differs.
 #include <gtest/gtest.h>

@@ -67,7 +67,7 @@ TEST_F(FullDisks, WithTwoOfThreeNewWritesAreRefusedInWords) {
 }
 
 // Else nobody could delete what fills the disks.
-TEST_F(FullDisks, WhatMakesRoomIsTakenUntilNothingFits) {
+TEST_F(FullDisks, WhatMakesSpaceIsTakenUntilNothingFits) {
     lead();
     tell(2, true);
     tell(3, true);
@@ -87,7 +87,7 @@ TEST_F(FullDisks, WhatMakesRoomIsTakenUntilNothingFits) {
     EXPECT_FALSE(deletes());
 }
 
-TEST_F(FullDisks, AMasterHandsOverToANodeWithRoom) {
+TEST_F(FullDisks, AMasterHandsOverToANodeWithSpace) {
     lead();
     tell(2, true);
     tell(3, false);
@@ -106,7 +106,7 @@ TEST_F(FullDisks, AMasterHandsOverToANodeWithRoom) {
     EXPECT_EQ(std::get<Transfer>(transfers[0].message).target, NodeId(3));
 }
 
-TEST(FullDisk, WhoHasNoRoomAtAllTakesMastersButNoWrites) {
+TEST(FullDisk, WhoHasNoSpaceAtAllTakesMastersButNoWrites) {
     Bench b(3, Bench::member(), Bench::founded(3));
     b.all_here();
     b.give(event::Disk{DiskSpace::none});

@@ -160,7 +160,7 @@ TEST(OlderCopy, WaitsForNoSilentNode) {
     EXPECT_EQ(votes_given_to(b, 2, Epoch(5)), 1u);
 }
 
-// Its run number went back as well.
+// Its start number went back as well.
 TEST(OlderCopy, IsHeardAgain) {
     Bench b(3, Bench::member(), Bench::founded(3));
     b.all_here();

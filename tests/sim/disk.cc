@@ -11,8 +11,8 @@ namespace assent::sim {
 namespace {
 
 using ledger::FaultEnv;
+using ledger::MaybeFault;
 using ledger::Store;
-using ledger::Trouble;
 
 constexpr const char* kFolder = "/ledger";
 constexpr uint64_t kSector = 512;
@@ -41,7 +41,7 @@ std::string text(const DiskContent& c) {
            (c.entries.empty() ? "none" : assent::text(c.entries.back()->position())) + ", accepted " +
            std::to_string(c.accepted_index.value) + ", ballot " + std::to_string(c.state.ballot.value) + " for node " +
            std::to_string(c.state.voted_for.value) + ", longest lease " + std::to_string(c.state.longest_lease_us) +
-           (c.state.older_copy ? ", an older copy" : "") + ", later run " + std::to_string(c.state.later_run);
+           (c.state.older_copy ? ", an older copy" : "") + ", later start " + std::to_string(c.state.later_start);
 }
 
 }  // namespace
@@ -99,7 +99,7 @@ Disk::Opening Disk::open(LedgerId fresh) {
         store_ = Store::open(env_, options_, opened);
         o.content.state = opened.state;
         o.content.accepted_index = opened.accepted_index;
-        o.run = opened.run;
+        o.start_number = opened.start_number;
         o.compaction_point = opened.compaction_point;
         if (opened.compaction_point) o.content.entries = hooks_.decided(prior(store_->first()));
         store_->for_each(Index(1), [&](const EntryPtr& entry) { o.content.entries.push_back(entry); });
@@ -139,7 +139,7 @@ std::string Disk::lost(const DiskContent& found) const {
         if (content) return;
         change();
         content = same(found, may);
-        // The head of a record that an earlier run wrote and did not sync, and the rest from a copy of the same entry written
+        // The head of a record that an earlier incarnation wrote and did not sync, and the rest from a copy of the same entry written
         // since: the accept in that head was given, too.
         const bool old_head = !found.entries.empty() && accepted_.contains(found.entries.back()->position());
         if (!content && old_head && found.accepted_index == found.entries.back()->index) {
@@ -268,7 +268,7 @@ template <typename F> bool Disk::done(F&& operation) {
     End how = End::failure;
     std::string why;
     try {
-        const Trouble trouble = operation();
+        const MaybeFault trouble = operation();
         if (!trouble) return true;
         why = trouble->text;
     } catch (const Cut&) {

@@ -47,7 +47,7 @@ class Disk {
         std::string why;
         DiskContent content;
         CompactionPointPtr compaction_point;
-        uint64_t run = 0;
+        uint64_t start_number = 0;
         std::string broken;  // I9: what is missing, or a refusal that nothing had been done for
     };
     // The daemon starts: recovery on what is there. `fresh` is the ledger's id should it have to be made.

@@ -144,7 +144,7 @@ std::unique_ptr<Replica> Node::recovered(const Disk::Opening& found, Index appli
 // As src/daemon/hosted_group.cc does it.
 void Node::open_group(const Disk::Opening& found) {
     const auto& [state, entries, accepted_index] = found.content;
-    options_.incarnation = Incarnation(found.run << 32 | world_.random().next() >> 32);
+    options_.incarnation = Incarnation(found.start_number << 32 | world_.random().next() >> 32);
     if (!given_up_ && !world_.forgot()) {
         world_.require(world_.cluster().restarted(id_, options_.incarnation, state, entries, accepted_index));
         world_.copies().started(id_, options_.incarnation);

@@ -49,7 +49,7 @@ class FaultEnv::MemoryFile : public File {
         return from.at.copy(to, size, offset);
     }
 
-    Trouble write_at(uint64_t offset, std::string_view bytes) override {
+    MaybeFault write_at(uint64_t offset, std::string_view bytes) override {
         const std::lock_guard guard(env_.mutex_);
         if (dead() || !writable_) return gone();
         if (env_.fails(Op::write, path_)) {
@@ -65,7 +65,7 @@ class FaultEnv::MemoryFile : public File {
         return {};
     }
 
-    Trouble sync() override {
+    MaybeFault sync() override {
         const std::lock_guard guard(env_.mutex_);
         if (dead()) return gone();
         const bool failed = env_.fails(Op::sync, path_);
@@ -83,7 +83,7 @@ class FaultEnv::MemoryFile : public File {
         return uint64_t(inode_->cached.at.size());
     }
 
-    Trouble forget_cache() override {
+    MaybeFault forget_cache() override {
         const std::lock_guard guard(env_.mutex_);
         if (dead()) return gone();
         inode_->cached = inode_->durable;
@@ -198,7 +198,7 @@ Result<std::vector<std::string>> FaultEnv::list(const std::string& dir) {
     return names;
 }
 
-Trouble FaultEnv::rename(const std::string& from, const std::string& to) {
+MaybeFault FaultEnv::rename(const std::string& from, const std::string& to) {
     const std::lock_guard guard(mutex_);
     if (fails(Op::rename, from)) return Error{"cannot rename " + from + ": made to fail"};
     const auto it = names_.find(from);
@@ -209,7 +209,7 @@ Trouble FaultEnv::rename(const std::string& from, const std::string& to) {
     return {};
 }
 
-Trouble FaultEnv::unlink(const std::string& path) {
+MaybeFault FaultEnv::unlink(const std::string& path) {
     const std::lock_guard guard(mutex_);
     if (fails(Op::unlink, path)) return Error{"cannot remove " + path + ": made to fail"};
     if (names_.erase(path) == 0) return Error{"cannot remove " + path + ": No such file or directory"};
@@ -217,7 +217,7 @@ Trouble FaultEnv::unlink(const std::string& path) {
     return {};
 }
 
-Trouble FaultEnv::sync_dir(const std::string& dir) {
+MaybeFault FaultEnv::sync_dir(const std::string& dir) {
     const std::lock_guard guard(mutex_);
     if (fails(Op::sync_dir, dir)) return Error{"cannot sync the folder " + dir + ": made to fail"};
     std::erase_if(changes_, [&](const NameChange& change) {

@@ -32,9 +32,9 @@ class FaultEnv : public Env {
 
     Result<std::unique_ptr<File>> open(const std::string& path, Access access) override;
     Result<std::vector<std::string>> list(const std::string& dir) override;
-    Trouble rename(const std::string& from, const std::string& to) override;
-    Trouble unlink(const std::string& path) override;
-    Trouble sync_dir(const std::string& dir) override;
+    MaybeFault rename(const std::string& from, const std::string& to) override;
+    MaybeFault unlink(const std::string& path) override;
+    MaybeFault sync_dir(const std::string& dir) override;
     Space space(const std::string& dir) override;
     Result<std::unique_ptr<Lock>> lock(const std::string& dir) override;
 

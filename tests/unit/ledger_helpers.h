@@ -85,7 +85,7 @@ inline void keep(Store& store, const Persist& unit) {
     ASSERT_FALSE(store.sync());
 }
 
-inline Trouble compact(Store& store, Index applied, bool tight = false) {
+inline MaybeFault compact(Store& store, Index applied, bool tight = false) {
     store.release(applied);
     return store.compact(tight);
 }

@@ -14,7 +14,7 @@
 namespace assent::test {
 
 inline constexpr NodeId kSelf(1);
-inline constexpr Incarnation kRun(71);
+inline constexpr Incarnation kIncarnation(71);
 inline constexpr int64_t kLimitUs = 5'000'000;
 inline constexpr uint64_t kSession = 900;
 inline constexpr ClientId kClient{Index(3), 77};
@@ -99,12 +99,12 @@ class RequestsTest : public testing::Test, public Surroundings, public PlainHost
         requests_.submit({Origin::Kind::client, session, id}, std::move(r));
     }
     // As another node sends it on.
-    void submit_from(NodeId peer, uint64_t key, const pb::Request& r, Incarnation run = Incarnation(90),
+    void submit_from(NodeId peer, uint64_t key, const pb::Request& r, Incarnation incarnation = Incarnation(90),
                      uint64_t asker = 0) {
         pb::Forwarded f;
         f.set_group("kv");
         f.set_key(key);
-        f.set_run(run.value);
+        f.set_incarnation(incarnation.value);
         f.set_asker(asker);
         r.SerializeToString(f.mutable_request());
         requests_.on_forwarded(peer, f);
@@ -112,7 +112,7 @@ class RequestsTest : public testing::Test, public Surroundings, public PlainHost
     static pb::Forwarded answer_to(const Sent& to) {
         pb::Forwarded f;
         f.set_key(to.f.key());
-        f.set_run(to.f.run());
+        f.set_incarnation(to.f.incarnation());
         return f;
     }
     void peer_replies(const Sent& to, pb::Code code, const std::string& reason = "", const std::string& result = "") {
@@ -183,7 +183,7 @@ class RequestsTest : public testing::Test, public Surroundings, public PlainHost
     std::vector<uint64_t> askers_;
     std::vector<std::pair<uint64_t, Index>> lookups_;
     std::vector<uint64_t> forgotten_;
-    Requests requests_{{kSelf, kRun, "kv", kLimitUs}, *this, *this, ports()};
+    Requests requests_{{kSelf, kIncarnation, "kv", kLimitUs}, *this, *this, ports()};
 };
 
 }  // namespace assent::test

@@ -123,7 +123,7 @@ TEST(ArbiterRecords, NoRoomChangesNothing) {
     RecordFile file(env, kDir);
     ASSERT_TRUE(file.load([](std::string_view) {}));
     env.set_free_bytes(1000);
-    const ledger::Trouble trouble = file.replace("all");
+    const ledger::MaybeFault trouble = file.replace("all");
     ASSERT_TRUE(trouble);
     EXPECT_TRUE(trouble->lack);
     EXPECT_FALSE(file.append("one more"));  // there is room for that

@@ -114,7 +114,7 @@ TEST(FetchingTest, rests_while_it_gains_on_those_who_write) {
     fetching.ask(110'000);
     fetching.answered(10'000);
     fetching.came(10'000, 120'000, 1'000, kLeast, Index(1'500), kTimeoutUs);
-    fetching.rest(120'000, false);
+    fetching.throttle(120'000, false);
     EXPECT_FALSE(fetching.may_ask(119'999));
     EXPECT_EQ(fetching.deadline_us(), 120'000);
     EXPECT_TRUE(fetching.throttle_is_over(120'000));

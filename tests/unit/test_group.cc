@@ -33,12 +33,12 @@ class SlowToRead : public ledger::FaultEnv {
             if (disk.ready.valid()) disk.ready.wait();
             return file->read_at(offset, to, size);
         }
-        ledger::Trouble write_at(uint64_t offset, std::string_view bytes) override {
+        ledger::MaybeFault write_at(uint64_t offset, std::string_view bytes) override {
             return file->write_at(offset, bytes);
         }
-        ledger::Trouble sync() override { return file->sync(); }
+        ledger::MaybeFault sync() override { return file->sync(); }
         Result<uint64_t> size() override { return file->size(); }
-        ledger::Trouble forget_cache() override { return file->forget_cache(); }
+        ledger::MaybeFault forget_cache() override { return file->forget_cache(); }
 
         SlowToRead& disk;
         std::unique_ptr<ledger::File> file;

@@ -126,9 +126,9 @@ TEST(Handshake, NeedsTheSecretsOfBoth) {
     EXPECT_EQ(dialler.proof({}), "");
     EXPECT_EQ(acceptor.proof({}), "");
 
-    pb::ConnectionHello hello;  // with the run of the real one
+    pb::ConnectionHello hello;  // with the incarnation of the real one
     hello.set_node(1);
-    hello.set_run(ends.one.self().run.value);
+    hello.set_incarnation(ends.one.self().incarnation.value);
     hello.set_nonce(fresh_nonce());
     Handshake fooled(ends.two);
     ASSERT_TRUE(fooled.greet(hello.SerializeAsString()));

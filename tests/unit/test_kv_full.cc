@@ -62,7 +62,7 @@ class FullDisk : public testing::Test {
             while (::write(fd.get(), std::string(size, 'x').data(), size) > 0) continue;
         }
     }
-    void make_room() { fs::remove(filler()); }
+    void free_space() { fs::remove(filler()); }
     // Writes of kValueBytes each to a key of its own, as long as it is ready. How many there were.
     int apply(int most) {
         for (int n = 0; n < most; ++n) {
@@ -149,13 +149,13 @@ TEST_F(FullDisk, NothingIsRemovedAfterASyncThatFailed) {
     EXPECT_TRUE(fs::exists(path));
 }
 
-TEST_F(FullDisk, GoesOnByItselfWhenThereIsRoom) {
+TEST_F(FullDisk, GoesOnByItselfWhenThereIsSpace) {
     options_.flush_bytes = 2 << 20;
     options_.under_way_bytes = 4 << 20;
     open();
     fill();
     ASSERT_LT(apply(2000), 2000);
-    make_room();
+    free_space();
     expect_goes_on();
 }
 
@@ -196,7 +196,7 @@ TEST_F(FullDisk, CanBeReadWhereNotAByteIsLeft) {
     open();
     EXPECT_FALSE(kv_->ready());
     EXPECT_TRUE(has(1));
-    make_room();
+    free_space();
     ASSERT_TRUE(ready_soon());
     EXPECT_EQ(apply(5), 5);
     EXPECT_TRUE(has(25));
@@ -213,7 +213,7 @@ TEST_F(FullDisk, AScanGoesOnWhenWritesAreTakenAgain) {
     ASSERT_FALSE(kv_->ready());
     const auto first = decode_scan(*kv_->query(encode_scan("key", 0, {}, 0), Index(next_ - 1)));
     ASSERT_TRUE(first->more);
-    make_room();
+    free_space();
     ASSERT_TRUE(ready_soon());
     const auto second =
         decode_scan(*kv_->query(encode_scan("key", 0, first->entries.back().first, first->scan), Index(next_ - 1)));
@@ -260,7 +260,7 @@ class StateOnAFullDisk : public FullDisk {
     std::string other_dir_;
 };
 
-TEST_F(StateOnAFullDisk, IsDroppedAndTheRoomIsFreeAgain) {
+TEST_F(StateOnAFullDisk, IsDroppedAndTheSpaceIsFreeAgain) {
     fill();
     fs::resize_file(filler(), fs::file_size(filler()) - (10 << 20));
     const auto loaded = load_all();
@@ -271,7 +271,7 @@ TEST_F(StateOnAFullDisk, IsDroppedAndTheRoomIsFreeAgain) {
     EXPECT_FALSE(fs::exists(options_.dir + ".new"));
     EXPECT_TRUE(has(1));
     EXPECT_EQ(apply(5), 5);
-    make_room();
+    free_space();
     ASSERT_TRUE(load_all());
     ASSERT_TRUE(kv_->install(Index(200), {}));
     EXPECT_EQ(kv_->digest(), other_->digest());

@@ -391,7 +391,7 @@ TEST_F(LedgerStore, AFullDiskIsWaitedFor) {
 }
 
 // An application was away, and all of the ledger had to be kept. It comes back while a write waits for space: that comes from there.
-TEST_F(LedgerStore, RoomIsMadeInTheMiddleOfAWrite) {
+TEST_F(LedgerStore, SpaceIsMadeInTheMiddleOfAWrite) {
     options_.segment_bytes = 4096;
     open();
     for (uint64_t i = 1; i <= 100; ++i) keep(*store_, appending(i, 1));
@@ -408,7 +408,7 @@ TEST_F(LedgerStore, RoomIsMadeInTheMiddleOfAWrite) {
     EXPECT_EQ(waited, 2u);
 }
 
-TEST_F(LedgerStore, ASegmentThatFindsNoRoomGivesBackWhatItTook) {
+TEST_F(LedgerStore, ASegmentThatFindsNoSpaceGivesBackWhatItTook) {
     options_.segment_bytes = 4 << 20;
     open();
     store_->wait_for_space([](const std::string&) { return true; });

@@ -254,7 +254,7 @@ TEST_F(LedgerThread, GoesOnWithoutAFreeDescriptor) {
     ::setrlimit(RLIMIT_NOFILE, &before);
 }
 
-TEST(LedgerOnAFullDisk, TellsOfRoomAndGoesOnByItself) {
+TEST(LedgerOnAFullDisk, TellsOfSpaceAndGoesOnByItself) {
     FaultEnv env;
     Opened opened;
     auto ledger = Ledger::open(env, test_options(), opened);

@@ -203,7 +203,7 @@ TEST(PeerConnections, WhoeverDoesNotKnowTheSecretsNeitherWritesNorLearns) {
     join(one, two);
     Keyring mine(NodeId(2));
     pb::ConnectionKey guess;
-    guess.set_run(1);
+    guess.set_incarnation(1);
     guess.set_secret(std::string(kSecretBytes, '\0'));
     mine.hear(NodeId(1), guess.SerializeAsString());
     const Fd fd = connect_to(ip(1), one.connections->port(), ip(2));
@@ -224,7 +224,7 @@ TEST(PeerConnections, WhoeverDoesNotKnowTheSecretsNeitherWritesNorLearns) {
     ASSERT_TRUE(reader.next(frame));
     pb::ConnectionHello hello;
     ASSERT_TRUE(hello.ParseFromArray(frame.data() + 1, int(frame.size() - 1)));
-    hello.clear_run();  // both random
+    hello.clear_incarnation();  // both random
     hello.clear_nonce();
     EXPECT_EQ(hello.SerializeAsString(), "") << "nothing else is told";
     ASSERT_TRUE(reader.next(frame));

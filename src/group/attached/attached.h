@@ -24,7 +24,7 @@ struct AttachedOptions {
     int64_t hung_us = 1'000'000;  // without Pong, or with work in hand and no answer, for so long
     SessionLimits session;
     uint64_t read_bytes = 1 << 20;  // from the ledger at a time
-    std::string diverged;     // why its state was another one than the majority's at the last run; empty: it was not
+    std::string diverged;     // why its state was another one than the majority's before this start; empty: it was not
     Index void_from;          // ports::Ledger::keep_void
     size_t results = 65'536;  // kept for repeated requests
     uint64_t result_bytes = 16 << 20;
@@ -143,7 +143,7 @@ class AttachedHost final : public ApplicationHost {
     std::string results_differ_;    // the same of the results of who is attached
     Index void_from_;               // see ports::Ledger::keep_void
     bool is_void_ = false;          // the store of who is attached, until another node's state has replaced it
-    Index may_have_;                // of what an earlier run of the daemon gave
+    Index may_have_;                // of what an earlier incarnation of the daemon gave
 
     Index most_applied_;                                   // by any session
     Index results_after_;                                  // those above that are not in results_ were plainly done

@@ -1,4 +1,4 @@
-#include "daemon/hosts.h"
+#include "daemon/host_reports.h"
 
 #include <algorithm>
 #include <cstdlib>
@@ -59,12 +59,12 @@ void keep_statuses(pb::Host& before, pb::Host& now) {
 
 }  // namespace
 
-Hosts::Hosts(NodeId self, std::string conf, SendFn send) : conf_(std::move(conf)), send_(std::move(send)) {
+HostReports::HostReports(NodeId self, std::string conf, SendFn send) : conf_(std::move(conf)), send_(std::move(send)) {
     own_.set_node(self.value);
     own_.set_version(software_version());
 }
 
-void Hosts::refresh(std::vector<pb::GroupReport> groups) {
+void HostReports::refresh(std::vector<pb::GroupReport> groups) {
     const bool changed = read_conf();
     if (!changed && groups.empty()) return;
     pb::Host before = own_;
@@ -75,7 +75,7 @@ void Hosts::refresh(std::vector<pb::GroupReport> groups) {
 }
 
 // False: it is as it was.
-bool Hosts::read_conf() {
+bool HostReports::read_conf() {
     struct stat now {};
     ::stat(conf_.c_str(), &now);  // all zero if there is none
     if (same_file(now, seen_)) return false;
@@ -97,14 +97,14 @@ bool Hosts::read_conf() {
     return true;
 }
 
-void Hosts::on_connections(const std::vector<NodeId>& up) {
+void HostReports::on_connections(const std::vector<NodeId>& up) {
     for (const NodeId node : up) {
         if (std::find(connected_.begin(), connected_.end(), node) == connected_.end()) send_(node, own_);
     }
     connected_ = up;
 }
 
-void Hosts::on_told(NodeId from, const std::string& bytes) {
+void HostReports::on_told(NodeId from, const std::string& bytes) {
     pb::Host host;
     const bool good = host.ParseFromString(bytes) && (host.conf_size() == 0 || host.conf_size() == kSectionCount);
     if (!good || host.version().size() > kMaxVersion) return;
@@ -113,7 +113,7 @@ void Hosts::on_told(NodeId from, const std::string& bytes) {
     told_[from] = std::move(host);
 }
 
-pb::Hosts Hosts::all() const {
+pb::Hosts HostReports::all() const {
     pb::Hosts all;
     *all.add_hosts() = own_;
     for (const NodeId node : connected_) {

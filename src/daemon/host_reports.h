@@ -13,13 +13,13 @@
 
 namespace assent {
 
-class Hosts {
+class HostReports {
   public:
     // Over the peer connection; may fail without a word, since a connection that comes up again is told anew.
     using SendFn = std::function<void(NodeId to, const pb::Host& own)>;
 
     // `conf`: the path of this host's corosync.conf.
-    Hosts(NodeId self, std::string conf, SendFn send);
+    HostReports(NodeId self, std::string conf, SendFn send);
 
     // Looks whether corosync.conf has changed, and tells all. Call it every second.
     void refresh(std::vector<pb::GroupReport> groups = {});

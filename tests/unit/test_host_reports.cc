@@ -4,7 +4,7 @@
 #include <cstdio>
 #include <fstream>
 
-#include "daemon/hosts.h"
+#include "daemon/host_reports.h"
 
 namespace assent {
 namespace {
@@ -12,7 +12,7 @@ namespace {
 struct HostsTest : ::testing::Test {
     std::string conf = ::testing::TempDir() + "hosts." + std::to_string(::getpid()) + ".conf";
     std::vector<std::pair<uint32_t, pb::Host>> sent;
-    Hosts hosts{NodeId(1), conf, [this](NodeId to, const pb::Host& own) { sent.emplace_back(to.value, own); }};
+    HostReports hosts{NodeId(1), conf, [this](NodeId to, const pb::Host& own) { sent.emplace_back(to.value, own); }};
 
     void write(const std::string& text) {
         std::remove(conf.c_str());  // the next one is another file, whatever the clock says
