@@ -130,7 +130,9 @@ def test_lock_ends_its_command():
             assert number_of(second) > number
             first.kill()
             host.daemon.resume()
-            cluster.wait_master([master.node] if fault is cut_off else None, deadline=30)
+            # A daemon that wakes may cause an election: any of them may be the master by now.
+            reachable = cluster.others(host.node) if fault is cut_off else cluster
+            cluster.wait_master([one.node for one in reachable], deadline=30)
 
         polite = runs.ctl(master, "lock", "x", *LONG, "--", "sh", "-c", "trap 'exit 3' TERM; echo 1; sleep 600 & wait")
         number_of(polite)
