@@ -76,6 +76,7 @@ class TestApplication : public Application {
         std::atomic<bool> ready = true;
         std::atomic<bool> installed = false;
         Gate apart;
+        Gate learns;  // the runner calls that before each step that may change the state
     };
     explicit TestApplication(std::shared_ptr<Seen> seen) : seen_(std::move(seen)) {}
     ~TestApplication() override {
@@ -87,6 +88,7 @@ class TestApplication : public Application {
     Index durable_applied() const override { return Index(10); }
     Result<bool> check_write(std::string_view) const override { return true; }
     bool ready() override { return seen_->ready; }
+    void learn() override { seen_->learns.pass(); }
     size_t apply(const std::vector<EntryPtr>& entries, std::vector<AppliedResult>& results) override {
         seen_->gate.pass();
         size_t done = 0;
@@ -360,15 +362,16 @@ TEST_F(RunnerTest, what_reads_much_holds_up_nothing) {
     CopyStep install;
     install.kind = CopyStep::Kind::install;
     install.index = Index(50);
+    const int learned = seen_->learns.arrived();
     runner_->copy(std::move(install));
+    ASSERT_TRUE(seen_->learns.wait_arrived(learned + 1)) << "it has begun, and goes before the scan that waits";
     runner_->query(Token(3), Index(50), "q", 0);
     EXPECT_FALSE(answers_.count(3));
     seen_->apart.open();
     ASSERT_TRUE(take_answers(4));
     EXPECT_EQ(answers_[1], "much@10");
     EXPECT_EQ(answers_[3], "q@50");
-    // It was asked before the other state came, and waited: it gets its turn before or after that.
-    EXPECT_TRUE(answers_[4] == "much@12" || answers_[4] == "much@50") << answers_[4];
+    EXPECT_EQ(answers_[4], "much@50");
 }
 
 // Who asks for many waits behind himself.
