@@ -143,8 +143,7 @@ void differ_by_verdict(Self& me, Index of) {
 // One of two histories has to go: this one, if those who decide have the other one.
 void give_way_to_history(Self& me, const Followed& theirs) {
     if (!theirs.differs || !theirs.announced || !others_agree(me, theirs)) return;
-    me.update.sets_aside = true;
-    me.update.fatal = me.decision(Did::ends_set_aside, {.node = me.master, .index = me.confirm}, {});
+    me.end_process(Did::ends_set_aside, {.node = me.master, .index = me.confirm});
 }
 
 // A voter tells what it knows as confirmed. A node that lacks that is no master of it, however long its ledger.

@@ -31,7 +31,7 @@ void hear_of_dropped(Self& me, const Header& h, const Status& s) {
 
 // Nothing can be fixed here: the others drop what has a number that they have seen. The next start is told of it as any.
 void end_as_rolled_back(Self& me, NodeId knows, const Cause& later) {
-    me.update.fatal = me.decision(Did::ends_rolled_back, {.node = knows}, later);
+    me.end_process(Did::ends_rolled_back, {.node = knows}, later);
 }
 
 // After a start, or when somebody comes, this ledger may still hear that it went back: until then at most. 0: nothing more.

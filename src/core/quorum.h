@@ -104,6 +104,7 @@ namespace detail {
 
 template <typename Value, typename Reached> Value majority_reached(const Half& half, const Reached& reached) {
     std::vector<std::pair<Value, uint32_t>> by_value;
+    by_value.reserve(half.voters.size());
     for (const Voter& v : half.voters) by_value.emplace_back(reached(v), v.votes);
     std::sort(by_value.begin(), by_value.end(), [](const auto& a, const auto& b) { return b.first < a.first; });
     const uint64_t all = half.all();

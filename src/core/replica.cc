@@ -211,7 +211,7 @@ Replica::Replica(const Options& options, Recovered&& recovered)
     : impl_(std::make_unique<Impl>(options, std::move(recovered))) {}
 Replica::~Replica() = default;
 
-Update Replica::step(Now now, Event event) {
+Update Replica::step(Now now, Event&& event) {
     core::Self& me = *impl_;
     me.update = Update();
     me.clock.raw_us = std::max(me.clock.raw_us, now.raw_us);

@@ -18,7 +18,7 @@ class Replica {
     Replica(const Replica&) = delete;
     Replica& operator=(const Replica&) = delete;
 
-    Update step(Now now, Event event);
+    Update step(Now now, Event&& event);
 
     ReplicaView view() const;
     ReplicaStatus status() const;  // not cheap

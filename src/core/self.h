@@ -265,7 +265,7 @@ struct Self {
 
     // ---- the others
     Surroundings view;
-    std::deque<AwaitingSync> awaiting_sync;
+    std::vector<AwaitingSync> awaiting_sync;
     Others others;
     Past past;
     ArbiterState arbiters;
@@ -308,6 +308,10 @@ struct Self {
     // One at the level debug.
     void mention(Did what, Facts facts = {}, Cause cause = {}) {
         say(what, std::move(facts), std::move(cause)).routine = true;
+    }
+    // See Update::fatal.
+    void end_process(Did what, Facts facts, Cause cause = {}) {
+        update.fatal = std::make_shared<const Decision>(decision(what, std::move(facts), std::move(cause)));
     }
     void answer(Token token, AnswerKind kind, Index index = Index(), Epoch epoch = Epoch(), std::string reason = {}) {
         update.answers.push_back({token, kind, index, epoch, std::move(reason)});

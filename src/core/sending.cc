@@ -35,15 +35,11 @@ void multicast(Self& me, Message m, PersistSeq after) { send(me, NodeId(), std::
 void send(Self& me, NodeId to, Message m, PersistSeq after) { me.awaiting_sync.push_back({after, to, std::move(m)}); }
 
 void release_held(Self& me) {
-    std::deque<AwaitingSync> later;
+    const auto synced = [&me](const AwaitingSync& h) { return h.after <= me.disk.durability.completed(); };
     for (AwaitingSync& h : me.awaiting_sync) {
-        if (h.after <= me.disk.durability.completed()) {
-            emit(me, h.to, std::move(h.message));
-        } else {
-            later.push_back(std::move(h));
-        }
+        if (synced(h)) emit(me, h.to, std::move(h.message));
     }
-    me.awaiting_sync = std::move(later);
+    std::erase_if(me.awaiting_sync, synced);
 }
 
 }  // namespace assent::core

@@ -75,8 +75,8 @@ struct Answer {
 constexpr int64_t kNever = std::numeric_limits<int64_t>::max();
 
 struct Update {
-    std::optional<Decision> fatal;  // this process has to end, and nothing of the rest is to be done
-    bool sets_aside = false;  // then: the next start begins with an empty ledger, and keeps this one in another place
+    // This process has to end, and nothing of the rest is to be done. A pointer, as every step makes an Update.
+    std::shared_ptr<const Decision> fatal;
     // Entries from here on come to another verdict, or to none, than an application may have been told before this
     // process began; 0: none.
     Index undone_from;
@@ -91,6 +91,9 @@ struct Update {
     std::vector<Answer> answers;
     int64_t deadline_us = kNever;  // call with Tick at this CLOCK_MONOTONIC_RAW time at the latest
     std::vector<Decision> decisions;
+
+    // The next start begins with an empty ledger, and keeps this one in another place.
+    bool sets_aside() const { return fatal && fatal->what == Did::ends_set_aside; }
 };
 
 }  // namespace assent

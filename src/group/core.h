@@ -9,9 +9,9 @@ class Core {
   public:
     virtual ~Core() = default;
     // Carried out at once, unless the core is at work already: then after that.
-    virtual void run(Event event) = 0;
+    virtual void run(Event&& event) = 0;
     // Carried out when the caller is done, in this batch.
-    virtual void post(Event event) = 0;
+    virtual void post(Event&& event) = 0;
 
     virtual bool is_master() const = 0;
     virtual NodeId master() const = 0;  // 0: none known

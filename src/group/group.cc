@@ -64,32 +64,41 @@ void Group::start() { post(event::Start{ports_.ledger.first()}); }
 
 // ---- events for the core, updates from it
 
-void Group::run(Event event) {
-    post(std::move(event));
+// Most events find the core idle, and need not pass through the queue.
+void Group::run(Event&& event) {
+    if (stepping_ || stopped_ || !events_.empty()) {
+        post(std::move(event));
+    } else {
+        step(std::move(event));
+    }
     drain();
 }
 
 void Group::drain() {
-    if (draining_) return;
-    draining_ = true;
+    if (stepping_) return;
     while (!events_.empty() && !stopped_) {
         Event event = std::move(events_.front());
         events_.pop_front();
-        const Now now = ports_.clock.now();
-        step_us_ = now.raw_us;
-        if (!transport_.hear(event, step_us_)) continue;
-        timings_.before_step(event, step_us_);
-        if (witness_) witness_->before(*replica_, event);
-        Update update = replica_->step(now, std::move(event));
-        stopped_ = witness_ && !witness_->after(*replica_, update);
-        if (!stopped_) perform(std::move(update));
+        step(std::move(event));
     }
-    draining_ = false;
     dirty_ = true;
 }
 
+void Group::step(Event&& event) {
+    const Now now = ports_.clock.now();
+    step_us_ = now.raw_us;
+    if (!transport_.hear(event, step_us_)) return;
+    stepping_ = true;
+    timings_.before_step(event, step_us_);
+    if (witness_) witness_->before(*replica_, event);
+    Update update = replica_->step(now, std::move(event));
+    stopped_ = witness_ && !witness_->after(*replica_, update);
+    if (!stopped_) perform(std::move(update));
+    stepping_ = false;
+}
+
 void Group::perform(Update&& u) {
-    if (u.sets_aside) {
+    if (u.sets_aside()) {
         ASSENT_ERROR("group %s: %s", name().c_str(), in_words(*u.fatal).c_str());  // should that fail
         ports_.ledger.set_aside(in_words(*u.fatal));
     }

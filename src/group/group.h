@@ -73,7 +73,7 @@ class Group : private Core, private HostListener {
     // ---- from outside
 
     // What needs nothing but the core: views and quorum, what is durable, the disk space.
-    void on_event(Event event) { run(std::move(event)); }
+    void on_event(Event&& event) { run(std::move(event)); }
     // `taken_out`: a newer nodelist has this node no more.
     void on_nodelist(const Cluster& cluster, bool taken_out);
     void on_connections(const std::vector<NodeId>& up);
@@ -121,8 +121,8 @@ class Group : private Core, private HostListener {
 
   private:
     // ---- Core
-    void run(Event event) override;
-    void post(Event event) override { events_.push_back(std::move(event)); }
+    void run(Event&& event) override;
+    void post(Event&& event) override { events_.push_back(std::move(event)); }
     bool is_master() const override { return replica_->is_master(); }
     NodeId master() const override { return replica_->master(); }
     const WriteAvailability& availability() const override { return replica_->availability(); }
@@ -151,6 +151,7 @@ class Group : private Core, private HostListener {
     void on_own_reply(const pb::Reply& reply);
     void give_verdicts(std::vector<Verdict>&& verdicts);
     void drain();
+    void step(Event&& event);
     void perform(Update&& update);
     void send(Outgoing&& out);
     void report_transport();
@@ -189,7 +190,7 @@ class Group : private Core, private HostListener {
 
     std::deque<Event> events_;
     int64_t step_us_ = 0;  // when the core's last step was
-    bool draining_ = false;
+    bool stepping_ = false;
     bool stopped_ = false;          // by the witness
     bool dirty_ = false;            // something happened since the last Flush
     int64_t deadline_us_ = kNever;  // the core's

@@ -130,11 +130,11 @@ class ThreadedLedger : public Ledger {
     void run() {
         look_at_space();
         looked_ = std::chrono::steady_clock::now();
+        std::vector<Persist> batch;  // it and queue_ swap their memory
         std::unique_lock lock(mutex_);
         for (;;) {
             // Making the next segment is for idle moments, of which it takes one step at a time.
             wake_.wait_for(lock, kLook, [&] { return stop_ || !queue_.empty() || may_prepare(); });
-            std::vector<Persist> batch;
             batch.swap(queue_);
             if (!batch.empty()) working_since_us_ = queued_since_us_;
             const bool stop = stop_;

@@ -192,7 +192,7 @@ class Group : public test::Surroundings, public HostListener {
         told_ = Told();
     }
 
-    void run(Event e) override { heard(e); }
+    void run(Event&& e) override { heard(e); }
     void on_applied(Index upto, const std::vector<AppliedResult>& results) override {
         ASSENT_ASSERT(upto == applied_);
         Index before;

@@ -48,7 +48,7 @@ class Around : public test::Surroundings, public test::PlainHost {
   private:
     using Key = std::tuple<Origin::Kind, uint64_t, uint64_t>;
 
-    void run(Event e) override { events_.push_back(std::move(e)); }
+    void run(Event&& e) override { events_.push_back(std::move(e)); }
     using test::Surroundings::reply;
     void reply(uint64_t session, const pb::Reply& r) override { paid({Origin::Kind::client, session, r.id()}); }
     bool forward(NodeId to, std::string bytes) override { return forwards(to, bytes); }

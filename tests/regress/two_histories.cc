@@ -40,7 +40,7 @@ struct Node : Bench {
         h.ledger = LedgerId(102);
         h.incarnation = Incarnation(502);
         h.cluster = cluster();
-        return give(event::Received{h, beat, false}).sets_aside;
+        return give(event::Received{h, beat, false}).sets_aside();
     }
 };
 

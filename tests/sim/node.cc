@@ -477,7 +477,7 @@ void Node::give(Event event) {
         const auto* received = std::get_if<event::Received>(&event);
         if (received && received->by_cpg && received->header.from == id_) world_.cpg().own_read(id_, received->header);
         const auto* connections = std::get_if<event::Connections>(&event);
-        if (!connections) return group.on_event(event);
+        if (!connections) return group.on_event(Event(event));
         group.on_connections(connections->up);
         world_.side().knows_connections(id_);
     });

@@ -94,7 +94,7 @@ class AttachedBench : public testing::Test, public Surroundings, public HostList
         host_ = std::make_unique<AttachedHost>(options_, newest(), ports(), *this, *this);
     }
 
-    void run(Event event) override { heard(event); }
+    void run(Event&& event) override { heard(event); }
     void on_applied(Index upto, const std::vector<AppliedResult>& results) override {
         told_upto_ = upto;
         results_.insert(results_.end(), results.begin(), results.end());

@@ -37,7 +37,7 @@ struct Sent {
 class RequestsTest : public testing::Test, public Surroundings, public PlainHost {
   protected:
     // ---- what the requests meet
-    void run(Event e) override { events_.push_back(std::move(e)); }
+    void run(Event&& e) override { events_.push_back(std::move(e)); }
     bool is_master() const override { return master_ == kSelf; }
     NodeId master() const override { return master_; }
     const WriteAvailability& availability() const override { return availability_; }

@@ -125,8 +125,8 @@ class Surroundings : public Core,
     std::optional<Index> matched_index;  // none: what is durable
     Index accepted_index;
 
-    void run(Event event) override { events.push_back(std::move(event)); }
-    void post(Event event) override { run(std::move(event)); }
+    void run(Event&& event) override { events.push_back(std::move(event)); }
+    void post(Event&& event) override { run(std::move(event)); }
     bool is_master() const override { return master_node == self; }
     NodeId master() const override { return master_node; }
     const WriteAvailability& availability() const override { return availability_now; }

@@ -101,7 +101,7 @@ class BuiltInBench : public testing::Test, public Surroundings, public HostListe
             host_->flush();
         });
     }
-    void run(Event e) override {
+    void run(Event&& e) override {
         if (const auto* a = std::get_if<event::Applied>(&e)) applied_ = a->upto;
         if (const auto* h = std::get_if<event::Application>(&e)) health_.push_back(takes_writes(h->state));
     }
