@@ -10,7 +10,6 @@
 #include "base/log.h"
 #include "base/version.h"
 #include "daemon/conf_check.h"
-#include "daemon/sessions.h"
 #include "ledger/folder.h"
 #include "net/address.h"
 #include "net/handshake.h"
@@ -22,8 +21,6 @@ namespace assent {
 namespace {
 
 constexpr int64_t kPublishUs = 1'000'000;
-constexpr int64_t kStartingUs = 5'000'000;
-constexpr int64_t kLookUpAgainUs = 30'000'000;
 constexpr int64_t kLeaveUs = 2'000'000;  // how long a hand-over may hold an exit up
 constexpr char kKeysGroup[] = ".links";  // of CPG; no configured group has a dot in its name
 
@@ -33,17 +30,6 @@ void make_folder(const std::string& path, mode_t mode) {
     throw Failure(
         trouble->text +
         "; assentd runs as the user assent with its unit, or as root, or with --state-dir and --run-dir of its own");
-}
-
-// What a person should know of the file beside what corosync made of it. A few lines that corosync has just read.
-std::vector<std::string> compare_with_file(const std::string& path, Section& running) {
-    if (::access(path.c_str(), F_OK) != 0) return {};  // corosync was given another one
-    try {
-        if (read_corosync_conf(path, "totem").empty()) return {};  // somebody is writing it
-        return stale_keys(read_corosync_conf(path), running);
-    } catch (const Failure& failure) {
-        return {failure.what()};
-    }
 }
 
 }  // namespace
@@ -83,21 +69,6 @@ Daemon::~Daemon() {
     loop_.remove_hook(flush_hook_);
 }
 
-net::ClientServer::Handlers Daemon::local_handlers() {
-    net::ClientServer::Handlers h;
-    h.on_hello = [this](const auto& s, const auto& h, auto& r) { on_hello(s, h, r); };
-    h.on_request = [this](const auto& s, pb::Request&& r) { on_request(s, std::move(r)); };
-    h.on_closed = [this](net::SessionId s) { on_closed(s); };
-    h.on_attach = [this](const auto& s, const pb::Attach& a, pb::AttachReply& r) { on_attach(s, a, r); };
-    h.on_attached = [this](net::SessionId s) { (*applications_.at(s))->on_attached(s); };
-    h.on_application = [this](net::SessionId s, const pb::FromApplication& m) {
-        const auto found = applications_.find(s);
-        if (found != applications_.end()) (*found->second)->on_application(s, m);
-    };
-    h.on_more = [this](net::SessionId s, const pb::ClientFrame& frame) { on_more(s, frame); };
-    return h;
-}
-
 template <typename Fn> void Daemon::guarded(const Fn& fn) {
     if (failure_) return;
     try {
@@ -123,164 +94,11 @@ void Daemon::beat() {
     loop_.timer_once(Guard::kBeatUs, [this] { beat(); });
 }
 
-// ---- corosync
+// ---- the groups
 
-// Only a start refuses: whatever a reload brings, a running daemon goes on with what it had.
-void Daemon::on_config(Section section) {
-    std::vector<std::string> remarks = compare_with_file(options_.conf, section);
-    if (!cluster_) {  // no group is open yet
-        try {
-            take_config(parse_config(section));
-        } catch (const Failure& failure) {
-            config_.reset();
-            if (!waits_) {
-                remark(config_remarks_, std::move(remarks));
-                throw;
-            }
-            remarks.insert(remarks.begin(), std::string("assentd waits for this to be fixed: ") + failure.what());
-        }
-        remark(config_remarks_, std::move(remarks));
-        return;
-    }
-    try {
-        DaemonConfig now = parse_config(section);
-        const bool news = now.arbiters != config_->arbiters || now.last_man != config_->last_man;
-        config_->arbiters = now.arbiters;  // taken over at once
-        config_->last_man = now.last_man;
-        use_log_level(config_->log_level = now.log_level);
-        if (news) tell_arbiters();
-        if (take_rights(config_->groups, now.groups)) {
-            ASSENT_NOTICE("corosync.conf gives other rights now");
-            new_rights_ = true;
-        }
-        if (new_rights_ || !unknown_names_.empty()) lookup_.start(config_->groups);
-        config_->warnings = now.warnings;
-        if (!(now == *config_))
-            remarks.insert(remarks.begin(),
-                           "the section assent of corosync.conf has changed: restart assentd for it to take effect");
-    } catch (const Failure& failure) {
-        remarks.insert(remarks.begin(),
-                       std::string("assentd goes on with what it had, but could not start again: ") + failure.what());
-    }
-    remark(config_remarks_, std::move(remarks));
-}
-
-void Daemon::take_config(DaemonConfig config) {
-    for (const std::string& w : config.warnings) ASSENT_WARNING("configuration: %s", w.c_str());
-    use_log_level(config.log_level);
-    guard_.pause();  // users may be in a directory that is slow
-    use_rights(FoundRights(config.groups));
-    guard_.beat();
-    config_ = std::move(config);
-}
-
-void Daemon::use_log_level(int level) {
-    if (level < 0) level = own_log_level_;
-    if (level == log_level()) return;
-    ASSENT_NOTICE("log level: %s", log_level_name(level));
-    log_set_level(level);
-}
-
-// Who was not known is looked up again: a package may bring its user later, and a directory may be away while the host starts.
-void Daemon::follow_rights() {
-    if (auto found = lookup_.take()) {
-        looked_up_us_ = raw_now_us();
-        // A user who is not found any more keeps his rights: the directory may be away.
-        if (!std::exchange(new_rights_, false) && found->unknown.size() >= unknown_names_.size()) return;
-        const GroupRights before = rights_;
-        use_rights(std::move(*found));
-        server_->let_everybody_in(rights_.has_others());
-        // What was begun with a right, as a watch, ends with it. An application's session needs none.
-        server_->close_if([&](const auto& s) { return !applications_.contains(s.id) && before.exceed(rights_, s); },
-                          pb::NOT_PERMITTED, "it has fewer rights now, by corosync.conf and the users of this host");
-    } else if (!unknown_names_.empty() && !lookup_.busy() && raw_now_us() - looked_up_us_ >= kLookUpAgainUs) {
-        lookup_.start(config_->groups);
-    }
-}
-
-void Daemon::use_rights(FoundRights found) {
-    rights_ = std::move(found.rights);
-    for (const std::string& text : found.unknown) {
-        if (std::find(unknown_names_.begin(), unknown_names_.end(), text) == unknown_names_.end())
-            ASSENT_WARNING("configuration: %s", text.c_str());
-    }
-    if (found.unknown.empty() && !unknown_names_.empty())
-        ASSENT_NOTICE("all who have rights are known to this host now");
-    unknown_names_ = std::move(found.unknown);
-}
-
-void Daemon::on_cluster(const Cluster& cluster) {
-    if (!config_) return;
-    const std::string id = std::to_string(cluster.local.value);
-    const bool listed = cluster.lists(cluster.local);
-    const bool first = !cluster_;
-    const std::string no_such_node =
-        "corosync runs as node " + id +
-        " on this host, and the nodelist of corosync.conf has no such node: add it, or restart corosync "
-        "if the nodeid was changed";
-    if (first && !listed && !waits_) throw Failure(no_such_node, 78);
-    const std::string plain = no_secret(*config_, cluster.encrypted);
-    if (first && !plain.empty() && !waits_ && !is_unconfigured(cluster.nodes)) throw Failure(plain, 78);
-    std::vector<std::string> remarks;
-    if (first && !listed) {
-        remarks.push_back(no_such_node);
-    } else if (first && is_unconfigured(cluster.nodes) && !has_ledgers()) {
-        waits_ = true;
-        remarks.push_back(
-            "corosync runs with one node at a loopback address, as its package configures it: write the "
-            "nodelist into corosync.conf on all nodes and restart corosync; assentd waits for that");
-    } else if (!first && cluster.local != cluster_->local) {
-        const std::string mine = std::to_string(cluster_->local.value);
-        remarks.push_back("corosync now runs as node " + id + " on this host, but what assentd has on disk is node " +
-                          mine + "'s: it stays out of the cluster until corosync.conf has nodeid " + mine +
-                          " here again and corosync was restarted");
-    } else if (!listed) {
-        remarks.push_back(
-            "the nodelist of corosync.conf has no node " + id +
-            " any more, which is this host: assentd goes on with the nodelist before. Once the others do not show "
-            "this node in 'assentctl members' any more, stop assentd and corosync here. If it is in the file again: "
-            "corosync-cfgtool -R on this host");
-        listed_ = false;
-        tell_nodelist();
-    }
-    const bool goes_on = remarks.empty() && (!first || plain.empty());
-    if (!plain.empty()) remarks.push_back(plain);
-    remark(cluster_remarks_, remarks);
-    if (!goes_on) return;
-    cluster_ = cluster;
-    if (first) open_groups();
-    open_ = true;
-    set_peers();
-    listed_ = true;
-    tell_nodelist();
-    if (first) publish();
-}
-
-// The others may drop a node before the reload that takes it out has reached it: then only its file tells.
-void Daemon::tell_nodelist() {
-    for (auto& [name, group] : groups_) (*group)->on_nodelist(*cluster_, !listed_ || !host_reports_->is_in_file());
-}
-
-bool Daemon::has_ledgers() const {
-    return std::any_of(config_->groups.begin(), config_->groups.end(), [this](const GroupConfig& g) {
-        return ::access((options_.state_dir + "/" + g.name).c_str(), F_OK) == 0;
-    });
-}
-
-void Daemon::remark(std::vector<std::string>& about, std::vector<std::string> now) {
-    for (const std::string& text : now)
-        if (std::find(about.begin(), about.end(), text) == about.end()) ASSENT_ERROR("%s", text.c_str());
-    if (now.empty() && !about.empty()) ASSENT_NOTICE("corosync.conf is again what this assentd runs with");
-    about = std::move(now);
-}
-
-std::string Daemon::config_problem() const {
-    std::string all;
-    for (const auto* remarks : {&cluster_remarks_, &config_remarks_})
-        for (const std::string& text : *remarks) all += (all.empty() ? "" : "; ") + text;
-    if (const std::string keys = server_->keys_trouble(); !keys.empty())
-        all += (all.empty() ? "" : "; ") + std::string("keys of remote clients: ") + keys;
-    return all;
+HostedGroup* Daemon::find(const std::string& group) {
+    auto found = groups_.find(group);
+    return found == groups_.end() ? nullptr : found->second.get();
 }
 
 void Daemon::open_groups() {
@@ -460,163 +278,6 @@ void Daemon::tell_host(NodeId to, const pb::Host& own) {
     pb::Forwarded forwarded;
     forwarded.set_reply(own.SerializeAsString());
     connections_->send(to, net::FrameKind::forward, forwarded.SerializeAsString());
-}
-
-// ---- clients
-
-HostedGroup* Daemon::find(const std::string& group) {
-    auto found = groups_.find(group);
-    return found == groups_.end() ? nullptr : found->second.get();
-}
-
-std::string Daemon::no_group(const std::string& name) const {
-    std::string there;
-    for (const auto& [group, unused] : groups_) there += (there.empty() ? "" : ", ") + group;
-    return "there is no group '" + name + "' on this node, but: " + there +
-           "; name one with -g, or see 'groups' in corosync.conf";
-}
-
-std::string Daemon::not_open() const {
-    if (failure_) return std::string("assentd cannot start here: ") + failure_->what();
-    if (const std::string problem = config_problem(); !problem.empty()) return problem;
-    if (!no_corosync_.empty())
-        return "assentd cannot reach corosync on this host (" + no_corosync_ +
-               "): systemctl start corosync; if it runs, its log and that of assentd say more";
-    if (raw_now_us() - started_us_ < kStartingUs)
-        return "assentd has just started, and is connecting to corosync: try again";
-    return "corosync on this host does not answer: see its log, and restart it";
-}
-
-void Daemon::on_hello(const net::SessionInfo& session, const pb::Hello& hello, pb::HelloReply& reply) {
-    reply.set_version(software_version());
-    if (!open_) {  // requests are refused with the same reason
-        reply.set_reason(not_open());
-        return;
-    }
-    if (rights_.best_of(session) == Right::none) {
-        reply.set_code(pb::NOT_PERMITTED);
-        reply.set_reason(session.from +
-                         " has no right in any group: 'status', 'read', 'write' and 'admin' give one (assent.conf(5))");
-        return;
-    }
-    reply.set_node(cluster_->local.value);
-    if (session.local) {
-        reply.set_boot(this_boot().id);
-        reply.set_pid_namespace(this_boot().pid_namespace);
-        reply.set_pid(uint32_t(session.pid));
-    }
-    for (auto& [name, group] : groups_) reply.add_groups(name);
-    if (hello.group().empty()) return;
-    HostedGroup* g = find(hello.group());
-    if (!g) {
-        reply.set_code(pb::BAD_REQUEST);
-        reply.set_reason(no_group(hello.group()));
-        return;
-    }
-    reply.set_cluster_high((*g)->cluster().high);
-    reply.set_cluster_low((*g)->cluster().low);
-    ClientId id = (*g)->fresh_client();
-    reply.mutable_client()->set_birth(id.birth.value);
-    reply.mutable_client()->set_random(id.random);
-}
-
-void Daemon::on_request(const net::SessionInfo& session, pb::Request&& request) {
-    if (!open_) {
-        refuse(session.id, request, pb::NO_MAJORITY, not_open());
-        return;
-    }
-    if (request.has_members() && request.group().empty()) {
-        if (rights_.best_of(session) >= Right::status) return answer_hosts(session, request);
-        return refuse(session.id, request, pb::NOT_PERMITTED,
-                      session.from + " has no right in any group of this daemon");
-    }
-    if (request.has_sessions()) return answer_sessions(session, request);
-    if (request.has_arbiter_key()) return answer_arbiter_key(session, request);
-    HostedGroup* g = find(request.group());
-    if (!g) {
-        refuse(session.id, request, pb::BAD_REQUEST, no_group(request.group()));
-    } else if (const Right needed = (*g)->asks_for_secrets(request) ? Right::admin : needed_for(request);
-               rights_.of(session, request.group()) < needed) {
-        refuse(session.id, request, pb::NOT_PERMITTED, lacks(session, needed, request.group()));
-    } else {
-        (*g)->on_request(session.id, std::move(request));
-    }
-}
-
-void Daemon::answer_arbiter_key(const net::SessionInfo& session, const pb::Request& request) {
-    const std::string& group = config_->quorum_group;
-    if (rights_.of(session, group) < Right::admin)
-        return refuse(session.id, request, pb::NOT_PERMITTED, lacks(session, Right::admin, group));
-    pb::Reply reply;
-    reply.set_id(request.id());
-    reply.set_result(arbiter_key_line((*find(group))->replica().config().arbiter_key));
-    if (reply.result().empty()) {
-        reply.set_code(pb::BUSY);
-        reply.set_reason("the ledger of group " + group +
-                         " has no key for arbiters yet: it has one as soon as the cluster has a master");
-    }
-    server_->reply(session.id, reply);
-}
-
-void Daemon::answer_sessions(const net::SessionInfo& session, const pb::Request& request) {
-    if (rights_.best_of(session) < Right::admin)
-        return refuse(session.id, request, pb::NOT_PERMITTED, lacks(session, Right::admin, groups_.begin()->first));
-    std::map<net::SessionId, std::string> applications;
-    for (const auto& [id, group] : applications_) applications[id] = (*group)->name();
-    pb::Reply reply;
-    reply.set_id(request.id());
-    reply.set_json(sessions_json(*server_, rights_, applications, raw_now_us()));
-    server_->reply(session.id, reply);
-}
-
-// A status is for those who have a right in its group.
-void Daemon::answer_hosts(const net::SessionInfo& session, const pb::Request& request) {
-    pb::Hosts hosts = host_reports_->all();
-    for (pb::Host& host : *hosts.mutable_hosts()) {
-        for (pb::GroupReport& report : *host.mutable_groups()) {
-            if (!find(report.group()) || rights_.of(session, report.group()) < Right::status) report.Clear();
-        }
-    }
-    pb::Reply reply;
-    reply.set_id(request.id());
-    reply.set_result(hosts.SerializeAsString());
-    server_->reply(session.id, reply);
-    server_->flush();
-}
-
-// A session's ids are its own, so one group alone knows the request.
-void Daemon::on_more(net::SessionId session, const pb::ClientFrame& frame) {
-    for (auto& [name, group] : groups_) (*group)->on_more(session, frame);
-}
-
-void Daemon::on_attach(const net::SessionInfo& session, const pb::Attach& attach, pb::AttachReply& reply) {
-    if (!open_) {
-        reply.set_code(pb::BUSY);
-        reply.set_reason(not_open());
-        return;
-    }
-    HostedGroup* g = find(attach.group());
-    if (!g) {
-        reply.set_code(pb::BAD_CONFIGURATION);
-        reply.set_reason(no_group(attach.group()));
-        return;
-    }
-    (*g)->on_attach({session.id, session.pid, session.program + ", " + session.from, g->not_permitted(session.uid)},
-                    attach, reply);
-    if (reply.code() == pb::DONE) applications_[session.id] = g;
-}
-
-void Daemon::on_closed(net::SessionId session) {
-    applications_.erase(session);
-    for (auto& [name, group] : groups_) (*group)->on_session_closed(session);
-}
-
-void Daemon::refuse(net::SessionId session, const pb::Request& request, pb::Code code, const std::string& reason) {
-    pb::Reply reply;
-    reply.set_id(request.id());
-    reply.set_code(code);
-    reply.set_reason(reason);
-    server_->reply(session, reply);
 }
 
 // ---- status and the end

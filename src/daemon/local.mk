@@ -4,6 +4,8 @@ daemon_sources = \
 	src/daemon/arbiter_connections.cc src/daemon/arbiter_connections.h \
 	src/daemon/conf_check.cc src/daemon/conf_check.h \
 	src/daemon/daemon.cc src/daemon/daemon.h \
+	src/daemon/daemon_clients.cc \
+	src/daemon/daemon_config.cc \
 	src/daemon/guard.cc src/daemon/guard.h \
 	src/daemon/hosted_group.cc src/daemon/hosted_group.h \
 	src/daemon/host_reports.cc src/daemon/host_reports.h \
