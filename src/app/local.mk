@@ -48,7 +48,8 @@ kv_sources = \
 	src/app/kv/kv_recent.cc src/app/kv/kv_recent.h \
 	src/app/kv/retrying_files.cc src/app/kv/retrying_files.h \
 	src/app/kv/rocks_load.cc src/app/kv/rocks_load.h \
-	src/app/kv/rocks_store.cc src/app/kv/rocks_store.h
+	src/app/kv/rocks_store.cc src/app/kv/rocks_store.h \
+	src/app/kv/rocks_view.cc
 if SINGLE_FILES
 src_app_libassent_kv_a_SOURCES = $(kv_sources)
 else

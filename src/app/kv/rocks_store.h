@@ -82,6 +82,8 @@ class RocksStore : public KvStore {
     std::string name() const override { return "the kv store in " + options_.dir; }
 
   private:
+    static constexpr std::chrono::milliseconds kTimeout{20};  // until the changes before are on the disk
+
     class Moment;
     struct Ahead;
     using Changes = std::map<std::string, std::optional<std::string>, std::less<>>;
