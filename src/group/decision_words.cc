@@ -6,17 +6,7 @@ namespace assent {
 
 namespace {
 
-std::string joined(const std::vector<NodeId>& nodes, const char* between) {
-    std::string text;
-    for (const NodeId n : nodes) text += concat(text.empty() ? "" : between, n);
-    return text;
-}
-
-// "nodes 1, 3"
-std::string in_sync(const std::vector<NodeId>& nodes) {
-    if (nodes.empty()) return "no node yet";
-    return concat(nodes.size() == 1 ? "node " : "nodes ", joined(nodes, ", "));
-}
+std::string in_sync(const std::vector<NodeId>& nodes) { return nodes.empty() ? "no node yet" : in_words(nodes); }
 
 std::string cause_of(const Decision& d) {
     const Facts& f = d.cause.facts;

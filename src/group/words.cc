@@ -12,13 +12,6 @@ constexpr const char* kFixNodelist =
     "corosync is not quorate: take the lost nodes out of the nodelist in corosync.conf, and a quorum device with its "
     "expected_votes too, then 'corosync-cfgtool -R'";
 
-// "1, 3"
-std::string list(const std::vector<NodeId>& nodes, const char* before_each = "") {
-    std::string text;
-    for (const NodeId n : nodes) text += concat(text.empty() ? "" : ", ", before_each, n);
-    return text;
-}
-
 // "node 2 (hung), node 3 (not there)"
 std::string troubles(const Reason& r) {
     std::string text;
@@ -38,7 +31,7 @@ Position at(const Reason& r, size_t n) { return n < r.at.size() ? r.at[n] : Posi
 
 std::string last_confirmed(const Reason& r) {
     const bool one = r.nodes.size() == 1;
-    return concat(one ? "node " : "nodes ", list(r.nodes), one ? " has" : " have", " what was confirmed last: start ",
+    return concat(in_words(r.nodes), one ? " has" : " have", " what was confirmed last: start ",
                   one ? "it" : "one of them");
 }
 
@@ -87,7 +80,7 @@ std::string of_cluster(const Reason& r) {
             return last_confirmed(r) + "; only if that is lost for good, see 'assentctl recover plan'";
         case Why::no_majority: return concat("no majority of the voters is there: ", troubles(r), more(r), kForGood);
         case Why::unlisted_voters:
-            return concat("; still voters, and in corosync's nodelist no more: ", list(r.nodes),
+            return concat("; still voters, and in corosync's nodelist no more: ", joined(r.nodes, ", "),
                           r.nodes.size() == 1 && r.number == 2
                               ? ". Put it back there and start it; one of two can be taken out once the other has "
                                 "quorum_votes: 2"
@@ -109,7 +102,7 @@ std::string of_cluster(const Reason& r) {
         case Why::older_copies:
             return concat(
                 "no master: where a ledger is an older copy of itself, all nodes have to be here to elect one: ",
-                troubles(r), r.nodes.empty() ? "" : "; ", list(r.nodes, "node "),
+                troubles(r), r.nodes.empty() ? "" : "; node ", joined(r.nodes, ", node "),
                 r.nodes.empty() ? ""
                                 : " has to be started; only if its disk is lost for good, take it out of "
                                   "corosync's nodelist",
@@ -141,7 +134,7 @@ std::string of_master(const Reason& r) {
         case Why::disks_full:
             return concat(
                 "no disk space: the disks of too many nodes are nearly full, or their ledgers at their quota (",
-                list(r.nodes), "); ", kSpaceAgain);
+                joined(r.nodes, ", "), "); ", kSpaceAgain);
         case Why::master_full:
             return concat("no disk space: the disk of the master, node ", r.node,
                           ", is nearly full, or its ledger at its quota, and no other node can take over; ",
@@ -279,6 +272,16 @@ std::string of_founding(const Reason& r) {
 }
 
 }  // namespace
+
+std::string joined(const std::vector<NodeId>& nodes, const char* between) {
+    std::string text;
+    for (const NodeId n : nodes) text += concat(text.empty() ? "" : between, n);
+    return text;
+}
+
+std::string in_words(const std::vector<NodeId>& nodes) {
+    return (nodes.size() == 1 ? "node " : "nodes ") + joined(nodes, ", ");
+}
 
 std::string in_words(const Reason& reason) {
     if (!reason) return {};

@@ -3,6 +3,7 @@
 
 #include <memory>
 #include <string>
+#include <vector>
 
 #include "core/reason.h"
 #include "core/update.h"
@@ -13,5 +14,7 @@ std::string in_words(const Reason& reason);  // empty: there is none
 inline std::string in_words(const std::shared_ptr<const Reason>& reason) { return reason ? in_words(*reason) : ""; }
 // A line for the log.
 std::string in_words(const Decision& decision);
+std::string in_words(const std::vector<NodeId>& nodes);  // "nodes 1, 3"
+std::string joined(const std::vector<NodeId>& nodes, const char* between);
 
 }  // namespace assent
