@@ -42,7 +42,7 @@ class Fetching {
     // work a quarter of the time, until the last piece is durable. Where they cannot go on without it, nothing is
     // written, and it is not throttled.
     void throttle(int64_t now_us, bool durable);
-    // True, once: it has rested, and may ask again.
+    // True, once: the pause is over, and it may ask again.
     bool throttle_is_over(int64_t now_us);
     // True: nothing came in time. The next one is asked, and waited for twice as long.
     bool timed_out(int64_t now_us);
