@@ -8,7 +8,7 @@
 namespace assent {
 namespace {
 
-TEST(NoRoomNoMatch, WhoHasNoSpaceStillFindsOutWhereItMatches) {
+TEST(FullDiskNoMatch, WhoHasNoSpaceStillFindsOutWhereItMatches) {
     NodeState state = Bench::member(1);
     std::vector<EntryPtr> ledger = Bench::founded(3);
     for (uint64_t i = 2; i <= 6; ++i) ledger.push_back(steady_write(i));

@@ -116,8 +116,8 @@ class Run {
     }
 
     void part_with_faults() {
-        for (uint32_t n = 1; n <= world_.size(); ++n) {
-            world_.schedule().after(random_.between(0, 500'000), [this, n] { world_.boot(NodeId(n)); });
+        for (const NodeId n : world_.all_nodes()) {
+            world_.schedule().after(random_.between(0, 500'000), [this, n] { world_.boot(n); });
         }
         clients_.start();
         watchers_.start();
@@ -272,9 +272,9 @@ class Run {
         // What is rejected here, and somebody who is off may have confirmed, would wait for him (R7).
         if (!setup_.options.accept_at_once) return off;
         const auto on = [&off](const Voter& v) { return std::find(off.begin(), off.end(), v.node) == off.end(); };
-        for (uint32_t n = 1; n <= world_.size(); ++n) {
+        for (const NodeId n : world_.all_nodes()) {
             if (random_.one_in(2)) continue;
-            off.emplace_back(n);
+            off.push_back(n);
             if (!could_elect(*config, on) || !config->outgoing.empty()) off.pop_back();
         }
         return off;
@@ -347,8 +347,8 @@ class Run {
 
     void recovery() {
         std::vector<NodeId> off = minority(removed());
-        for (uint32_t n = 1; n <= world_.size(); ++n) {
-            if (std::find(off.begin(), off.end(), NodeId(n)) == off.end()) on_.push_back(NodeId(n));
+        for (const NodeId n : world_.all_nodes()) {
+            if (std::find(off.begin(), off.end(), n) == off.end()) on_.push_back(n);
         }
         nemesis_.stop(off);
         clients_.stop();

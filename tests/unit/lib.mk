@@ -7,7 +7,9 @@ tests_unit_test_libassent_client_CPPFLAGS = $(AM_CPPFLAGS) -I$(top_srcdir)/tests
 tests_unit_test_libassent_client_SOURCES = tests/unit/test_libassent_client.cc tests/unit/libassent_support.h
 tests_unit_test_libassent_client_LDADD = $(libassent_test_libs)
 tests_unit_test_libassent_application_CPPFLAGS = $(AM_CPPFLAGS) -I$(top_srcdir)/tests/unit $(PROTOBUF_CFLAGS)
-tests_unit_test_libassent_application_SOURCES = tests/unit/test_libassent_application.cc tests/unit/libassent_support.h
+nodist_tests_unit_test_libassent_application_SOURCES = tests/unit/test_libassent_application.parts.cc
+EXTRA_tests_unit_test_libassent_application_SOURCES = tests/unit/test_libassent_application.cc tests/unit/test_libassent_hpp.cc \
+	tests/unit/libassent_support.h
 tests_unit_test_libassent_application_LDADD = $(libassent_test_libs)
 
 # Parts of it, with a time of the test's own.

@@ -116,7 +116,7 @@ TEST(ArbiterRecords, DamageIsNeverTakenForTheEnd) {
     EXPECT_THROW(found(env), Failure);
 }
 
-TEST(ArbiterRecords, NoRoomChangesNothing) {
+TEST(ArbiterRecords, AFullDiskChangesNothing) {
     FaultEnv env;
     Script script;
     script.run(env, 4);

@@ -1,0 +1,115 @@
+// assent.hpp, the C++ wrapper, against a scripted daemon.
+#include <memory>
+#include <optional>
+#include <vector>
+
+#include "assent/assent.hpp"
+#include "libassent_support.h"
+
+namespace assent::test {
+namespace {
+
+// An application in C++: it applies what it can.
+struct InCpp {
+    explicit InCpp(const std::string& path) {
+        assent_model_v1_data_t options{};
+        options.address = path.c_str();
+        Callbacks callbacks;
+        callbacks.prepare = [this](const assent_entry_t& entry) { handle->accept(entry.ask); };
+        callbacks.confirm = [this](const assent_entry_t& entry) {
+            if (bytes_of(entry) == "bad") throw std::runtime_error("what a callback throws");
+            indexes.push_back(entry.index);
+            handle->applied(entry.index, entry.index, "done");
+        };
+        callbacks.query = [this](uint64_t query, std::string_view data) { handle->answer(query, data); };
+        handle.emplace(std::move(callbacks), options);
+        handle->attach(0, {});
+    }
+    std::optional<Handle> handle;
+    std::vector<uint64_t> indexes;
+};
+
+// Not even the BLOCKING one goes on, and what follows a confirm that failed is not given: that would leave a gap in the store.
+TEST(LibassentHpp, AnExceptionEndsTheHandleAndComesOutOfDispatch) {
+    for (const auto flags : {CS_DISPATCH_ALL, CS_DISPATCH_ONE, CS_DISPATCH_BLOCKING}) {
+        ScriptedDaemon daemon;
+        daemon.start();
+        InCpp app(daemon.path());
+        Handle& handle = *app.handle;
+        Peer peer = daemon.application(handle.get());
+        peer.attached(pb::DONE);
+        peer.confirm(1);
+        peer.confirm(2, "bad");
+        peer.confirm(3);
+        std::string thrown;
+        for (const auto end = Clock::now() + kEnough; thrown.empty() && Clock::now() < end;) {
+            try {
+                handle.dispatch(flags);
+            } catch (const std::runtime_error& e) {
+                thrown = e.what();
+            }
+        }
+        EXPECT_EQ(thrown, "what a callback throws");
+        EXPECT_EQ(app.indexes, std::vector<uint64_t>{1});
+        EXPECT_EQ(peer.said(0).applied().index(), 1u);
+        EXPECT_TRUE(peer.closed(0)) << "as if it had died";
+        EXPECT_THROW(handle.dispatch(), Exception);
+        EXPECT_THROW(handle.applied(2, 2), Exception);
+        handle.finalize();
+    }
+}
+
+TEST(LibassentHpp, HandlesAreMoved) {
+    ScriptedDaemon daemon;
+    daemon.start();
+    InCpp app(daemon.path());
+    EXPECT_THROW(app.handle->applied(99, 99), Exception);
+    EXPECT_FALSE(app.handle->accept(4711));
+    Handle moved = std::move(*app.handle);
+    EXPECT_GE(moved.fd(), 0);
+    EXPECT_THROW(app.handle->fd(), Exception);
+    EXPECT_THROW(app.handle->dispatch(), Exception);
+    EXPECT_THROW(app.handle->write("x", [](const assent_reply_t&) {}), Exception);
+    moved = Handle();
+    EXPECT_GE(moved.fd(), 0);
+}
+
+TEST(LibassentHpp, CompletionsThatAreNeverCalledEndWithTheHandle) {
+    const auto kept = std::make_shared<int>(0);
+    {
+        ScriptedDaemon daemon;
+        daemon.start();
+        const std::string path = daemon.path();
+        assent_model_v1_data_t options{};
+        options.address = path.c_str();
+        options.max_outstanding = 1;
+        Handle handle({}, options);
+        EXPECT_TRUE(handle.write("x", [kept](const assent_reply_t&) {}));
+        EXPECT_FALSE(handle.write("x", [kept](const assent_reply_t&) {}));
+        EXPECT_EQ(kept.use_count(), 2);
+    }
+    EXPECT_EQ(kept.use_count(), 1);
+}
+
+TEST(LibassentHpp, AnswersAreKept) {
+    ScriptedDaemon daemon;
+    daemon.start();
+    const std::string path = daemon.path();
+    assent_model_v1_data_t options{};
+    options.address = path.c_str();
+    Handle handle({}, options);
+    Peer peer = daemon.client(handle.get(), 11);
+    Answer answer;
+    ASSERT_TRUE(handle.write("data", [&](const assent_reply_t& r) { answer = Answer(r); }));
+    peer.reply(peer.request(handle.get()).id(), pb::DONE, "", 5, "result");
+    until(handle.get(), [&] { return answer.index != 0; });
+    EXPECT_TRUE(answer);
+    EXPECT_EQ(answer.data, "result");
+    EXPECT_EQ(handle.state().outstanding, 0u);
+    EXPECT_EQ(handle.write_wait("x", 50).outcome, ASSENT_UNKNOWN);
+    EXPECT_THROW(handle.write_wait("x", 3'600'001), Exception);
+    EXPECT_FALSE(handle.dispatch(CS_DISPATCH_ONE_NONBLOCKING));
+}
+
+}  // namespace
+}  // namespace assent::test
