@@ -6,9 +6,6 @@
 #include <sys/un.h>
 
 #include <algorithm>
-#include <cerrno>
-#include <cstdlib>
-#include <cstring>
 #include <random>
 
 #include "client_server_support.h"

@@ -2,7 +2,6 @@
 #include <fcntl.h>
 #include <unistd.h>
 
-#include <memory>
 #include <thread>
 #include <vector>
 

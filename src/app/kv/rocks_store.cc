@@ -22,12 +22,10 @@
 #include <cstring>
 #include <filesystem>
 #include <iterator>
-#include <map>
 #include <utility>
 
 #include "app/kv/retrying_files.h"
 #include "app/kv/rocks_load.h"
-#include "base/clock.h"
 #include "base/fd.h"
 #include "base/log.h"
 #include "base/spare_fds.h"
