@@ -18,7 +18,7 @@ import traceback
 from collections import deque
 from contextlib import suppress
 from ctypes import CFUNCTYPE, POINTER, byref, c_char_p, c_int, c_int32, c_size_t, c_uint32, c_uint64, c_void_p
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 from types import TracebackType
 from typing import Any, AsyncIterator, Awaitable, Callable, Coroutine, Generator, Optional, Type, TypeVar, Union
@@ -94,8 +94,10 @@ class Cannot(Exception):
 
 @dataclass(frozen=True)
 class WriteId:
+    """Identifies a write. In a reply, `random` is the client's secret, so repr() omits it."""
+
     birth: int
-    random: int
+    random: int = field(repr=False)
     sequence: int
 
 

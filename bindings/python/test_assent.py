@@ -202,6 +202,7 @@ class TestClient(unittest.TestCase):
             peer.send(_2=message(_1=request[1][0], _6=message(_1=8, f2=77)))
             own = await asking
             self.assertEqual(own, WriteId(8, 77, 1))
+            self.assertNotIn("77", repr(own), "the secret of a client must not appear in logs")
             writing = asyncio.ensure_future(client.write_as(own, b"data"))
             request = await peer.request(7)
             self.assertEqual((parse(request[3][0]), request[4], request[5]), ({1: [8], 2: [77]}, [1], [1]))

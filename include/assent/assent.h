@@ -69,8 +69,10 @@ typedef struct {
     int32_t code;     /* the same in the exit codes of assentctl(8), which tell more apart: 0, 69, 106, 109, 112 ... */
     uint64_t index;   /* of the write, or the applied index at which a read was answered; 0: none */
     uint64_t epoch;   /* of the write */
-    assent_write_id_t id; /* of the write, but with a hash of id.random, which is the secret of its writer */
-    const void* data;     /* the application's result or answer; NULL if length is 0 */
+    /* Identifies the write; pass it to assent_outcome(). id.random is the client's secret, so do
+       not log it: anyone with write permission who knows it can write as this client. */
+    assent_write_id_t id;
+    const void* data; /* the application's result or answer; NULL if length is 0 */
     size_t length;
     const char* reason; /* a sentence for people; never NULL */
 } assent_reply_t;
@@ -349,7 +351,8 @@ typedef struct {
     assent_watch_event_t event;
     uint64_t index;
     uint64_t epoch;
-    assent_write_id_t id; /* of the write */
+    /* Identifies the write. id.random is a hash of the client's secret, not the secret itself. */
+    assent_write_id_t id;
     const void* data;
     size_t length;
     cs_error_t error; /* ASSENT_WATCH_ENDED */
