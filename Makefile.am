@@ -18,18 +18,27 @@ script_tests =
 EXTRA_LIBRARIES =
 EXTRA_PROGRAMS =
 EXTRA_DIST =
-BUILT_SOURCES =
 CLEANFILES =
+
+# Automake's standard targets start further make processes, which do not know about each other's
+# jobs and could build the same file at the same time. If such a target is given together with other
+# goals, the goals are therefore made one at a time. Each goal still runs its own jobs in parallel.
+recursive_goals = check clean dist distcheck install install-strip uninstall
+$(if $(and $(filter $(recursive_goals),$(MAKECMDGOALS)),$(word 2,$(MAKECMDGOALS))),.NOTPARALLEL):
 
 # ---- Formats: proto/NAME.proto becomes proto/NAME.pb.cc and proto/NAME.pb.h in the build folder.
 protos = proto/arbiter.proto proto/arbiterd.proto proto/client.proto proto/entry.proto proto/host.proto proto/kv.proto proto/peer.proto
 generated = $(protos:.proto=.pb.cc) $(protos:.proto=.pb.h)
 EXTRA_DIST += $(protos)
-BUILT_SOURCES += $(generated)
 CLEANFILES += $(generated)
 
 proto/%.pb.cc proto/%.pb.h: $(top_srcdir)/proto/%.proto
 	$(AM_V_GEN)$(MKDIR_P) proto && $(PROTOC) --proto_path=$(top_srcdir) --cpp_out=. $<
+
+# Every object waits for the generated headers, so that any single target builds in a clean tree.
+# BUILT_SOURCES is not used for this, because automake honours it only for all, check and install.
+all_objects = $(sort $(foreach variable,$(filter %_OBJECTS,$(.VARIABLES)),$($(variable))))
+$(all_objects): | $(generated)
 
 # client.proto and kv.proto are compiled once for programs and for libassent.
 proto/others.cc: $(generated) Makefile
@@ -54,8 +63,8 @@ proto_libs = proto/libothers.la proto/libkv.la proto/libclient.la $(PROTOBUF_LIB
 # ---- The files of a folder, or of a test program, are compiled as one, TARGET.parts.cc, which includes EXTRA_TARGET_SOURCES:
 # most of the compiler's time went into headers. `configure --enable-single-files` compiles each of src by itself.
 %.parts.cc: Makefile
-	@$(MKDIR_P) $(@D) && printf '#include "%s"\n' $(patsubst ../src/%,%,$(patsubst %,../%,$(filter %.cc,$(EXTRA_$(subst /,_,$*)_SOURCES)))) >$@.new && \
-	    { cmp -s $@.new $@ && rm $@.new || mv $@.new $@; }
+	@$(MKDIR_P) $(@D) && printf '#include "%s"\n' $(patsubst ../src/%,%,$(patsubst %,../%,$(filter %.cc,$(EXTRA_$(subst /,_,$*)_SOURCES)))) >$@.$$$$ && \
+	    { cmp -s $@.$$$$ $@ && rm $@.$$$$ || mv $@.$$$$ $@; }
 CLEANFILES += src/*/*.parts.cc tests/*/*.parts.cc
 
 # ---- Layers, lowest first
@@ -75,6 +84,7 @@ include src/ctl/local.mk
 include src/arbiterctl/local.mk
 include src/bench/local.mk
 include src/exporter/local.mk
+include src/try/local.mk
 include examples/local.mk
 
 # ---- Tests
@@ -96,9 +106,7 @@ CLEANFILES += tests/common.pch
 
 if WITH_TESTS
 test_headers = $(if $(findstring clang,$(TEST_CXX)),tests/common.pch)
-BUILT_SOURCES += $(test_headers)
-# Where one program is asked for, too.
-$(foreach program,$(check_PROGRAMS),$($(subst /,_,$(program))_OBJECTS)): | $(test_headers)
+$(filter tests/%,$(all_objects)): | $(test_headers)
 include tests/support/local.mk
 include tests/unit/local.mk
 include tests/lincheck/local.mk
@@ -110,6 +118,7 @@ include tests/cluster/local.mk
 include tests/peers/local.mk
 include tests/abi/local.mk
 include tests/manual/local.mk
+include tests/tools/local.mk
 endif
 include bindings/python/local.mk
 include etcd/local.mk
@@ -126,10 +135,8 @@ EXTRA_DIST += tests/within
 # What came out stands in the .trs and .log files.
 unit_programs = $(check_PROGRAMS) $(script_tests)
 # What takes longest goes first, or one core would have nothing to do at the end.
-everything: $(BUILT_SOURCES)
-	$(MAKE) $(AM_MAKEFLAGS) $(longest) all-am $(unit_programs)
-unit-tests: $(BUILT_SOURCES)
-	$(MAKE) $(AM_MAKEFLAGS) $(unit_programs:=.log)
+everything: $(longest) all $(unit_programs)
+unit-tests: $(unit_programs:=.log)
 
 # The whole cluster tests, which need root: make check-cluster [WORDS="of names"]
 check-cluster: all
@@ -168,8 +175,7 @@ EXTRA_DIST += tests/package/hosts.py tests/package/load tests/package/prepare te
 	debian/libassent1.lintian-overrides
 
 # Many random runs of a simulated cluster: make check-sim [SEEDS=N START=N JOBS=N | SEED=N] [ARBITERS=1] [ATTACHED=1] [CLAIMS=1]
-check-sim: $(BUILT_SOURCES)
-	$(MAKE) $(AM_MAKEFLAGS) $(sim_program)
+check-sim: $(sim_program)
 	ASSENT_COMMIT=`git -C $(top_srcdir) describe --always --dirty 2>/dev/null` $(sim_program) $(SIM_FLAGS)
 
 # The simulator must catch every mutant: make check-mutants [MUTANTS="a b"] [MUTANT_SEEDS=N] [MUTANT_MINUTES=N] [QUICK=1] [MUTANTS_FILE=F]
@@ -178,8 +184,7 @@ MUTANT_SEEDS = 2000
 MUTANT_MINUTES =
 QUICK =
 MUTANTS_FILE =
-check-mutants: $(BUILT_SOURCES)
-	$(MAKE) $(AM_MAKEFLAGS) $(sim_program)
+check-mutants: $(sim_program)
 	$(top_srcdir)/tools/mutants --sim $(sim_program) --seeds $(MUTANT_SEEDS) --jobs $(JOBS) $(if $(QUICK),--quick) \
 	    $(if $(MUTANT_MINUTES),--minutes $(MUTANT_MINUTES)) $(if $(MUTANTS_FILE),--write $(MUTANTS_FILE)) $(MUTANTS)
 
@@ -193,9 +198,8 @@ fuzz: fuzz-programs
 	$(fuzz_run) fuzz $(FUZZ_SECONDS) $(fuzz_targets)
 fuzz-merge: fuzz-programs
 	$(fuzz_run) merge $(fuzz_targets)
-fuzz-programs: $(BUILT_SOURCES)
+fuzz-programs: $(if $(FUZZ_LDFLAGS),$(fuzz_seeds) $(fuzz_targets:%=tests/fuzz/fuzz_%))
 	@test -n '$(FUZZ_LDFLAGS)' || { echo 'fuzz targets need: configure --enable-fuzz CXX=clang++' >&2; exit 1; }
-	$(MAKE) $(AM_MAKEFLAGS) $(fuzz_seeds) $(fuzz_targets:%=tests/fuzz/fuzz_%)
 
 clean-local:
 	rm -rf fuzz-work planted
@@ -230,9 +234,6 @@ endif
 sosdir = $(sysconfdir)/sos/extras.d
 dist_sos_DATA = init/sos/assent
 
-# A cluster on one machine
-dist_bin_SCRIPTS = src/try/assent-try
-
 # Pacemaker's agents, and CTDB's cluster lock
 dist_ocf_SCRIPTS = pacemaker/claim pacemaker/master
 dist_pkglibexec_SCRIPTS = ctdb/ctdb-lock
@@ -245,7 +246,9 @@ install-data-hook: src/ctl/assentctl
 	src/ctl/assentctl completion bash >'$(DESTDIR)$(bashcompletiondir)/assentctl'
 	src/ctl/assentctl completion zsh >'$(DESTDIR)$(zshcompletiondir)/_assentctl'
 
-install-data-local: install-etcd
+install-exec-local: install-try
+
+install-data-local: install-etcd install-python
 	$(MKDIR_P) '$(DESTDIR)$(sysconfdir)/default'
 	for daemon in assentd assent-arbiterd assent-exporter; do \
 	    test -e '$(DESTDIR)$(sysconfdir)/default/'$$daemon || \
@@ -266,7 +269,7 @@ if WITH_SYSV
 	$(INSTALL_SCRIPT) init/assentd.sysv '$(DESTDIR)$(sysvinitdir)/assentd'
 endif
 
-uninstall-local: uninstall-etcd
+uninstall-local: uninstall-etcd uninstall-python uninstall-try
 	rm -f '$(DESTDIR)$(bashcompletiondir)/assentctl' '$(DESTDIR)$(zshcompletiondir)/_assentctl'
 	rm -f '$(DESTDIR)$(sysconfdir)/default/assentd' '$(DESTDIR)$(sysconfdir)/corosync/uidgid.d/assent'
 	rm -f '$(DESTDIR)$(sysconfdir)/default/assent-arbiterd'
@@ -350,6 +353,7 @@ EXTRA_DIST += doc/figures/cpu.svg doc/figures/failover.svg doc/figures/growth-co
 	doc/figures/growth-nodes.svg doc/figures/growth-sizes.svg doc/figures/latency.svg doc/PERFORMANCE.md
 EXTRA_DIST += debian/assent-exporter.install debian/assent-exporter.lintian-overrides debian/assent-exporter.postinst doc/figures/exporter.png
 EXTRA_DIST += README.md CONTRIBUTING.md COPYING autogen.sh check demo .ci/run tools/install-deps tools/layers tools/mutants tools/version NEWS \
+	tools/python-site-dir tools/releases tools/check-fresh tools/restrict-programs tools/summarize-failure \
 	.clang-format .clang-tidy .shellcheckrc tests/cluster/run tests/cluster/assentcluster \
 	doc/ARCHITECTURE.md doc/DECISIONS.md doc/RUNBOOK.md doc/TESTING.md doc/mutants.md doc/protocol.md doc/application-protocol.md doc/ledger-format.md doc/wire-format.md doc/arbiter-format.md doc/kv-format.md doc/snapshot-format.md
 dist-hook:

@@ -146,6 +146,16 @@ AC_ARG_WITH([ocfdir], [AS_HELP_STRING([--with-ocfdir=DIR], [Pacemaker's resource
     [], [with_ocfdir='${prefix}/lib/ocf/resource.d'])
 AC_ARG_WITH([initdir],
     [AS_HELP_STRING([--with-initdir=DIR], [install the System V script there (not installed)])], [], [with_initdir=no])
+# The system's interpreter is preferred because assent-etcd runs under it. The directory is computed
+# by make, so that it follows "make install prefix=DIR".
+AC_ARG_VAR([PYTHON], [the Python interpreter for which the modules are installed])
+AC_PATH_PROG([PYTHON], [python3], [false], [/usr/bin$PATH_SEPARATOR$PATH])
+AC_ARG_WITH([pythondir],
+    [AS_HELP_STRING([--with-pythondir=DIR], [Python modules (the directory below PREFIX that PYTHON searches)])],
+    [], [AS_IF([test "x$PYTHON" = xfalse],
+        [with_pythondir='${prefix}/lib/python3/dist-packages'],
+        [with_pythondir='$(shell $(PYTHON) $(top_srcdir)/tools/python-site-dir "$(prefix)")'])])
+AC_SUBST([assentpythondir], [$with_pythondir])
 AM_CONDITIONAL([WITH_SYSTEMD], [test "x$with_systemdsystemunitdir" != xno])
 AM_CONDITIONAL([WITH_SYSV], [test "x$with_initdir" != xno])
 AC_SUBST([systemdsystemunitdir], [$with_systemdsystemunitdir])

@@ -230,8 +230,13 @@ class _Model(ctypes.Structure):
                 ("promised", _EntryFn), ("key", c_char_p)]
 
 
+# "make install" sets this to the directory of the installed library.
+_LIBRARY_DIRECTORY = ""
+
+
 def _load() -> ctypes.CDLL:
-    lib = ctypes.CDLL(os.environ.get("ASSENT_LIBRARY", "libassent.so.1"))
+    default = os.path.join(_LIBRARY_DIRECTORY, "libassent.so.1")
+    lib = ctypes.CDLL(os.environ.get("ASSENT_LIBRARY", default))
     h, size = c_uint64, c_size_t
     for name, arguments in {
         "model_initialize": [POINTER(h), c_int, POINTER(_Model), c_void_p],

@@ -109,7 +109,14 @@ Tree::Tree() {
     add_kv();
     add_claims();
     CLI::App* try_out = verb(Verb::try_out, "try", "a cluster on this machine alone, to try an application with");
-    try_out->add_option("--nodes", options.nodes, "so many")->check(positive())->capture_default_str()->type_name("N");
+    try_out->add_option("--nodes", options.nodes, "the number of nodes")
+        ->check(positive())
+        ->capture_default_str()
+        ->type_name("N");
+    try_out->add_option("--isolation", options.isolation, "how the nodes are separated from each other")
+        ->check(one_of({"auto", "namespaces", "user-namespaces", "loopback"}))
+        ->capture_default_str()
+        ->type_name("MODE");
     try_out->add_option("COMMAND", options.command, "after --: the application, started once a node")->type_name("");
     app.add_subcommand("completion", "print the script by which a shell completes verbs and options")
         ->add_option("SHELL", shell, "bash or zsh")

@@ -81,6 +81,7 @@ struct CommandLine {
     bool no_wait = false;
     std::vector<std::string> command;  // of lock and try
     uint32_t nodes = 3;                // of try
+    std::string isolation = "auto";    // of try
 };
 
 // What parsing came to: go on, or print `text` (to standard output if `exit_code` is 0) and end.

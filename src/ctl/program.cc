@@ -7,6 +7,7 @@
 #include <cstdio>
 #include <cstdlib>
 #include <cstring>
+#include <filesystem>
 
 #include "base/descriptors.h"
 #include "ctl/argv.h"
@@ -72,9 +73,18 @@ void end_lease(const CommandLine& options, uint64_t secret) {
               Clock::now() + std::chrono::seconds(5));
 }
 
-// Returns only if it cannot be run.
+// Returns the assent-try that is installed next to this program, whose directory need not be in
+// PATH. If there is none, returns the bare name so that PATH is searched.
+std::string find_try_program() {
+    std::error_code error;
+    const auto sibling = std::filesystem::read_symlink("/proc/self/exe", error).replace_filename("assent-try");
+    return !error && ::access(sibling.c_str(), X_OK) == 0 ? sibling.string() : "assent-try";
+}
+
+// Replaces this process with assent-try. Returns only if that fails.
 Printed run_try(const CommandLine& options) {
-    std::vector<std::string> words{"assent-try", "--group", options.group, "--nodes", std::to_string(options.nodes)};
+    std::vector<std::string> words{find_try_program(), "--group", options.group, "--isolation", options.isolation};
+    words.insert(words.end(), {"--nodes", std::to_string(options.nodes)});
     if (!options.command.empty()) words.push_back("--");
     words.insert(words.end(), options.command.begin(), options.command.end());
     const std::vector<char*> argv = argv_of(words);

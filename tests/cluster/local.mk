@@ -35,7 +35,7 @@ tests_cluster_test_fabric_SOURCES = tests/cluster/switch/test_fabric.cc \
 	tests/cluster/switch/fabric.cc tests/cluster/switch/fabric.h
 tests_cluster_test_fabric_LDADD = $(GTEST_LIBS)
 
-EXTRA_DIST += tests/cluster/ageing tests/cluster/bench tests/cluster/demo.py \
+EXTRA_DIST += tests/cluster/ageing tests/cluster/bench \
 	tests/cluster/test_adapters.py tests/cluster/test_arbiters.py \
 	tests/cluster/test_attached.py \
 	tests/cluster/test_basic.py tests/cluster/test_check.py tests/cluster/test_claims.py \
@@ -49,6 +49,7 @@ EXTRA_DIST += tests/cluster/ageing tests/cluster/bench tests/cluster/demo.py \
 	tests/cluster/test_first_start.py \
 	tests/cluster/test_greedy.py \
 	tests/cluster/test_guard.py \
+	tests/cluster/test_attached.py tests/cluster/test_hang.py tests/cluster/test_watch.py \
 	tests/cluster/test_hang.py \
 	tests/cluster/test_examples.py \
 	tests/cluster/test_examples_killed.py \

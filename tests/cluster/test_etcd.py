@@ -16,7 +16,7 @@ from assentcluster.etcd import EVERYTHING, Client, Pair, Refused, answer_fencing
 from assentcluster.etcd_calls import Calls, comparable, watched
 from assentcluster.pacemaker import Pacemaker
 from assentcluster.process import Process
-from assentcluster.testing import limit
+from assentcluster.testing import Skipped, limit
 
 FOR_EVER_S = 3600  # a lease that goes has not expired
 PATIENT = "timeout_ms = 20000\n"
@@ -265,8 +265,7 @@ def process_of(host, uid):
 def test_leaving_in_order():
     """The hosts share their processes, so these users are this run's own."""
     if subprocess.run(["pgrep", "-x", "kthreadd"], capture_output=True, check=False).returncode:
-        print("# not tried: in a container assent-etcd cannot know that a user has left")
-        return
+        raise Skipped("in a container, assent-etcd cannot detect that a user's processes have exited")
     stays, first, second, unseen = uids = [1_000_000 + 4 * os.getpid() + n for n in range(4)]
 
     def config(host):

@@ -1,4 +1,4 @@
-"""assent-try: a cluster on one machine, of the installed programs alone."""
+"""Tests of "make install", assent-try and ./demo, run the way a new user runs them."""
 
 import contextlib
 import os
@@ -6,131 +6,269 @@ import re
 import shutil
 import signal
 import subprocess
-import sys
 import tempfile
 
 from assentcluster import Build, example, wait_for
 from assentcluster.build import TOP
 from assentcluster.namespace import DIES_WITH_US
-from assentcluster.testing import limit
+from assentcluster.testing import Skipped, limit, unprivileged
 
+PYTHON = "/usr/bin/python3"
 NOBODY = ["setpriv", "--reuid", "65534", "--regid", "65534", "--clear-groups", "--pdeathsig", "KILL"]
+# These are command prefixes that select who runs a program.
+CURRENT_USER = DIES_WITH_US
+ORDINARY_USER = NOBODY if os.geteuid() == 0 else CURRENT_USER
+# Resembles a container: the kernel refuses to create user namespaces inside a chroot, and /dev/shm
+# has Docker's default size.
+CONFINED_USER = ["unshare", "--mount", "sh", "-ec", """
+    mount -t tmpfs -o size=64m tmpfs /dev/shm
+    mount --rbind / /mnt
+    exec /usr/sbin/chroot /mnt "$@"
+    """, "sh", *NOBODY]
 
 
-class Trial:
-    """It runs from a folder that any user can read, as the packages' programs do."""
+class Installation:
+    """assent as "make install" puts it into ~/.local. Only ~/.local/bin is added to PATH."""
 
-    def __init__(self, folder, user):
-        self.folder, self.user = folder, user
-        self.process, self.sockets = None, []
-        build = Build()
-        for path in (build.program("assentd"), build.program("assentctl"), example.library(build), f"{TOP}/src/try/assent-try",
-                     f"{example.BINDING}/assent.py", f"{example.BINDING}/counter.py"):
-            os.chmod(shutil.copy(path, folder), 0o755)
-        os.chmod(folder, 0o755)
-        os.mkdir(f"{folder}/tmp")
-        os.chmod(f"{folder}/tmp", 0o1777)
-        self.how = {"cwd": folder, "text": True, "env": {"PATH": f"{folder}:/usr/bin:/bin", "TMPDIR": f"{folder}/tmp",
-                                                         "ASSENT_LIBRARY": f"{folder}/libassent.so"}}
+    def __init__(self, home):
+        self.home = home
+        self.prefix = f"{home}/.local"
+        self.tmp = f"{home}/tmp"
+        self.env = {"HOME": home, "TMPDIR": self.tmp, "PATH": f"{self.prefix}/bin:/usr/bin:/bin",
+                    "PYTHONDONTWRITEBYTECODE": "1"}
+        os.umask(0o022)
+        os.chmod(home, 0o755)
+        os.mkdir(self.tmp)
+        os.chmod(self.tmp, 0o1777)
+        shutil.copy(f"{example.BINDING}/counter.py", home)
+        make = subprocess.run(["make", "-s", "-C", Build().folder, "install", f"prefix={self.prefix}",
+                               f"sysconfdir={self.prefix}/etc"], capture_output=True, text=True,
+                              check=False, env=dict(os.environ, PYTHONUSERBASE=self.prefix))
+        assert make.returncode == 0, make.stderr
 
-    def start(self, *arguments):
-        with open(f"{self.folder}/said", "w", encoding="utf-8") as said:
-            self.process = subprocess.Popen([*self.user, *arguments], stdout=said, stderr=said, **self.how)
-        wait_for(lambda: "Ctrl-C" in self.said() or self.process.poll() is not None, 70, "it to say how it is used")
-        assert self.process.poll() is None, self.said()
-        self.sockets = re.findall(r"^  node \d: (.*)$", self.said(), flags=re.M)
+    def run(self, user, *argv, timeout=40, **options):
+        return subprocess.run([*user, *argv], capture_output=True, text=True, timeout=timeout,
+                              check=False, cwd=self.home, env=self.env, **options)
 
-    def said(self):
-        with open(f"{self.folder}/said", encoding="utf-8") as said:
-            return said.read()
-
-    def run(self, *argv, **more):
-        return subprocess.run([*self.user, *argv], capture_output=True, timeout=40, check=False, **self.how, **more)
-
-    def ctl(self, node, *arguments, **more):
-        return self.run("assentctl", "-s", self.sockets[node - 1], "-t", "30", *arguments, **more)
-
-    def pid(self, node, program):
-        with open(f"{os.path.dirname(self.sockets[node - 1])}/{program}.pid", encoding="ascii") as file:
-            return int(file.read())
-
-    def processes(self):
-        """All that it started have its environment."""
+    def find_processes(self):
+        """Returns the PIDs of all processes that inherited this installation's environment."""
         found = []
         for pid in filter(str.isdigit, os.listdir("/proc")):
             with contextlib.suppress(OSError), open(f"/proc/{pid}/environ", "rb") as file:
-                if f"TMPDIR={self.folder}/tmp".encode() in file.read():
+                if f"TMPDIR={self.tmp}".encode() in file.read():
                     found.append(int(pid))
         return found
 
-    def end(self, number):
-        self.process.send_signal(number)
-        assert self.process.wait(30) == 0, self.said()
-        wait_for(lambda: not self.processes(), 10, "all its processes to be gone")
-        assert not os.listdir(f"{self.folder}/tmp")
+    def wait_until_no_process_is_left(self):
+        wait_for(lambda: not self.find_processes(), 20, "all processes of the cluster to exit")
 
 
 @contextlib.contextmanager
-def trial(user):
-    with tempfile.TemporaryDirectory(dir="/var/tmp") as folder:
-        one = Trial(folder, user)
+def install():
+    with tempfile.TemporaryDirectory(dir="/var/tmp") as home:
+        installation = Installation(home)
         try:
-            yield one
+            yield installation
         finally:
-            for pid in one.processes():
+            for pid in installation.find_processes():
                 with contextlib.suppress(ProcessLookupError):
                     os.kill(pid, signal.SIGKILL)
 
 
-def of_the_machine():
-    with open("/proc/self/mounts", encoding="utf-8") as mounts, open("/proc/net/dev", encoding="utf-8") as devices:
+class TrialCluster:
+    """A running assent-try. The constructor returns once the cluster is ready."""
+
+    def __init__(self, installation, user, *argv):
+        self.installation, self.user = installation, user
+        descriptor, self.log = tempfile.mkstemp(dir=installation.home)
+        self.process = subprocess.Popen([*user, *argv], stdout=descriptor, stderr=descriptor,
+                                        cwd=installation.home, env=installation.env)
+        os.close(descriptor)
+        wait_for(lambda: "Ctrl-C" in self.read_log() or self.process.poll() is not None, 70,
+                 "assent-try to print its instructions")
+        assert self.process.poll() is None, self.read_log()
+        self.sockets = re.findall(r"^  node \d: (.*)$", self.read_log(), flags=re.M)
+        self.isolation = re.search(r"isolation: (.*)\)", self.read_log())[1]
+
+    def read_log(self):
+        with open(self.log, encoding="utf-8") as log:
+            return log.read()
+
+    def get_path(self, node, name):
+        return os.path.join(os.path.dirname(self.sockets[node - 1]), name)
+
+    def get_pid(self, node, program):
+        with open(self.get_path(node, f"{program}.pid"), encoding="ascii") as file:
+            return int(file.read())
+
+    def ctl(self, node, *arguments, **options):
+        return self.installation.run(self.user, "assentctl", "-s", self.sockets[node - 1],
+                                     "-t", "30", *arguments, **options)
+
+    def stop(self, number):
+        self.process.send_signal(number)
+        assert self.process.wait(30) == 0, self.read_log()
+        cluster_directory = os.path.dirname(os.path.dirname(self.sockets[0]))
+        assert not os.path.exists(cluster_directory), "the cluster's directory remains"
+
+
+def require_user_namespaces():
+    probe = subprocess.run([*ORDINARY_USER, "unshare", "--user", "--map-root-user", "--net", "true"],
+                           capture_output=True, text=True, check=False)
+    if probe.returncode != 0:
+        raise Skipped(f"ordinary users cannot create user namespaces ({probe.stderr.strip()})")
+
+
+def list_shared_memory(corosync_pid):
+    return [name for name in os.listdir("/dev/shm") if name.startswith(f"qb-{corosync_pid}-")]
+
+
+def describe_machine():
+    with open("/proc/self/mounts", encoding="utf-8") as mounts, \
+            open("/proc/net/dev", encoding="utf-8") as devices:
         return ([line.split()[1] for line in mounts], [line.split(":")[0] for line in devices],
-                [sorted(os.listdir(folder)) for folder in ("/etc/corosync", "/var/lib/corosync")], os.path.exists("/run/corosync.pid"))
+                [sorted(os.listdir(path)) for path in ("/etc/corosync", "/var/lib/corosync")],
+                os.path.exists("/run/corosync.pid"), os.uname().nodename)
 
 
-def anybody():
-    if subprocess.run([*NOBODY, "unshare", "--user", "--map-root-user", "--net", "true"], check=False).returncode == 0:
-        return NOBODY
-    print("# as root: users may make no namespaces here")
-    return DIES_WITH_US
+def check_python_counter(installation, isolation):
+    """Replicates the example counter, which imports the installed module and library."""
+    cluster = TrialCluster(installation, ORDINARY_USER, "assentctl", "-g", "counter", "try",
+                           "--isolation", isolation,
+                           "--", PYTHON, "counter.py", "{dir}/store{node}", "{socket}")
+    assert cluster.isolation == isolation
+
+    def write(node, text):
+        return cluster.ctl(node, "-g", "counter", "write", input=text).stdout
+
+    for node in (1, 2, 3):
+        wait_for(lambda node=node: cluster.ctl(node, "-g", "counter", "status").returncode == 0,
+                 60, f"node {node} to accept writes", 0.2)
+    assert [write(node, "+5") for node in (1, 2, 3)] == ["5", "10", "15"]
+    assert os.path.exists(cluster.get_path(2, "application/store2"))
+    os.kill(cluster.get_pid(3, "application"), signal.SIGKILL)
+    wait_for(lambda: "the command of node 3 exited" in cluster.read_log(), 20,
+             "assent-try to report that the application exited")
+    assert write(1, "-1") == "14"
+    cluster.stop(signal.SIGINT)
+    installation.wait_until_no_process_is_left()
+
+
+def check_single_node(installation, user, expected_isolation, *options):
+    """Uses a one-node cluster, and then checks that it ends when assent-try is killed."""
+    cluster = TrialCluster(installation, user, "assent-try", "--nodes", "1", *options,
+                           "--", "sleep", "600")
+    assert cluster.isolation == expected_isolation
+    assert cluster.ctl(1, "put", "color", "green").returncode == 0
+    assert cluster.ctl(1, "get", "color").stdout == "green\n"
+    members = installation.run(user, cluster.get_path(1, "enter"), "corosync-quorumtool", "-l")
+    assert "node1 (local)" in members.stdout, members
+    corosync_pid = cluster.get_pid(1, "corosync")
+    cluster.process.kill()
+    installation.wait_until_no_process_is_left()
+    assert not list_shared_memory(corosync_pid)
+
+
+@unprivileged
+@limit(180)
+def test_installation_works_for_ordinary_user():
+    with install() as installation:
+        check_python_counter(installation, "loopback")
+        # assentctl must also find assent-try if the prefix is not in PATH at all.
+        installation.env["PATH"] = "/usr/bin:/bin"
+        result = installation.run(ORDINARY_USER, f"{installation.prefix}/bin/assentctl", "try",
+                                  "--", "no-such-program")
+        assert "no-such-program: command not found" in result.stderr, result
+
+
+@unprivileged
+@limit(180)
+def test_counter_in_user_namespaces():
+    require_user_namespaces()
+    with install() as installation:
+        check_python_counter(installation, "user-namespaces")
+
+
+@limit(240)
+def test_selects_the_first_mode_that_works_for_one_node():
+    require_user_namespaces()
+    with install() as installation:
+        check_single_node(installation, CURRENT_USER, "namespaces")
+        check_single_node(installation, ORDINARY_USER, "user-namespaces")
+        check_single_node(installation, CONFINED_USER, "loopback", "--isolation", "auto")
+        refused = installation.run(CONFINED_USER, "assent-try", "--isolation", "user-namespaces")
+        assert refused.returncode == 77 and "not permitted" in refused.stderr, refused
+
+
+@unprivileged
+@limit(180)
+def test_loopback_clusters_are_independent():
+    with install() as installation:
+        argv = ("assent-try", "--isolation", "loopback", "--nodes", "2")
+        first, second = (TrialCluster(installation, ORDINARY_USER, *argv) for _ in range(2))
+        assert first.ctl(1, "put", "color", "green").returncode == 0
+        assert second.ctl(2, "get", "color").returncode == 105
+        first.stop(signal.SIGTERM)
+        assert second.ctl(2, "put", "color", "blue").returncode == 0
+        second.stop(signal.SIGHUP)
+        check_single_node(installation, ORDINARY_USER, "loopback", "--isolation", "loopback")
 
 
 @limit(180)
-def test_counter_without_root():
-    with trial(anybody()) as one:
-        one.start("assentctl", "-g", "counter", "try", "--", sys.executable, "counter.py", "{dir}/store{node}", "{socket}")
-        for node in (1, 2, 3):
-            wait_for(lambda node=node: one.ctl(node, "-g", "counter", "status").returncode == 0, 60, f"node {node} to take writes", 0.2)
-        assert [one.ctl(node, "-g", "counter", "write", input="+5").stdout for node in (1, 2, 3)] == ["5", "10", "15"]
-        assert os.path.exists(os.path.dirname(one.sockets[1]) + "/application/store2")
-        os.kill(one.pid(3, "application"), signal.SIGKILL)
-        wait_for(lambda: "the command of node 3 has ended" in one.said(), 20, "it to say that an application has ended")
-        assert one.ctl(1, "-g", "counter", "write", input="-1").stdout == "14"
-        one.end(signal.SIGINT)
+def test_root_leaves_the_machine_unchanged():
+    before = describe_machine()
+    with install() as installation:
+        for arguments in (["--nodes", "0"], ["--nodes"], ["--group", "a}"], ["--isolation", "x"],
+                          ["true"], ["--", "no-such-program"]):
+            assert installation.run(CURRENT_USER, "assent-try", *arguments).returncode == 64, arguments
+        for isolation in ("namespaces", "loopback"):
+            cluster = TrialCluster(installation, CURRENT_USER, "assent-try", "--nodes", "1",
+                                   "--isolation", isolation, "--", "sh", "-c", "sleep 600 & wait")
+            assert describe_machine() == before
+            assert cluster.ctl(1, "put", "color", "green").returncode == 0
+            with subprocess.Popen(["assentctl", "-s", cluster.sockets[0], "claim", "job", "--ttl", "600"],
+                                  stdout=subprocess.PIPE, env=installation.env) as holder:
+                assert holder.stdout.readline()
+                holder.kill()
+            assert cluster.ctl(1, "lock", "job", "--", "true").returncode == 0, \
+                "assentd did not notice that a process outside the node exited"
+            os.kill(cluster.get_pid(1, "assentd"), signal.SIGKILL)
+            wait_for(lambda cluster=cluster: cluster.ctl(1, "get", "color").stdout == "green\n", 60,
+                     "assentd to be restarted", interval=0.5)
+            cluster.stop(signal.SIGTERM)
+            installation.wait_until_no_process_is_left()
+
+
+def prepare_demo(installation):
+    """Returns a command that runs ./demo with the installed programs, which any user can read."""
+    os.makedirs(f"{installation.home}/build/src/try")
+    os.symlink(f"{installation.prefix}/bin/assent-try", f"{installation.home}/build/src/try/assent-try")
+    return [shutil.copy(f"{TOP}/demo", installation.home), "--no-build"]
 
 
 @limit(180)
-def test_root_leaves_the_machine_alone():
-    before = of_the_machine()
-    with trial(DIES_WITH_US) as one:
-        for wrong in (["--nodes", "0"], ["--nodes"], ["--group", "a}"], ["true"], ["--", "no-such-program"]):
-            assert one.run("assent-try", *wrong).returncode == 64, wrong
-        one.start("assent-try", "--nodes", "1", "--", "sh", "-c", "sleep 600 & wait")
-        assert of_the_machine() == before
-        assert one.ctl(1, "put", "color", "green").returncode == 0
-        with subprocess.Popen(["assentctl", "-s", one.sockets[0], "claim", "job", "--ttl", "600"], stdout=subprocess.PIPE,
-                              **one.how) as holder:
-            assert holder.stdout.readline()
-            holder.kill()
-        assert one.ctl(1, "lock", "job", "--", "true").returncode == 0, "assentd has not seen the end of a process outside"
-        os.kill(one.pid(1, "assentd"), signal.SIGKILL)
-        wait_for(lambda: one.ctl(1, "get", "color").stdout == "green\n", 60, "assentd to be started again", interval=0.5)
-        one.end(signal.SIGTERM)
+def test_demo_without_root_or_namespaces():
+    with install() as installation:
+        result = installation.run(CONFINED_USER, *prepare_demo(installation), timeout=150)
+        assert result.returncode == 0, result.stderr + result.stdout
+        assert "loopback addresses" in " ".join(result.stdout.split()), result.stdout
+        assert "    hello\n" in result.stdout, result.stdout
+        installation.wait_until_no_process_is_left()
 
 
-@limit(120)
-def test_killed():
-    with trial(anybody()) as one:
-        one.start("assent-try", "--nodes", "1", "--", "sleep", "600")
-        one.process.kill()
-        wait_for(lambda: not one.processes(), 20, "all its processes to be gone after kill -9")
+@unprivileged
+@limit(180)
+def test_demo_keeps_and_stops_its_cluster():
+    with install() as installation:
+        demo = prepare_demo(installation)
+
+        def run(*arguments):
+            return installation.run(ORDINARY_USER, *demo, *arguments, timeout=150)
+
+        result = run("--keep")
+        assert result.returncode == 0, result.stderr + result.stdout
+        assert run("--on", "2", "assentctl", "get", "color").stdout == "blue\n"
+        assert run("--keep").returncode == 1
+        assert run("--stop").returncode == 0
+        installation.wait_until_no_process_is_left()
+        assert run("--on", "2", "true").returncode == 69

@@ -254,7 +254,7 @@ class TestManual(unittest.TestCase):
                                 self.assertRegex(text, rf"(?<![\w-]){re.escape(word)}(?![\w-])")
                         elif program == "assent-try":  # it reads the options before --help
                             options = arguments[:arguments.index("--")] if "--" in arguments else arguments
-                            self.assertEqual(run([f"{TOP}/src/try/assent-try", *options, "--help"])[0], 0)
+                            self.assertEqual(run([f"{TOP}/src/try/assent-try.in", *options, "--help"])[0], 0)
                         elif program == "jobqueue":
                             code, text = run([jobqueue])
                             self.assertEqual((code, len(arguments)), (64, 2))

@@ -20,8 +20,7 @@ tests_peers_arbiter_load_LDADD = $(arbiter_needs)
 bench-arbiter: src/arbiter/assent-arbiterd tests/peers/arbiter-load
 	ASSENT_BUILD='$(abs_top_builddir)' $(top_srcdir)/tests/peers/arbiter $(BENCH_FLAGS)
 
-bench-programs: $(BUILT_SOURCES)
-	$(MAKE) $(AM_MAKEFLAGS) $(bench_programs)
+bench-programs: $(bench_programs)
 bench-peers: all bench-programs
 	ASSENT_BUILD='$(abs_top_builddir)' $(top_srcdir)/tests/peers/bench $(BENCH_FLAGS)
 bench-locks: all bench-programs

@@ -41,7 +41,7 @@ std::string small_disk() {
 class FullDisk : public testing::Test {
   protected:
     void SetUp() override {
-        if (small_disk().empty()) GTEST_SKIP() << "needs root";
+        if (small_disk().empty()) GTEST_SKIP() << "mounting a small file system requires root";
         options_.dir = small_disk() + "/kv";
         open();
         apply(20);

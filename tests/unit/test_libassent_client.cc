@@ -748,10 +748,9 @@ TEST_F(LibassentClient, ABlockingCallEndsAtItsDeadline) {
     EXPECT_EQ(reply, nullptr);
 }
 
+// This test does not apply to builds with UBSan, which needs descriptors to check an object's type.
+#if !defined(ASSENT_SANITIZED) || defined(__SANITIZE_THREAD__)
 TEST_F(LibassentClient, NoDescriptorsLeft) {
-#if defined(ASSENT_SANITIZED) && !defined(__SANITIZE_THREAD__)
-    GTEST_SKIP() << "UBSan needs descriptors of its own to look at an object's type";
-#endif
     const std::string path = daemon.path();
     const assent_model_v1_data_t m = model_for(path);
     for (int count = 0; count < 7; ++count) {
@@ -777,6 +776,7 @@ TEST_F(LibassentClient, NoDescriptorsLeft) {
     peer.reply(peer.request(handle).id(), pb::DONE, "", 6);
     EXPECT_EQ(next().outcome, ASSENT_CONFIRMED);
 }
+#endif
 
 // As programs do that become a service late.
 TEST_F(LibassentClient, TheProgramClosesAllDescriptors) {

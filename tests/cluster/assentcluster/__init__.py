@@ -1,4 +1,4 @@
-"""Clusters of real hosts on one machine, for the tests and for ./demo.
+"""Clusters of real hosts on one machine, for the tests and the benchmarks.
 
 A host is a process that holds a network, a mount and a host name namespace; its corosync and its assentd run in
 there. The switch between the hosts is one more namespace. Nothing is added to the machine's own network, and nothing

@@ -186,7 +186,7 @@ class Cluster:
                 contents[first], contents[other])
         return contents[first]
 
-    def print_logs(self, lines=25):
+    def print_logs(self, lines=5):
         for host in self:
             for line in host.log_tails(lines):
                 sys.stdout.write(line)

@@ -191,8 +191,12 @@ class Host:
                 continue  # ended meanwhile
         return found
 
-    def log_tails(self, lines=40):
+    def log_tails(self, lines):
+        """Yields the last lines that assentd logged, and those of corosync if it failed or ran alone."""
         for process in self.processes():
+            has_failed = (process.exit_code or -signal.SIGKILL) != -signal.SIGKILL
+            if process is self.corosync and self._daemon and not has_failed:
+                continue
             yield f"==== {process.name} (exit code {process.exit_code}), {process.log}\n"
             yield from process.log_tail(lines)
 

@@ -1,0 +1,147 @@
+#!/usr/bin/python3 -B
+"""Tests of the scripts on which ./check and ./demo rely."""
+
+import os
+import re
+import shutil
+import subprocess
+import sys
+import tempfile
+import textwrap
+import unittest
+
+TOP = os.path.realpath(os.path.join(os.path.dirname(__file__), "..", ".."))
+NOISE = "".join(f"unrelated line {number}\n" for number in range(200))
+
+
+def run(*argv, **options):
+    return subprocess.run(argv, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
+                          timeout=120, check=False, **options)
+
+
+def read(path):
+    with open(os.path.join(TOP, path), encoding="utf-8") as file:
+        return file.read()
+
+
+def summarize(log):
+    with tempfile.NamedTemporaryFile("w") as file:
+        file.write(log)
+        file.flush()
+        return run(f"{TOP}/tools/summarize-failure", file.name).stdout.splitlines()
+
+
+class FailureSummary(unittest.TestCase):
+    def test_googletest_assertion_comes_first(self):
+        lines = summarize(f"[ RUN      ] A.Passes\n{NOISE}[       OK ] A.Passes (0 ms)\n"
+                          "[ RUN      ] A.Fails\nopened the ledger\nfile.cc:7: Failure\nExpected: 1\n"
+                          f"[  FAILED  ] A.Fails (0 ms)\n{NOISE}")
+        self.assertEqual(lines[:3], ["FAIL A.Fails", "    file.cc:7: Failure", "    Expected: 1"])
+        self.assertIn("opened the ledger", lines[-1])
+        self.assertNotIn("unrelated", "".join(lines))
+
+    def test_crashed_googletest_case_is_named(self):
+        lines = summarize("[ RUN      ] A.Crashes\nterminate called after throwing\n")
+        self.assertEqual(lines[0], "FAIL A.Crashes (did not finish)")
+
+    def test_unittest_assertion_comes_first(self):
+        program = ("import unittest\nclass A(unittest.TestCase):\n"
+                   "    def test_it(self): self.assertEqual(1, 2)\nunittest.main()")
+        lines = summarize(NOISE + run(sys.executable, "-c", program).stdout)
+        self.assertEqual(lines[1], "    AssertionError: 1 != 2")
+
+    def test_first_compiler_error_comes_first(self):
+        lines = summarize(f"{NOISE}a.cc:1:1: error: expected ';'\n{NOISE}")
+        self.assertIn("error: expected", lines[0])
+
+
+class ClusterTestRunner(unittest.TestCase):
+    def run_tests(self, source, ci=""):
+        """Runs a copy of tests/cluster/run on one file of tests."""
+        with tempfile.TemporaryDirectory() as directory:
+            shutil.copy(f"{TOP}/tests/cluster/run", directory)
+            shutil.copytree(f"{TOP}/tests/cluster/assentcluster", f"{directory}/assentcluster",
+                            copy_function=shutil.copyfile)
+            os.chmod(f"{directory}/assentcluster", 0o755)
+            with open(f"{directory}/test_sample.py", "w", encoding="utf-8") as file:
+                file.write("from assentcluster.testing import *\n" + textwrap.dedent(source))
+            return run(f"{directory}/run", env=dict(os.environ, CI=ci, TMPDIR=directory))
+
+    def test_assertion_precedes_a_bounded_amount_of_output(self):
+        result = self.run_tests("""
+            @unprivileged
+            def test_fails():
+                print("log line\\n" * 200)
+                assert 1 == 2, "the values differ"
+            """)
+        lines = result.stdout.splitlines()
+        self.assertEqual(result.returncode, 1)
+        self.assertEqual(lines[1], "    AssertionError: the values differ")
+        self.assertIn("test_sample.py:6: assert 1 == 2", lines[2])
+        self.assertLess(len(lines), 40)
+        self.assertEqual(summarize(NOISE + result.stdout)[:2], lines[:2])
+
+    def test_skipped_test_fails_only_in_ci(self):
+        source = """
+            @unprivileged
+            def test_skips():
+                raise Skipped("no such device")
+            """
+        result = self.run_tests(source)
+        self.assertEqual(result.returncode, 0)
+        self.assertIn("skip sample.skips: no such device", result.stdout)
+        self.assertEqual(self.run_tests(source, ci="true").returncode, 1)
+
+
+class RestrictedPrograms(unittest.TestCase):
+    def test_only_programs_of_the_check_packages_are_found(self):
+        with tempfile.TemporaryDirectory() as directory:
+            shutil.copy(f"{TOP}/tools/restrict-programs", directory)
+            with open(f"{directory}/install-deps", "w", encoding="utf-8") as installer:
+                installer.write("#!/bin/sh\necho python3\n")
+            os.chmod(f"{directory}/install-deps", 0o755)
+            script = "python3 -c '' && awk 'BEGIN {}' && make --version"
+            result = run(f"{directory}/restrict-programs", "sh", "-c", script)
+        self.assertEqual(result.returncode, 127, result.stdout)
+        self.assertIn("make: not found", result.stdout)
+
+
+class Statements(unittest.TestCase):
+    def test_documented_number_of_simulated_clusters_is_what_check_runs(self):
+        stage = re.search(r"^stage_sim\(\) \{$(.*?)^\}", read("check"), flags=re.M | re.S)[1]
+        total = sum(int(count) for count in re.findall(r"\bseeds (\d+)", stage))
+        for path in ("README.md", "check"):
+            self.assertEqual(re.findall(r"([\d,]+)\s+simulated clusters", read(path)), [f"{total:,}"])
+
+    def test_every_release_in_the_news_has_its_commit_recorded(self):
+        released = re.findall(r"^(\d+\.\d+\.\d+), \d{4}-", read("NEWS"), flags=re.M)
+        recorded = re.findall(r"^(\S+) [0-9a-f]{40}$", read("tools/releases"), flags=re.M)
+        # A release commit cannot record its own hash, so the commit after it does.
+        current = re.search(r"AC_INIT\(\[assent\], \[(.*)\]\)", read("configure.ac"))[1]
+        self.assertEqual(recorded, [version for version in reversed(released) if version != current])
+
+    def test_package_brings_every_program_that_the_runbook_calls(self):
+        # Pacemaker's tools are only suggested, because their sections assume an existing Pacemaker.
+        packages = {"corosync-cfgtool": "corosync", "corosync-keygen": "corosync",
+                    "psktool": "gnutls-bin", "ssh": "openssh-client", "systemctl": "systemd"}
+        always_available = {"assent-arbiterctl", "assentctl", "cat", "chown", "cp", "date", "df", "du",
+                            "grep", "hostname", "mv", "rm", "sed", "sleep", "tar", "test"}
+        commands = "".join(re.findall(r"^```sh\n(.*?)^```$", read("doc/RUNBOOK.md"), flags=re.M | re.S))
+        commands = re.sub(r"'[^']*'|\bfor .*?;|\b(until|while|do|done)\b", ";", commands)
+        called = set(re.findall(r"(?:^|[|;]|\$\(|root@\S+) *(?<![^|;( \n])([a-z][\w-]*)", commands, flags=re.M))
+        control = re.search(r"^Package: assent\n(.*?)^Suggests", read("debian/control"), flags=re.M | re.S)[1]
+        self.assertIn("psktool", called)
+        for program in called - always_available:
+            self.assertIn(program, packages, "add this program's package to debian/control and to this test")
+            self.assertRegex(control, rf"(?m)^(Depends|Recommends):.* {packages[program]}\b")
+
+    def test_default_prefixes_install_modules_into_the_search_path(self):
+        searched = run(sys.executable, "-c", "import site; print(*site.getsitepackages())").stdout
+        for prefix in ("/usr", "/usr/local"):
+            directory = run(f"{TOP}/tools/python-site-dir", prefix).stdout.strip()
+            self.assertTrue(directory.startswith(f"{prefix}/lib/"), directory)
+            self.assertIn(directory, searched.split())
+
+
+if __name__ == "__main__":
+    unittest.main()
