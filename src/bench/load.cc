@@ -209,4 +209,20 @@ Measured Load::run(double seconds) {
     return std::move(measured_);
 }
 
+void Load::drain() {
+    const auto is_pending = [](const Link& link) {
+        return link.target->should_drain() && link.target->outstanding() > 0;
+    };
+    measured_ = Measured{};
+    answered_at_ = lib::Clock::now();
+    while (std::any_of(links_.begin(), links_.end(), is_pending)) {
+        const TimePoint now = lib::Clock::now();
+        if (now - answered_at_ > kNoProgressLimit)
+            throw Failure(
+                fmt::format("cannot complete the pending requests: no response for {} ms", kNoProgressLimit.count()));
+        for (Link& link : links_) link.target->flush(now);
+        reactor_.run_ready(now + milliseconds(100));
+    }
+}
+
 }  // namespace assent::bench

@@ -46,6 +46,9 @@ class Load {
     void write_all_keys();
     // For so long; what was answered meanwhile. Requests outstanding at the end stay so.
     Measured run(double seconds);
+    // Waits for the pending requests of all targets that require it, and submits no new requests.
+    // Throws Failure if the server stops responding.
+    void drain();
 
   private:
     using TimePoint = lib::Time;

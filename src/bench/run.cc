@@ -35,6 +35,7 @@ Report measure(const BenchOptions& options, const MakeTarget& make_target) {
     if (progress) std::fprintf(stderr, "\r%-60s\r", "");
     report.cpu = sample(options.pids);
     for (size_t i = 0; i < before.size(); i++) report.cpu[i].seconds -= before[i].seconds;
+    load.drain();
     return report;
 }
 

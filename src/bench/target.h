@@ -26,6 +26,8 @@ class Target {
     virtual void del(const std::string&, Done) { throw Failure("deletes are not measured here"); }
     virtual size_t outstanding() const = 0;
     virtual uint64_t connects() const = 0;
+    // Returns true if pending requests must complete before the connection is closed.
+    virtual bool should_drain() const { return false; }
 
     // Does what is due; then writes what goes without waiting. The reactor calls it for what comes in.
     virtual void tick(lib::Time now) = 0;
