@@ -26,8 +26,8 @@ net::Address address_of(const std::string& where) {
     return *address;
 }
 
-Connection::Connection(lib::Reactor& reactor, const std::string& where)
-    : reactor_(reactor), where_(where), address_(address_of(where)) {}
+Connection::Connection(lib::Reactor& reactor, const std::string& where, std::string pem_file)
+    : reactor_(reactor), where_(where), pem_file_(std::move(pem_file)), address_(address_of(where)) {}
 
 void Connection::connect(lib::Time until) {
     while (!up_ && lib::Clock::now() < until) {
@@ -64,6 +64,8 @@ void Connection::lose(const std::string& why) {
     up_ = false;
     in_.clear();
     out_.clear();
+    unencrypted_.clear();
+    tls_.reset();
     for (auto& [number, done] : std::exchange(waiting_, {})) done(pb::UNKNOWN, where_ + ": " + why);
 }
 
@@ -83,14 +85,19 @@ void Connection::ready(uint32_t) {
         ::getsockopt(socket_.get(), SOL_SOCKET, SO_ERROR, &error, &size);
         if (error) return lose(std::strerror(error));
         connecting_ = false;
+        if (uses_tls()) tls_.emplace(pem_file_, out_);
         connected();
     }
     char buffer[256 << 10];
     const ssize_t n = ::recv(socket_.get(), buffer, sizeof buffer, 0);
     if (n == 0) return lose("it closed the connection");
     if (n < 0 && errno != EAGAIN && errno != EINTR) return lose(std::strerror(errno));
-    if (n > 0) in_.append(buffer, size_t(n));
+    const std::string_view bytes(buffer, n > 0 ? size_t(n) : 0);
     try {
+        if (tls_)
+            tls_->decrypt(bytes, in_);
+        else
+            in_ += bytes;
         in_.erase(0, received(in_));
     } catch (const Failure& failure) {
         lose(failure.what());
@@ -99,6 +106,7 @@ void Connection::ready(uint32_t) {
 
 void Connection::flush(lib::Time) {
     if (!socket_ || connecting_) return;
+    if (tls_) tls_->encrypt(unencrypted_);
     if (!out_.empty()) {
         const ssize_t n = ::send(socket_.get(), out_.data(), out_.size(), MSG_NOSIGNAL);
         if (n < 0 && errno != EAGAIN && errno != EINTR) return lose(std::strerror(errno));

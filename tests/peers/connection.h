@@ -2,12 +2,14 @@
 #pragma once
 
 #include <map>
+#include <optional>
 #include <string>
 #include <string_view>
 
 #include "base/fd.h"
 #include "bench/target.h"
 #include "net/address.h"
+#include "tls_client.h"
 
 namespace assent::peers {
 
@@ -16,11 +18,11 @@ net::Address address_of(const std::string& where);
 
 class Connection : public bench::Target, private lib::Reactor::Source {
   public:
-    // `where`: IP:PORT.
-    Connection(lib::Reactor& reactor, const std::string& where);
+    // `where` is IP:PORT. The connection uses TLS if `pem_file` is not empty; see TlsClient.
+    Connection(lib::Reactor& reactor, const std::string& where, std::string pem_file = "");
 
     void connect(lib::Time until) override;
-    bool takes_more() const override { return up_ && out_.size() < kMostBytes; }
+    bool takes_more() const override { return up_ && out_.size() + unencrypted_.size() < kMostBytes; }
     size_t outstanding() const override { return waiting_.size(); }
     uint64_t connects() const override { return connects_; }
     void tick(lib::Time now) override;
@@ -34,7 +36,8 @@ class Connection : public bench::Target, private lib::Reactor::Source {
     virtual size_t received(std::string_view in) = 0;
 
     void up();
-    void say(std::string_view bytes) { out_ += bytes; }
+    void say(std::string_view bytes) { (tls_ ? unencrypted_ : out_) += bytes; }
+    bool uses_tls() const { return !pem_file_.empty(); }
     // Numbers rise.
     void wait(uint64_t number, Done done) { waiting_.emplace(number, std::move(done)); }
     uint64_t oldest() const { return waiting_.empty() ? 0 : waiting_.begin()->first; }
@@ -49,6 +52,7 @@ class Connection : public bench::Target, private lib::Reactor::Source {
 
     lib::Reactor& reactor_;
     const std::string where_;
+    const std::string pem_file_;
     net::Address address_;
     Fd socket_;
     bool connecting_ = false;
@@ -57,6 +61,9 @@ class Connection : public bench::Target, private lib::Reactor::Source {
     uint64_t connects_ = 0;
     lib::Time redial_at_;
     std::string in_, out_, trouble_;
+    // With TLS, requests collect here until flush(), so that they share records.
+    std::string unencrypted_;
+    std::optional<TlsClient> tls_;
     std::map<uint64_t, Done> waiting_;
 };
 

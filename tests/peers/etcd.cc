@@ -14,11 +14,11 @@ namespace {
 
 constexpr int32_t kWindow = 16 << 20;
 
-// gRPC calls of etcd's KV service over HTTP/2 without TLS.
+// A gRPC client for etcd's KV service. Uses TLS if --key-file names a PEM file; see TlsClient.
 class Etcd : public Connection {
   public:
-    Etcd(lib::Reactor& reactor, const std::string& where, bool local)
-        : Connection(reactor, where), where_(where), local_(local) {}
+    Etcd(lib::Reactor& reactor, const std::string& where, const bench::BenchOptions& options)
+        : Connection(reactor, where, options.key_file), where_(where), local_(options.local) {}
 
     void put(const std::string& key, std::string value, Done done) override {
         std::string request;
@@ -77,7 +77,8 @@ class Etcd : public Connection {
             return nghttp2_nv{(uint8_t*)name.data(), (uint8_t*)value.data(), name.size(), value.size(),
                               NGHTTP2_NV_FLAG_NONE};
         };
-        const std::array headers{header(":method", "POST"), header(":scheme", "http"),
+        const char* scheme = uses_tls() ? "https" : "http";
+        const std::array headers{header(":method", "POST"), header(":scheme", scheme),
                                  header(":path", path),     header(":authority", where_),
                                  header("te", "trailers"),  header("content-type", "application/grpc")};
         nghttp2_data_provider body{};
@@ -166,7 +167,10 @@ class Etcd : public Connection {
 // A put takes a lock of etcd's Lock service, and gives it back. One at a time.
 class EtcdLock : public Etcd {
   public:
-    EtcdLock(lib::Reactor& reactor, const std::string& where) : Etcd(reactor, where, false) {}
+    using Etcd::Etcd;
+
+    // Every contender acquires and releases the lock before the client disconnects.
+    bool should_drain() const override { return true; }
 
     void put(const std::string&, std::string, Done done) override {
         std::string request;
@@ -215,13 +219,13 @@ class EtcdLock : public Etcd {
 }  // namespace
 
 std::unique_ptr<bench::Target> make_etcd_lock(lib::Reactor& reactor, const std::string& where,
-                                              const bench::BenchOptions&) {
-    return std::make_unique<EtcdLock>(reactor, where);
+                                              const bench::BenchOptions& options) {
+    return std::make_unique<EtcdLock>(reactor, where, options);
 }
 
 std::unique_ptr<bench::Target> make_etcd(lib::Reactor& reactor, const std::string& where,
                                          const bench::BenchOptions& options) {
-    return std::make_unique<Etcd>(reactor, where, options.local);
+    return std::make_unique<Etcd>(reactor, where, options);
 }
 
 }  // namespace assent::peers

@@ -20,6 +20,7 @@ int main(int argc, char** argv) {
         std::fputs(
             "usage: peer-load etcd|etcd-lock|floor|redis|zookeeper|zookeeper-lock, and then as assent-bench; -s "
             "IP:PORT\n"
+            "       For etcd, --key-file FILE enables TLS. FILE holds a PEM certificate and its key.\n"
             "       peer-load serve-floor [--store] IP:PORT FILE [FOLLOWER_IP:PORT…]\n",
             stderr);
         return 64;
