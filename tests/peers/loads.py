@@ -1,56 +1,108 @@
-"""The loads of `bench` and `two-builds`: each is a function of a system and of the client's common options."""
+"""The loads of `bench` and `two-builds`.
+
+A load is a function that takes a system and the client options common to all loads, runs the
+client once, and returns the client's report.
+"""
 
 import threading
 
 from systems import SERVERS
 
+LONE_WRITE = "lone write"
+BATCHED_WRITES = "writes, 256 outstanding"
+READS = "reads, 64 outstanding"
+FAILOVER = "failover"
+README_LOADS = (LONE_WRITE, BATCHED_WRITES, READS)
 
-def write_load(name, *arguments):
-    return name, lambda system, common: system.measure("put", *arguments, *common)
+MAX_OUTAGE_S = 8
+
+# A data set that is larger than assent's caches.
+STORE = ("--keys", 2_000_000, "--value-size", 100)
 
 
-def half(system, common):
-    """At half of what it reached with most requests outstanding, whatever is answered."""
+def client_load(*arguments):
+    """Returns a load that runs the client against the leader with these arguments."""
+    return lambda system, common: system.measure(*arguments, *common)
+
+
+def write_at_half_peak(system, common):
+    """Writes in an open loop at half of the highest rate that this system has reached."""
     peak = system.peak or system.measure("put", "-n", 1000, *common)["per_second"]
     return system.measure("put", "-r", int(peak / 2), "-n", 1000, *common)
 
 
-def follower(system, common, outstanding=64):
-    other = next(node for node in SERVERS if node != system.leader())
-    return system.measure("get", "--no-load", "-n", outstanding, *common, to=[other])
+def follower_reads(outstanding):
+    """Returns a load that reads through a node other than the leader."""
+    def load(system, common):
+        leader = system.wait_leader()
+        follower = next(node for node in SERVERS if node != leader)
+        return system.measure("get", "--no-load", "-n", outstanding, *common, to=[follower])
+    return load
 
 
-def failover(system, _):
-    """The leader is killed while clients of all nodes write: the longest time without an answer."""
-    timer = threading.Timer(2.5, system.kill_leader)
+def write_during_failover(system, _):
+    """Kills the leader while clients write to all nodes. The leader is not restarted."""
+    timer = threading.Timer(1.5, system.kill_leader)
     timer.start()
-    told = system.measure("put", "-r", 500, "-n", 60, "-c", 3, "--keys", 1000, "-w", 0.5, "-d", 6, to=SERVERS, cpu=False)
-    timer.join()
-    return told
+    try:
+        # The limit on outstanding requests is never reached. Otherwise requests that were forwarded
+        # to the old leader would block new ones, and the result would show their timeout.
+        report = system.measure("put", "-r", 500, "-n", 18_000, "-c", 3, "--keys", 1000, "-w", 0.5,
+                                "-d", MAX_OUTAGE_S + 2, to=SERVERS, cpu=False)
+    finally:
+        timer.cancel()
+        timer.join()
+    # An outage that lasts until the end of the run has no known length.
+    if report["longest_silence_us"] > MAX_OUTAGE_S * 1e6:
+        raise RuntimeError(f"no write was confirmed for more than {MAX_OUTAGE_S} s")
+    return report
 
 
-STORE = ("--keys", 2_000_000, "--value-size", 100)  # larger than the caches
-LOADS = dict([
-    write_load("lone write", "-n", 1),
-    write_load("writes, 16 outstanding", "-n", 16),
-    write_load("writes, 256 outstanding", "-n", 256),
-    write_load("writes, 1000 outstanding", "-n", 1000),
-    write_load("everyday, 200 writes a second", "-r", 200, "-n", 100),
-    write_load("everyday, 2,000 writes a second", "-r", 2000, "-n", 1000),
-    ("half of the peak, open loop", half),
-    ("lone read", lambda system, common: system.measure("get", "--no-load", "-n", 1, *common)),
-    ("lone read through a follower", lambda system, common: follower(system, common, 1)),
-    ("reads, 64 outstanding", lambda system, common: system.measure("get", "--no-load", "-n", 64, *common)),
-    ("reads through a follower", follower),
-    ("large values, 64 KiB", lambda system, common: system.measure(
-        "put", "-n", 64, *common, "--value-size", 65536, "--keys", 1000)),
-    ("store of 2 million keys, reads", lambda system, common: system.measure("get", "--no-load", "-n", 64, *STORE, *common)),
-    ("store of 2 million keys, half writes", lambda system, common: system.measure(
-        "mix", "--no-load", "-n", 64, *STORE, *common)),
-    ("failover", failover),
-])
+# The order matters: the large values overwrite keys that the read loads use.
+LOADS = {
+    LONE_WRITE: client_load("put", "-n", 1),
+    "writes, 16 outstanding": client_load("put", "-n", 16),
+    BATCHED_WRITES: client_load("put", "-n", 256),
+    "writes, 1000 outstanding": client_load("put", "-n", 1000),
+    "everyday, 200 writes per second": client_load("put", "-r", 200, "-n", 100),
+    "everyday, 2,000 writes per second": client_load("put", "-r", 2000, "-n", 1000),
+    "half of the peak, open loop": write_at_half_peak,
+    "lone read": client_load("get", "--no-load", "-n", 1),
+    "lone read through a follower": follower_reads(1),
+    READS: client_load("get", "--no-load", "-n", 64),
+    "reads through a follower": follower_reads(64),
+    "large values, 64 KiB": client_load("put", "-n", 64, "--value-size", 65536, "--keys", 1000),
+    "store of 2 million keys, reads": client_load("get", "--no-load", "-n", 64, *STORE),
+    "store of 2 million keys, half writes": client_load("mix", "--no-load", "-n", 64, *STORE),
+    FAILOVER: write_during_failover,
+}
 
 
-def fill_store(system):
-    """Before the loads whose names begin with "store"."""
-    system.measure("get", "-n", 1000, "-w", 0, "-d", 0.1, *STORE)
+def needs_store(load):
+    """Returns True if fill_store() must run before this load."""
+    return load.startswith("store")
+
+
+def fill_store(system, timeout=900):
+    """Writes every key of the large data set once."""
+    system.measure("get", "-n", 1000, "-w", 0, "-d", 0.5, *STORE, timeout=timeout)
+
+
+def select_loads(patterns):
+    """Returns the names of the selected loads, in the order of LOADS.
+
+    A pattern selects the load with exactly that name or, failing that, every load whose name starts
+    with the pattern. "all" selects every load. Without patterns, the store loads are left out
+    because filling the stores takes longer than all other loads together. Raises ValueError if a
+    pattern matches no load.
+    """
+    if not patterns:
+        return [load for load in LOADS if not needs_store(load)]
+    selected = set()
+    for pattern in patterns:
+        matches = [load for load in LOADS if pattern == "all" or load.startswith(pattern)]
+        if not matches:
+            raise ValueError(f'unknown load "{pattern}". Repeat --only to select several of:\n  '
+                             + "\n  ".join(LOADS))
+        selected.update([pattern] if pattern in LOADS else matches)
+    return [load for load in LOADS if load in selected]

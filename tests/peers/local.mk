@@ -1,12 +1,16 @@
 # What assent is measured beside: make bench-peers
 bench_programs = tests/peers/arbiter-load
 EXTRA_DIST += tests/peers/arbiter tests/peers/bench tests/peers/growth tests/peers/kills tests/peers/large-store tests/peers/locks tests/peers/two-builds tests/peers/qnetd tests/peers/strangers tests/peers/loads.py tests/peers/systems.py tests/peers/plot.py
+EXTRA_DIST += tests/peers/etcd_package.py tests/peers/report.py tests/peers/rounds.py \
+	tests/peers/test_bench.py
+script_tests += tests/peers/test_bench.py
 if HAVE_PEERS
 EXTRA_PROGRAMS += tests/peers/peer-load
 bench_programs += tests/peers/peer-load
-tests_peers_peer_load_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS) $(PEERS_CFLAGS)
+tests_peers_peer_load_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS) $(PEERS_CFLAGS) $(GNUTLS_CFLAGS)
 tests_peers_peer_load_SOURCES = tests/peers/main.cc \
 	tests/peers/connection.cc tests/peers/connection.h \
+	tests/peers/tls_client.cc tests/peers/tls_client.h \
 	tests/peers/etcd.cc tests/peers/floor.cc tests/peers/peers.h tests/peers/redis.cc tests/peers/zookeeper.cc
 tests_peers_peer_load_LDADD = $(bench_needs) $(PEERS_LIBS) $(kv_needs)
 endif

@@ -4,6 +4,8 @@ import math
 import os
 from xml.sax.saxutils import escape
 
+from report import CPU, OUTAGE, P50, RATE
+
 COLOURS = {"assent": "#c0392b", "etcd": "#2e86c1", "zookeeper": "#229954", "redis": "#7d6608", "floor": "#7f8c8d",
            "storing-floor": "#b2babb"}
 OTHERS = ("#c0392b", "#2e86c1", "#229954", "#7d6608", "#884ea0", "#566573")
@@ -66,14 +68,17 @@ def latency_of_throughput(found):
     lines = {}
     for load in WRITES:
         for system, values in found.get(load, {}).items():
-            lines.setdefault(system, []).append((values["a second"], values["p50 ms"]))
-    return curves("Writes of 256 B: how many, and how long each takes", lines,
-                  "confirmed writes a second; 1, 16, 256 and 1000 outstanding", "p50, ms") if lines else None
+            if not values[P50]:  # No request both started and completed within the run.
+                continue
+            lines.setdefault(system, []).append((values[RATE], values[P50]))
+    return curves("Writes of 256 B: throughput and latency", lines,
+                  "confirmed writes per second; 1, 16, 256 and 1000 outstanding",
+                  "p50, ms") if lines else None
 
 
 def bars(title, unit, values):
     """One bar a system; less is better."""
-    body, most = [], max(values.values())
+    body, most = [], max(values.values()) or 1
     for i, (system, value) in enumerate(values.items()):
         y = TOP + 20 + i * 60
         width = value / most * (WIDTH - 260)
@@ -87,11 +92,11 @@ def write(found, folder):
     """Every figure that there are numbers for."""
     drawn = {"latency.svg": latency_of_throughput(found)}
     if cost := found.get("writes, 256 outstanding"):
-        drawn["cpu.svg"] = bars("Processor time of all servers for 100,000 writes, 256 outstanding", "s",
-                                {system: values["CPU s/100,000"] for system, values in cost.items()})
+        drawn["cpu.svg"] = bars("CPU time of all servers per 100,000 writes, 256 outstanding", "s",
+                                {system: values[CPU] for system, values in cost.items()})
     if gone := found.get("failover"):
         drawn["failover.svg"] = bars("kill -9 of the leader: longest time without a confirmed write", "ms",
-                                     {system: values["silence"] for system, values in gone.items()})
+                                     {system: values[OUTAGE] for system, values in gone.items()})
     for name, svg in drawn.items():
         if svg:
             with open(os.path.join(folder, name), "w") as file:

@@ -2,46 +2,100 @@
 
 import json
 import os
+import re
+import shutil
 import signal
-import sys
+import subprocess
+import time
 
-from assentcluster import Build, Cluster, wait_for
+from assentcluster import Build, Cluster, TimedOut, wait_for
 from assentcluster.process import Process
 from assentcluster.tapswitch import TapSwitch
 
 SERVERS = (1, 2, 3)
 CLIENT = 4
 STATE = "/var/lib/peer"
+# Where Host.write_secret() puts files, as seen from inside a host.
+SECRETS = "/etc/corosync"
 
-# A request to a port of the host itself; the answer goes to the standard output.
-ASK = """
-import socket, sys
-with socket.create_connection((sys.argv[1], int(sys.argv[2])), 2) as link:
-    link.sendall(sys.argv[3].encode())
-    link.settimeout(1)
-    answer = b""
+# A cluster is idle if all its servers together use less than this fraction of one core.
+IDLE_CPU_FRACTION = 0.1
+IDLE_SAMPLE_S = 0.2
+# The time limit for writing the default 100,000 keys.
+WARM_UP_TIMEOUT_S = 300
+
+
+def command_output(*argv):
+    return subprocess.run(argv, capture_output=True, text=True, timeout=30, check=True).stdout
+
+
+def parse_version(text):
+    return re.search(r"\d+\.\d+\.\d+", text).group()
+
+
+def cpu_seconds(pid):
+    """Returns the CPU time of a process and its running children, or 0 if it has exited."""
     try:
-        while piece := link.recv(65536):
-            answer += piece
-    except TimeoutError:
-        pass
-sys.stdout.write(answer.decode(errors="replace"))
-"""
+        with open(f"/proc/{pid}/task/{pid}/children") as file:
+            children = sum(cpu_seconds(int(child)) for child in file.read().split())
+    except OSError:
+        children = 0
+    try:
+        # This is the clock that clock_getcpuclockid(3) returns. /proc only counts in 10 ms ticks.
+        return children + time.clock_gettime(~pid << 3 | 2)
+    except OSError:
+        return 0
 
 
 class System:
-    """Use it in a `with`. `load` is the client's command line up to the operation."""
+    """A cluster of one system. Use it in a `with` block, or call start() and close()."""
 
-    name = load = port = None
-    program = None  # that must be there, from `packages`
-    packages = ()
-    skips = ()  # loads that it has no answer to
-    delay_ms = 0  # of every packet between two hosts
-    loss = 0  # part of the packets
+    name = port = None
+    # The client's command line up to the operation.
+    load = None
+    # {Debian package: a program or file that it installs}
+    packages = {}
+    # The loads that this system does not support.
+    skips = ()
+    supports_tls = False
+    # Descriptions for settings().
+    write_guarantee = "a majority has synced it"
+    read_guarantee = "linearizable"
+    tuning = ""
+    # The one-way delay between two hosts, and the fraction of packets that is lost.
+    delay_ms = 0
+    loss = 0
+    # The default time limit for one run of the client.
+    timeout_s = 300
+    # The highest write rate that was measured on this cluster.
+    peak = 0
 
-    def __init__(self):
-        self.cluster = Cluster(size=4, realtime=False, make_switch=self.switch if self.delay_ms or self.loss else None, assent="client_port: 5408\nclient_keys: off\ntls: off")  # as the others
+    def __init__(self, tls=False):
+        self.tls = tls and self.supports_tls
+        security = (f"client_keys: {SECRETS}/client.key\ntls: on" if self.tls
+                    else "client_keys: off\ntls: off")
+        self.cluster = Cluster(size=4, realtime=False, assent=f"client_port: 5408\n{security}",
+                               make_switch=self.switch if self.delay_ms or self.loss else None)
         self.processes = {}
+
+    @classmethod
+    def missing_packages(cls):
+        return [package for package, path in cls.packages.items()
+                if not (shutil.which(path) or os.path.isabs(path) and os.path.exists(path))]
+
+    def version(self):
+        return "n/a"
+
+    def settings(self):
+        """Returns the version and the settings that affect the results, as {column: text}."""
+        return {"version": self.version(), "TLS": "clients and peers" if self.tls else "none",
+                "write is confirmed when": self.write_guarantee, "reads": self.read_guarantee,
+                "other settings": self.tuning}
+
+    def install_client_key(self, content):
+        """Writes the key file that measure() passes to the client, on every host."""
+        for host in self.cluster:
+            host.write_secret("client.key", content)
 
     def switch(self, build):
         switch = TapSwitch(build, delay=self.delay_ms)
@@ -59,13 +113,58 @@ class System:
         return self
 
     def __exit__(self, *why):
+        self._kill_servers()
+        return self.cluster.__exit__(*why)
+
+    def close(self, log_directory=None):
+        """Destroys the cluster. Copies the server logs to `log_directory` first, if it is given."""
+        try:
+            self._kill_servers()
+            for node in SERVERS if log_directory else ():
+                shutil.copytree(os.path.join(self.cluster[node].folder, "log"),
+                                os.path.join(log_directory, f"node{node}"))
+        finally:
+            self.cluster.close()
+
+    def _kill_servers(self):
         for node, process in self.processes.items():
             if process.alive:
-                os.killpg(process.pid, signal.SIGKILL)  # redis forks to write its files
+                # Kill the process group because redis forks to write its files.
+                os.killpg(process.pid, signal.SIGKILL)
             process.kill()
             wait_for(lambda node=node, group=process.pid: not any(
-                os.getpgid(pid) == group for pid in self.cluster[node].namespaces.processes()), 10, f"the end of {process.name}")
-        return self.cluster.__exit__(*why)
+                os.getpgid(pid) == group for pid in self.cluster[node].namespaces.processes()),
+                10, f"{process.name} to exit")
+
+    def warm_up(self):
+        """Writes every key once, so that reads find a value and writes replace one."""
+        self.measure("get", "-n", 1000, "-w", 0, "-d", 0.5 + self.delay_ms / 100,
+                     timeout=WARM_UP_TIMEOUT_S)
+
+    def check_alive(self):
+        """Raises RuntimeError if a server has exited."""
+        for process in self.processes.values():
+            if not process.alive:
+                raise RuntimeError(f"{process.name} exited with status {process.exit_code}: "
+                                   + "".join(process.log_tail(1)))
+
+    def wait_until_idle(self, timeout_s):
+        """Waits for background work such as compaction, snapshots and garbage collection.
+
+        Then flushes the file system, so that no writeback is left either. Raises TimedOut.
+        """
+        def is_idle():
+            pids = self.pids()
+            before = sum(map(cpu_seconds, pids))
+            time.sleep(IDLE_SAMPLE_S)
+            return 0 <= sum(map(cpu_seconds, pids)) - before < IDLE_CPU_FRACTION * IDLE_SAMPLE_S
+
+        try:
+            wait_for(is_idle, timeout_s, "idle servers", interval=0)
+        except TimedOut:
+            raise TimedOut(f"the servers were still busy {timeout_s} s after the load") from None
+        subprocess.run(["sync", "--file-system", self.cluster.folder], timeout=timeout_s,
+                       check=True)
 
     def run(self, node, argv, env=None):
         host = self.cluster[node]
@@ -74,9 +173,19 @@ class System:
                                        os.path.join(host.folder, f"log/{self.name}.log"), env)
         self.processes[node].start()
 
-    def ask(self, node, request):
-        host = self.cluster[node]
-        return host.run(sys.executable, "-c", ASK, host.address, str(self.port), request, check=False).stdout
+    def ask(self, node, request, port=None):
+        """Sends a request to a server from its own host. Returns whatever response arrives."""
+        host, response = self.cluster[node], b""
+        with host.namespaces.socket() as connection:
+            connection.settimeout(1)
+            try:
+                connection.connect((host.address, port or self.port))
+                connection.sendall(request.encode())
+                while data := connection.recv(65536):
+                    response += data
+            except OSError:
+                pass  # The server is down, or it keeps the connection open after responding.
+        return response.decode(errors="replace")
 
     def address(self, node):
         return f"{self.cluster[node].address}:{self.port}"
@@ -85,16 +194,24 @@ class System:
         """Of everything that serves, by name."""
         return {process.pid: self.name for process in self.processes.values() if process.alive}
 
-    def measure(self, *arguments, to=None, cpu=True, timeout=300, load=None):
+    def measure(self, *arguments, to=None, cpu=True, timeout=None, load=None):
         """One run of the client; `to`: nodes, the leader by default. Returns what it reports, with the servers' processor time if
         all of them live to the end."""
         argv = [*(load or self.load), *(str(argument) for argument in arguments), "-o", "json"]
-        for node in to or [self.leader()]:
+        if self.tls:
+            argv += ["--key-file", f"{SECRETS}/client.key"]
+        for node in to or [self.wait_leader()]:
             argv += ["-s", self.address(node)]
         pids = self.pids() if cpu else {}
         for pid in pids:
             argv += ["--pid", str(pid)]
-        told = json.loads(self.cluster[CLIENT].run(*argv, timeout=timeout).stdout)
+        result = self.cluster[CLIENT].run(*argv, timeout=timeout or self.timeout_s, check=False)
+        if result.returncode != 0:
+            reason = result.stderr.strip() or "no request succeeded"
+            if result.stdout.startswith("{"):
+                reason += ": " + (json.loads(result.stdout)["first_error"] or "no response")
+            raise RuntimeError(f"the client exited with status {result.returncode}: {reason}")
+        told = json.loads(result.stdout)
         for process in told["cpu"]:
             process["name"] = pids[process["pid"]]
         return told
@@ -102,19 +219,37 @@ class System:
     def wait_leader(self):
         return wait_for(self.leader, 60, f"{self.name} to have a leader", interval=0.2)
 
+    def wait_started(self):
+        """Waits for the first leader, but fails at once if a server exits."""
+        def has_leader():
+            self.check_alive()
+            return self.leader()
+
+        wait_for(has_leader, 60, f"{self.name} to elect a leader", interval=0.2)
+
     def kill_leader(self):
-        self.processes[self.leader()].kill()
+        self.processes[self.wait_leader()].kill()
 
 
 class Assent(System):
     name = "assent"
     port = 5408
+    packages = {"corosync": "corosync"}
+    supports_tls = True
+    tuning = "built-in kv store; corosync at normal priority"
 
-    def __init__(self):
-        super().__init__()
+    def __init__(self, tls=False):
+        super().__init__(tls)
         self.load = [self.cluster.build.program("assent-bench")]
 
+    def version(self):
+        """Returns the version. Of a development build's suffix, only the commit is kept."""
+        version = command_output(self.cluster.build.program("assentd"), "--version").split()[1]
+        return re.sub(r"~.*\.", "~", version)
+
     def start(self):
+        if self.tls:
+            self.install_client_key(f"bench:{os.urandom(32).hex()}\n".encode())
         self.cluster.write_conf(nodes=SERVERS)
         self.cluster.start(nodes=SERVERS)
         self.processes = {node: self.cluster[node].daemon for node in SERVERS}
@@ -143,30 +278,64 @@ class Assent(System):
 class Etcd(System):
     name = "etcd"
     port = 2379
-    program = "etcd"
-    packages = ("etcd-server",)
+    metrics_port = 2381
+    packages = {"openssl": "openssl"}
+    supports_tls = True
 
-    def __init__(self):
-        super().__init__()
+    def __init__(self, tls=False, command=("etcd",)):
+        super().__init__(tls)
+        self.command = list(command)
         self.load = [self.cluster.build.program("peer-load"), "etcd"]
 
+    def version(self):
+        return parse_version(command_output(*self.command, "--version"))
+
+    def _make_certificate(self):
+        """Returns a private key and a self-signed certificate for all hosts, in PEM format."""
+        names = ",".join(f"IP:{host.address}" for host in self.cluster)
+        return command_output(
+            "openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256",
+            "-nodes", "-keyout", "-", "-subj", "/CN=bench", "-days", "2",
+            "-addext", f"subjectAltName={names}").encode()
+
     def start(self):
-        urls = {node: f"http://{self.cluster[node].address}" for node in SERVERS}
-        cluster = ",".join(f"node{node}={url}:2380" for node, url in urls.items())
+        # The large values would exceed the default quota in a long run, and logging a warning for
+        # each slow request would cost etcd CPU time.
+        common = ["--quota-backend-bytes", str(8 << 30), "--logger", "zap", "--log-level", "error",
+                  "--enable-grpc-gateway=false", "--data-dir", STATE]
+        self.tuning = "8 GiB quota; no compaction; log level error"
+        # If gRPC shares a TLS port with HTTP, etcd serves it through a slower code path. etcd
+        # recommends separate ports for production, but older versions lack the option.
+        usage = subprocess.run([*self.command, "--help"], capture_output=True, text=True,
+                               timeout=30, check=False)
+        if "--listen-client-http-urls" in usage.stdout + usage.stderr:
+            common += ["--listen-client-http-urls", "http://127.0.0.1:2378"]
+            self.tuning += "; dedicated gRPC port"
+        if self.tls:
+            pem = self._make_certificate()
+            self.install_client_key(pem)
+            for host in self.cluster:
+                host.write_secret("etcd.crt", pem[pem.index(b"-----BEGIN CERTIFICATE"):])
+            for prefix in ("--", "--peer-"):
+                common += [f"{prefix}client-cert-auth", f"{prefix}key-file={SECRETS}/client.key",
+                           f"{prefix}cert-file={SECRETS}/etcd.crt",
+                           f"{prefix}trusted-ca-file={SECRETS}/etcd.crt"]
+        scheme = "https" if self.tls else "http"
+        urls = {node: f"{scheme}://{self.cluster[node].address}" for node in SERVERS}
+        members = ",".join(f"node{node}={url}:2380" for node, url in urls.items())
         for node, url in urls.items():
-            self.run(node, ["etcd", "--name", f"node{node}", "--data-dir", STATE, "--initial-cluster", cluster,
-                            "--listen-client-urls", f"{url}:2379", "--advertise-client-urls", f"{url}:2379",
-                            "--listen-peer-urls", f"{url}:2380", "--initial-advertise-peer-urls", f"{url}:2380"])
-        self.wait_leader()
+            self.run(node, [
+                *self.command, *common, "--name", f"node{node}", "--initial-cluster", members,
+                "--listen-client-urls", f"{url}:2379", "--advertise-client-urls", f"{url}:2379",
+                "--listen-peer-urls", f"{url}:2380", "--initial-advertise-peer-urls", f"{url}:2380",
+                "--listen-metrics-urls",
+                f"http://{self.cluster[node].address}:{self.metrics_port}"])
+        self.wait_started()
 
     def leader(self):
         for node in SERVERS:
-            if not self.processes[node].alive:
-                continue
-            answer = self.ask(node, "POST /v3/maintenance/status HTTP/1.1\r\nHost: etcd\r\nConnection: close\r\n"
-                                    "Content-Length: 2\r\n\r\n{}")
-            status = json.loads(answer[answer.index("{"):])
-            if status.get("leader") == status["header"]["member_id"]:
+            metrics = self.ask(node, "GET /metrics HTTP/1.0\r\n\r\n", self.metrics_port)
+            if "\netcd_server_is_leader 1\n" in metrics:
                 return node
         return None
 
@@ -174,12 +343,19 @@ class Etcd(System):
 class ZooKeeper(System):
     name = "zookeeper"
     port = 2181
-    program = "java"
-    packages = ("zookeeper", "default-jre-headless")
+    jar = "/usr/share/java/zookeeper.jar"
+    packages = {"zookeeper": jar, "default-jre-headless": "java"}
+    read_guarantee = "sync, then get"
+    # ZooKeeper keeps all keys on the heap, and the store loads write 2 million keys.
+    max_heap_gib = 3
+    tuning = f"{max_heap_gib} GiB maximum heap; JVM warmed up"
 
-    def __init__(self):
-        super().__init__()
+    def __init__(self, tls=False):
+        super().__init__(tls)
         self.load = [self.cluster.build.program("peer-load"), "zookeeper"]
+
+    def version(self):
+        return parse_version(self.ask(self.wait_leader(), "srvr"))
 
     def start(self):
         servers = "".join(f"server.{node}={self.cluster[node].address}:2888:3888\n" for node in SERVERS)
@@ -191,11 +367,11 @@ class ZooKeeper(System):
             with open(os.path.join(folder, "zoo.cfg"), "w") as file:
                 file.write(f"tickTime=2000\ninitLimit=10\nsyncLimit=5\ndataDir={STATE}\nclientPort=2181\n"
                            f"4lw.commands.whitelist=srvr\nadmin.enableServer=false\nmaxClientCnxns=0\n{servers}")
-            self.run(node, ["java", "-Xmx1000m", "-cp", "/usr/share/java/zookeeper.jar",
+            self.run(node, ["java", f"-Xmx{self.max_heap_gib}g", "-cp", self.jar,
                             "org.apache.zookeeper.server.quorum.QuorumPeerMain", f"{STATE}/zoo.cfg"])
-        self.wait_leader()
-        self.measure("get", "-d", 15, "-n", 64)  # until its compiler has seen it all
-        self.measure("put", "-d", 15, "-n", 64)
+        self.wait_started()
+        # Give the JIT compiler time to optimize the read and write paths.
+        self.measure("mix", "-d", 20, "-n", 256, timeout=WARM_UP_TIMEOUT_S)
 
     def leader(self):
         return next((node for node in SERVERS if self.processes[node].alive and "Mode: leader" in self.ask(node, "srvr")), None)
@@ -209,9 +385,10 @@ class Floor(System):
     port = 7100
     skips = ("half of the peak, open loop", "lone read", "lone read through a follower", "reads, 64 outstanding",
              "reads through a follower", "store of 2 million keys, reads", "store of 2 million keys, half writes", "failover")
+    read_guarantee = "not supported"
 
-    def __init__(self):
-        super().__init__()
+    def __init__(self, tls=False):
+        super().__init__(tls)
         self.load = [self.cluster.build.program("peer-load"), "floor"]
 
     def start(self):
@@ -235,12 +412,17 @@ class Redis(System):
     name = "redis"
     skips = ("failover",)
     port = 6379
-    program = "redis-server"
-    packages = ("redis-server",)
+    packages = {"redis-server": "redis-server"}
+    write_guarantee = "the master has synced it and one replica has received it"
+    read_guarantee = "may be stale"
+    tuning = "appendfsync always; SET, then WAIT 1"
 
-    def __init__(self):
-        super().__init__()
+    def __init__(self, tls=False):
+        super().__init__(tls)
         self.load = [self.cluster.build.program("peer-load"), "redis"]
+
+    def version(self):
+        return parse_version(command_output("redis-server", "--version"))
 
     def start(self):
         for node in SERVERS:
@@ -253,8 +435,10 @@ class Redis(System):
         return 1
 
     def measure(self, *arguments, **more):
-        """WAIT blocks its connection: as many connections as requests are outstanding."""
+        """Opens one connection per outstanding write, because WAIT blocks its connection."""
         words = [str(argument) for argument in arguments]
+        if words[0] == "get" and "--no-load" in words:
+            return super().measure(*words, **more)
         number = words[words.index("-n") + 1] if "-n" in words else "64"
         return super().measure(*words, "-c", min(int(number), 1000), **more)
 
