@@ -56,7 +56,7 @@ void log_open(const LogOptions& options) {
     qb_log_format_set(QB_LOG_STDERR, "%t %7p %b");
     qb_log_ctl(QB_LOG_SYSLOG, QB_LOG_CONF_ENABLED, QB_TRUE);
     if (to_stderr) qb_log_ctl(QB_LOG_STDERR, QB_LOG_CONF_ENABLED, QB_TRUE);
-    // Last: between "threaded" and the thread's start libqb crashes on any other change to the target.
+    // Keep these calls last: libqb requires fully configured targets before threading is enabled.
     qb_log_ctl(QB_LOG_SYSLOG, QB_LOG_CONF_THREADED, QB_TRUE);
     if (to_stderr) qb_log_ctl(QB_LOG_STDERR, QB_LOG_CONF_THREADED, QB_TRUE);
     qb_log_thread_start();

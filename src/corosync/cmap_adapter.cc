@@ -21,7 +21,8 @@ namespace assent {
 
 namespace {
 
-constexpr size_t kMaxValue = 16'384;  // corosync's bound; a larger buffer would hang the call
+// The maximum size of a cmap value in corosync. Do not increase it.
+constexpr size_t kMaxValue = 16'384;
 constexpr size_t kMaxKeys = 65'536;
 constexpr useconds_t kOpenRetryUs = 50'000;
 constexpr uint32_t kMaxVotes = 255;  // votequorum counts in 8 bits

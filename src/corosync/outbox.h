@@ -1,9 +1,8 @@
 // Messages on their way into CPG, in order. Pure: the call that multicasts is given to it.
 //
-// corosync answers "try again" while it synchronises or its queue is full, and says nothing when it has room again. And
-// cpg_mcast_joined spins inside libqb once about 280 messages of ours wait unread in shared memory (corosync is
-// stopped, or slow), so no more than a bound, in messages and bytes, is handed over before it comes back
-// self-delivered.
+// corosync returns "try again" while it synchronizes or its queue is full, and sends no
+// notification when it has room again. The outbox limits the messages and bytes that were sent but
+// not yet delivered back to this node, so that sending never delays the event loop.
 #pragma once
 
 #include <cstdint>

@@ -54,8 +54,8 @@ class Votequorum {
     bool take_changed();
     void set_changed() { changed_ = true; }
 
-    // Is corosync between two rings? It may wait for a quorum device then, up to 30 s. It answers calls of libvotequorum alone,
-    // and any other that waits makes it take a whole processor, at realtime priority.
+    // Returns true while corosync is between two rings, which can last up to 30 s with a quorum
+    // device. Callers must defer all corosync calls except those of libvotequorum meanwhile.
     bool is_between_rings() const { return between_rings_; }
     void set_between_rings(bool between) { between_rings_ = between; }
 

@@ -60,7 +60,8 @@ void after_fork_in_child() {
         t.of_parent.push_back(handle);
     }
     t.handles.clear();
-    new (&t.mutex) std::shared_mutex;  // glibc lets only the thread id that locked it unlock it, and here it is another
+    // The lock belongs to a thread of the parent, so the child replaces it with a new one.
+    new (&t.mutex) std::shared_mutex;
 }
 
 // As soon as the library is loaded: the program's own handlers then run before these, with the locks under which it may call.

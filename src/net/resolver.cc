@@ -41,7 +41,8 @@ struct Resolver::Lookup {
     }
 };
 
-// glibc's getaddrinfo_a keeps its threads, and a child after fork() would wait for them for ever.
+// Starts an asynchronous lookup. Does not use getaddrinfo_a(), because lookups must also work in a
+// child process after fork().
 void Resolver::start(const std::string& where) {
     const size_t colon = where.rfind(':');
     lookup_ = std::make_shared<Lookup>();

@@ -116,7 +116,7 @@ def part(token):
         before = cluster[1].corosync.cpu_s()
         kept = wait_for(lambda: devices[1].events("quorum", cut), 30, "node 1 to be told of quorum in its ring")
         taken = cluster[1].corosync.cpu_s() - before
-        assert taken < 0.5, f"corosync took {taken:.2f} s of a processor: somebody asked it something (findings/)"
+        assert taken < 0.5, f"corosync used {taken:.2f} s of CPU time, expected less than 0.5 s"
         wait_for(lambda: not devices[2].quorate(), 30, "node 2 to lose quorum")
         state = devices[1].wait_state("a vote in the new ring", given=True, counted=True, total=2, quorum=2)
         cluster.switch.heal()

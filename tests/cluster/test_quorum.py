@@ -32,7 +32,7 @@ def changes(host):
 
 
 def rings(host):
-    """How many rings its corosync has been through with. (Whoever asks it in the middle of one holds it up: findings/.)"""
+    """Returns the number of rings that the host's corosync has formed, according to its log."""
     with open(host.corosync.log, errors="replace") as log:
         return sum(RING in line for line in log)
 

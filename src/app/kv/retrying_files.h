@@ -1,5 +1,6 @@
-// RocksDB's files on a disk that may be full: what finds no space, or no descriptor, waits until there is some. RocksDB never
-// hears of it: after an ENOSPC it takes no writes any more, and Debian's build ends the process at one of its assertions.
+// A file system wrapper for RocksDB that retries an operation until disk space or a file descriptor
+// is available. RocksDB never receives these errors, because it does not reliably recover from
+// them.
 #pragma once
 
 #include <rocksdb/file_system.h>

@@ -79,8 +79,7 @@ class Episode:
         return schedule(self.seed, self.size, self.seconds, self.kinds, self.with_arbiters)
 
     def _cluster(self, stack):
-        # While a ring forms, a corosync with requests of a client in hand polls without pause. Five that do so at real-time
-        # priority on two processors would keep each other, and the switch, from ever forming one.
+        # corosync runs at normal priority because up to five hosts and the switch share two cores.
         more = {}
         if self.with_arbiters:
             more["quorum"] = "two_node: 0"
@@ -168,7 +167,7 @@ class Episode:
 
     @staticmethod
     def _gave_up_in_rocksdb(process):
-        """Debian builds RocksDB with its assertions, and some fail when the disk gives an error while it is opened."""
+        """Returns True if the daemon was aborted by RocksDB rather than by assent's own code."""
         return process.exit_code == -signal.SIGABRT and "rocksdb::" in "".join(process.log_tail(2))
 
         for arbiter in self.arbiters:
