@@ -26,3 +26,15 @@ bench-peers: all bench-programs
 	ASSENT_BUILD='$(abs_top_builddir)' $(top_srcdir)/tests/peers/bench $(BENCH_FLAGS)
 bench-locks: all bench-programs
 	ASSENT_BUILD='$(abs_top_builddir)' $(top_srcdir)/tests/peers/locks $(BENCH_FLAGS)
+
+# Instructions, system calls and syncs per request: make bench-cost
+EXTRA_DIST += tests/peers/cost
+noinst_PROGRAMS += tests/peers/assent-cost-clock.so
+tests_peers_assent_cost_clock_so_SOURCES = tests/peers/cost_clock.c
+tests_peers_assent_cost_clock_so_CFLAGS = -std=c11 -D_GNU_SOURCE -Wall -Wextra $(ASSENT_CFLAGS) \
+	-fPIC
+# Linked without libtool, because libtool gives -shared another meaning for programs.
+tests_peers_assent_cost_clock_so_LINK = $(CC) $(CFLAGS) $(LDFLAGS) -shared -o $@
+
+bench-cost: all
+	ASSENT_BUILD='$(abs_top_builddir)' $(top_srcdir)/tests/peers/cost $(BENCH_FLAGS)
