@@ -94,13 +94,15 @@ quickly_compiled = tests/unit/test_%.$(OBJEXT) tests/regress/%.$(OBJEXT) tests/s
 	tests/cluster/assent_test_history-%.$(OBJEXT) tests/cluster/claims.$(OBJEXT) tests/cluster/ledger_dump.$(OBJEXT) tests/cluster/switch/test_fabric.$(OBJEXT)
 # clang++ does not know g++'s parameters. Distributions ask for _FORTIFY_SOURCE, which warns without optimization.
 test_cxxflags := $(filter-out --param=%,$(CXXFLAGS)) -U_FORTIFY_SOURCE
-$(quickly_compiled): CXXFLAGS := $(test_cxxflags:-O2=-O0) $(test_headers:%=-include-pch %)
+# The sanitizers slow the tests down so much that they keep the configured optimization.
+unoptimized_cxxflags := $(if $(findstring -fsanitize,$(ASSENT_CXXFLAGS)),$(test_cxxflags),$(patsubst -O%,-O0,$(test_cxxflags)))
+$(quickly_compiled): CXXFLAGS := $(unoptimized_cxxflags) $(test_headers:%=-include-pch %)
 $(quickly_compiled): CXX := $(TEST_CXX)
 tests/unit/test_ledger.%: CXXFLAGS := $(test_cxxflags:-O2=-O1)
 # A second less for each of them. ccache needs CCACHE_SLOPPINESS for it (./check), and the same bytes from each tree: the
 # compiler is not told where this one is.
 tests/common.pch: tests/support/common.h
-	$(AM_V_GEN)$(MKDIR_P) tests && (cd / && $(TEST_CXX) $(DEFS) $(ASSENT_CPPFLAGS) $(PROTOBUF_CFLAGS) $(CPPFLAGS) $(AM_CXXFLAGS) $(test_cxxflags:-O2=-O0) \
+	$(AM_V_GEN)$(MKDIR_P) tests && (cd / && $(TEST_CXX) $(DEFS) $(ASSENT_CPPFLAGS) $(PROTOBUF_CFLAGS) $(CPPFLAGS) $(AM_CXXFLAGS) $(unoptimized_cxxflags) \
 	    -fpch-instantiate-templates -Xclang -fno-pch-timestamp -x c++-header -o - -) <$< >$@.new && mv $@.new $@
 CLEANFILES += tests/common.pch
 

@@ -108,8 +108,8 @@ class RestrictedPrograms(unittest.TestCase):
 
 class Statements(unittest.TestCase):
     def test_documented_number_of_simulated_clusters_is_what_check_runs(self):
-        stage = re.search(r"^stage_sim\(\) \{$(.*?)^\}", read("check"), flags=re.M | re.S)[1]
-        total = sum(int(count) for count in re.findall(r"\bseeds (\d+)", stage))
+        simulations = re.search(r"^simulations=(.*)", read("check"), flags=re.M)[1]
+        total = sum(int(count) for count in re.findall(r'"(\d+)', simulations))
         for path in ("README.md", "check"):
             self.assertEqual(re.findall(r"([\d,]+)\s+simulated clusters", read(path)), [f"{total:,}"])
 
