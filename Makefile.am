@@ -95,7 +95,8 @@ quickly_compiled = tests/unit/test_%.$(OBJEXT) tests/regress/%.$(OBJEXT) tests/s
 # clang++ does not know g++'s parameters. Distributions ask for _FORTIFY_SOURCE, which warns without optimization.
 test_cxxflags := $(filter-out --param=%,$(CXXFLAGS)) -U_FORTIFY_SOURCE
 # The sanitizers slow the tests down so much that they keep the configured optimization.
-unoptimized_cxxflags := $(if $(findstring -fsanitize,$(ASSENT_CXXFLAGS)),$(test_cxxflags),$(patsubst -O%,-O0,$(test_cxxflags)))
+unoptimized_cxxflags := $(if $(findstring -fsanitize,$(ASSENT_CXXFLAGS)),$(test_cxxflags), \
+	$(patsubst -O%,-O0,$(test_cxxflags)))
 $(quickly_compiled): CXXFLAGS := $(unoptimized_cxxflags) $(test_headers:%=-include-pch %)
 $(quickly_compiled): CXX := $(TEST_CXX)
 tests/unit/test_ledger.%: CXXFLAGS := $(test_cxxflags:-O2=-O1)
@@ -355,7 +356,8 @@ EXTRA_DIST += doc/figures/cpu.svg doc/figures/failover.svg doc/figures/growth-co
 	doc/figures/growth-nodes.svg doc/figures/growth-sizes.svg doc/figures/latency.svg doc/PERFORMANCE.md
 EXTRA_DIST += debian/assent-exporter.install debian/assent-exporter.lintian-overrides debian/assent-exporter.postinst doc/figures/exporter.png
 EXTRA_DIST += README.md CONTRIBUTING.md COPYING autogen.sh check demo .ci/run tools/install-deps tools/layers tools/mutants tools/version NEWS \
-	tools/python-site-dir tools/releases tools/check-fresh tools/restrict-programs tools/summarize-failure \
+	tools/python-site-dir tools/releases tools/check-fresh tools/restrict-programs \
+	tools/summarize-failure \
 	.clang-format .clang-tidy .shellcheckrc tests/cluster/run tests/cluster/assentcluster \
 	doc/ARCHITECTURE.md doc/DECISIONS.md doc/RUNBOOK.md doc/TESTING.md doc/mutants.md doc/protocol.md doc/application-protocol.md doc/ledger-format.md doc/wire-format.md doc/arbiter-format.md doc/kv-format.md doc/snapshot-format.md
 dist-hook:

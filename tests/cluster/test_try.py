@@ -1,5 +1,6 @@
 """Tests of "make install", assent-try and ./demo, run the way a new user runs them."""
 
+import concurrent.futures
 import contextlib
 import os
 import re
@@ -17,7 +18,8 @@ PYTHON = "/usr/bin/python3"
 NOBODY = ["setpriv", "--reuid", "65534", "--regid", "65534", "--clear-groups", "--pdeathsig", "KILL"]
 # These are command prefixes that select who runs a program.
 CURRENT_USER = DIES_WITH_US
-ORDINARY_USER = NOBODY if os.geteuid() == 0 else CURRENT_USER
+CAN_CHANGE_USER = subprocess.call([*NOBODY, "true"], stderr=subprocess.DEVNULL) == 0
+ORDINARY_USER = NOBODY if CAN_CHANGE_USER else CURRENT_USER
 # Resembles a container: the kernel refuses to create user namespaces inside a chroot, and /dev/shm
 # has Docker's default size.
 CONFINED_USER = ["unshare", "--mount", "sh", "-ec", """
@@ -41,9 +43,10 @@ class Installation:
         os.mkdir(self.tmp)
         os.chmod(self.tmp, 0o1777)
         shutil.copy(f"{example.BINDING}/counter.py", home)
-        make = subprocess.run(["make", "-s", "-C", Build().folder, "install", f"prefix={self.prefix}",
-                               f"sysconfdir={self.prefix}/etc"], capture_output=True, text=True,
-                              check=False, env=dict(os.environ, PYTHONUSERBASE=self.prefix))
+        make = subprocess.run(["make", "-s", "-C", Build().folder, "install",
+                               f"prefix={self.prefix}", f"sysconfdir={self.prefix}/etc"],
+                              capture_output=True, text=True, check=False,
+                              env=dict(os.environ, PYTHONUSERBASE=self.prefix))
         assert make.returncode == 0, make.stderr
 
     def run(self, user, *argv, timeout=40, **options):
@@ -113,7 +116,7 @@ class TrialCluster:
 
 
 def require_user_namespaces():
-    probe = subprocess.run([*ORDINARY_USER, "unshare", "--user", "--map-root-user", "--net", "true"],
+    probe = subprocess.run([*ORDINARY_USER, "unshare", "--user", "--map-root-user", "true"],
                            capture_output=True, text=True, check=False)
     if probe.returncode != 0:
         raise Skipped(f"ordinary users cannot create user namespaces ({probe.stderr.strip()})")
@@ -155,7 +158,7 @@ def check_python_counter(installation, isolation):
 
 
 def check_single_node(installation, user, expected_isolation, *options):
-    """Uses a one-node cluster, and then checks that it ends when assent-try is killed."""
+    """Uses a one-node cluster, and then checks that it stops when assent-try is killed."""
     cluster = TrialCluster(installation, user, "assent-try", "--nodes", "1", *options,
                            "--", "sleep", "600")
     assert cluster.isolation == expected_isolation
@@ -220,14 +223,15 @@ def test_root_leaves_the_machine_unchanged():
     with install() as installation:
         for arguments in (["--nodes", "0"], ["--nodes"], ["--group", "a}"], ["--isolation", "x"],
                           ["true"], ["--", "no-such-program"]):
-            assert installation.run(CURRENT_USER, "assent-try", *arguments).returncode == 64, arguments
+            result = installation.run(CURRENT_USER, "assent-try", *arguments)
+            assert result.returncode == 64, result
         for isolation in ("namespaces", "loopback"):
             cluster = TrialCluster(installation, CURRENT_USER, "assent-try", "--nodes", "1",
                                    "--isolation", isolation, "--", "sh", "-c", "sleep 600 & wait")
             assert describe_machine() == before
             assert cluster.ctl(1, "put", "color", "green").returncode == 0
-            with subprocess.Popen(["assentctl", "-s", cluster.sockets[0], "claim", "job", "--ttl", "600"],
-                                  stdout=subprocess.PIPE, env=installation.env) as holder:
+            claim = ["assentctl", "-s", cluster.sockets[0], "claim", "job", "--ttl", "600"]
+            with subprocess.Popen(claim, stdout=subprocess.PIPE, env=installation.env) as holder:
                 assert holder.stdout.readline()
                 holder.kill()
             assert cluster.ctl(1, "lock", "job", "--", "true").returncode == 0, \
@@ -242,7 +246,8 @@ def test_root_leaves_the_machine_unchanged():
 def prepare_demo(installation):
     """Returns a command that runs ./demo with the installed programs, which any user can read."""
     os.makedirs(f"{installation.home}/build/src/try")
-    os.symlink(f"{installation.prefix}/bin/assent-try", f"{installation.home}/build/src/try/assent-try")
+    os.symlink(f"{installation.prefix}/bin/assent-try",
+               f"{installation.home}/build/src/try/assent-try")
     return [shutil.copy(f"{TOP}/demo", installation.home), "--no-build"]
 
 
@@ -258,6 +263,17 @@ def test_demo_without_root_or_namespaces():
 
 @unprivileged
 @limit(180)
+def test_two_demos_at_once_use_separate_clusters():
+    with install() as installation, concurrent.futures.ThreadPoolExecutor() as pool:
+        demo = prepare_demo(installation)
+        for result in pool.map(lambda _: installation.run(ORDINARY_USER, *demo, timeout=150), "12"):
+            assert result.returncode == 0, result.stderr + result.stdout
+        installation.wait_until_no_process_is_left()
+        assert not os.listdir(installation.tmp)
+
+
+@unprivileged
+@limit(180)
 def test_demo_keeps_and_stops_its_cluster():
     with install() as installation:
         demo = prepare_demo(installation)
@@ -268,6 +284,7 @@ def test_demo_keeps_and_stops_its_cluster():
         result = run("--keep")
         assert result.returncode == 0, result.stderr + result.stdout
         assert run("--on", "2", "assentctl", "get", "color").stdout == "blue\n"
+        assert "outage" not in run("--on", "1", "assentctl", "check").stdout
         assert run("--keep").returncode == 1
         assert run("--stop").returncode == 0
         installation.wait_until_no_process_is_left()

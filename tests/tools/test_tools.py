@@ -34,7 +34,8 @@ def summarize(log):
 class FailureSummary(unittest.TestCase):
     def test_googletest_assertion_comes_first(self):
         lines = summarize(f"[ RUN      ] A.Passes\n{NOISE}[       OK ] A.Passes (0 ms)\n"
-                          "[ RUN      ] A.Fails\nopened the ledger\nfile.cc:7: Failure\nExpected: 1\n"
+                          "[ RUN      ] A.Fails\nopened the ledger\n"
+                          "file.cc:7: Failure\nExpected: 1\n"
                           f"[  FAILED  ] A.Fails (0 ms)\n{NOISE}")
         self.assertEqual(lines[:3], ["FAIL A.Fails", "    file.cc:7: Failure", "    Expected: 1"])
         self.assertIn("opened the ledger", lines[-1])
@@ -111,28 +112,29 @@ class Statements(unittest.TestCase):
         simulations = re.search(r"^simulations=(.*)", read("check"), flags=re.M)[1]
         total = sum(int(count) for count in re.findall(r'"(\d+)', simulations))
         for path in ("README.md", "check"):
-            self.assertEqual(re.findall(r"([\d,]+)\s+simulated clusters", read(path)), [f"{total:,}"])
+            stated = re.findall(r"([\d,]+)\s+simulated clusters", read(path))
+            self.assertEqual(stated, [f"{total:,}"])
 
     def test_every_release_in_the_news_has_its_commit_recorded(self):
         released = re.findall(r"^(\d+\.\d+\.\d+), \d{4}-", read("NEWS"), flags=re.M)
         recorded = re.findall(r"^(\S+) [0-9a-f]{40}$", read("tools/releases"), flags=re.M)
         # A release commit cannot record its own hash, so the commit after it does.
         current = re.search(r"AC_INIT\(\[assent\], \[(.*)\]\)", read("configure.ac"))[1]
-        self.assertEqual(recorded, [version for version in reversed(released) if version != current])
+        self.assertEqual(recorded, [name for name in reversed(released) if name != current])
 
     def test_package_brings_every_program_that_the_runbook_calls(self):
         # Pacemaker's tools are only suggested, because their sections assume an existing Pacemaker.
         packages = {"corosync-cfgtool": "corosync", "corosync-keygen": "corosync",
                     "psktool": "gnutls-bin", "ssh": "openssh-client", "systemctl": "systemd"}
-        always_available = {"assent-arbiterctl", "assentctl", "cat", "chown", "cp", "date", "df", "du",
-                            "grep", "hostname", "mv", "rm", "sed", "sleep", "tar", "test"}
-        commands = "".join(re.findall(r"^```sh\n(.*?)^```$", read("doc/RUNBOOK.md"), flags=re.M | re.S))
+        always_available = {"assent-arbiterctl", "assentctl", "cat", "chown", "cp", "date", "df",
+                            "du", "grep", "hostname", "mv", "rm", "sed", "sleep", "tar", "test"}
+        commands = "".join(re.findall(r"(?ms)^```sh\n(.*?)^```$", read("doc/RUNBOOK.md")))
         commands = re.sub(r"'[^']*'|\bfor .*?;|\b(until|while|do|done)\b", ";", commands)
-        called = set(re.findall(r"(?:^|[|;]|\$\(|root@\S+) *(?<![^|;( \n])([a-z][\w-]*)", commands, flags=re.M))
-        control = re.search(r"^Package: assent\n(.*?)^Suggests", read("debian/control"), flags=re.M | re.S)[1]
+        called = set(re.findall(r"(?m)(?:^|[|;]|\$\(|root@\S+ ) *([a-z][\w-]*)", commands))
+        control = re.search(r"(?ms)^Package: assent\n(.*?)^Suggests", read("debian/control"))[1]
         self.assertIn("psktool", called)
         for program in called - always_available:
-            self.assertIn(program, packages, "add this program's package to debian/control and to this test")
+            self.assertIn(program, packages, "add its package to debian/control and to this test")
             self.assertRegex(control, rf"(?m)^(Depends|Recommends):.* {packages[program]}\b")
 
     def test_default_prefixes_install_modules_into_the_search_path(self):
