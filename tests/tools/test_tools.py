@@ -102,7 +102,8 @@ class RestrictedPrograms(unittest.TestCase):
                 installer.write("#!/bin/sh\necho python3\n")
             os.chmod(f"{directory}/install-deps", 0o755)
             script = "python3 -c '' && awk 'BEGIN {}' && make --version"
-            result = run(f"{directory}/restrict-programs", "sh", "-c", script)
+            result = run(f"{directory}/restrict-programs", "sh", "-c", script,
+                         env=dict(os.environ, ASSENT_PROGRAM_LINKS=f"{directory}/links"))
         self.assertEqual(result.returncode, 127, result.stdout)
         self.assertIn("make: not found", result.stdout)
 
