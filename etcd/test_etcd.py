@@ -6,6 +6,7 @@ import json
 import os
 import re
 import socket
+import ssl
 import sys
 import tempfile
 import time
@@ -18,7 +19,7 @@ sys.path[:0] = [HERE, f"{HERE}/../bindings/python", f"{HERE}/../tests/cluster"]
 sys.dont_write_bytecode = True
 
 from assent import Cannot, Cluster, Entry  # noqa: E402 (the path comes first)
-from assent_etcd import calls, config, disk, fencing, leases, messages, rights, store  # noqa: E402
+from assent_etcd import calls, config, disk, fencing, leases, messages, rights, server, store  # noqa: E402
 from assent_etcd.messages import Refused  # noqa: E402
 from assent_etcd.replica import Replica, encoded, only_reads  # noqa: E402
 from assent_etcd.store import Caller, Changes, Store  # noqa: E402
@@ -195,6 +196,36 @@ class TestSettings(Case):
             user.check({"key": key, "range_end": end}, True)
         for key, end in ((b"/a", b""), (b"/a/", b"/a0\0"), (b"/a/", b"\0"), (b"/", b"/a0"), (b"/a0", b"")):
             self.assertRaises(Refused, user.check, {"key": key, "range_end": end}, False)
+
+
+class TestServer(unittest.IsolatedAsyncioTestCase):
+    @staticmethod
+    def anonymous_tls(protocol):
+        """Returns a context that needs no certificate."""
+        context = ssl.SSLContext(protocol)
+        context.check_hostname = False
+        context.verify_mode = ssl.CERT_NONE
+        context.maximum_version = ssl.TLSVersion.TLSv1_2
+        context.set_ciphers("aNULL:@SECLEVEL=0")
+        return context
+
+    async def test_tls_connection_closed_by_client_frees_its_slot(self):
+        def check_health(address):
+            with self.anonymous_tls(ssl.PROTOCOL_TLS_CLIENT).wrap_socket(socket.create_connection(address, 20)) as client:
+                client.sendall(b"GET /health HTTP/1.1\r\nHost: test\r\n\r\n")
+                response = client.recv(4096)
+                client.unwrap()  # sends close_notify, as curl does
+                return response
+
+        http = server.Server(mock.Mock(answer=mock.AsyncMock(return_value={})), mock.Mock(is_local_user=lambda _: False), [])
+        with socket.create_server(("127.0.0.1", 0)) as listener:
+            accepting = asyncio.create_task(http.keep_accepting(listener, self.anonymous_tls(ssl.PROTOCOL_TLS_SERVER)))
+            for _ in range(server.MAX_CONNECTIONS // 4 + 10):
+                self.assertIn(b"200 OK", await asyncio.to_thread(check_health, listener.getsockname()))
+            await asyncio.gather(*http._tasks)
+            accepting.cancel()
+            await asyncio.wait([accepting])
+        self.assertFalse(http._open)
 
 
 class TestHosts(unittest.TestCase):

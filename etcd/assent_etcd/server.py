@@ -85,14 +85,16 @@ class Server:
                 lambda: asyncio.StreamReaderProtocol(reader), accepted, ssl=tls, ssl_handshake_timeout=REQUEST_S if tls else None)
             writer = asyncio.StreamWriter(transport, protocol, reader, loop)
             await Connection(self, reader, writer, uid, who, bool(tls)).serve()
-            writer.close()
+            # After a second close(), abort() of asyncio's TLS transport raises AttributeError.
+            if not writer.is_closing():
+                writer.close()
             await asyncio.wait_for(writer.wait_closed(), SEND_S)
         except (OSError, h11.ProtocolError) as error:
             log.debug("connection of %s: %r", who, error)
         finally:
+            self._open -= Counter(shares)
             if transport:
                 transport.abort()
-            self._open -= Counter(shares)
 
 
 class Connection:
