@@ -15,6 +15,7 @@ import json
 import os
 import sys
 import traceback
+import warnings
 from collections import deque
 from contextlib import suppress
 from ctypes import CFUNCTYPE, POINTER, byref, c_char_p, c_int, c_int32, c_size_t, c_uint32, c_uint64, c_void_p
@@ -549,7 +550,7 @@ def _throw(error: BaseException, *_: Any) -> None:
 
 
 class Application(_Handle):
-    """The application of a group on this node. Override prepare, confirm and query, and what else is of interest; then
+    """The application of a group on this node. Override prepare, confirm, query and durable, and what else is of interest; then
     `async with App("jobs") as app: app.attach(applied, cluster); await app.wait_closed()`.
 
     prepare, confirm, query, snapshot_save and snapshot_load may be coroutines. Queries then run beside everything else. All other
@@ -560,6 +561,7 @@ class Application(_Handle):
         self._turns: deque[_Steps] = deque()  # the first one is under way
         self._tasks: set[asyncio.Task[None]] = set()
         self._last_word: Any = None
+        self._durable_index = 0  # the highest that was reported to the library
         guarded, m = self._guarded, self._model
         m.prepare = _EntryFn(guarded(self._prepare))
         m.confirm = _EntryFn(guarded(self._confirm))
@@ -587,8 +589,8 @@ class Application(_Handle):
         it. If this is not overridden, prepare is called for it, and its answer changes nothing."""
 
     def confirm(self, entry: Entry) -> Later[bytes]:
-        """Apply it, durably, and return the client's result. (One that syncs later overrides `durable` as well.) Of one above 1 MiB the
-        client hears that the write is confirmed, and its result not known."""
+        """Applies the write and returns the client's result. `durable` reports whether it is on
+        disk. For a result above 1 MiB, the client only learns that the write is confirmed."""
         raise NotImplementedError
 
     def query(self, data: bytes) -> Later[bytes]:
@@ -596,8 +598,13 @@ class Application(_Handle):
         raise NotImplementedError
 
     def durable(self, index: int) -> int:
-        """So much is on the disk, now that `index` is applied."""
-        return index
+        """Returns the index up to which the state would survive a power loss. It is called after
+        `confirm` has applied `index`. The ledger may drop all writes up to the result.
+
+        Return `index` if `confirm` syncs each write to disk. If you sync later, call `synced` then.
+        The default reports nothing as durable, so the ledger keeps every write and replays it after
+        a restart. No data is lost, but writes are refused once the ledger reaches its quota."""
+        return 0
 
     def cancel(self, index: int, reason: str) -> None:
         """It will never take effect."""
@@ -628,10 +635,16 @@ class Application(_Handle):
     def attach(self, applied: int = 0, cluster: Cluster = Cluster()) -> None:
         _check(_library().assent_application_attach(self._handle, None, applied,
                                                     byref(_Cluster(cluster.high, cluster.low))))
+        self._durable_index = applied
+        if getattr(self.durable, "__func__", None) is Application.durable:
+            warnings.warn(f"{type(self).__name__} does not override durable(), so the ledger keeps every write and will "
+                          "refuse new ones at its quota. If confirm() syncs each write to disk, define "
+                          "durable(self, index) to return index.", RuntimeWarning, stacklevel=2)
 
     def synced(self, applied: int, durable: int) -> None:
         """More of what is applied is on the disk now."""
         _check(_library().assent_applied(self._handle, applied, durable, None, 0))
+        self._durable_index = durable
 
     def prefer_master(self, weight: int) -> None:
         """Mastership goes to the healthy node whose application says the greatest weight: assent_prefer_master(3)."""
@@ -700,7 +713,8 @@ class Application(_Handle):
     def _confirm(self, _handle: int, entry: Any, _context: int) -> None:
         def steps(write: Entry) -> _Steps:
             result = yield self.confirm(write)
-            error = _library().assent_applied(self._handle, write.index, self.durable(write.index), result, len(result))
+            self._durable_index = max(self._durable_index, self.durable(write.index))
+            error = _library().assent_applied(self._handle, write.index, self._durable_index, result, len(result))
             if error != Error.TOO_BIG:  # it is applied all the same, here as on every node
                 _check(error)
 
@@ -747,6 +761,7 @@ class Application(_Handle):
     def _restore(self, _handle: int, snapshot: int, fd: int, length: int, index: int, cluster: Any, _context: int) -> None:
         def steps(whose: Cluster) -> _Steps:
             yield self.snapshot_load(fd, length, index, whose)
-            _library().assent_snapshot_loaded(self._handle, snapshot, None)
+            if _library().assent_snapshot_loaded(self._handle, snapshot, None) == OK:
+                self._durable_index = index
 
         self._in_turn(steps(Cluster(cluster.contents.high, cluster.contents.low)))

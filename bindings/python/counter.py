@@ -26,6 +26,8 @@ class Counter(Application):
         self.save(applied=entry.index, sum=self.store["sum"] + int(entry.data))
         return str(self.store["sum"]).encode()
 
+    def durable(self, index: int) -> int: return index  # confirm() has synced it
+
     def query(self, data: bytes) -> bytes: return str(self.store["sum"]).encode()
 
     def attached(self, state: Attachment, reason: str, cluster: Cluster) -> None:

@@ -8,6 +8,7 @@ import ctypes
 import os
 import sys
 import unittest
+import warnings
 from collections import defaultdict
 from typing import Any, Awaitable, Callable, DefaultDict, List
 
@@ -52,6 +53,9 @@ class App(Application):
     def digest(self, index: int) -> int:
         return index + 1
 
+    def durable(self, index: int) -> int:
+        return index
+
 
 class LateApp(App):
     """Its disk lags behind; and it has snapshots."""
@@ -91,6 +95,9 @@ class SlowApp(Application):
 
     async def prepare(self, entry: Entry) -> None:
         await self.later(entry.data)
+
+    def durable(self, index: int) -> int:
+        return index
 
     def confirm(self, entry: Entry) -> Later[bytes]:
         return entry.data if entry.data == b"plain" else self.later(entry.data)
@@ -314,6 +321,26 @@ class TestApplication(unittest.TestCase):
             app.attach()
             peer = await daemon.application()
             self.assertEqual(parse((await peer.said())[12][0]), {1: [3]})
+
+    @runs
+    async def test_default_durable_reports_no_write_as_durable(self) -> None:
+        class InMemory(Application):
+            def confirm(self, entry: Entry) -> bytes:
+                return b""
+
+        for stored, expected in ((0, {1: [4]}), (2, {1: [4], 2: [2]})):
+            async with Daemon() as daemon, InMemory("jobs", daemon.path) as app:
+                with warnings.catch_warnings(record=True) as caught:
+                    warnings.simplefilter("always", RuntimeWarning)
+                    app.attach(stored, Cluster(9, 9))
+                peer = await daemon.application()
+                peer.send(_4=message(_3=message(_1=4, _15=b"good")))
+                self.assertEqual(parse((await peer.said())[3][0]), expected)
+                self.assertIn("does not override durable()", str(caught[-1].message))
+                app.synced(4, 3)
+                await peer.said()
+                peer.send(_4=message(_3=message(_1=5, _15=b"good")))
+                self.assertEqual(parse((await peer.said())[3][0]), {1: [5], 2: [3]})
 
     @runs
     async def test_synced(self) -> None:
