@@ -46,7 +46,7 @@ ClientRequests::ClientRequests(Reactor& reactor, DaemonSession& session, Rules r
 // ---- coming in
 
 bool ClientRequests::admit(const pb::Request& request, bool waited_for) {
-    const size_t places = waited_for ? table_.size() : outstanding();
+    const size_t places = waited_for ? table_.size() - claim_waits_ : outstanding();
     // One larger than all the room is taken when it is alone.
     const bool room = places < rules_.outstanding && (bytes_ == 0 || bytes_ + bytes_of(request) <= rules_.bytes);
     if (!room) refused_ = true;
@@ -68,6 +68,7 @@ uint64_t ClientRequests::submit(pb::Request&& request, Time deadline, Done done,
         p.maybe_done = true;
     }
     bytes_ += bytes_of(p.request);
+    if (p.request.has_claim_wait()) ++claim_waits_;
     times_.emplace_hint(times_.end(), deadline, id);
     reactor_.wake_at(deadline);
     to_send_.push_back(id);
@@ -334,6 +335,7 @@ void ClientRequests::finish(Table::iterator it, pb::Reply&& reply) {
     times_.erase({p.deadline, it->first});
     if (p.retry != kNever) times_.erase({p.retry, it->first});
     bytes_ -= bytes_of(p.request);
+    if (p.request.has_claim_wait()) --claim_waits_;
     const Done done = std::move(p.done);
     table_.erase(it);
     if (done) done(std::move(reply));

@@ -58,7 +58,7 @@ class ClientRequests {
     // Ids of requests on this session, for others who send some.
     uint64_t fresh_id() { return ++last_id_; }
     bool waits() const { return !table_.empty(); }  // for the daemon
-    size_t outstanding() const { return table_.size() + untold_; }
+    size_t outstanding() const { return table_.size() - claim_waits_ + untold_; }
     // Its reply has to wait until it can be told, and takes a place meanwhile: else replies would pile up where callbacks are
     // slow.
     void keep_place() { ++untold_; }
@@ -120,6 +120,9 @@ class ClientRequests {
     std::deque<uint64_t> nameless_;              // likewise: writes that wait for another era
     size_t bytes_ = 0;
     size_t untold_ = 0;
+    // The number of waits for claims in table_. They do not count against Rules::outstanding,
+    // because they can last indefinitely. Claims limits their number.
+    size_t claim_waits_ = 0;
     bool refused_ = false;
     uint64_t last_id_ = 0;
     std::shared_ptr<Era> era_;

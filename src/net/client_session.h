@@ -49,7 +49,7 @@ struct ClientServer::Session {
     bool has_turn = false;  // stands in turns_
     struct Asked {
         size_t bytes = 0;
-        Kind Session::*kind = nullptr;  // null: what it sends has a window of its own
+        Kind Session::*kind = nullptr;  // null: the reply is tiny, or has its own flow control
         size_t expected = 0;            // of its answer
         bool shows = false;             // how large answers are
     };
@@ -69,6 +69,10 @@ struct ClientServer::Session {
         switch (request.what_case()) {
             case pb::Request::kWrite: return {bytes, &Session::writes, writes.likely, true};
             case pb::Request::kOutcome: return {bytes, &Session::reads, kOutcomeCosts};
+            // The replies to these two have only a few bytes, so they need no reservation. A wait
+            // can last for minutes, and a renewal may depend on the new client ID.
+            case pb::Request::kClaimWait:
+            case pb::Request::kIdentity:
             case pb::Request::kWatch:
             case pb::Request::kSnapshotSave:
             case pb::Request::kSnapshotRestore: return {bytes};

@@ -202,6 +202,37 @@ TEST_F(ClientServerTest, LargeRepliesFlowAndASlowReaderIsHeldBack) {
     }
 }
 
+TEST_F(ClientServerTest, WaitsForClaimsDoNotDelayReads) {
+    serve(options());
+    const Fd fd = session();
+    pb::ClientFrame frame;
+    frame.mutable_request()->mutable_claim_wait();
+    for (uint64_t id = 1; id <= 100; ++id) {
+        frame.mutable_request()->set_id(id);
+        send(fd, framed(frame));
+    }
+    frame.mutable_request()->set_id(101);
+    frame.mutable_request()->mutable_read();
+    send(fd, framed(frame));
+    ASSERT_TRUE(until([&] { return requests_.size() == 101; }));
+}
+
+TEST_F(ClientServerTest, PendingReadsDoNotDelayRequestForClientId) {
+    serve(options());
+    const Fd fd = session();
+    pb::ClientFrame frame;
+    frame.mutable_request()->mutable_read();
+    for (uint64_t id = 1; id <= 100; ++id) {
+        frame.mutable_request()->set_id(id);
+        send(fd, framed(frame));
+    }
+    frame.mutable_request()->set_id(101);
+    frame.mutable_request()->mutable_identity();
+    send(fd, framed(frame));
+    ASSERT_TRUE(until([&] { return !requests_.empty() && requests_.back().second.has_identity(); }));
+    EXPECT_LT(requests_.size(), 10u) << "the reads are still limited";
+}
+
 TEST_F(ClientServerTest, WhoTakesNoRepliesIsClosed) {
     ClientServerOptions o = options();
     o.stall_us = 100'000;
