@@ -15,6 +15,20 @@ namespace {
 
 constexpr size_t kMostClaims = 1'024;
 
+// A renewal starts 10 % of the ttl after the previous one, and the holder must stop at 50 %. The
+// following two limits leave time to abandon one server and to skip an unreachable one. The
+// minimums keep a client with a short ttl from abandoning healthy servers on a slow network.
+
+// Returns how long a renewal may remain unconfirmed before the client tries another server.
+std::chrono::milliseconds renewal_timeout(const Holder& holder) {
+    return std::chrono::milliseconds(std::max<int64_t>(int64_t(holder.terms().ttl_ms()) * 15 / 100, 400));
+}
+
+// Returns how long the client waits for the first response from another server.
+std::chrono::milliseconds reconnect_timeout(const Holder& holder) {
+    return std::chrono::milliseconds(std::max<int64_t>(holder.terms().ttl_ms() / 16, 400));
+}
+
 std::string usual_holder(const std::string& program) {
     char host[65] = "";
     (void)::gethostname(host, sizeof host - 1);
@@ -61,6 +75,7 @@ uint64_t Claims::take(pb::KvOpen terms, std::function<void()> changed) {
 
 // The daemon knows who is at its socket. That may be ssh or a proxy, whose end says nothing of this process.
 void Claims::on_up(const pb::HelloReply& hello) {
+    for (auto& [name, claim] : table_) claim.failover_at = kNever;
     if (!hello.boot() || hello.boot() != boot_id()) return;
     owner_.set_node(hello.node());
     owner_.set_boot(hello.boot());
@@ -105,6 +120,32 @@ void Claims::ask(uint64_t name, const std::shared_ptr<Holder>& holder, Time now)
     }
 }
 
+// Ends the session if a renewal is overdue and another server is known. Pulse is not sufficient,
+// because it takes longer than half of the default ttl, and because a server that is cut off from
+// the master still responds to pings.
+void Claims::fail_over_if_stalled(Time now) {
+    auto reconnect_limit = std::chrono::milliseconds::max();
+    bool stalled = false;
+    const bool can_fail_over = session_.up() && session_.servers() > 1;
+    const int64_t now_us = table_.empty() ? 0 : boot_now_us();
+    for (auto& [name, claim] : table_) {
+        if (!claim.holder) continue;
+        const Holder& holder = *claim.holder;
+        const bool renewed = std::exchange(claim.good_until_us, holder.good_until_us()) != holder.good_until_us();
+        // Once a claim is in doubt, more reconnects would only disturb the client's other requests.
+        const bool valid = now_us < holder.good_until_us();
+        if (valid) reconnect_limit = std::min(reconnect_limit, reconnect_timeout(holder));
+        if (renewed || !valid || !can_fail_over) claim.failover_at = kNever;
+        if (valid && can_fail_over && holder.is_writing() && claim.failover_at == kNever)
+            claim.failover_at = now + renewal_timeout(holder);
+        stalled = stalled || now >= claim.failover_at;
+    }
+    session_.limit_reconnect_time(reconnect_limit);
+    if (!stalled) return;
+    for (auto& [name, claim] : table_) claim.failover_at = kNever;
+    session_.leave(pb::NOT_REACHABLE, "the daemon did not confirm a lease renewal in time; trying the next address");
+}
+
 void Claims::tick(Time now) {
     std::vector<std::function<void()>> changed;  // each may take or release one
     for (auto& [name, claim] : table_) {
@@ -113,6 +154,7 @@ void Claims::tick(Time now) {
         const Holder::Stage stage = state_of(claim).stage;
         if (std::exchange(claim.told, stage) != stage && claim.changed) changed.push_back(claim.changed);
     }
+    fail_over_if_stalled(now);
     for (const auto& tell : changed) tell();
 }
 
@@ -120,13 +162,16 @@ Time Claims::next_tick() const {
     if (table_.empty()) return kNever;
     const int64_t now_us = boot_now_us();
     int64_t next_us = INT64_MAX;
+    Time failover_at = kNever;
     for (const auto& [name, claim] : table_) {
+        failover_at = std::min(failover_at, claim.failover_at);
         if (begins(claim) || claim.told != state_of(claim).stage) next_us = now_us;
         if (claim.holder) next_us = std::min(next_us, claim.holder->next_us(now_us));
     }
-    if (next_us == INT64_MAX) return kNever;
+    if (next_us == INT64_MAX) return failover_at;
     // Timers stand still during a suspend.
-    return Clock::now() + std::chrono::microseconds(std::clamp<int64_t>(next_us - now_us, 0, 1'000'000));
+    return std::min(failover_at,
+                    Clock::now() + std::chrono::microseconds(std::clamp<int64_t>(next_us - now_us, 0, 1'000'000)));
 }
 
 ClaimState Claims::state_of(const Claim& claim) const {

@@ -53,11 +53,16 @@ class Claims {
         std::shared_ptr<Holder> holder{};  // null: there was no session yet
         Holder::Stage told = Holder::Stage::waiting;
         std::string refusal{};  // why there is none
+        // The time at which to try another server unless a renewal has been confirmed.
+        Time failover_at = kNever;
+        // The holder's good_until_us() when failover_at was set.
+        int64_t good_until_us = 0;
     };
 
     bool begins(const Claim& claim) const;
     void begin(Claim& claim);
     void ask(uint64_t name, const std::shared_ptr<Holder>& holder, Time now);
+    void fail_over_if_stalled(Time now);
     ClaimState state_of(const Claim& claim) const;
 
     DaemonSession& session_;

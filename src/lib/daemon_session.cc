@@ -420,6 +420,7 @@ void DaemonSession::end(Time now) {
         left_.clear();  // where others do not answer, one that could not serve may do so by now
     if (reasons_.find(reason_) == std::string::npos) reasons_ += (reasons_.empty() ? "" : "; ") + reason_;
     if (was_up && now - since_ > kLongestBackOff) begin_round();
+    if (was_up && servers() > 1) timeout_ = std::min(timeout_, reconnect_limit_);
     // Where a handshake was cut off, another key may open the door.
     if (state_ != State::greeting || code_ != pb::NOT_REACHABLE) untried_keys_ = 0;
     if (socket_) reactor_.remove(socket_.get());

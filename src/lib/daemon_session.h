@@ -47,6 +47,9 @@ class DaemonSession : public Reactor::Source {
     size_t servers() const { return std::max(places_.size(), found_); }
     // Gives it up because this daemon cannot serve: the next one is tried, also where it has the same name.
     void leave(pb::Code code, const std::string& reason);
+    // Limits the first connection attempts after a session is lost to `limit` each, if there are
+    // several servers. The limit doubles with every round over all addresses.
+    void limit_reconnect_time(std::chrono::milliseconds limit) { reconnect_limit_ = limit; }
     bool up() const { return state_ == State::up; }
     // Why it is not up, for people. When all addresses have been tried: what is wrong with each.
     const std::string& reason() const { return reason_; }
@@ -122,6 +125,7 @@ class DaemonSession : public Reactor::Source {
     Pulse pulse_;
     std::chrono::milliseconds first_timeout_{0};
     std::chrono::milliseconds timeout_{0};  // for one attempt
+    std::chrono::milliseconds reconnect_limit_ = std::chrono::milliseconds::max();
     std::chrono::milliseconds back_off_{0};
     std::chrono::milliseconds pause_{0};
     Time since_{};  // of the state

@@ -38,6 +38,7 @@ class Holder {
     // It ended before its turn came: another holder may begin anew.
     bool fell_out_of_line() const { return ended_ && !was_held_ && code_ == pb::CANCELLED; }
     bool opens() const { return writing_ && !id_; }
+    bool is_writing() const { return writing_; }
     const pb::KvOpen& terms() const { return terms_; }
     // Why it has ended; else what was last in the way.
     pb::Code code() const { return code_; }

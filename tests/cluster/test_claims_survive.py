@@ -1,0 +1,51 @@
+"""A holder that can reach a majority keeps its claim, with the default ttl and token timeout."""
+
+from assentcluster import Cluster, wait_for
+from assentcluster.testing import limit
+from test_claims import Runs, lines, number_of
+
+DEFAULT_TOKEN_MS = 3000
+CLIENT_PORT = 5408
+# The command prints the fencing number, and then a line every second.
+JOB = ("sh", "-c", "echo $ASSENT_CLAIM_NUMBER; while sleep 1; do echo running; done")
+# A holder stops 5 seconds after its last confirmed renewal.
+SECONDS_TO_SURVIVE = 7
+
+
+def start_job(runs, host, name, *options):
+    job = runs.ctl(host, *options, "lock", name, "--", *JOB)
+    number_of(job)
+    return job
+
+
+def assert_jobs_survive(jobs, seconds=SECONDS_TO_SURVIVE):
+    """Waits until every job has run for `seconds` more, and fails if one loses its claim."""
+    targets = [len(lines(job)) + seconds for job in jobs]
+    wait_for(lambda: all(not job.alive or len(lines(job)) >= target
+                         for job, target in zip(jobs, targets)), 60, "the jobs to continue")
+    lost = [(job.name, lines(job)[-2:]) for job in jobs if not job.alive]
+    assert not lost, lost
+
+
+def stop_jobs(jobs):
+    for job in jobs:
+        job.stop()
+
+
+@limit(90)
+def test_remote_holder_leaves_unusable_server():
+    """The server is unreachable for one holder. For a second holder it still responds, but it is
+    cut off from the other nodes."""
+    with Cluster(assent=f"client_port: {CLIENT_PORT}\nclient_keys: off",
+                 token=DEFAULT_TOKEN_MS) as cluster, Runs() as runs:
+        master = cluster.start(deadline=60)
+        server, spare = cluster.others(master.node)
+        addresses = ",".join(f"{host.address}:{CLIENT_PORT}" for host in (server, spare, master))
+        options = ("-s", addresses, "--key-file", "off")
+        jobs = [start_job(runs, spare, "silent", *options),
+                start_job(runs, server, "responding", *options)]
+        cluster.switch.cut(server.node, peer=spare.node)
+        cluster.switch.cut(server.node, "corosync")
+        cluster.switch.cut(server.node, "side")
+        assert_jobs_survive(jobs)
+        stop_jobs(jobs)
