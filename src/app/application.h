@@ -103,6 +103,9 @@ class Application {
         return {};
     }
     virtual bool ends_leases([[maybe_unused]] std::string_view request) const { return false; }
+    // Returns whether this write only renews a lease. Such a write has a small result and may
+    // overtake other writes.
+    virtual bool is_renewal([[maybe_unused]] std::string_view request) const { return false; }
     // Is this query for administrators alone?
     virtual bool asks_for_secrets([[maybe_unused]] std::string_view request) const { return false; }
     // A write as watchers are shown it, with `one_way` of each secret; none: as it is.

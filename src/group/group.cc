@@ -54,7 +54,8 @@ Group::Group(const GroupOptions& options, std::unique_ptr<Replica> replica, cons
     peer_snapshots_.serve(*host_);
     requests_ = std::make_unique<Requests>(RequestOptions{options_.node, options_.incarnation, name(),
                                                           options_.request_timeout_us,
-                                                          [this](const pb::Reply& reply) { on_own_reply(reply); }},
+                                                          [this](const pb::Reply& reply) { on_own_reply(reply); },
+                                                          application_},
                                            core, *host_, ports_);
 }
 

@@ -13,6 +13,8 @@ namespace {
 constexpr int64_t kLongestTimeoutUs = 600'000'000;
 constexpr int64_t kAnswerTravelUs = 20'000;  // the master gives up this much earlier, so that its answer still counts
 constexpr int64_t kNoViewUs = 100'000;       // as after a start, until corosync has let this node in
+constexpr int64_t kRelayTimeoutUs = 1'000'000;
+constexpr int64_t kRelayRetryUs = 250'000;  // between two rounds over all voters
 constexpr size_t kMostPending = 65'536;
 constexpr uint64_t kMostPendingBytes = 256 << 20;  // of their requests
 constexpr size_t kMostLeftBehind = 1'024;
@@ -161,9 +163,13 @@ void Requests::route(uint64_t key, Pending& p) {
         to_core(key, p);
         return;
     }
-    // Only the node that took the request from a client looks for the master.
-    if (p.origin.kind == Origin::Kind::peer) return deny_mastership(key, false);
-    if (master && master != options_.self && to_peer(key, p, master)) return note_master(p, master);
+    // A forwarded request is forwarded again only if its sender asked for that, and only once, so
+    // that no request can circulate.
+    const bool from_peer = p.origin.kind == Origin::Kind::peer;
+    const bool may_forward = !from_peer || (p.origin.relay && p.masters == 0 && is_renewal(p));
+    if (may_forward && master && master != options_.self && to_peer(key, p, master)) return note_master(p, master);
+    if (from_peer) return deny_mastership(key, false);
+    if (is_renewal(p) && relay_renewal(key, p)) return;
     if (core_.availability().refuses && !may_have_moved(p)) return refuse(key);
     if (p.request.fail_fast() && !master && !may_have_moved(p))
         return finish(key, pb::NO_MASTER, refusal(p.request) + "no master is known now");
@@ -172,6 +178,33 @@ void Requests::route(uint64_t key, Pending& p) {
     if (here.reason.why == Why::no_view && !may_have_moved(p) && ports_.clock.raw_us() - p.came_us >= kNoViewUs)
         return finish(key, pb::NO_MASTER, refusal(p.request) + in_words(here.reason));
     park(key, p);
+}
+
+bool Requests::is_renewal(const Pending& p) const {
+    return options_.application && p.request.has_write() && options_.application->is_renewal(p.request.write().data());
+}
+
+// Sends a lease renewal to the next voter, which executes it or forwards it to the master. Returns
+// false if all voters have been tried in this round.
+//
+// This node may not know or reach the master while its peer connections still work, for example
+// during a restart of corosync. That takes longer than a holder can wait, and local holders have
+// no other address. The relay is safe because the master treats the renewal like any other write.
+bool Requests::relay_renewal(uint64_t key, Pending& p) {
+    const std::vector<Voter>& voters = core_.config().voters;
+    const int64_t now_us = ports_.clock.raw_us();
+    if (p.relay_attempts >= voters.size() && now_us - p.relayed_us >= kRelayRetryUs) p.relay_attempts = 0;
+    // Start after the relay that timed out, so that it is the last one to be tried.
+    const auto silent =
+        std::find_if(voters.begin(), voters.end(), [this](const Voter& v) { return v.node == silent_relay_; });
+    const size_t first = silent == voters.end() ? 0 : size_t(silent - voters.begin()) + 1;
+    while (p.relay_attempts < voters.size()) {
+        const NodeId node = voters[(first + p.relay_attempts++) % voters.size()].node;
+        p.relayed_us = now_us;
+        p.master_when_relayed = core_.master();
+        if (node != options_.self && to_peer(key, p, node, true)) return true;
+    }
+    return false;
 }
 
 // To the node that forwarded it. What may have been proposed here must not count as "nothing was done" there.
@@ -243,7 +276,7 @@ void Requests::to_core(uint64_t key, Pending& p) {
     }
 }
 
-bool Requests::to_peer(uint64_t key, Pending& p, NodeId node) {
+bool Requests::to_peer(uint64_t key, Pending& p, NodeId node, bool relay) {
     if (!ports_.peers.answers(node)) return false;
     int64_t left_us = p.deadline_us - ports_.clock.raw_us() - kAnswerTravelUs;
     if (left_us <= 0) return false;
@@ -257,6 +290,7 @@ bool Requests::to_peer(uint64_t key, Pending& p, NodeId node) {
     f.set_group(options_.group);
     f.set_key(key);
     f.set_incarnation(options_.incarnation.value);
+    f.set_relay(relay);
     if (p.request.has_read()) f.set_asker(asker_of(p.origin));
     request.SerializeToString(f.mutable_request());
     request.set_deadline_ms(deadline_ms);
@@ -264,6 +298,7 @@ bool Requests::to_peer(uint64_t key, Pending& p, NodeId node) {
     if (p.request.has_read()) ++counters_.reads_forwarded;
     p.where = Where::peer;
     p.peer = node;
+    p.relayed = relay;
     return true;
 }
 
@@ -277,7 +312,8 @@ void Requests::on_forwarded(NodeId from, const pb::Forwarded& f) {
     }
     pb::Request request;
     if (!request.ParseFromString(f.request())) return;
-    submit({Origin::Kind::peer, from.value, f.key(), Incarnation(f.incarnation()), f.asker()}, std::move(request));
+    submit({Origin::Kind::peer, from.value, f.key(), Incarnation(f.incarnation()), f.asker(), f.relay()},
+           std::move(request));
 }
 
 void Requests::on_peer_reply(NodeId from, const pb::Forwarded& f) {
@@ -635,6 +671,15 @@ void Requests::give_up_read(uint64_t key) {
             " masters, and each lost its mastership before it answered: it may be what ends or hangs the application");
 }
 
+// Returns whether to stop waiting for the node that currently has the request.
+bool Requests::is_overdue(const Pending& p, NodeId master, int64_t now_us) const {
+    if (p.asked) return now_us >= p.question_until_us;
+    if (p.where != Where::peer || p.peer == master) return false;
+    if (!p.relayed) return true;
+    const bool has_new_master = master && master != p.master_when_relayed;
+    return has_new_master || now_us - p.relayed_us >= kRelayTimeoutUs;
+}
+
 void Requests::tick() {
     const int64_t now_us = ports_.clock.raw_us();
     on_surroundings();
@@ -643,7 +688,8 @@ void Requests::tick() {
     const NodeId master = core_.master();
     const bool elsewhere = master && master != options_.self && !core_.application_healthy();
     for (const auto& [key, p] : table_) {
-        const bool overdue = p.asked ? now_us >= p.question_until_us : p.where == Where::peer && p.peer != master;
+        const bool overdue = is_overdue(p, master, now_us);
+        if (overdue && p.relayed) silent_relay_ = p.peer;
         if (now_us >= p.deadline_us) {
             over.push_back(key);
         } else if (overdue || (elsewhere && better_asked_elsewhere(p))) {

@@ -9,6 +9,7 @@
 #include <utility>
 #include <vector>
 
+#include "app/application.h"
 #include "group/core.h"
 #include "group/host.h"
 #include "group/latencies.h"
@@ -24,6 +25,7 @@ struct Origin {
     uint64_t request = 0;
     Incarnation incarnation{};  // of the node that forwarded: a later one counts its requests from 1 again
     uint64_t asker = 0;         // likewise: a hash of the user's name there
+    bool relay = false;         // see Forwarded.relay in proto/peer.proto
 };
 
 struct RequestCounters {
@@ -40,6 +42,7 @@ struct RequestOptions {
     std::string group;
     int64_t timeout_us = 5'000'000;                        // of requests that name none
     std::function<void(const pb::Reply&)> to_daemon = {};  // takes the answers to this daemon's own requests
+    const Application* application = nullptr;              // null for an attached application
 };
 
 class Requests {
@@ -97,6 +100,13 @@ class Requests {
         bool no_result = false;  // confirmed, but what the application answered is not known
         NodeId asked;            // the last node that was asked for it then
         int64_t question_until_us = 0;
+        // Whether `peer` received the request as a relay and not as the known master.
+        bool relayed = false;
+        // The number of voters that were considered as relays in the current round.
+        size_t relay_attempts = 0;
+        // The time of the last relay attempt, and the master that was known then.
+        int64_t relayed_us = 0;
+        NodeId master_when_relayed;
     };
     using Table = std::unordered_map<uint64_t, Pending>;
 
@@ -108,7 +118,10 @@ class Requests {
     pb::Forwarded answer_to(const Origin& peer) const;
     void route(uint64_t key, Pending& p);
     void to_core(uint64_t key, Pending& p);
-    bool to_peer(uint64_t key, Pending& p, NodeId node);
+    bool to_peer(uint64_t key, Pending& p, NodeId node, bool relay = false);
+    bool is_renewal(const Pending& p) const;
+    bool relay_renewal(uint64_t key, Pending& p);
+    bool is_overdue(const Pending& p, NodeId master, int64_t now_us) const;
     void park(uint64_t key, Pending& p);
     void interrupted(uint64_t key, Pending& p);
     void deny_mastership(uint64_t key, bool may_be_proposed);
@@ -143,6 +156,7 @@ class Requests {
     std::pair<uint64_t, uint64_t> last_asker_;  // a session, and its user as a number
     std::multimap<Index, uint64_t> by_index_;   // Where::applying and Where::after
     std::vector<uint64_t> parked_;              // Where::nowhere; may name keys that are gone
+    NodeId silent_relay_;                       // the last relay that did not respond in time
     RequestCounters counters_;
     Latencies write_latencies_;
     Latencies read_latencies_;

@@ -1,6 +1,8 @@
 """A holder that can reach a majority keeps its claim, with the default ttl and token timeout."""
 
 from assentcluster import Cluster, wait_for
+from assentcluster.jobs import restart
+from assentcluster.runbook import Operator
 from assentcluster.testing import limit
 from test_claims import Runs, lines, number_of
 
@@ -49,3 +51,33 @@ def test_remote_holder_leaves_unusable_server():
         cluster.switch.cut(server.node, "side")
         assert_jobs_survive(jobs)
         stop_jobs(jobs)
+
+
+@limit(120)
+def test_rolling_restart_of_corosync():
+    """The runbook's restart kills no job. The first node stays without corosync for longer than
+    half a ttl, so that the result does not depend on how fast corosync starts."""
+    with Cluster(token=DEFAULT_TOKEN_MS) as cluster, Runs() as runs:
+        operator = Operator(cluster)
+        master = cluster.start(deadline=60)
+        jobs = [start_job(runs, host, f"job{host.node}") for host in cluster]
+        operator.systemctl(master, "stop", "corosync")
+        assert_jobs_survive(jobs, 6)
+        operator.systemctl(master, "start", "corosync")
+        cluster.wait_master(deadline=60)
+        for host in cluster.others(master.node):
+            restart(operator, host, "corosync")
+        assert_jobs_survive(jobs, 1)
+        stop_jobs(jobs)
+
+
+@limit(90)
+def test_broken_connection_to_master():
+    with Cluster(token=DEFAULT_TOKEN_MS) as cluster, Runs() as runs:
+        master = cluster.start(deadline=60)
+        host = cluster.others(master.node)[0]
+        job = start_job(runs, host, "job")
+        cluster.switch.cut(host.node, "side", peer=master.node)
+        assert_jobs_survive([job])
+        cluster.switch.heal()
+        stop_jobs([job])

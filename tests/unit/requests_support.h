@@ -34,6 +34,21 @@ struct Sent {
     }
 };
 
+// Classifies writes by their text. Requests uses no other part of an application.
+class ClassifyingApplication : public Application {
+  public:
+    bool is_renewal(std::string_view request) const override { return request == "renew"; }
+
+    const char* kind() const override { return "kv"; }
+    ClusterId cluster() const override { return {}; }
+    Index durable_applied() const override { return {}; }
+    Result<bool> check_write(std::string_view) const override { return true; }
+    size_t apply(const std::vector<EntryPtr>&, std::vector<AppliedResult>&) override { return 0; }
+    Result<std::string> result_of(Index) override { return std::string(); }
+    Result<std::string> query(std::string_view, Index) override { return std::string(); }
+    uint64_t digest() override { return 0; }
+};
+
 class RequestsTest : public testing::Test, public Surroundings, public PlainHost {
   protected:
     // ---- what the requests meet
@@ -183,7 +198,8 @@ class RequestsTest : public testing::Test, public Surroundings, public PlainHost
     std::vector<uint64_t> askers_;
     std::vector<std::pair<uint64_t, Index>> lookups_;
     std::vector<uint64_t> forgotten_;
-    Requests requests_{{kSelf, kIncarnation, "kv", kLimitUs}, *this, *this, ports()};
+    ClassifyingApplication application_;
+    Requests requests_{{kSelf, kIncarnation, "kv", kLimitUs, {}, &application_}, *this, *this, ports()};
 };
 
 }  // namespace assent::test

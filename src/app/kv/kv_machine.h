@@ -111,6 +111,7 @@ class KvRequests : public Application {
         return Leases::ending(leases, wall_ms);
     }
     bool ends_leases(std::string_view request) const final { return kind_of(request) == WriteKind::end; }
+    bool is_renewal(std::string_view request) const final { return kind_of(request) == WriteKind::renew; }
     bool asks_for_secrets(std::string_view request) const final { return Machine::asks_for_secrets(request); }
     std::optional<std::string> without_secrets(std::string_view request, const OneWay& one_way) const final {
         return kv::without_secrets(request, one_way);

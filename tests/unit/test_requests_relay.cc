@@ -1,0 +1,88 @@
+// Lease renewals on a node that does not know the master or cannot reach it.
+#include "requests_support.h"
+
+namespace assent::test {
+namespace {
+
+class RelayTest : public RequestsTest {
+  protected:
+    RelayTest() {
+        for (uint32_t node : {1, 2, 3}) voters.voters.emplace_back().node = NodeId(node);
+        master_ = NodeId();
+        availability_.blocked = availability_.refuses = true;
+        availability_.reason = {Why::no_view};
+    }
+
+    void receive_relayed(const pb::Request& request) {
+        pb::Forwarded forwarded;
+        forwarded.set_key(8);
+        forwarded.set_relay(true);
+        request.SerializeToString(forwarded.mutable_request());
+        requests_.on_forwarded(NodeId(3), forwarded);
+    }
+};
+
+TEST_F(RelayTest, OffersRenewalToEachVoterUntilOneAccepts) {
+    request(write(1, "renew"));
+    ASSERT_EQ(sent_.size(), 1u);
+    EXPECT_TRUE(sent_[0].f.relay());
+    peer_is_not_master(sent_[0]);
+    ASSERT_EQ(sent_.size(), 2u);
+    EXPECT_EQ(sent_[1].to, NodeId(3));
+    wait(300'000);
+    peer_replies(sent_[1], pb::DONE, "", "renewed");
+    EXPECT_EQ(told().result(), "renewed");
+}
+
+TEST_F(RelayTest, RefusesRenewalWhenNoVoterAccepts) {
+    request(write(1, "renew"));
+    peer_is_not_master(sent_.at(0));
+    peer_is_not_master(sent_.at(1));
+    EXPECT_EQ(sent_.size(), 2u);
+    EXPECT_EQ(told().code(), pb::NO_MAJORITY);
+}
+
+TEST_F(RelayTest, DoesNotRelayOtherWrites) {
+    request(write());
+    EXPECT_TRUE(sent_.empty());
+    EXPECT_EQ(told().code(), pb::NO_MAJORITY);
+}
+
+TEST_F(RelayTest, ReportsUnknownAndAvoidsRelayThatTimedOut) {
+    request(write(1, "renew"));
+    wait(1'000'000);
+    EXPECT_EQ(told().code(), pb::UNKNOWN);
+    request(write(1, "renew"));
+    EXPECT_NE(sent_.at(1).to, sent_.at(0).to);
+}
+
+TEST_F(RelayTest, StopsWaitingForRelayWhenMasterIsElected) {
+    request(write(1, "renew"));
+    master_becomes(NodeId(3));
+    wait(Requests::kTickUs);
+    EXPECT_EQ(told().code(), pb::UNKNOWN);
+}
+
+TEST_F(RelayTest, ForwardsRelayedRenewalToMasterAndReturnsReply) {
+    master_ = NodeId(2);
+    receive_relayed(write(1, "renew"));
+    EXPECT_EQ(sent_.at(0).to, NodeId(2));
+    EXPECT_FALSE(sent_[0].f.relay());
+    peer_replies(sent_[0], pb::DONE, "", "renewed");
+    EXPECT_EQ(sent_.at(1).to, NodeId(3));
+    EXPECT_EQ(sent_[1].f.key(), 8u);
+    EXPECT_EQ(sent_[1].reply().result(), "renewed");
+}
+
+TEST_F(RelayTest, ForwardsRelayedRenewalOnlyOnce) {
+    master_ = NodeId(2);
+    receive_relayed(write(1, "renew"));
+    peer_is_not_master(sent_.at(0));
+    wait(Requests::kTickUs);
+    ASSERT_EQ(sent_.size(), 2u);
+    EXPECT_TRUE(sent_[1].f.not_master());
+    EXPECT_TRUE(sent_[1].f.reply().empty()) << "nothing was done";
+}
+
+}  // namespace
+}  // namespace assent::test
