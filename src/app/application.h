@@ -47,6 +47,10 @@ class Application {
     virtual bool is_plain([[maybe_unused]] std::string_view request) const { return false; }
     // Does this write leave more disk space, in the end? Then it is taken where there is no space for others. Any thread.
     virtual bool frees_space([[maybe_unused]] std::string_view request) const { return false; }
+    // Estimates how many bytes of stored data this write reads or returns. The master limits the sum
+    // over all writes in flight. Called before the write is proposed, possibly more than once. The
+    // estimate affects only scheduling, so it may differ between nodes. Any thread.
+    virtual uint64_t estimate_work([[maybe_unused]] std::string_view request) const { return 0; }
     // Can entries be applied now? False: its store has no space for them. It is asked again soon, and answers questions
     // meanwhile.
     virtual bool ready() { return true; }

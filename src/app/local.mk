@@ -46,6 +46,7 @@ kv_sources = \
 	src/app/kv/kv.h \
 	src/app/kv/kv_gaps.cc src/app/kv/kv_gaps.h \
 	src/app/kv/kv_recent.cc src/app/kv/kv_recent.h \
+	src/app/kv/kv_value_sizes.cc src/app/kv/kv_value_sizes.h \
 	src/app/kv/retrying_files.cc src/app/kv/retrying_files.h \
 	src/app/kv/rocks_load.cc src/app/kv/rocks_load.h \
 	src/app/kv/rocks_store.cc src/app/kv/rocks_store.h \

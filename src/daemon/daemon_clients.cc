@@ -24,6 +24,10 @@ net::ClientServer::Handlers Daemon::local_handlers() {
         if (found != applications_.end()) (*found->second)->on_application(s, m);
     };
     h.on_more = [this](net::SessionId s, const pb::ClientFrame& frame) { on_more(s, frame); };
+    h.is_urgent = [this](const pb::Request& request) {
+        HostedGroup* group = find(request.group());
+        return group && (*group)->is_renewal(request);
+    };
     return h;
 }
 

@@ -97,6 +97,9 @@ class Group : private Core, private HostListener {
     bool asks_for_secrets(const pb::Request& request) const {
         return application_ && application_->asks_for_secrets(request.read().query());
     }
+    bool is_renewal(const pb::Request& request) const {
+        return application_ && request.has_write() && application_->is_renewal(request.write().data());
+    }
     void on_request(uint64_t session, pb::Request&& request);
     // What a client says to a request of its own that may be one to this group.
     void on_more(uint64_t session, const pb::ClientFrame& frame);

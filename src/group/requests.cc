@@ -160,7 +160,7 @@ void Requests::route(uint64_t key, Pending& p) {
     if (master && had_enough(p, master)) return give_up_read(key);
     if (core_.is_master()) {
         note_master(p, master);
-        to_core(key, p);
+        admit_or_throttle(key, p);
         return;
     }
     // A forwarded request is forwarded again only if its sender asked for that, and only once, so
@@ -245,8 +245,68 @@ std::string Requests::refusal(const pb::Request& request) {
 }
 
 void Requests::park(uint64_t key, Pending& p) {
+    release_work(key, p);
     p.where = Where::nowhere;
     parked_.push_back(key);
+}
+
+// A write of a few bytes can make every node read and store megabytes, and all later requests wait
+// until it is applied. The master therefore proposes only a limited amount of such work at a time.
+// Writes without such work pass, unless they would overtake a write of the same client.
+void Requests::admit_or_throttle(uint64_t key, Pending& p) {
+    if (!options_.application || !p.request.has_write() || is_renewal(p)) return to_core(key, p);
+    const uint64_t client = p.request.client().random();
+    const uint64_t work = options_.application->estimate_work(p.request.write().data());
+    const auto earlier = throttled_.lower_bound({client, 0});
+    const bool client_is_throttled = earlier != throttled_.end() && earlier->first == client;
+    const bool has_room = work == 0 || (throttled_.empty() && can_admit_work());
+    if (has_room && !client_is_throttled) return admit(key, p, work);
+    p.where = Where::throttled;
+    throttled_.emplace(client, key);
+}
+
+void Requests::admit(uint64_t key, Pending& p, uint64_t work) {
+    p.work = work;
+    work_in_flight_ += work;
+    to_core(key, p);
+}
+
+// While the core refuses writes, throttling would only delay the refusal.
+bool Requests::can_admit_work() const { return work_in_flight_ < kMaxWorkInFlight || core_.availability().refuses; }
+
+// Admits throttled writes while there is room, one write per client in turn. If this node is no
+// longer the master, parks all of them instead.
+void Requests::admit_throttled() {
+    const bool is_master = core_.is_master();
+    while (!abandoned_work_.empty() && (!is_master || abandoned_work_.begin()->first <= core_.applied())) {
+        work_in_flight_ -= abandoned_work_.begin()->second;
+        abandoned_work_.erase(abandoned_work_.begin());
+    }
+    while (!throttled_.empty() && (!is_master || can_admit_work())) {
+        auto next = throttled_.upper_bound({last_admitted_client_, UINT64_MAX});
+        if (next == throttled_.end()) next = throttled_.begin();
+        const auto [client, key] = *next;
+        throttled_.erase(next);
+        last_admitted_client_ = client;
+        Pending& p = table_.at(key);
+        if (is_master) {
+            admit(key, p, options_.application->estimate_work(p.request.write().data()));
+        } else {
+            park(key, p);
+        }
+    }
+}
+
+// Removes a request from the throttle. The work of a write that timed out stays charged until the
+// write is applied, because a client could otherwise evade the limit with short deadlines.
+void Requests::release_work(uint64_t key, Pending& p) {
+    if (p.where == Where::throttled) throttled_.erase({p.request.client().random(), key});
+    const uint64_t work = std::exchange(p.work, 0);
+    if (work && p.expired) {
+        abandoned_work_.emplace(p.index ? p.index : core_.durable(), work);
+    } else {
+        work_in_flight_ -= work;
+    }
 }
 
 void Requests::to_core(uint64_t key, Pending& p) {
@@ -478,6 +538,7 @@ void Requests::on_applied(Index upto, const std::vector<AppliedResult>& results)
             }
         }
     }
+    admit_throttled();
 }
 
 void Requests::on_application(uint64_t key, const Result<std::string>& answer, Index applied) {
@@ -489,6 +550,7 @@ void Requests::on_application(uint64_t key, const Result<std::string>& answer, I
         finish(key, answer ? pb::DONE : pb::BAD_REQUEST, answer ? "" : answer.error(), answer ? *answer : "");
     } else if (answer) {
         finish(key, pb::DONE, "", *answer);
+        admit_throttled();
     } else {
         ask_another(key, p);
     }
@@ -527,6 +589,7 @@ void Requests::deliver(const Origin& to, const pb::Reply& reply) {
 }
 
 void Requests::drop(Table::iterator it) {
+    release_work(it->first, it->second);
     bytes_ -= it->second.bytes;
     table_.erase(it);
 }
@@ -540,6 +603,7 @@ void Requests::count(const Pending& p, pb::Code code) {
 
 void Requests::finish(uint64_t key, pb::Code code, const std::string& reason, const std::string& result) {
     auto it = table_.find(key);
+    release_work(key, it->second);
     const Pending p = std::move(it->second);
     bytes_ -= p.bytes;
     table_.erase(it);
@@ -564,6 +628,7 @@ void Requests::expire(uint64_t key, Pending& p) {
             core_.post(event::Forget{Token(key)});
             return;
         case Where::nowhere:
+        case Where::throttled:
         case Where::after: give_up(key, !may_have_moved(p)); return;
         case Where::application: host_.forget(Token(key)); [[fallthrough]];
         case Where::peer:
@@ -620,6 +685,7 @@ template <typename Fn> void Requests::each_of(std::vector<uint64_t> keys, const 
 }
 
 void Requests::on_surroundings() {
+    admit_throttled();
     each_of(std::exchange(parked_, {}), [this](uint64_t key, Pending& p) {
         if (p.where == Where::nowhere) route(key, p);
     });
@@ -642,7 +708,8 @@ void Requests::on_session_closed(uint64_t session) {
     for (auto it = table_.begin(), next = it; it != table_.end(); it = next) {
         next = std::next(it);
         const Pending& p = it->second;
-        const bool may_go = p.request.has_read() ? p.where != Where::core : p.where == Where::nowhere;
+        const bool may_go =
+            p.request.has_read() ? p.where != Where::core : p.where == Where::nowhere || p.where == Where::throttled;
         if (p.origin.kind != Origin::Kind::client || p.origin.id != session || !may_go) continue;
         if (p.where == Where::application) host_.forget(Token(it->first));
         drop(it);

@@ -4,6 +4,7 @@
 #pragma once
 
 #include <map>
+#include <set>
 #include <string>
 #include <unordered_map>
 #include <utility>
@@ -68,6 +69,9 @@ class Requests {
     void tick();
     bool busy() const { return !table_.empty(); }
     static constexpr int64_t kTickUs = 20'000;
+    // The master throttles writes that read stored data while the writes that it has admitted but
+    // not yet applied have this much work. See Application::estimate_work().
+    static constexpr uint64_t kMaxWorkInFlight = 8 << 20;
 
     const RequestCounters& counters() const { return counters_; }
     // Of those that were done, from their arrival here until their answer.
@@ -77,6 +81,7 @@ class Requests {
   private:
     enum class Where : uint8_t {
         nowhere,      // waits for a master
+        throttled,    // a write that waits on the master until less work is in flight
         core,         // with this node's core
         peer,         // forwarded
         applying,     // confirmed, waits for the application's result
@@ -87,6 +92,7 @@ class Requests {
         Origin origin;
         pb::Request request;
         uint64_t bytes = 0;
+        uint64_t work = 0;  // its share of work_in_flight_
         int64_t came_us = 0;
         int64_t deadline_us = 0;
         Where where = Where::nowhere;
@@ -117,6 +123,11 @@ class Requests {
     void deliver(const Origin& to, const pb::Reply& reply);
     pb::Forwarded answer_to(const Origin& peer) const;
     void route(uint64_t key, Pending& p);
+    void admit_or_throttle(uint64_t key, Pending& p);
+    void admit(uint64_t key, Pending& p, uint64_t work);
+    bool can_admit_work() const;
+    void admit_throttled();
+    void release_work(uint64_t key, Pending& p);
     void to_core(uint64_t key, Pending& p);
     bool to_peer(uint64_t key, Pending& p, NodeId node, bool relay = false);
     bool is_renewal(const Pending& p) const;
@@ -157,6 +168,12 @@ class Requests {
     std::multimap<Index, uint64_t> by_index_;   // Where::applying and Where::after
     std::vector<uint64_t> parked_;              // Where::nowhere; may name keys that are gone
     NodeId silent_relay_;                       // the last relay that did not respond in time
+    // The writes in Where::throttled, as client ID and key.
+    std::set<std::pair<uint64_t, uint64_t>> throttled_;
+    uint64_t last_admitted_client_ = 0;
+    uint64_t work_in_flight_ = 0;
+    // The work of requests that timed out before their write was applied, by the index of the write.
+    std::multimap<Index, uint64_t> abandoned_work_;
     RequestCounters counters_;
     Latencies write_latencies_;
     Latencies read_latencies_;

@@ -86,6 +86,9 @@ class ClientServer {
         AttachedFn on_attached;
         ApplicationFn on_application;
         MoreFn on_more;
+        // Optional. Returns whether a request has a small reply and may overtake the session's
+        // requests that wait for room for their replies.
+        std::function<bool(const pb::Request&)> is_urgent;
     };
 
     // Throws Failure when it cannot listen.

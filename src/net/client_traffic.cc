@@ -117,6 +117,7 @@ void ClientServer::requested(Session& session, pb::Request&& request, size_t byt
     if (!asked.kind) return begin(session, std::move(request));
     Kind& kind = session.*asked.kind;
     if (kind.later.empty() && has_room(session, kind)) return begin(session, std::move(request));
+    if (handlers_.is_urgent && handlers_.is_urgent(request)) return begin(session, std::move(request));
     kind.later.push_back({std::move(request), raw_now_us()});
     hold_back(session);
 }

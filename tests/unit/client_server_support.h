@@ -96,6 +96,7 @@ class ClientServerTest : public testing::Test {
         handlers.on_attached = [this](SessionId id) { attached_.push_back(id); };
         handlers.on_application = [this](SessionId, const pb::FromApplication& m) { said_.push_back(m); };
         handlers.on_more = [this](SessionId, const pb::ClientFrame& frame) { more_.push_back(frame); };
+        handlers.is_urgent = [](const pb::Request& request) { return request.write().data() == "renew"; };
         server_ = std::make_unique<ClientServer>(loop_, options, handlers);
     }
     bool until(const std::function<bool()>& done) {

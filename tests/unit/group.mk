@@ -24,7 +24,8 @@ EXTRA_tests_unit_test_requests_SOURCES = \
 	tests/unit/test_requests.cc \
 	tests/unit/test_requests_peer.cc \
 	tests/unit/test_requests_read.cc \
-	tests/unit/test_requests_relay.cc
+	tests/unit/test_requests_relay.cc \
+	tests/unit/test_requests_throttle.cc
 tests_unit_test_requests_LDADD = $(group_test_libs)
 
 check_PROGRAMS += tests/unit/test_verdicts

@@ -38,6 +38,9 @@ struct Sent {
 class ClassifyingApplication : public Application {
   public:
     bool is_renewal(std::string_view request) const override { return request == "renew"; }
+    uint64_t estimate_work(std::string_view request) const override {
+        return request == "expensive" ? Requests::kMaxWorkInFlight / 4 : 0;
+    }
 
     const char* kind() const override { return "kv"; }
     ClusterId cluster() const override { return {}; }

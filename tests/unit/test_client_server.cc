@@ -233,6 +233,17 @@ TEST_F(ClientServerTest, PendingReadsDoNotDelayRequestForClientId) {
     EXPECT_LT(requests_.size(), 10u) << "the reads are still limited";
 }
 
+TEST_F(ClientServerTest, RenewalOvertakesWritesThatWaitForRoom) {
+    ClientServerOptions small = options();
+    small.reply_bytes_pause = 4'096;
+    serve(small);
+    const Fd fd = session();
+    for (uint64_t id = 1; id <= 100; ++id) send(fd, write_frame(id));
+    send(fd, write_frame(101, "renew"));
+    ASSERT_TRUE(until([&] { return !requests_.empty() && requests_.back().second.id() == 101; }));
+    EXPECT_LT(requests_.size(), 10u) << "the other writes are still limited";
+}
+
 TEST_F(ClientServerTest, WhoTakesNoRepliesIsClosed) {
     ClientServerOptions o = options();
     o.stall_us = 100'000;

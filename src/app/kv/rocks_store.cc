@@ -24,6 +24,7 @@
 #include <iterator>
 #include <utility>
 
+#include "app/kv/kv_format.h"
 #include "app/kv/retrying_files.h"
 #include "app/kv/rocks_load.h"
 #include "base/fd.h"
@@ -421,6 +422,8 @@ void RocksStore::remember_found() {
 
 bool RocksStore::get(std::string_view key, std::string& value) {
     const bool found = look(key, value);
+    if (key.starts_with(kDataPrefix))
+        value_sizes_.record_read(key.substr(kDataPrefix.size()), found ? value.size() : 0);
     remember_found();
     return found;
 }
@@ -441,12 +444,14 @@ uint64_t RocksStore::about_bytes() const {
 void RocksStore::put(std::string_view key, std::string_view value) {
     whole_ = false;
     gaps_.put(key);
+    if (key.starts_with(kDataPrefix)) value_sizes_.record_write(key.substr(kDataPrefix.size()), value.size());
     young_->set(key, value);
 }
 
 void RocksStore::erase(std::string_view key) {
     whole_ = false;
     ++erased_;
+    if (key.starts_with(kDataPrefix)) value_sizes_.record_write(key.substr(kDataPrefix.size()), 0);
     young_->set(key, {});
 }
 

@@ -24,6 +24,7 @@
 #include "app/kv/kv_gaps.h"
 #include "app/kv/kv_recent.h"
 #include "app/kv/kv_store.h"
+#include "app/kv/kv_value_sizes.h"
 
 namespace rocksdb {
 class DB;
@@ -64,6 +65,8 @@ class RocksStore : public KvStore {
     void settle();
     // Any thread. From some seconds from now on nothing waits for disk space.
     void hurry();
+    // Any thread.
+    ValueSizes& value_sizes() const { return value_sizes_; }
 
     bool get(std::string_view key, std::string& value) override;
     Known known(std::string_view key) const override;
@@ -134,6 +137,7 @@ class RocksStore : public KvStore {
     Index copied_at_;
     std::atomic<uint64_t> durable_ = 0;
     mutable Gaps gaps_;
+    mutable ValueSizes value_sizes_;
     bool shown_ = false;   // RocksDB's own memory has something
     Index applied_;        // with those of young_
     uint64_t weight_ = 0;  // of the entries that led to them
