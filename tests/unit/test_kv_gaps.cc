@@ -1,11 +1,14 @@
 // Scans pass over deleted keys once, and never over one that lives.
 #include <gtest/gtest.h>
+#include <rocksdb/perf_context.h>
+#include <rocksdb/perf_level.h>
 
 #include <filesystem>
 #include <map>
 #include <random>
 #include <set>
 
+#include "app/kv/kv_scans.h"
 #include "app/kv/rocks_store.h"
 
 namespace assent::kv {
@@ -19,8 +22,9 @@ class GapsInAStore : public testing::Test {
         folder_ = folder;
         RocksOptions options;
         options.dir = folder_ + "/kv";
-        options.recent_bytes = 20'000;  // so that much is written to files
-        options.gap_us = 0;             // whatever is passed over is remembered
+        options.recent_bytes = 20'000;    // so that much is written to files
+        options.gap_us = 0;               // whatever is passed over is remembered
+        options.max_inline_changes = 60;  // so that views are created in every possible way
         store_ = std::make_unique<RocksStore>(options);
     }
     void TearDown() override {
@@ -80,6 +84,49 @@ TEST_F(GapsInAStore, HideNothing) {
         const Model expected(seen.model.lower_bound(from), seen.model.lower_bound(end));
         ASSERT_EQ(found(*seen.view, from, end), expected) << "at index " << index << " from " << from << " to " << end;
     }
+}
+
+// The thread that creates a view also applies writes, so it must not insert every recent change into
+// RocksDB. RocksDB counts the key comparisons of each thread, which makes that work measurable.
+TEST_F(GapsInAStore, ViewDuringMassDeletionLeavesRocksDbWorkToOtherThreads) {
+    constexpr unsigned kKeys = 20'000;
+    RocksOptions options;
+    options.dir = folder_ + "/large";
+    store_ = std::make_unique<RocksStore>(options);
+    for (unsigned n = 0; n < kKeys; ++n) store_->put(key(n), "value");
+    store_->write(Index(1), 100);
+    store_.reset();
+    store_ = std::make_unique<RocksStore>(options);
+    for (unsigned n = 0; n < kKeys - 2; ++n) store_->erase(key(n));
+    store_->write(Index(2), 100);
+
+    rocksdb::SetPerfLevel(rocksdb::PerfLevel::kEnableCount);
+    rocksdb::get_perf_context()->Reset();
+    const auto first = store_->view();
+    store_->erase(key(kKeys - 2));
+    store_->put(key(0), "");
+    store_->write(Index(3), 100);
+    const auto second = store_->view();
+    EXPECT_LT(rocksdb::get_perf_context()->user_key_comparison_count, 1'000u);
+
+    EXPECT_EQ(found(*first, "key", "kez"), (Model{{key(kKeys - 2), "value"}, {key(kKeys - 1), "value"}}));
+    EXPECT_EQ(found(*second, "key", "kez"), (Model{{key(0), ""}, {key(kKeys - 1), "value"}}));
+}
+
+TEST(Scans, LimitsBlocksOfSharedMemoryButNotTheirUsers) {
+    struct SharingView : KvStore::View {
+        explicit SharingView(const void* shared) : block(shared) {}
+        const void* shared_memory() const override { return block; }
+        void scan(std::string_view, std::string_view, const KvStore::Each&) override {}
+        const void* block;
+    };
+    const char blocks[5] = {};
+    Scans scans{ScanLimits()};
+    for (uint64_t id = 1; id <= 10; ++id) scans.keep({id, Index(), std::make_shared<SharingView>(blocks)});
+    for (uint64_t i = 1; i <= 3; ++i) scans.keep({10 + i, Index(), std::make_shared<SharingView>(blocks + i)});
+    EXPECT_TRUE(scans.find(1).view);
+    scans.keep({14, Index(), std::make_shared<SharingView>(blocks + 4)});
+    for (uint64_t id = 1; id <= 14; ++id) EXPECT_EQ(bool(scans.find(id).view), id > 10) << id;
 }
 
 TEST(Gaps, HoldForLaterStatesAlone) {

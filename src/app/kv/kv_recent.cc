@@ -23,6 +23,18 @@ size_t common_begin(std::string_view a, std::string_view b) {
     return size_t(std::mismatch(a.begin(), a.end(), b.begin(), b.end()).first - a.begin());
 }
 
+// Sets the heads and sorts by key. The common prefix is computed for each first byte separately,
+// because every batch also has some of the store's own keys, which share no prefix with user keys.
+void sort_changes(std::vector<Recent::Change>& changes) {
+    std::array<std::optional<std::string_view>, 256> common;
+    for (const Recent::Change& change : changes) {
+        std::optional<std::string_view>& prefix = common[first_byte(change.key)];
+        prefix = prefix ? prefix->substr(0, common_begin(*prefix, change.key)) : change.key;
+    }
+    for (Recent::Change& change : changes) change.head = head_of(change.key, common[first_byte(change.key)]->size());
+    std::sort(changes.begin(), changes.end());
+}
+
 }  // namespace
 
 std::string_view Recent::copy(std::string_view bytes) {
@@ -58,21 +70,17 @@ void Recent::set(std::string_view key, Value value) {
 
 void Recent::keep(std::string_view key, Value value) { assign(entry(key).second, value); }
 
-// Keys of one kind often begin alike, and there are some of another kind in every batch: the store's own.
+std::vector<Recent::Change> Recent::unsorted_changes() const {
+    std::vector<Change> changes;
+    changes.reserve(changed_.size());
+    for (const Entries::value_type* at : changed_) changes.push_back({0, at->first, at->second.value});
+    return changes;
+}
+
 std::vector<Recent::Change> Recent::changes() const {
-    std::array<std::optional<std::string_view>, 256> common;  // by first byte
-    for (const Entries::value_type* at : changed_) {
-        std::optional<std::string_view>& begin = common[first_byte(at->first)];
-        begin = begin ? begin->substr(0, common_begin(*begin, at->first)) : at->first;
-    }
-    std::vector<Change> order;
-    order.reserve(changed_.size());
-    for (const Entries::value_type* at : changed_) {
-        const std::string_view key = at->first;
-        order.push_back({head_of(key, common[first_byte(key)]->size()), key, at->second.value});
-    }
-    std::sort(order.begin(), order.end());
-    return order;
+    std::vector<Change> changes = unsorted_changes();
+    sort_changes(changes);
+    return changes;
 }
 
 void Recent::written() {
@@ -86,6 +94,27 @@ void Recent::clear() {
     changed_.clear();
     copies_.release();
     bytes_ = 0;
+}
+
+CopiedChanges::CopiedChanges(const Recent& recent) : changes_(recent.unsorted_changes()) {
+    size_t data_bytes = 0;
+    for (const Recent::Change& change : changes_) data_bytes += change.key.size() + change.value.value_or("").size();
+    data_.reset(new char[data_bytes]);
+    bytes_ = data_bytes + changes_.size() * sizeof(Recent::Change);
+    char* next = data_.get();
+    const auto relocate = [&next](std::string_view& text) {
+        text = {next, text.copy(next, text.size())};
+        next += text.size();
+    };
+    for (Recent::Change& change : changes_) {
+        relocate(change.key);
+        if (change.value) relocate(*change.value);
+    }
+}
+
+const std::vector<Recent::Change>& CopiedChanges::sorted() const {
+    std::call_once(sort_once_, [this] { sort_changes(changes_); });
+    return changes_;
 }
 
 }  // namespace assent::kv

@@ -5,6 +5,7 @@
 #include <cstdint>
 #include <memory>
 #include <memory_resource>
+#include <mutex>
 #include <optional>
 #include <string_view>
 #include <unordered_map>
@@ -37,8 +38,11 @@ class Recent {
         return found == entries_.end() ? nullptr : &found->second.value;
     }
     bool has_changes() const { return !changed_.empty(); }
+    size_t change_count() const { return changed_.size(); }
     // In the order of the keys. Good until the next call that is not const.
     std::vector<Change> changes() const;
+    // Returns the changes in no particular order. Valid until the next call that is not const.
+    std::vector<Change> unsorted_changes() const;
     // RocksDB has all of them now.
     void written();
     uint64_t bytes() const { return bytes_; }
@@ -65,6 +69,23 @@ class Recent {
     std::vector<Entries::value_type*> changed_;
     std::vector<bool> seen_ = std::vector<bool>(kSeen);
     uint64_t bytes_ = 0;
+};
+
+// An immutable copy of the changes of one generation. Creating it only copies bytes. The first
+// reader sorts it, so that the thread that applies writes does not have to.
+class CopiedChanges {
+  public:
+    explicit CopiedChanges(const Recent& recent);
+
+    // Returns the changes in key order. Any thread.
+    const std::vector<Recent::Change>& sorted() const;
+    uint64_t bytes() const { return bytes_; }
+
+  private:
+    std::unique_ptr<char[]> data_;
+    uint64_t bytes_ = 0;
+    mutable std::once_flag sort_once_;
+    mutable std::vector<Recent::Change> changes_;
 };
 
 }  // namespace assent::kv

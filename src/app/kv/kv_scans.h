@@ -12,7 +12,7 @@ namespace assent::kv {
 
 struct ScanLimits {
     size_t scans_kept = 64;                   // one more, and that which waited longest for its next page is dropped
-    size_t scans_in_memory = 4;               // of these, while the disk is full
+    size_t scans_in_memory = 4;               // of these, with their own copy of recent changes
     int64_t scan_idle_us = 60'000'000;        // without a next page
     int64_t scan_longest_us = 1'800'000'000;  // what is written meanwhile is kept twice on the disk
 };
@@ -43,6 +43,8 @@ class Scans {
         Scan scan;
         int64_t used_us = 0;
     };
+    void limit_shared_memory();
+
     const ScanLimits limits_;
     mutable std::mutex mutex_;
     std::map<uint64_t, Kept> kept_;  // under mutex_

@@ -42,8 +42,11 @@ class KvStore {
     class View {
       public:
         virtual ~View() = default;
-        // Much of it: there was no disk space.
+        // Returns whether the view keeps a copy of changes that is large or cannot be written soon.
         virtual bool takes_memory() const { return false; }
+        // Identifies a possibly large block of memory that the view shares with other views, or
+        // returns null.
+        virtual const void* shared_memory() const { return nullptr; }
         // May throw ReadTimeout.
         virtual void scan(std::string_view from, std::string_view end, const Each& each) = 0;
     };

@@ -297,6 +297,7 @@ bool RocksStore::turn(std::chrono::milliseconds timeout) {
     young_ = std::move(older_.back());
     older_.pop_back();
     young_->clear();
+    copied_.reset();
     weight_ = 0;
     erased_ = looked_at_erased_ = 0;
     share_ = 1;
@@ -312,6 +313,7 @@ bool RocksStore::turn(std::chrono::milliseconds timeout) {
 
 void RocksStore::end_turn() {
     if (!turning_.valid()) return;
+    copied_turning_.reset();
     const bool whole = std::exchange(whole_, false);  // where that failed, nothing later may be written
     turning_.get();
     whole_ = whole;

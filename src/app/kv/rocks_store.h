@@ -17,7 +17,6 @@
 #include <chrono>
 #include <deque>
 #include <future>
-#include <map>
 #include <memory>
 #include <optional>
 
@@ -47,6 +46,8 @@ struct RocksOptions {
     uint64_t cache_bytes = 32 << 20;
     int64_t gap_us = 2'000;      // what took so long to pass over is remembered
     bool flush_on_close = true;  // off: closing is like a crash of the process
+    // The maximum number of changes that view() writes to RocksDB on the calling thread.
+    size_t max_inline_changes = 8'192;
 };
 
 class RocksStore : public KvStore {
@@ -89,7 +90,6 @@ class RocksStore : public KvStore {
 
     class Moment;
     struct Ahead;
-    using Changes = std::map<std::string, std::optional<std::string>, std::less<>>;
     void open();
     void take_whole() const;
     void leave_zero();
@@ -111,7 +111,6 @@ class RocksStore : public KvStore {
     std::vector<Recent::Change> changes_of(const Recent& recent) const;
     void keep(const Recent& recent, Index applied);
     bool show(const Recent& recent);
-    static void add(const Recent& recent, Changes& to);
     const Recent::Value* find(std::string_view key) const;
     bool asked_before(std::string_view key);
     void remember_found();
@@ -131,9 +130,12 @@ class RocksStore : public KvStore {
     std::vector<std::pair<std::string, std::optional<std::string>>> found_;  // by look(), in RocksDB
     std::vector<bool> asked_;  // by hash: keys that were read there lately
     size_t asked_keys_ = 0;
-    std::unique_ptr<Ahead> ahead_;           // what look_ahead() read
-    std::future<void> turning_;              // keeps the changes of the first of them; nothing else may write meanwhile
-    std::shared_ptr<const Changes> copied_;  // those that RocksDB did not have at copied_at_, for views
+    std::unique_ptr<Ahead> ahead_;  // what look_ahead() read
+    std::future<void> turning_;     // keeps the changes of the first of them; nothing else may write meanwhile
+    // Copies that views share: of the changes that turning_ is writing, and of the changes that
+    // young_ had at copied_at_. Each is null until a view needs it.
+    std::shared_ptr<const CopiedChanges> copied_turning_;
+    std::shared_ptr<const CopiedChanges> copied_;
     Index copied_at_;
     std::atomic<uint64_t> durable_ = 0;
     mutable Gaps gaps_;

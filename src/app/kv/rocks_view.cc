@@ -2,6 +2,9 @@
 #include <rocksdb/db.h>
 #include <rocksdb/snapshot.h>
 
+#include <algorithm>
+#include <span>
+
 #include "app/kv/retrying_files.h"
 #include "app/kv/rocks_store.h"
 #include "base/clock.h"
@@ -14,32 +17,86 @@ constexpr std::chrono::minutes kLongestScan{10};  // as long as a request may ta
 constexpr size_t kAheadBytes = 512 << 10;         // read at once by a long scan
 constexpr int64_t kRenewUs = 1'000'000;           // an iterator: it keeps files that were merged into others
 
+// A view whose own copy of changes is larger counts against ScanLimits::scans_in_memory.
+constexpr uint64_t kSmallCopyBytes = 1 << 20;
+
 }  // namespace
 
-// `recent`: the changes that RocksDB does not have yet.
+// The changes that are missing from a view's RocksDB snapshot. Either part may be null.
+struct Overlay {
+    std::shared_ptr<const CopiedChanges> newer;
+    std::shared_ptr<const CopiedChanges> older;
+};
+
+// Iterates over an overlay in key order. If both parts have a key, only the newer change is seen.
+class OverlayCursor {
+  public:
+    OverlayCursor(const Overlay& overlay, std::string_view from)
+        : newer_(starting_at(overlay.newer.get(), from)), older_(starting_at(overlay.older.get(), from)) {}
+
+    // Removes and returns the next change if its key is less than `end`. Otherwise returns null.
+    const Recent::Change* take_before(std::string_view end) {
+        const Recent::Change* next = peek();
+        return next && next->key < end ? take(next) : nullptr;
+    }
+    // Removes and returns the next change if it has this key. Otherwise returns null.
+    const Recent::Change* take_at(std::string_view key) {
+        const Recent::Change* next = peek();
+        return next && next->key == key ? take(next) : nullptr;
+    }
+
+  private:
+    using Changes = std::span<const Recent::Change>;
+
+    static Changes starting_at(const CopiedChanges* copy, std::string_view from) {
+        if (!copy) return {};
+        const std::vector<Recent::Change>& all = copy->sorted();
+        const auto is_before = [from](const Recent::Change& change) { return change.key < from; };
+        return {std::partition_point(all.begin(), all.end(), is_before), all.end()};
+    }
+    const Recent::Change* peek() const {
+        if (older_.empty()) return newer_.empty() ? nullptr : &newer_.front();
+        return !newer_.empty() && newer_.front().key <= older_.front().key ? &newer_.front() : &older_.front();
+    }
+    const Recent::Change* take(const Recent::Change* next) {
+        for (Changes* part : {&newer_, &older_}) {
+            if (!part->empty() && part->front().key == next->key) *part = part->subspan(1);
+        }
+        return next;
+    }
+
+    Changes newer_;
+    Changes older_;
+};
+
 class RocksStore::Moment : public KvStore::View {
   public:
-    Moment(const RocksStore& store, std::shared_ptr<const Changes> recent)
-        : store_(store), db_(store.db_), since_(store.gaps_.begin()), snapshot_(db_.get()), recent_(std::move(recent)) {
-    }
+    Moment(const RocksStore& store, std::shared_ptr<const CopiedChanges> newer,
+           std::shared_ptr<const CopiedChanges> older)
+        : store_(store), db_(store.db_), since_(store.gaps_.begin()),
+          snapshot_(db_.get()), overlay_{std::move(newer), std::move(older)},
+          disk_was_full_(store.read_only_ || store.files_->waits()) {}
     ~Moment() override { store_.gaps_.end(); }
     Moment(const Moment&) = delete;
     Moment& operator=(const Moment&) = delete;
-    bool takes_memory() const override { return !recent_->empty(); }
+    bool takes_memory() const override {
+        return overlay_.newer && (disk_was_full_ || overlay_.newer->bytes() > kSmallCopyBytes);
+    }
+    const void* shared_memory() const override { return overlay_.older.get(); }
     void without_deadline() { has_deadline_ = false; }
     void scan(std::string_view from, std::string_view end, const Each& each) override {
-        auto next = recent_->lower_bound(from);
+        OverlayCursor changes(overlay_, from);
         const auto changed_before = [&](std::string_view key) {
-            for (; next != recent_->end() && next->first < key; ++next) {
-                if (next->second && !each(next->first, *next->second)) return false;
+            while (const Recent::Change* change = changes.take_before(key)) {
+                if (change->value && !each(change->key, *change->value)) return false;
             }
             return true;
         };
         const auto merge = [&](std::string_view key, std::string_view value) {
             if (!changed_before(key)) return false;
-            if (next == recent_->end() || next->first != key) return each(key, value);
-            const std::optional<std::string>& changed = next++->second;
-            return !changed || each(key, *changed);
+            const Recent::Change* change = changes.take_at(key);
+            if (!change) return each(key, value);
+            return !change->value || each(key, *change->value);
         };
         if (read(from, end, merge)) changed_before(end);
     }
@@ -68,8 +125,9 @@ class RocksStore::Moment : public KvStore::View {
         if (raw_now_us() - begun_us < store_.options_.gap_us || !at_->status().ok()) return;
         std::string_view first = at_->Valid() ? at_->key().ToStringView() : end;
         // What RocksDB does not have yet it gets later.
-        for (auto c = recent_->lower_bound(from); c != recent_->end() && c->first < first; ++c) {
-            if (c->second) first = c->first;
+        OverlayCursor changes(overlay_, from);
+        while (const Recent::Change* change = changes.take_before(first)) {
+            if (change->value) first = change->key;
         }
         store_.gaps_.learn(from, first, since_);
     }
@@ -94,7 +152,8 @@ class RocksStore::Moment : public KvStore::View {
     const std::shared_ptr<rocksdb::DB> db_;  // the store may have opened it anew
     const Gaps::Moment since_;
     rocksdb::ManagedSnapshot snapshot_;
-    const std::shared_ptr<const Changes> recent_;
+    const Overlay overlay_;
+    const bool disk_was_full_;
     std::string end_;
     rocksdb::Slice end_slice_;  // of it
     std::unique_ptr<rocksdb::Iterator> at_;
@@ -103,30 +162,27 @@ class RocksStore::Moment : public KvStore::View {
     int64_t begun_us_ = 0;
 };
 
-// RocksDB gets the changes first. If it has to wait for disk space, or for a slow one, the view takes a copy of them:
-// all views then have the same one, for nothing new is written for long.
+// Runs on the thread that applies writes, so it must not wait for the disk or do much work for each
+// recent change. A few changes are written to RocksDB directly. Otherwise the generation is rotated
+// early, so that the background thread writes it, and the view gets a plain copy of the changes
+// that RocksDB does not have yet.
 std::unique_ptr<KvStore::View> RocksStore::view() {
-    for (int i = 0; i < 10 && turning_.valid() && !files_->waits(); ++i) {
-        if (turning_.wait_for(kTimeout) == std::future_status::ready) break;
-    }
     if (turning_.valid() && turning_.wait_for(std::chrono::seconds(0)) == std::future_status::ready) end_turn();
-    if (!turning_.valid() && !read_only_ && young_->has_changes() && show(*young_)) young_->written();
-    if (!turning_.valid() && !young_->has_changes()) {
-        copied_ = std::make_shared<const Changes>();
+    if (!turning_.valid() && !read_only_ && young_->has_changes()) {
+        if (young_->change_count() <= options_.max_inline_changes) {
+            if (show(*young_)) young_->written();
+        } else if (whole_) {
+            (void)turn({});
+        }
+    }
+    if (turning_.valid() && !copied_turning_) copied_turning_ = std::make_shared<CopiedChanges>(*older_.front());
+    if (!young_->has_changes()) {
+        copied_.reset();
     } else if (!copied_ || copied_at_ != applied_ || !whole_) {
-        auto copy = std::make_shared<Changes>();
-        if (turning_.valid()) add(*older_.front(), *copy);
-        add(*young_, *copy);
-        copied_ = std::move(copy);
+        copied_ = std::make_shared<CopiedChanges>(*young_);
     }
     copied_at_ = applied_;
-    return std::make_unique<Moment>(*this, copied_);
-}
-
-void RocksStore::add(const Recent& recent, Changes& to) {
-    for (const Recent::Change& c : recent.changes()) {
-        to.insert_or_assign(std::string(c.key), c.value ? std::optional<std::string>(*c.value) : std::nullopt);
-    }
+    return std::make_unique<Moment>(*this, copied_, copied_turning_);
 }
 
 // RocksDB's deadlines are by the wall clock, whose step may fail a client's scan, but not one that the store cannot do without.
