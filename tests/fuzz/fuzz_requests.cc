@@ -15,8 +15,30 @@ using namespace assent;
 
 constexpr NodeId kSelf(1);
 
+// Classifies writes by their length, so that inputs easily reach the relay and the throttle.
+class LengthClassifier : public Application {
+  public:
+    bool is_renewal(std::string_view request) const override { return request.size() % 3 == 1; }
+    uint64_t estimate_work(std::string_view request) const override {
+        return request.size() % 3 == 2 ? Requests::kMaxWorkInFlight : 0;
+    }
+
+    const char* kind() const override { return "kv"; }
+    ClusterId cluster() const override { return {}; }
+    Index durable_applied() const override { return {}; }
+    Result<bool> check_write(std::string_view) const override { return true; }
+    size_t apply(const std::vector<EntryPtr>&, std::vector<AppliedResult>&) override { return 0; }
+    Result<std::string> result_of(Index) override { return std::string(); }
+    Result<std::string> query(std::string_view, Index) override { return std::string(); }
+    uint64_t digest() override { return 0; }
+};
+
 class Around : public test::Surroundings, public test::PlainHost {
   public:
+    Around() {
+        for (uint32_t node : {1, 2, 3}) voters.voters.emplace_back().node = NodeId(node);
+    }
+
     // One thing that happens.
     void step(fuzz::Input& input) {
         const uint8_t what = input.byte();
@@ -198,7 +220,8 @@ class Around : public test::Surroundings, public test::PlainHost {
     std::deque<uint64_t> asked_;
     const std::vector<NodeId> members_{NodeId(3), kSelf, NodeId(2)};
     std::deque<std::pair<NodeId, pb::Forwarded>> away_;
-    Requests requests_{{kSelf, Incarnation(71), "kv", 5'000'000}, *this, *this, ports()};
+    LengthClassifier classifier_;
+    Requests requests_{{kSelf, Incarnation(71), "kv", 5'000'000, {}, &classifier_}, *this, *this, ports()};
 };
 
 }  // namespace
