@@ -1,12 +1,18 @@
 #include "ctl/claims.h"
 
 #include <fmt/format.h>
+#include <poll.h>
 #include <sys/epoll.h>
+#include <sys/signalfd.h>
+#include <sys/socket.h>
 #include <sys/wait.h>
 
+#include <csignal>
+#include <cstring>
 #include <nlohmann/json.hpp>
 
 #include "ctl/command_guard.h"
+#include "ctl/once_per.h"
 #include "ctl/table.h"
 #include "ctl/txn.h"
 
@@ -16,48 +22,154 @@ namespace {
 using Stage = lib::Holder::Stage;
 
 constexpr const char* kEndsWith[] = {"session", "process", "host", "boot"};  // by KvEndsWith
+constexpr const char* kEmptyName = "the name of the claim is empty";
 constexpr std::chrono::seconds kGiveBackLimit{5};
+constexpr std::chrono::seconds kWaitNoticeDelay{2};
 
-// Signals, taken on the reactor.
+// Blocks SIGCHLD and the given signals, and receives them on the reactor. A signal that this process
+// was started to ignore stays ignored.
 class Signals : lib::Reactor::Source {
   public:
-    explicit Signals(lib::Reactor& reactor) : reactor_(reactor) { reactor_.add(signals_.fd(), EPOLLIN, *this); }
-    ~Signals() { reactor_.remove(signals_.fd()); }
-    // The first that asks to end, or 0.
+    Signals(lib::Reactor& reactor, std::initializer_list<int> numbers) : reactor_(reactor) {
+        sigset_t taken;
+        sigemptyset(&taken);
+        sigaddset(&taken, SIGCHLD);
+        for (const int number : numbers) {
+            struct sigaction action {};
+            if (::sigaction(number, nullptr, &action) == 0 && action.sa_handler != SIG_IGN) sigaddset(&taken, number);
+        }
+        ::sigprocmask(SIG_BLOCK, &taken, nullptr);
+        fd_ = Fd(::signalfd(-1, &taken, SFD_NONBLOCK | SFD_CLOEXEC));
+        if (!fd_) throw Failure(std::string("signalfd: ") + std::strerror(errno));
+        reactor_.add(fd_.get(), EPOLLIN, *this);
+    }
+    ~Signals() { reactor_.remove(fd_.get()); }
+    // Returns the first signal received other than SIGCHLD, or 0.
     int ending() const { return ending_; }
-    std::function<void(const signalfd_siginfo&)> pass_on;
+    Printed interrupted() const { return {Exit(128 + ending_), "", ""}; }
+    std::function<void(int signal)> on_signal;
 
   private:
     void ready(uint32_t) override {
-        while (const auto came = signals_.take()) {
-            if (came->ssi_signo == SIGCHLD) continue;
-            if (!ending_) ending_ = int(came->ssi_signo);
-            if (pass_on) pass_on(*came);
+        for (signalfd_siginfo info{}; ::read(fd_.get(), &info, sizeof info) == sizeof info;) {
+            if (info.ssi_signo == SIGCHLD) continue;
+            if (!ending_) ending_ = int(info.ssi_signo);
+            if (on_signal) on_signal(int(info.ssi_signo));
         }
     }
 
     lib::Reactor& reactor_;
-    SignalFd signals_;
+    Fd fd_;
     int ending_ = 0;
 };
+
+// An idle child that stands for this process as the owner of a process lease. It exits immediately
+// when this process does, unless linger() was called. `assentctl claim` reports a doubtful claim by
+// exiting, and that exit must not release the claim before the caller has had time to stop its work.
+class LeaseOwner {
+  public:
+    explicit LeaseOwner(int linger_ms) {
+        int ends[2];
+        if (::socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, ends) != 0 || (pid_ = ::fork()) < 0)
+            throw Failure(std::string("cannot start the process that owns the claim: ") + std::strerror(errno));
+        socket_ = Fd(ends[pid_ ? 0 : 1]);
+        ::close(ends[pid_ ? 1 : 0]);
+        if (pid_) return;
+        // The caller may be waiting for the end of a pipe that this process has inherited.
+        ::dup2(socket_.get(), STDIN_FILENO);
+        ::closefrom(STDOUT_FILENO);
+        if (char order; ::recv(STDIN_FILENO, &order, 1, 0) == 1) ::poll(nullptr, 0, linger_ms);
+        ::_exit(0);
+    }
+    ~LeaseOwner() {
+        if (socket_ && ::kill(pid_, SIGKILL) == 0) ::waitpid(pid_, nullptr, 0);
+    }
+
+    pid_t pid() const { return pid_; }
+    void linger() {
+        (void)::send(socket_.get(), "", 1, MSG_NOSIGNAL);
+        socket_.reset();
+    }
+
+  private:
+    pid_t pid_ = 0;
+    Fd socket_;
+};
+
+// Writes to standard error, unless a suspended terminal would block the write and so the renewals.
+void print_unless_blocked(const char* text) {
+    pollfd output{STDERR_FILENO, POLLOUT, 0};
+    if (::poll(&output, 1, 0) == 1) std::fputs(text, stderr);
+}
+
+// Waits for a session with a daemon that may not have started yet. Returns nothing on success.
+std::optional<Printed> wait_for_daemon(const CommandLine& options, lib::Client& client, TimePoint deadline,
+                                       const Signals& signals) {
+    // A starting daemon briefly denies access to users whose permissions it has not read yet.
+    constexpr std::chrono::seconds kStartupDenial{3};
+    const lib::DaemonSession& session = client.session;
+    TimePoint denial_final_at;
+    const auto is_decided = [&] {
+        if (session.up() || signals.ending()) return true;
+        if (!session.all_tried()) return false;
+        if (session.code() == pb::NOT_PERMITTED) return Clock::now() >= denial_final_at;
+        denial_final_at = Clock::now() + kStartupDenial;
+        return session.code() == pb::USAGE || session.code() == pb::BAD_REQUEST;
+    };
+    client.session.start(Clock::now(), deadline);
+    if (!client.run(std::min(deadline, Clock::now() + kWaitNoticeDelay), is_decided)) {
+        if (Clock::now() < deadline && session.all_tried())
+            fmt::print(stderr, "assentctl: waiting for assentd: {}\n", one_line(session.reason()));
+        client.run(deadline, is_decided);
+    }
+    if (signals.ending()) return signals.interrupted();
+    if (session.up()) return {};
+    return print_failure(exit_of(session.code()), session.reason(), options);
+}
+
+// Returns nothing if this process is the one that runs the command in the current interval.
+std::optional<Printed> compete_for_interval(const CommandLine& options, lib::Client& client, TimePoint deadline,
+                                            const Signals& signals) {
+    constexpr std::chrono::seconds kAttemptLimit{5};
+    constexpr std::chrono::milliseconds kRetryDelay{200};
+    const int64_t now_s = wall_now_ms() / 1000;
+    const uint64_t token = lib::fresh_secret();
+    // Without this limit, the callers of many intervals would pile up during an outage.
+    const std::chrono::seconds interval_left(options.once_per_s - now_s % options.once_per_s);
+    if (!options.no_wait && !options.seconds_given) deadline = std::max(deadline, Clock::now() + interval_left);
+    if (!options.no_wait) {
+        if (auto failed = wait_for_daemon(options, client, deadline, signals)) return failed;
+    }
+    Context context{[&](pb::Request request) {
+                        return client.call(std::move(request), std::min(deadline, Clock::now() + kAttemptLimit));
+                    },
+                    false, nullptr};
+    for (;;) {
+        const std::optional<Printed> result = take_interval(options, context, now_s, token);
+        const std::set<Exit> transient{Exit::unreachable, Exit::busy,      Exit::no_majority,
+                                       Exit::unknown,     Exit::no_master, Exit::timed_out};
+        if (!result || !transient.contains(result->code) || options.no_wait || Clock::now() + kRetryDelay >= deadline)
+            return result;
+        if (client.run(Clock::now() + kRetryDelay, [&] { return signals.ending() != 0; })) return signals.interrupted();
+    }
+}
 
 // A claim of this command, from the wait for it until it is given back.
 class Taken {
   public:
-    Taken(const CommandLine& options, lib::Client& client, pb::KvEndsWith ends_with)
-        : options_(options), client_(client) {
+    Taken(const CommandLine& options, lib::Client& client, pb::KvEndsWith ends_with, pid_t owner = 0)
+        : options_(options), client_(client), is_nested_(is_inside_lock(options.group, options.key)) {
         terms_.set_claim(options.key);
         terms_.set_holder(options.holder);
         terms_.set_ttl_ms(uint32_t(options.ttl_s * 1000));
         terms_.set_ends_with(ends_with);
-        terms_.set_no_wait(options.no_wait);
+        terms_.set_no_wait(options.no_wait || is_nested_);
+        terms_.mutable_owner()->set_pid(uint32_t(owner));
     }
 
     // None: it is held.
     std::optional<Printed> wait(TimePoint deadline, const Signals& signals) {
-        if (options_.verb != Verb::lease_grant && options_.key.empty())
-            return print_failure(Exit::usage, "the name of the claim is empty", options_);
-        if (const pb::Reply up = client_.connect(deadline); up.code() != pb::DONE) return print_failure(up, options_);
+        if (auto failed = connect(deadline, signals)) return failed;
         claim_ = client_.claims.take(terms_);
         bool usable = false;  // with less than a fifth of the ttl left, the next renewal is waited for
         const auto over = [&] {
@@ -67,18 +179,23 @@ class Taken {
         };
         if (options_.no_wait || options_.seconds_given || options_.key.empty()) {
             client_.run(deadline, over);
-        } else if (!client_.run(Clock::now() + std::chrono::seconds(2), over)) {
+        } else if (!client_.run(Clock::now() + kWaitNoticeDelay, over)) {
             if (::isatty(STDERR_FILENO)) fmt::print(stderr, "assentctl: waiting: {}\n", in_the_way());
             client_.run(lib::kNever, over);
         }
         const lib::ClaimState now = state();
         if (usable && !signals.ending()) return {};
+        if (now.stage == Stage::ended && now.code == pb::COMPARE_FAILED && is_nested_)
+            return {{Exit::compare_failed, "",
+                     fmt::format("assentctl: cannot take the claim {}: an enclosing 'assentctl lock' holds it until "
+                                 "this process exits. Remove the nested lock, or give it another name\n",
+                                 one_line(options_.key))}};
         if (now.stage == Stage::ended) return print_failure(exit_of(now.code), now.reason, options_);
         const std::string why = in_the_way();
         const std::string not_given_back = give_back(std::chrono::seconds(1));
         const bool no_majority = now.code != pb::DONE && now.code != pb::UNKNOWN;
         Printed failed = signals.ending()
-                             ? Printed{Exit(128 + signals.ending()), "", ""}
+                             ? signals.interrupted()
                              : print_failure(no_majority ? exit_of(now.code) : Exit::timed_out, why, options_);
         if (outlives_ttl() && (now.number || options_.key.empty())) failed.err += not_given_back;
         return failed;
@@ -103,6 +220,12 @@ class Taken {
     }
 
   private:
+    std::optional<Printed> connect(TimePoint deadline, const Signals& signals) {
+        if (!options_.no_wait && options_.verb != Verb::lease_grant)
+            return wait_for_daemon(options_, client_, options_.seconds_given ? deadline : lib::kNever, signals);
+        const pb::Reply reply = client_.connect(deadline);
+        return reply.code() == pb::DONE ? std::nullopt : std::optional(print_failure(reply, options_));
+    }
     bool outlives_ttl() const { return terms_.ends_with() == pb::KV_HOST || terms_.ends_with() == pb::KV_BOOT; }
     std::string in_the_way() const {
         const std::string reason = state().reason;
@@ -111,6 +234,7 @@ class Taken {
 
     const CommandLine& options_;
     lib::Client& client_;
+    const bool is_nested_;
     pb::KvOpen terms_;
     uint64_t claim_ = 0;
 };
@@ -182,39 +306,64 @@ Printed run_claim(const CommandLine& options, lib::Reactor& reactor, lib::Client
                   const std::function<bool(const std::string&)>& emit) {
     const bool claim = options.verb == Verb::claim;
     const std::string with = !options.ends_with.empty() ? options.ends_with : claim ? "process" : "session";
-    const bool stays = with == "process";
-    const Signals signals(reactor);
+    if (claim && options.key.empty()) return print_failure(Exit::usage, kEmptyName, options);
+    const bool ends_with_process = with == "process";
+    const Signals signals(reactor, {SIGTERM, SIGINT, SIGHUP});
+    std::optional<LeaseOwner> owner;
+    if (claim && ends_with_process) owner.emplace(int(options.ttl_s * 500));
     Taken taken(options, client,
-                pb::KvEndsWith(std::find(std::begin(kEndsWith), std::end(kEndsWith), with) - kEndsWith));
+                pb::KvEndsWith(std::find(std::begin(kEndsWith), std::end(kEndsWith), with) - kEndsWith),
+                owner ? owner->pid() : 0);
     if (std::optional<Printed> failed = taken.wait(deadline, signals)) return *failed;
-    if (!emit(claim_line(options, taken.state(), !stays || !claim)))
+    if (!emit(claim_line(options, taken.state(), !ends_with_process || !claim)))
         return {Exit::error, "", "assentctl: cannot print the number, and gives the claim back\n" + taken.give_back()};
-    if (!stays) return {};
+    if (!ends_with_process && !options.renew) return {};
     client.run(lib::kNever, [&] { return signals.ending() || taken.state().stage != Stage::held; });
-    return signals.ending() ? Printed{Exit::done, "", taken.give_back()} : taken.lost();
+    if (signals.ending()) return {Exit::done, "", options.renew ? "" : taken.give_back()};
+    if (owner && taken.state().stage != Stage::ended) owner->linger();
+    return taken.lost();
 }
 
-// The claim does not end with a process: whichever of the two is killed, the other one ends the command first.
+// Uses a session lease, because the claim must outlast this process until the guard has stopped the
+// command.
 Printed run_lock(const CommandLine& options, lib::Reactor& reactor, lib::Client& client, TimePoint deadline,
-                 const std::function<void(uint64_t)>& give_back) {
-    CommandGuard guard(options.command, options.key, int64_t(options.ttl_s * 100'000), give_back);
-    Signals signals(reactor);
+                 const std::string& guard_directory) {
+    if (options.key.empty()) return print_failure(Exit::usage, kEmptyName, options);
+    std::vector<std::string> release{"lease", "end", "--socket", options.socket, "--group", options.group};
+    if (!options.key_file.empty()) release.insert(release.end(), {"--key-file", options.key_file});
+    CommandGuard guard(
+        {options.command, options.group, options.key, int64_t(options.ttl_s * 100'000), release, guard_directory});
+    Signals signals(reactor, {SIGTERM, SIGINT, SIGHUP, SIGQUIT, SIGUSR1, SIGUSR2});
+    if (options.once_per_s) {
+        if (std::optional<Printed> skipped = compete_for_interval(options, client, deadline, signals)) return *skipped;
+    }
     Taken taken(options, client, pb::KV_SESSION);
     if (std::optional<Printed> failed = taken.wait(deadline, signals)) return *failed;
-    signals.pass_on = [&guard](const signalfd_siginfo& came) { guard.signal(came); };
+    signals.on_signal = [&guard](int signal) { guard.forward_signal(signal); };
+    bool should_notify = ::isatty(STDERR_FILENO);
     client.run(lib::kNever, [&] {
         const lib::ClaimState state = taken.state();
         if (state.stage == Stage::held) guard.allow({state.number, state.secret, state.good_until_us});
-        return guard.has_ended() || state.stage != Stage::held;
+        if (guard.has_remaining_descendants() && std::exchange(should_notify, false))
+            print_unless_blocked("assentctl: the command has exited; waiting for the processes that it started\n");
+        return guard.poll() || state.stage != Stage::held;
     });
-    if (!guard.has_ended()) {
+    if (!guard.poll()) {
         const std::chrono::microseconds left(guard.revoke() - boot_now_us());
-        client.run(Clock::now() + left, [&guard] { return guard.has_ended(); });
+        client.run(Clock::now() + left, [&guard] { return guard.poll(); });
     }
-    const std::optional<int> code = guard.finish();
-    Printed printed = code ? Printed{Exit(*code), "", ""} : taken.lost();
-    const std::string failure = taken.give_back(code ? kGiveBackLimit : std::chrono::seconds(1));
-    printed.err += code ? failure : "  The command was ended\n";
+    const auto [ending, exit_code] = guard.finish();
+    if (ending == CommandGuard::Ending::completed) return {Exit(exit_code), "", taken.give_back()};
+    // An interrupted command may only stand for work that is done elsewhere, as in ctdb-lock. The
+    // claim is left to expire, so that this work has the rest of the ttl to stop.
+    if (ending == CommandGuard::Ending::guard_died)
+        return {Exit(exit_code), "",
+                fmt::format("assentctl: killed the command because {} was killed. The claim expires with its ttl\n",
+                            kGuardProgram)};
+    Printed printed = taken.lost();
+    printed.err += ending == CommandGuard::Ending::killed
+                       ? "  The command's processes did not exit in time and were killed with SIGKILL\n"
+                       : "  The command's processes were stopped with SIGTERM\n";
     return printed;
 }
 

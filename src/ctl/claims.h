@@ -5,12 +5,13 @@
 
 namespace assent::ctl {
 
-// claim and lease grant. `emit` prints at once; false: nobody reads it.
+// Runs `claim` and `lease grant`. `emit` prints immediately, and returns false if that fails. Call
+// this before the client has a session or a thread, because it can fork.
 Printed run_claim(const CommandLine& options, lib::Reactor& reactor, lib::Client& client, TimePoint deadline,
                   const std::function<bool(const std::string&)>& emit);
-// Before the client has a session or a thread: it forks. `give_back` ends a lease over a session of its own.
+// Call this before the client has a session or a thread, because it forks.
 Printed run_lock(const CommandLine& options, lib::Reactor& reactor, lib::Client& client, TimePoint deadline,
-                 const std::function<void(uint64_t secret)>& give_back);
+                 const std::string& guard_directory);
 
 Printed run_claims(const CommandLine& options, Context& context);
 Printed run_release(const CommandLine& options, Context& context);

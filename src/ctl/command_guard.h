@@ -1,68 +1,70 @@
-// The command of `assentctl lock`, and the process that guards it:
+// assentctl's side of the guard that runs the command of `assentctl lock`:
 //
-//   assentctl (renews the claim) ── pipe: "good until" ──► guard ──► command ──► whatever that starts
+//   assentctl (renews the claim) ── socket: "good until" ──► claim-guard ──► command ──► descendants
 //
-// The guard ends all below it when the time is up or assentctl is gone; assentctl does when the guard is gone or late. Both are
-// subreapers, so nothing escapes by leaving its parent. The guard has a process group of its own, so that no one signal ends both.
+// The guard stops all of its descendants when the claim is in danger or assentctl has exited.
+// assentctl does the same when the guard is killed or late. Both are subreapers, so no process
+// escapes by leaving its parent. The guard has its own executable, command line and process group,
+// so that a signal for assentctl, selected by any of these, does not also hit the guard.
 #pragma once
 
-#include <sys/signalfd.h>
-
-#include <csignal>
-#include <functional>
 #include <optional>
 #include <set>
 #include <string>
 #include <vector>
 
 #include "base/fd.h"
+#include "ctl/guard_protocol.h"
 
 namespace assent::ctl {
 
-// SIGTERM, SIGINT, SIGHUP and SIGCHLD, blocked and read from a descriptor. Those that this process was told to ignore stay so.
-class SignalFd {
-  public:
-    SignalFd();
-    int fd() const { return fd_.get(); }
-    std::optional<signalfd_siginfo> take() const;
-    // For a child that is about to exec.
-    void restore() const { ::sigprocmask(SIG_SETMASK, &before_, nullptr); }
-
-  private:
-    sigset_t before_{};
-    Fd fd_;
-};
+// Returns true if an ancestor of this process is the guard of a lock with this group and name.
+bool is_inside_lock(const std::string& group, const std::string& claim);
 
 class CommandGuard {
   public:
-    struct Permit {
-        uint64_t number = 0;
-        uint64_t secret = 0;
-        int64_t good_until_us = 0;  // by boot_now_us()
+    struct Options {
+        std::vector<std::string> command;
+        std::string group;
+        std::string claim;
+        // SIGTERM is sent this long before the permit expires.
+        int64_t grace_us = 0;
+        // The arguments for assentctl with which the guard releases $ASSENT_LEASE if it outlives
+        // this process.
+        std::vector<std::string> release_arguments;
+        // The configured installation directory of the guard.
+        std::string directory;
+    };
+    enum class Ending { completed, terminated, killed, guard_died };
+    struct Outcome {
+        Ending ending;
+        // The command's exit code with `completed`, and the guard's with `guard_died`.
+        int exit_code;
     };
 
-    // Forks the guard, which starts the command with the first permit. `grace_us`: from SIGTERM to SIGKILL. `give_back` is called in the
-    // guard if it has outlived this process. Throws Failure.
-    CommandGuard(const std::vector<std::string>& command, const std::string& claim, int64_t grace_us,
-                 const std::function<void(uint64_t secret)>& give_back);
+    // Starts the guard, which starts the command when it receives the first permit. Call this
+    // before blocking signals, because the command inherits the signal mask. Throws Failure.
+    explicit CommandGuard(const Options& options);
 
-    void allow(const Permit& permit);
-    // The command is to end as soon as it can. Returns by when it has, as good_until_us.
+    void allow(const GuardPermit& permit);
+    // Makes the guard stop the command now. Returns the time by which it has done so.
     int64_t revoke();
-    // Passes on one that this process has got.
-    void signal(const signalfd_siginfo& came);
-    bool has_ended();
-    // Kills whatever is left, and waits until it is gone. The command's exit code; none: it was ended for want of a permit.
-    std::optional<int> finish();
+    void forward_signal(int signal) const;
+    // Reads the guard's reports and reaps it. Returns true once the guard has exited.
+    bool poll();
+    // Returns true if the command exited some time ago and its descendants kept running.
+    bool has_remaining_descendants() const { return reports_.contains(GuardReport::descendants_remain); }
+    // Kills all processes that are left, and waits until they have exited.
+    Outcome finish();
 
   private:
-    void send(int signal, bool to_group) const;
-
     const int64_t grace_us_;
-    std::set<pid_t> spared_;  // children that this process was started with
+    // The children that this process was started with, which do not belong to the command.
+    std::set<pid_t> spared_;
     pid_t pid_ = 0;
-    Fd pipe_;
-    Permit permit_;
+    Fd socket_;
+    GuardPermit permit_;
+    std::set<GuardReport> reports_;
     std::optional<int> status_;
 };
 

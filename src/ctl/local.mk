@@ -9,9 +9,12 @@ ctl_sources = \
 	src/ctl/encoding.cc src/ctl/encoding.h \
 	src/ctl/exit_code.h \
 	src/ctl/findings.cc src/ctl/findings.h \
+	src/ctl/guard_protocol.h \
 	src/ctl/input.cc \
 	src/ctl/ledger.cc src/ctl/ledger.h \
+	src/ctl/once_per.cc src/ctl/once_per.h \
 	src/ctl/output.cc src/ctl/output.h \
+	src/ctl/process_tree.cc src/ctl/process_tree.h \
 	src/ctl/program.cc src/ctl/program.h \
 	src/ctl/report.cc src/ctl/report.h \
 	src/ctl/snapshot.cc src/ctl/snapshot.h \
@@ -40,8 +43,12 @@ nodist_src_ctl_libassent_options_a_SOURCES = src/ctl/libassent_options_a.parts.c
 EXTRA_src_ctl_libassent_options_a_SOURCES = $(options_sources)
 endif
 
+pkglibexec_PROGRAMS = src/ctl/claim-guard
+src_ctl_claim_guard_SOURCES = src/ctl/guard_main.cc src/ctl/process_tree.cc
+
 bin_PROGRAMS += src/ctl/assentctl
-src_ctl_assentctl_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS)
+EXTRA_src_ctl_assentctl_DEPENDENCIES = src/ctl/claim-guard$(EXEEXT)
+src_ctl_assentctl_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS) -DPKGLIBEXECDIR='"$(pkglibexecdir)"'
 src_ctl_assentctl_SOURCES = src/ctl/main.cc
 src_ctl_assentctl_LDADD = \
 	src/ctl/libassent_ctl.a \

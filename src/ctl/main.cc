@@ -1,3 +1,3 @@
 #include "ctl/program.h"
 
-int main(int argc, char** argv) { return assent::ctl::program(argc, argv); }
+int main(int argc, char** argv) { return assent::ctl::program(argc, argv, PKGLIBEXECDIR); }

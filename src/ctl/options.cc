@@ -2,8 +2,10 @@
 
 #include <CLI/CLI.hpp>
 #include <algorithm>
+#include <cctype>
 #include <functional>
 #include <map>
+#include <utility>
 
 #include "base/version.h"
 #include "ctl/completion.h"
@@ -287,13 +289,18 @@ void Tree::add_claims() {
     CLI::App* claim = named(Verb::claim, "claim", "wait for a claim, print its fencing number, and hold it");
     CLI::App* lock =
         named(Verb::lock, "lock", "run a command while a claim is held, and end it before another may hold it");
-    lock->add_option("COMMAND", options.command, "after --; it finds the number in $ASSENT_CLAIM_NUMBER")
+    lock->add_option("COMMAND", options.command, "with its arguments; $ASSENT_CLAIM_NUMBER is the fencing number")
         ->required()
         ->type_name("");
     for (CLI::App* sub : {claim, lock}) {
         add_terms(sub);
         sub->add_flag("--no-wait", options.no_wait, "exit code 108 if somebody holds it");
     }
+    lock->add_option("--once-per", options.once_per_s,
+                     "run once per interval in the cluster; all other callers exit with 0")
+        ->check(positive())
+        ->type_name("SECONDS");
+    claim->add_flag("--renew", options.renew, "with --ends-with session: keep renewing, but do not release on exit");
     add_ends_with(claim, "process (default): stay, and hold it; else print its lease, too, and leave it held");
     verb(Verb::claims, "claims", "who holds which claim, since when, and who waits")
         ->add_option("PREFIX", options.key)
@@ -323,6 +330,8 @@ void Tree::finish() {
     options.local = level == "local";
     options.form = form == "json" ? Form::json : Form::text;
     options.color = color == "always" ? Color::always : color == "never" ? Color::never : Color::automatic;
+    if (options.renew && (options.ends_with.empty() || options.ends_with == "process"))
+        throw CLI::ValidationError("--renew", "requires --ends-with session, host or boot");
     if (options.verb != Verb::cas) return;
     bool both = cas_second->count() > 0;
     if (both == (options.create || options.remove)) {
@@ -332,6 +341,40 @@ void Tree::finish() {
     if (both && options.old_value == "-" && options.value == "-") {
         throw CLI::ValidationError("cas", "only one of OLD and NEW can come from standard input");
     }
+}
+
+// Returns true if `word` is an option of the verb, or a global one, whose value is the next word.
+bool is_followed_by_value(const CLI::App& app, const CLI::App* verb, const std::string& word) {
+    const CLI::Option* option = verb ? verb->get_option_no_throw(word) : nullptr;
+    if (!option) option = app.get_option_no_throw(word);
+    return option && option->get_items_expected_max() > 0;
+}
+
+// Removes the command of `lock` or `try` from `arguments`, leaves a placeholder, and returns the
+// command. CLI11 must not see these words, because it would take options from among them and split
+// a word such as "[a,b]" into a list.
+std::vector<std::string> extract_command(const Tree& tree, std::vector<std::string>& arguments) {
+    const CLI::App* verb = nullptr;
+    bool options_ended = false;
+    bool name_expected = false;
+    for (size_t at = 0; at < arguments.size(); ++at) {
+        const std::string& word = arguments[at];
+        const bool is_option = !options_ended && word.size() > 1 && word[0] == '-' && !std::isdigit(uint8_t(word[1]));
+        if (is_option) {
+            options_ended = word == "--";
+            if (!options_ended && is_followed_by_value(tree.app, verb, word)) ++at;
+        } else if (!verb) {
+            if (word != "lock" && word != "try") break;
+            verb = tree.app.get_subcommand(word);
+            name_expected = word == "lock";
+        } else if (!std::exchange(name_expected, false)) {
+            std::vector<std::string> command(arguments.begin() + std::ptrdiff_t(at), arguments.end());
+            arguments.resize(at);
+            arguments.emplace_back("COMMAND");
+            return command;
+        }
+    }
+    return {};
 }
 
 // What was wrong, and where the right way is to be read.
@@ -353,6 +396,7 @@ std::string complaint(const CLI::App& app, const CLI::ParseError& error) {
 Parsed parse_options(std::vector<std::string> arguments) {
     Tree tree;
     Parsed parsed;
+    std::vector<std::string> command = extract_command(tree, arguments);
     std::reverse(arguments.begin(), arguments.end());  // CLI11 takes them from the back
     try {
         tree.app.parse(arguments);
@@ -361,6 +405,7 @@ Parsed parse_options(std::vector<std::string> arguments) {
             return parsed;
         }
         tree.finish();
+        tree.options.command = std::move(command);
         parsed.go_on = true;
         parsed.options = std::move(tree.options);
     } catch (const CLI::CallForHelp&) {

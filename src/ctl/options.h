@@ -79,6 +79,8 @@ struct CommandLine {
     double ttl_s = 10;
     std::string holder;
     bool no_wait = false;
+    bool renew = false;                // claim --renew
+    uint32_t once_per_s = 0;           // lock --once-per; 0 if not given
     std::vector<std::string> command;  // of lock and try
     uint32_t nodes = 3;                // of try
     std::string isolation = "auto";    // of try

@@ -66,13 +66,6 @@ lib::ClientOptions client_options(const CommandLine& options, const std::string&
     return {options.socket, group, "assentctl", {.eager = true}, assent::key_file(options.key_file)};
 }
 
-void end_lease(const CommandLine& options, uint64_t secret) {
-    lib::Reactor reactor;
-    lib::Client(reactor, client_options(options, options.group))
-        .call(lib::write_of(lib::Holder::ending(secret, uint64_t(wall_now_ms()))),
-              Clock::now() + std::chrono::seconds(5));
-}
-
 // Returns the assent-try that is installed next to this program, whose directory need not be in
 // PATH. If there is none, returns the bare name so that PATH is searched.
 std::string find_try_program() {
@@ -95,7 +88,7 @@ Printed run_try(const CommandLine& options) {
                          options);
 }
 
-Printed run_verb(const CommandLine& options, TimePoint began) {
+Printed run_verb(const CommandLine& options, TimePoint began, const char* libexec_directory) {
     const TimePoint deadline =
         began + std::chrono::duration_cast<Clock::duration>(std::chrono::duration<double>(options.seconds));
     const bool of_host = options.verb == Verb::check || options.verb == Verb::report || options.verb == Verb::sessions;
@@ -126,9 +119,7 @@ Printed run_verb(const CommandLine& options, TimePoint began) {
         case Verb::lease_grant:
             return run_claim(options, reactor, client, deadline,
                              [](const std::string& text) { return write_all(STDOUT_FILENO, text); });
-        case Verb::lock:
-            return run_lock(options, reactor, client, deadline,
-                            [&options](uint64_t secret) { end_lease(options, secret); });
+        case Verb::lock: return run_lock(options, reactor, client, deadline, libexec_directory);
         case Verb::claims: return run_claims(options, context);
         case Verb::release: return run_release(options, context);
         case Verb::lease_list: return run_lease_list(options, context);
@@ -148,7 +139,7 @@ Printed run_verb(const CommandLine& options, TimePoint began) {
 
 }  // namespace
 
-int program(int argc, char** argv) {
+int program(int argc, char** argv, const char* libexec_directory) {
     TimePoint began = Clock::now();  // the time limit is counted from here
     if (!assent::hold_standard_streams()) return 1;
     Parsed parsed = parse_options({argv + 1, argv + argc});
@@ -158,7 +149,7 @@ int program(int argc, char** argv) {
     }
     Printed printed;
     try {
-        printed = run_verb(parsed.options, began);
+        printed = run_verb(parsed.options, began, libexec_directory);
     } catch (const Failure& failure) {
         printed = print_failure(Exit::error, failure.what(), parsed.options);
     }

@@ -4,6 +4,7 @@
 namespace assent::ctl {
 
 // What main() was given. Returns the exit code.
-int program(int argc, char** argv);
+// `libexec_directory` is the configured installation directory of claim-guard.
+int program(int argc, char** argv, const char* libexec_directory);
 
 }  // namespace assent::ctl

@@ -98,6 +98,7 @@ void Claims::begin(Claim& claim) {
     }
     terms.set_secret(fresh_secret());
     *terms.mutable_owner() = owner_;
+    if (owner_.pid() && claim.terms.owner().pid()) terms.mutable_owner()->set_pid(claim.terms.owner().pid());
     claim.holder = std::make_shared<Holder>(std::move(terms));
 }
 

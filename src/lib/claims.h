@@ -36,6 +36,7 @@ class Claims {
 
     // Secret and owner are filled in here, and so are a ttl and a holder that are missing. `changed` is called in tick(), whenever the stage is
     // another one. Returns its name; 0: there are too many.
+    // If `terms` has an owner pid, a process lease ends with that process instead of this one.
     uint64_t take(pb::KvOpen terms, std::function<void()> changed = nullptr);
     // None: there is no such claim.
     std::optional<ClaimState> state(uint64_t claim) const;

@@ -245,7 +245,9 @@ class TestManual(unittest.TestCase):
                 for program, *arguments in commands(line):
                     with self.subTest(f"{name}: {line}"):
                         if program == "assentctl":  # all is well but for the daemon
-                            self.assertEqual(run(["src/ctl/assentctl", "-s", f"{folder}/nobody", *arguments])[0], 69)
+                            waits = {"lock", "claim"} & set(arguments) and "-t" not in arguments
+                            limit = ["-t", "0.2"] if waits else []
+                            self.assertEqual(run(["src/ctl/assentctl", "-s", f"{folder}/nobody", *limit, *arguments])[0], 69)
                         elif program == "assent-arbiterctl":
                             self.assertEqual(run(["src/arbiterctl/assent-arbiterctl", "-s", f"{folder}/nobody", *arguments])[0], 69)
                         elif program == "assent-bench":

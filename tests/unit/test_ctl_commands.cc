@@ -6,6 +6,7 @@
 #include "app/kv/kv_requests.h"
 #include "base/fd.h"
 #include "ctl/commands.h"
+#include "ctl/once_per.h"
 #include "ctl/watch.h"
 #include "ctl_support.h"
 #include "proto/kv.pb.h"
@@ -51,6 +52,39 @@ TEST_F(CtlCommands, RecoverSaysWhichClusterIsGivenUp) {
     EXPECT_EQ(run({"recover", "apply", "--force"}).code, Exit::done);
     EXPECT_EQ(daemon.requests.back().recover().cluster_id(), "12ab");
     EXPECT_TRUE(daemon.requests.back().recover().force());
+}
+
+TEST_F(CtlCommands, OncePerSelectsOneCallerForEachInterval) {
+    const CommandLine options = parse_options({"lock", "--once-per", "60", "job", "true"}).options;
+    std::optional<std::string> stored;
+    Context context;
+    context.ask = [&stored](pb::Request request) {
+        pb::KvWrite write;
+        EXPECT_TRUE(write.ParseFromString(request.write().data()));
+        pb::KvResult result;
+        if (stored == (write.cas().has_old_value() ? std::optional(write.cas().old_value()) : std::nullopt)) {
+            stored = write.cas().new_value();
+        } else {
+            result.set_status(pb::KV_COMPARE_FAILED);
+            result.set_current(stored.value());
+        }
+        pb::Reply reply;
+        reply.set_result(result.SerializeAsString());
+        return reply;
+    };
+    const auto outcome = [&](int64_t now_s, uint64_t token) -> std::string {
+        const std::optional<Printed> printed = take_interval(options, context, now_s, token);
+        return printed ? std::to_string(int(printed->code)) + printed->out + printed->err : "runs";
+    };
+    EXPECT_EQ(outcome(6001, 1), "runs");
+    EXPECT_EQ(outcome(6001, 1), "runs") << "a retry after an unknown outcome";
+    EXPECT_EQ(outcome(6000, 2), "0");
+    EXPECT_EQ(outcome(6059, 3), "0");
+    EXPECT_EQ(outcome(6060, 4), "runs") << "less than a full interval after the previous run";
+    EXPECT_EQ(outcome(6000, 5), "0") << "a host whose clock is slightly behind";
+    EXPECT_NE(outcome(600, 6).find("Check the clocks"), std::string::npos);
+    stored = "junk";
+    EXPECT_TRUE(outcome(6120, 7).starts_with("65"));
 }
 
 TEST_F(CtlCommands, PutFromStandardInput) {

@@ -1,0 +1,43 @@
+// The private interface between `assentctl lock` and claim-guard. The two programs are installed
+// together, so the interface has no version.
+//
+//   claim-guard CLAIM_TAG SOCKET_FD SETUP_FD
+//
+// CLAIM_TAG is a hash of the group and the claim's name, by which a nested lock recognizes the
+// enclosing one. SETUP_FD is a file of NUL-terminated strings: the grace period in microseconds,
+// the claim's name, the number of words of the release command, those words, and the words of the
+// guarded command. They are not arguments, because `pkill -f` with a word of assentctl's command
+// line must not match the guard.
+#pragma once
+
+#include <cstdint>
+
+namespace assent::ctl {
+
+constexpr const char* kGuardProgram = "claim-guard";
+
+struct GuardPermit {
+    uint64_t number = 0;
+    uint64_t secret = 0;
+    // The time of CLOCK_BOOTTIME until which no other process can hold the claim.
+    int64_t good_until_us = 0;
+};
+
+// From assentctl to the guard.
+struct GuardOrder {
+    GuardPermit permit;
+    // A signal that assentctl has received, or 0.
+    int64_t signal = 0;
+};
+
+// From the guard to assentctl.
+enum class GuardReport : char {
+    ready,
+    // The command has exited, and its descendants have been running for some time since.
+    descendants_remain,
+    // The claim is in danger, so the guard sends SIGTERM or does not start the command.
+    terminating,
+    killing,
+};
+
+}  // namespace assent::ctl

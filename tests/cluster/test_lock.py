@@ -1,0 +1,193 @@
+"""`assentctl lock` as a replacement for flock(1), and the time that holders have to stop their work."""
+
+import os
+import pathlib
+import signal
+import sys
+import time
+
+from assentcluster import Cluster, wait_for
+from assentcluster.build import TOP
+from assentcluster.contenders import family, send
+from assentcluster.testing import limit
+from test_claims import Runs, holders, lines, number_of, wait_holders
+from test_ctdb import HELPER, says, start
+
+# Logs each SIGTERM, and exits at SIGUSR1.
+SERVICE = """
+import os, signal
+wanted = {signal.SIGTERM, signal.SIGUSR1}
+signal.pthread_sigmask(signal.SIG_BLOCK, wanted)
+print(os.getpid(), flush=True)
+while signal.sigwait(wanted) == signal.SIGTERM:
+    print("TERM", flush=True)
+print("exits", flush=True)
+"""
+
+OCF_STUBS = """
+OCF_ERR_GENERIC=1 OCF_NOT_RUNNING=7 OCF_ERR_CONFIGURED=6 HA_RSCTMP=/run/agents
+ocf_exit_reason() { echo "$1" >&2; }
+check_binary() { :; }
+attrd_updater() { :; }
+"""
+
+
+def named_assentctl(root):
+    """Returns the processes below `root` that pidof, killall or pkill -f would take for assentctl."""
+    def matches(pid):
+        process = pathlib.Path(f"/proc/{pid}")
+        names = (process / "comm").read_text() + (process / "cmdline").read_text() + (process / "exe").readlink().name
+        return "assentctl" in names
+    return [pid for pid in family(root) if matches(pid)]
+
+
+@limit(90)
+def test_guard_survives_signal_to_every_assentctl():
+    with Cluster(1) as cluster, Runs() as runs:
+        host = cluster.start()
+        for number in (signal.SIGKILL, signal.SIGSTOP):
+            first = runs.ctl(host, "lock", "x", "--ttl", "4", "--", "sh", "-c", "sleep 600 & echo $!; wait")
+            work = number_of(first)
+            send(reversed(named_assentctl(first.pid)), number)
+            second = runs.ctl(host, "lock", "x", "--", "test", "!", "-e", f"/proc/{work}")
+            assert second.wait_exit(30) == 0, f"the work continued after {number.name}"
+            first.kill()
+
+
+@limit(90)
+def test_sigterm_reaches_service_once():
+    """The service is a child of the command, and takes longer to exit than the guard's grace period."""
+    senders = {"process": lambda pid: os.kill(pid, signal.SIGTERM),
+               "group": lambda pid: os.killpg(pid, signal.SIGTERM),
+               "cgroup": lambda pid: send(family(pid), signal.SIGTERM)}
+    with Cluster(1) as cluster, Runs() as runs:
+        host = cluster.start()
+        service = pathlib.Path(host.folder, "service.py")
+        service.write_text(SERVICE)
+        locks = {name: runs.ctl(host, "lock", name, "--", "sh", "-c", f"{sys.executable} -IS {service}; echo") for name in senders}
+        services = {name: number_of(lock) for name, lock in locks.items()}
+        for name, lock in locks.items():
+            senders[name](lock.pid)
+            wait_for(lambda lock=lock: "TERM" in lines(lock), 30, f"the signal that was sent to the {name}")
+        assert host.ctl("claim", "process", timeout=2, limit=30).rc == 124
+        for name, lock in locks.items():
+            assert lock.alive and holders(host, name), f"{name}: the claim was released before the service exited"
+            os.kill(services[name], signal.SIGUSR1)
+            assert lock.wait_exit(30) == 128 + signal.SIGTERM
+            assert lines(lock)[1:] == ["TERM", "exits"] and holders(host, name) == [], (name, lines(lock))
+
+
+@limit(60)
+def test_waits_for_descendants():
+    with Cluster(1) as cluster, Runs() as runs:
+        host = cluster.start()
+        log = pathlib.Path(host.folder, "output")
+        job = runs.ctl(host, "lock", "x", "bash", "-c", f"exec > >(sleep 0.3; cat >{log}); seq 1000; exit 5")
+        assert job.wait_exit(30) == 5 and len(log.read_text().split()) == 1000 and not lines(job)
+
+        stubborn = runs.ctl(host, "lock", "x", "sh", "-c", "trap '' TERM; sleep 600 & echo $!")
+        work = number_of(stubborn)
+        assert host.ctl("release", "x", "--force").rc == 0
+        assert stubborn.wait_exit(30) == 109 and not os.path.exists(f"/proc/{work}")
+        assert "is lost" in lines(stubborn)[1] and "SIGKILL" in lines(stubborn)[2], lines(stubborn)
+
+
+@limit(60)
+def test_nested_lock_of_same_name_fails():
+    with Cluster(1) as cluster, Runs() as runs:
+        host = cluster.start()
+        ctl = host.build.program("assentctl")
+        nested = runs.ctl(host, "lock", "a", ctl, "lock", "b", "env", "-i", ctl, "lock", "a", "true")
+        assert nested.wait_exit(30) == 108 and "enclosing" in lines(nested)[0], lines(nested)
+        assert holders(host, "") == []
+
+
+@limit(90)
+def test_waits_for_daemon():
+    with Cluster(1) as cluster, Runs() as runs:
+        host = cluster.start()
+        assert host.ctl("lock", "x", "true", group="unknown", timeout=600, limit=30).rc == 65
+        host.daemon.kill()
+        patient, interrupted = (runs.ctl(host, "lock", "x", "echo", "ran") for _ in range(2))
+        assert host.ctl("lock", "--no-wait", "x", "true", timeout=600, limit=30).rc == 69
+        assert host.ctl("lock", "x", "true", timeout=0.5, limit=30).rc == 69
+        for lock in (patient, interrupted):
+            wait_for(lambda lock=lock: lines(lock), 30, "the notice")
+            assert "waiting for assentd" in lines(lock)[0], lines(lock)
+        assert interrupted.stop() == 128 + signal.SIGTERM
+        host.daemon.start()
+        assert patient.wait_exit(40) == 0 and lines(patient)[1:] == ["ran"]
+
+
+@limit(90)
+def test_once_per_interval():
+    with Cluster() as cluster, Runs() as runs:
+        cluster.start()
+        job = ("lock", "--once-per", "1000000000", "job", "echo", "ran")
+        callers = [runs.ctl(host, *job) for host in cluster]
+        assert [caller.wait_exit(30) for caller in callers] == [0, 0, 0]
+        callers.append(runs.ctl(cluster[1], *job))
+        assert callers[-1].wait_exit(30) == 0
+        assert [line for caller in callers for line in lines(caller)] == ["ran"]
+        assert cluster[1].ctl("del", "assentctl/once-per/job").rc == 0
+        assert cluster[2].ctl(*job, as_json=False, timeout=20).out == "ran\n"
+
+
+def claim_agent(host, ttl_s):
+    """Returns a function that runs an action of ocf:assent:claim without Pacemaker."""
+    pathlib.Path(host.folder, "ocf-shellfuncs").write_text(OCF_STUBS)
+    environment = ["env", f"PATH={host.build.search_path()}", f"OCF_FUNCTIONS_DIR={host.folder}",
+                   "OCF_RESKEY_claim=agent", f"OCF_RESKEY_ttl={ttl_s}"]
+    return lambda action: host.run(*environment, "sh", f"{TOP}/pacemaker/claim", action, check=False).returncode
+
+
+@limit(120)
+def test_half_ttl_remains_after_loss_is_reported():
+    """The holders' daemon is unavailable until they report the loss, and then returns at once."""
+    ttl_s = 8
+    with Cluster() as cluster, Runs() as runs:
+        master = cluster.start()
+        host = cluster.others(master.node)[0]
+        agent = claim_agent(host, ttl_s)
+        assert agent("start") == 0
+        plain = runs.ctl(host, "claim", "plain", "--ttl", str(ttl_s))
+        number_of(plain)
+        helper = start(host, HELPER, "--ttl", str(ttl_s))
+        assert says(helper) == "0"
+        successors = {name: runs.ctl(master, "lock", name, "date", "+%s.%N") for name in ("agent", "plain", "ctdb")}
+        wait_for(lambda: len(holders(master, "")) == 6, 30, "the successors to wait")
+
+        host.daemon.pause()
+        paused = time.time()
+        assert says(helper) == "" and plain.wait_exit(30) == 109
+        wait_for(lambda: agent("monitor") == 1, 30, "the monitor to fail", interval=0.1)
+        host.daemon.resume()
+        # The loss is due half a ttl after the last renewal, which was shortly before the pause.
+        # Measuring from the pause does not depend on how quickly this test notices the loss.
+        for name, successor in successors.items():
+            assert successor.wait_exit(60) == 0
+            assert float(lines(successor)[0]) - paused > 0.8 * ttl_s, f"the claim {name} was released early"
+
+
+@limit(90)
+def test_killed_assentctl_does_not_release_for_agents():
+    with Cluster(1) as cluster:
+        host = cluster.start()
+        agent = claim_agent(host, 600)
+        for number in (signal.SIGKILL, signal.SIGTERM):
+            assert agent("start") == 0
+            helper = start(host, HELPER, "--ttl", "600", number.name)
+            assert says(helper) == "0"
+            send(named_assentctl(helper.pid) + [int(host.run("cat", "/run/agents/assent-claim-default.pid").stdout)], number)
+            assert says(helper) == ""
+            wait_for(lambda: agent("monitor") == 1, 30, "the monitor to fail", interval=0.1)
+            for name in ("agent", number.name):
+                assert host.ctl("claim", name, timeout=0.5, limit=30).rc == 124, f"{number.name} released {name}"
+            assert agent("stop") == 0 and agent("monitor") == 7
+            wait_holders(host, "agent", [])
+
+        def only_daemons_remain():
+            others = set(host.namespaces.processes()) - {host.corosync.pid, host.daemon.pid}
+            send(others, signal.SIGKILL)
+            return not others
+        wait_for(only_daemons_remain, 30, "the processes that keep CTDB's claims to exit")
