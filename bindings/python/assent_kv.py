@@ -9,14 +9,17 @@ from __future__ import annotations
 import asyncio
 import ctypes
 import enum
+import sys
+import threading
 from ctypes import CFUNCTYPE, POINTER, byref, c_char_p, c_int, c_int32, c_size_t, c_uint32, c_uint64, c_void_p
 from dataclasses import dataclass
 from types import TracebackType
 from typing import Any, Optional, Sequence, Type
 
-from assent import OK, AssentError, Client, Outcome, Reply, _check, _library, _Reply, _text
+from assent import OK, AssentError, Client, Error, Outcome, Reply, _check, _library, _Reply, _text
 
 _EXIST = 14
+_DEFAULT_TTL_MS = 10_000
 _NO_WAIT = 1
 
 
@@ -36,6 +39,10 @@ class Stage(enum.IntEnum):
 
 class Taken(AssentError):
     """Somebody else holds the claim, and it was not to be waited for."""
+
+
+class Lost(AssentError):
+    """The claim could no longer be relied on while the body of `async with` was running."""
 
 
 # ---- The C interface
@@ -83,8 +90,13 @@ def _each(function: Any, reply: Reply, kind: Any, convert: Any) -> list[Any]:
 
 
 class Claim:
-    """One holder at a time. `async with` waits for it and gives it back; the library renews it while the event loop runs.
-    `name` None: a lease alone, for keys."""
+    """One holder at a time. With `name` None it is only a lease, for keys.
+
+    `async with` waits for the claim and releases it after the body. A thread renews it meanwhile,
+    so the body may block. If the claim is lost, the body is cancelled at its next `await`, and
+    `async with` raises Lost. Blocking code cannot be cancelled, so it must check `good_ms`.
+
+    After a plain take(), the claim is renewed only while the event loop runs."""
 
     def __init__(self, client: Client, name: Optional[str], ends_with: EndsWith = EndsWith.PROCESS, ttl_ms: int = 0,
                  holder: Optional[str] = None, wait: bool = True) -> None:
@@ -95,6 +107,8 @@ class Claim:
                                  None if holder is None else holder.encode(), ends_with, ttl_ms)
         self._name = c_uint64(0)
         self._news = asyncio.Event()
+        self._ttl_s = (ttl_ms or _DEFAULT_TTL_MS) / 1000
+        self._body: Optional[_Body] = None
 
     async def take(self) -> None:
         """Waits for its turn; asyncio.wait_for gives that a limit. Raises Taken, or AssentError."""
@@ -128,11 +142,44 @@ class Claim:
 
     async def __aenter__(self) -> Claim:
         await self.take()
+        try:
+            self._body = _Body(self)
+        except BaseException:
+            self._release(None, 0)
+            raise
         return self
 
     async def __aexit__(self, kind: Optional[Type[BaseException]], value: Optional[BaseException],
                         trace: Optional[TracebackType]) -> None:
-        await self.release()
+        assert self._body is not None
+        body, self._body = self._body, None
+        only_cancelled_by_loss = body.finish()
+        lost = body.lost or self._loss()
+        if body.lost and self._name.value:
+            # Cancellation does not stop work in other threads, such as that of asyncio.to_thread(),
+            # so that work gets the second half of the ttl.
+            name, self._name = self._name, c_uint64(0)
+            asyncio.get_running_loop().call_later(self._ttl_s / 2, self._release_named, name, None, 0, 0)
+        elif lost and self._name.value:
+            self._release(None, 0)
+        else:
+            await self.release()
+        if lost and (value is None or (isinstance(value, asyncio.CancelledError) and only_cancelled_by_loss)):
+            raise lost from value
+
+    def _loss(self) -> Optional[Lost]:
+        """Returns the exception to raise if the claim was neither released nor is still held."""
+        if not self._name.value:
+            return None
+        try:
+            state = self._state()
+            if state.stage == Stage.HELD:
+                return None
+            why = _text(state.reason) if state.stage == Stage.ENDED else "no renewal was confirmed in time"
+        except AssentError as error:
+            why = str(error)
+        what = "the lease" if self.name is None else f"the claim {self.name}"
+        return Lost(Error.FAILED_OPERATION, f"{what} was lost while it was in use: {why}")
 
     def changed(self) -> None:
         """Called by the library."""
@@ -154,9 +201,49 @@ class Claim:
 
     def _release(self, done: Any, number: int, timeout_ms: int = 0) -> int:
         name, self._name = self._name, c_uint64(0)
+        return self._release_named(name, done, number, timeout_ms)
+
+    def _release_named(self, name: c_uint64, done: Any, number: int, timeout_ms: int) -> int:
         _claims.pop((self._client._handle.value, name.value), None)
         self.changed()
         return int(_library().assent_release(self._client._handle, name, timeout_ms, done, c_void_p(number)))
+
+
+class _Body:
+    """Supervises the body of `async with Claim`: renews the claim, and cancels the body on loss."""
+
+    def __init__(self, claim: Claim) -> None:
+        task = asyncio.current_task()
+        assert task is not None
+        self.lost: Optional[Lost] = None  # set when the body is cancelled
+        self._claim = claim
+        self._task = task
+        self._finished = threading.Event()
+        threading.Thread(target=self._renew, args=(claim._name,), name="assent claim", daemon=True).start()
+        self._watcher = asyncio.create_task(self._cancel_on_loss())
+
+    def finish(self) -> bool:
+        """Ends the supervision. Returns True if the loss is the only reason for a cancellation."""
+        self._finished.set()
+        self._watcher.cancel()
+        if self.lost and sys.version_info >= (3, 11):
+            return self._task.uncancel() == 0
+        return self.lost is not None
+
+    def _renew(self, name: c_uint64) -> None:
+        # Each check performs one step of the library's I/O, and a reconnection takes several.
+        state = _State(size=ctypes.sizeof(_State))
+        while not self._finished.wait(min(self._claim._ttl_s / 50, 0.1)):
+            if _library().assent_claim_check(self._claim._client._handle, name, byref(state)) != OK:
+                return
+
+    async def _cancel_on_loss(self) -> None:
+        while self._claim._name.value:
+            self.lost = self._claim._loss()
+            if self.lost:
+                self._task.cancel()
+                return
+            await self._claim._next_news()
 
 
 @dataclass(frozen=True)

@@ -7,6 +7,8 @@
 
 #include <assent/assent.h>
 
+#include <chrono>
+#include <condition_variable>
 #include <cstring>
 #include <exception>
 #include <functional>
@@ -16,6 +18,7 @@
 #include <stdexcept>
 #include <string>
 #include <string_view>
+#include <thread>
 #include <unordered_map>
 #include <utility>
 #include <vector>
@@ -79,7 +82,9 @@ struct Claimant {
     uint32_t node = 0;
 };
 
-// A claim that was taken, and is given back when this goes. It must not outlive its Handle.
+// A claim that was taken. The destructor releases it, and cannot report that it was lost. The claim
+// is renewed only during calls of the library, so do work that blocks inside run(). A Claim must not
+// outlive its Handle.
 class Claim {
   public:
     Claim(Claim&& other) noexcept
@@ -95,12 +100,54 @@ class Claim {
         state.size = sizeof state;
         return assent_claim_check(handle_, name_, &state) == CS_OK ? state.good_ms : 0;
     }
+    // Throws Exception with CS_ERR_FAILED_OPERATION unless the claim can still be relied on.
+    void require_held() const {
+        if (good_ms() == 0)
+            throw Exception(CS_ERR_FAILED_OPERATION, "the claim is lost: it was released, or not renewed in time");
+    }
+    // Calls `work` while a thread renews the claim, and calls require_held() before and after. The
+    // work is not interrupted if the claim is lost, so long work must check good_ms() itself.
+    template <typename Work> void run(Work&& work) const {
+        require_held();
+        const Renewer renewer(handle_, name_);
+        std::forward<Work>(work)();
+        require_held();
+    }
     // False: that is not confirmed, and it ends as its terms say.
     bool release(uint32_t timeout_ms = 0) noexcept {
         return !name_ || assent_release_wait(handle_, std::exchange(name_, 0), timeout_ms) == CS_OK;
     }
 
   private:
+    // Renews a claim from a thread until it is destroyed.
+    class Renewer {
+      public:
+        Renewer(assent_handle_t handle, uint64_t name) : thread_([this, handle, name] { renew(handle, name); }) {}
+        ~Renewer() {
+            {
+                const std::lock_guard<std::mutex> lock(mutex_);
+                stopping_ = true;
+            }
+            wake_.notify_one();
+            thread_.join();
+        }
+
+      private:
+        // Each check performs one step of the library's I/O. The period suits the minimum ttl.
+        void renew(assent_handle_t handle, uint64_t name) {
+            assent_claim_state_t state{};
+            state.size = sizeof state;
+            std::unique_lock<std::mutex> lock(mutex_);
+            while (!wake_.wait_for(lock, std::chrono::milliseconds(20), [this] { return stopping_; }))
+                (void)assent_claim_check(handle, name, &state);
+        }
+
+        std::mutex mutex_;
+        std::condition_variable wake_;
+        bool stopping_ = false;
+        std::thread thread_;
+    };
+
     friend class Handle;
     Claim(assent_handle_t handle, uint64_t name, uint64_t number) : handle_(handle), name_(name), number_(number) {}
 

@@ -57,6 +57,22 @@ void asleep(assent::Handle& one, assent::Handle& other) {
     MUST(assent_claim_check(one.get(), claim, &state) == CS_ERR_NOT_EXIST);
 }
 
+// The work waits for more than the claim's ttl without calling its own handle.
+void blocking_work(assent::Handle& one, assent::Handle& other) {
+    std::optional<assent::Claim> claim = one.claim_wait("cc", terms("blocks", 4'000));
+    claim.value().run([&] { MUST(!other.claim_wait("cc", terms("other", 0), 5'000)); });
+    cs_error_t error = CS_OK;
+    try {
+        claim->run([&] {
+            MUST(std::system("assentctl release cc --force") == 0);
+            while (claim->good_ms()) std::this_thread::sleep_for(std::chrono::milliseconds(1));
+        });
+    } catch (const assent::Exception& lost) {
+        error = lost.error();
+    }
+    MUST(error == CS_ERR_FAILED_OPERATION);
+}
+
 }  // namespace
 
 int main() {
@@ -65,4 +81,5 @@ int main() {
     MUST(status && status.code == 0 && status.data.find(R"("can_write":true)") != std::string::npos);
     in_turn(one, other);
     asleep(one, other);
+    blocking_work(one, other);
 }

@@ -2,14 +2,41 @@
 
 import asyncio
 import contextlib
+import subprocess
+import time
 
 from assent import Client
-from assent_kv import Claim, Found, Taken, claims, delete, get, if_absent, if_claim, if_version, put, txn
+from assent_kv import Claim, Found, Lost, Taken, claims, delete, get, if_absent, if_claim, if_version, put, txn
 
 
 async def until(condition):
     while not await condition():
         await asyncio.sleep(0.01)
+
+
+async def blocking_body_keeps_the_claim(client):
+    async with Claim(client, "py-blocks", ttl_ms=4000):
+        other = subprocess.run(["assentctl", "-t", "5", "lock", "py-blocks", "true"], check=False)
+        assert other.returncode == 124, "another process got the claim while the body was running"
+
+
+async def loss_raises(client):
+    async def blocks(claim):
+        while claim.good_ms:
+            time.sleep(0.01)
+
+    async def waits(_):
+        await asyncio.Event().wait()
+
+    for body in (blocks, waits):
+        with contextlib.suppress(Lost):
+            async with Claim(client, "py-lost") as claim:
+                subprocess.run(["assentctl", "release", "py-lost", "--force"], check=True)
+                await body(claim)
+            raise AssertionError(f"no exception after a body that {body.__name__}")
+
+    async with Claim(client, "py-lost") as claim:
+        assert await claim.release(), "a release inside the body is not a loss"
 
 
 async def main():
@@ -43,6 +70,9 @@ async def main():
         assert await release.wait() == 0
         await second.lost()
         assert second.good_ms == 0 and await second.release()
+
+        await blocking_body_keeps_the_claim(one)
+        await loss_raises(one)
 
 
 asyncio.run(asyncio.wait_for(main(), 30))
