@@ -174,6 +174,8 @@ HostedGroup::HostedGroup(Loop& loop, Corosync& corosync, ledger::Env& env, const
     o.digest_every = options_.digest_every;
     if (std::ifstream file(diverged_file()); file) std::getline(file, o.diverged);
     o.void_from = kept_void(options_.state_dir);
+    ledger_id_ = opened.state.ledger;
+    if (options_.attached) write_gap_ = load_write_gap(env_, options_.state_dir, ledger_id_);
     if (built_in) {
         application_ = std::make_unique<ApplicationRunner>(std::move(built_in), RunnerOptions());
         loop_.add_fd(application_->event_fd(), Priority::high, EPOLLIN, [this](uint32_t) { group_->on_application(); });
@@ -267,6 +269,20 @@ void HostedGroup::keep_void(Index from) {
         ASSENT_ERROR("group %s: %s; do not restart assentd before the application is attached", options_.name.c_str(),
                      failure.what());
     }
+}
+
+// Runs on the reader's thread, because the loop must not wait for the disk.
+void HostedGroup::record_gap(const ports::WriteGap& gap) {
+    reader_.ask(uint64_t(ports::Reader::write_gap), [this, gap]() -> std::function<void()> {
+        return [this, gap, fault = store_write_gap(env_, options_.state_dir, ledger_id_, gap)] {
+            if (!fault) write_gap_ = gap;
+            if (fault && !write_gap_failed_) {
+                ASSENT_WARNING("group %s: cannot drop cancelled writes from the ledger: %s. Retrying; check the disk",
+                               options_.name.c_str(), fault->text.c_str());
+            }
+            write_gap_failed_ = fault.has_value();
+        };
+    });
 }
 
 void HostedGroup::set_aside(const std::string& why) { ask_to_set_aside(env_, options_.state_dir, why); }

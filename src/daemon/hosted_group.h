@@ -57,6 +57,8 @@ class HostedGroup : private ports::Ledger, private ports::Multicast, private por
     void release(Index applied) override { ledger_->release(applied); }
     void keep_diverged(const std::string& why) override;
     void keep_void(Index from) override;
+    void record_gap(const ports::WriteGap& gap) override;
+    ports::WriteGap recorded_gap() const override { return write_gap_; }
     void set_aside(const std::string& why) override;
     ports::LedgerFigures figures() const override;
     void send(std::string message) override { cpg_->send(std::move(message)); }
@@ -76,6 +78,9 @@ class HostedGroup : private ports::Ledger, private ports::Multicast, private por
     ledger::Env& env_;
     const HostedGroupOptions options_;
     std::unique_ptr<ledger::Ledger> ledger_;
+    LedgerId ledger_id_;
+    ports::WriteGap write_gap_;
+    bool write_gap_failed_ = false;  // the last attempt to store it, which was logged
     // What peers fetch is read apart: nobody else's reads keep them waiting.
     ReaderThread peers_reader_;
     ReaderThread reader_;

@@ -5,7 +5,9 @@
 #include <ctime>
 #include <filesystem>
 #include <fstream>
+#include <sstream>
 
+#include "base/crc32c.h"
 #include "base/failure.h"
 #include "base/log.h"
 
@@ -17,6 +19,7 @@ namespace fs = std::filesystem;
 
 constexpr const char* kAsked = "/set-aside";  // its first line: the folder's name
 constexpr const char* kVoid = "/store-void";  // an index
+constexpr const char* kWriteGap = "/write-gap";
 constexpr std::string_view kPrefix = "aside-";
 
 std::string fresh_name() {
@@ -30,7 +33,8 @@ std::string fresh_name() {
 // What a disk's root or a person has put there stays.
 bool is_own(const std::string& file) {
     return file == "state-a" || file == "state-b" || file == "new" || file == "kv" || file.starts_with("kv.") ||
-           file == "diverged" || file == "store-void" || file.starts_with("segment-") || file.starts_with("spare-");
+           file == "diverged" || file == "store-void" || file == "write-gap" || file.starts_with("segment-") ||
+           file.starts_with("spare-");
 }
 
 void require(const ledger::MaybeFault& trouble) {
@@ -42,6 +46,12 @@ void write(ledger::Env& env, const std::string& path, const std::string& text) {
     if (!file) throw Failure("cannot set the group's data aside: " + file.error());
     require((*file)->write_at(0, text));
     require((*file)->sync());
+}
+
+std::string encode_write_gap(LedgerId ledger_id, const ports::WriteGap& gap) {
+    const std::string text =
+        std::to_string(gap.after.value) + " " + std::to_string(gap.upto.value) + " " + std::to_string(ledger_id.value);
+    return text + " " + std::to_string(crc32c(text.data(), text.size())) + "\n";
 }
 
 }  // namespace
@@ -95,6 +105,32 @@ Index kept_void(const std::string& dir) {
     std::ifstream file(dir + kVoid);
     if (file && !(file >> from)) from = 1;
     return Index(from);
+}
+
+ledger::MaybeFault store_write_gap(ledger::Env& env, const std::string& dir, LedgerId ledger_id,
+                                   const ports::WriteGap& gap) {
+    const std::string path = dir + kWriteGap;
+    auto file = env.open(path + ".new", ledger::Env::Access::create);
+    if (!file) return ledger::Fault(Error{file.error()});
+    if (ledger::MaybeFault fault = (*file)->write_at(0, encode_write_gap(ledger_id, gap))) return fault;
+    if (ledger::MaybeFault fault = (*file)->sync()) return fault;
+    if (ledger::MaybeFault fault = env.rename(path + ".new", path)) return fault;
+    return env.sync_dir(dir);
+}
+
+ports::WriteGap load_write_gap(ledger::Env& env, const std::string& dir, LedgerId ledger_id) {
+    const std::string path = dir + kWriteGap;
+    auto file = env.open(path, ledger::Env::Access::read);
+    if (!file) return {};
+    std::array<char, 128> bytes;
+    const Result<size_t> size = (*file)->read_at(0, bytes.data(), bytes.size());
+    const std::string text(bytes.data(), size ? *size : 0);
+    ports::WriteGap gap;
+    std::istringstream(text) >> gap.after.value >> gap.upto.value;
+    if (text == encode_write_gap(ledger_id, gap)) return gap;
+    ASSENT_WARNING("ignoring %s: it is damaged or belongs to another ledger. The application may need a snapshot",
+                   path.c_str());
+    return {};
 }
 
 std::vector<std::string> all_set_aside(const std::string& dir) {

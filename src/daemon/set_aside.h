@@ -4,6 +4,7 @@
 #include <string>
 #include <vector>
 
+#include "group/ports.h"
 #include "ledger/env.h"
 
 namespace assent {
@@ -18,6 +19,12 @@ void set_aside_if_asked(ledger::Env& env, const std::string& dir, bool attached)
 // See ports::Ledger::keep_void(). Throws Failure.
 void keep_void(ledger::Env& env, const std::string& dir, Index from);
 Index kept_void(const std::string& dir);
+
+// See ports::Ledger::record_gap(). Blocks until the gap is durable.
+ledger::MaybeFault store_write_gap(ledger::Env& env, const std::string& dir, LedgerId ledger_id,
+                                   const ports::WriteGap& gap);
+// Returns an empty gap if the file is missing, is damaged or belongs to another ledger.
+ports::WriteGap load_write_gap(ledger::Env& env, const std::string& dir, LedgerId ledger_id);
 
 // The folders with what was set aside, the oldest first; they are a person's to remove.
 std::vector<std::string> all_set_aside(const std::string& dir);

@@ -59,7 +59,7 @@ class Multicast {
 };
 
 // Whose reads of the ledger wait for one another; peers are told apart by node.
-enum class Reader : uint64_t { first_peer = 0, application = uint64_t(1) << 32, watchers };
+enum class Reader : uint64_t { first_peer = 0, application = uint64_t(1) << 32, watchers, write_gap };
 
 // For status.
 struct LedgerFigures {
@@ -72,6 +72,16 @@ struct LedgerFigures {
     bool exceeds_tail = false;             // something else than retain_bytes keeps the oldest entries
     bool tight = false;                    // there is hardly any space: nothing is kept for nodes that are away
     std::vector<std::string> set_aside{};  // folders with data that gave way to the others', the oldest first
+};
+
+// A range of decided entries, above `after` and up to `upto`, that contains no confirmed write. An
+// application that has applied any index from `after` on needs none of these entries.
+struct WriteGap {
+    Index after;
+    Index upto;
+
+    // Returns the last index up to which an application that has applied `index` is complete.
+    Index extend(Index index) const { return index >= after && index < upto ? upto : index; }
 };
 
 class Ledger {
@@ -92,6 +102,11 @@ class Ledger {
     // Likewise, and durable once this returns, if the disk has space: an attached application that has applied this entry or a
     // later one has them from a history that was given up. 0: none has.
     virtual void keep_void(Index from) = 0;
+    // Stores the gap in the background, in place of the previous gap. The caller retries if
+    // recorded_gap() does not change.
+    virtual void record_gap(const WriteGap& gap) = 0;
+    // Returns the newest gap that is durable. It survives restarts.
+    virtual WriteGap recorded_gap() const = 0;
     // The next start begins with an empty ledger, and keeps all that is here in another place.
     virtual void set_aside(const std::string& why) = 0;
     virtual LedgerFigures figures() const = 0;

@@ -5,11 +5,12 @@ The application is tests/cluster/application.cc: a line in a file for each verdi
 
 import contextlib
 import os
+import pathlib
 import re
 import shutil
 from concurrent.futures import ThreadPoolExecutor
 
-from assentcluster import Cluster, wait_for
+from assentcluster import Cluster, example, wait_for
 from assentcluster.process import Process
 from assentcluster.testing import limit
 
@@ -200,6 +201,30 @@ def test_ledger_quota():
         wait_for(lambda: write(cluster[1], "after").rc == 0, 30, "writes to go on by themselves")
         applications.check_same()
         print(f"# {done / 2:.0f} MB were taken before")
+
+
+@limit(150)
+def test_rejected_writes_do_not_fill_the_ledger():
+    """Rejects more than the quota, then restarts everything before another write is confirmed."""
+    attached = f"{SMALL_LEDGER}groups: kv\nkv {{\napplication: attached\n}}"
+    with Cluster(assent=attached) as cluster, example.jobqueue(cluster) as queue:
+        master = cluster.start()
+        queue.wait_healthy()
+        assert write(master, "add before", timeout=20).rc == 0
+        for _ in range(160):  # the ledger may be full for a moment, because it is compacted in the background
+            wait_for(lambda: write(master, "x" * 500_000, timeout=20).rc == 109, 30, "the write to be rejected")
+        for host in cluster:
+            wait_for(lambda host=host: host.status()["index"]["first"] > 100, 30, "the ledger to be compacted")
+        for host in cluster:
+            queue.of[host.node].kill()
+            host.daemon.kill()
+        for host in cluster:
+            host.daemon.start()
+            queue.of[host.node].start()
+        queue.wait_healthy()
+        assert write(cluster.wait_master(), "add after", timeout=20).rc == 0
+        store = queue.same_stores(lambda path: pathlib.Path(path).read_bytes())
+        assert b"add before" in store and b"add after" in store
 
 
 @limit(150)

@@ -56,6 +56,7 @@ class Disk {
     void submit(Persist unit);
     void release(Index applied) { store_->release(applied); }
     Index first() const { return store_->first(); }
+    Index compaction_point() const { return store_->outline().compaction_point.index; }
     // As the ledger's (ledger/ledger.h): the daemon ends if it has the entry and cannot read it.
     Result<std::vector<EntryPtr>> read(Index from, Index upto, uint64_t max_bytes);
     // All from there on, as far as they can be read.

@@ -283,12 +283,14 @@ void Node::wipe() {
     world_.copies().wiped(id_);
     diverged_.clear();
     void_from_ = Index();
+    write_gap_ = {};
     refused_ = given_up_ = options_.gave_way = false;
 }
 
 void Node::bring_back(const Copy& copy) {
     disk_.bring_back(copy.disk);
     app_.bring_back(copy.app);
+    write_gap_ = copy.write_gap;
     world_.cluster().brought_back(id_);
     world_.copies().brought_back(id_);
 }
@@ -548,6 +550,7 @@ void Node::ended(const std::string& why) {
     if (std::exchange(sets_aside_, false)) {
         disk_.wipe();
         diverged_.clear();
+        write_gap_ = {};
         options_.gave_way = true;
         process_ ? void(void_from_ = Index(1)) : app_.wipe();
         refused_ = given_up_ = false;

@@ -65,8 +65,9 @@ class Node : private ports::Clients,
     struct Copy {
         Disk::Copy disk;
         App::Copy app;
+        ports::WriteGap write_gap{};
     };
-    Copy copy() const { return {disk_.copy(), app_.copy()}; }
+    Copy copy() const { return {disk_.copy(), app_.copy(), write_gap_}; }
     void bring_back(const Copy& copy);
     // The machine as a hypervisor saves it, running: the core's memory, too, as the events that made it.
     struct Memory;
@@ -151,7 +152,9 @@ class Node : private ports::Clients,
     void keep_diverged(const std::string& why) override;
     void keep_void(Index from) override { void_from_ = from; }
     void set_aside(const std::string& why) override;
-    ports::LedgerFigures figures() const override { return {}; }
+    void record_gap(const ports::WriteGap& gap) override { write_gap_ = gap; }
+    ports::WriteGap recorded_gap() const override { return write_gap_; }
+    ports::LedgerFigures figures() const override { return {.compaction_point = disk_.compaction_point()}; }
     // ---- ports::Clock
     Now now() const override { return looked_at_ ? *looked_at_ : clock(); }
     int64_t raw_us() const override { return now().raw_us; }
@@ -228,7 +231,8 @@ class Node : private ports::Clients,
     uint64_t session_bytes_ = 0;            // on their way to it
     int64_t session_due_ = 0;               // when the last of them arrive
     std::string diverged_;                  // as the ledger keeps it
-    Index void_from_;                       // likewise
+    ports::WriteGap write_gap_;
+    Index void_from_;  // likewise
 
     std::unique_ptr<Group> group_;
     std::unique_ptr<Invariants> invariants_;

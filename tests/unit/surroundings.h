@@ -121,6 +121,9 @@ class Surroundings : public Core,
     Index first_index{1};
     Index released;
     Index void_from;  // as it is kept
+    Index compaction_point_index;
+    ports::WriteGap requested_gap;  // by record_gap()
+    ports::WriteGap durable_gap;
     Index durable_index{1'000'000};
     std::optional<Index> matched_index;  // none: what is durable
     Index accepted_index;
@@ -172,7 +175,9 @@ class Surroundings : public Core,
     void keep_diverged(const std::string&) override {}
     void keep_void(Index from) override { void_from = from; }
     void set_aside(const std::string&) override {}
-    ports::LedgerFigures figures() const override { return {}; }
+    void record_gap(const ports::WriteGap& gap) override { requested_gap = gap; }
+    ports::WriteGap recorded_gap() const override { return durable_gap; }
+    ports::LedgerFigures figures() const override { return {.compaction_point = compaction_point_index}; }
 
     Now now() const override { return {now_us, 0}; }
     int64_t raw_us() const override { return now_us; }

@@ -359,6 +359,47 @@ TEST_F(AttachedBench, ResultsAreKeptForRepeatedRequests) {
     EXPECT_EQ(answers_[5].substr(0, 6), "error:") << "not applied yet";
 }
 
+// The ledger has a confirmed write at index 1, followed by two cancelled writes.
+class CancelledWrites : public AttachedBench {
+  protected:
+    void SetUp() override {
+        AttachedBench::SetUp();
+        for (uint64_t i = 1; i <= 3; ++i) append(write_at(i));
+        append(cancel_at(4, 2, "no"));
+        append(cancel_at(5, 3, "no"));
+        compaction_point_index = Index(4);
+    }
+    void tick() { host_->tick(now_us += 600'000); }
+};
+
+TEST_F(CancelledWrites, AreReleasedUpToCompactionPointOnceGapIsDurable) {
+    Played& app = attach(0);
+    decide(5);
+    say_applied(app, 1, 0);
+    tick();
+    EXPECT_EQ(requested_gap.upto, Index()) << "the confirmed write is not durable yet";
+    say_applied(app, 1, 1);
+    tick();
+    EXPECT_EQ(requested_gap.after, Index(1));
+    EXPECT_EQ(requested_gap.upto, Index(4));
+    EXPECT_EQ(host_->status().durable, Index(1));
+    durable_gap = requested_gap;
+    EXPECT_EQ(host_->status().durable, Index(4));
+}
+
+TEST_F(CancelledWrites, AreSkippedAfterRestartWithoutSnapshot) {
+    durable_gap = {Index(1), Index(4)};
+    first_index = Index(4);
+    around_.handed = {Index(4), Index(5)};
+    open();
+    EXPECT_EQ(try_attach(store(0), applicant(99)).code(), pb::BAD_CONFIGURATION) << "it lacks the confirmed write";
+    Played& app = attach(1);
+    EXPECT_FALSE(host_->lacks_state());
+    append(write_at(6));
+    decide(6);
+    EXPECT_EQ(app.take(), (Words{"confirm 6 write 6"}));
+}
+
 TEST_F(AttachedBench, MoreIsDurableIsNoOtherResult) {
     for (uint64_t i = 1; i <= 2; ++i) append(write_at(i));
     Played& app = attach(0);

@@ -70,10 +70,11 @@ void AttachedHost::attach(const Applicant& who, const pb::Attach& attach, pb::At
         counts.set_durable(0);
     }
     session_.emplace(counts, options_.session, ports_.clients, who.session);
+    if (!is_void_) session_->skip_to(skip_gap(session_->given()));
     who_ = who;
     begun_ = told_ = role_told_ = false;
     joined_ = core_.cluster();
-    feed_.restart(next(Index(counts.applied())));
+    feed_.restart(next(session_->given()));
     reply.set_next(attach.applied() + 1);
     reply.set_cluster_high(core_.cluster().high);
     reply.set_cluster_low(core_.cluster().low);
@@ -149,12 +150,36 @@ AttachedHost::Refusal AttachedHost::wrong_store(NodeId of, Index applied, const 
                               ", and the ledger of this node ends at " + number(core_.durable()) +
                               ": it can attach when the node has caught up with the others"};
     }
-    if (next(applied) < core_.first() && !may_be_older) {
+    if (next(skip_gap(applied)) < core_.first() && !may_be_older) {
         return {pb::BAD_CONFIGURATION, "the application's store has applied index " + number(applied) +
                                            ", and the ledger of this node begins at " + number(core_.first()) +
                                            ": what lies between is only in other nodes' applications, " + kCannotLoad};
     }
     return {};
+}
+
+// Returns the index after which an application that has applied `applied` needs verdicts.
+Index AttachedHost::skip_gap(Index applied) const {
+    return std::max(applied, std::min(ports_.ledger.recorded_gap().extend(applied), newest_.last()));
+}
+
+// An application stores only the index of its last confirmed write, so cancelled writes never
+// advance its durable index. The ledger can drop them only after the daemon has durably recorded
+// that they need not be replayed, because the application attaches with the old index next time.
+void AttachedHost::maybe_record_gap(int64_t now_us) {
+    constexpr int64_t kIntervalUs = 500'000;
+    if (!session_ || is_void_ || now_us < next_gap_check_us_) return;
+    const ports::WriteGap recorded = ports_.ledger.recorded_gap();
+    const Index last_write = session_->last_write();
+    const Index complete_upto = recorded.extend(session_->durable());
+    if (session_->durable() < last_write || session_->given() <= complete_upto) return;
+    next_gap_check_us_ = now_us + kIntervalUs;
+    // Entries above the compaction point cannot be dropped yet, and a restore of all disks could
+    // still change their outcome (R16).
+    const Index upto = std::min(session_->given(), ports_.ledger.figures().compaction_point);
+    if (upto <= complete_upto) return;
+    const bool continues_recorded = recorded.after <= last_write && last_write <= recorded.upto;
+    ports_.ledger.record_gap({continues_recorded ? recorded.after : last_write, upto});
 }
 
 void AttachedHost::begin(uint64_t session) {
@@ -552,6 +577,7 @@ void AttachedHost::tick(int64_t now_us) {
         session_->ping(now_us);
     }
     if (!starts_us_.empty() && now_us - starts_us_.back() > kLoopUs) loops_ = false;
+    maybe_record_gap(now_us);
     ApplicationHost::tick(now_us);
 }
 
@@ -568,7 +594,7 @@ HostStatus AttachedHost::status(int64_t now_us) const {
         s.reason = "no application is attached" + (last_death_.empty() ? "" : "; " + last_death_);
         return s;
     }
-    s.durable = snapshots_.needless(session_->durable());
+    s.durable = snapshots_.needless(std::min(skip_gap(session_->durable()), session_->given()));
     const int64_t ping = session_->ping_since_us();
     const int64_t busy = session_->busy_since_us();
     if (ping && now_us - ping >= options_.hung_us) {

@@ -97,6 +97,8 @@ class AttachedHost final : public ApplicationHost {
     void log_refused(const Applicant& who, const std::string& why);
     // `of`: the node whose ledger that state came from; 0: it is not known.
     Refusal wrong_store(NodeId of, Index applied, const ClusterId& theirs, bool may_be_older) const;
+    Index skip_gap(Index applied) const;
+    void maybe_record_gap(int64_t now_us);
     bool prepares_load();
     void ask_anew();
     void end(bool died);
@@ -129,6 +131,7 @@ class AttachedHost final : public ApplicationHost {
     bool master_ = false;
     Epoch epoch_;
     int64_t pinged_us_ = 0;
+    int64_t next_gap_check_us_ = 0;
 
     std::map<Index, EntryPtr> wanted_;  // to be prepared
     Index promised_;                    // so far they were accepted before the session began

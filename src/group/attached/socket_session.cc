@@ -17,7 +17,7 @@ SocketSession::SocketSession(const pb::Attach& attach, const SessionLimits& limi
     : limits_(limits), clients_(clients), id_(id),
       max_pending_(attach.max_pending() ? std::min<size_t>(attach.max_pending(), limits.pending) : limits.pending),
       digests_(attach.digests()), snapshots_(attach.snapshots()), given_(attach.applied()),
-      said_applied_(attach.applied()), durable_(attach.durable()) {}
+      said_applied_(attach.applied()), durable_(attach.durable()), last_write_(attach.applied()) {}
 
 // ---- to the application
 
@@ -55,6 +55,7 @@ void SocketSession::tell(const Verdict& verdict, int64_t now_us) {
         message.mutable_confirm()->set_index(e.index.value);
         message.mutable_confirm()->set_epoch(e.epoch.value);
         message.mutable_confirm()->set_data(e.data);
+        last_write_ = e.index;
         unapplied_.push_back({e.index, e.epoch, weight(e)});
         unapplied_bytes_ += weight(e);
         began(now_us);
@@ -277,7 +278,7 @@ Index SocketSession::last_of(Index saved) const {
 
 // Asks are counted on: an answer to an old one must not be taken for one to a new one.
 void SocketSession::restart(Index index) {
-    given_ = said_applied_ = durable_ = index;
+    given_ = said_applied_ = durable_ = last_write_ = index;
     unapplied_.clear();
     unapplied_bytes_ = 0;
     asked_.clear();

@@ -70,6 +70,11 @@ class SocketSession final : public ApplicationSession {
     Index given() const override { return given_; }
     Index applied() const override { return unapplied_.empty() ? given_ : prior(unapplied_.front().index); }
     Index durable() const override { return durable_; }
+    // Returns the index of the last confirmed write it was given, or else of its initial state.
+    Index last_write() const { return last_write_; }
+    // Continues after `index` without giving verdicts. Only valid before the first verdict, and if
+    // no confirmed write is skipped.
+    void skip_to(Index index) { given_ = index; }
     bool strict() const { return max_pending_ == 1; }
     bool snapshots() const override { return snapshots_; }
     void saves() override;
@@ -124,6 +129,7 @@ class SocketSession final : public ApplicationSession {
     Index given_;
     Index said_applied_;  // by Applied, or when it attached
     Index durable_;
+    Index last_write_;
     std::deque<Given> unapplied_;
     uint64_t unapplied_bytes_ = 0;
     std::map<Index, Asked> asked_;  // prepared, and no verdict given
