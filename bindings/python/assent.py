@@ -613,7 +613,7 @@ class Application(_Handle):
         """Forget what was prepared from there on."""
 
     def role(self, master: bool, epoch: int) -> None:
-        """This node is, or is no longer, the master."""
+        """This node is, or is not, the master. True is reported after all earlier writes are applied."""
 
     def attached(self, state: Attachment, reason: str, cluster: Cluster) -> None:
         """The attachment changed. Keep the cluster in the store."""

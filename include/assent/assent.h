@@ -149,7 +149,9 @@ typedef struct {
     void (*withdraw)(assent_handle_t handle, uint64_t from, void* context);
     /* A client reads. Answer now or later by assent_answer. */
     void (*query)(assent_handle_t handle, uint64_t query, const void* data, size_t length, void* context);
-    /* This node's daemon is (1) or is no longer (0) the group's master. For information: nothing depends on it. */
+    /* This node's daemon is (1) or is not (0) the group's master. 1 is reported only after the
+       application has called assent_applied for all earlier writes. This is not a lock, because
+       another node may already be master when the callback runs. */
     void (*role)(assent_handle_t handle, int master, uint64_t epoch, void* context);
     /* The attachment changed. */
     void (*application)(assent_handle_t handle, const assent_application_state_t* state, void* context);

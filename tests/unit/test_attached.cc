@@ -195,6 +195,45 @@ TEST_F(AttachedBench, GetsWhatItMissedFromItsOwnDurableIndexOn) {
     EXPECT_EQ(applied_.value, 7u);
 }
 
+bool was_notified_as_master(const Played& app) {
+    const auto last = std::find_if(app.messages.rbegin(), app.messages.rend(),
+                                   [](const pb::ToApplication& m) { return m.has_role(); });
+    return last != app.messages.rend() && last->role().master();
+}
+
+TEST_F(AttachedBench, ReportsMastershipAfterWritesOfEarlierEpochsAreApplied) {
+    append(write_at(1));
+    auto epoch_entry = std::make_shared<Entry>(*other_at(2));
+    epoch_entry->epoch = Epoch(2);
+    append(epoch_entry);
+    Played& app = attach(0);
+    host_->set_role(true, Epoch(2));
+    host_->flush();
+    EXPECT_FALSE(was_notified_as_master(app)) << "the earlier write is not decided";
+    decide(2);
+    EXPECT_FALSE(was_notified_as_master(app)) << "the earlier write is not applied";
+    say_applied(app, 1, 0);
+    EXPECT_TRUE(was_notified_as_master(app));
+    host_->set_role(false, Epoch(3));
+    host_->flush();
+    EXPECT_FALSE(was_notified_as_master(app));
+}
+
+TEST_F(AttachedBench, RestartedApplicationCatchesUpBeforeMastershipAndReads) {
+    append(other_at(1));
+    for (uint64_t i = 2; i <= 3; ++i) append(write_at(i));
+    host_->set_role(true, Epoch(1));
+    decide(3);
+    host_->query(Token(1), Index(2), "query", 0);
+    Played& app = attach(0);
+    say_applied(app, 2, 0);
+    EXPECT_FALSE(was_notified_as_master(app));
+    EXPECT_EQ(app.take(), (Words{"confirm 2 write 2", "confirm 3 write 3"}));
+    say_applied(app, 3, 0);
+    EXPECT_TRUE(was_notified_as_master(app));
+    EXPECT_EQ(app.take(), (Words{"query 1 query"}));
+}
+
 TEST_F(AttachedBench, FromTheLedgerAfterTheDaemonWasStartedAgain) {
     for (uint64_t i = 1; i <= 5; ++i) append(write_at(i));
     append(cancel_at(6, 2, "no"));

@@ -72,7 +72,8 @@ void AttachedHost::attach(const Applicant& who, const pb::Attach& attach, pb::At
     session_.emplace(counts, options_.session, ports_.clients, who.session);
     if (!is_void_) session_->skip_to(skip_gap(session_->given()));
     who_ = who;
-    begun_ = told_ = role_told_ = false;
+    begun_ = told_ = false;
+    reset_role();
     joined_ = core_.cluster();
     feed_.restart(next(session_->given()));
     reply.set_next(attach.applied() + 1);
@@ -267,7 +268,29 @@ void AttachedHost::set_role(bool master, Epoch epoch) {
     if (master == master_ && epoch == epoch_) return;
     master_ = master;
     epoch_ = epoch;
-    role_told_ = false;
+    reset_role();
+}
+
+void AttachedHost::reset_role() {
+    sent_role_.reset();
+    role_barrier_ = newest_.last();
+}
+
+bool AttachedHost::is_in_current_epoch(Index index) const {
+    const std::optional<Position> position = core_.position_at(index);
+    return position && position->epoch == epoch_;
+}
+
+// Reports mastership only after the application has applied all earlier writes, so that it does not
+// act as master on an outdated state. The writes of earlier masters precede this epoch's first entry.
+void AttachedHost::send_role_if_changed() {
+    const Index applied = std::min(session_->applied(), newest_.last());
+    const std::pair role(master_ && applied >= role_barrier_ && is_in_current_epoch(applied), epoch_);
+    if (std::exchange(sent_role_, role) == role) return;
+    pb::ToApplication message;
+    message.mutable_role()->set_master(role.first);
+    message.mutable_role()->set_epoch(epoch_.value);
+    session_->send(std::move(message));
 }
 
 // ---- snapshots
@@ -290,6 +313,7 @@ AttachedHost::Refusal AttachedHost::refuses_restore(Snapshots::Restore& restore)
 void AttachedHost::on_loaded(Index index) {
     replaced();
     may_have_ = index;
+    role_barrier_ = newest_.last();
     wanted_.clear();
     accepted_.clear();
     rejected_.clear();
@@ -530,18 +554,13 @@ void AttachedHost::pump() {
         message.mutable_joined()->set_cluster_low(core_.cluster().low);
         session_->send(std::move(message));
     }
-    if (!role_told_) {
-        role_told_ = true;
-        pb::ToApplication message;
-        message.mutable_role()->set_master(master_);
-        message.mutable_role()->set_epoch(epoch_.value);
-        session_->send(std::move(message));
-    }
+    send_role_if_changed();
     if (lacks_state()) {
         if (!session_->snapshots()) cut_off(std::string("what it lacks is in no ledger any more, ") + kCannotLoad);
         return;
     }
     give_verdicts();
+    send_role_if_changed();  // the epoch's first entry needs no response from the application
     ask();
     ask_queries();
 }
@@ -563,6 +582,8 @@ void AttachedHost::ask_queries() {
     const int64_t now = ports_.clock.raw_us();
     for (auto& [token, question] : questions_) {
         if (question.asked || question.after > session_->applied()) continue;
+        // assent_read(3) promises that a linearizable read follows the role notification.
+        if (master_ && !sent_role_->first && is_in_current_epoch(question.after)) continue;
         if (!session_->room_for_query()) return;
         question.asked = true;
         session_->query(token, question.request, now);

@@ -115,6 +115,9 @@ class AttachedHost final : public ApplicationHost {
     void tell_results(Index before, Index applied);
     void keep(const std::vector<AppliedResult>& results);
     void pump();
+    void reset_role();
+    bool is_in_current_epoch(Index index) const;
+    void send_role_if_changed();
     void ask();
     void ask_queries();
 
@@ -126,7 +129,11 @@ class AttachedHost final : public ApplicationHost {
     bool told_ = false;       // the core knows of the session
     bool withdrawn_ = false;  // what it was asked, for the sake of a load
     ClusterId joined_;        // the application knows
-    bool role_told_ = false;
+    // The role and epoch that were last sent in this session.
+    std::optional<std::pair<bool, Epoch>> sent_role_;
+    // The last decided index when the session began or the role changed. The application must have
+    // applied it before it is notified that it is master.
+    Index role_barrier_;
     uint32_t preference_ = 0;  // as the core was told
     bool master_ = false;
     Epoch epoch_;
