@@ -424,6 +424,7 @@ class Client(_Handle):
         self._watches: dict[int, asyncio.Queue[Optional[Watched]]] = {}
         self._errors: dict[int, AssentError] = {}
         self._room = asyncio.Event()
+        self._submit_order = asyncio.Lock()  # keeps sender order among requests that wait for room
         self._last = 0
         self._done = _ReplyFn(self._guarded(self._replied))
         self._watched = _WatchFn(self._guarded(self._seen))
@@ -447,19 +448,21 @@ class Client(_Handle):
     async def _request(self, call: Callable[[int], int]) -> Reply:
         self._last += 1
         number = self._last
-        while True:
-            self._room.clear()
-            error = call(number)
-            if error != TRY_AGAIN:
-                break
-            await self._room.wait()  # the queue is full; nothing was taken
+        async with self._submit_order:
+            while True:
+                self._room.clear()
+                error = call(number)
+                if error != TRY_AGAIN:
+                    break
+                await self._room.wait()  # the queue is full; nothing was taken
         _check(error)
         future: asyncio.Future[Reply] = asyncio.get_running_loop().create_future()
         self._waiting[number] = future  # the reply comes when the loop runs again
         return await future
 
     async def write(self, data: bytes, timeout_ms: int = 0) -> Reply:
-        """Asks for a write, and returns what became of it."""
+        """Requests a write and returns its outcome. Concurrent writes of one client take effect in
+        the order in which their coroutines started: see "Sender order" in assent_write(3)."""
         return await self._request(
             lambda n: int(_library().assent_write(self._handle, data, len(data), timeout_ms, self._done, n)))
 

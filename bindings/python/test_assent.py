@@ -244,6 +244,22 @@ class TestClient(unittest.TestCase):
                     await writes[n]
 
     @runs
+    async def test_small_write_does_not_overtake_write_that_waits_for_room(self) -> None:
+        async with Daemon() as daemon:
+            client = Client("jobs", daemon.path)
+            client._model.max_queued_bytes = 64 << 10
+            async with client:
+                sizes = (40_000, 40_001, 1)
+                writes = [asyncio.ensure_future(client.write(bytes(size))) for size in sizes]
+                peer = await daemon.accept()
+                await peer.greet()
+                for index, size in enumerate(sizes, 1):
+                    request = await peer.request(7)
+                    self.assertEqual(len(parse(request[7][0])[1][0]), size)
+                    peer.send(_2=message(_1=request[1][0], _4=index))
+                await asyncio.gather(*writes)
+
+    @runs
     async def test_refused_calls_raise(self) -> None:
         async with Daemon() as daemon, Client("jobs", daemon.path) as client:
             with self.assertRaises(AssentError) as caught:

@@ -253,7 +253,11 @@ const char* assent_version(void);
 /* Asks for a write. The library sends it, also over a restart of the daemon or a change of master, always under the same
    id, so that it takes effect once at most. `done` is called once, in assent_dispatch, at the latest soon after the
    deadline; NULL: nobody wants to know. timeout_ms 0: the handle's.
-   Writes outstanding together may be confirmed in any order; one that depends on another is written after its reply.
+   Sender order: no write takes effect after a later write of the same handle, even across a change
+   of master, so there is no need to wait for one reply before the next write. A write that is
+   rejected or times out does not block later ones; it takes effect before them or never. The order
+   includes assent_txn and assent_release, but not assent_write_as or the writes that take and renew
+   claims. Replies may arrive in any order. Requires assentd 0.9.1 or later on all nodes.
    Returns:
    CS_OK                 taken whole; `done` will tell
    CS_ERR_TRY_AGAIN      the queue is full, nothing was taken: go on when the callback `writable` comes

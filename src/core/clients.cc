@@ -37,6 +37,14 @@ Decided ClientTable::find(const ClientId& id, uint64_t sequence) const {
     return {};
 }
 
+bool ClientTable::has_confirmed_after(const ClientId& id, uint64_t sequence) const {
+    const auto found = clients_.find(id);
+    if (found == clients_.end()) return false;
+    const auto& outcomes = found->second.outcomes;
+    return std::any_of(outcomes.upper_bound(sequence), outcomes.end(),
+                       [](const auto& later) { return later.second.outcome == Outcome::confirmed; });
+}
+
 ClientTable::Client& ClientTable::touch(const ClientId& id, Index now) {
     auto [it, fresh] = clients_.try_emplace(id);
     Client& client = it->second;

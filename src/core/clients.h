@@ -48,6 +48,8 @@ class ClientTable {
     // `hash`: of the write's data, if it is known; the data itself has left the processor's cache by now.
     void decide(const Verdict& verdict, uint32_t hash = 0);
     Decided find(const ClientId& client, uint64_t sequence) const;
+    // Returns whether a write of this client with a higher sequence is recorded as confirmed.
+    bool has_confirmed_after(const ClientId& client, uint64_t sequence) const;
     ClientRecords records() const;
     // In place of what is there.
     void restore(const ClientRecords& records);

@@ -164,6 +164,10 @@ struct Submit {
     uint64_t first_unanswered = 0;
     std::string data;
     bool frees_space = false;  // on the disks, once it is applied: taken out of the reserve
+    // The write must not take effect after a write of the same client with a higher sequence.
+    bool ordered = false;
+    // Of an ordered write: the sequence that must be in the ledger first; 0: none.
+    uint64_t predecessor = 0;
 };
 
 // A linearizable read.

@@ -65,6 +65,41 @@ std::shared_ptr<Entry> make_write(const Self& me, Index index, event::Submit& s)
     return entry;
 }
 
+// Returns a CANCEL that takes the place of a write that is not in the ledger.
+std::shared_ptr<Entry> make_cancel_in_place(const Self& me, Index index, const WriteId& id) {
+    auto entry = std::make_shared<Entry>();
+    entry->index = index;
+    entry->epoch = me.state.ballot;
+    entry->kind = EntryKind::cancel;
+    entry->cancel.client = id.client;
+    entry->cancel.sequence = id.sequence;
+    return entry;
+}
+
+// Returns whether an ordered write has arrived before its predecessor. A CANCEL in place of the
+// predecessor (hash 0) does not count, because it proves nothing about the writes before that one.
+bool lacks_predecessor(const Self& me, const event::Submit& write) {
+    if (!write.ordered || write.predecessor == 0) return false;
+    const auto undecided = me.verdicts.undecided.find({write.client, write.predecessor});
+    if (undecided != me.verdicts.undecided.end()) return undecided->second.hash == 0;
+    const Decided decided = me.verdicts.clients.find(write.client, write.predecessor);
+    return decided.outcome == Outcome::none || (decided.outcome == Outcome::cancelled && decided.hash == 0);
+}
+
+// Returns whether the ledger has a later write of the same client that is or may be confirmed.
+bool is_overtaken(const Self& me, const event::Submit& write) {
+    if (!write.ordered) return false;
+    const auto& undecided = me.verdicts.undecided;
+    for (auto later = undecided.upper_bound({write.client, write.sequence});
+         later != undecided.end() && later->first.client == write.client; ++later) {
+        // A later CANCEL in place of a write has no effect that this write could follow.
+        const EntryPtr entry = me.log.entry(later->second.index);
+        const bool is_in_current_batch = !entry;
+        if (is_in_current_batch || entry->kind == EntryKind::write) return true;
+    }
+    return me.verdicts.clients.has_confirmed_after(write.client, write.sequence);
+}
+
 void forget_stored(const Self& me, Mastership& my) {
     while (!my.in_flight.empty() && my.in_flight.front() <= me.stored) my.in_flight.pop_front();
 }
@@ -118,12 +153,7 @@ void on(Self& me, Mastership& my, const event::AskOutcome& e) {
         me.answer(e.token, AnswerKind::not_master);
         return;
     }
-    auto entry = std::make_shared<Entry>();
-    entry->index = next(me.log.last().index);
-    entry->epoch = me.state.ballot;
-    entry->kind = EntryKind::cancel;
-    entry->cancel.client = e.client;
-    entry->cancel.sequence = e.sequence;
+    const auto entry = make_cancel_in_place(me, next(me.log.last().index), id);
     me.mention(Did::cancels_not_found, {.at = entry->position(), .write = {e.client, e.sequence}});
     me.waiting.emplace(entry->index, e.token);
     propose(me, my, {entry});
@@ -182,12 +212,17 @@ void propose_queued(Self& me, Mastership& my) {
             bool seen = decided_already(me, s.token, {s.client, s.sequence}, &s.data);
             if (!seen && !reaches_majority(me, s.data)) {  // the connections went down while it waited
                 me.answer(s.token, AnswerKind::no_connections);
+            } else if (!seen && lacks_predecessor(me, s)) {
+                me.answer(s.token, AnswerKind::out_of_order);
             } else if (!seen) {
                 Index index(me.log.last().index.value + 1 + batch.size());
                 me.waiting.emplace(index, s.token);
+                // An overtaken write is cancelled rather than refused, so that its outcome is final.
+                const bool overtaken = is_overtaken(me, s);
+                const WriteId id{s.client, s.sequence};
                 if (s.client.random != 0)
-                    me.verdicts.undecided.try_emplace(WriteId{s.client, s.sequence}, UnderWay{index, hash_of(s.data)});
-                batch.push_back(make_write(me, index, s));
+                    me.verdicts.undecided.try_emplace(id, UnderWay{index, overtaken ? 0 : hash_of(s.data)});
+                batch.push_back(overtaken ? make_cancel_in_place(me, index, id) : make_write(me, index, s));
                 bytes += size;
             }
             my.queue.pop_front();

@@ -60,7 +60,8 @@ enum class AnswerKind : uint8_t {
     no_connections,  // nothing was done: the write is too large for CPG, and the connections reach no majority
     other_write,     // nothing was done: the client has used this sequence for another write
     forgotten,  // the client is older than the table remembers: nothing was done now, and what was before nobody knows
-    no_majority,  // nothing was done: no majority could confirm the write now, says the availability
+    no_majority,   // nothing was done: no majority could confirm the write now, says the availability
+    out_of_order,  // nothing was done: the write's predecessor is not in the ledger
 };
 
 struct Answer {

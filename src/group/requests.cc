@@ -68,6 +68,7 @@ std::string Requests::malformed(const pb::Request& request) const {
     if (request.has_write()) {
         if (request.client().random() == 0) return "a write needs a client id: take one from the session's hello";
         if (request.sequence() == 0) return "a write's sequence begins at 1";
+        if (request.predecessor() >= request.sequence()) return "a write's predecessor must be below its sequence";
         Result<bool> fine = host_.check_write(request.write().data());
         if (!fine) return fine.error();
         if (const NodeId older = host_.is_new_kind(request.write().data()) ? core_.older_application() : NodeId())
@@ -316,7 +317,8 @@ void Requests::to_core(uint64_t key, Pending& p) {
         const std::string& data = p.request.write().data();
         const bool frees_space = !core_.availability().write && host_.frees_space(data);
         core_.post(event::Submit{token, client_of(p.request.client()), p.request.sequence(),
-                                 p.request.first_unanswered(), data, frees_space});
+                                 p.request.first_unanswered(), data, frees_space, p.request.ordered(),
+                                 p.request.predecessor()});
     } else if (p.request.has_read()) {
         core_.post(event::Read{token});
     } else if (p.request.has_outcome()) {
@@ -441,6 +443,9 @@ void Requests::on_answer(const Answer& a) {
         case AnswerKind::busy:
             finish(key, pb::BUSY,
                    refusal(p.request) + (a.why ? in_words(a.why) : "too many writes are undecided") + "; try again");
+            return;
+        case AnswerKind::out_of_order:
+            finish(key, pb::BUSY, "an earlier write of this client has not reached the master yet; try again");
             return;
         case AnswerKind::no_connections:
             finish(key, pb::NO_MAJORITY,

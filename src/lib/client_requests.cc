@@ -67,6 +67,7 @@ uint64_t ClientRequests::submit(pb::Request&& request, Time deadline, Done done,
         p.era->unanswered = {p.request.first_unanswered(), p.request.sequence()};
         p.maybe_done = true;
     }
+    if (p.request.ordered()) ordered_.emplace_hint(ordered_.end(), id, &p);
     bytes_ += bytes_of(p.request);
     if (p.request.has_claim_wait()) ++claim_waits_;
     times_.emplace_hint(times_.end(), deadline, id);
@@ -77,46 +78,90 @@ uint64_t ClientRequests::submit(pb::Request&& request, Time deadline, Done done,
 
 // ---- going out
 
+bool ClientRequests::has_room_to_send() const { return session_.up() && session_.out().bytes() < kFill; }
+
 void ClientRequests::fill(Time now) {
-    while (session_.up() && session_.out().bytes() < kFill && !to_send_.empty()) {
+    while (has_room_to_send() && !to_send_.empty()) {
         const uint64_t id = to_send_.front();
         to_send_.pop_front();
         const auto it = table_.find(id);
         if (it == table_.end() || it->second.on_session) continue;
-        if (it->second.request.has_write() && !it->second.era && !may_identify(now))
+        if (it->second.request.ordered())
+            send_ordered(id, now);
+        else if (it->second.request.has_write() && !it->second.era && !may_identify(*era_, now))
             nameless_.push_back(id);
         else
             send(id, it->second, now);
     }
+    send_ordered(UINT64_MAX, now);
 }
 
-// Is the client id good for another write? If not, one is asked for: the daemon answers that at once.
-bool ClientRequests::may_identify(Time now) {
-    if (stale_ || (era_->unanswered.empty() && now - era_->used > kIdle)) want_fresh_era();
-    return fresh_era_id_ == 0;
+// Sends ordered writes in the order of submission, without waiting for replies. Stops at the first
+// one that cannot be sent yet, because the master would refuse all that follow.
+void ClientRequests::send_ordered(uint64_t upto_id, Time now) {
+    for (auto it = ordered_.lower_bound(next_ordered_); it != ordered_.end() && it->first <= upto_id; ++it) {
+        Pending& p = *it->second;
+        const Pending* previous = it == ordered_.begin() ? nullptr : std::prev(it)->second;
+        if (p.on_session) {
+            // The predecessor was resent after this write, so the master may be about to refuse it.
+            if (previous && previous->attempt > p.attempt) return;
+        } else {
+            if (!has_room_to_send() || p.retry != kNever) return;
+            if (p.era && p.era->forgotten && !p.maybe_done) rename(p);
+            if (!p.era && !may_identify(*ordered_era_, now)) return;
+            // The master orders writes only within one client id.
+            if (previous && previous->era != (p.era ? p.era : ordered_era_)) return;
+            const uint64_t predecessor = previous ? previous->request.sequence() : 0;
+            p.request.set_predecessor(p.era && predecessor >= p.request.sequence() ? 0 : predecessor);
+            send(it->first, p, now);
+            if (!p.on_session) return;
+        }
+        next_ordered_ = it->first + 1;
+    }
 }
 
-void ClientRequests::begin_era(const pb::ClientIdentity& client, Time now) {
-    era_ = std::make_shared<Era>();
-    era_->client = client;
-    era_->used = now;
-    stale_ = false;
+const std::shared_ptr<ClientRequests::Era>& ClientRequests::current_era(const Pending& p) const {
+    return p.request.ordered() ? ordered_era_ : era_;
+}
+
+// Returns whether the next write can use this client id. If not, requests a fresh id as soon as the
+// current one can be replaced. The daemon responds to that request at once.
+bool ClientRequests::may_identify(Era& era, Time now) {
+    if (era.unanswered.empty() && now - era.used > kIdle) era.stale = true;
+    if (!era.stale || era.has_unfenced_write()) return true;
+    if (can_replace(era)) request_client_id();
+    return false;
+}
+
+// Returns whether no ordered write under this client id could take effect after a future write.
+bool ClientRequests::can_replace(const Era& era) const {
+    const bool has_pending = !ordered_.empty() && ordered_.begin()->second->era.get() == &era;
+    return era.forgotten || (!has_pending && !era.has_unfenced_write());
+}
+
+// Replaces `era`, which is era_ or ordered_era_. Both may be derived from the same `client`.
+void ClientRequests::begin_era(std::shared_ptr<Era>& era, const pb::ClientIdentity& client, Time now) {
+    era = std::make_shared<Era>();
+    era->client = client;
+    era->used = now;
+    // Negation gives a different value that is not 0, except for 2^63.
+    if (rules_.has_ordered_writes && &era == &era_) era->client.set_random(0 - client.random());
 }
 
 void ClientRequests::identify(Pending& p) {
     if (!p.era) {
-        p.era = era_;
-        *p.request.mutable_client() = era_->client;
-        p.request.set_sequence(++era_->last_sequence);
-        era_->unanswered.insert(era_->unanswered.end(), p.request.sequence());
+        p.era = current_era(p);
+        *p.request.mutable_client() = p.era->client;
+        p.request.set_sequence(++p.era->last_sequence);
+        p.era->unanswered.insert(p.era->unanswered.end(), p.request.sequence());
     }
     p.request.set_first_unanswered(*p.era->unanswered.begin());
 }
 
-// Surely nobody has it under its id, and nobody would take it.
+// Takes the id away from a write that no master has, because its client id is forgotten.
 void ClientRequests::rename(Pending& p) {
     p.era->unanswered.erase(p.request.sequence());
-    stale_ = stale_ || p.era == era_;
+    p.era->stale = p.era->forgotten = true;
     p.era.reset();
 }
 
@@ -133,6 +178,7 @@ void ClientRequests::send(uint64_t id, Pending& p, Time now) {
     session_.push(frame);
     frame.mutable_request()->Swap(&p.request);
     p.on_session = true;
+    p.attempt = ++last_attempt_;
     p.leaves_at = session_.out().pushed();
     if (p.retry != kNever) times_.erase({p.retry, id});
     p.retry = kNever;
@@ -157,7 +203,10 @@ bool ClientRequests::on_up(const pb::HelloReply& hello, Time now) {
     if (known && (cluster.high != cluster_.high || cluster.low != cluster_.low))
         new_cluster("the daemon belongs to another cluster now");
     if (tells) cluster_ = cluster;
-    if (!era_ || stale_ || era_->unanswered.empty()) begin_era(hello.client(), now);
+    for (std::shared_ptr<Era>* era : {&era_, &ordered_era_}) {
+        if (!*era || (((*era)->stale || (*era)->unanswered.empty()) && can_replace(**era)))
+            begin_era(*era, hello.client(), now);
+    }
     to_send_.clear();
     nameless_.clear();
     for (auto& [id, p] : table_) {
@@ -169,6 +218,7 @@ bool ClientRequests::on_up(const pb::HelloReply& hello, Time now) {
 // What a master of the old cluster may have got has no place in the new one.
 void ClientRequests::new_cluster(const std::string& reason) {
     era_.reset();
+    ordered_era_.reset();
     for (auto it = table_.begin(); it != table_.end();) {
         const auto at = it++;
         Pending& p = at->second;
@@ -187,7 +237,7 @@ void ClientRequests::new_cluster(const std::string& reason) {
 void ClientRequests::on_down(bool for_good) {
     to_send_.clear();
     nameless_.clear();
-    fresh_era_id_ = 0;
+    fresh_era_id_ = next_ordered_ = 0;
     for (auto it = table_.begin(); it != table_.end();) {
         const auto at = it++;
         Pending& p = at->second;
@@ -210,9 +260,12 @@ void ClientRequests::on_reply(pb::Reply&& reply, Time now) {
     if (reply.id() == fresh_era_id_ && fresh_era_id_ != 0) {
         fresh_era_id_ = 0;
         const bool given = reply.code() == pb::DONE && reply.client().random() != 0;
-        if (given) begin_era(reply.client(), now);
-        era_->used = now;  // without another one the old one has to do
-        stale_ = false;
+        for (std::shared_ptr<Era>* era : {&era_, &ordered_era_}) {
+            if (!(*era)->stale || !can_replace(**era)) continue;
+            if (given) begin_era(*era, reply.client(), now);
+            (*era)->used = now;  // without another one the old one has to do
+            (*era)->stale = (*era)->forgotten = false;
+        }
         to_send_.insert(to_send_.begin(), nameless_.begin(), nameless_.end());
         nameless_.clear();
         return;
@@ -228,6 +281,7 @@ void ClientRequests::on_reply(pb::Reply&& reply, Time now) {
     if (is_worth_repeating(p, reply, now)) {
         p.code = reply.code();
         p.reason = reply.reason();
+        if (p.request.ordered()) next_ordered_ = std::min(next_ordered_, it->first);
         if (first_time) return to_send_.push_back(it->first);  // the daemon holds it until there is a master again
         again(it->first, p, now);
         return go_elsewhere(reply, now);
@@ -305,8 +359,10 @@ void ClientRequests::expire(Table::iterator it) {
         reply.set_code(code);
         reply.set_reason(reason);
     };
-    if (p.code != pb::DONE)
-        say(p.code, p.reason);
+    // An ordered write that was held back reports why the first pending write could not be done.
+    const Pending& cause = p.request.ordered() && !p.on_session && p.code == pb::DONE ? *ordered_.begin()->second : p;
+    if (p.code != pb::DONE || is_passing(cause.code))
+        say(cause.code, cause.reason);
     else if (p.on_session)
         say(pb::TIMED_OUT, "the daemon did not answer in time");
     else if (session_.up())
@@ -324,10 +380,17 @@ void ClientRequests::finish(Table::iterator it, pb::Reply&& reply) {
     if (p.era) {
         *reply.mutable_client() = p.request.client();
         reply.set_sequence(p.request.sequence());
-        if (reply.code() != pb::UNKNOWN || reply.index() != 0)
-            p.era->unanswered.erase(p.request.sequence());
-        else if (p.era == era_)
-            want_fresh_era();
+        Era& era = *p.era;
+        const uint64_t sequence = p.request.sequence();
+        if (reply.code() != pb::UNKNOWN || reply.index() != 0) {
+            era.unanswered.erase(sequence);
+            const bool confirmed = reply.code() == pb::DONE || reply.code() == pb::UNKNOWN;
+            if (confirmed) era.last_confirmed = std::max(era.last_confirmed, sequence);
+        } else {
+            era.stale = true;
+            if (p.request.ordered()) era.last_abandoned = std::max(era.last_abandoned, sequence);
+            if (p.era == era_) request_client_id();
+        }
     } else if (p.request.has_outcome()) {
         *reply.mutable_client() = p.request.outcome().client();
         reply.set_sequence(p.request.outcome().sequence());
@@ -337,6 +400,7 @@ void ClientRequests::finish(Table::iterator it, pb::Reply&& reply) {
     bytes_ -= bytes_of(p.request);
     if (p.request.has_claim_wait()) --claim_waits_;
     const Done done = std::move(p.done);
+    if (p.request.ordered()) ordered_.erase(it->first);
     table_.erase(it);
     if (done) done(std::move(reply));
     if (on_over) on_over();
@@ -355,8 +419,7 @@ void ClientRequests::look_for_room() {
 }
 
 // The table on the daemons' side may have dropped this client, and then it says unknown for ever.
-void ClientRequests::want_fresh_era() {
-    stale_ = true;
+void ClientRequests::request_client_id() {
     if (!session_.up() || fresh_era_id_ != 0) return;
     fresh_era_id_ = fresh_id();
     pb::ClientFrame frame;

@@ -1,5 +1,6 @@
 // The client role: requests from the call that took them until their reply, over as many sessions as it takes. Writes are
 // sent again under the same client and sequence, so they take effect once at most (R10).
+// Writes marked `ordered` also keep their order: see "Sender order" in doc/wire-format.md.
 #pragma once
 
 #include <deque>
@@ -28,6 +29,9 @@ class ClientRequests {
         // The caller wants to know at once that there is no majority, or no daemon; else that is waited out to the deadline.
         bool eager = false;
         bool fail_fast = false;  // likewise, nor is an election waited for
+        // Must be set if any write is marked `ordered`. The other writes then use a separate client
+        // id, because the master would otherwise treat them as overtaking the ordered ones.
+        bool has_ordered_writes = false;
     };
     enum class Repeat : uint8_t { yes, no };
 
@@ -77,6 +81,15 @@ class ClientRequests {
         Time used;  // when it wrote last
         uint64_t last_sequence = 0;
         std::set<uint64_t> unanswered;  // sequences whose outcome is still wanted
+        bool stale = false;             // a fresh client id is wanted
+        bool forgotten = false;         // no master accepts writes under this id
+        // The highest sequences of ordered writes that were confirmed, and that ended as UNKNOWN.
+        uint64_t last_confirmed = 0;
+        uint64_t last_abandoned = 0;
+
+        // Returns whether an abandoned write could still take effect. A master can only prevent
+        // that from happening after later writes if those use the same client id.
+        bool has_unfenced_write() const { return !forgotten && last_abandoned > last_confirmed; }
     };
 
     struct Pending {
@@ -88,6 +101,7 @@ class ClientRequests {
         bool on_session = false;   // in the session's output, and no reply yet
         uint64_t leaves_at = 0;    // the session's out().written() when it has left whole
         bool maybe_done = false;   // a write that some master may have from an earlier attempt
+        uint64_t attempt = 0;      // numbers all transmissions of this client in order
         Time retry = kNever;
         std::chrono::milliseconds back_off{10};
         pb::Code code = pb::DONE;  // of the last attempt; DONE: there was none
@@ -96,6 +110,9 @@ class ClientRequests {
     using Table = std::map<uint64_t, Pending>;  // by id, so in the order of submission
 
     void send(uint64_t id, Pending& p, Time now);
+    void send_ordered(uint64_t upto_id, Time now);
+    bool has_room_to_send() const;
+    const std::shared_ptr<Era>& current_era(const Pending& p) const;
     void identify(Pending& p);
     void again(uint64_t id, Pending& p, Time now);
     bool others_may(pb::Code code, Time now);
@@ -105,10 +122,11 @@ class ClientRequests {
     void finish(Table::iterator it, pb::Reply&& reply);
     void look_for_room();
     void new_cluster(const std::string& reason);
-    void want_fresh_era();
-    void begin_era(const pb::ClientIdentity& client, Time now);
+    void request_client_id();
+    bool can_replace(const Era& era) const;
+    void begin_era(std::shared_ptr<Era>& era, const pb::ClientIdentity& client, Time now);
     void rename(Pending& p);
-    bool may_identify(Time now);
+    bool may_identify(Era& era, Time now);
 
     Reactor& reactor_;
     DaemonSession& session_;
@@ -118,6 +136,10 @@ class ClientRequests {
     std::set<std::pair<Time, uint64_t>> times_;  // deadlines and retries
     std::deque<uint64_t> to_send_;               // may name requests that are gone
     std::deque<uint64_t> nameless_;              // likewise: writes that wait for another era
+    // The ordered writes in table_, by id. Those below next_ordered_ are in flight.
+    std::map<uint64_t, Pending*> ordered_;
+    uint64_t next_ordered_ = 0;
+    uint64_t last_attempt_ = 0;
     size_t bytes_ = 0;
     size_t untold_ = 0;
     // The number of waits for claims in table_. They do not count against Rules::outstanding,
@@ -125,9 +147,9 @@ class ClientRequests {
     size_t claim_waits_ = 0;
     bool refused_ = false;
     uint64_t last_id_ = 0;
-    std::shared_ptr<Era> era_;
+    std::shared_ptr<Era> era_;  // for writes that are not ordered
+    std::shared_ptr<Era> ordered_era_;
     uint64_t fresh_era_id_ = 0;  // of the request for another one, when it is under way
-    bool stale_ = false;         // another era is wanted
     assent_cluster_id_t cluster_{};
     uint32_t node_ = 0;
     uint64_t connects_ = 0;

@@ -40,7 +40,7 @@ Handle::Handle(assent_handle_t handle, const assent_model_v1_data_t& model, void
       client_(io_, {address_,
                     group_,
                     model.program,
-                    {model.max_outstanding, model.max_queued_bytes, false, (model.flags & ASSENT_FAIL_FAST) != 0},
+                    {model.max_outstanding, model.max_queued_bytes, false, (model.flags & ASSENT_FAIL_FAST) != 0, true},
                     key_file(model.key)}),
       attached_(model_, io_, events_, local_place(address_), model.program, model.spool) {
     owner_.handle = handle;
@@ -193,6 +193,9 @@ void Handle::finalize() {
 
 // ---- the client role
 
+// Requests sender order for every write, unless the caller chose its id (assent_write_as).
+static void mark_ordered(pb::Request& request) { request.set_ordered(request.has_write() && request.sequence() == 0); }
+
 Time Handle::deadline(uint32_t timeout_ms) const {
     return Clock::now() + std::chrono::milliseconds(timeout_ms ? timeout_ms : model_.timeout_ms);
 }
@@ -204,6 +207,7 @@ cs_error_t Handle::submit(pb::Request&& request, uint32_t timeout_ms, assent_rep
     if (room == Room::bounded && !client_.requests.admit(request)) return CS_ERR_TRY_AGAIN;
     client_.session.start(Clock::now());
     const pb::Request::WhatCase what = request.what_case();
+    mark_ordered(request);
     client_.requests.submit(std::move(request), deadline(timeout_ms),
                             [this, what, fn, user, explain](pb::Reply&& reply) {
                                 if (!fn) return;
@@ -247,6 +251,7 @@ cs_error_t Handle::call(pb::Request&& request, uint32_t timeout_ms, pb::Reply& r
     waiters_.insert(&waiter);
     cs_error_t error = wait_for_room(lock, waiter, request, until);
     if (error == CS_OK) {
+        mark_ordered(request);
         client_.requests.submit(std::move(request), until, [shared](pb::Reply&& r) {
             shared->reply = std::move(r);
             shared->woken.signal();

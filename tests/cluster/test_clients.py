@@ -1,11 +1,12 @@
 """Many clients and many keys: who was quiet for long is still served, and a scan shows what was there throughout."""
 
 import os
+import pathlib
 import sys
 import threading
 
 from assentcluster import Cluster, wait_for
-from assentcluster.build import PROGRAMS
+from assentcluster.build import PROGRAMS, TOP
 from assentcluster.process import Process
 from assentcluster.testing import limit
 
@@ -96,3 +97,33 @@ def test_many():
         quiet.wait_exit(10)
         assert [line.split()[0] for line in outcomes(quiet)] == ["CONFIRMED"] * 2, outcomes(quiet)
         check_scans(host)
+
+
+@limit(150)
+def test_sender_order_across_master_changes():
+    """The writer's own daemon is restarted too, whenever it is the master."""
+    with Cluster() as cluster:
+        cluster.start()
+        host = cluster[1]
+        stop_file = pathlib.Path(host.folder, "stop")
+        program = os.path.join(TOP, "tests/cluster/assentcluster/ordered_writer.py")
+        writer = Process("ordered writer", host.namespaces, [sys.executable, program, str(stop_file)],
+                         f"{host.folder}/log/writer.log", env=host.build.python_environment())
+
+        def wait_for_progress():
+            before = writer.log_tail(1)
+            wait_for(lambda: writer.log_tail(1) != before or not writer.alive, 60, "more confirmed writes")
+            assert writer.alive, "".join(writer.log_tail(3))
+
+        writer.start()
+        try:
+            for how in ("stop", "kill") * 3:
+                wait_for_progress()
+                master = cluster.wait_master()
+                getattr(master.daemon, how)()
+                master.daemon.start()
+            wait_for_progress()
+            stop_file.touch()
+            assert writer.wait_exit(60) == 0, "".join(writer.log_tail(3))
+        finally:
+            writer.kill()

@@ -37,7 +37,8 @@ struct Talk {
     void said(const pb::ServerFrame& frame) {
         const bool hello = frame.has_hello();
         const uint64_t random = hello ? frame.hello().client().random() : frame.reply().client().random();
-        if (random && !randoms.insert(random).second) ids_repeat = true;
+        // The library derives a second client id from each one by negation.
+        if (random && !(randoms.insert(random).second && randoms.insert(0 - random).second)) ids_repeat = true;
         if (!frame.has_reply()) return;
         unanswered.erase(frame.reply().id());
         replies[frame.reply().id()].insert(frame.reply().code());
@@ -55,6 +56,7 @@ struct Talk {
         if (!r.has_write()) return;
         writes.insert(r.id());
         ASSENT_ASSERT(r.sequence() > 0 && r.first_unanswered() > 0 && r.first_unanswered() <= r.sequence());
+        ASSENT_ASSERT(r.predecessor() < r.sequence());
         const WriteId id(r.client().birth(), r.client().random(), r.sequence());
         const auto known = content.emplace(id, r.write().data()).first;
         ASSENT_ASSERT(ids_repeat || known->second == r.write().data());
@@ -90,7 +92,8 @@ class Library {
   public:
     explicit Library(fuzz::ScriptedDaemon& daemon)
         : daemon_(daemon), session_(reactor_, daemon.path(), "kv", "fuzz", hooks()),
-          requests_(reactor_, session_, {4, 100}, [] {}), watches_(reactor_, session_, requests_, events_) {
+          requests_(reactor_, session_, {4, 100, false, false, true}, [] {}),
+          watches_(reactor_, session_, requests_, events_) {
         session_.start(now_);
     }
     ~Library() { close(); }
@@ -223,6 +226,7 @@ class Library {
             request.mutable_outcome()->set_sequence(7);
         else
             request.mutable_write()->set_data(std::string(data) + std::to_string(submitted_));
+        request.set_ordered(what % 4 == 3);
         if (!requests_.admit(request)) return;
         const auto id = std::make_shared<uint64_t>(0);
         ++open_;

@@ -27,6 +27,9 @@ std::string name_of(const lincheck::Operation& o) {
 
 std::string shown(const kv::GetAnswer& answer) { return answer.value.value_or("(no such key)").substr(0, 40); }
 
+// Three of four clients request sender order. The others are like renewals and assent_write_as.
+bool wants_sender_order(const ClientId& client) { return (client.random >> 32) % 4 != 0; }
+
 uint32_t record_of(EntryKind kind, uint64_t data_bytes) {
     Entry e;
     e.kind = kind;
@@ -161,6 +164,7 @@ void Clients::add(size_t c, bool read, bool must, std::optional<pb::ReadLevel> l
 void Clients::choose_write(Client& client, Op& op) {
     lincheck::Operation& o = op.told;
     op.sequence = client.next_sequence++;
+    if (wants_sender_order(client.id)) last_ordered_[client.id] = op.sequence;
     std::string value = std::to_string(o.client) + "." + std::to_string(op.sequence);
     if (world_.random().permille(setup_.big_permille)) value += std::string(setup_.big_bytes, '.');
     if (setup_.uniform_bytes) {
@@ -235,6 +239,12 @@ pb::Request Clients::request_of(const Client& client, const Op& op) {
         r.set_sequence(op.sequence);
         r.set_first_unanswered(client.first_unanswered);
         r.mutable_write()->set_data(op.data);
+        if (wants_sender_order(client.id)) {
+            r.set_ordered(true);
+            for (const auto& [number, other] : client.ops) {
+                if (!other.read && other.sequence < op.sequence) r.set_predecessor(other.sequence);
+            }
+        }
     }
     return r;
 }
@@ -319,6 +329,9 @@ void Clients::take_write(size_t c, uint64_t number, const pb::Reply& reply, bool
     switch (reply.code()) {
         case pb::DONE: return done(c, number, reply);
         case pb::CANCELLED:
+            // The built-in application rejects nothing, so only overtaking can be the cause.
+            if (!op.asking && world_.setup().options.accept_at_once)
+                return fail("the " + name_of(op.told) + " was overtaken while its client was still retrying");
             ++cancelled_;
             never(client, op, "cancelled");
             return finish(c, number, lincheck::Outcome::cancelled);
@@ -452,7 +465,24 @@ void Clients::check_answers() {
     }
 }
 
+// Covers abandoned writes as well, because they must not take effect after later ones either.
+void Clients::check_sender_order() {
+    for (const auto& [client, last_sequence] : last_ordered_) {
+        Index previous;
+        for (uint64_t sequence = 1; sequence <= last_sequence; ++sequence) {
+            const Index at = world_.cluster().write_of(client, sequence);
+            if (!at) continue;
+            if (at < previous) {
+                return fail("sender order is violated: sequence " + std::to_string(sequence) + " is confirmed at " +
+                            std::to_string(at.value) + ", and an earlier write at " + std::to_string(previous.value));
+            }
+            previous = at;
+        }
+    }
+}
+
 void Clients::check_history() {
+    check_sender_order();
     for (const auto& [write, said] : never_) {
         const Index at = world_.cluster().write_of(write.first, write.second);
         if (at) fail("a write that was told " + said + " is confirmed at " + std::to_string(at.value));

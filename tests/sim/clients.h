@@ -115,6 +115,7 @@ class Clients {
     void never(const Client& client, const Op& op, const std::string& said);
     void check_write(const Client& client, const Op& op, Index index);
     void check_answers();
+    void check_sender_order();
     void fail(const std::string& what);
 
     World& world_;
@@ -126,6 +127,8 @@ class Clients {
     uint64_t under_way_ = 0;
     Index floor_;  // nothing older may be seen by what begins from now on
     std::map<std::pair<ClientId, uint64_t>, std::string> never_;  // writes, and what was told of them
+    // The last sequence used by each client id that requests sender order.
+    std::map<ClientId, uint64_t> last_ordered_;
     std::vector<Answered> answered_;
     std::set<std::pair<NodeId, int>> served_;  // by probes: a write, or a read of that level
     lincheck::History history_;

@@ -177,6 +177,64 @@ TEST(Replica, OtherDataUnderAKnownSequenceIsRefused) {
                                                      {5, AnswerKind::confirmed}}));
 }
 
+// A single master that receives ordered writes of one client.
+struct OrderedWrites {
+    OrderedWrites() {
+        bench.all_here();
+        bench.sync();
+    }
+    void submit(uint64_t sequence, uint64_t predecessor, bool ordered = true) {
+        bench.give(event::Submit{Token(sequence), client, sequence, 1, "data", false, ordered, predecessor});
+    }
+    // Decides all submitted writes and returns the newest answer for each sequence.
+    std::map<uint64_t, AnswerKind> decide() {
+        bench.give(event::Flush{});
+        bench.sync();
+        std::map<uint64_t, AnswerKind> kinds;
+        for (const Answer& a : bench.answers()) kinds[a.token.value] = a.kind;
+        return kinds;
+    }
+    const ClientId client{Index(0), 11};
+    Bench bench{1};
+};
+
+TEST(SenderOrder, RefusesWriteUntilPredecessorIsInLedger) {
+    OrderedWrites writes;
+    writes.submit(2, 1);
+    EXPECT_EQ(writes.decide()[2], AnswerKind::out_of_order);
+    for (uint64_t sequence : {1, 2, 3}) writes.submit(sequence, sequence - 1);
+    auto kinds = writes.decide();
+    for (uint64_t sequence : {1, 2, 3}) EXPECT_EQ(kinds[sequence], AnswerKind::confirmed);
+}
+
+TEST(SenderOrder, CancelsWriteThatArrivesAfterLaterWrite) {
+    OrderedWrites writes;
+    writes.submit(5, 0);
+    writes.submit(1, 0);  // the later write is in the same batch
+    writes.bench.give(event::Flush{});
+    writes.submit(2, 0);  // it is undecided
+    auto kinds = writes.decide();
+    EXPECT_EQ(kinds[5], AnswerKind::confirmed);
+    EXPECT_EQ(kinds[1], AnswerKind::cancelled);
+    EXPECT_EQ(kinds[2], AnswerKind::cancelled);
+    writes.submit(3, 0);  // it is confirmed
+    writes.submit(4, 0, false);
+    kinds = writes.decide();
+    EXPECT_EQ(kinds[3], AnswerKind::cancelled);
+    EXPECT_EQ(kinds[4], AnswerKind::confirmed) << "a write that is not ordered is exempt";
+}
+
+TEST(SenderOrder, CancelInPlaceNeitherReleasesSuccessorNorOvertakes) {
+    OrderedWrites writes;
+    writes.bench.give(event::AskOutcome{Token(2), writes.client, 2});
+    EXPECT_EQ(writes.decide()[2], AnswerKind::cancelled);
+    writes.submit(3, 2);
+    writes.submit(1, 0);
+    auto kinds = writes.decide();
+    EXPECT_EQ(kinds[3], AnswerKind::out_of_order);
+    EXPECT_EQ(kinds[1], AnswerKind::confirmed);
+}
+
 TEST(Replica, ARestartEndsMastership) {
     std::vector<EntryPtr> ledger;
     NodeState state;

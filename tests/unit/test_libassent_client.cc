@@ -176,7 +176,7 @@ TEST_F(LibassentClient, WhatNoDaemonTookIsSurelyNotDone) {
     EXPECT_NE(g.reason.find("assentd"), std::string::npos) << g.reason;
 }
 
-TEST_F(LibassentClient, WithoutAReplyTheOutcomeIsUnknownAndLaterWritesGetAnotherId) {
+TEST_F(LibassentClient, KeepsClientIdAfterUnknownOutcomeUntilLaterWriteIsConfirmed) {
     open();
     Peer peer = daemon.client(handle, 11);
     until(handle, [&] { return state().connected == 1; });
@@ -187,14 +187,21 @@ TEST_F(LibassentClient, WithoutAReplyTheOutcomeIsUnknownAndLaterWritesGetAnother
     EXPECT_EQ(g.outcome, ASSENT_UNKNOWN);
     EXPECT_EQ(g.error, CS_ERR_TIMEOUT);
     EXPECT_EQ(g.code, 112);
+    // Under another client id, the master could not prevent "lost" from following this write.
+    write("fence");
+    const pb::Request fence = peer.request(handle);
+    EXPECT_EQ(fence.client().random(), 11u);
+    EXPECT_EQ(fence.sequence(), 2u);
+    EXPECT_EQ(fence.predecessor(), 0u) << "a write that timed out does not block later ones";
+    peer.reply(fence.id(), pb::DONE, "", 4);
+    EXPECT_EQ(next().outcome, ASSENT_CONFIRMED);
+    write("next");
     const pb::Request identity = peer.request(handle);
     ASSERT_TRUE(identity.has_identity());
     pb::ServerFrame frame;
     frame.mutable_reply()->set_id(identity.id());
     frame.mutable_reply()->mutable_client()->set_random(99);
     peer.send(frame);
-    dispatch_all(handle);
-    write("next");
     const pb::Request next_write = peer.request(handle);
     EXPECT_EQ(next_write.client().random(), 99u);
     EXPECT_EQ(next_write.sequence(), 1u);
@@ -246,6 +253,75 @@ TEST_F(LibassentClient, AWriteUnderAForgottenIdGetsAnotherIfNobodyCanHaveIt) {
     const Got g = next();
     EXPECT_EQ(g.outcome, ASSENT_UNKNOWN);
     EXPECT_EQ(g.id.random, 77u);
+}
+
+TEST_F(LibassentClient, PipelinesWritesAndResendsThemInOrder) {
+    open();
+    Peer peer = daemon.client(handle, 11);
+    std::vector<pb::Request> sent;
+    for (const char* data : {"1", "2", "3"}) write(data);
+    for (uint64_t sequence : {1, 2, 3}) {
+        sent.push_back(peer.request(handle));
+        EXPECT_TRUE(sent.back().ordered());
+        EXPECT_EQ(sent.back().predecessor(), sequence - 1);
+    }
+    peer.reply(sent[0].id(), pb::BUSY);     // resent after a delay
+    peer.reply(sent[1].id(), pb::UNKNOWN);  // would be resent at once
+    peer.reply(sent[2].id(), pb::UNKNOWN);
+    for (const char* data : {"1", "2", "3"}) EXPECT_EQ(peer.request(handle).write().data(), data);
+}
+
+TEST_F(LibassentClient, RefusedWriteDoesNotBlockLaterWrites) {
+    open();
+    Peer peer = daemon.client(handle, 11);
+    for (const char* data : {"1", "malformed", "3"}) write(data);
+    (void)peer.request(handle);
+    peer.reply(peer.request(handle).id(), pb::BAD_REQUEST);
+    peer.reply(peer.request(handle).id(), pb::BUSY);
+    const pb::Request resent = peer.request(handle);
+    EXPECT_EQ(resent.sequence(), 3u);
+    EXPECT_EQ(resent.predecessor(), 1u);
+}
+
+TEST_F(LibassentClient, KeepsOrderWhenClientIdIsForgotten) {
+    open();
+    Peer peer = daemon.client(handle, 11);
+    write("1");
+    write("2");
+    const pb::Request first = peer.request(handle), second = peer.request(handle);
+    peer.gives_identities = true;
+    forgotten(peer, first.id(), pb::BUSY);
+    give_identity(peer, peer.request(handle).id(), 77);
+    EXPECT_EQ(peer.request(handle).write().data(), "1");
+    peer.gives_identities = false;
+    write("3");
+    EXPECT_TRUE(peer.silent(handle)) << "the second write has no sequence under the new id yet";
+    forgotten(peer, second.id(), pb::BUSY);
+    for (uint64_t sequence : {2, 3}) {
+        const pb::Request request = peer.request(handle);
+        EXPECT_EQ(request.write().data(), std::to_string(sequence));
+        EXPECT_EQ(request.client().random(), 77u);
+        EXPECT_EQ(request.sequence(), sequence);
+    }
+}
+
+TEST_F(LibassentClient, ClaimWritesAndWriteAsAreExemptFromSenderOrder) {
+    open();
+    Peer peer = daemon.client(handle, 11);
+    write("pending");
+    const pb::Request ordered = peer.request(handle);
+    const assent_write_id_t id{8, 77, 1};
+    ASSERT_EQ(assent_write_as(handle, &id, 0, "x", 1, 20'000, keep, &got), CS_OK);
+    EXPECT_FALSE(peer.request(handle).ordered());
+    assent_claim_options_t options{};
+    options.size = sizeof options;
+    options.name = "claim";
+    uint64_t claim = 0;
+    ASSERT_EQ(assent_claim(handle, &options, nullptr, nullptr, &claim), CS_OK);
+    const pb::Request opening = peer.request(handle);
+    ASSERT_TRUE(opening.has_write());
+    EXPECT_FALSE(opening.ordered());
+    EXPECT_NE(opening.client().random(), ordered.client().random());
 }
 
 TEST_F(LibassentClient, AnIdOfTheCallersOwn) {

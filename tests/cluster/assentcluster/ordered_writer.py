@@ -1,0 +1,33 @@
+"""Pipelines numbered writes through one handle until the file in argv[1] exists.
+
+Prints a line after each 1,000 confirmed writes. Fails unless all are confirmed in sender order.
+"""
+
+import asyncio
+import os
+import sys
+from collections import deque
+
+from assent import Client
+from assent_kv import put, txn
+
+WINDOW = 256
+
+
+async def main():
+    async with Client(timeout_ms=60_000) as client:
+        in_flight = deque()
+        confirmed = last_index = 0
+        while not os.path.exists(sys.argv[1]):
+            while len(in_flight) < WINDOW:
+                value = str(confirmed + len(in_flight)).encode()
+                in_flight.append(asyncio.create_task(txn(client, [put(b"key", value)])))
+            reply = (await in_flight.popleft()).reply
+            assert reply.index > last_index, f"write {confirmed} is not confirmed after index {last_index}: {reply}"
+            confirmed, last_index = confirmed + 1, reply.index
+            if confirmed % 1000 == 0:
+                print(confirmed, flush=True)
+        await asyncio.gather(*in_flight)
+
+
+asyncio.run(main())
