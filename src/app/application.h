@@ -94,8 +94,18 @@ class Application {
     // Digest of the applied state, the same on every node at the same index. Reads all of it.
     virtual uint64_t digest() = 0;
 
-    // Do older versions of the application end when they meet this write? Any thread.
-    virtual bool is_new_kind([[maybe_unused]] std::string_view request) const { return false; }
+    // ---- versions; any thread may call these
+
+    // Returns the oldest application version that can apply this write, or 0 if every version can.
+    virtual uint32_t required_version([[maybe_unused]] std::string_view request) const { return 0; }
+    // Returns the format of the applied state, which is the oldest version that can read it.
+    virtual uint32_t format() const { return 0; }
+    // Returns a newer format that should be in force when this write is applied, or 0 if there is
+    // none. If all voters support that format, the master proposes upgrade_write() first.
+    virtual uint32_t wanted_format([[maybe_unused]] std::string_view request) const { return 0; }
+    // Returns the write that switches to the newest format. Applying it repeatedly must be
+    // harmless.
+    virtual std::string upgrade_write([[maybe_unused]] int64_t wall_ms) const { return {}; }
 
     // ---- leases
 

@@ -1,6 +1,7 @@
 #include "core/ballot.h"
 
 #include "core/electorate.h"
+#include "core/epoch_entry.h"
 #include "core/lease.h"
 #include "core/proposals.h"
 #include "core/sending.h"
@@ -26,7 +27,7 @@ void become_master(Self& me, std::vector<Member> voters, std::map<ArbiterId, Arb
     entry->index = my.epoch_entry;
     entry->epoch = me.state.ballot;
     entry->kind = EntryKind::epoch;
-    entry->data = std::to_string(me.random());
+    entry->data = epoch_data(me.random(), me.wall_ms);
     propose(me, my, {entry});
     send_heartbeats(me, my);
 }

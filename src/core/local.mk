@@ -22,6 +22,7 @@ core_sources = \
 	src/core/election.cc src/core/election.h \
 	src/core/electorate.cc src/core/electorate.h \
 	src/core/entries.cc src/core/entries.h \
+	src/core/epoch_entry.h \
 	src/core/event.h \
 	src/core/fetching.cc src/core/fetching.h \
 	src/core/founding.cc src/core/founding.h \

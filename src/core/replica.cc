@@ -211,9 +211,10 @@ Replica::Replica(const Options& options, Recovered&& recovered)
     : impl_(std::make_unique<Impl>(options, std::move(recovered))) {}
 Replica::~Replica() = default;
 
-Update Replica::step(Now now, Event&& event) {
+Update Replica::step(Now now, Event&& event, int64_t wall_ms) {
     core::Self& me = *impl_;
     me.update = Update();
+    me.wall_ms = wall_ms;
     me.clock.raw_us = std::max(me.clock.raw_us, now.raw_us);
     me.clock.suspended_us = std::max(me.clock.suspended_us, now.suspended_us);
     std::visit([&me](auto& e) { core::dispatch(me, e); }, event);
@@ -252,13 +253,24 @@ bool Replica::in_ring(NodeId node) const {
     const std::vector<NodeId>& nodes = impl_->view.ring_nodes;
     return core::in_view(*impl_, node) || std::binary_search(nodes.begin(), nodes.end(), node);
 }
-NodeId Replica::older_application() const {
+NodeId Replica::older_application(uint32_t version) const {
     for (const auto& [node, status] : impl_->others.latest) {
-        if (status.application_version < impl_->options.application_version &&
+        if (status.application_version < std::min(version, impl_->options.application_version) &&
             core::find_node(impl_->view.nodelist, node))
             return node;
     }
     return {};
+}
+bool Replica::all_voters_support(uint32_t version) const {
+    const auto has_reported = [this, version](const Voter& voter) {
+        const auto status = impl_->others.latest.find(voter.node);
+        return voter.node == impl_->node ||
+               (status != impl_->others.latest.end() && status->second.application_version >= version);
+    };
+    const Config& recorded = config();
+    return impl_->options.application_version >= version && !older_application(version) &&
+           std::all_of(recorded.voters.begin(), recorded.voters.end(), has_reported) &&
+           std::all_of(recorded.outgoing.begin(), recorded.outgoing.end(), has_reported);
 }
 bool Replica::is_with_master() const {
     return impl_->in_role([this](const auto& role) { return core::settled(*impl_, role); });

@@ -18,7 +18,9 @@ class Replica {
     Replica(const Replica&) = delete;
     Replica& operator=(const Replica&) = delete;
 
-    Update step(Now now, Event&& event);
+    // `wall_ms` is recorded in the EPOCH entry if this step makes the node master, which can happen
+    // only while master() is 0. The protocol itself never uses it. Pass 0 to record no time.
+    Update step(Now now, Event&& event, int64_t wall_ms = 0);
 
     ReplicaView view() const;
     ReplicaStatus status() const;  // not cheap
@@ -41,8 +43,12 @@ class Replica {
     const std::vector<NodeId>& members() const;
     RingId ring() const;
     bool in_ring(NodeId node) const;  // corosync runs there, whether assentd does or not
-    // A node of the nodelist whose built-in application is older than the one here, as far as heard; 0: none.
-    NodeId older_application() const;
+    // Returns a node of the nodelist that last reported an application version below both `version`
+    // and this node's own, or 0 if there is none.
+    NodeId older_application(uint32_t version) const;
+    // Returns whether every voter has reported at least this application version since this process
+    // started, and no other node of the nodelist has reported a lower one.
+    bool all_voters_support(uint32_t version) const;
     // This ring has a master, and those who decide have answered it here: corosync's quorum belongs to it.
     bool is_with_master() const;
     ClusterId cluster() const;

@@ -247,6 +247,7 @@ struct Self {
 
     // ---- the step
     Now clock;
+    int64_t wall_ms = 0;  // see Replica::step()
     Update update;
     std::mt19937_64 random;
     bool started = false;

@@ -54,7 +54,13 @@ class BuiltIn final : public ApplicationHost {
     }
     bool frees_space(std::string_view request) const override { return thread_.application().frees_space(request); }
     bool is_plain(std::string_view request) const override { return thread_.application().is_plain(request); }
-    bool is_new_kind(std::string_view request) const override { return thread_.application().is_new_kind(request); }
+    uint32_t required_version(std::string_view request) const override {
+        return thread_.application().required_version(request);
+    }
+    uint32_t wanted_format(std::string_view request) const override {
+        return thread_.application().wanted_format(request);
+    }
+    std::string upgrade_write(int64_t wall_ms) const override { return thread_.application().upgrade_write(wall_ms); }
     void withdraw(Index) override {}
     void prepare(std::vector<EntryPtr>) override {}
     void decided(Index) override { pump_if_due(); }

@@ -17,7 +17,9 @@ class Core {
     virtual NodeId master() const = 0;  // 0: none known
     virtual const WriteAvailability& availability() const = 0;
     virtual bool application_healthy() const = 0;
-    virtual NodeId older_application() const { return {}; }  // see Replica
+    // See Replica for these two.
+    virtual NodeId older_application([[maybe_unused]] uint32_t version) const { return {}; }
+    virtual bool all_voters_support([[maybe_unused]] uint32_t version) const { return false; }
     virtual Index applied() const = 0;
     virtual const std::vector<NodeId>& members() const = 0;    // in the view
     virtual const Config& config() const = 0;                  // the recorded voters

@@ -92,7 +92,8 @@ void Group::step(Event&& event) {
     stepping_ = true;
     timings_.before_step(event, step_us_);
     if (witness_) witness_->before(*replica_, event);
-    Update update = replica_->step(now, std::move(event));
+    const int64_t wall_ms = application_ && !replica_->master() ? ports_.clock.wall_ms() : 0;
+    Update update = replica_->step(now, std::move(event), wall_ms);
     stopped_ = witness_ && !witness_->after(*replica_, update);
     if (!stopped_) perform(std::move(update));
     stepping_ = false;
@@ -434,6 +435,7 @@ GroupStatus Group::status() const {
     s.node = options_.node;
     s.application_kind = host_->kind();
     s.application = host_->status();
+    if (application_) s.application_format = application_->format();
     s.view = replica_->status();
     s.requests = requests_->counters();
     s.cluster = cluster_;

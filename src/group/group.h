@@ -130,7 +130,8 @@ class Group : private Core, private HostListener {
     NodeId master() const override { return replica_->master(); }
     const WriteAvailability& availability() const override { return replica_->availability(); }
     bool application_healthy() const override { return replica_->application_healthy(); }
-    NodeId older_application() const override { return replica_->older_application(); }
+    NodeId older_application(uint32_t version) const override { return replica_->older_application(version); }
+    bool all_voters_support(uint32_t version) const override { return replica_->all_voters_support(version); }
     Index applied() const override { return replica_->applied(); }
     const std::vector<NodeId>& members() const override { return replica_->members(); }
     const Config& config() const override { return replica_->config(); }

@@ -49,8 +49,10 @@ class Host {
     // As Application::is_plain.
     virtual bool is_plain([[maybe_unused]] std::string_view request) const { return false; }
 
-    // As Application::is_new_kind.
-    virtual bool is_new_kind([[maybe_unused]] std::string_view request) const { return false; }
+    // As the functions of Application with the same names.
+    virtual uint32_t required_version([[maybe_unused]] std::string_view request) const { return 0; }
+    virtual uint32_t wanted_format([[maybe_unused]] std::string_view request) const { return 0; }
+    virtual std::string upgrade_write([[maybe_unused]] int64_t wall_ms) const { return {}; }
 
     // What an update says, in its order.
     virtual void withdraw(Index from) = 0;

@@ -136,7 +136,7 @@ class Clock {
     virtual ~Clock() = default;
     virtual Now now() const = 0;
     virtual int64_t raw_us() const = 0;            // now().raw_us, and cheaper
-    virtual int64_t wall_ms() const { return 0; }  // for people
+    virtual int64_t wall_ms() const { return 0; }  // since 1970; never used for timeouts
     // Calls Group::on_time() then (kNever: not at all) instead of when the last call said.
     virtual void wake_at(int64_t raw_us) = 0;
     // Another batch is to follow this one at once.

@@ -71,7 +71,8 @@ std::string Requests::malformed(const pb::Request& request) const {
         if (request.predecessor() >= request.sequence()) return "a write's predecessor must be below its sequence";
         Result<bool> fine = host_.check_write(request.write().data());
         if (!fine) return fine.error();
-        if (const NodeId older = host_.is_new_kind(request.write().data()) ? core_.older_application() : NodeId())
+        const uint32_t version = host_.required_version(request.write().data());
+        if (const NodeId older = version ? core_.older_application(version) : NodeId())
             return concat("node ", older,
                           " has an assentd that knows neither claims, leases nor txn: upgrade it first");
     } else if (request.has_outcome()) {
@@ -310,11 +311,28 @@ void Requests::release_work(uint64_t key, Pending& p) {
     }
 }
 
+// Submits the switch to a newer store format if the write `data` benefits from it and all voters
+// support it. The caller submits `data` directly afterwards.
+//
+// The core cannot accept that write and refuse the switch, because the switch is shorter and may
+// use the disk reserve. Nothing waits for the result: the switch is repeated before each such write
+// until the local application has applied it.
+void Requests::submit_format_upgrade(const std::string& data) {
+    const uint32_t format = host_.wanted_format(data);
+    if (!format || !core_.all_voters_support(format)) return;
+    event::Submit upgrade{};
+    upgrade.token = Token(++last_key_);
+    upgrade.data = host_.upgrade_write(ports_.clock.wall_ms());
+    upgrade.frees_space = true;
+    core_.post(std::move(upgrade));
+}
+
 void Requests::to_core(uint64_t key, Pending& p) {
     p.where = Where::core;
     Token token(key);
     if (p.request.has_write()) {
         const std::string& data = p.request.write().data();
+        submit_format_upgrade(data);
         const bool frees_space = !core_.availability().write && host_.frees_space(data);
         core_.post(event::Submit{token, client_of(p.request.client()), p.request.sequence(),
                                  p.request.first_unanswered(), data, frees_space, p.request.ordered(),

@@ -128,6 +128,7 @@ class Requests {
     bool can_admit_work() const;
     void admit_throttled();
     void release_work(uint64_t key, Pending& p);
+    void submit_format_upgrade(const std::string& data);
     void to_core(uint64_t key, Pending& p);
     bool to_peer(uint64_t key, Pending& p, NodeId node, bool relay = false);
     bool is_renewal(const Pending& p) const;

@@ -261,6 +261,7 @@ std::string status_json(const GroupStatus& s) {
                         {"reason", application_reason(s)},
                         {"applied", v.applied.value},
                         {"durable", s.application.durable.value}};
+    if (s.application_format) j["application"]["format"] = s.application_format;
     j["ledger"] = {{"bytes", s.ledger.kept_bytes},
                    {"retain_bytes", s.ledger.retain_bytes},
                    {"quota_bytes", s.ledger.quota_bytes},

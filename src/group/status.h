@@ -53,6 +53,7 @@ struct GroupStatus {
     NodeId node;
     std::string application_kind;
     HostStatus application;
+    uint32_t application_format = 0;  // 0: the application is attached
     ReplicaStatus view;
     RequestCounters requests;
     Cluster cluster;

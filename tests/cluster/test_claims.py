@@ -2,6 +2,7 @@
 
 import os
 import pathlib
+import shutil
 import signal
 import sys
 
@@ -279,6 +280,50 @@ def test_leases_and_txn():
         assert txn(f"if claim job {number}", "put late 1").rc == 108
         cluster.wait_same()
         assert [entry["key"] for entry in cluster.check_same_contents()] == ["a", "b", "kept"]
+
+
+@limit(120)
+def test_numbers_grow_after_restore():
+    """All nodes are restored from backups, one from before the first claim and one from after."""
+    with Cluster() as cluster:
+        master = cluster.start()
+
+        def take_number():
+            return int(text(cluster[1], "lock", "db", "--", "sh", "-c", "echo $ASSENT_CLAIM_NUMBER", timeout=20))
+
+        def restart_all(while_stopped):
+            for host in cluster:
+                host.daemon.kill()
+            for host in cluster:
+                wait_for(lambda host=host: not host.guards(), 20, "the guard to exit")
+                while_stopped(host)
+            for host in cluster:
+                host.daemon.start()
+            cluster.wait_master(deadline=30)
+            cluster.wait_same()
+
+        def back_up(name):
+            cluster.wait_same()
+            restart_all(lambda host: shutil.copytree(host.state_folder, f"{host.folder}/{name}"))
+
+        def restore(name):
+            def replace_state(host):
+                shutil.rmtree(host.state_folder)
+                shutil.copytree(f"{host.folder}/{name}", host.state_folder)
+            restart_all(replace_state)
+
+        assert master.ctl("txn", "-", input="put a 1").rc == 0
+        assert master.status()["application"]["format"] == 2, "version 0.9.0 can still read the store"
+        back_up("unused")
+        numbers = [take_number()]
+        cluster.wait_same()
+        assert [host.status()["application"]["format"] for host in cluster] == [3, 3, 3]
+        back_up("used")
+        for name in ("used", "unused"):
+            numbers += [take_number() for _ in range(5)]
+            restore(name)
+        numbers.append(take_number())
+        assert numbers == sorted(set(numbers)), numbers
 
 
 @limit(90)

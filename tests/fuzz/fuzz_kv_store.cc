@@ -60,7 +60,7 @@ class Store {
         std::vector<EntryPtr> entries;
         std::map<Index, kv::WriteResult> expected;
         for (const std::string& request : requests) {
-            if (!kv_->check_write(request) || kv_->is_new_kind(request)) continue;  // those: fuzz_leases.cc
+            if (!kv_->check_write(request) || kv_->required_version(request)) continue;  // those: fuzz_leases.cc
             auto entry = std::make_shared<Entry>();
             entry->index = applied_ = next(applied_);
             entry->epoch = Epoch(1);

@@ -25,6 +25,11 @@ void Claimants::stop() {
     for (const uint64_t secret : lasting_) release(secret, true);
 }
 
+void Claimants::note_cluster_restore() {
+    for (const auto& [grant, secret] : numbers_)
+        greatest_before_restore_ = std::max(greatest_before_restore_, grant.second);
+}
+
 bool Claimants::all_ended() {
     const Node* master = world_.master();
     return all_.empty() || (master && !master->app().has_claims());
@@ -60,6 +65,7 @@ void Claimants::begin(Claimant& c) {
     if (!world_.node(host).running() || world_.node(host).given_up()) return;
     c = Claimant();
     c.host = host;
+    c.number_before_restore = greatest_before_restore_;
     c.boot = world_.node(host).boot().id;
     c.pid = ++pids_;
     c.ends_us = world_.schedule().now() + random.between(0, 8'000'000);
@@ -183,6 +189,11 @@ void Claimants::check(Claimant& c) {
     const std::string& name = c.holder->terms().claim();
     const uint64_t number = c.holder->number(), secret = c.holder->terms().secret();
     const std::string what = "the claim " + name + " with number " + std::to_string(number);
+    // Claimants send no time, so a number below the wall clock comes from a store in format 2,
+    // which makes no promise across restores.
+    if (number >= uint64_t(kWallClockStartUs) && number <= c.number_before_restore)
+        world_.disagree("I10: " + what + " is granted after a restore, although " +
+                        std::to_string(c.number_before_restore) + " was granted before it");
     if (numbers_.emplace(std::pair(name, number), secret).first->second != secret)
         world_.require("I10: " + what + " was another's before");
     if (!counts_on_it(c)) return;

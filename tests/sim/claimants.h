@@ -18,6 +18,9 @@ class Claimants {
     void start();
     // All are killed. What would outlive them an administrator releases.
     void stop();
+    // Records that every machine was switched off to be restored. Claimants that start afterwards
+    // must get greater fencing numbers than all earlier ones.
+    void note_cluster_restore();
     // No lease is left at the master.
     bool all_ended();
     uint64_t held() const { return numbers_.size(); }
@@ -35,7 +38,8 @@ class Claimants {
         int64_t ends_us = 0;           // true time
         int64_t stopped_until_us = 0;  // SIGSTOP
         int64_t frozen_at_write_us = 0;
-        int64_t frozen_at_promise_us = 0;  // Node::frozen_us() when the write was sent that its promise rests on
+        int64_t frozen_at_promise_us = 0;    // Node::frozen_us() when the write was sent that its promise rests on
+        uint64_t number_before_restore = 0;  // its own fencing number must be greater
         bool was_held = false;
         bool outlived = false;  // its process is gone, and its host or its boot holds on
     };
@@ -59,6 +63,7 @@ class Claimants {
     uint64_t requests_ = 0;
     uint32_t pids_ = 0;
     bool stopped_ = false;
+    uint64_t greatest_before_restore_ = 0;
     std::set<uint64_t> lasting_;  // secrets of leases that may end by no time
     std::map<std::string, uint64_t> greatest_;
     std::map<std::pair<std::string, uint64_t>, uint64_t> numbers_;  // and whose they were

@@ -31,11 +31,12 @@ uint32_t source_of(const Event& event) {
 struct Node::Memory {
     Copy copy;  // of the disks, when it was saved
     Options options;
-    Disk::Opening found;                        // at the process's start
-    Index applied;                              // then
-    std::vector<std::pair<Now, Event>> events;  // since
-    Now clock;                                  // when it was saved
-    std::optional<Transport> transport{};       // likewise
+    Disk::Opening found;  // at the process's start
+    Index applied;        // then
+    // The arguments of every Replica::step() since the start.
+    std::vector<std::tuple<Now, Event, int64_t>> events;
+    Now clock;                             // when it was saved
+    std::optional<Transport> transport{};  // likewise
 };
 
 Node::Node(World& world, NodeId id, const Options& options, ClockRates rates)
@@ -215,7 +216,7 @@ void Node::go_back(const Memory& m) {
     options_ = m.options;
     if (!disk_.open(LedgerId(1)).open) return boot_later(0);
     std::unique_ptr<Replica> replica = recovered(m.found, m.applied);
-    for (const auto& [now, event] : m.events) {
+    for (const auto& [now, event, wall_ms] : m.events) {
         Event again = event;
         // Who asked is gone, and others are given the same tokens.
         std::visit(
@@ -223,7 +224,7 @@ void Node::go_back(const Memory& m) {
                 if constexpr (requires { e.token; }) e.token = Token(e.token.value | 1ull << 63);
             },
             again);
-        replica->step(now, std::move(again));
+        replica->step(now, std::move(again), wall_ms);
     }
     memory_ = std::make_shared<Memory>(m);
     run(std::move(replica), *m.transport);
@@ -570,7 +571,7 @@ void Node::shuffle_sources() {
 
 void Node::before(const Replica&, const Event& event) {
     event_kind_ = event.index();
-    if (memory_) memory_->events.emplace_back(now(), event);
+    if (memory_) memory_->events.emplace_back(now(), event, wall_ms());
     if (const auto* told = std::get_if<event::Application>(&event)) accepts_.told_healthy(takes_writes(told->state));
     if (const auto* connections = std::get_if<event::Connections>(&event)) connections_ = connections->up;
     const auto* received = std::get_if<event::Received>(&event);

@@ -18,6 +18,9 @@
 
 namespace assent::sim {
 
+// The wall clock at the start of a run, in microseconds since 1970.
+constexpr int64_t kWallClockStartUs = 1'800'000'000'000'000;
+
 class World;
 
 constexpr int64_t kUpAtBootUs = 1'000'000;  // by the clocks, when the daemon may first run
@@ -158,6 +161,7 @@ class Node : private ports::Clients,
     // ---- ports::Clock
     Now now() const override { return looked_at_ ? *looked_at_ : clock(); }
     int64_t raw_us() const override { return now().raw_us; }
+    int64_t wall_ms() const override;
     void wake_at(int64_t raw_us) override;
     void wake_now() override;
     // ---- ports::Arbiters

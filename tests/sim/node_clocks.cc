@@ -85,6 +85,11 @@ Now Node::clock() const {
     return Now{raw, suspended + drifted_in_suspend_us_ + not_over * rates_.raw_ppm / 1'000'000};
 }
 
+// All wall clocks are exact. Only runs with claims have them, because nothing else uses the time.
+int64_t Node::wall_ms() const {
+    return options_.application_version ? (kWallClockStartUs + world_.schedule().now()) / 1000 : 0;
+}
+
 int64_t Node::until_raw(int64_t raw_us) const {
     int64_t left = raw_us - clock().raw_us;
     return std::max<int64_t>(1, left - left * rates_.raw_ppm / 1'000'000 + 1);

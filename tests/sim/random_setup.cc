@@ -40,6 +40,8 @@ Setup random_setup(const RunOptions& options, Random& random) {
     s.quorate_lies = random.one_in(4);
     choose_options(s.options, s.transport, random);
     s.options.accept_at_once = options.claims || (!options.attached && !random.one_in(3));
+    // One run in eight keeps the store format of version 0.9.0.
+    if (options.claims) s.options.application_version = options.seed % 8 ? kv::kFormat : kv::kLeaseFormat;
     if (!s.options.accept_at_once) {
         s.manners.has_rules = random.one_in(2);
         s.manners.random_reject_permille = choose<uint32_t>(random, {0, 0, 30, 300});

@@ -58,6 +58,7 @@ void Restores::restore() {
     nemesis_.stop(world_.all_nodes());
     world_.forget("all machines are restored from copies that were made in turn");
     if (world_.over()) return;
+    on_cluster_restore();
     for (const auto& [i, folder] : folders_) {
         world_.arbiters().bring_back(i, folder);
         world_.arbiters().start(i);

@@ -2,6 +2,7 @@
 // by it; nodes with different data must not take it for the same: see World::forget().
 #pragma once
 
+#include <functional>
 #include <map>
 
 #include "clients.h"
@@ -18,6 +19,9 @@ class Restores {
     void schedule_copies(int64_t faults_us);
     // After the faults. In most runs it does nothing.
     void carry_out();
+
+    // Called while all machines are off, just before their disks are restored.
+    std::function<void()> on_cluster_restore = [] {};
 
   private:
     enum class Plan { none, disks, memory, forgotten_accepts };

@@ -42,6 +42,7 @@ class Run {
           restores_(world_, nemesis_, clients_, options), last_random_(options.seed ^ 0x1a57),
           last_resort_(world_, sessions_, last_random_.next()), nemesis_anew_(world_, faults_anew()) {
         running_lines = &world_.last_lines();
+        restores_.on_cluster_restore = [this] { claimants_.note_cluster_restore(); };
     }
     ~Run() { running_lines = nullptr; }
     Run(const Run&) = delete;

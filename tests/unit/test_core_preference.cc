@@ -70,10 +70,29 @@ TEST(ApplicationVersion, ANodeWithAnOlderOneIsNamedUntilItIsUpgraded) {
     b.all_here();
     Status other = b.status_of_other();
     b.hear(2, other);
-    EXPECT_EQ(b.replica().older_application(), NodeId(2));
+    EXPECT_EQ(b.replica().older_application(2), NodeId(2));
     other.application_version = 2;
     b.hear(2, other);
-    EXPECT_EQ(b.replica().older_application(), NodeId());
+    EXPECT_EQ(b.replica().older_application(2), NodeId());
+}
+
+TEST(ApplicationVersion, NewFormatNeedsAReportFromEveryVoter) {
+    Options options = Bench::usual_options();
+    options.application_version = 3;
+    Bench b(3, Bench::member(1), Bench::founded(3), options);
+    b.all_here();
+    Status other = b.status_of_other();
+    other.application_version = 3;
+    b.hear(2, other);
+    EXPECT_FALSE(b.replica().all_voters_support(3)) << "node 3 has not reported its version";
+    other.application_version = 2;
+    b.hear(3, other);
+    EXPECT_FALSE(b.replica().all_voters_support(3));
+    EXPECT_EQ(b.replica().older_application(2), NodeId()) << "leases stay available in a mixed cluster";
+    other.application_version = 3;
+    b.hear(3, other);
+    EXPECT_TRUE(b.replica().all_voters_support(3));
+    EXPECT_FALSE(b.replica().all_voters_support(4));
 }
 
 }  // namespace

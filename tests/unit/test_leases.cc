@@ -5,6 +5,7 @@
 #include "app/kv/kv_format.h"
 #include "app/kv/kv_machine.h"
 #include "app/kv/kv_requests.h"
+#include "core/epoch_entry.h"
 #include "lib/holder.h"
 
 namespace assent::kv {
@@ -67,6 +68,25 @@ class LeasesTest : public ::testing::Test {
         config->ancestor.cluster = from;
         entry.config = config;
         apply(std::move(entry));
+    }
+    void upgrade(int64_t wall_ms = 1) {
+        Entry entry;
+        entry.data = encode_upgrade(wall_ms);
+        apply(std::move(entry));
+    }
+    void begin_epoch(int64_t wall_ms) {
+        Entry entry;
+        entry.kind = EntryKind::epoch;
+        entry.data = epoch_data(42, wall_ms);
+        apply(std::move(entry));
+    }
+    // Returns a function that replaces the state with a copy of the current one.
+    std::function<void()> back_up() {
+        return [this, backup = *store_] {
+            machine_.reset();
+            *store_ = backup;
+            machine_ = std::make_unique<Machine>(*store_, Limits());
+        };
     }
     pb::KvResult open(uint64_t secret, const std::string& claim = {}) {
         return write(opening(terms_of(secret, claim)));
@@ -186,7 +206,7 @@ TEST_F(LeasesTest, OlderVersionsCanReadTheStoreUntilTheFirstLease) {
     write(encode_put("a", "1"));
     EXPECT_EQ(format(), kFirstFormat);
     open(1);
-    EXPECT_EQ(format(), kFormat);
+    EXPECT_EQ(format(), kLeaseFormat);
 }
 
 TEST_F(LeasesTest, NumbersJumpPastWhatARecoveryLost) {
@@ -214,6 +234,79 @@ TEST_F(LeasesTest, AClustersFirstNumberIsTheTime) {
     EXPECT_GT(number_at(4, 0), 8'100'000'000u);
     join({4, 4}, {3, 3});
     EXPECT_LT(number_at(5, UINT64_MAX), uint64_t(1) << 53);
+}
+
+TEST_F(LeasesTest, EpochTimeIsIgnoredBeforeTheUpgrade) {
+    EXPECT_EQ(open(1, "a").number(), 1u);
+    begin_epoch(5'000'000);
+    EXPECT_EQ(open(2, "b").number(), 3u) << "version 0.9.0 computes this number";
+    EXPECT_EQ(format(), kLeaseFormat);
+}
+
+TEST_F(LeasesTest, NumbersGrowAfterARestoreFromBackup) {
+    upgrade(5'000'000);
+    EXPECT_EQ(open(1, "a").number(), 5'000'000'001u);
+    open(2, "a");
+    const auto restore = back_up();
+    const uint64_t lost = open(3, "b").number();
+    restore();
+    begin_epoch(5'000'001);
+    EXPECT_GT(open(4, "b").number(), lost);
+    end({1});
+    EXPECT_GT(line().front().second, lost) << "the number of a waiter from before the backup";
+}
+
+TEST_F(LeasesTest, ClientClocksAndSlowMasterClocksDoNotMoveNumbers) {
+    join({1, 1});
+    upgrade(5'000'000);
+    move_to_another_store();
+    EXPECT_EQ(format(), kFormat);
+    begin_epoch(4'000'000);
+    begin_epoch(0);
+    upgrade(3'000'000);
+    pb::KvOpen terms = terms_of(1, "a");
+    terms.set_now_ms(9'000'000);
+    EXPECT_EQ(write(opening(terms)).number(), 5'000'000'004u);
+    EXPECT_EQ(format(), kFormat);
+}
+
+TEST_F(LeasesTest, NewClusterJumpsOnlyIfItsClockIsBehind) {
+    join({1, 1});
+    upgrade(5'000'000);
+    const auto restore = back_up();
+    const auto first_number = [&](int64_t wall_ms) {
+        restore();
+        join({2, 2}, {1, 1});
+        begin_epoch(wall_ms);
+        return open(1, "a").number();
+    };
+    EXPECT_EQ(first_number(5'000'001), 5'000'001'001u);
+    EXPECT_EQ(first_number(5'000'002), 5'000'002'001u);
+    EXPECT_GT(first_number(1), 5'100'000'000u);
+    EXPECT_LT(first_number(INT64_MAX), uint64_t(1) << 53);
+}
+
+TEST_F(LeasesTest, UpgradeIsRefusedFromClientsAndForUnknownFormats) {
+    EXPECT_FALSE(machine_->check_write(encode_upgrade(1)));
+    pb::KvWrite newer;
+    newer.mutable_upgrade()->set_format(kFormat + 1);
+    EXPECT_FALSE(decode_write(newer.SerializeAsString()));
+    EXPECT_EQ(kind_of(*without_secrets(encode_upgrade(1), std::bit_not<uint64_t>())), WriteKind::renew);
+}
+
+// Requests::submit_format_upgrade() relies on this.
+TEST_F(LeasesTest, UpgradeIsShorterThanAnyWriteThatGrantsAClaim) {
+    const size_t bytes = encode_upgrade(7'000'000'000'000).size();
+    EXPECT_LE(bytes, opening(terms_of(1, "a")).size());
+    EXPECT_LE(bytes, lib::Holder::ending(1, 0).size());
+}
+
+TEST_F(LeasesTest, OnlyWritesWithLeasesAskForTheUpgrade) {
+    EXPECT_FALSE(uses_leases(encode_put("a", "1")));
+    EXPECT_FALSE(uses_leases(txn_of({op(Op::PUT, "a", "1")})));
+    EXPECT_TRUE(uses_leases(txn_of({op(Op::PUT, "a", "1", 7)})));
+    EXPECT_TRUE(uses_leases(opening(terms_of(1, "a"))));
+    EXPECT_TRUE(uses_leases(lib::Holder::ending(1, 0)));
 }
 
 TEST_F(LeasesTest, TheyHaveABound) {

@@ -16,6 +16,7 @@ class Kv : public KvRequests {
     }
 
     ClusterId cluster() const override { return machine_.cluster(); }
+    uint32_t format() const override { return machine_.format(); }
     Index durable_applied() const override { return store_.durable(); }
     Result<bool> check_write(std::string_view request) const override { return machine_.check_write(request); }
     bool is_plain(std::string_view request) const override { return machine_.is_plain(request); }

@@ -86,7 +86,7 @@ Result<bool> CopyWriter::take(std::string_view key, std::string_view value) {
     const bool result = key.substr(0, kResultPrefix.size()) == kResultPrefix;
     if ((number && !read_number(value)) || (result && !read_number(key.substr(kResultPrefix.size()))))
         return wrong("one of its numbers is none");
-    if (key == kFormatKey && value != number_bytes(kFormat) && value != number_bytes(kFirstFormat))
+    if (key == kFormatKey && !is_known_format(*read_number(value)))
         return Error{"it has format " + std::to_string(*read_number(value)) + ", this assentd knows format " +
                      std::to_string(kFormat)};
     if (!take_lease(key, value)) return wrong("one of its leases is damaged");

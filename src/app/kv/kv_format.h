@@ -19,9 +19,15 @@ constexpr std::string_view kClusterKey = "m:cluster";
 constexpr std::string_view kForgottenKey = "m:forgotten";
 constexpr std::string_view kVersionsKey = "m:versions";
 constexpr std::string_view kNumbersKey = "m:numbers";
-// A store has the first format, which older versions know, until the first txn or lease.
+// A store keeps the oldest format that can hold its state, so that older versions can still read
+// it. The format is replicated state: it changes at the same index on every node.
 constexpr uint64_t kFirstFormat = 1;
-constexpr uint64_t kFormat = 2;
+// From the first txn or lease on.
+constexpr uint64_t kLeaseFormat = 2;
+// From the first KvUpgrade on. This is the newest format, and the node's application version.
+constexpr uint64_t kFormat = 3;
+
+inline bool is_known_format(uint64_t format) { return format >= kFirstFormat && format <= kFormat; }
 
 // Numbers are 8 bytes, big-endian, so that their order is the keys' order.
 inline void put_number(uint64_t value, std::string& out) {

@@ -11,6 +11,17 @@ namespace {
 
 constexpr int kMostListed = 2'000;  // in one answer: below 1 MiB
 
+// Added to fencing numbers after a recovery if the clock cannot be relied on. It exceeds the number
+// of entries that a recovery loses.
+constexpr uint64_t kRecoveryJump = 100'000'000;
+
+// Returns the time in microseconds, limited to the year 2191 so that fencing numbers stay below
+// 2^53 and are exact in JSON.
+uint64_t number_from_time(uint64_t wall_ms) {
+    constexpr uint64_t kLatestMs = 7'000'000'000'000;
+    return std::min(wall_ms, kLatestMs) * 1000;
+}
+
 std::string lease_key(uint64_t id) { return std::string(kLeasePrefix) + number_bytes(id); }
 
 pb::KvResult result_with(pb::KvStatus status) {
@@ -29,7 +40,10 @@ pb::KvResult state_of(const pb::KvLease& lease) {
 
 }  // namespace
 
-void Leases::load() {
+void Leases::set_format(uint32_t format) { format_ = format; }
+
+void Leases::load(uint32_t format) {
+    format_ = format;
     if (!by_secret_.empty()) changes_.push_back({LeaseChange::Kind::anew});
     by_secret_.clear();
     queue_.clear();
@@ -154,20 +168,34 @@ std::vector<std::string> Leases::end(const pb::KvEnd& end, Index at) {
     return keys;
 }
 
-// No state knows what was given after it was saved. So a cluster's first number is the time in microseconds, which grows faster than any
-// index: it is above those of all clusters before, even if it is founded from nothing.
-uint64_t Leases::number_at(Index at, uint64_t now_ms) {
-    constexpr uint64_t kLatestMs = 7'000'000'000'000;  // in 2191: numbers stay below 2^53, and exact in JSON
-    if (!std::exchange(numbers_set_, true)) {
-        numbers_from_ = std::max(numbers_from_ + at.value, std::min(now_ms, kLatestMs) * 1000) - at.value;
+// Returns the fencing number for a claim that is granted at index `at`. In format 2, the first
+// grant of a cluster sets the base from the clock of the client.
+uint64_t Leases::number_at(Index at, uint64_t client_wall_ms) {
+    if (format_ < kFormat && !std::exchange(numbers_set_, true)) {
+        numbers_from_ = std::max(numbers_from_ + at.value, number_from_time(client_wall_ms)) - at.value;
         save_numbers();
     }
     return numbers_from_ + at.value;
 }
 
-void Leases::jump_numbers() {
-    constexpr uint64_t kJump = 100'000'000;  // for a clock that is behind: more entries than a recovery loses
-    numbers_from_ += kJump;
+// A restored state cannot know which numbers were granted after it was saved. The time in
+// microseconds grows faster than the index, so it exceeds all of those numbers.
+//
+// A new cluster jumps ahead only if the clock is evidently behind. An unconditional jump would move
+// the numbers ahead of the clock, and a second restore soon afterwards would repeat them.
+void Leases::raise_numbers(Index at, uint64_t wall_ms) {
+    const uint64_t from_clock = number_from_time(wall_ms);
+    if (from_clock > numbers_from_ + at.value) {
+        numbers_from_ = from_clock - at.value;
+    } else if (!numbers_set_) {
+        numbers_from_ += kRecoveryJump;
+    }
+    numbers_set_ = true;
+    save_numbers();
+}
+
+void Leases::note_new_cluster() {
+    if (format_ < kFormat) numbers_from_ += kRecoveryJump;
     numbers_set_ = false;
     save_numbers();
 }

@@ -21,15 +21,19 @@ class Leases {
   public:
     explicit Leases(KvStore& store) : store_(store) {}
 
-    // Forgets everything, and goes on with what is in the store.
-    void load();
+    // Discards the state in memory and reads it from the store, which has the given format.
+    void load(uint32_t format);
+    void set_format(uint32_t format);
     // `at`: the index of the write.
     pb::KvResult open(const pb::KvOpen& terms, Index at);
     pb::KvResult renew(const pb::KvRenew& renewal, Index at);
     // Returns the keys that are to be deleted.
     std::vector<std::string> end(const pb::KvEnd& end, Index at);
-    // The cluster was founded anew, and indexes that were lost come again: fencing numbers jump past them.
-    void jump_numbers();
+    // Records that the cluster was bootstrapped again from this state, so that indexes can repeat.
+    void note_new_cluster();
+    // Raises the base of fencing numbers to a master's wall clock, as recorded in the entry at
+    // `at`. Never lowers the base.
+    void raise_numbers(Index at, uint64_t wall_ms);
 
     bool has(uint64_t secret) const { return by_secret_.contains(secret); }
     bool has_room(uint64_t bytes) const { return bytes_ + bytes <= kLeaseBytesKept; }
@@ -55,12 +59,13 @@ class Leases {
 
     Held& add(pb::KvLease&& lease);
     Held* first_of(const std::string& claim) const;
-    uint64_t number_at(Index at, uint64_t now_ms);
+    uint64_t number_at(Index at, uint64_t client_wall_ms);
     void save_numbers();
     void save(const Held& held);
     void note(const pb::KvLease& lease);
 
     KvStore& store_;
+    uint32_t format_ = 0;
     std::unordered_map<uint64_t, Held> by_secret_;
     Queue queue_;
     std::map<std::string, uint64_t, std::less<>> keys_;  // and the secrets of their leases

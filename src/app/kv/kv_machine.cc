@@ -1,6 +1,7 @@
 #include "app/kv/kv_machine.h"
 
 #include "app/kv/kv_format.h"
+#include "core/epoch_entry.h"
 #include "proto/kv.pb.h"
 
 namespace assent::kv {
@@ -34,7 +35,7 @@ void Machine::open() {
     versions_from_ = load_number(kVersionsKey);
     load_cluster();
     load_results();
-    leases_.load();
+    leases_.load(format_);
 }
 
 void Machine::check_format() {
@@ -42,8 +43,8 @@ void Machine::check_format() {
     if (store_.get(kFormatKey, value)) {
         const auto format = read_number(value);
         if (!format) store_.damaged("its format mark is not a number");
-        format_ = *format;
-        if (format_ == kFirstFormat || format_ == kFormat) return;
+        format_ = uint32_t(*format);
+        if (is_known_format(*format)) return;
         throw Failure(store_.name() + " has format " + std::to_string(*format) + ", this assentd knows format " +
                       std::to_string(kFormat) + ": install the newer assentd again");
     }
@@ -52,6 +53,13 @@ void Machine::check_format() {
     });
     format_ = kFirstFormat;
     store_.put(kFormatKey, number_bytes(format_));  // written with the first entries: there may be no space now
+}
+
+void Machine::raise_format(uint32_t format) {
+    if (format_ >= format) return;
+    format_ = format;
+    store_.put(kFormatKey, number_bytes(format));
+    leases_.set_format(format);
 }
 
 Index Machine::load_number(std::string_view key) {
@@ -84,6 +92,8 @@ void Machine::load_results() {
 Result<bool> Machine::check_write(std::string_view request) const {
     const auto write = decode_write(request);
     if (!write) return Error{write.error()};
+    if (write->kind == WriteKind::upgrade)
+        return Error{"write rejected: only the master may change the format of the store"};
     if (write->kind == WriteKind::txn) {
         uint64_t bytes = 0;
         for (const pb::KvOp& op : write->parsed->txn().ops()) bytes += op.value().size();
@@ -124,6 +134,8 @@ size_t Machine::apply(const std::vector<EntryPtr>& entries, std::vector<AppliedR
         bytes += weight(*entry);
         at_ = entry->index;
         if (entry->kind == EntryKind::config && entry->config) join(*entry->config, entry->index);
+        if (entry->kind == EntryKind::epoch && format_ >= kFormat)
+            leases_.raise_numbers(at_, epoch_wall_ms(entry->data));
         if (entry->kind != EntryKind::write) continue;
         std::string result = apply_write(writes_[next_write++]);
         if (result.empty()) continue;
@@ -184,7 +196,12 @@ std::string Machine::apply_write(const Write& write) {
 }
 
 std::string Machine::apply_new_kind(const pb::KvWrite& write) {
-    if (std::exchange(format_, kFormat) != kFormat) store_.put(kFormatKey, number_bytes(kFormat));
+    if (write.has_upgrade()) {
+        raise_format(write.upgrade().format());
+        leases_.raise_numbers(at_, write.upgrade().now_ms());
+        return {};
+    }
+    raise_format(kLeaseFormat);
     if (write.has_txn()) return apply_txn(write.txn()).SerializeAsString();
     if (write.has_open()) return leases_.open(write.open(), at_).SerializeAsString();
     if (write.has_renew()) return leases_.renew(write.renew(), at_).SerializeAsString();
@@ -213,7 +230,7 @@ void Machine::join(const Config& config, Index index) {
     if (cluster == cluster_ || !cluster) return;
     if (cluster_ && cluster_ != config.ancestor.cluster)
         store_.damaged("it belongs to another cluster than entry " + std::to_string(index.value));
-    if (cluster_ && format_ == kFormat) leases_.jump_numbers();
+    if (cluster_ && format_ >= kLeaseFormat) leases_.note_new_cluster();
     cluster_ = cluster;
     store_.put(kClusterKey, number_bytes(cluster.high) + number_bytes(cluster.low));
 }

@@ -2,10 +2,12 @@
 // of nothing else. Where it is kept is the store's matter.
 #pragma once
 
+#include <atomic>
 #include <deque>
 
 #include "app/application.h"
 #include "app/kv/kv_copy.h"
+#include "app/kv/kv_format.h"
 #include "app/kv/kv_leases.h"
 #include "app/kv/kv_scans.h"
 #include "app/kv/kv_store.h"
@@ -32,6 +34,7 @@ class Machine {
 
     ClusterId cluster() const { return cluster_; }
     Index applied() const { return applied_; }
+    uint32_t format() const { return format_; }
     Result<bool> check_write(std::string_view request) const;
     bool is_plain(std::string_view request) const;
     bool frees_space(std::string_view request) const;
@@ -59,6 +62,7 @@ class Machine {
 
     void open();
     void check_format();
+    void raise_format(uint32_t format);
     Index load_number(std::string_view key);
     void load_cluster();
     void load_results();
@@ -84,7 +88,7 @@ class Machine {
     const Limits limits_;
     Index applied_;
     Index at_;  // of the entry that is being applied
-    uint64_t format_ = 0;
+    std::atomic<uint32_t> format_ = 0;
     Index versions_from_;  // 0: keys have no versions
     Leases leases_;
     ClusterId cluster_;
@@ -106,7 +110,15 @@ class Machine {
 class KvRequests : public Application {
   public:
     const char* kind() const final { return "kv"; }
-    bool is_new_kind(std::string_view request) const final { return kv::is_new_kind(kind_of(request)); }
+    uint32_t required_version(std::string_view request) const final {
+        return is_new_kind(kind_of(request)) ? kLeaseFormat : 0;
+    }
+    // The newest format changes only how leases behave, so a store without leases can be
+    // downgraded.
+    uint32_t wanted_format(std::string_view request) const final {
+        return format() < kFormat && uses_leases(request) ? kFormat : 0;
+    }
+    std::string upgrade_write(int64_t wall_ms) const final { return encode_upgrade(wall_ms); }
     std::string ending(const std::vector<Lease>& leases, int64_t wall_ms) const final {
         return Leases::ending(leases, wall_ms);
     }

@@ -1,7 +1,9 @@
 #include "app/kv/kv_write.h"
 
+#include <algorithm>
 #include <array>
 
+#include "app/kv/kv_format.h"
 #include "proto/kv.pb.h"
 #include "wire/scan.h"
 
@@ -52,11 +54,13 @@ struct Shape {
     uint32_t last_field;
     std::array<const Shape*, 8> inner{};  // by field, from 1
 };
-constexpr Shape kOwnerShape{4}, kOpShape{5}, kRenewShape{4}, kEndedShape{2};
+constexpr Shape kOwnerShape{4}, kOpShape{5}, kRenewShape{4}, kEndedShape{2}, kUpgradeShape{2};
 constexpr Shape kOpenShape{8, {nullptr, nullptr, nullptr, &kOwnerShape}};
 constexpr Shape kTxnShape{2, {&kOpShape, &kOpenShape}};
 constexpr Shape kEndShape{2, {&kEndedShape}};
-constexpr Shape kWriteShape{7, {nullptr, nullptr, nullptr, &kTxnShape, &kOpenShape, &kRenewShape, &kEndShape}};
+constexpr Shape kWriteShape{8,
+                            {nullptr, nullptr, nullptr, &kTxnShape, &kOpenShape, &kRenewShape, &kEndShape,
+                             &kUpgradeShape}};
 
 // Empty: it has this shape. The number of fields is bounded, as each may become an object.
 const char* wrong_shape(std::string_view bytes, const Shape& shape) {
@@ -96,6 +100,8 @@ std::string error_in(const pb::KvTxn& txn) {
 std::string error_in(const pb::KvWrite& write) {
     if (write.has_txn()) return error_in(write.txn());
     if (write.has_open()) return error_in(write.open());
+    if (write.has_upgrade())
+        return write.upgrade().format() == kFormat ? "" : "this version does not know the requested store format";
     if (write.has_end()) {
         const int leases = write.end().leases_size();
         return leases < 1 || leases > kMaxOperations ? "1 to 128 leases are ended at once" : "";
@@ -138,12 +144,31 @@ Result<Write> decode_write(std::string_view request) {
     return write;
 }
 
+bool uses_leases(std::string_view request) {
+    const WriteKind kind = kind_of(request);
+    if (kind != WriteKind::txn) return kind == WriteKind::open || kind == WriteKind::renew || kind == WriteKind::end;
+    const auto write = decode_write(request);
+    if (!write) return false;
+    const pb::KvTxn& txn = write->parsed->txn();
+    const auto has_lease = [](const pb::KvOp& op) { return op.lease() != 0; };
+    return txn.has_open() || std::any_of(txn.ops().begin(), txn.ops().end(), has_lease);
+}
+
+std::string encode_upgrade(int64_t wall_ms) {
+    pb::KvWrite write;
+    write.mutable_upgrade()->set_format(kFormat);
+    write.mutable_upgrade()->set_now_ms(uint64_t(std::max<int64_t>(wall_ms, 0)));
+    return write.SerializeAsString();
+}
+
 std::optional<std::string> without_secrets(std::string_view request, const std::function<uint64_t(uint64_t)>& one_way) {
     pb::KvWrite write;
     if (!is_new_kind(kind_of(request)) || !write.ParseFromArray(request.data(), int(request.size()))) return {};
+    // Watchers of version 0.9.0 cannot decode an upgrade, so it is shown as a renewal of no lease.
+    if (write.has_upgrade()) write.mutable_renew();
     const auto hide = [&one_way](auto& message) { message.set_secret(one_way(message.secret())); };
     if (write.has_open()) hide(*write.mutable_open());
-    if (write.has_renew()) hide(*write.mutable_renew());
+    if (write.renew().secret()) hide(*write.mutable_renew());
     if (write.has_end()) {
         for (pb::KvEnd::Lease& lease : *write.mutable_end()->mutable_leases()) hide(lease);
     }

@@ -22,7 +22,8 @@ constexpr int kMaxOperations = 128;  // of a txn; leases of a KvEnd
 constexpr uint32_t kLeastTtlMs = 1'000;
 constexpr uint32_t kMostTtlMs = 7 * 86'400'000;
 
-enum class WriteKind : uint8_t { put, del, cas, txn, open, renew, end };  // in the order of KvWrite's fields
+// In the order of KvWrite's fields.
+enum class WriteKind : uint8_t { put, del, cas, txn, open, renew, end, upgrade };
 
 // The views point into what was decoded.
 struct Write {
@@ -37,11 +38,16 @@ struct Write {
 inline WriteKind kind_of(std::string_view request) {
     return request.empty() ? WriteKind::put : WriteKind((uint8_t(request[0]) >> 3 & 15) - 1);
 }
-inline bool is_new_kind(WriteKind kind) { return kind >= WriteKind::txn && kind <= WriteKind::end; }
+inline bool is_new_kind(WriteKind kind) { return kind >= WriteKind::txn && kind <= WriteKind::upgrade; }
 
 // Strict where protobuf is lenient: unknown fields and repeated ones are errors, for a write that two versions read
 // differently would make their states differ. The error is a sentence for the client. Any thread.
 Result<Write> decode_write(std::string_view request);
+
+// Returns whether the write opens, renews or ends a lease, or attaches a key to a lease.
+bool uses_leases(std::string_view request);
+// Returns the write that switches the store to kFormat.
+std::string encode_upgrade(int64_t wall_ms);
 
 // See Application::without_secrets.
 std::optional<std::string> without_secrets(std::string_view request, const std::function<uint64_t(uint64_t)>& one_way);
