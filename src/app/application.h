@@ -45,12 +45,13 @@ class Application {
     virtual Result<bool> check_write(std::string_view request) const = 0;
     // Is the result of this write empty, whatever the state? Then nobody waits for it. Any thread.
     virtual bool is_plain([[maybe_unused]] std::string_view request) const { return false; }
-    // Does this write leave more disk space, in the end? Then it is taken where there is no space for others. Any thread.
-    virtual bool frees_space([[maybe_unused]] std::string_view request) const { return false; }
     // Estimates how many bytes of stored data this write reads or returns. The master limits the sum
     // over all writes in flight. Called before the write is proposed, possibly more than once. The
     // estimate affects only scheduling, so it may differ between nodes. Any thread.
     virtual uint64_t estimate_work([[maybe_unused]] std::string_view request) const { return 0; }
+    // Returns whether this write is accepted while the disks are too full for other writes. That is
+    // safe only for writes that do not make the state grow. Any thread.
+    virtual bool may_use_disk_reserve([[maybe_unused]] std::string_view request) const { return false; }
     // Can entries be applied now? False: its store has no space for them. It is asked again soon, and answers questions
     // meanwhile.
     virtual bool ready() { return true; }

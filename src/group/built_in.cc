@@ -146,7 +146,11 @@ void BuiltIn::tick(int64_t now_us) {
     if (now_us - settled_us_ < kSettleUs) return;
     settled_us_ = now_us;
     const bool idle = std::exchange(settled_at_, session_.applied()) == session_.applied();
-    if (idle && session_.durable() < session_.applied() && ports_.ledger.figures().tight) thread_.settle();
+    // Renewals keep the application busy while other writes are refused, and the ledger can drop
+    // them only once the store has made them durable.
+    const bool refuses_writes = !core_.availability().write;
+    if ((idle || refuses_writes) && session_.durable() < session_.applied() && ports_.ledger.figures().tight)
+        thread_.settle();
 }
 
 // One that has had the same work in hand for too long is not accepting anything.

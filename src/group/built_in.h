@@ -52,7 +52,9 @@ class BuiltIn final : public ApplicationHost {
     Result<bool> check_write(std::string_view request) const override {
         return thread_.application().check_write(request);
     }
-    bool frees_space(std::string_view request) const override { return thread_.application().frees_space(request); }
+    bool may_use_disk_reserve(std::string_view request) const override {
+        return thread_.application().may_use_disk_reserve(request);
+    }
     bool is_plain(std::string_view request) const override { return thread_.application().is_plain(request); }
     uint32_t required_version(std::string_view request) const override {
         return thread_.application().required_version(request);

@@ -44,8 +44,8 @@ class Host {
     virtual const char* kind() const = 0;
     // As Application::check_write.
     virtual Result<bool> check_write(std::string_view request) const = 0;
-    // As Application::frees_space.
-    virtual bool frees_space([[maybe_unused]] std::string_view request) const { return false; }
+    // As Application::may_use_disk_reserve.
+    virtual bool may_use_disk_reserve([[maybe_unused]] std::string_view request) const { return false; }
     // As Application::is_plain.
     virtual bool is_plain([[maybe_unused]] std::string_view request) const { return false; }
 

@@ -333,7 +333,7 @@ void Requests::to_core(uint64_t key, Pending& p) {
     if (p.request.has_write()) {
         const std::string& data = p.request.write().data();
         submit_format_upgrade(data);
-        const bool frees_space = !core_.availability().write && host_.frees_space(data);
+        const bool frees_space = !core_.availability().write && host_.may_use_disk_reserve(data);
         core_.post(event::Submit{token, client_of(p.request.client()), p.request.sequence(),
                                  p.request.first_unanswered(), data, frees_space, p.request.ordered(),
                                  p.request.predecessor()});

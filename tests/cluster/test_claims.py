@@ -6,7 +6,7 @@ import shutil
 import signal
 import sys
 
-from assentcluster import Cluster, wait_for
+from assentcluster import Cluster, small_disk, wait_for
 from assentcluster.build import TOP
 from assentcluster.process import Process
 from assentcluster.testing import limit
@@ -324,6 +324,32 @@ def test_numbers_grow_after_restore():
             restore(name)
         numbers.append(take_number())
         assert numbers == sorted(set(numbers)), numbers
+
+
+@limit(120)
+def test_renewal_on_full_disks():
+    """With 4 % free space on all disks new writes are refused, but a holder keeps its claim."""
+    with Cluster(assent="max_write_bytes: 65536\nledger_segment_bytes: 1048576") as cluster, Runs() as runs:
+        for host in cluster:
+            small_disk.mount(host, megabytes=300)
+        master = cluster.start()
+        holder = runs.ctl(cluster[1], "claim", "service", "--ttl", "30")
+        number_of(holder)
+        _, lease = text(cluster[2], "claim", "other", "--ends-with", "session", *LONG).split()
+
+        def is_full():
+            for host in cluster:
+                small_disk.fill(host, leave=11 << 20)
+            return all(voter["disk"] == "nearly full" for host in cluster for voter in host.status(timeout=5)["voters"])
+
+        wait_for(is_full, 30, "all disks to be nearly full", interval=0.5)
+        wait_for(lambda: master.put("new", "x").rc == 75, 30, "writes to be refused")
+        for host in cluster:
+            text(host, "lease", "renew", lease, timeout=20)
+        before = master.indexes()["confirmed"]
+        wait_for(lambda: master.indexes()["confirmed"] > before, 30, "the holder to renew its claim")
+        assert holder.alive and len(holders(master, "service")) == 1, lines(holder)
+        assert master.put("new", "x").rc == 75
 
 
 @limit(90)

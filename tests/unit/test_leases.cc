@@ -309,6 +309,15 @@ TEST_F(LeasesTest, OnlyWritesWithLeasesAskForTheUpgrade) {
     EXPECT_TRUE(uses_leases(lib::Holder::ending(1, 0)));
 }
 
+TEST_F(LeasesTest, RenewalsAndExpiriesMayUseTheDiskReserve) {
+    pb::KvWrite renew;
+    renew.mutable_renew()->set_secret(1);
+    EXPECT_TRUE(machine_->may_use_disk_reserve(renew.SerializeAsString()));
+    EXPECT_TRUE(machine_->may_use_disk_reserve(lib::Holder::ending(1, 0)));
+    EXPECT_FALSE(machine_->may_use_disk_reserve(opening(terms_of(1, "a"))));
+    EXPECT_FALSE(machine_->may_use_disk_reserve(txn_of({op(Op::PUT, "a", "1", 1)})));
+}
+
 TEST_F(LeasesTest, TheyHaveABound) {
     open(1);
     std::vector<Op> ops(128);

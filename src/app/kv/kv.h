@@ -20,9 +20,11 @@ class Kv : public KvRequests {
     Index durable_applied() const override { return store_.durable(); }
     Result<bool> check_write(std::string_view request) const override { return machine_.check_write(request); }
     bool is_plain(std::string_view request) const override { return machine_.is_plain(request); }
-    bool frees_space(std::string_view request) const override { return machine_.frees_space(request); }
     uint64_t estimate_work(std::string_view request) const override {
         return store_.value_sizes().estimate_work(request);
+    }
+    bool may_use_disk_reserve(std::string_view request) const override {
+        return machine_.may_use_disk_reserve(request);
     }
     bool ready() override { return store_.ready(); }
     size_t apply(const std::vector<EntryPtr>& entries, std::vector<AppliedResult>& results) override {

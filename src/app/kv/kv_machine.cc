@@ -115,9 +115,11 @@ bool Machine::is_plain(std::string_view request) const {
     return write && (write->kind == WriteKind::put || write->kind == WriteKind::del || write->kind == WriteKind::end);
 }
 
-bool Machine::frees_space(std::string_view request) const {
-    const auto write = decode_write(request);
-    return write && (write->kind == WriteKind::del || write->kind == WriteKind::end);
+// Renewals must be accepted whenever expiries are, because live holders would otherwise lose their
+// leases.
+bool Machine::may_use_disk_reserve(std::string_view request) const {
+    const WriteKind kind = kind_of(request);
+    return kind == WriteKind::del || kind == WriteKind::end || kind == WriteKind::renew;
 }
 
 size_t Machine::apply(const std::vector<EntryPtr>& entries, std::vector<AppliedResult>& results) {

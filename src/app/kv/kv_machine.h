@@ -37,7 +37,7 @@ class Machine {
     uint32_t format() const { return format_; }
     Result<bool> check_write(std::string_view request) const;
     bool is_plain(std::string_view request) const;
-    bool frees_space(std::string_view request) const;
+    bool may_use_disk_reserve(std::string_view request) const;
     size_t apply(const std::vector<EntryPtr>& entries, std::vector<AppliedResult>& results);
     Result<std::string> result_of(Index index);
     Result<std::string> query(std::string_view request, Index applied);
