@@ -112,6 +112,9 @@ class Application {
 
     // Appends what has become of them since the last call; all that there are after opening and after install().
     virtual void take_lease_changes([[maybe_unused]] std::vector<LeaseChange>& changes) {}
+    // Returns the usage after the last apply(), or nothing if there are no leases in this
+    // application. Any thread.
+    virtual std::optional<LeaseUsage> lease_usage() const { return {}; }
     // The write that ends these, each unless it was renewed since. Any thread, as those below.
     virtual std::string ending([[maybe_unused]] const std::vector<Lease>& leases,
                                [[maybe_unused]] int64_t wall_ms) const {

@@ -27,6 +27,20 @@ struct Lease {
     uint32_t pid = 0;
 };
 
+// Counts and quotas of the applied state, for the status.
+struct LeaseUsage {
+    // Leases without a claim, and the keys that are attached to any lease.
+    uint64_t leases = 0;
+    uint64_t keys = 0;
+    uint64_t lease_bytes = 0;
+    uint64_t lease_quota_bytes = 0;
+    uint64_t claims_held = 0;
+    uint64_t claims_waiting = 0;
+    // Both are 0 in a store format in which claims count against the quota of leases.
+    uint64_t claim_bytes = 0;
+    uint64_t claim_quota_bytes = 0;
+};
+
 struct LeaseChange {
     enum class Kind : uint8_t {
         set,    // opened, renewed, or given its claim

@@ -355,6 +355,7 @@ class Search {
         config_problem();
         set_aside();
         full_disks();
+        check_quotas();
         slow_disks();
         small_packets();
         no_voters();
@@ -479,6 +480,37 @@ class Search {
             "free disk space there or enlarge the file system; 'assentctl ledger status' there says what the ledger "
             "takes "
             "and what for");
+    }
+
+    // Returns a number in an object of the status, or 0 if it is missing, as with an older assentd.
+    uint64_t status_number(const char* object, const char* key) const {
+        const Json fields = status_.value(object, Json());
+        const Json found = fields.is_object() ? fields.value(key, Json()) : Json();
+        return found.is_number_integer() ? found.get<uint64_t>() : 0;
+    }
+
+    // Reports the quota in the status object `object` once 80 % of it is used.
+    void check_quota(const char* id, const char* object, const char* consequence, const char* remedy) {
+        const uint64_t used = status_number(object, "bytes");
+        const uint64_t quota = status_number(object, "quota_bytes");
+        if (!quota || used < quota / 5 * 4) return;
+        add(id, Severity::outage, consequence,
+            fmt::format("{} MiB of the quota of {} MiB for the {} are in use", used >> 20, quota >> 20, object),
+            remedy);
+    }
+
+    void check_quotas() {
+        check_quota("lease-quota", "leases", "new leases and leased keys are refused when their quota is full",
+                    "find unused leases with 'assentctl lease list', and end them with 'assentctl lease end'");
+        check_quota("claim-quota", "claims", "new claims are refused when their quota is full",
+                    "find unused claims with 'assentctl claims', and end them with 'assentctl release'");
+        // Entries that are only retained for other nodes are dropped before the quota is reached.
+        const bool only_retained = status_number("ledger", "bytes") / 5 * 4 <= status_number("ledger", "retain_bytes");
+        const Json application = status_.value("application", Json());
+        const bool is_applying = application.is_object() && application.value("state", Json()) == Json("healthy");
+        if (found("disk-full") || (only_retained && is_applying)) return;
+        check_quota("ledger-quota", "ledger", "this node refuses writes when its ledger reaches its quota",
+                    "run 'assentctl ledger status' to see why entries are kept, or raise assent.ledger_quota_bytes");
     }
 
     // Where it is the master's, and no other can take over, every write waits for it.

@@ -179,6 +179,17 @@ void put_work(Exposition& out) {
                   [](const Value& s) { return size_of(s["set_aside"]); });
 }
 
+void put_leases(Exposition& out) {
+    out.field("claims_held", "Claims that have a holder.", "claims", "held");
+    out.field("claim_waiters", "Requests that wait for a claim.", "claims", "waiting");
+    out.field("claim_usage_bytes", "Memory charged to the quota of claims.", "claims", "bytes");
+    out.field("claim_quota_bytes", "Quota of claims and their waiters.", "claims", "quota_bytes");
+    out.field("leases", "Leases without a claim.", "leases", "count");
+    out.field("leased_keys", "Keys that are attached to a lease.", "leases", "keys");
+    out.field("lease_usage_bytes", "Memory charged to the quota of leases.", "leases", "bytes");
+    out.field("lease_quota_bytes", "Quota of leases and the names of their keys.", "leases", "quota_bytes");
+}
+
 void put_member_times(Exposition& out, const std::string& part, const char* help) {
     out.declare("member_" + part + "_seconds", help);
     out.members([&](const Value&, const Member& m) {
@@ -246,6 +257,7 @@ std::string metrics_text(const Sample& sample, const std::string& version, Forma
     put_daemon(out, sample, version);
     put_availability(out);
     put_work(out);
+    put_leases(out);
     put_members(out);
     put_network(out);
     return out.finish();

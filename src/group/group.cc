@@ -436,6 +436,7 @@ GroupStatus Group::status() const {
     s.application_kind = host_->kind();
     s.application = host_->status();
     if (application_) s.application_format = application_->format();
+    if (application_) s.leases = application_->lease_usage();
     s.view = replica_->status();
     s.requests = requests_->counters();
     s.cluster = cluster_;

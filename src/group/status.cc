@@ -267,6 +267,17 @@ std::string status_json(const GroupStatus& s) {
                    {"quota_bytes", s.ledger.quota_bytes},
                    {"disk_free_bytes", s.ledger.free_bytes},
                    {"kept_for", kept_for(s)}};
+    if (const std::optional<LeaseUsage>& usage = s.leases) {
+        j["leases"] = {{"count", usage->leases},
+                       {"keys", usage->keys},
+                       {"bytes", usage->lease_bytes},
+                       {"quota_bytes", usage->lease_quota_bytes}};
+        j["claims"] = {{"held", usage->claims_held}, {"waiting", usage->claims_waiting}};
+        if (usage->claim_quota_bytes) {
+            j["claims"]["bytes"] = usage->claim_bytes;
+            j["claims"]["quota_bytes"] = usage->claim_quota_bytes;
+        }
+    }
     j["writes"] = {{"confirmed", v.writes_confirmed},
                    {"cancelled", v.writes_cancelled},
                    {"unknown", s.requests.unknown}};

@@ -54,6 +54,7 @@ struct GroupStatus {
     std::string application_kind;
     HostStatus application;
     uint32_t application_format = 0;  // 0: the application is attached
+    std::optional<LeaseUsage> leases;
     ReplicaStatus view;
     RequestCounters requests;
     Cluster cluster;

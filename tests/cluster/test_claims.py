@@ -281,6 +281,13 @@ def test_leases_and_txn():
         cluster.wait_same()
         assert [entry["key"] for entry in cluster.check_same_contents()] == ["a", "b", "kept"]
 
+        for _ in range(3):
+            assert host.ctl("put", "--lease", "600", "worker", "alive").rc == 0
+        assert len(host.ctl("lease", "list").json["leases"]) == 1, "a refresh left an empty lease"
+        cluster.wait_same()
+        status = host.status()
+        assert (status["leases"]["count"], status["leases"]["keys"], status["claims"]["held"]) == (1, 1, 0), status
+
 
 @limit(120)
 def test_numbers_grow_after_restore():

@@ -336,6 +336,28 @@ TEST(Findings, AFullDiskThatStopsWrites) {
     EXPECT_EQ(find_problems(f)[1].remedy, "free space on those disks; if that is not it: assentctl status");
 }
 
+TEST(Findings, ReportsQuotasBeforeTheyAreReached) {
+    Seen f = well();
+    f.status["leases"] = f.status["claims"] = {{"bytes", 79 << 20}, {"quota_bytes", 100 << 20}};
+    EXPECT_EQ(ids(f), Ids());
+    f.status["leases"]["bytes"] = 80 << 20;
+    EXPECT_EQ(ids(f), Ids{"lease-quota"});
+    f.status["claims"]["bytes"] = 80 << 20;
+    EXPECT_EQ(ids(f), (Ids{"lease-quota", "claim-quota"}));
+}
+
+TEST(Findings, ReportsLedgerQuotaOnlyIfEntriesCannotBeDropped) {
+    Seen f = well();
+    f.status["application"] = {{"state", "healthy"}};
+    f.status["ledger"] = {{"bytes", 90 << 20}, {"quota_bytes", 100 << 20}, {"retain_bytes", 256 << 20}};
+    EXPECT_EQ(ids(f), Ids());
+    f.status["application"]["state"] = "absent";
+    EXPECT_EQ(ids(f), Ids{"ledger-quota"});
+    f.status["application"]["state"] = "healthy";
+    f.status["ledger"]["retain_bytes"] = 10 << 20;
+    EXPECT_EQ(ids(f), Ids{"ledger-quota"});
+}
+
 TEST(Findings, ASlowDisk) {
     Seen f = well();
     f.status["voters"] = Json::parse(R"([{"node":1,"disk":"slow","sync_us":412000},{"node":2,"disk":""},{"node":3}])");

@@ -43,6 +43,14 @@ std::string opening(const pb::KvOpen& terms) {
     return write.SerializeAsString();
 }
 
+// Returns the write of `assentctl put --lease SECONDS KEY v`.
+std::string leased_put(const std::string& key, uint64_t secret) {
+    pb::KvWrite write;
+    *write.mutable_txn()->add_ops() = op(Op::PUT, key, "v", secret);
+    *write.mutable_txn()->mutable_open() = terms_of(secret);
+    return write.SerializeAsString();
+}
+
 class LeasesTest : public ::testing::Test {
   protected:
     std::string apply(Entry entry) {
@@ -316,6 +324,80 @@ TEST_F(LeasesTest, RenewalsAndExpiriesMayUseTheDiskReserve) {
     EXPECT_TRUE(machine_->may_use_disk_reserve(lib::Holder::ending(1, 0)));
     EXPECT_FALSE(machine_->may_use_disk_reserve(opening(terms_of(1, "a"))));
     EXPECT_FALSE(machine_->may_use_disk_reserve(txn_of({op(Op::PUT, "a", "1", 1)})));
+}
+
+TEST_F(LeasesTest, RefreshingAKeyLeavesNoEmptyLease) {
+    write(leased_put("a", 1));
+    write(leased_put("a", 2));
+    EXPECT_EQ(line().size(), 2u) << "version 0.9.0 keeps the empty lease";
+    end({1, 2});
+    upgrade();
+    for (const uint64_t secret : {3, 4, 5}) {
+        write(leased_put("a", secret));
+        move_to_another_store();
+        EXPECT_EQ(line(), (Line{{secret, 0}}));
+    }
+    write(txn_of({op(Op::PUT, "a", "again", 5)}));
+    EXPECT_EQ(line(), (Line{{5, 0}}));
+    for (const std::string& data :
+         {encode_del("a"), encode_put("a", "1"), encode_cas("a", "v", "1"), txn_of({op(Op::DELETE, "a")})}) {
+        write(leased_put("a", 6));
+        write(data);
+        EXPECT_EQ(line(), Line());
+        EXPECT_EQ(machine_->lease_usage().lease_bytes, 0u);
+    }
+}
+
+TEST_F(LeasesTest, GrantedOrRenewedLeaseOutlivesItsKeys) {
+    upgrade();
+    open(1);
+    write(txn_of({op(Op::PUT, "a", "v", 1)}));
+    write(leased_put("b", 2));
+    open(2);
+    write(txn_of({op(Op::DELETE, "a"), op(Op::DELETE, "b")}));
+    EXPECT_EQ(line(), (Line{{1, 0}, {2, 0}}));
+}
+
+TEST_F(LeasesTest, FullLeaseQuotaBlocksNeitherClaimsNorRefreshes) {
+    upgrade();
+    const auto key = [](uint64_t n) { return std::string(4'000, 'k') + std::to_string(n); };
+    uint64_t secret = 1;
+    while (write(leased_put(key(secret), secret)).status() == pb::KV_OK) ASSERT_LT(++secret, 20'000u);
+    while (open(++secret).status() == pb::KV_OK) ASSERT_LT(secret, 20'000u);
+    EXPECT_LE(machine_->lease_usage().lease_bytes, kLeaseQuotaBytes);
+    EXPECT_NE(open(++secret, "claim").number(), 0u);
+    EXPECT_EQ(write(leased_put(key(1), ++secret)).status(), pb::KV_OK);
+    EXPECT_EQ(write(txn_of({op(Op::PUT, key(2), "again", 2)})).status(), pb::KV_OK);
+    EXPECT_EQ(write(leased_put("new", ++secret)).status(), pb::KV_TOO_LARGE);
+}
+
+TEST_F(LeasesTest, UsageIsTheSameAfterARestart) {
+    const auto usage = [this] {
+        const LeaseUsage u = machine_->lease_usage();
+        return std::vector{u.leases, u.keys, u.claims_held, u.claims_waiting, u.lease_bytes, u.claim_bytes};
+    };
+    for (const uint64_t secret : {1, 2, 3}) open(secret, "a");
+    write(leased_put("key", 4));
+    upgrade();
+    write(lib::Holder::ending(1, 1'800'000'000'000));
+    const std::vector<uint64_t> live = usage();
+    EXPECT_EQ(std::vector(live.begin(), live.begin() + 4), (std::vector<uint64_t>{1, 1, 1, 1}));
+    move_to_another_store();
+    EXPECT_EQ(usage(), live);
+    end({2, 3, 4});
+    EXPECT_EQ(usage(), std::vector<uint64_t>(6, 0));
+}
+
+TEST_F(LeasesTest, FieldWithWrongWireTypeIsRefusedAndCharged) {
+    const auto field = [](int number, const std::string& bytes) {
+        return std::string{char(number << 3 | 2), char(bytes.size() | 0x80), char(bytes.size() >> 7)} + bytes;
+    };
+    Entry entry;
+    entry.data = field(5, terms_of(1).SerializeAsString() + field(8, std::string(10'000, 'x')));
+    EXPECT_FALSE(machine_->check_write(entry.data));
+    apply(entry);  // a master of version 0.9.0 accepts it
+    upgrade();
+    EXPECT_GT(machine_->lease_usage().lease_bytes, 10'000u);
 }
 
 TEST_F(LeasesTest, TheyHaveABound) {

@@ -48,6 +48,7 @@ class Kv : public KvRequests {
     void settle() override { store_.settle(); }
     void hurry() override { store_.hurry(); }
     void take_lease_changes(std::vector<LeaseChange>& changes) override { machine_.take_lease_changes(changes); }
+    std::optional<LeaseUsage> lease_usage() const override { return machine_.lease_usage(); }
     uint64_t digest() override { return machine_.digest(); }
     Result<StatePiece> save(size_t bytes) override { return machine_.save(bytes); }
     void end_save() override { machine_.end_save(); }

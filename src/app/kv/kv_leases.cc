@@ -24,6 +24,9 @@ uint64_t number_from_time(uint64_t wall_ms) {
 
 std::string lease_key(uint64_t id) { return std::string(kLeasePrefix) + number_bytes(id); }
 
+// A renewal shows that a client still uses the lease and may attach more keys to it.
+bool ends_with_last_key(const pb::KvLease& lease) { return lease.opened_by_txn() && lease.renewed() == lease.id(); }
+
 pb::KvResult result_with(pb::KvStatus status) {
     pb::KvResult result;
     result.set_status(status);
@@ -40,7 +43,16 @@ pb::KvResult state_of(const pb::KvLease& lease) {
 
 }  // namespace
 
-void Leases::set_format(uint32_t format) { format_ = format; }
+// Formats differ in their charges, so everything is counted again.
+void Leases::set_format(uint32_t format) {
+    format_ = format;
+    lease_bytes_ = claim_bytes_ = 0;
+    for (const auto& [key, secret] : keys_) lease_bytes_ += bytes_of(key);
+    for (auto& [secret, held] : by_secret_) {
+        held.charged_bytes = 0;
+        update_charge(held);
+    }
+}
 
 void Leases::load(uint32_t format) {
     format_ = format;
@@ -48,7 +60,7 @@ void Leases::load(uint32_t format) {
     by_secret_.clear();
     queue_.clear();
     keys_.clear();
-    bytes_ = 0;
+    lease_bytes_ = claim_bytes_ = leases_with_claim_ = claims_held_ = 0;
     std::string numbers;
     const uint64_t saved = store_.get(kNumbersKey, numbers) ? read_number(numbers).value_or(0) : 0;
     numbers_from_ = saved >> 1;
@@ -67,7 +79,7 @@ void Leases::load(uint32_t format) {
         key.remove_prefix(kLeasedPrefix.size());
         keys_.emplace(key, secret);
         by_secret_[secret].keys.emplace(key);
-        bytes_ += bytes_of(key);
+        lease_bytes_ += bytes_of(key);
         return true;
     });
 }
@@ -76,9 +88,91 @@ Leases::Held& Leases::add(pb::KvLease&& lease) {
     Held& held = by_secret_[lease.terms().secret()];
     held.lease = std::move(lease);
     const pb::KvOpen& terms = held.lease.terms();
-    bytes_ += bytes_of(terms);
+    update_charge(held);
+    leases_with_claim_ += !terms.claim().empty();
+    claims_held_ += held.lease.number() != 0;
     queue_[{terms.claim(), held.lease.id()}] = &held;
     return held;
+}
+
+// Removes a lease that has no keys. Does not pass its claim on.
+void Leases::remove(uint64_t secret) {
+    const Held& held = by_secret_.at(secret);
+    const pb::KvLease& lease = held.lease;
+    queue_.erase({lease.terms().claim(), lease.id()});
+    store_.erase(lease_key(lease.id()));
+    used_bytes(lease.terms()) -= held.charged_bytes;
+    leases_with_claim_ -= !lease.terms().claim().empty();
+    claims_held_ -= lease.number() != 0;
+    changes_.push_back({LeaseChange::Kind::ended});
+    changes_.back().lease.id = Index(lease.id());
+    by_secret_.erase(secret);
+}
+
+// Format 3 charges the memory that a lease takes, which exceeds its size on disk: its terms, a
+// second copy of the claim's name, and the nodes of the containers here and in LeaseKeeper.
+uint64_t Leases::bytes_of(const pb::KvOpen& terms) const {
+    if (format_ < kFormat) return 512 + terms.claim().size() + terms.holder().size();
+    return 896 + terms.ByteSizeLong() + terms.claim().size();
+}
+
+// The name of an attached key is in two containers. Its value is ordinary data and has no quota.
+uint64_t Leases::bytes_of(std::string_view key) const { return (format_ < kFormat ? 128 : 208) + 2 * key.size(); }
+
+uint64_t Leases::quota_bytes() const { return format_ < kFormat ? kSharedQuotaBytes : kLeaseQuotaBytes; }
+
+// Returns the counter that a lease with these terms is charged to.
+uint64_t& Leases::used_bytes(const pb::KvOpen& terms) {
+    return format_ < kFormat || terms.claim().empty() ? lease_bytes_ : claim_bytes_;
+}
+
+void Leases::update_charge(Held& held) {
+    uint64_t& used = used_bytes(held.lease.terms());
+    used -= held.charged_bytes;
+    held.charged_bytes = bytes_of(held.lease.terms());
+    used += held.charged_bytes;
+}
+
+// Format 3 counts only the net growth, so that a key can be refreshed even when the quota is full.
+bool Leases::has_room_for(const pb::KvTxn& txn) const {
+    if (format_ < kFormat) {
+        uint64_t bytes = txn.has_open() ? bytes_of(txn.open()) : 0;
+        for (const pb::KvOp& op : txn.ops()) bytes += op.lease() ? bytes_of(op.key()) : 0;
+        return lease_bytes_ + bytes <= quota_bytes();
+    }
+    std::map<std::string_view, uint64_t> final_leases;
+    for (const pb::KvOp& op : txn.ops()) {
+        if (op.kind() == pb::KvOp::PUT || op.kind() == pb::KvOp::DELETE) final_leases[op.key()] = op.lease();
+    }
+    uint64_t added = txn.has_open() && !has(txn.open().secret()) ? bytes_of(txn.open()) : 0;
+    uint64_t freed = 0;
+    std::map<uint64_t, int64_t> keys_lost;  // by secret
+    for (const auto& [key, secret] : final_leases) {
+        if (const auto attached = keys_.find(key); attached != keys_.end()) {
+            freed += bytes_of(key);
+            ++keys_lost[attached->second];
+        }
+        if (!secret) continue;
+        added += bytes_of(key);
+        --keys_lost[secret];
+    }
+    for (const auto& [secret, lost] : keys_lost) {
+        if (lost <= 0 || secret == txn.open().secret()) continue;
+        const Held& held = by_secret_.at(secret);
+        if (ends_with_last_key(held.lease) && size_t(lost) == held.keys.size()) freed += held.charged_bytes;
+    }
+    return added <= freed || lease_bytes_ + added - freed <= quota_bytes();
+}
+
+LeaseUsage Leases::usage() const {
+    return {.leases = by_secret_.size() - leases_with_claim_,
+            .keys = keys_.size(),
+            .lease_bytes = lease_bytes_,
+            .lease_quota_bytes = quota_bytes(),
+            .claims_held = claims_held_,
+            .claims_waiting = leases_with_claim_ - claims_held_,
+            .claim_bytes = claim_bytes_,
+            .claim_quota_bytes = format_ < kFormat ? 0 : quota_bytes()};
 }
 
 Leases::Held* Leases::first_of(const std::string& claim) const {
@@ -86,7 +180,8 @@ Leases::Held* Leases::first_of(const std::string& claim) const {
     return first != queue_.end() && first->first.first == claim ? first->second : nullptr;
 }
 
-void Leases::save(const Held& held) {
+void Leases::save(Held& held) {
+    update_charge(held);
     store_.put(lease_key(held.lease.id()), held.lease.SerializeAsString());
     note(held.lease);
 }
@@ -99,7 +194,7 @@ void Leases::note(const pb::KvLease& l) {
                          Boot{owner.boot(), owner.pid_namespace()}, owner.pid()}});
 }
 
-pb::KvResult Leases::open(const pb::KvOpen& terms, Index at) {
+pb::KvResult Leases::open(const pb::KvOpen& terms, Index at, Opener opener) {
     if (const auto there = by_secret_.find(terms.secret()); there != by_secret_.end()) {
         there->second.lease.set_renewed(at.value);
         save(there->second);
@@ -112,13 +207,15 @@ pb::KvResult Leases::open(const pb::KvOpen& terms, Index at) {
         taken.set_holder(holder->lease.terms().holder());
         return taken;
     }
-    if (!has_room(bytes_of(terms))) return result_with(pb::KV_TOO_LARGE);
+    if (opener == Opener::client && used_bytes(terms) + bytes_of(terms) > quota_bytes())
+        return result_with(pb::KV_TOO_LARGE);
     pb::KvLease lease;
     *lease.mutable_terms() = terms;
     lease.set_id(at.value);
     lease.set_renewed(at.value);
+    lease.set_opened_by_txn(opener == Opener::txn && format_ >= kFormat);
     if (!holder && !terms.claim().empty()) lease.set_number(number_at(at, terms.now_ms()));
-    const Held& held = add(std::move(lease));
+    Held& held = add(std::move(lease));
     save(held);
     return state_of(held.lease);
 }
@@ -151,16 +248,12 @@ std::vector<std::string> Leases::end(const pb::KvEnd& end, Index at) {
             keys.push_back(key);
         }
         if (lease.number()) claims.push_back(lease.terms().claim());
-        queue_.erase({lease.terms().claim(), lease.id()});
-        store_.erase(lease_key(lease.id()));
-        bytes_ -= bytes_of(lease.terms());
-        changes_.push_back({LeaseChange::Kind::ended});
-        changes_.back().lease.id = Index(lease.id());
-        by_secret_.erase(found);
+        remove(named.secret());
     }
     for (const std::string& claim : claims) {
         Held* next = first_of(claim);
         if (!next) continue;
+        ++claims_held_;
         next->lease.set_number(number_at(at, end.now_ms()));
         next->lease.mutable_terms()->set_now_ms(end.now_ms());
         save(*next);
@@ -205,17 +298,27 @@ void Leases::save_numbers() { store_.put(kNumbersKey, number_bytes(numbers_from_
 void Leases::attach(const std::string& key, uint64_t secret) {
     keys_.emplace(key, secret);
     by_secret_.at(secret).keys.insert(key);
-    bytes_ += bytes_of(key);
+    lease_bytes_ += bytes_of(key);
     store_.put(std::string(kLeasedPrefix) + key, number_bytes(secret));
 }
 
 void Leases::detach(std::string_view key) {
     const auto found = keys_.find(key);
     if (found == keys_.end()) return;
-    by_secret_.at(found->second).keys.erase(found->first);
-    bytes_ -= bytes_of(key);
+    Held& held = by_secret_.at(found->second);
+    held.keys.erase(found->first);
+    if (held.keys.empty() && ends_with_last_key(held.lease)) emptied_.push_back(found->second);
+    lease_bytes_ -= bytes_of(key);
     store_.erase(std::string(kLeasedPrefix) + found->first);
     keys_.erase(found);
+}
+
+void Leases::end_unused() {
+    for (const uint64_t secret : emptied_) {
+        const auto found = by_secret_.find(secret);
+        if (found != by_secret_.end() && found->second.keys.empty()) remove(secret);
+    }
+    emptied_.clear();
 }
 
 uint64_t Leases::number_of(const std::string& claim) const {

@@ -14,8 +14,11 @@
 
 namespace assent::kv {
 
-// Of leases and the names of their keys. The same on every node and for ever: what is refused is part of the state.
-constexpr uint64_t kLeaseBytesKept = 64 << 20;
+// These quotas decide which writes are refused, so changing one needs a new store format.
+// Format 2 has one quota for all leases and the names of their keys.
+constexpr uint64_t kSharedQuotaBytes = 64 << 20;
+// Format 3 has this quota twice: for leases with a claim, and for all other leases and all keys.
+constexpr uint64_t kLeaseQuotaBytes = 128 << 20;
 
 class Leases {
   public:
@@ -24,8 +27,10 @@ class Leases {
     // Discards the state in memory and reads it from the store, which has the given format.
     void load(uint32_t format);
     void set_format(uint32_t format);
-    // `at`: the index of the write.
-    pb::KvResult open(const pb::KvOpen& terms, Index at);
+    // For a txn, the caller has already checked the quota with has_room_for().
+    enum class Opener { client, txn };
+    // `at` is the index of the write.
+    pb::KvResult open(const pb::KvOpen& terms, Index at, Opener opener);
     pb::KvResult renew(const pb::KvRenew& renewal, Index at);
     // Returns the keys that are to be deleted.
     std::vector<std::string> end(const pb::KvEnd& end, Index at);
@@ -36,12 +41,15 @@ class Leases {
     void raise_numbers(Index at, uint64_t wall_ms);
 
     bool has(uint64_t secret) const { return by_secret_.contains(secret); }
-    bool has_room(uint64_t bytes) const { return bytes_ + bytes <= kLeaseBytesKept; }
-    static uint64_t bytes_of(const pb::KvOpen& terms) { return 512 + terms.claim().size() + terms.holder().size(); }
-    static uint64_t bytes_of(std::string_view key) { return 128 + 2 * key.size(); }
+    // Returns whether the quota allows the leases and keys that the txn would leave.
+    bool has_room_for(const pb::KvTxn& txn) const;
+    LeaseUsage usage() const;
     // The key, which has no lease, ends with this one.
     void attach(const std::string& key, uint64_t secret);
     void detach(std::string_view key);
+    // Ends the leases that a txn opened for its keys and that have lost all of them. Call it after
+    // each write, because a txn can detach a key and then attach it again.
+    void end_unused();
     // 0: nobody holds it.
     uint64_t number_of(const std::string& claim) const;
     void list(const pb::KvClaims& which, bool with_secrets, pb::KvAnswer& answer) const;
@@ -53,15 +61,22 @@ class Leases {
     struct Held {
         pb::KvLease lease;
         std::set<std::string> keys;
+        uint64_t charged_bytes = 0;
     };
     using Queue = std::map<std::pair<std::string, uint64_t>,
                            Held*>;  // by claim and id: the first of a claim holds it. "": no claim
 
     Held& add(pb::KvLease&& lease);
+    void remove(uint64_t secret);
+    uint64_t bytes_of(const pb::KvOpen& terms) const;
+    uint64_t bytes_of(std::string_view key) const;
+    uint64_t quota_bytes() const;
+    uint64_t& used_bytes(const pb::KvOpen& terms);
+    void update_charge(Held& held);
     Held* first_of(const std::string& claim) const;
     uint64_t number_at(Index at, uint64_t client_wall_ms);
     void save_numbers();
-    void save(const Held& held);
+    void save(Held& held);
     void note(const pb::KvLease& lease);
 
     KvStore& store_;
@@ -69,9 +84,13 @@ class Leases {
     std::unordered_map<uint64_t, Held> by_secret_;
     Queue queue_;
     std::map<std::string, uint64_t, std::less<>> keys_;  // and the secrets of their leases
-    uint64_t bytes_ = 0;
-    uint64_t numbers_from_ = 0;  // a fencing number is this and the index at which it was given
-    bool numbers_set_ = false;   // by a clock, in this cluster
+    uint64_t lease_bytes_ = 0;
+    uint64_t claim_bytes_ = 0;
+    uint64_t leases_with_claim_ = 0;
+    uint64_t claims_held_ = 0;
+    std::vector<uint64_t> emptied_;  // secrets of the leases that lost their last key in this write
+    uint64_t numbers_from_ = 0;      // a fencing number is this and the index at which it was given
+    bool numbers_set_ = false;       // by a clock, in this cluster
     std::vector<LeaseChange> changes_;
 };
 

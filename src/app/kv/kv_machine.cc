@@ -9,6 +9,9 @@ namespace assent::kv {
 namespace {
 
 constexpr uint64_t kResultBytesAtOnce = 4 << 20;
+// A valid KvOpen is always shorter. Protobuf preserves a field with the wrong wire type as an
+// unknown field, which would be stored again at each renewal and returned in each list of claims.
+constexpr size_t kMaxTermsBytes = 512;
 
 std::string compare_failed(std::optional<std::string_view> current) {
     pb::KvResult result;
@@ -36,6 +39,17 @@ void Machine::open() {
     load_cluster();
     load_results();
     leases_.load(format_);
+    publish_lease_usage();
+}
+
+void Machine::publish_lease_usage() {
+    const std::lock_guard guard(usage_mutex_);
+    usage_ = leases_.usage();
+}
+
+LeaseUsage Machine::lease_usage() const {
+    const std::lock_guard guard(usage_mutex_);
+    return usage_;
 }
 
 void Machine::check_format() {
@@ -94,6 +108,11 @@ Result<bool> Machine::check_write(std::string_view request) const {
     if (!write) return Error{write.error()};
     if (write->kind == WriteKind::upgrade)
         return Error{"write rejected: only the master may change the format of the store"};
+    if (write->parsed) {
+        const pb::KvOpen& terms = write->parsed->has_open() ? write->parsed->open() : write->parsed->txn().open();
+        if (terms.ByteSizeLong() > kMaxTermsBytes)
+            return Error{"write rejected: its KvOpen has fields of the wrong type. Encode it as kv.proto specifies"};
+    }
     if (write->kind == WriteKind::txn) {
         uint64_t bytes = 0;
         for (const pb::KvOp& op : write->parsed->txn().ops()) bytes += op.value().size();
@@ -140,11 +159,13 @@ size_t Machine::apply(const std::vector<EntryPtr>& entries, std::vector<AppliedR
             leases_.raise_numbers(at_, epoch_wall_ms(entry->data));
         if (entry->kind != EntryKind::write) continue;
         std::string result = apply_write(writes_[next_write++]);
+        leases_.end_unused();
         if (result.empty()) continue;
         result_bytes += result.size();
         keep_result(entry->index, result);
         results.push_back({entry->index, std::move(result)});
     }
+    publish_lease_usage();
     store_.learn();
     applied_ = entries[done - 1]->index;
     store_.put(kAppliedKey, number_bytes(applied_.value));
@@ -205,7 +226,7 @@ std::string Machine::apply_new_kind(const pb::KvWrite& write) {
     }
     raise_format(kLeaseFormat);
     if (write.has_txn()) return apply_txn(write.txn()).SerializeAsString();
-    if (write.has_open()) return leases_.open(write.open(), at_).SerializeAsString();
+    if (write.has_open()) return leases_.open(write.open(), at_, Leases::Opener::client).SerializeAsString();
     if (write.has_renew()) return leases_.renew(write.renew(), at_).SerializeAsString();
     for (const std::string& key : leases_.end(write.end(), at_)) set(key, std::nullopt);
     return {};

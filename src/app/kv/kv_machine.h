@@ -4,6 +4,7 @@
 
 #include <atomic>
 #include <deque>
+#include <mutex>
 
 #include "app/application.h"
 #include "app/kv/kv_copy.h"
@@ -47,6 +48,7 @@ class Machine {
     void expect(const std::vector<std::string_view>& requests);
     uint64_t digest();
     void take_lease_changes(std::vector<LeaseChange>& changes) { leases_.take_changes(changes); }
+    LeaseUsage lease_usage() const;
     static bool asks_for_secrets(std::string_view request);
     Result<StatePiece> save(size_t bytes);
     void end_save() { reader_.reset(); }
@@ -64,6 +66,7 @@ class Machine {
     void check_format();
     void raise_format(uint32_t format);
     Index load_number(std::string_view key);
+    void publish_lease_usage();
     void load_cluster();
     void load_results();
     void decode(const std::vector<EntryPtr>& entries);
@@ -91,6 +94,8 @@ class Machine {
     std::atomic<uint32_t> format_ = 0;
     Index versions_from_;  // 0: keys have no versions
     Leases leases_;
+    mutable std::mutex usage_mutex_;
+    LeaseUsage usage_;  // a copy for other threads
     ClusterId cluster_;
     Index forgotten_;  // results at or below it that are not in results_ are not known any more
     std::deque<KeptResult> results_;

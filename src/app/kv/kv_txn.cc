@@ -23,7 +23,7 @@ pb::KvResult Machine::apply_txn(const pb::KvTxn& txn) {
     pb::KvResult result;
     if (add_items(txn, result)) check_txn(txn, result);
     if (result.status() != pb::KV_OK) return result;
-    if (txn.has_open()) result.set_id(leases_.open(txn.open(), at_).id());
+    if (txn.has_open()) result.set_id(leases_.open(txn.open(), at_, Leases::Opener::txn).id());
     for (const pb::KvOp& op : txn.ops()) {
         if (op.kind() == pb::KvOp::DELETE) set(op.key(), std::nullopt);
         if (op.kind() == pb::KvOp::PUT) set(op.key(), op.value());
@@ -52,17 +52,15 @@ bool Machine::add_items(const pb::KvTxn& txn, pb::KvResult& result) {
 
 // Sets the status, if something stands against it.
 void Machine::check_txn(const pb::KvTxn& txn, pb::KvResult& result) {
-    uint64_t lease_bytes = txn.has_open() ? Leases::bytes_of(txn.open()) : 0;
     for (int i = 0; i < txn.ops_size(); ++i) {
         const pb::KvOp& op = txn.ops(i);
         const bool lease_ended = op.lease() && op.lease() != txn.open().secret() && !leases_.has(op.lease());
-        if (op.lease()) lease_bytes += Leases::bytes_of(op.key());
         if (!lease_ended && holds(op)) continue;
         result.set_status(lease_ended ? pb::KV_LEASE_ENDED : pb::KV_COMPARE_FAILED);
         result.set_failed(uint32_t(i + 1));
         return;
     }
-    if (!leases_.has_room(lease_bytes)) result.set_status(pb::KV_TOO_LARGE);
+    if (!leases_.has_room_for(txn)) result.set_status(pb::KV_TOO_LARGE);
 }
 
 bool Machine::holds(const pb::KvOp& op) {
