@@ -134,7 +134,9 @@ void ControlServer::tell(const ClusterRecord& cluster, pb::ArbiterClusterStatus*
         node->set_node(n.node);
         node->set_address(n.address);
         node->set_software(n.software);
+        node->set_arbiter_address(n.arbiter_address);
     }
+    for (const std::string& ip : server_.refused_copies(cluster)) to->add_refused_copies(ip);
     for (const auto& [id, group] : cluster.groups) fill(cluster, id, group, to->add_groups());
 }
 

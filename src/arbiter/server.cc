@@ -19,7 +19,10 @@ constexpr size_t kMostName = 255;
 constexpr size_t kMostSoftware = 64;
 // A connection that reads nothing is closed when its answers are more.
 constexpr size_t kMostWaiting = 256u << 10;
-constexpr size_t kReadPass = 1u << 10;  // of this a connection keeps a buffer
+constexpr size_t kReadPass = 1u << 10;    // of this a connection keeps a buffer
+constexpr size_t kMaxReportedCopies = 8;  // addresses per cluster
+
+std::string ip_of(const std::string& address) { return address.substr(0, address.rfind(':')); }
 
 }  // namespace
 
@@ -32,8 +35,9 @@ struct Server::Connection {
     std::shared_ptr<net::Stream> stream;
     std::string from;
     ClusterRecord* cluster = nullptr;  // none before it has said who it is
-    uint32_t node = 0;
-    std::string software;
+    pb::ArbiterHello hello;
+    // How long the connection has left a probe unanswered; empty if no probe is pending.
+    std::optional<int64_t> probe_age_us;
     size_t owed = 0;               // answers
     std::vector<Waiting> waiting;  // of them
     int64_t since_us = 0;          // it came, or took something of its answers, or had none
@@ -41,7 +45,7 @@ struct Server::Connection {
 };
 
 Server::Server(Loop& loop, RecordStore& store, const net::Address& at, const ServerLimits& limits)
-    : loop_(loop), store_(store), limits_(limits) {
+    : loop_(loop), store_(store), limits_(limits), started_us_(raw_now_us()) {
     (void)net::Tls(-1, net::TlsKey{"x", "x"});  // a host that allows no TLS 1.3 is told now
     listener_ = std::make_unique<net::Listener>(loop, at, [this](Fd socket, const net::Address& from) {
         accept(std::move(socket), from);
@@ -111,14 +115,16 @@ void Server::end(Id id, const std::string& why) {
     connection.stream->close();
     strangers_.erase(id);
     greeting_.erase(id);
+    challengers_.erase(id);
     owing_.erase(id);  // it asks again
     hold_back();
     if (!connection.cluster) return;
     const auto of_cluster = of_cluster_.find(connection.cluster);
     of_cluster->second.erase(id);
     if (of_cluster->second.empty()) of_cluster_.erase(of_cluster);
+    if (!connection.hello.was_refused_as_copy()) original_left_us_[connection.cluster] = raw_now_us();
     store_.heard(*connection.cluster, connection.cluster->name);
-    ASSENT_INFO("node %u of cluster %s at %s is gone: %s", connection.node, connection.cluster->name.c_str(),
+    ASSENT_INFO("node %u of cluster %s at %s is gone: %s", connection.hello.node(), connection.cluster->name.c_str(),
                 connection.from.c_str(), why.c_str());
 }
 
@@ -129,15 +135,25 @@ std::vector<Server::Id> Server::connections_of(const ClusterRecord& cluster) con
 
 void Server::drop(const ClusterRecord& cluster) {
     for (const Id id : connections_of(cluster)) end(id, "its cluster was removed");
+    refused_copies_.erase(&cluster);
+    original_left_us_.erase(&cluster);
 }
 
 std::vector<Server::Node> Server::nodes(const ClusterRecord& cluster) const {
     std::vector<Node> nodes;
     for (const Id id : connections_of(cluster)) {
         const Connection& c = *connections_.at(id);
-        nodes.push_back({c.node, c.from, c.software});
+        nodes.push_back({c.hello.node(), c.from, c.hello.software(), c.hello.arbiter_address()});
     }
     return nodes;
+}
+
+std::vector<std::string> Server::refused_copies(const ClusterRecord& cluster) const {
+    std::vector<std::string> addresses;
+    if (const auto found = refused_copies_.find(&cluster); found != refused_copies_.end()) {
+        for (const auto& [ip, last_attempt_us] : found->second) addresses.push_back(ip);
+    }
+    return addresses;
 }
 
 // ---- what they say
@@ -146,34 +162,59 @@ void Server::received(Id id, std::string_view frame) {
     const auto found = connections_.find(id);
     if (found == connections_.end()) return;
     Connection& connection = *found->second;
+    if (challengers_.contains(id)) return end(id, "it sent a request before it was welcomed");
     connection.cluster ? asked(id, connection, frame) : greeted(id, connection, frame);
 }
 
 void Server::greeted(Id id, Connection& connection, std::string_view frame) {
     pb::ArbiterHello hello;
-    ClusterRecord* cluster = store_.find(connection.stream->identity());
-    if (!cluster) return end(id, "its cluster was removed");
     if (!hello.ParseFromArray(frame.data(), int(frame.size())) || hello.version() == 0 ||
-        hello.cluster_name().size() > kMostName || hello.software().size() > kMostSoftware) {
+        hello.cluster_name().size() > kMostName || hello.software().size() > kMostSoftware ||
+        hello.arbiter_address().size() > wire::kMaxArbiterAddressBytes) {
         log_refused(connection.from, "it does not begin as nodes do");
         return end(id, "it does not begin as nodes do");
     }
-    // A node that comes again has lost what it had.
-    const std::vector<Id> before = connections_of(*cluster);
-    const auto same = std::find_if(before.begin(), before.end(),
-                                   [&](Id other) { return connections_.at(other)->node == hello.node(); });
-    if (same != before.end())
-        end(*same, "it has a new connection");
-    else if (before.size() >= limits_.cluster_connections)
-        return refuse(connection, "its cluster has as many connections as this arbiter takes");
+    connection.hello = hello;
+    admit(id);
+}
+
+// Welcomes or refuses a connection that has sent its hello. If another connection has the same node
+// ID, probes that connection and defers the decision, because a restarted node and a copy of a
+// running node differ only in whether the existing connection still responds.
+void Server::admit(Id id) {
+    Connection& connection = *connections_.at(id);
+    const pb::ArbiterHello& hello = connection.hello;
+    ClusterRecord* cluster = store_.find(connection.stream->identity());
+    if (!cluster) return end(id, "its cluster was removed");
+    // A recognized copy must not take the place of a node that has failed or is restarting.
+    if (hello.was_refused_as_copy() && is_original_recent(*cluster)) return refuse_copy(connection, *cluster);
+
+    for (const Id other_id : connections_of(*cluster)) {
+        Connection& other = *connections_.at(other_id);
+        if (other.hello.node() != hello.node()) continue;
+        if (other.hello.version() < wire::kArbiterNoticeVersion) {  // 0.9.0 cannot be probed
+            end(other_id, "it has a new connection");
+            continue;
+        }
+        // The node has configured this arbiter under two addresses. It notices that by the arbiter's
+        // ID, and counts the arbiter once.
+        if (other.hello.process() == hello.process() && other.hello.arbiter_address() != hello.arbiter_address())
+            continue;
+        challengers_[id] = other_id;
+        if (!other.probe_age_us) other.probe_age_us = 0;
+        return send_notice(other_id, id);
+    }
+    if (connections_of(*cluster).size() >= limits_.cluster_connections) {
+        const std::string why = "its cluster has as many connections as this arbiter takes";
+        log_refused(connection.from, why);
+        return refuse(connection, why);
+    }
 
     connection.stream->settle();
     greeting_.erase(id);
     hold_back();
     of_cluster_[cluster].insert(id);
     connection.cluster = cluster;
-    connection.node = hello.node();
-    connection.software = hello.software();
     store_.heard(*cluster, hello.cluster_name());
     pb::ArbiterWelcome welcome;
     welcome.set_version(std::min(hello.version(), wire::kArbiterVersion));
@@ -181,17 +222,104 @@ void Server::greeted(Id id, Connection& connection, std::string_view frame) {
     welcome.set_software(software_version());
     connection.stream->push(welcome.SerializeAsString(), "");
     dirty_.push_back(id);
+    if (refused_copies_.contains(cluster)) send_notice(id);
 }
 
-// Told why; it has the rest of its time to take that.
-void Server::refuse(Connection& connection, const std::string& why) {
-    log_refused(connection.from, why);
+// Sends the reason and closes the connection, which may be destroyed when this function returns.
+void Server::refuse(Connection& connection, const std::string& why, bool is_copy) {
     pb::ArbiterWelcome welcome;
     welcome.set_version(wire::kArbiterVersion);
     welcome.set_refused(why);
-    connection.stream->push(welcome.SerializeAsString(), "");
-    connection.stream->finish();
+    welcome.set_is_copy(is_copy);
+    const auto stream = connection.stream;
+    stream->push(welcome.SerializeAsString(), "");
+    stream->finish();
 }
+
+// ---- copies of a cluster
+
+// Resumes the admission of the challengers whose probed connection has ended.
+void Server::admit_challengers() {
+    if (challengers_.empty()) return;
+    for (const auto& [id, probed] : std::map(challengers_)) {
+        if (!connections_.contains(probed) && challengers_.erase(id)) admit(id);
+    }
+}
+
+// Returns whether a node that was never refused as a copy is connected, or may be about to
+// reconnect because its connection ended or this arbiter started only recently.
+bool Server::is_original_recent(const ClusterRecord& cluster) const {
+    for (const Id id : connections_of(cluster)) {
+        if (!connections_.at(id)->hello.was_refused_as_copy()) return true;
+    }
+    const auto left = original_left_us_.find(&cluster);
+    return raw_now_us() - (left == original_left_us_.end() ? started_us_ : left->second) < limits_.copy_holdoff_us;
+}
+
+// The probe carries the challenger's ID, so the reply proves that the connection was alive after
+// the challenger arrived. Any other frame could have been sent before the node went down.
+void Server::handle_probe_reply(Id id, Connection& connection, Id challenger) {
+    connection.probe_age_us.reset();
+    const auto found = challengers_.find(challenger);
+    if (found == challengers_.end() || found->second != id) return;
+    challengers_.erase(found);
+    refuse_copy(*connections_.at(challenger), *connection.cluster);
+}
+
+void Server::refuse_copy(Connection& connection, const ClusterRecord& cluster) {
+    const std::string ip = ip_of(connection.from);
+    std::map<std::string, int64_t>& copies = refused_copies_[&cluster];
+    const bool is_listed = copies.contains(ip);
+    if (is_listed || copies.size() < kMaxReportedCopies) {
+        copies[ip] = raw_now_us();
+        if (!is_listed) {
+            ASSENT_WARNING(
+                "refused node %u at %s because it is a copy of cluster %s, which is already connected. Stop the copy, "
+                "or disconnect it from this arbiter",
+                connection.hello.node(), ip.c_str(), cluster.name.c_str());
+            for (const Id id : connections_of(cluster)) send_notice(id);
+        }
+    }
+    refuse(connection,
+           "this node appears to be a copy, because another cluster with the same key and node IDs is connected. See "
+           "'Copies of a cluster' in assent-arbiterd(8)",
+           true);
+}
+
+// Sends the current list of refused copies, and a probe unless `probe` is 0.
+void Server::send_notice(Id id, uint64_t probe) {
+    const Connection& connection = *connections_.at(id);
+    if (connection.hello.version() < wire::kArbiterNoticeVersion) return;
+    wire::ArbiterNotice notice{probe, {}};
+    for (const std::string& ip : refused_copies(*connection.cluster))
+        notice.refused_copies += (notice.refused_copies.empty() ? "" : ", ") + ip;
+    wire::ArbiterAnswer frame;
+    frame.notice = std::move(notice);
+    // If the queue is full, the node is not reading, and tick() closes the connection.
+    connection.stream->push(wire::encode(frame), "");
+    dirty_.push_back(id);
+}
+
+// Counts ticks instead of reading the clock, so that a stall of the arbiter is not held against a node.
+void Server::expire_probes() {
+    std::vector<Id> expired;
+    for (auto& [id, connection] : connections_) {
+        if (connection->probe_age_us && (*connection->probe_age_us += kTickUs) > limits_.probe_timeout_us)
+            expired.push_back(id);
+    }
+    for (const Id id : expired) end(id, "it did not respond when a new connection claimed its node ID");
+}
+
+void Server::expire_refused_copies(int64_t now_us) {
+    const auto is_expired = [&](const auto& copy) { return now_us - copy.second > limits_.copy_report_us; };
+    for (auto& [cluster, copies] : refused_copies_) {
+        if (std::erase_if(copies, is_expired) == 0) continue;
+        for (const Id id : connections_of(*cluster)) send_notice(id);
+    }
+    std::erase_if(refused_copies_, [](const auto& entry) { return entry.second.empty(); });
+}
+
+// ---- questions
 
 void Server::asked(Id id, Connection& connection, std::string_view frame) {
     const Result<wire::ArbiterQuestion> question = wire::decode_question(frame);
@@ -199,6 +327,7 @@ void Server::asked(Id id, Connection& connection, std::string_view frame) {
         log_refused(connection.from, question.error());
         return end(id, question.error());
     }
+    if (question->probe_reply) return handle_probe_reply(id, connection, question->probe_reply);
     RecordStore::Judged judged = store_.ask(*connection.cluster, *question);
     if (++connection.owed >= limits_.questions) connection.stream->pause(true);
     if (judged.batch <= store_.durable()) return answer(id, wire::encode(judged.answer));
@@ -237,6 +366,7 @@ size_t Server::waiting() const {
 }
 
 void Server::finish_batch() {
+    admit_challengers();
     store_.flush();
     for (const Id id : std::exchange(dirty_, {})) {
         if (const auto found = connections_.find(id); found != connections_.end()) {
@@ -253,6 +383,8 @@ void Server::tick() {
         refused_.clear();
         refused_since_us_ = now;
     }
+    expire_probes();
+    expire_refused_copies(now);
     const bool full = greeting_.size() >= limits_.greeting;
     for (std::set<Id>* waiting : {&strangers_, &greeting_}) {
         const int64_t limit =

@@ -4,7 +4,9 @@
 
 #include <algorithm>
 #include <functional>
+#include <map>
 #include <nlohmann/json.hpp>
+#include <set>
 
 #include "core/arbiter.h"
 #include "ctl/encoding.h"
@@ -34,9 +36,8 @@ std::string ago(uint64_t heard_ms, int64_t now_ms) {
 }
 
 template <typename Nodes> std::string numbers(const Nodes& nodes) {
-    std::vector<uint32_t> all;
-    for (const auto& n : nodes) all.push_back(n.node());
-    std::sort(all.begin(), all.end());
+    std::set<uint32_t> all;
+    for (const auto& n : nodes) all.insert(n.node());
     return all.empty() ? "-" : fmt::format("{}", fmt::join(all, " "));
 }
 
@@ -76,10 +77,33 @@ size_t alone(const pb::ArbiterStatus& status) {
     return n;
 }
 
+// Returns the addresses under which each connected node has configured this arbiter.
+std::map<uint32_t, std::set<std::string>> addresses_by_node(const pb::ArbiterClusterStatus& cluster) {
+    std::map<uint32_t, std::set<std::string>> addresses;
+    for (const auto& node : cluster.nodes()) addresses[node.node()].insert(node.arbiter_address());
+    return addresses;
+}
+
+std::string warnings(const pb::ArbiterClusterStatus& cluster) {
+    std::string text;
+    if (cluster.refused_copies_size() > 0) {
+        text += fmt::format("Refusing a copy of cluster {} at {}. Stop the copy, or disconnect it from this arbiter.\n",
+                            name_of(cluster.cluster()), fmt::join(cluster.refused_copies(), ", "));
+    }
+    for (const auto& [node, addresses] : addresses_by_node(cluster)) {
+        if (addresses.size() < 2) continue;
+        return text + fmt::format(
+                          "Cluster {} has configured this arbiter under several addresses ({}), but it counts only "
+                          "once. Keep one of them in corosync.conf.\n",
+                          name_of(cluster.cluster()), one_line(fmt::format("{}", fmt::join(addresses, ", "))));
+    }
+    return text;
+}
+
 std::string first_lines(const pb::ArbiterStatus& status) {
     size_t nodes = 0, silent = 0, groups = 0, waiting = 0;
     for (const auto& c : status.clusters()) {
-        nodes += size_t(c.nodes_size());
+        nodes += addresses_by_node(c).size();
         groups += size_t(std::count_if(c.groups().begin(), c.groups().end(), std::not_fn(given_up)));
         waiting +=
             size_t(std::count_if(c.groups().begin(), c.groups().end(), [&c](const auto& g) { return waits(c, g); }));
@@ -87,6 +111,7 @@ std::string first_lines(const pb::ArbiterStatus& status) {
     }
     std::string text;
     if (!status.trouble().empty()) text += fmt::format("It cannot record anything: {}\n", one_line(status.trouble()));
+    for (const auto& c : status.clusters()) text += warnings(c);
     text +=
         fmt::format("This arbiter serves {} with {}; {} connected.\n", count(size_t(status.clusters_size()), "cluster"),
                     count(groups, "group"), count(nodes, "node") + (nodes == 1 ? " is" : " are"));
@@ -144,8 +169,12 @@ std::string status_json(const pb::ArbiterStatus& status) {
         ctl::add_bytes(cluster, "name", c.cluster().name());
         cluster["heard_ms"] = c.cluster().heard_ms() ? Json(c.cluster().heard_ms()) : Json();
         cluster["nodes"] = Json::array();
-        for (const auto& n : c.nodes())
-            cluster["nodes"].push_back({{"node", n.node()}, {"address", n.address()}, {"software", n.software()}});
+        for (const auto& n : c.nodes()) {
+            Json node{{"node", n.node()}, {"address", n.address()}, {"software", n.software()}};
+            ctl::add_bytes(node, "arbiter_address", n.arbiter_address());
+            cluster["nodes"].push_back(node);
+        }
+        cluster["refused_copies"] = std::vector<std::string>(c.refused_copies().begin(), c.refused_copies().end());
         cluster["groups"] = Json::array();
         for (const auto& g : c.groups()) {
             Json group;

@@ -360,6 +360,7 @@ class Search {
         small_packets();
         no_voters();
         no_links();
+        arbiter_conflicts();
         arbiters();
         const Json can = status_.value("can_write", Json());
         const Json reason = status_.value("reason", Json());
@@ -433,6 +434,35 @@ class Search {
             "'netmtu' in corosync.conf");
     }
 
+    void arbiter_conflicts() {
+        const Json all = status_.value("arbiters", Json::array());
+        if (!all.is_array()) return;
+        std::vector<std::string> refusing, copies, duplicates;
+        for (const Json& arbiter : all) {
+            if (!arbiter.is_object() || !arbiter.value("address", Json()).is_string()) continue;
+            const std::string address = arbiter["address"].get<std::string>();
+            if (arbiter.value("refused_as_copy", Json()) == Json(true)) refusing.push_back(address);
+            if (const Json at = arbiter.value("refused_copies", Json()); at.is_string())
+                copies.push_back(fmt::format("arbiter {} refuses a copy at {}", address, at.get<std::string>()));
+            if (arbiter.value("same_as", Json()).is_string()) duplicates.push_back(address);
+        }
+        if (!refusing.empty())
+            add("arbiter-refuses-copy", Severity::outage, "an arbiter refuses this node as a copy of another cluster",
+                "a cluster with the same key and node IDs was already connected to " + listed(refusing),
+                "if this cluster is the copy, disconnect it from the arbiters of the original. If it is the original, "
+                "stop the copy and then restart assentd on this node. See assent-arbiterd(8)");
+        if (!copies.empty())
+            add("cluster-copied", Severity::outage,
+                "a copy of this cluster can take its place at the arbiter while this cluster is down", listed(copies),
+                "stop the copy, or disconnect it from the arbiter. See assent-arbiterd(8)");
+        if (!duplicates.empty())
+            add("arbiter-duplicate", Severity::outage,
+                "one arbiter is configured under several addresses, but it counts only once",
+                "the same arbiter responds at " + listed(duplicates),
+                "keep one address per arbiter in corosync.conf. If the arbiter's host was cloned, wipe the clone: see "
+                "assent-arbiterd(8)");
+    }
+
     void arbiters() {
         const Json all = status_.value("arbiters", Json::array());
         if (!all.is_array()) return;
@@ -444,6 +474,7 @@ class Search {
         std::vector<std::string> silent;
         for (const Json& arbiter : all) {
             if (!arbiter.is_object() || arbiter.value("reachable", Json()) != Json(false)) continue;
+            if (arbiter.value("refused_as_copy", Json()) == Json(true)) continue;  // has its own finding
             const Json address = arbiter.value("address", Json());
             silent.push_back(address.is_string() ? address.get<std::string>() : "?");
         }

@@ -200,15 +200,24 @@ std::string network_line(const Json& status) {
     return text.empty() ? "" : "network:     " + text + "\n";
 }
 
+// Returns the remark that follows an arbiter's address, or an empty string if all is in order.
+std::string arbiter_remark(const Json& arbiter) {
+    if (flag(arbiter, "refused_as_copy")) return " (REFUSES this node as a copy of another cluster)";
+    if (const std::string copies = text_field(arbiter, "refused_copies"); !copies.empty())
+        return fmt::format(" (refuses a COPY of this cluster at {})", one_line(copies));
+    if (const std::string other = text_field(arbiter, "same_as"); !other.empty())
+        return fmt::format(" (same arbiter as {})", one_line(other));
+    if (!flag(arbiter, "reachable")) return " (does not answer)";
+    return flag(arbiter, "agrees") ? "" : " (does not know this yet)";
+}
+
 // Who could go on alone, and who helps; nothing where there are no arbiters.
 std::string arbiters_line(const Json& status) {
     const Json& all = at(status, {"arbiters"});
     if (!all.is_array() || all.empty()) return "";
     std::string text;
     for (const Json& arbiter : all) {
-        const char* state = !flag(arbiter, "reachable") ? " (does not answer)"
-                            : !flag(arbiter, "agrees")  ? " (does not know this yet)"
-                                                        : "";
+        const std::string state = arbiter_remark(arbiter);
         text += fmt::format("{}{}{}", text.empty() ? "" : ", ", cell(arbiter, {"address"}), state);
     }
     const Json& in_sync = at(status, {"in_sync"});

@@ -77,6 +77,7 @@ void ArbiterConnections::connect() {
         net::ArbiterClientOptions options;
         options.cluster_name = cluster_name_;
         options.node = self_;
+        options.process = process_;
         arbiters_[address].connection = std::make_unique<net::ArbiterClient>(
             loop_, *place, key, options,
             [this, address](bool up, ArbiterId id, const std::string& trouble) {
@@ -107,6 +108,13 @@ void ArbiterConnections::ask(const std::string& group, const ClusterId& cluster,
     const uint64_t id = ++last_question_;
     if (found->second.connection->ask({id, cluster, group, question.request}))
         found->second.asked[id] = {group, question.id};
+}
+
+ports::ArbiterConflict ArbiterConnections::conflict(const std::string& address) const {
+    const auto found = arbiters_.find(address);
+    if (found == arbiters_.end()) return {};
+    const net::ArbiterClient& client = *found->second.connection;
+    return {client.is_refused_as_copy(), client.refused_copies()};
 }
 
 void ArbiterConnections::answered(const std::string& address, const wire::ArbiterAnswer& answer) {

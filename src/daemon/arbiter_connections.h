@@ -54,6 +54,7 @@ class ArbiterConnections {
         void ask(const ClusterId& cluster, const ArbiterQuestion& question) override {
             all_.ask(group_, cluster, question);
         }
+        ports::ArbiterConflict conflict(const std::string& address) const override { return all_.conflict(address); }
 
       private:
         assent::ArbiterConnections& all_;
@@ -62,12 +63,14 @@ class ArbiterConnections {
 
     void reach(const std::string& group, const std::vector<std::string>& addresses);
     void ask(const std::string& group, const ClusterId& cluster, const ArbiterQuestion& question);
+    ports::ArbiterConflict conflict(const std::string& address) const;
     void connect();
     void changed(const std::string& address, ArbiterId id, const std::string& trouble);
     void answered(const std::string& address, const wire::ArbiterAnswer& answer);
 
     Loop& loop_;
     const NodeId self_;
+    const uint64_t process_ = net::new_process_id();
     const std::string cluster_name_;
     const TellFn tell_;
     std::string key_;

@@ -87,7 +87,16 @@ void find_in_network(const Value& status, Findings& all) {
     }
     for (const Value& arbiter : status["arbiters"].items()) {
         const std::string name = "Arbiter " + arbiter["address"].text();
-        if (!arbiter["reachable"].yes())
+        if (arbiter["refused_as_copy"].yes())
+            all.push_back({Level::warning, name + " refuses this node as a copy of another cluster",
+                           "See 'Copies of a cluster' in assent-arbiterd(8)."});
+        else if (const std::string copies = arbiter["refused_copies"].text(); !copies.empty())
+            all.push_back({Level::warning, name + " refuses a copy of this cluster at " + copies,
+                           "Stop the copy, or disconnect it from the arbiter."});
+        else if (const std::string other = arbiter["same_as"].text(); !other.empty())
+            all.push_back({Level::warning, name + " is the same arbiter as " + other,
+                           "It counts only once. Keep one address per arbiter in corosync.conf."});
+        else if (!arbiter["reachable"].yes())
             all.push_back({Level::warning, name + " does not answer",
                            "Does assent-arbiterd run there, and has it this cluster's key?"});
         else if (!arbiter["agrees"].yes())

@@ -170,8 +170,8 @@ std::string in_words(const Decision& d) {
             return concat("arbiter ", f.name, " helps the cluster that was given up no more");
         case Did::arbiter_cloned:
             return concat("ALARM: ", f.name, " and ", f.other_name,
-                          " are one arbiter, and count once: its host was cloned, or both names lead "
-                          "to it. Wipe the copy (assent-arbiterd(8))");
+                          " are the same arbiter and count only once. Remove one address from corosync.conf, or "
+                          "wipe the copy if the arbiter's host was cloned (see assent-arbiterd(8))");
         case Did::arbiter_forgot:
             return concat("ALARM: arbiter ", f.name,
                           " has forgotten what it had recorded: its folder is an older copy. It records it "

@@ -441,6 +441,9 @@ GroupStatus Group::status() const {
     s.requests = requests_->counters();
     s.cluster = cluster_;
     s.connections = ports_.peers.connections();
+    for (const ArbiterStatus& arbiter : s.view.arbiters) {
+        if (ports_.arbiters) s.arbiter_conflicts[arbiter.address] = ports_.arbiters->conflict(arbiter.address);
+    }
     s.paces = catch_up_.paces();
     s.config_problem = config_problem_;
     s.reports = reports_;

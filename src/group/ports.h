@@ -112,6 +112,14 @@ class Ledger {
     virtual LedgerFigures figures() const = 0;
 };
 
+// What an arbiter has reported about copies of this cluster.
+struct ArbiterConflict {
+    // The arbiter refuses this node because another cluster with the same identity is connected.
+    bool is_refused_as_copy = false;
+    // The IP addresses of the copies that the arbiter refuses in favor of this cluster, or empty.
+    std::string refused_copies;
+};
+
 // The arbiters, for one group (R13). What they say comes as event::ArbiterConnection and event::ArbiterSaid.
 class Arbiters {
   public:
@@ -119,6 +127,7 @@ class Arbiters {
     // Connections to these, and to no others.
     virtual void reach(const std::vector<std::string>& addresses) = 0;
     virtual void ask(const ClusterId& cluster, const ArbiterQuestion& question) = 0;
+    virtual ArbiterConflict conflict(const std::string& /*address*/) const { return {}; }
 };
 
 // The processes of this host, for leases that end with one.

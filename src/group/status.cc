@@ -98,13 +98,27 @@ Json steps(const GroupStatus& s) {
     return list;
 }
 
+// Returns another address that leads to the same arbiter, or null if there is none.
+Json duplicate_address(const std::vector<ArbiterStatus>& all, const ArbiterStatus& arbiter) {
+    for (const ArbiterStatus& other : all) {
+        if (arbiter.id && other.id == arbiter.id && other.address != arbiter.address) return other.address;
+    }
+    return {};
+}
+
 Json arbiters(const GroupStatus& s) {
     Json list = Json::array();
-    for (const ArbiterStatus& a : s.view.arbiters)
+    for (const ArbiterStatus& a : s.view.arbiters) {
+        const auto found = s.arbiter_conflicts.find(a.address);
+        const auto conflict = found == s.arbiter_conflicts.end() ? ports::ArbiterConflict() : found->second;
         list.push_back({{"address", a.address},
                         {"id", a.id ? Json(hex(a.id.value)) : Json()},
                         {"reachable", a.reachable},
-                        {"agrees", a.agrees}});
+                        {"agrees", a.agrees && !conflict.is_refused_as_copy},
+                        {"refused_as_copy", conflict.is_refused_as_copy},
+                        {"refused_copies", conflict.refused_copies.empty() ? Json() : Json(conflict.refused_copies)},
+                        {"same_as", duplicate_address(s.view.arbiters, a)}});
+    }
     return list;
 }
 

@@ -59,7 +59,8 @@ struct GroupStatus {
     RequestCounters requests;
     Cluster cluster;
     std::vector<net::PeerConnectionState> connections;
-    std::map<NodeId, CatchUp::Pace> paces;  // the master's of all, others' of themselves
+    std::map<std::string, ports::ArbiterConflict> arbiter_conflicts;  // by address
+    std::map<NodeId, CatchUp::Pace> paces;                            // the master's of all, others' of themselves
     struct {
         LatencyFigures write, read, disk, application;
     } latency;                    // here

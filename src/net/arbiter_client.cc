@@ -7,6 +7,7 @@
 #include <cstring>
 
 #include "base/clock.h"
+#include "base/log.h"
 #include "base/spare_fds.h"
 #include "base/version.h"
 #include "net/tcp.h"
@@ -42,6 +43,11 @@ Result<std::string> arbiter_place(const std::string& text) {
         !given.empty() && given.size() <= 5 && given.find_first_not_of("0123456789") == std::string::npos;
     const int number = digits ? std::stoi(given) : 0;
     return text[end] == ':' && number > 0 && number <= UINT16_MAX ? Result<std::string>(text) : wrong;
+}
+
+uint64_t new_process_id() {
+    std::random_device random;
+    return uint64_t(random()) << 32 | random() | 1;
 }
 
 ArbiterClient::ArbiterClient(Loop& loop, std::string place, TlsKey key, ArbiterClientOptions options,
@@ -98,6 +104,9 @@ void ArbiterClient::dial() {
     hello.set_cluster_name(options_.cluster_name);
     hello.set_node(options_.node.value);
     hello.set_software(software_version());
+    hello.set_process(process_);
+    hello.set_arbiter_address(place_.substr(0, wire::kMaxArbiterAddressBytes));
+    hello.set_was_refused_as_copy(is_refused_as_copy_);
     stream_->push(hello.SerializeAsString(), "");
     stream_->flush();
 }
@@ -121,21 +130,38 @@ bool ArbiterClient::ask(const wire::ArbiterQuestion& question) {
 void ArbiterClient::received(std::string_view frame) {
     if (!up()) return welcomed(frame);
     const auto answer = wire::decode_answer(frame);
+    if (answer && answer->notice) return handle_notice(*answer->notice);
     if (!answer || unanswered_ == 0) return lost(answer ? "it answers a question that was not asked" : answer.error());
     --unanswered_;
     since_us_ = raw_now_us();
     on_answered_(*answer);
 }
 
+void ArbiterClient::handle_notice(const wire::ArbiterNotice& notice) {
+    if (refused_copies_.empty() && !notice.refused_copies.empty()) {
+        ASSENT_WARNING(
+            "arbiter %s refuses a copy of this cluster at %s. Stop the copy, or disconnect it from the arbiter; see "
+            "assent-arbiterd(8)",
+            place_.c_str(), notice.refused_copies.c_str());
+    }
+    refused_copies_ = notice.refused_copies;
+    if (!notice.probe) return;
+    const auto stream = stream_;  // flush() may end the connection
+    stream->push(wire::encode(wire::ArbiterQuestion{0, {}, {}, Tell{}, notice.probe}), "");
+    stream->flush();
+}
+
 void ArbiterClient::welcomed(std::string_view frame) {
     pb::ArbiterWelcome welcome;
     if (!welcome.ParseFromArray(frame.data(), int(frame.size()))) return lost("its answer is malformed");
+    if (welcome.is_copy()) is_refused_as_copy_ = true;
     if (!welcome.refused().empty()) return lost("it refuses: " + welcome.refused());
     if (welcome.arbiter() == 0) return lost("it does not say who it is");
     if (welcome.version() == 0 || welcome.version() > options_.version)
         return lost("it speaks version " + std::to_string(welcome.version()) +
                     " of the protocol, which this node does not");
     arbiter_ = ArbiterId(welcome.arbiter());
+    is_refused_as_copy_ = false;
     failures_ = 0;
     loop_.cancel(timer_);
     trouble_.clear();
@@ -159,6 +185,7 @@ void ArbiterClient::lost(const std::string& why) {
     if (stream_) stream_->close();
     stream_.reset();
     arbiter_ = ArbiterId();
+    refused_copies_.clear();
     unanswered_ = 0;
     const int64_t most = std::min(options_.redial_min_us << std::min<size_t>(failures_, 20), options_.redial_max_us);
     ++failures_;

@@ -20,9 +20,15 @@ constexpr uint16_t kArbiterPort = 5409;
 // HOST, HOST:PORT, an address, or [IPv6]:PORT, as HOST:PORT with a port. Error: it is none of them.
 Result<std::string> arbiter_place(const std::string& text);
 
+// Returns a random value for ArbiterClientOptions::process.
+uint64_t new_process_id();
+
 struct ArbiterClientOptions {
-    std::string cluster_name{};                // for people
-    NodeId node{};                             // a node has one connection to an arbiter: a new one ends the one before
+    std::string cluster_name{};  // for people
+    NodeId node{};
+    // Identifies this process to the arbiter. The clients of one process must share the value, so
+    // that the arbiter does not take them for copies of each other. 0 selects a random value.
+    uint64_t process = 0;
     uint32_t version = wire::kArbiterVersion;  // spoken if the arbiter does, too; only tests set it
     size_t questions = 64;                     // without answer
     int64_t connect_timeout_us = 1'000'000;
@@ -50,12 +56,17 @@ class ArbiterClient {
     // False: it is not there, or has too much to answer. The answer has the question's id; if the connection is lost
     // before, none comes.
     bool ask(const wire::ArbiterQuestion& question);
+    // Returns whether the arbiter refused this node as a copy and has not accepted it since.
+    bool is_refused_as_copy() const { return is_refused_as_copy_; }
+    // Returns the IP addresses of the copies of this cluster that the arbiter currently refuses.
+    const std::string& refused_copies() const { return refused_copies_; }
 
   private:
     void look_up();
     void dial();
     void received(std::string_view frame);
     void welcomed(std::string_view frame);
+    void handle_notice(const wire::ArbiterNotice& notice);
     void lost(const std::string& why);
     void watch();
     void wait(int64_t delay_us, void (ArbiterClient::*next)());
@@ -64,6 +75,7 @@ class ArbiterClient {
     const std::string place_;
     const TlsKey key_;
     const ArbiterClientOptions options_;
+    const uint64_t process_ = options_.process ? options_.process : new_process_id();
     const ChangedFn on_changed_;
     const AnsweredFn on_answered_;
     Resolver resolver_;
@@ -71,6 +83,8 @@ class ArbiterClient {
     std::shared_ptr<Stream> stream_;
     ArbiterId arbiter_;  // 0: it has not said who it is
     std::string trouble_;
+    bool is_refused_as_copy_ = false;
+    std::string refused_copies_;
     size_t failures_ = 0;    // since it was there
     size_t unanswered_ = 0;  // questions
     int64_t since_us_ = 0;   // it was dialled, or answered last, or was asked when it had answered everything

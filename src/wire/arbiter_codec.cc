@@ -49,6 +49,7 @@ InSyncSet set_of(const pb::InSyncSet& from) {
 std::string encode(const ArbiterQuestion& question) {
     pb::ArbiterQuestion q;
     q.set_id(question.id);
+    q.set_probe_reply(question.probe_reply);
     q.set_cluster_high(question.cluster.high);
     q.set_cluster_low(question.cluster.low);
     q.set_group(question.group);
@@ -69,6 +70,10 @@ std::string encode(const ArbiterAnswer& answer) {
     a.set_id(answer.id);
     a.set_yes(answer.yes);
     a.set_refused(answer.refused);
+    if (answer.notice) {
+        a.mutable_notice()->set_probe(answer.notice->probe);
+        a.mutable_notice()->set_refused_copies(answer.notice->refused_copies);
+    }
     if (!answer.refused.empty()) return a.SerializeAsString();
     a.set_ballot(answer.record.ballot.value);
     fill(answer.record.voted_for, a.mutable_voted_for());
@@ -76,12 +81,17 @@ std::string encode(const ArbiterAnswer& answer) {
     return a.SerializeAsString();
 }
 
+// GCC 12 wrongly reports that the inactive alternatives of the moved request are used uninitialized.
+#pragma GCC diagnostic push
+#ifndef __clang__
+#pragma GCC diagnostic ignored "-Wmaybe-uninitialized"
+#endif
 Result<ArbiterQuestion> decode_question(std::string_view bytes) {
     pb::ArbiterQuestion q;
     if (!q.ParseFromArray(bytes.data(), int(bytes.size()))) return malformed_arbitration("it is cut off or damaged");
     if (q.group().size() > kMostGroupBytes) return malformed_arbitration("its group's name is too long");
-    ArbiterQuestion question{q.id(), {q.cluster_high(), q.cluster_low()}, q.group(), Tell{}};
-    if (!question.cluster) return malformed_arbitration("it has no cluster_id");
+    ArbiterQuestion question{q.id(), {q.cluster_high(), q.cluster_low()}, q.group(), Tell{}, q.probe_reply()};
+    if (!question.cluster && !question.probe_reply) return malformed_arbitration("it has no cluster_id");
     if (q.has_vote()) {
         const pb::VoteFor& v = q.vote();
         if (size_t(v.voters_size()) > kMostMembers) return malformed_arbitration("it names too many voters");
@@ -94,6 +104,7 @@ Result<ArbiterQuestion> decode_question(std::string_view bytes) {
     }
     return question;
 }
+#pragma GCC diagnostic pop
 
 Result<ArbiterAnswer> decode_answer(std::string_view bytes) {
     pb::ArbiterAnswer a;
@@ -104,6 +115,11 @@ Result<ArbiterAnswer> decode_answer(std::string_view bytes) {
                          {Epoch(a.ballot()), member_of(a.voted_for()), set_of(a.in_sync())},
                          a.refused()};
     if (const char* why = fault(answer.record.in_sync)) return malformed_arbitration(why);
+    if (a.has_notice()) {
+        if (a.notice().refused_copies().size() > kMostRefusedBytes)
+            return malformed_arbitration("the list of refused copies is too long");
+        answer.notice = ArbiterNotice{a.notice().probe(), a.notice().refused_copies()};
+    }
     return answer;
 }
 

@@ -1,11 +1,14 @@
 """Two nodes are enough where there are arbiters: whichever is lost, the other goes on, and it has everything."""
 
 import os
+import shutil
 import time
 
 from assentcluster import Cluster, Load, jobs, wait_for
 from assentcluster.arbiters import Arbiters
+from assentcluster.corosync_conf import address
 from assentcluster.history import Clients
+from assentcluster.host import Host
 from assentcluster.runbook import Operator
 from assentcluster.testing import limit
 
@@ -191,3 +194,76 @@ def test_arbiters_replaced():
             master.daemon.start()
             arbiters.wait_agreed()
         print(f"# outcomes {load.counts()}; {load.check()} confirmed writes are on both nodes")
+
+
+def findings(host):
+    return {found["id"] for found in host.ctl("check", timeout=10).json["findings"]}
+
+
+@limit(120)
+def test_copy_is_refused():
+    """A copy of both nodes reaches the arbiter. The original keeps its place and survives the loss
+    of its master."""
+    with two_nodes(count=1) as cluster, Arbiters(cluster, count=1) as arbiters:
+        arbiters.start(cluster.start())
+        arbiters.wait_agreed()
+        copies = []
+        try:
+            for host in cluster:
+                folder = os.path.join(cluster.folder, f"copy{host.node}")
+                copy = Host(host.node + 10, folder, cluster.build, cluster.switches)
+                copies.append(copy)
+                conf = host.read_conf()
+                for other in cluster:
+                    conf = conf.replace(f"{other.address}\n", f"{address(other.node + 10)}\n")
+                copy.write_conf(conf)
+                host.daemon.pause()
+                shutil.copytree(host.state_folder, copy.state_folder, dirs_exist_ok=True)
+                host.daemon.resume()
+            arbiters.wait_agreed()
+            wait_for(lambda: len(arbiters[0].status()["clusters"][0]["nodes"]) == 2, 20,
+                     "both nodes to be connected to the arbiter")
+            for copy in copies:
+                copy.corosync.start()
+                copy.daemon.start()
+
+            for copy in copies:
+                wait_for(lambda copy=copy: "arbiter-refuses-copy" in findings(copy), 40,
+                         "the copy to report that it is refused", interval=0.2)
+                assert "REFUSES this node" in copy.ctl("status", as_json=False).out
+                assert not copy.status()["arbiters"][0]["agrees"]
+            for host in cluster:
+                wait_for(lambda host=host: "cluster-copied" in findings(host), 20,
+                         "the original to report the copy", interval=0.2)
+                assert "refuses a COPY" in host.ctl("status", as_json=False).out
+            refused = arbiters[0].status()["clusters"][0]["refused_copies"]
+            assert len(refused) == 2, refused
+
+            master = cluster.wait_master()
+            [survivor] = cluster.others(master.node)
+            master.daemon.kill()
+            wait_for(lambda: survivor.put("k", "alone").rc == 0, 20, "a write without the master")
+            master.daemon.start()
+            arbiters.wait_agreed()
+            wait_for(lambda: master.status()["arbiters"][0]["reachable"], 20,
+                     "the arbiter to accept the restarted node")
+            assert all(copy.status()["arbiters"][0]["refused_as_copy"] for copy in copies)
+        finally:
+            for copy in copies:
+                copy.close()
+
+
+@limit(60)
+def test_one_arbiter_under_two_addresses():
+    """The nodes and the arbiter report the duplicate, and do not mistake it for a copy."""
+    with two_nodes(count=3) as cluster, Arbiters(cluster, count=2) as arbiters:
+        alias = address(arbiters[1].node + 1)
+        arbiters[0].namespaces.run(["ip", "addr", "add", f"{alias}/24", "dev", "eth0"])
+        master = cluster.start()
+        arbiters.start(master)
+        wait_for(lambda: len(arbiters[0].status()["clusters"][0]["nodes"]) == 4, 20,
+                 "both nodes to be connected through both addresses")
+        wait_for(lambda: "arbiter-duplicate" in findings(master), 20, "check to report it")
+        assert not findings(master) & {"cluster-copied", "arbiter-refuses-copy"}
+        assert f"(same arbiter as {alias})" in master.ctl("status", as_json=False).out
+        assert "under several addresses" in arbiters[0].ctl("status").stdout

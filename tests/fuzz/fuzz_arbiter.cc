@@ -24,6 +24,7 @@ void ask(ArbiterRecord& record, std::string_view bytes) {
     const auto again = wire::decode_question(wire::encode(*question));
     ASSENT_ASSERT(again && again->id == question->id && again->cluster == question->cluster);
     ASSENT_ASSERT(again->group == question->group && again->request == question->request);
+    ASSENT_ASSERT(again->probe_reply == question->probe_reply);
 
     const ArbiterRecord before = record;
     const bool yes = judge(record, question->request);
@@ -47,7 +48,7 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
         ask(record, bytes);
         if (const auto answer = decoded(wire::decode_answer, bytes)) {
             const auto again = wire::decode_answer(wire::encode(*answer));
-            ASSENT_ASSERT(again && again->refused == answer->refused);
+            ASSENT_ASSERT(again && again->refused == answer->refused && again->notice == answer->notice);
             ASSENT_ASSERT(!answer->refused.empty() || again->record == answer->record);
         }
     }

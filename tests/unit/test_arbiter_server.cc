@@ -8,6 +8,7 @@
 #include <fstream>
 
 #include "arbiter/control_server.h"
+#include "base/clock.h"
 #include "../support/memory_env.h"
 #include "net/arbiter_client.h"
 #include "arbiter_support.h"
@@ -27,9 +28,9 @@ wire::ArbiterQuestion vote(uint64_t id, uint64_t epoch, const Member& candidate,
 
 struct Connection {
     Connection(Loop& loop, uint16_t port, const net::TlsKey& key, uint32_t node,
-               const net::ArbiterClientOptions& options = {})
+               const net::ArbiterClientOptions& options = {}, const std::string& host = "127.0.0.1")
         : connection(
-              loop, "127.0.0.1:" + std::to_string(port), key, with(options, node),
+              loop, host + ":" + std::to_string(port), key, with(options, node),
               [this](bool up, ArbiterId id, const std::string& why) {
                   arbiter = id;
                   downs += !up;
@@ -198,10 +199,111 @@ TEST_F(ArbiterServer, AClusterHasItsShareOfConnections) {
     Connection three(loop_, port_, key('a'), 3), other(loop_, port_, key('b'), 3);
     EXPECT_TRUE(until([&] { return three.downs > 0 && other.connection.up(); }));
     EXPECT_NE(three.trouble.find("as many connections"), std::string::npos) << three.trouble;
-    // A node that lost its connection without anybody noticing takes its own place.
-    Connection again(loop_, port_, key('a'), 1);
-    EXPECT_TRUE(until([&] { return again.connection.up() && one.downs > 0; }));
-    EXPECT_EQ(two.downs, 0u);
+}
+
+// A node on a loop of its own. While that loop does not run, the connection stays open but does not
+// respond, as if the host had lost power or changed its address.
+struct SilentNode {
+    SilentNode(Loop& server_loop, uint16_t port, uint32_t node, const net::ArbiterClientOptions& options = {})
+        : link(loop, port, key('a'), node, options) {
+        const auto run_for_a_moment = [](Loop& one) {
+            bool is_over = false;
+            one.timer_once(1'000, [&is_over] { is_over = true; });
+            test::run_until(one, [&is_over] { return is_over; });
+        };
+        const int64_t deadline_us = raw_now_us() + 20'000'000;
+        while (!link.connection.up() && raw_now_us() < deadline_us) {
+            run_for_a_moment(loop);
+            run_for_a_moment(server_loop);
+        }
+        EXPECT_TRUE(link.connection.up()) << link.trouble;
+    }
+    Loop loop;
+    Connection link;
+};
+
+TEST_F(ArbiterServer, ReplacesUnresponsiveConnectionEvenAtConnectionLimit) {
+    start({.cluster_connections = 2, .probe_timeout_us = 100'000});
+    const SilentNode silent(loop_, port_, 1);
+    Connection two(loop_, port_, key('a'), 2);
+    ASSERT_TRUE(until([&] { return two.connection.up(); }));
+    Connection restarted(loop_, port_, key('a'), 1);
+    EXPECT_TRUE(ask(restarted, vote(1, 4, kOne)).yes);
+    EXPECT_EQ(restarted.downs + two.downs, 0u);
+    EXPECT_EQ(server_->connections(), 2u);
+    EXPECT_EQ(two.connection.refused_copies(), "");
+}
+
+TEST_F(ArbiterServer, ReplacesConnectionOfVersionOneWithoutProbe) {
+    Connection old(loop_, port_, key('a'), 1, {.version = 1, .redial_min_us = 60'000'000, .redial_max_us = 60'000'000});
+    ASSERT_TRUE(until([&] { return old.connection.up(); }));
+    Connection upgraded(loop_, port_, key('a'), 1);
+    EXPECT_TRUE(until([&] { return upgraded.connection.up() && old.downs > 0; }));
+    EXPECT_EQ(upgraded.downs, 0u);
+}
+
+TEST_F(ArbiterServer, KeepsRespondingOriginalAndReportsCopyToBoth) {
+    start({.copy_report_us = 1'500'000});
+    const ClusterRecord& cluster = *store_->find(key('a').identity);
+    Connection one(loop_, port_, key('a'), 1, {.process = 7}), two(loop_, port_, key('a'), 2);
+    ASSERT_TRUE(until([&] { return one.connection.up() && two.connection.up(); }));
+    // A copy that was restored from a memory snapshot even has the original's process ID.
+    for (const uint64_t process : {8, 7}) {
+        {
+            Connection copy(loop_, port_, key('a'), 1, {.process = process});
+            ASSERT_TRUE(until([&] { return copy.connection.is_refused_as_copy(); }));
+            EXPECT_NE(copy.trouble.find("copy"), std::string::npos) << copy.trouble;
+            EXPECT_TRUE(until([&] {
+                return one.connection.refused_copies() == "127.0.0.1" && two.connection.refused_copies() == "127.0.0.1";
+            }));
+            EXPECT_EQ(server_->refused_copies(cluster), std::vector<std::string>{"127.0.0.1"});
+            EXPECT_FALSE(copy.connection.up());
+        }
+        EXPECT_TRUE(until([&] { return one.connection.refused_copies().empty(); }));
+        EXPECT_TRUE(server_->refused_copies(cluster).empty());
+    }
+    EXPECT_TRUE(ask(one, vote(1, 4, kOne)).yes);
+    EXPECT_EQ(one.downs + two.downs, 0u);
+}
+
+TEST_F(ArbiterServer, RefusesKnownCopyWhileOriginalNodeIsDownAndAfterArbiterRestart) {
+    std::optional<Connection> one(std::in_place, loop_, port_, key('a'), 1);
+    ASSERT_TRUE(until([&] { return one->connection.up(); }));
+    Connection copy(loop_, port_, key('a'), 1, {.redial_max_us = 50'000});
+    ASSERT_TRUE(until([&] { return copy.connection.is_refused_as_copy(); }));
+    one.reset();
+    start({.copy_holdoff_us = 600'000'000});
+    ASSERT_TRUE(until([&] { return !server_->refused_copies(*store_->find(key('a').identity)).empty(); }));
+    one.emplace(loop_, port_, key('a'), 1);
+    EXPECT_TRUE(ask(*one, vote(1, 4, kOne)).yes);
+    EXPECT_FALSE(copy.connection.up());
+}
+
+TEST_F(ArbiterServer, AcceptsKnownCopyOnlyAfterAllOriginalNodesAreGone) {
+    start({.copy_holdoff_us = 0});
+    std::optional<Connection> one(std::in_place, loop_, port_, key('a'), 1);
+    std::optional<Connection> two(std::in_place, loop_, port_, key('a'), 2);
+    ASSERT_TRUE(until([&] { return one->connection.up() && two->connection.up(); }));
+    const net::ArbiterClientOptions eager{.redial_max_us = 50'000};
+    Connection copy_one(loop_, port_, key('a'), 1, eager), copy_two(loop_, port_, key('a'), 2, eager);
+    ASSERT_TRUE(
+        until([&] { return copy_one.connection.is_refused_as_copy() && copy_two.connection.is_refused_as_copy(); }));
+    one.reset();
+    const int64_t observed_until_us = raw_now_us() + 300'000;  // several attempts of the copy
+    EXPECT_TRUE(until([&] { return copy_one.connection.up() || raw_now_us() > observed_until_us; }));
+    EXPECT_FALSE(copy_one.connection.up());
+    two.reset();
+    EXPECT_TRUE(until([&] { return copy_one.connection.up() && copy_two.connection.up(); }));
+    EXPECT_FALSE(copy_one.connection.is_refused_as_copy());
+}
+
+TEST_F(ArbiterServer, AcceptsOneProcessUnderTwoAddresses) {
+    Connection by_ip(loop_, port_, key('a'), 1, {.process = 7});
+    Connection by_name(loop_, port_, key('a'), 1, {.process = 7}, "localhost");
+    ASSERT_TRUE(until([&] { return by_ip.connection.up() && by_name.connection.up(); }));
+    EXPECT_EQ(by_ip.arbiter, by_name.arbiter);
+    EXPECT_EQ(by_ip.downs, 0u);
+    EXPECT_EQ(server_->nodes(*store_->find(key('a').identity)).size(), 2u);
 }
 
 TEST_F(ArbiterServer, QuestionsAreBounded) {

@@ -69,6 +69,21 @@ TEST(ArbiterStatus, SaysThatItCannotRecord) {
     EXPECT_TRUE(status_text(full, kNow).starts_with("It cannot record anything: cannot write"));
 }
 
+TEST(ArbiterStatus, ReportsRefusedCopyAndDuplicateAddress) {
+    pb::ArbiterStatus all = status();
+    all.mutable_clusters(0)->add_refused_copies("192.0.2.7");
+    for (const char* address : {"third:5409", "192.0.2.3:5409"}) {
+        pb::ArbiterNodeStatus& node = *all.mutable_clusters(1)->add_nodes();
+        node.set_node(5);
+        node.set_arbiter_address(address);
+    }
+    const std::string text = status_text(all, kNow);
+    EXPECT_TRUE(has(text, "Refusing a copy of cluster shop (shop0123) at 192.0.2.7")) << text;
+    EXPECT_TRUE(has(text, "under several addresses (192.0.2.3:5409, third:5409)")) << text;
+    EXPECT_TRUE(has(text, "3 nodes are connected")) << text;
+    EXPECT_EQ(nlohmann::json::parse(status_json(all))["clusters"][0]["refused_copies"][0], "192.0.2.7");
+}
+
 TEST(ArbiterStatus, IsReadByProgramsToo) {
     const auto json = nlohmann::json::parse(status_json(status()));
     EXPECT_EQ(json["schema"], 1);
