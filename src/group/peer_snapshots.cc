@@ -52,21 +52,34 @@ void PeerSnapshots::take(NodeId from, const pb::Forwarded& f, const pb::ClientFr
         if (found != receivers_.end()) forget(found);
         found =
             receivers_.try_emplace(from, *this, from, f.key(), f.incarnation(), ++last_copy_, clock_.raw_us()).first;
+        if (f.snapshot_window()) {
+            // Respond before the first chunk, so that the node can measure the round-trip time.
+            pb::ServerFrame response;
+            response.mutable_snapshot_taken();
+            to_receiver(found->second, response);
+        }
         return host_->save_snapshot({0, f.key(), kNever, &found->second});
     }
     if (!known) return;
     Receiver& receiver = found->second;
     receiver.heard_us = clock_.raw_us();
     if (frame.has_watch_stop()) return forget(found);
+    receiver.window = std::clamp(f.snapshot_window(), SnapshotWindow::kMinBytes, SnapshotWindow::kMaxBytes);
     if (frame.has_snapshot_taken()) {
         const uint64_t taken = frame.snapshot_taken().bytes();
         while (!receiver.kept.empty() && receiver.kept.front().offset() < taken) receiver.kept.pop_front();
-        host_->snapshots().from_peer(receiver, frame);
+        receiver.taken_bytes = std::clamp(taken, receiver.taken_bytes, receiver.sent_bytes);
+        grant_credit(receiver);
     } else if (frame.has_request()) {  // it has waited for long
         pb::ServerFrame again;
         again.mutable_snapshot_taken();  // it may take long to begin
         to_receiver(receiver, again);
+        // The request may have crossed chunks that are still in flight. Resending a large window is
+        // expensive, so wait for the next request.
+        const bool has_sent_recently = receiver.heard_us - receiver.sent_us < kAskAgainUs;
+        if (has_sent_recently && receiver.window > SnapshotWindow::kMinBytes) return;
         for (const pb::SnapshotChunk& chunk : receiver.kept) {
+            if (chunk.offset() < f.snapshot_received()) continue;
             *again.mutable_snapshot_chunk() = chunk;
             to_receiver(receiver, again);
         }
@@ -74,6 +87,19 @@ void PeerSnapshots::take(NodeId from, const pb::Forwarded& f, const pb::ClientFr
         *again.mutable_reply() = *receiver.end;
         to_receiver(receiver, again);
     }
+}
+
+// Acknowledges chunks to the local application ahead of the receiver, by the amount that the
+// receiver's window exceeds the application's.
+void PeerSnapshots::grant_credit(Receiver& receiver) {
+    const uint64_t credit =
+        std::min(receiver.sent_bytes, receiver.taken_bytes + receiver.window - Snapshots::kWindowBytes);
+    if (credit <= receiver.credited_bytes) return;
+    receiver.credited_bytes = credit;
+    pb::ClientFrame frame;
+    frame.mutable_snapshot_taken()->set_id(receiver.key);
+    frame.mutable_snapshot_taken()->set_bytes(credit);
+    host_->snapshots().from_peer(receiver, frame);
 }
 
 void PeerSnapshots::forget(std::map<NodeId, Receiver>::iterator receiver) {
@@ -107,6 +133,10 @@ void PeerSnapshots::saved(Receiver& receiver, const pb::Reply& reply) {
 
 void PeerSnapshots::Receiver::send(const pb::ServerFrame& frame) {
     kept.push_back(frame.snapshot_chunk());
+    sent_bytes += frame.snapshot_chunk().data().size();
+    sent_us = all.clock_.raw_us();
+    // The credit is deferred because the application's side of the transfer is not reentrant.
+    if (window > Snapshots::kWindowBytes) all.credit_due_us_ = std::min(all.credit_due_us_, all.clock_.raw_us());
     all.to_receiver(*this, frame);
 }
 
@@ -129,7 +159,10 @@ void PeerSnapshots::taken(const pb::ServerFrame& frame) {
     coming_->moved_us = clock_.raw_us();
     if (!std::exchange(coming_->ready, true)) return ask(coming_->moved_us);
     coming_->taken_bytes = frame.snapshot_taken().bytes();
-    throttle();
+    coming_->window.record_progress(coming_->taken_bytes, coming_->moved_us);
+    // On a high-latency path a withheld acknowledgement would leave the path idle for a round trip.
+    coming_->window.is_high_latency() ? tell_taken() : throttle();
+    deliver_buffered_chunks();
 }
 
 bool PeerSnapshots::is_here(NodeId node) const {
@@ -171,6 +204,9 @@ void PeerSnapshots::throttle() {
 }
 
 void PeerSnapshots::go_on() {
+    if (std::exchange(credit_due_us_, kNever) != kNever) {
+        for (auto& [node, receiver] : receivers_) grant_credit(receiver);
+    }
     if (!coming_ || clock_.raw_us() < coming_->tell_us) return;
     coming_->tell_us = kNever;
     tell_taken();
@@ -189,6 +225,8 @@ void PeerSnapshots::to_giver(const pb::ClientFrame& frame) {
     f.set_group(group_);
     f.set_key(coming_->key);
     f.set_incarnation(incarnation_.value);
+    f.set_snapshot_window(coming_->window.bytes());
+    f.set_snapshot_received(coming_->come.bytes);
     frame.SerializeToString(f.mutable_to_server());
     peers_.forward(coming_->from, f.SerializeAsString());
 }
@@ -196,6 +234,9 @@ void PeerSnapshots::to_giver(const pb::ClientFrame& frame) {
 void PeerSnapshots::take(const pb::ServerFrame& frame, const pb::Forwarded& from) {
     coming_->heard_us = clock_.raw_us();
     if (frame.has_snapshot_chunk()) return take(frame.snapshot_chunk());
+    // Only the first response is sure not to have waited behind chunks.
+    if (frame.has_snapshot_taken() && !coming_->come.bytes)
+        coming_->window.record_round_trip(coming_->heard_us - coming_->asked_us);
     if (!frame.has_reply() || coming_->end.index) return;
     const pb::Reply& reply = frame.reply();
     const Index index(reply.index());
@@ -211,19 +252,34 @@ void PeerSnapshots::take(const pb::ServerFrame& frame, const pb::Forwarded& from
 
 void PeerSnapshots::take(const pb::SnapshotChunk& chunk) {
     if (chunk.offset() != coming_->come.bytes) return;  // sent again, or to be sent again
+    const uint64_t unconsumed = coming_->come.bytes + chunk.data().size() - coming_->taken_bytes;
+    if (chunk.data().empty() || chunk.data().size() > Snapshots::kChunkBytes || unconsumed > SnapshotWindow::kMaxBytes)
+        return fail("it sent a chunk that is empty, too long, or outside the window");
     coming_->moved_us = clock_.raw_us();
     coming_->come.bytes += chunk.data().size();
     coming_->come.about_bytes = chunk.about_bytes();
-    pb::ClientFrame frame;
-    *frame.mutable_snapshot_chunk() = chunk;
-    frame.mutable_snapshot_chunk()->set_id(coming_->key);
-    host_->snapshots().from_peer(sender_, frame);
+    coming_->buffered.push_back(chunk);
+    deliver_buffered_chunks();
+}
+
+// Passes chunks to the application as far as its window allows. This may end the transfer.
+void PeerSnapshots::deliver_buffered_chunks() {
+    while (coming_ && !coming_->buffered.empty()) {
+        pb::SnapshotChunk& chunk = coming_->buffered.front();
+        if (chunk.offset() + chunk.data().size() - coming_->taken_bytes > Snapshots::kWindowBytes) return;
+        pb::ClientFrame frame;
+        *frame.mutable_snapshot_chunk() = std::move(chunk);
+        frame.mutable_snapshot_chunk()->set_id(coming_->key);
+        coming_->buffered.pop_front();
+        host_->snapshots().from_peer(sender_, frame);
+    }
 }
 
 // Not before the ledger here has all that is in it, as it was decided: a start refuses an application that is ahead of it. The master
 // knows that it has. Where there is none the same last entry shows it: this node may have to stand, and cannot without the state.
 void PeerSnapshots::install() {
     if (is_of_another_history()) return fail("it has writes that were given up since");
+    if (!coming_->buffered.empty()) return;  // tick() retries
     const Position& end = coming_->end;
     const bool has_last = end.epoch && core_.durable() >= end.index && core_.position_at(end.index) == end;
     if (core_.matched() < end.index && !has_last) {

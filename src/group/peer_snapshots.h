@@ -2,8 +2,12 @@
 // the state of this one: the other node saves a snapshot, and this one restores it (SnapshotPeer).
 //
 // A broken connection loses nothing: the sender keeps what was not taken yet, and who waits for it asks again.
+//
+// The applications on both sides use the fixed window Snapshots::kWindowBytes. The window between
+// the nodes can be larger (SnapshotWindow); this class buffers the difference on both sides.
 #pragma once
 
+#include <algorithm>
 #include <deque>
 #include <map>
 #include <optional>
@@ -13,6 +17,7 @@
 #include "group/core.h"
 #include "group/host.h"
 #include "group/ports.h"
+#include "group/snapshot_window.h"
 #include "proto/peer.pb.h"
 
 namespace assent {
@@ -34,7 +39,7 @@ class PeerSnapshots {
     void on_forwarded(NodeId from, const pb::Forwarded& forwarded);
     void tick(int64_t now_us);
     // When go_on() is to be called; kNever: not at all.
-    int64_t due_us() const { return coming_ ? coming_->tell_us : kNever; }
+    int64_t due_us() const { return std::min(credit_due_us_, coming_ ? coming_->tell_us : kNever); }
     void go_on();
     SnapshotProgress progress() const;
     // Up to there the ledger is not needed here: what has come, and waits for the ledger to get so far, has it all.
@@ -55,7 +60,12 @@ class PeerSnapshots {
         const uint64_t incarnation;
         const uint64_t copy;  // no two have the same, whichever node and incarnation gives it
         int64_t heard_us;
-        std::deque<pb::SnapshotChunk> kept;  // sent, and not taken yet: at most a window
+        std::deque<pb::SnapshotChunk> kept;           // sent, and not taken yet: at most a window
+        uint64_t window = SnapshotWindow::kMinBytes;  // as announced by the node
+        uint64_t sent_bytes = 0;
+        int64_t sent_us = 0;          // when the newest chunk was first sent
+        uint64_t taken_bytes = 0;     // acknowledged by the node
+        uint64_t credited_bytes = 0;  // acknowledged to the local application
         std::optional<pb::Reply> end;
         uint64_t digest = 0;  // of the ledger up to there
         uint64_t epoch_digest = 0;
@@ -76,6 +86,9 @@ class PeerSnapshots {
         uint64_t copy = 0;  // 0: nothing came yet
         Loading come;
         uint64_t taken_bytes = 0;  // of them, by the application
+        // Chunks that have arrived but do not fit into the application's window yet.
+        std::deque<pb::SnapshotChunk> buffered;
+        SnapshotWindow window;
         int64_t begun_us;
         int64_t heard_us = 0;
         int64_t asked_us;
@@ -95,6 +108,8 @@ class PeerSnapshots {
     void take(NodeId from, const pb::Forwarded& forwarded, const pb::ClientFrame& frame);
     void take(const pb::ServerFrame& frame, const pb::Forwarded& from);
     void take(const pb::SnapshotChunk& chunk);
+    void grant_credit(Receiver& receiver);
+    void deliver_buffered_chunks();
     void saved(Receiver& receiver, const pb::Reply& reply);
     void restored(const pb::Reply& reply);
     void taken(const pb::ServerFrame& frame);
@@ -121,6 +136,7 @@ class PeerSnapshots {
     Host* host_ = nullptr;
     std::vector<NodeId> connected_;
     std::map<NodeId, Receiver> receivers_;
+    int64_t credit_due_us_ = kNever;  // when go_on() has to call grant_credit()
     Sender sender_{*this};
     std::optional<Coming> coming_;
     uint64_t last_key_ = 0;

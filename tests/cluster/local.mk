@@ -35,7 +35,7 @@ tests_cluster_test_fabric_SOURCES = tests/cluster/switch/test_fabric.cc \
 	tests/cluster/switch/fabric.cc tests/cluster/switch/fabric.h
 tests_cluster_test_fabric_LDADD = $(GTEST_LIBS)
 
-EXTRA_DIST += tests/cluster/ageing tests/cluster/bench \
+EXTRA_DIST += tests/cluster/ageing tests/cluster/bench tests/cluster/bench-snapshot \
 	tests/cluster/test_adapters.py tests/cluster/test_arbiters.py \
 	tests/cluster/test_attached.py \
 	tests/cluster/test_basic.py tests/cluster/test_check.py tests/cluster/test_claims.py \
