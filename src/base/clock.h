@@ -18,4 +18,7 @@ int64_t boot_now_us();
 // The wall clock in milliseconds since 1970: for people, status keys and the first fencing number, never for a deadline. Any thread.
 int64_t wall_now_ms();
 
+// Returns the CPU time that the calling thread has used, in microseconds.
+int64_t thread_cpu_time_us();
+
 }  // namespace assent

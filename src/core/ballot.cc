@@ -13,7 +13,7 @@ void become_master(Self& me, std::vector<Member> voters, std::map<ArbiterId, Arb
     me.election.failed = 0;
     me.candidacy.reset();
     Mastership& my = me.mastership.emplace();
-    my.begun_us = my.quick_us = me.now();
+    my.begun_us = my.quick_us = my.enough_cpu_us = me.now();
     my.voters = std::move(voters);
     my.elected_by = me.log.config();
     my.arbiter_records = std::move(told);

@@ -130,7 +130,8 @@ enum class Because : uint8_t {
     disk_hangs,
     cut_off,
     disk_full,
-    slower_disk,  // number: milliseconds of a sync here, and other_number there
+    slower_disk,   // number: milliseconds of a sync here, and other_number there
+    short_of_cpu,  // number: milliseconds of waiting for CPU time here, and other_number there
     // ---- entries are fetched, or truncated
     too_large_for_cpg,   // index
     gap,                 // at: what the proposal follows

@@ -151,7 +151,7 @@ Suitable suitable(const Self& me, NodeId node, const Status& s) {
     return {connections_reach_majority(me, s.connections, node),
             takes_writes(s.application),
             !s.no_space,
-            !has_slow_disk(me, node),
+            !has_slow_disk(me, node) && !is_short_of_cpu(me, node),
             s.preference,
             s.priority};
 }
@@ -162,6 +162,17 @@ bool has_slow_disk(const Self& me, NodeId node) {
     const int64_t sync_us = sync_us_of(me, node);
     return std::any_of(voters.begin(), voters.end(),
                        [&](const Voter& v) { return much_longer(sync_us, sync_us_of(me, v.node)); });
+}
+
+bool waits_much_longer_for_cpu(const Self& me, NodeId node, NodeId other) {
+    return much_longer(cpu_wait_us_of(me, node), cpu_wait_us_of(me, other));
+}
+
+// The test is relative to the other voters, so it holds for no node if all are equally slow.
+bool is_short_of_cpu(const Self& me, NodeId node) {
+    const std::vector<Voter>& voters = me.log.config().voters;
+    return std::any_of(voters.begin(), voters.end(),
+                       [&](const Voter& v) { return waits_much_longer_for_cpu(me, node, v.node); });
 }
 
 bool disk_is_late(const Self& me) {

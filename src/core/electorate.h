@@ -33,6 +33,8 @@ Reason last_confirmed(const Self& me);
 int64_t arbiters_turn_us(const Self& me, const std::vector<Member>& voters);
 Suitable suitable(const Self& me, NodeId node, const Status& s);
 bool has_slow_disk(const Self& me, NodeId node);
+bool waits_much_longer_for_cpu(const Self& me, NodeId node, NodeId other);
+bool is_short_of_cpu(const Self& me, NodeId node);
 bool disk_is_late(const Self& me);
 
 }  // namespace assent::core

@@ -104,6 +104,11 @@ struct Preference {
     uint32_t weight = 0;
 };
 
+// How long this process typically has to wait for CPU time when it has work to do.
+struct CpuWait {
+    int64_t us = 0;
+};
+
 // It gets the state of another node's.
 struct StateComes {
     Loading loading;
@@ -224,6 +229,6 @@ using Event =
                  event::ProcessLeft, event::ConnectionClosed, event::Application, event::StateComes, event::Disk,
                  event::Received, event::Persisted, event::Opinions, event::Attached, event::Applied,
                  event::EntriesRead, event::Submit, event::Read, event::AskOutcome, event::Forget, event::MoveMaster,
-                 event::Found, event::Recover, event::Flush, event::Tick, event::Preference>;
+                 event::Found, event::Recover, event::Flush, event::Tick, event::Preference, event::CpuWait>;
 
 }  // namespace assent

@@ -23,6 +23,41 @@ bool slow_for_long(Self& me, Mastership& my) {
     return me.now() - my.quick_us >= kSlowForUs && me.now() - my.begun_us >= kBegunUs;
 }
 
+// Returns how long this master has been short of CPU time without interruption.
+int64_t update_cpu_shortage_us(Self& me, Mastership& my) {
+    if (!is_short_of_cpu(me, me.node)) my.enough_cpu_us = me.now();
+    return me.now() - my.enough_cpu_us;
+}
+
+// Starts the period in which this node keeps reporting its current wait for CPU time. The period
+// grows with each repetition, so that mastership does not circulate if every node is too slow for it.
+void hold_cpu_wait(Self& me) {
+    constexpr int64_t kFirstHoldUs = 120'000'000;
+    constexpr int64_t kMaxHoldUs = 64 * kFirstHoldUs;
+    Cpu& cpu = me.cpu;
+    cpu.held_wait_us = cpu.wait_us;
+    if (me.now() >= cpu.hold_until_us) {  // otherwise this is a retry of the same handover
+        const bool is_repeated = cpu.hold_us && me.now() - cpu.hold_until_us < kMaxHoldUs;
+        cpu.hold_us = is_repeated ? std::min(4 * cpu.hold_us, kMaxHoldUs) : kFirstHoldUs;
+    }
+    cpu.hold_until_us = me.now() + cpu.hold_us;
+}
+
+// Starts a handover to the best other voter, provided that it is healthy and gets much more CPU time.
+void hand_over_for_cpu(Self& me, Mastership& my) {
+    const NodeId target = better_master(me, my);
+    if (!target || !waits_much_longer_for_cpu(me, me.node, target)) return;
+    const Suitable there = suitable(me, target, me.others.latest[target]);
+    const Follower& follower = my.followers[target];
+    const bool keeps_up = !is_behind(me, follower) && me.now() - follower.heard_us < me.options.master_timeout_us;
+    if (!keeps_up || !there.connected || !there.has_space || !there.quick) return;
+    me.say(Did::hands_over, {.node = target},
+           {Because::short_of_cpu,
+            {.number = whole_ms(me.cpu.wait_us), .other_number = whole_ms(follower.cpu_wait_us)}});
+    hold_cpu_wait(me);
+    my.handover = Handover{target, Token(), me.now() + me.options.master_timeout_us};
+}
+
 // Not at the beginning: the node that has just handed over may be about to stop.
 void follow_preference(Self& me, Mastership& my) {
     constexpr int64_t kBegunUs = 3'000'000;
@@ -81,8 +116,8 @@ void send_waiting_elsewhere(Self& me) {
     me.waiting.clear();
 }
 
-// A master whose application or disk does not answer, whose disk is full or slow, or whose connections reach no
-// majority, while another's do, is not the best one any more; nor is one that was voted out.
+// Starts a handover if another voter is better suited because this master is short of CPU time, its
+// application or disk hangs, its disk is full or slow, it reaches no majority, or it was voted out.
 void consider_handover(Self& me, Mastership& my) {
     if (my.handover && me.now() >= my.handover->until_us) {
         me.say(Did::keeps_mastership, {.node = my.handover->target});
@@ -92,6 +127,9 @@ void consider_handover(Self& me, Mastership& my) {
     }
     if (my.handover || me.now() < my.no_handover_before_us) return;
     my.no_handover_before_us = me.now() + me.options.heartbeat_us;
+    constexpr int64_t kMinCpuShortageUs = 10'000'000;
+    if (update_cpu_shortage_us(me, my) >= kMinCpuShortageUs) hand_over_for_cpu(me, my);
+    if (my.handover) return;
     bool late = disk_is_late(me);
     bool cut_off = !connections_reach_majority(me, me.view.connections, me.node);
     bool full = me.disk.space != DiskSpace::enough;

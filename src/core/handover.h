@@ -6,6 +6,7 @@
 namespace assent::core {
 
 void on(Self& me, const event::Preference& e);
+inline void on(Self& me, const event::CpuWait& e) { me.cpu.wait_us = e.us; }
 void on(Self& me, Mastership& my, const event::MoveMaster& e);
 void send_waiting_elsewhere(Self& me);
 void consider_handover(Self& me, Mastership& my);

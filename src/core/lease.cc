@@ -58,6 +58,7 @@ void on(Self& me, Mastership& my, const Header& h, const HeartbeatAnswer& a) {
     if (!f || a.id > my.heartbeat_id || a.id <= f->answered) return;
     f->answered = a.id;
     f->sync_us = a.sync_us;
+    f->cpu_wait_us = a.cpu_wait_us;
     auto beat = std::find_if(my.beats.begin(), my.beats.end(), [&](const Beat& b) { return b.id == a.id; });
     if (beat == my.beats.end()) return;
     const auto after = my.connected_after.find(h.from);

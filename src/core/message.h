@@ -148,6 +148,8 @@ struct HeartbeatAnswer {
     uint64_t id = 0;
     bool lease_granted = false;
     int64_t sync_us = 0;  // as in Status
+    // How long the sender typically waits for CPU time (see reported_cpu_wait_us()); 0 if unknown.
+    int64_t cpu_wait_us = 0;
 };
 
 struct Fetch {

@@ -165,4 +165,19 @@ int64_t sync_us_of(const Self& me, NodeId node) {
     return status == me.others.latest.end() || !in_view(me, node) ? 0 : status->second.sync_us;
 }
 
+// Returns how long the node typically waits for CPU time, or 0 if that is unknown. Only the master
+// knows this about other nodes.
+int64_t cpu_wait_us_of(const Self& me, NodeId node) {
+    if (node == me.node) return me.cpu.wait_us;
+    if (!me.mastership || !in_view(me, node)) return 0;
+    const auto follower = me.mastership->followers.find(node);
+    return follower == me.mastership->followers.end() ? 0 : follower->second.cpu_wait_us;
+}
+
+// Returns the wait to report to the master. A node under a CPU quota may be slow only while it does
+// the master's work, so it must not appear healthy just because it has handed over.
+int64_t reported_cpu_wait_us(const Self& me) {
+    return me.now() < me.cpu.hold_until_us ? std::max(me.cpu.wait_us, me.cpu.held_wait_us) : me.cpu.wait_us;
+}
+
 }  // namespace assent::core

@@ -27,6 +27,8 @@ void note_reject_streak(Self& me, bool accepts, size_t rejected);
 void on(Self& me, const event::Attached& e);
 void on(Self& me, const event::Applied& e);
 int64_t sync_us_of(const Self& me, NodeId node);
+int64_t cpu_wait_us_of(const Self& me, NodeId node);
+int64_t reported_cpu_wait_us(const Self& me);
 
 // Up to there this ledger is that of the ballot's master.
 inline Index matched(const Self& me, const Mastership&) { return me.log.last().index; }

@@ -231,7 +231,8 @@ void on(Self& me, const Header& h, const Heartbeat& b) {
     }
     learn(me, b.verdicts);
     send_ack(me, true);  // first: a master that was rolled back learns of it before it serves a read
-    send(me, h.from, HeartbeatAnswer{b.epoch, b.id, grant, me.disk.durability.usual_us()}, me.ballot_seq());
+    const HeartbeatAnswer answer{b.epoch, b.id, grant, me.disk.durability.usual_us(), reported_cpu_wait_us(me)};
+    send(me, h.from, answer, me.ballot_seq());
 }
 
 }  // namespace assent::core

@@ -21,6 +21,7 @@ struct Follower {
     std::vector<Rejection> rejected;  // as its last ACK says
     uint64_t answered = 0;            // greatest heartbeat id answered
     int64_t sync_us = 0;              // what a sync usually takes there, as it said then
+    int64_t cpu_wait_us = 0;          // from the same heartbeat answer
     std::optional<Now> lease_sent;    // when the newest one that granted a lease was sent
     int64_t heard_us = 0;
     int64_t level_us = 0;  // when it last had accepted what was confirmed the time before: `due`
@@ -68,6 +69,7 @@ struct Mastership {
     Index epoch_entry;
     int64_t begun_us = 0;
     int64_t quick_us = 0;        // when the disk here was last as quick as others
+    int64_t enough_cpu_us = 0;   // when this node was last not short of CPU time
     std::vector<Member> voters;  // that voted for it
     Config elected_by;           // in force then
     std::map<NodeId, Follower> followers;

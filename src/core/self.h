@@ -88,6 +88,16 @@ struct Application {
     int64_t rejected_us = 0;
 };
 
+// The CPU time that this process gets.
+struct Cpu {
+    int64_t wait_us = 0;  // see event::CpuWait; 0: unknown
+    // After handing over for lack of CPU time, the node keeps reporting the wait that it had as
+    // master until `hold_until_us`. `hold_us` is the length of the latest such period.
+    int64_t held_wait_us = 0;
+    int64_t hold_until_us = 0;
+    int64_t hold_us = 0;
+};
+
 // What corosync says of the cluster, and the connections.
 struct Surroundings {
     RingId ring;
@@ -263,6 +273,7 @@ struct Self {
     std::multimap<Index, Token> waiting;  // for the entry at this index as it is now
     Token founding;                       // who asked for it, until the CONFIG is durable
     Application app;
+    Cpu cpu;
 
     // ---- the others
     Surroundings view;

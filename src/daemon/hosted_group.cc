@@ -298,6 +298,8 @@ int64_t HostedGroup::raw_us() const { return raw_now_us(); }
 
 int64_t HostedGroup::wall_ms() const { return wall_now_ms(); }
 
+std::optional<int64_t> HostedGroup::loop_cpu_us() const { return thread_cpu_time_us(); }
+
 void HostedGroup::wake_at(int64_t at_us) {
     loop_.cancel(timer_);
     timer_ = 0;

@@ -65,6 +65,9 @@ std::string cause_of(const Decision& d) {
         case Because::disk_full: return "the disk here is nearly full";
         case Because::slower_disk:
             return concat("a sync takes ", f.number, " ms here, and ", f.other_number, " ms there");
+        case Because::short_of_cpu:
+            return concat("this node is short of CPU time: it waits ", f.number, " ms for a CPU, the new master ",
+                          f.other_number, " ms");
 
         case Because::too_large_for_cpg: return concat("entry ", f.index, " is too large for CPG");
         case Because::gap: return concat("gap: proposal goes on from ", f.at, ", mine ends at ", d.last);

@@ -198,8 +198,8 @@ void Group::end_batch() {
 
 void Group::arm() {
     if (requests_us_ == kNever && requests_->busy()) requests_us_ = ports_.clock.raw_us() + Requests::kTickUs;
-    const int64_t next_us =
-        std::min({deadline_us_, transport_.deadline_us(), requests_us_, look_us_, peer_snapshots_.due_us()});
+    const int64_t next_us = std::min(
+        {deadline_us_, transport_.deadline_us(), requests_us_, look_us_, peer_snapshots_.due_us(), cpu_wait_.due_us()});
     if (next_us != armed_us_) ports_.clock.wake_at(armed_us_ = next_us);
 }
 
@@ -213,6 +213,10 @@ void Group::on_time() {
     armed_us_ = kNever;
     const int64_t now_us = ports_.clock.raw_us();
     if (now_us >= transport_.deadline_us()) dirty_ = true;
+    if (now_us >= cpu_wait_.due_us()) {
+        cpu_wait_.sample(now_us, ports_.clock.loop_cpu_us());
+        if (const int64_t wait_us = cpu_wait_.wait_us()) run(event::CpuWait{wait_us});
+    }
     if (now_us >= deadline_us_) run(event::Tick{});
     if (now_us >= requests_us_) {
         requests_us_ = kNever;

@@ -214,6 +214,7 @@ class Group : private Core, private HostListener {
     size_t sessions_ = 0;
     uint64_t master_changes_ = 0;
     Timings timings_;
+    CpuWaitProbe cpu_wait_;
     NodeId bottleneck_;
     unsigned bottleneck_reports_ = 0;  // in a row
     CatchUp catch_up_;

@@ -4,6 +4,7 @@
 
 #include <functional>
 #include <memory>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -146,6 +147,8 @@ class Clock {
     virtual Now now() const = 0;
     virtual int64_t raw_us() const = 0;            // now().raw_us, and cheaper
     virtual int64_t wall_ms() const { return 0; }  // since 1970; never used for timeouts
+    // Returns the CPU time that the event loop has used, or nothing if this clock is simulated.
+    virtual std::optional<int64_t> loop_cpu_us() const { return std::nullopt; }
     // Calls Group::on_time() then (kNever: not at all) instead of when the last call said.
     virtual void wake_at(int64_t raw_us) = 0;
     // Another batch is to follow this one at once.

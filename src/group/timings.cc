@@ -4,6 +4,32 @@
 
 namespace assent {
 
+void CpuWaitProbe::sample(int64_t now_us, std::optional<int64_t> cpu_us) {
+    constexpr int64_t kMinIntervalUs = 100'000;
+    constexpr uint32_t kJitterUs = 200'000;
+    if (!cpu_us) {
+        due_us_ = kNever;
+        return;
+    }
+    if (due_us_) {
+        // Discount the share of the time in which the loop was running. A loop that is late because
+        // of its own work would be just as late on another node.
+        const double busy_share = double(*cpu_us - last_cpu_us_) / double(now_us - last_us_);
+        samples_.push_back(std::max<int64_t>(int64_t(double(now_us - due_us_) * (1 - busy_share)), 1));
+        if (samples_.size() > kSamples) samples_.pop_front();
+    }
+    last_us_ = now_us;
+    last_cpu_us_ = *cpu_us;
+    due_us_ = now_us + kMinIntervalUs + int64_t(random_() % kJitterUs);
+}
+
+int64_t CpuWaitProbe::wait_us() const {
+    if (samples_.size() < kSamples) return 0;
+    std::vector<int64_t> sorted(samples_.begin(), samples_.end());
+    std::sort(sorted.begin(), sorted.end());
+    return sorted[kSamples / 2];
+}
+
 void Timings::before_step(const Event& event, int64_t now_us) {
     if (const auto* persisted = std::get_if<event::Persisted>(&event)) {
         // Those behind the first have waited for the same sync.

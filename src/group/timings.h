@@ -5,6 +5,7 @@
 #include <deque>
 #include <map>
 #include <optional>
+#include <random>
 
 #include "core/event.h"
 #include "core/update.h"
@@ -26,6 +27,27 @@ struct Bottleneck {
     NodeId node;
     uint64_t node_us = 0;      // what it takes for a write, p50
     uint64_t quickest_us = 0;  // and the quickest one
+};
+
+// Measures how long the event loop waits for CPU time, from the lateness of a timer. The timer has
+// random intervals because a fixed one can synchronize with the period of a CPU quota and never be late.
+class CpuWaitProbe {
+  public:
+    int64_t due_us() const { return due_us_; }
+    // Takes a sample and schedules the next one. `cpu_us` is the CPU time that the loop has used;
+    // without it the probe is disabled.
+    void sample(int64_t now_us, std::optional<int64_t> cpu_us);
+    // Returns the median wait of the last few seconds, or 0 if there are too few samples.
+    int64_t wait_us() const;
+
+  private:
+    static constexpr size_t kSamples = 15;
+
+    std::minstd_rand random_;
+    int64_t due_us_ = 0;
+    int64_t last_us_ = 0;
+    int64_t last_cpu_us_ = 0;
+    std::deque<int64_t> samples_;
 };
 
 class Timings {

@@ -215,6 +215,7 @@ struct Fill {
         b.set_id(m.id);
         b.set_lease_granted(m.lease_granted);
         b.set_sync_us(uint64_t(m.sync_us));
+        b.set_cpu_wait_us(uint64_t(m.cpu_wait_us));
     }
     void operator()(const Fetch& m) const {
         pb::Fetch& b = *to.mutable_fetch();
@@ -366,7 +367,8 @@ Result<Message> message_of(const pb::Envelope& e) {
         }
         case pb::Envelope::kHeartbeatAnswer: {
             const pb::HeartbeatAnswer& b = e.heartbeat_answer();
-            return Message(HeartbeatAnswer{Epoch(b.epoch()), b.id(), b.lease_granted(), sync_time(b.sync_us())});
+            return Message(HeartbeatAnswer{Epoch(b.epoch()), b.id(), b.lease_granted(), sync_time(b.sync_us()),
+                                           sync_time(b.cpu_wait_us())});
         }
         case pb::Envelope::kFetch: return fetch_of(e.fetch());
         case pb::Envelope::kServed: {

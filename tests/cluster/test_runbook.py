@@ -201,6 +201,10 @@ def test_slow_host():
         for slow, written_to in ((follower, follower), (master, third)):
             with Load(cluster, clients=3, rate=7, nodes=[written_to.node]), starved(slow.daemon):
                 wait_named([third], slow, "see to its processors")
+                if slow is master:
+                    wait_for(lambda: third.status()["master"] in (follower.node, third.node), 40,
+                             "the starved master to be replaced", interval=0.5)
+        wait_logged(master, "this node is short of CPU time")
 
 
 # ---- Ask for help

@@ -34,7 +34,8 @@ class SlowMaster : public ::testing::Test {
                     const auto* beat = std::get_if<Heartbeat>(&out.message);
                     if (!beat) continue;
                     b_.hear(out.header.to.value,
-                            HeartbeatAnswer{beat->epoch, beat->id, true, sync_us_[out.header.to.value]});
+                            HeartbeatAnswer{beat->epoch, beat->id, true, sync_us_[out.header.to.value],
+                                            cpu_wait_us_[out.header.to.value]});
                     b_.hear(out.header.to.value, Ack{beat->epoch, v.last.index, v.last.index, {}});
                 }
             }
@@ -43,6 +44,7 @@ class SlowMaster : public ::testing::Test {
         return {};
     }
     std::map<uint32_t, int64_t> sync_us_;  // of the others
+    std::map<uint32_t, int64_t> cpu_wait_us_;
     int64_t clock_ = 0;
     uint64_t sequence_ = 0;
     Bench b_;
@@ -69,6 +71,70 @@ TEST_F(SlowMaster, IsShown) {
     std::vector<bool> slow;
     for (const Progress& p : b_.status().peers) slow.push_back(p.slow_disk);
     EXPECT_EQ(slow, (std::vector{false, true, false}));
+}
+
+// A master that was short of CPU time was reported as slow, but never replaced.
+class StarvedMaster : public SlowMaster {
+  protected:
+    static constexpr int64_t kStepUs = 10'000;
+
+    StarvedMaster() {
+        tell(2, kStepUs);
+        tell(3, kStepUs);
+    }
+    NodeId run_with_waits(int64_t duration_us, int64_t own_us, int64_t second_us, int64_t third_us) {
+        b_.give(event::CpuWait{own_us});
+        cpu_wait_us_ = {{2, second_us}, {3, third_us}};
+        return write_for(duration_us, kStepUs);
+    }
+    // Returns the wait that this node reports to node 3 as its master.
+    int64_t reported_wait_us() {
+        const Epoch epoch(b_.view().state.ballot.value + 1);
+        Heartbeat heartbeat;
+        heartbeat.epoch = epoch;
+        heartbeat.id = 1;
+        heartbeat.last = b_.view().last;
+        b_.take_all();
+        b_.hear(3, heartbeat);
+        b_.sync();
+        for (const Routed& out : b_.take_all()) {
+            if (const auto* answer = std::get_if<HeartbeatAnswer>(&out.message)) return answer->cpu_wait_us;
+        }
+        return -1;
+    }
+};
+
+TEST_F(StarvedMaster, HandsOverToHealthyNode) {
+    EXPECT_EQ(run_with_waits(12'000'000, 100'000, 90'000, 200), NodeId(3));
+}
+
+TEST_F(StarvedMaster, IgnoresShortShortages) {
+    for (int i = 0; i < 3; ++i) {
+        EXPECT_EQ(run_with_waits(8'000'000, 100'000, 200, 200), NodeId());
+        EXPECT_EQ(run_with_waits(1'000'000, 200, 200, 200), NodeId());
+    }
+}
+
+TEST_F(StarvedMaster, StaysWhenAllNodesAreSimilarlySlow) {
+    EXPECT_EQ(run_with_waits(15'000'000, 100'000, 30'000, 60'000), NodeId());
+    EXPECT_EQ(run_with_waits(15'000'000, 15'000, 100, 100), NodeId());
+}
+
+TEST_F(StarvedMaster, StaysWhenOtherNodesDoNotReportTheirWait) {
+    EXPECT_EQ(run_with_waits(15'000'000, 100'000, 0, 0), NodeId());
+}
+
+TEST_F(StarvedMaster, DoesNotHandOverToSlowDisk) {
+    tell(3, 400'000);
+    EXPECT_EQ(run_with_waits(15'000'000, 100'000, 90'000, 200), NodeId());
+}
+
+TEST_F(StarvedMaster, KeepsReportingItsWaitAfterHandover) {
+    ASSERT_EQ(run_with_waits(12'000'000, 100'000, 90'000, 200), NodeId(3));
+    b_.give(event::CpuWait{200});
+    EXPECT_EQ(reported_wait_us(), 100'000);
+    b_.sleep(121'000'000);
+    EXPECT_EQ(reported_wait_us(), 200);
 }
 
 }  // namespace

@@ -7,6 +7,30 @@
 namespace assent::test {
 namespace {
 
+TEST(CpuWaitProbe, DetectsCpuQuota) {
+    constexpr int64_t kPeriodUs = 100'000, kQuotaUs = 5'000;
+    CpuWaitProbe probe;
+    for (int64_t now_us = kPeriodUs; now_us < 60'000'000;) {
+        probe.sample(now_us, now_us / kPeriodUs * kQuotaUs);
+        if (now_us > 6'000'000) {
+            EXPECT_GT(probe.wait_us(), 10'000);
+        }
+        now_us = probe.due_us();
+        if (now_us % kPeriodUs >= kQuotaUs) now_us += kPeriodUs - now_us % kPeriodUs;
+    }
+}
+
+TEST(CpuWaitProbe, IgnoresOwnWorkAndSingleStalls) {
+    CpuWaitProbe busy, stalled;
+    for (int i = 0; i < 30; ++i) {
+        const int64_t now_us = busy.due_us() + 100'000;
+        busy.sample(now_us, now_us);
+        stalled.sample(stalled.due_us() + (i % 5 ? 100 : 3'000'000), 0);
+    }
+    EXPECT_EQ(busy.wait_us(), 1);
+    EXPECT_EQ(stalled.wait_us(), 100);
+}
+
 TEST(Latencies, PercentilesAreAnEighthTooHighAtMost) {
     for (int64_t us = 1; us < 100'000'000; us += us / 7 + 1) {
         Latencies l;

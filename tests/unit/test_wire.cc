@@ -139,7 +139,7 @@ std::vector<Message> every_message() {
         Transfer{Epoch(5), NodeId(3)},
         Ack{Epoch(5), Index(6), Index(7), {{Index(8), "no"}, {Index(9), "never"}}},
         Heartbeat{Epoch(5), 6, 300'000, place, pair, Index(7), Index(8)},
-        HeartbeatAnswer{Epoch(5), 6, true, 7},
+        HeartbeatAnswer{Epoch(5), 6, true, 7, 8},
         Fetch{Epoch(5), {{Epoch(3), Index(4)}, {Epoch(1), Index(2)}}, place, Position{Epoch(3), Index(61)}, 77, 78},
         Entries{Epoch(5), 77, place, {write_entry(51, std::string(100'000, 'x'))}, Position{Epoch(5), Index(99)}, pair},
         Entries{Epoch(5), 77, place, {}, Position{Epoch(5), Index(99)}, pair, compaction_point()}};
