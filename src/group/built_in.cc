@@ -78,6 +78,17 @@ void BuiltIn::query(Token token, Index after, const std::string& request, uint64
     thread_.query(token, after, request, asker);
 }
 
+// A local read may be stale, but an empty store would report that existing keys are missing.
+std::string BuiltIn::local_read_refusal() const {
+    if (lacks_state()) {
+        return "this node's store is waiting for a snapshot. Read from another node, or, if 'assentctl snapshot "
+               "restore' was interrupted here, run it again";
+    }
+    if (!session_.applied())
+        return "this node's store has not received the group's data yet. Try again, or read from another node";
+    return {};
+}
+
 void BuiltIn::flush() {
     for (const AppAnswer& a : thread_.answered_at_once()) listener_.on_answered(a.token, a.answer, a.applied);
     pump_if_due();

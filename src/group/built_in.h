@@ -70,6 +70,7 @@ class BuiltIn final : public ApplicationHost {
     void query(Token token, Index after, const std::string& request, uint64_t asker) override;
     void result_of(Token token, Index index) override;
     void forget(Token token) override { thread_.forget(token); }
+    std::string local_read_refusal() const override;
     void flush() override;
     void tick(int64_t now_us) override;
     using ApplicationHost::status;

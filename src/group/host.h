@@ -75,6 +75,8 @@ class Host {
     virtual Snapshots& snapshots() = 0;
     // What comes next for the application is not in the ledger here any more: it needs the state of another node.
     virtual bool lacks_state() const = 0;
+    // Returns why the application's store must not answer local reads now; empty if it may.
+    virtual std::string local_read_refusal() const { return {}; }
 
     // At the end of a batch: gives the application what there is room for, and tells what was collected.
     virtual void flush() = 0;

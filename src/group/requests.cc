@@ -150,6 +150,8 @@ void Requests::local_read(uint64_t key, Pending& p) {
 }
 
 void Requests::ask_here(uint64_t key, Pending& p, Index after) {
+    if (const std::string why = host_.local_read_refusal(); !why.empty())
+        return finish(key, pb::BUSY, "local read refused: " + why);
     ++counters_.reads_local;
     p.where = Where::application;
     query(key, p, after);

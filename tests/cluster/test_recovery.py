@@ -108,7 +108,8 @@ def restore_half(host, restore, file):
     said = restore(host, allowed=[1], meanwhile=cut)
     assert "restored" not in said and host.status()["cluster_id"], said
     assert host.status()["application"]["state"] == "loading"
-    for request in (("get", "before"), ("put", "early", "1")):
+    for request in (("get", "before"), ("put", "early", "1"), ("get", "--level", "local", "before"),
+                    ("scan", "--level", "local")):
         answer = host.ctl(*request, timeout=0.5)
         assert answer.rc not in (0, 105), str(answer)
     host.daemon.kill()

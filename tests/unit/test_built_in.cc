@@ -311,5 +311,20 @@ TEST_F(BuiltInBench, NoSnapshotOfTheClusterBefore) {
     EXPECT_EQ(replies_[0].code(), pb::BUSY) << replies_[0].reason();
 }
 
+TEST_F(BuiltInBench, RefusesLocalReadsUntilFirstEntryIsApplied) {
+    open();
+    EXPECT_NE(host_->local_read_refusal(), "");
+    append(other_at(1));
+    decide(1);
+    run_until_applied(1);
+    EXPECT_EQ(host_->local_read_refusal(), "");
+}
+
+TEST_F(BuiltInBench, RefusesLocalReadsWhileStoreWaitsForSnapshot) {
+    first_index = Index(100);
+    open(1);
+    EXPECT_NE(host_->local_read_refusal().find("waiting for a snapshot"), std::string::npos);
+}
+
 }  // namespace
 }  // namespace assent::test
