@@ -506,7 +506,10 @@ class Client(_Handle):
             Watched(w.index, w.epoch, _id(w.id) if w.event == 1 else None, _bytes(w.data, w.length)))
 
     async def watch(self, first: int = 0) -> AsyncIterator[Watched]:
-        """Every confirmed write from an index on, then those that come. Take them as fast as they come: they wait in memory."""
+        """Every confirmed write from an index on, then those that come. Take them as fast as they come: they wait in memory.
+
+        Raises AssentError if the history changed, for example because the cluster was restored from
+        a backup. Read the current state then, and start a new watch after its index."""
         self._last += 1
         number, watch = self._last, c_uint64(0)
         queue: asyncio.Queue[Optional[Watched]] = asyncio.Queue()

@@ -12,6 +12,8 @@ namespace assent {
 namespace {
 
 constexpr uint64_t kMostSnapshotMs = 86'400'000;
+// Distinguishes the daemon's own HistoryEndRequest from its own writes, whose request id is 0.
+constexpr uint64_t kHistoryEndRequestId = UINT64_MAX;
 
 attached::AttachedOptions attached_options(const GroupOptions& options) {
     attached::AttachedOptions o;
@@ -34,7 +36,10 @@ Group::Group(const GroupOptions& options, std::unique_ptr<Replica> replica, cons
       application_(ports.application ? &ports.application->application() : nullptr), witness_(witness),
       replica_(std::move(replica)), transport_(transport), newest_(replica_->handed()),
       peer_snapshots_(options.name, options.incarnation, ports_, *this),
-      watches_(WatchOptions{.one_way = options.one_way, .application = application_}, newest_, ports_, *this),
+      watches_(WatchOptions{.one_way = options.one_way,
+                            .application = application_,
+                            .request_history_end = [this] { request_history_end(); }},
+               newest_, ports_, *this),
       digests_(0, options.name, options.node, peers_, *this),
       results_(options.digest_every, options.name, options.node, peers_, *this),
       leases_(options.name, options.node, ports_, lease_hooks()), last_ballot_(replica_->view().state.ballot) {
@@ -301,6 +306,14 @@ void Group::on_request(uint64_t session, pb::Request&& request) {
     requests_->submit({Origin::Kind::client, session, id}, std::move(request));
 }
 
+void Group::request_history_end() {
+    pb::Request request;
+    request.set_id(kHistoryEndRequestId);
+    request.mutable_history_end();
+    dirty_ = true;
+    requests_->submit({Origin::Kind::daemon}, std::move(request));
+}
+
 bool Group::answer_at_once(uint64_t session, const pb::Request& request) {
     pb::Reply reply;
     reply.set_id(request.id());
@@ -416,6 +429,7 @@ void Group::end_leases(const std::vector<Lease>& leases) {
 }
 
 void Group::on_own_reply(const pb::Reply& reply) {
+    if (reply.id() == kHistoryEndRequestId) return watches_.handle_history_end(reply);
     if (reply.code() != pb::DONE) own_client_ = ClientId();  // it may be forgotten
     leases_.written();
 }

@@ -167,6 +167,7 @@ class Group : private Core, private HostListener {
     void arm();
     void tell_loading();
     void let_go();
+    void request_history_end();
     bool answer_at_once(uint64_t session, const pb::Request& request);
     void on_snapshot_request(uint64_t session, const pb::Request& request);
     GroupStatus status() const;

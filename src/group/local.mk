@@ -14,6 +14,7 @@ group_sources = \
 	src/group/feed.cc src/group/feed.h \
 	src/group/group.cc src/group/group.h \
 	src/group/hex.h \
+	src/group/history.cc src/group/history.h \
 	src/group/host.h \
 	src/group/latencies.cc src/group/latencies.h \
 	src/group/lease_keeper.cc src/group/lease_keeper.h \

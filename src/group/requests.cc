@@ -79,7 +79,7 @@ std::string Requests::malformed(const pb::Request& request) const {
         if (request.outcome().client().random() == 0 || request.outcome().sequence() == 0)
             return "an outcome is asked for by client and sequence, both above 0";
     } else if (!request.has_read() && !request.has_move_master() && !request.has_bootstrap() &&
-               !request.has_recover()) {
+               !request.has_recover() && !request.has_history_end()) {
         return "the request asks for nothing that is done for another node, or nothing this version knows";
     }
     return {};
@@ -339,7 +339,7 @@ void Requests::to_core(uint64_t key, Pending& p) {
         core_.post(event::Submit{token, client_of(p.request.client()), p.request.sequence(),
                                  p.request.first_unanswered(), data, frees_space, p.request.ordered(),
                                  p.request.predecessor()});
-    } else if (p.request.has_read()) {
+    } else if (p.request.has_read() || p.request.has_history_end()) {
         core_.post(event::Read{token});
     } else if (p.request.has_outcome()) {
         core_.post(event::AskOutcome{token, client_of(p.request.outcome().client()), p.request.outcome().sequence()});
@@ -448,6 +448,11 @@ void Requests::on_answer(const Answer& a) {
                                     : concat("a majority of applications cannot take the write: ", a.reason));
             return;
         case AnswerKind::read_ready:
+            if (p.request.has_history_end()) {
+                // A new master may serve reads before it has decided all entries of earlier epochs.
+                p.index = std::max(a.index, core_.durable());
+                return finish(key, pb::DONE, "");
+            }
             ++counters_.reads_master;
             p.where = Where::application;
             query(key, p, a.index);

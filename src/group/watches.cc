@@ -3,6 +3,10 @@
 #include <algorithm>
 #include <iterator>
 
+#include "core/digest.h"
+#include "core/text.h"
+#include "group/history.h"
+
 namespace assent {
 
 namespace {
@@ -11,6 +15,7 @@ constexpr uint64_t kFrameCost = 64;  // what a frame counts beside the writes in
 constexpr uint64_t kWriteCost = 64;
 constexpr unsigned kMostFailures = 20;
 constexpr size_t kFewWatches = 64;  // with more of them each may have less waiting
+constexpr int64_t kHistoryEndIntervalUs = 1'000'000;
 
 uint64_t cost(const Verdict& v) {
     return v.entry->kind == EntryKind::write && !v.cancel ? kWriteCost + v.entry->data.size() : 0;
@@ -52,11 +57,69 @@ void Watches::begin(uint64_t session, const pb::Request& request) {
                        : options_.window_bytes;
     if (!why.empty()) return end(key, pb::BUSY, why);
     dirty_ = true;
-    if (from) return;
-    // So that it has a place to go on from, should it lose the session before the first write.
+    watch.wants_points = request.watch().has_after();
+    watch.after = request.watch().after();
+    if (watch.after.index()) {
+        watch.is_verified = false;
+        has_unverified_ = true;
+    } else if (!from || (watch.wants_points && from > Index(1))) {
+        send_start(key, watch, bool(from));
+    }
+}
+
+// Reports where the watch starts, so that the client can resume from there if it loses its session
+// before the first write.
+void Watches::send_start(const Key& key, Watch& watch, bool point_only) {
+    const Index start = std::min(prior(watch.next), newest_.last());
     pb::Watched watched;
-    watched.set_upto(newest_.last().value);
+    if (watch.wants_points) *watched.mutable_point() = history_point(core_, start);
+    if (point_only) {
+        watched.set_point_only(true);
+        return ports_.clients.send(key.first, key.second, std::make_shared<std::string>(watched.SerializeAsString()));
+    }
+    watched.set_upto(start.value);
     send(key, watch, std::make_shared<std::string>(watched.SerializeAsString()), 0);
+}
+
+// ---- resuming in the same history
+
+// Releases the watches whose resume point is in the decided history, and ends those that it
+// contradicts.
+void Watches::verify_resume_points() {
+    if (!std::exchange(has_unverified_, false)) return;
+    std::vector<Key> contradicted;
+    for (auto& [key, watch] : table_) {
+        if (watch.is_verified) continue;
+        switch (match_history(core_, newest_.last(), watch.after)) {
+            case HistoryMatch::same: watch.is_verified = true; break;
+            case HistoryMatch::different: contradicted.push_back(key); break;
+            case HistoryMatch::undetermined: has_unverified_ = true; break;
+        }
+    }
+    for (const Key& key : contradicted) end_for_changed_history(key);
+}
+
+// A client can be ahead of this node because the node lags, or because confirmed entries were lost.
+// Only the master can distinguish the two cases.
+void Watches::handle_history_end(const pb::Reply& reply) {
+    const uint64_t covered = std::exchange(history_end_covers_, 0);
+    next_history_end_us_ = ports_.clock.raw_us() + kHistoryEndIntervalUs;
+    if (reply.code() != pb::DONE) return;
+    std::vector<Key> beyond_end;
+    for (const auto& [key, watch] : table_) {
+        if (!watch.is_verified && watch.number <= covered && watch.after.index() > reply.index())
+            beyond_end.push_back(key);
+    }
+    for (const Key& key : beyond_end) end_for_changed_history(key);
+}
+
+void Watches::end_for_changed_history(const Key& key) {
+    const auto found = table_.find(key);
+    if (found == table_.end()) return;
+    end(key, pb::NO_SUCH_KEY,
+        concat("the history changed: the group's entries up to index ", found->second.after.index(),
+               " are no longer the ones that this watch has followed. This happens after a restore from backup. Read "
+               "the current state, and start a new watch after its index"));
 }
 
 std::string Watches::why_not(uint64_t session, const ports::User& user) const {
@@ -111,11 +174,17 @@ void Watches::tick() {
     if (table_.empty()) return;
     dirty_ = true;
     ports_.clock.wake_now();
+    const bool may_request = !history_end_covers_ && ports_.clock.raw_us() >= next_history_end_us_;
+    if (has_unverified_ && may_request && options_.request_history_end) {
+        history_end_covers_ = last_number_;
+        options_.request_history_end();
+    }
 }
 
 // In turn, so that one with much to see does not keep the others, or the loop, waiting.
 void Watches::flush() {
     if (!std::exchange(dirty_, false)) return;
+    verify_resume_points();
     uint64_t budget = options_.batch_bytes;
     size_t frames = options_.batch_frames;
     for (size_t n = table_.size(); n > 0 && budget > 0 && frames > 0; --n) {
@@ -139,7 +208,7 @@ bool Watches::has_room(const Key& key, const Watch& watch) const {
 
 uint64_t Watches::advance(const Key& key, Watch& watch, uint64_t budget) {
     uint64_t used = 0;
-    while (used < budget && watch.next <= newest_.last() && has_room(key, watch)) {
+    while (watch.is_verified && used < budget && watch.next <= newest_.last() && has_room(key, watch)) {
         if (watch.next >= newest_.first()) {
             used += show(key, watch, newest_.at(watch.next), newest_.end());
             continue;
@@ -162,21 +231,23 @@ template <typename It> uint64_t Watches::show(const Key& key, Watch& watch, It f
         bytes += more;
     }
     watch.next = next(std::prev(upto)->entry->index);
-    return send(key, watch, encode(from, upto), bytes);
+    return send(key, watch, encode(from, upto, watch.wants_points), bytes);
 }
 
-template <typename It> std::shared_ptr<const std::string> Watches::encode(It from, It end) {
+template <typename It> std::shared_ptr<const std::string> Watches::encode(It from, It end, bool with_point) {
     const Index first = from->entry->index;
     const Index last = std::prev(end)->entry->index;
     for (const Encoded& e : encoded_) {
-        if (e.from == first && e.upto == last) return e.watched;
+        if (e.from == first && e.upto == last && e.has_point == with_point) return e.watched;
     }
     pb::Watched watched;
     for (It v = from; v != end; ++v) {
         if (cost(*v)) add_write(watched, *v->entry);
     }
     watched.set_upto(last.value);
-    return encoded_.emplace_back(Encoded{first, last, std::make_shared<std::string>(watched.SerializeAsString())})
+    if (with_point) *watched.mutable_point() = history_point(core_, std::prev(end)->entry->position());
+    return encoded_
+        .emplace_back(Encoded{first, last, with_point, std::make_shared<std::string>(watched.SerializeAsString())})
         .watched;
 }
 
@@ -221,6 +292,9 @@ void Watches::was_read(const Key& key, uint64_t number, const OlderVerdicts::Pie
     watch.failures = 0;
     // What there is no room for is read again when there is.
     const Index first = piece.verdicts.front().entry->index;
+    // The core remembers only the newest digests. An older one is checked against the next entry.
+    if (first.value == watch.after.index() + 1 && !follows(watch.after.digest(), *piece.verdicts.front().entry))
+        return end_for_changed_history(key);
     while (has_room(key, watch) && watch.next <= piece.verdicts.back().entry->index)
         show(key, watch, piece.verdicts.begin() + std::ptrdiff_t(watch.next.value - first.value), piece.verdicts.end());
     dirty_ = true;

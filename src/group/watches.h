@@ -20,6 +20,8 @@ namespace assent {
 struct WatchOptions {
     std::function<uint64_t(uint64_t)> one_way;  // see GroupOptions
     const Application* application = nullptr;   // that is built in: its writes may have secrets
+    // Sends a HistoryEndRequest to the master. The reply must go to Watches::handle_history_end().
+    std::function<void()> request_history_end = {};
     size_t most = 1024;
     size_t kept = 64;           // of these, for trusted users
     size_t most_of_user = 512;  // who is not
@@ -46,6 +48,7 @@ class Watches {
     void taken(uint64_t session, const pb::WatchTaken& taken);
     void stop(uint64_t session, const pb::WatchStop& stop);
     void on_session_closed(uint64_t session);
+    void handle_history_end(const pb::Reply& reply);
 
     // At the end of a batch: shows what there is and what there is room for.
     void flush();
@@ -67,21 +70,29 @@ class Watches {
         uint64_t shown_bytes = 0;
         bool wants_piece = false;
         unsigned failures = 0;  // of reads, one after the other
+        bool wants_points = false;
+        // The point that the client resumes after. Nothing is sent until it has been verified.
+        pb::HistoryPoint after;
+        bool is_verified = true;
     };
     using Table = std::map<Key, Watch>;
     // What one was just shown, for others in the same place.
     struct Encoded {
         Index from;
         Index upto;
+        bool has_point;
         std::shared_ptr<const std::string> watched;
     };
 
     void add_write(pb::Watched& watched, const Entry& entry);
     std::string why_not(uint64_t session, const ports::User& user) const;
+    void send_start(const Key& key, Watch& watch, bool point_only);
+    void verify_resume_points();
+    void end_for_changed_history(const Key& key);
     bool has_room(const Key& key, const Watch& watch) const;
     uint64_t advance(const Key& key, Watch& watch, uint64_t budget);
     template <typename It> uint64_t show(const Key& key, Watch& watch, It from, It end);
-    template <typename It> std::shared_ptr<const std::string> encode(It from, It end);
+    template <typename It> std::shared_ptr<const std::string> encode(It from, It end, bool with_point);
     uint64_t send(const Key& key, Watch& watch, const std::shared_ptr<const std::string>& watched, uint64_t bytes);
     void read();
     void was_read(const Key& key, uint64_t number, const OlderVerdicts::Piece& piece);
@@ -101,6 +112,11 @@ class Watches {
     std::vector<Encoded> encoded_;  // in this batch
     std::deque<Key> wait_for_piece_;
     bool reading_ = false;
+    // The number of the newest watch that existed when the HistoryEndRequest in flight was sent; 0 if
+    // no request is in flight.
+    uint64_t history_end_covers_ = 0;
+    int64_t next_history_end_us_ = 0;
+    bool has_unverified_ = false;
     OlderVerdicts older_;
 };
 

@@ -53,6 +53,7 @@ void Subscriptions::ask(Watch& watch) {
     request.set_group(session_.group());
     request.mutable_watch()->set_from(watch.from);
     request.mutable_watch()->set_window_bytes(kWindow);
+    *request.mutable_watch()->mutable_after() = watch.point;
     session_.push(frame);
 }
 
@@ -62,7 +63,9 @@ void Subscriptions::on_up(const pb::HelloReply& hello) {
     cluster_ = cluster;
     pb::Reply reply;
     reply.set_code(pb::NO_SUCH_KEY);
-    reply.set_reason("the cluster was founded anew: its writes may be others from some index on that was shown");
+    reply.set_reason(
+        "the history changed: the cluster was bootstrapped again, so writes that this watch has reported may be "
+        "lost. Read the current state, and start a new watch after its index");
     for (auto& [id, watch] : table_) {
         if (other && watch.asked && watch.from) {
             show_end(id, watch, reply);
@@ -90,6 +93,8 @@ Subscriptions::Table::iterator Subscriptions::find_request(uint64_t request) {
 void Subscriptions::on_watched(const pb::Watched& w) {
     const auto it = find_request(w.id());
     if (w.id() == 0 || it == table_.end()) return;
+    if (w.has_point()) it->second.point = w.point();
+    if (w.point_only()) return;
     for (const pb::WatchedWrite& write : w.writes()) {
         if (write.index() >= it->second.from) show(it->first, it->second, write);
     }

@@ -31,6 +31,8 @@ class Subscriptions {
         uint64_t from = 0;     // next index wanted; 0: from now on
         uint64_t request = 0;  // under way in this session; 0: none
         bool asked = false;    // in a session before
+        // The newest point in history that the daemon has reported; empty if there is none yet.
+        pb::HistoryPoint point;
         Time retry = kNever;
         assent_watch_fn_t fn = nullptr;
         void* user = nullptr;

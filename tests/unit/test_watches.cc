@@ -4,6 +4,7 @@
 
 #include <gtest/gtest.h>
 
+#include "core/digest.h"
 #include "surroundings.h"
 
 namespace assent {
@@ -339,6 +340,138 @@ TEST_F(WatchesTest, APieceForAWatchThatIsGone) {
     Watcher& next = watch(4);
     until(next, 5);
     EXPECT_EQ(next.indexes, range(4, 5));
+}
+
+// A client resumes a watch at a point that it received in an earlier session.
+class ResumedWatchTest : public WatchesTest {
+  protected:
+    unsigned history_end_requests_ = 0;
+
+    // Starts a daemon that has decided `count` entries of `epoch`.
+    void start(uint64_t count, uint64_t epoch = 2) {
+        options_.request_history_end = [this] { ++history_end_requests_; };
+        epoch_digests[Epoch(epoch)] = 0xe0;
+        extend(count, epoch);
+        around_.handed = {Index(count), Index(count)};
+        open();
+    }
+    void extend(uint64_t upto, uint64_t epoch = 2) {
+        while (ledger.size() < upto) {
+            auto entry = std::make_shared<Entry>(*write_at(ledger.size() + 1, "", epoch));
+            entry->digest = digest_of(ledger.empty() ? 0 : ledger.back()->digest, *entry);
+            ledger.push_back(entry);
+        }
+    }
+    static pb::HistoryPoint point(uint64_t index, uint64_t epoch, uint64_t digest, uint64_t epoch_digest = 0xe0) {
+        pb::HistoryPoint result;
+        result.set_index(index);
+        result.set_epoch(epoch);
+        result.set_digest(digest);
+        result.set_epoch_digest(epoch_digest);
+        return result;
+    }
+    Watcher& resume(const pb::HistoryPoint& after, uint64_t from = 0) {
+        pb::Request request;
+        request.set_id(watchers_.size() + 1);
+        request.mutable_watch()->set_from(from ? from : after.index() + 1);
+        *request.mutable_watch()->mutable_after() = after;
+        Watcher& watcher = watchers_[{kSession, request.id()}];
+        watches_->begin(kSession, request);
+        watches_->flush();
+        return watcher;
+    }
+    void report_history_end(uint64_t index, pb::Code code = pb::DONE) {
+        pb::Reply reply;
+        reply.set_code(code);
+        reply.set_index(index);
+        watches_->handle_history_end(reply);
+    }
+    pb::Watched last_frame() const {
+        pb::Watched watched;
+        EXPECT_TRUE(!sent_.empty() && watched.ParseFromString(*sent_.back()));
+        return watched;
+    }
+    static bool has_history_changed(const Watcher& watcher) {
+        return watcher.indexes.empty() && watcher.ended && watcher.ended->code() == pb::NO_SUCH_KEY &&
+               watcher.ended->reason().starts_with("the history changed");
+    }
+    std::optional<Position> position_at(Index index) const override {
+        std::optional<Position> position = Surroundings::position_at(index);
+        if (position && index < oldest_digest_) position->digest = 0;
+        return position;
+    }
+    Index oldest_digest_;
+};
+
+TEST_F(ResumedWatchTest, ContinuesInSameHistoryAndReportsNewPoint) {
+    start(5);
+    Watcher& watcher = resume(point(3, 2, ledger[2]->digest));
+    until(watcher, 5);
+    EXPECT_EQ(watcher.indexes, range(4, 5));
+    EXPECT_EQ(last_frame().point().SerializeAsString(), point(5, 2, ledger[4]->digest).SerializeAsString());
+}
+
+TEST_F(ResumedWatchTest, EndsWhenDecidedEntryDiffers) {
+    start(5);
+    EXPECT_TRUE(has_history_changed(resume(point(3, 2, 0xbad))));
+    EXPECT_TRUE(has_history_changed(resume(point(3, 1, 0))));
+    EXPECT_TRUE(has_history_changed(resume(point(3, 2, 0, 0xbad))));
+}
+
+TEST_F(ResumedWatchTest, ChecksForgottenDigestAgainstNextEntry) {
+    start(5);
+    oldest_digest_ = Index(5);
+    const Watcher& watcher = resume(point(3, 2, 0xbad));
+    finish_reads();
+    EXPECT_TRUE(has_history_changed(watcher));
+}
+
+TEST_F(ResumedWatchTest, EndsBeforeIndexIsReachedWhenEpochContradicts) {
+    start(5);
+    EXPECT_TRUE(has_history_changed(resume(point(100, 1, 0xbad))));
+    EXPECT_TRUE(has_history_changed(resume(point(100, 2, 0xbad, 0xbad))));
+}
+
+TEST_F(ResumedWatchTest, EndsWhenIndexIsReachedWithOtherEntries) {
+    start(5);
+    const Watcher& watcher = resume(point(7, 2, 0xbad));
+    EXPECT_FALSE(watcher.ended);
+    extend(9);
+    decide(9);
+    EXPECT_TRUE(has_history_changed(watcher));
+}
+
+TEST_F(ResumedWatchTest, WaitsForLaggingNode) {
+    start(5);
+    extend(9);
+    const Watcher& watcher = resume(point(7, 2, ledger[6]->digest));
+    watches_->tick();
+    report_history_end(7);
+    decide(9);
+    EXPECT_FALSE(watcher.ended);
+    EXPECT_EQ(watcher.indexes, range(8, 9));
+}
+
+TEST_F(ResumedWatchTest, EndsWhenMasterReportsShorterHistory) {
+    start(5);
+    const Watcher& watcher = resume(point(100, 7, 0xbad));
+    watches_->tick();
+    report_history_end(0, pb::NO_MASTER);
+    EXPECT_FALSE(watcher.ended);
+    now_us += 1'000'000;
+    watches_->tick();
+    EXPECT_EQ(history_end_requests_, 2u);
+    const Watcher& later = resume(point(100, 7, 0xbad));
+    report_history_end(5);
+    EXPECT_TRUE(has_history_changed(watcher));
+    EXPECT_FALSE(later.ended) << "the master's answer may be older than this client's point";
+}
+
+TEST_F(ResumedWatchTest, ReportsPointToWatchThatStartsAtIndex) {
+    start(5);
+    resume({}, 6);
+    EXPECT_TRUE(last_frame().point_only());
+    EXPECT_EQ(last_frame().point().digest(), ledger[4]->digest);
 }
 
 }  // namespace

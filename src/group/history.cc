@@ -1,0 +1,47 @@
+#include "group/history.h"
+
+#include "core/digest.h"
+
+namespace assent {
+
+pb::HistoryPoint history_point(const Core& core, const Position& position) {
+    pb::HistoryPoint point;
+    point.set_index(position.index.value);
+    point.set_epoch(position.epoch.value);
+    point.set_digest(position.digest);
+    point.set_epoch_digest(core.epoch_digest(position.epoch));
+    return point;
+}
+
+pb::HistoryPoint history_point(const Core& core, Index index) {
+    if (const std::optional<Position> position = core.position_at(index)) return history_point(core, *position);
+    pb::HistoryPoint point;
+    point.set_index(index.value);
+    return point;
+}
+
+bool ledger_contains(const Core& core, const pb::HistoryPoint& point) {
+    const std::optional<Position> local = core.position_at(Index(point.index()));
+    if (!local) return false;
+    // A ledger that was bootstrapped from a snapshot knows nothing about the entries in that
+    // snapshot. It represents them as epoch 0 without a digest.
+    const bool is_local_unknown = !local->epoch && !local->digest;
+    const bool is_point_unknown = !point.epoch() && !point.digest();
+    if (is_local_unknown || is_point_unknown) return true;
+    return local->epoch.value == point.epoch() && agree(local->digest, point.digest()) &&
+           agree(core.epoch_digest(local->epoch), point.epoch_digest());
+}
+
+HistoryMatch match_history(const Core& core, Index decided, const pb::HistoryPoint& point) {
+    if (point.index() <= decided.value)
+        return ledger_contains(core, point) ? HistoryMatch::same : HistoryMatch::different;
+    const std::optional<Position> last = core.position_at(decided);
+    if (!last || !point.epoch()) return HistoryMatch::undetermined;
+    // Epochs never decrease along a ledger, and the first entry of each epoch has random data.
+    const bool is_epoch_over = last->epoch.value > point.epoch();
+    const bool is_epoch_reused =
+        last->epoch.value == point.epoch() && !agree(core.epoch_digest(last->epoch), point.epoch_digest());
+    return is_epoch_over || is_epoch_reused ? HistoryMatch::different : HistoryMatch::undetermined;
+}
+
+}  // namespace assent

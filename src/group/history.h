@@ -1,0 +1,30 @@
+// Checks references to a point in a group's history that are kept outside the ledger, for example
+// by a watching client or in a snapshot file. See HistoryPoint in client.proto.
+#pragma once
+
+#include <cstdint>
+
+#include "group/core.h"
+#include "proto/client.pb.h"
+
+namespace assent {
+
+enum class HistoryMatch : uint8_t {
+    same,
+    different,
+    // The point is beyond the decided entries, and none of them contradicts it.
+    undetermined,
+};
+
+pb::HistoryPoint history_point(const Core& core, const Position& position);
+// Returns a point with only the index if the ledger does not reach `index`.
+pb::HistoryPoint history_point(const Core& core, Index index);
+
+// Returns whether the ledger has the entry at `point`, decided or not. A digest that either side no
+// longer knows counts as equal.
+bool ledger_contains(const Core& core, const pb::HistoryPoint& point);
+
+// Compares `point` with the entries up to `decided`, which never change.
+HistoryMatch match_history(const Core& core, Index decided, const pb::HistoryPoint& point);
+
+}  // namespace assent
