@@ -95,7 +95,8 @@ Printed save(const CommandLine& options, lib::Client& client, Limit& limit) {
         return why;
     });
     if (reply.code() != pb::DONE) return print_failure(reply, options);
-    if (std::string why = writer.finish(cluster.high, cluster.low, reply.index()); !why.empty())
+    const SnapshotHistory history{reply.point().epoch(), reply.point().digest(), reply.point().epoch_digest()};
+    if (std::string why = writer.finish(cluster.high, cluster.low, reply.index(), history); !why.empty())
         return print_failure(Exit::error, why, options);
     return print_header(writer.header(), "saved", options);
 }
@@ -124,6 +125,13 @@ pb::Reply restore_once(lib::Client& client, Limit& limit, const SnapshotReader& 
     restore.set_bytes(header.bytes);
     restore.set_cluster_high(header.cluster_high);
     restore.set_cluster_low(header.cluster_low);
+    if (header.history != SnapshotHistory()) {
+        pb::HistoryPoint& point = *restore.mutable_point();
+        point.set_index(header.index);
+        point.set_epoch(header.history.epoch);
+        point.set_digest(header.history.digest);
+        point.set_epoch_digest(header.history.epoch_digest);
+    }
     uint64_t sent = 0;
     pb::Reply reply = transfer(client, std::move(request), limit, [&](const pb::ServerFrame& frame) {
         const pb::SnapshotTaken& taken = frame.snapshot_taken();
@@ -179,6 +187,12 @@ Printed restore(const CommandLine& options, lib::Client& client, Limit& limit) {
     } while (true);
     if (reply.code() != pb::DONE) return print_failure(reply, options);
     Printed printed = print_header(*header, "restored", options);
+    if (!founded && header->history == SnapshotHistory()) {
+        printed.err =
+            "assentctl: warning: the file does not record its history, as is the case with version 0.9.0. If the "
+            "cluster was restored from a backup that is older than the file, this node's data is now wrong: restore a "
+            "newly saved snapshot here\n";
+    }
     if (options.form == Form::json) return printed;
     printed.out +=
         founded ? fmt::format("This node founded a new cluster with it: what was written after index {} is not there\n",

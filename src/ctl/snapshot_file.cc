@@ -16,9 +16,11 @@ namespace assent::ctl {
 namespace {
 
 constexpr std::string_view kMagic = "ASNTSNAP";
-constexpr uint32_t kVersion = 1;
-constexpr size_t kFixed = 56;  // before the group's name
+constexpr size_t kFixed = 56;         // before the group's name
+constexpr size_t kHistoryBytes = 24;  // after the group's name, from version 2 on
 constexpr size_t kPiece = 1 << 20;
+
+size_t history_bytes(uint32_t version) { return version >= 2 ? kHistoryBytes : 0; }
 
 void put(std::string& to, uint64_t value, int bytes) {
     for (int i = 0; i < bytes; ++i) to.push_back(char(value >> (8 * i)));
@@ -63,12 +65,14 @@ Result<std::string> read_at(int fd, uint64_t offset, size_t size) {
 
 Result<SnapshotHeader> decode(std::string_view bytes) {
     if (bytes.size() < kFixed + 4 || bytes.substr(0, kMagic.size()) != kMagic) return Error{"it is no snapshot"};
-    if (get(bytes, 8, 4) != kVersion)
-        return Error{"it is of version " + std::to_string(get(bytes, 8, 4)) + ", which this assentctl does not know"};
+    const auto version = uint32_t(get(bytes, 8, 4));
+    if (version < 1 || version > kSnapshotVersion)
+        return Error{"it is of version " + std::to_string(version) + ", which this assentctl does not know"};
     const uint64_t name = get(bytes, 52, 4);
-    if (name > kMaxGroupName || get(bytes, 12, 4) != kFixed + name + 4 || bytes.size() < kFixed + name + 4)
+    const uint64_t checked = kFixed + name + history_bytes(version);
+    if (name > kMaxGroupName || get(bytes, 12, 4) != checked + 4 || bytes.size() < checked + 4)
         return Error{"its header is damaged"};
-    if (crc32c(bytes.substr(0, kFixed + name)) != get(bytes, kFixed + name, 4)) return Error{"its header is damaged"};
+    if (crc32c(bytes.substr(0, checked)) != get(bytes, checked, 4)) return Error{"its header is damaged"};
     SnapshotHeader header;
     header.cluster_high = get(bytes, 16, 8);
     header.cluster_low = get(bytes, 24, 8);
@@ -76,15 +80,24 @@ Result<SnapshotHeader> decode(std::string_view bytes) {
     header.bytes = get(bytes, 40, 8);
     header.checksum = uint32_t(get(bytes, 48, 4));
     header.group = bytes.substr(kFixed, name);
+    header.version = version;
+    if (history_bytes(version)) {
+        const size_t at = kFixed + name;
+        header.history = {get(bytes, at, 8), get(bytes, at + 8, 8), get(bytes, at + 16, 8)};
+    }
     return header;
 }
 
 }  // namespace
 
+size_t encoded_bytes(const SnapshotHeader& header) {
+    return kFixed + header.group.size() + history_bytes(header.version) + 4;
+}
+
 std::string encode(const SnapshotHeader& header) {
     std::string bytes(kMagic);
-    put(bytes, kVersion, 4);
-    put(bytes, encoded_bytes(header.group), 4);
+    put(bytes, header.version, 4);
+    put(bytes, encoded_bytes(header), 4);
     put(bytes, header.cluster_high, 8);
     put(bytes, header.cluster_low, 8);
     put(bytes, header.index, 8);
@@ -92,6 +105,11 @@ std::string encode(const SnapshotHeader& header) {
     put(bytes, header.checksum, 4);
     put(bytes, header.group.size(), 4);
     bytes += header.group;
+    if (history_bytes(header.version)) {
+        put(bytes, header.history.epoch, 8);
+        put(bytes, header.history.digest, 8);
+        put(bytes, header.history.epoch_digest, 8);
+    }
     put(bytes, crc32c(bytes), 4);
     return bytes;
 }
@@ -120,13 +138,15 @@ std::string SnapshotWriter::open() {
 }
 
 std::string SnapshotWriter::append(const std::string& data) {
-    if (!write_all(file_.get(), data, encoded_bytes(header_.group) + header_.bytes)) return failed("cannot write");
+    if (!write_all(file_.get(), data, encoded_bytes(header_) + header_.bytes)) return failed("cannot write");
     header_.checksum = crc32c(data, header_.checksum);
     header_.bytes += data.size();
     return {};
 }
 
-std::string SnapshotWriter::finish(uint64_t cluster_high, uint64_t cluster_low, uint64_t index) {
+std::string SnapshotWriter::finish(uint64_t cluster_high, uint64_t cluster_low, uint64_t index,
+                                   const SnapshotHistory& history) {
+    header_.history = history;
     header_.cluster_high = cluster_high;
     header_.cluster_low = cluster_low;
     header_.index = index;
@@ -144,11 +164,11 @@ std::string SnapshotWriter::finish(uint64_t cluster_high, uint64_t cluster_low, 
 Result<SnapshotHeader> SnapshotReader::open(const std::string& path) {
     file_ = Fd(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
     if (!file_) return Error{path + ": " + std::strerror(errno)};
-    auto head = read_at(file_.get(), 0, kFixed + kMaxGroupName + 4);
+    auto head = read_at(file_.get(), 0, kFixed + kMaxGroupName + kHistoryBytes + 4);
     if (!head) return Error{path + ": " + head.error()};
     auto header = decode(*head);
     if (!header) return Error{path + ": " + header.error()};
-    begin_ = encoded_bytes(header->group);
+    begin_ = encoded_bytes(*header);
     struct stat status {};
     if (::fstat(file_.get(), &status) != 0) return Error{path + ": " + std::strerror(errno)};
     if (uint64_t(status.st_size) != begin_ + header->bytes)

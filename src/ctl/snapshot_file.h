@@ -9,6 +9,17 @@
 
 namespace assent::ctl {
 
+// Identifies the history that a snapshot was saved from; see HistoryPoint in client.proto. All
+// fields are 0 if the file was written by version 0.9.0 of assentctl or assentd.
+struct SnapshotHistory {
+    uint64_t epoch = 0;
+    uint64_t digest = 0;
+    uint64_t epoch_digest = 0;
+    bool operator==(const SnapshotHistory&) const = default;
+};
+
+constexpr uint32_t kSnapshotVersion = 2;
+
 struct SnapshotHeader {
     uint64_t cluster_high = 0;
     uint64_t cluster_low = 0;
@@ -16,13 +27,15 @@ struct SnapshotHeader {
     uint64_t bytes = 0;  // of the state
     uint32_t checksum = 0;
     std::string group;
+    SnapshotHistory history = {};
+    uint32_t version = kSnapshotVersion;
 };
 
 constexpr size_t kMaxGroupName = 255;
 
 std::string encode(const SnapshotHeader& header);
 // Where the state begins in the file.
-inline size_t encoded_bytes(const std::string& group) { return 60 + group.size(); }
+size_t encoded_bytes(const SnapshotHeader& header);
 
 // Written under a temporary name beside the real one; gone with this object unless finish() came to its end.
 class SnapshotWriter {
@@ -36,7 +49,8 @@ class SnapshotWriter {
     std::string open();
     std::string append(const std::string& data);
     // Syncs, and gives the file its name.
-    std::string finish(uint64_t cluster_high, uint64_t cluster_low, uint64_t index);
+    std::string finish(uint64_t cluster_high, uint64_t cluster_low, uint64_t index,
+                       const SnapshotHistory& history = {});
     const SnapshotHeader& header() const { return header_; }
 
   private:

@@ -5,6 +5,7 @@
 
 #include "base/log.h"
 #include "core/text.h"
+#include "group/history.h"
 
 namespace assent {
 
@@ -66,8 +67,12 @@ void ApplicationHost::save_snapshot(const Snapshots::Client& client) {
 void ApplicationHost::restore_snapshot(const Snapshots::Client& client, const Snapshots::Restore& restore) {
     if (!snapshots_.is_free_for(client)) return;
     Snapshots::Restore ours = restore;
-    if (const Refusal no = refuses_restore(ours); no.code != pb::DONE)
-        return snapshots_.refuse(client, no.code, no.reason);
+    Refusal no = refuses_restore(ours);
+    // There is no point in waiting for the snapshot's index if the history is known to differ.
+    if (no.code == pb::DONE || (no.code == pb::BUSY && restore.cluster == core_.cluster())) {
+        if (Refusal other = refuses_history(restore); other.code != pb::DONE) no = std::move(other);
+    }
+    if (no.code != pb::DONE) return snapshots_.refuse(client, no.code, no.reason);
     if (!restore.open_ended && next(restore.index) < core_.first()) {
         return snapshots_.refuse(
             client, pb::BAD_CONFIGURATION,
@@ -77,6 +82,23 @@ void ApplicationHost::restore_snapshot(const Snapshots::Client& client, const Sn
     }
     snapshots_.restore(client, ours);
     catch_up();
+}
+
+ApplicationHost::Refusal ApplicationHost::refuses_history(const Snapshots::Restore& restore) const {
+    if (!restore.point.index()) return {};
+    if (match_history(core_, newest_.last(), restore.point) == HistoryMatch::different) {
+        return {pb::BAD_CONFIGURATION,
+                concat("the snapshot belongs to another history: the group's entries up to index ", restore.index,
+                       " are not the ones that it was saved from. This happens after a restore from backup. Save a new "
+                       "snapshot on another node, or, to return the whole cluster to this one, see 'Back to a "
+                       "snapshot' in assentd(8)")};
+    }
+    // The entry need not be decided yet, because deciding it may require the restored application.
+    if (ledger_contains(core_, restore.point)) return {};
+    return {pb::BUSY,
+            concat("the ledger of this node does not contain the snapshot's last entry (index ", restore.index,
+                   "). Try again when the node has caught up. If it has, the snapshot belongs to a history "
+                   "that was lost in a restore from backup, and cannot be used")};
 }
 
 bool ApplicationHost::holds_for_snapshot() {
@@ -102,7 +124,7 @@ std::string ApplicationHost::saved(pb::SnapshotEnd end) {
         end.set_code(pb::BUSY);
         end.set_reason(concat("it has index ", index, ", which is not known as confirmed here yet; try again later"));
     }
-    return snapshots_.end(end, session()->given(), session()->last_of(index));
+    return snapshots_.end(end, session()->given(), history_point(core_, session()->last_of(index)));
 }
 
 std::string ApplicationHost::loaded(const pb::FromApplication::SnapshotLoaded& said) {

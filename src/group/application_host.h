@@ -92,6 +92,8 @@ class ApplicationHost : public Host {
     Stopwatch accepting_;
 
   private:
+    // Refuses a snapshot that was not saved from a prefix of this node's ledger.
+    Refusal refuses_history(const Snapshots::Restore& restore) const;
     std::string saved(pb::SnapshotEnd end);
     std::string loaded(const pb::FromApplication::SnapshotLoaded& said);
 

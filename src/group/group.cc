@@ -343,7 +343,8 @@ void Group::on_snapshot_request(uint64_t session, const pb::Request& request) {
         host_->save_snapshot(client);
     } else {
         const pb::SnapshotRestoreRequest& r = request.snapshot_restore();
-        host_->restore_snapshot(client, {Index(r.index()), r.bytes(), {r.cluster_high(), r.cluster_low()}});
+        host_->restore_snapshot(client,
+                                {Index(r.index()), r.bytes(), {r.cluster_high(), r.cluster_low()}, false, r.point()});
     }
 }
 

@@ -69,13 +69,14 @@ bool Snapshots::is_free_for(const Client& client) {
     return !busy();
 }
 
-void Snapshots::reply(pb::Code code, const std::string& reason, Index index) {
+void Snapshots::reply(pb::Code code, const std::string& reason, Index index, const pb::HistoryPoint* point) {
     if (!client_) return;
     pb::Reply reply;
     reply.set_id(client_->request);
     reply.set_code(code);
     reply.set_reason(reason);
     reply.set_index(index.value);
+    if (point) *reply.mutable_point() = *point;
     if (phase_ == Phase::saving && code == pb::DONE) reply.set_bytes(got_);
     this->reply(*std::exchange(client_, std::nullopt), reply);
 }
@@ -188,7 +189,7 @@ std::string Snapshots::chunk(const pb::SnapshotChunk& chunk) {
     return {};
 }
 
-std::string Snapshots::end(const pb::SnapshotEnd& end, Index given, Index last) {
+std::string Snapshots::end(const pb::SnapshotEnd& end, Index given, const pb::HistoryPoint& last) {
     if (end.id() > id_) return "it ends a snapshot that was not asked for";
     if (end.id() != id_ || phase_ != Phase::saving) return {};
     if (end.code() != pb::DONE) {
@@ -197,7 +198,7 @@ std::string Snapshots::end(const pb::SnapshotEnd& end, Index given, Index last) 
     } else if (end.bytes() != got_ || end.index() > given.value) {
         return "the end of its snapshot says other bytes than it sent, or an index that it was not given";
     } else {
-        reply(pb::DONE, "", last);
+        reply(pb::DONE, "", Index(last.index()), &last);
     }
     phase_ = Phase::none;
     return {};

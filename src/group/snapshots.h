@@ -37,6 +37,8 @@ class Snapshots {
         uint64_t bytes = 0;
         ClusterId cluster;
         bool open_ended = false;  // index and bytes are not known before all_sent()
+        // Where the snapshot was saved; empty if that is not known.
+        pb::HistoryPoint point = {};
     };
     using ApplicationFn = std::function<void(pb::ToApplication&&)>;
 
@@ -75,7 +77,7 @@ class Snapshots {
     // ---- from the application. Not empty: it broke the protocol; a clause for people.
     std::string chunk(const pb::SnapshotChunk& chunk);
     // `last`: up to there the state stays what it is at the index that the application says.
-    std::string end(const pb::SnapshotEnd& end, Index given, Index last);
+    std::string end(const pb::SnapshotEnd& end, Index given, const pb::HistoryPoint& last);
     std::string taken(const pb::SnapshotTaken& taken);
     enum class Loaded : uint8_t { stale, broken, failed, done };
     // done: the host goes on from waiting()'s index, and then says finished().
@@ -103,7 +105,8 @@ class Snapshots {
     void take(const pb::SnapshotChunk& chunk);
     void gone();
     void give_up(pb::Code code, const std::string& reason);
-    void reply(pb::Code code, const std::string& reason, Index index = Index());
+    void reply(pb::Code code, const std::string& reason, Index index = Index(),
+               const pb::HistoryPoint* point = nullptr);
     void to_application(pb::ToApplication&& message) { to_application_(std::move(message)); }
     void tell_taken(uint64_t bytes);
     void all_sent();

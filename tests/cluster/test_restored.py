@@ -43,3 +43,28 @@ def test_watches_end():
             for watcher, exit_code in ((first, 105), (second, 1)):
                 assert watcher.process.wait_exit(30) == exit_code
                 assert "the history changed" in "".join(watcher.process.log_tail())
+
+
+@limit(120)
+def test_newer_snapshot_is_refused():
+    """A snapshot from before the backup is accepted. One from the lost history is refused, both
+    before and after the restored cluster has reached its index."""
+    with Cluster() as cluster:
+        cluster.start()
+        host = cluster[1]
+        older, newer = f"{host.folder}/older", f"{host.folder}/newer"
+        put_keys(host, "base", 1)
+        assert host.ctl("snapshot", "save", older, timeout=20).rc == 0
+        put_keys(host, "kept", 1)
+        back_up_all(cluster)
+        put_keys(host, "lost", 5)
+        cluster.wait_same()
+        assert host.ctl("snapshot", "save", newer, timeout=20).rc == 0
+        restore_all(cluster)
+        for count in (1, 8):
+            put_keys(host, "new", count)
+            refused = host.ctl("snapshot", "restore", newer, timeout=20)
+            assert refused.rc == 78 and "another history" in refused.err, str(refused)
+        assert host.ctl("snapshot", "restore", older, timeout=20).rc == 0
+        cluster.wait_same()
+        assert len(cluster.check_same_contents()) == 10

@@ -17,6 +17,7 @@ using namespace assent;
 using namespace assent::ctl;
 
 constexpr size_t kFixed = 56;
+constexpr size_t kHistoryBytes = 24;
 
 void put(std::string& file, size_t at, uint32_t value) {
     std::string bytes;
@@ -28,9 +29,10 @@ void put(std::string& file, size_t at, uint32_t value) {
 void make_checksums(std::string& file) {
     if (file.size() < kFixed + 4) return;
     const size_t name = uint8_t(file[52]) | size_t(uint8_t(file[53])) << 8;
-    if (file.size() < kFixed + name + 4) return;
-    put(file, 48, crc32c(std::string_view(file).substr(kFixed + name + 4)));
-    put(file, kFixed + name, crc32c(std::string_view(file).substr(0, kFixed + name)));
+    const size_t checked = kFixed + name + (file[8] == 1 ? 0 : kHistoryBytes);
+    if (file.size() < checked + 4) return;
+    put(file, 48, crc32c(std::string_view(file).substr(checked + 4)));
+    put(file, checked, crc32c(std::string_view(file).substr(0, checked)));
 }
 
 class File {
@@ -55,7 +57,7 @@ class File {
 void check_whole(const SnapshotReader& reader, const SnapshotHeader& header, const std::string& bytes) {
     ASSENT_ASSERT(header.group.size() <= kMaxGroupName);
     const std::string head = encode(header);
-    ASSENT_ASSERT(head.size() == encoded_bytes(header.group) && bytes.size() == head.size() + header.bytes);
+    ASSENT_ASSERT(head.size() == encoded_bytes(header) && bytes.size() == head.size() + header.bytes);
     ASSENT_ASSERT(bytes.compare(0, head.size(), head) == 0);
     const auto state = reader.read(0, bytes.size());
     ASSENT_ASSERT(state && *state == bytes.substr(head.size()) && crc32c(*state) == header.checksum);

@@ -27,7 +27,7 @@ class SnapshotFile : public testing::Test {
         ASSERT_EQ(writer.open(), "");
         ASSERT_EQ(writer.append("one "), "");
         ASSERT_EQ(writer.append("two"), "");
-        ASSERT_EQ(writer.finish(1, 2, 42), "");
+        ASSERT_EQ(writer.finish(1, 2, 42, {3, 4, 5}), "");
     }
     std::string contents() const {
         std::ifstream in(path_, std::ios::binary);
@@ -55,8 +55,18 @@ TEST_F(SnapshotFile, WrittenAndRead) {
     EXPECT_EQ(header->cluster_high, 1u);
     EXPECT_EQ(header->cluster_low, 2u);
     EXPECT_EQ(header->bytes, 7u);
+    EXPECT_EQ(header->history, (SnapshotHistory{3, 4, 5}));
     EXPECT_EQ(*reader.read(0, 100), "one two");
     EXPECT_EQ(*reader.read(4, 2), "tw");
+}
+
+TEST_F(SnapshotFile, ReadsVersion1WithoutHistory) {
+    const std::string file = encode({1, 2, 42, 0, 0, "jobs", {}, 1});
+    EXPECT_EQ(file.size(), 64u);
+    ASSERT_EQ(error_of(file), "");
+    const auto header = SnapshotReader().open(path_);
+    EXPECT_EQ(header->index, 42u);
+    EXPECT_EQ(header->history, SnapshotHistory());
 }
 
 TEST_F(SnapshotFile, EveryDamageIsFound) {
