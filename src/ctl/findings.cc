@@ -352,6 +352,7 @@ class Search {
                 facts_.assentd_problem, "run: systemctl status assentd");
         if (!status_.is_object()) return;
         two_clusters();
+        divergence();
         config_problem();
         set_aside();
         full_disks();
@@ -497,6 +498,24 @@ class Search {
             "other is not needed: stop assentd on its nodes, move the folder of the group in /var/lib/assent away, and "
             "start it "
             "again");
+    }
+
+    void divergence() {
+        std::vector<std::string> diverged;
+        for (const Json& node : diverged_nodes(status_)) diverged.push_back("node " + node.dump());
+        if (!diverged.empty()) {
+            add("diverged", Severity::danger, "a replica has wrong data, and does not count towards a majority",
+                "the digest of the store differs from the majority's on " + listed(diverged),
+                "run 'assentctl snapshot save FILE' on a healthy node, and 'assentctl snapshot restore FILE' on each "
+                "diverged node");
+        }
+        const Json mismatch = status_.value("mismatch", Json());
+        if (!mismatch.is_object()) return;
+        add("replicas-differ", Severity::danger, "reads return different data depending on which node answers",
+            fmt::format("nodes {} report different digests at index {}, and no digest has a majority",
+                        mismatch.value("nodes", Json()).dump(), mismatch.value("index", Json()).dump()),
+            "check that an attached application is deterministic. Decide which node is right, run 'assentctl snapshot "
+            "save FILE' there, and 'assentctl snapshot restore FILE' on the other nodes");
     }
 
     void full_disks() {

@@ -252,6 +252,17 @@ std::string rejecting_line(const Json& status) {
         nodes_text(nodes, ", "));
 }
 
+std::string divergence_lines(const Json& status) {
+    std::string text;
+    if (const std::string reason = text_field(at(status, {"mismatch"}), "reason"); !reason.empty())
+        text += fmt::format("ATTENTION:   {}\n", reason);
+    if (const std::vector<Json> nodes = diverged_nodes(status); !nodes.empty()) {
+        text += fmt::format("ATTENTION:   the store has diverged from the majority's on {}. Run 'assentctl check'\n",
+                            nodes_text(Json(nodes), ", "));
+    }
+    return text;
+}
+
 std::string master_cell(const Json& status) {
     uint32_t master = master_of(status);
     if (master == 0) return "none";
@@ -270,6 +281,20 @@ std::vector<Json> cut_links(const Json& status) {
     return cut;
 }
 
+std::vector<Json> diverged_nodes(const Json& status) {
+    std::vector<Json> nodes;
+    for (const char* kind : {"voters", "observers"}) {
+        for (const Json& member : at(status, {kind})) {
+            if (at(member, {"application"}) == "diverged") nodes.push_back(at(member, {"node"}));
+        }
+    }
+    const Json& self = at(status, {"node"});
+    if (at(status, {"application", "state"}) == "diverged" &&
+        std::find(nodes.begin(), nodes.end(), self) == nodes.end())
+        nodes.push_back(self);
+    return nodes;
+}
+
 uint32_t master_of(const Json& status) {
     const Json& master = at(status, {"master"});
     return master.is_number_unsigned() ? master.get<uint32_t>() : 0;
@@ -284,6 +309,7 @@ std::string status_text(const Json& s, bool colors) {
         text += fmt::format("ATTENTION:   {}\n", text_field(s, "config_problem"));
     for (const Json& folder : at(s, {"set_aside"}))
         text += fmt::format("set aside:   {}, data that was not the others': see its file \"why\"\n", cell(folder));
+    text += divergence_lines(s);
     text += rejecting_line(s);
     text += slow_line(s);
     text += spare_line(s);

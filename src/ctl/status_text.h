@@ -28,5 +28,7 @@ uint32_t master_of(const Json& status);
 // The links of a status that are down, to nodes that corosync has: their clients do not reach a master elsewhere, nor large
 // writes them.
 std::vector<Json> cut_links(const Json& status);
+// Returns the ids of the nodes whose store differs from the majority's.
+std::vector<Json> diverged_nodes(const Json& status);
 
 }  // namespace assent::ctl

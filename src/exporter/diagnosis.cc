@@ -106,6 +106,8 @@ void find_in_network(const Value& status, Findings& all) {
 }
 
 void find_in_configuration(const Value& status, Findings& all) {
+    if (const std::string mismatch = status["mismatch"]["reason"].text(); !mismatch.empty())
+        all.push_back({Level::bad, "The replicas differ", sentence(mismatch)});
     if (const std::string problem = status["config_problem"].text(); !problem.empty())
         all.push_back({Level::warning, "The configuration needs attention", sentence(problem)});
     for (const Value& folder : status["set_aside"].items()) {

@@ -3,23 +3,26 @@
 #include <algorithm>
 #include <utility>
 
+#include "core/digest.h"
 #include "core/quorum.h"
 #include "group/hex.h"
 
 namespace assent {
 
-void Digests::add_to(pb::Forwarded& forwarded, Index index, uint64_t value) const {
-    pb::StateDigest& digest = span_ ? *forwarded.add_result_digests() : *forwarded.add_digests();
-    digest.set_index(index.value);
-    digest.set_value(value);
-    digest.set_span(span_);
+void Digests::add_to(pb::Forwarded& forwarded, Index index, const Digest& digest) const {
+    pb::StateDigest& sent = span_ ? *forwarded.add_result_digests() : *forwarded.add_digests();
+    sent.set_index(index.value);
+    sent.set_value(digest.value);
+    sent.set_span(span_);
+    sent.set_history(digest.history);
 }
 
 std::string Digests::said(Index index, uint64_t value) {
-    keep(self_, index, value);
+    const Digest digest{value, core_.position_at(index).value_or(Position()).digest};
+    keep(self_, index, digest);
     pb::Forwarded forwarded;
     forwarded.set_group(group_);
-    add_to(forwarded, index, value);
+    add_to(forwarded, index, digest);
     for (NodeId node : connected_) peers_.forward(node, forwarded.SerializeAsString());
     return judge(index);
 }
@@ -27,9 +30,10 @@ std::string Digests::said(Index index, uint64_t value) {
 std::string Digests::heard(NodeId from, const pb::Forwarded& forwarded) {
     std::string why;
     if (from == self_) return why;
+    if (forwarded.store_replaced()) of_.erase(from);
     for (const pb::StateDigest& digest : span_ ? forwarded.result_digests() : forwarded.digests()) {
         if (digest.span() != span_) continue;  // another setting there
-        keep(from, Index(digest.index()), digest.value());
+        keep(from, Index(digest.index()), {digest.value(), digest.history()});
         if (why.empty()) why = judge(Index(digest.index()));
     }
     return why;
@@ -41,42 +45,77 @@ void Digests::on_connections(const std::vector<NodeId>& up) {
     if (own == of_.end()) return;
     pb::Forwarded forwarded;
     forwarded.set_group(group_);
-    for (const auto& [index, value] : own->second) add_to(forwarded, index, value);
+    for (const auto& [index, digest] : own->second) add_to(forwarded, index, digest);
     for (NodeId node : up) {
         if (std::find(before.begin(), before.end(), node) != before.end()) continue;
         peers_.forward(node, forwarded.SerializeAsString());
     }
 }
 
-void Digests::keep(NodeId node, Index index, uint64_t value) {
+void Digests::keep(NodeId node, Index index, const Digest& digest) {
     // Nodes of a cluster that was given up may have decided otherwise than the one that was founded anew.
     if (const ClusterId now = core_.cluster(); now != std::exchange(cluster_, now)) of_.clear();
     ByIndex& digests = of_[node];
-    digests[index] = value;
+    digests[index] = digest;
     if (digests.size() > kKept) digests.erase(digests.begin());
 }
 
-bool Digests::says(NodeId node, Index index, uint64_t value) const {
-    const auto of = of_.find(node);
-    if (of == of_.end()) return false;
-    const auto digest = of->second.find(index);
-    return digest != of->second.end() && digest->second == value;
+void Digests::announce_store_replaced() {
+    pb::Forwarded forwarded;
+    forwarded.set_group(group_);
+    forwarded.set_store_replaced(true);
+    for (NodeId node : connected_) peers_.forward(node, forwarded.SerializeAsString());
+}
+
+std::optional<uint64_t> Digests::comparable_value(NodeId node, Index index) const {
+    const auto find = [&](NodeId owner) -> const Digest* {
+        const auto digests = of_.find(owner);
+        if (digests == of_.end()) return nullptr;
+        const auto digest = digests->second.find(index);
+        return digest == digests->second.end() ? nullptr : &digest->second;
+    };
+    const Digest* own = find(self_);
+    const Digest* other = find(node);
+    if (!own || !other || !agree(own->history, other->history)) return {};
+    return other->value;
+}
+
+std::optional<uint64_t> Digests::majority_value(Index index) const {
+    for (const auto& item : of_) {
+        const std::optional<uint64_t> value = comparable_value(item.first, index);
+        const auto has_value = [&](const Voter& v) { return comparable_value(v.node, index) == value; };
+        if (value && is_majority(core_.config(), has_value)) return value;
+    }
+    return {};
 }
 
 std::string Digests::judge(Index index) const {
-    const auto own_digests = of_.find(self_);
-    if (own_digests == of_.end()) return {};
-    const auto own = own_digests->second.find(index);
-    if (own == own_digests->second.end()) return {};
-    for (const auto& [node, digests] : of_) {
-        const auto other = digests.find(index);
-        if (other == digests.end() || other->second == own->second) continue;
-        if (!is_majority(core_.config(), [&](const Voter& v) { return says(v.node, index, other->second); })) continue;
-        return "at index " + std::to_string(index.value) +
-               (span_ == 0 ? " its state has the digest " : " its last results have the digest ") + hex(own->second) +
-               ", and " + (span_ == 0 ? "that" : "those") + " of a majority " + hex(other->second);
+    const std::optional<uint64_t> own = comparable_value(self_, index);
+    const std::optional<uint64_t> majority = majority_value(index);
+    if (!own || !majority || *own == *majority) return {};
+    return "at index " + std::to_string(index.value) +
+           (span_ == 0 ? " its state has the digest " : " its last results have the digest ") + hex(*own) + ", and " +
+           (span_ == 0 ? "that" : "those") + " of a majority " + hex(*majority);
+}
+
+std::optional<Mismatch> Digests::mismatch() const {
+    const auto own = of_.find(self_);
+    if (own == of_.end()) return {};
+    Mismatch found;
+    for (NodeId node : connected_) {
+        const auto newest = std::find_if(own->second.rbegin(), own->second.rend(), [&](const auto& item) {
+            return comparable_value(node, item.first).has_value();
+        });
+        if (newest == own->second.rend()) continue;
+        const Index index = newest->first;
+        if (comparable_value(node, index) == newest->second.value || majority_value(index)) continue;
+        found.index = std::max(found.index, index);
+        found.nodes.push_back(node);
     }
-    return {};
+    if (found.nodes.empty()) return {};
+    found.nodes.push_back(self_);
+    std::sort(found.nodes.begin(), found.nodes.end());
+    return found;
 }
 
 }  // namespace assent

@@ -1,13 +1,17 @@
-// Compares what the applications of the nodes say of their state at the same indexes. Each node tells the others, and
-// judges itself alone: if a majority says something else than its own application, that one has diverged. What was said
-// before a node was started again is as good: what is confirmed up to an index never changes.
+// Compares the digests that the applications of the nodes compute at the same indexes. Each node
+// sends its digests to the others and judges only itself: its application has diverged if a majority
+// reports another digest. If digests differ and none has a majority, no node can be blamed, and all
+// of them report a mismatch. Digests from before a node's restart remain valid, because confirmed
+// entries never change within one history.
 #pragma once
 
 #include <map>
+#include <optional>
 #include <string>
 #include <vector>
 
 #include "group/core.h"
+#include "group/mismatch.h"
 #include "group/ports.h"
 #include "proto/peer.pb.h"
 
@@ -28,14 +32,25 @@ class Digests {
     void on_connections(const std::vector<NodeId>& up);
     // The store here is another one now.
     void forget() { of_.erase(self_); }
+    // Notifies the connected nodes that the digests which this node sent earlier no longer apply.
+    void announce_store_replaced();
+    // Returns the connected nodes whose newest comparable digest differs from this node's while no
+    // digest has a majority; nothing if there are none.
+    std::optional<Mismatch> mismatch() const;
 
   private:
-    using ByIndex = std::map<Index, uint64_t>;
+    struct Digest {
+        uint64_t value = 0;
+        uint64_t history = 0;  // see StateDigest in peer.proto
+    };
+    using ByIndex = std::map<Index, Digest>;
 
-    void add_to(pb::Forwarded& forwarded, Index index, uint64_t value) const;
-    void keep(NodeId node, Index index, uint64_t value);
+    void add_to(pb::Forwarded& forwarded, Index index, const Digest& digest) const;
+    void keep(NodeId node, Index index, const Digest& digest);
     std::string judge(Index index) const;
-    bool says(NodeId node, Index index, uint64_t value) const;
+    // Returns the digest of `node` at `index`, if this node has one there from the same history.
+    std::optional<uint64_t> comparable_value(NodeId node, Index index) const;
+    std::optional<uint64_t> majority_value(Index index) const;
 
     const uint64_t span_;
     const std::string group_;

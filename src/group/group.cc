@@ -237,6 +237,7 @@ void Group::on_time() {
         if (catch_up_.is_due(now_us)) {
             tell_loading();
             catch_up_.look(now_us, replica_->status());
+            log_mismatch();
         }
         watches_.tick();
         leases_.tick();
@@ -288,7 +289,9 @@ void Group::on_forwarded(NodeId from, const pb::Forwarded& forwarded) {
     dirty_ = true;
     if (!forwarded.to_server().empty() || !forwarded.to_client().empty())
         return peer_snapshots_.on_forwarded(from, forwarded);
-    if (!forwarded.digests_size() && !forwarded.result_digests_size()) return requests_->on_forwarded(from, forwarded);
+    const bool is_about_digests =
+        forwarded.digests_size() || forwarded.result_digests_size() || forwarded.store_replaced();
+    if (!is_about_digests) return requests_->on_forwarded(from, forwarded);
     if (!attached_) return;
     note_diverged(digests_.heard(from, forwarded));
     if (const std::string why = results_.heard(from, forwarded); !why.empty()) attached_->set_results_differ(why);
@@ -396,6 +399,7 @@ void Group::on_digest(Index index, uint64_t digest) { note_diverged(digests_.sai
 void Group::on_results(Index index, uint64_t digest) { attached_->set_results_differ(results_.said(index, digest)); }
 
 void Group::on_store_replaced() {
+    digests_.announce_store_replaced();
     digests_.forget();
     results_.forget();
     ports_.ledger.keep_diverged("");
@@ -407,6 +411,17 @@ void Group::note_diverged(const std::string& why) {
     ports_.ledger.keep_diverged(why);
     attached_->set_diverged(why);
     dirty_ = true;
+}
+
+// Logs a mismatch when it appears and when it disappears.
+void Group::log_mismatch() {
+    const std::optional<Mismatch> mismatch = digests_.mismatch();
+    if (std::exchange(has_logged_mismatch_, mismatch.has_value()) == mismatch.has_value()) return;
+    if (mismatch) {
+        ASSENT_ERROR("group %s: %s", name().c_str(), mismatch_text(*mismatch).c_str());
+    } else {
+        ASSENT_NOTICE("group %s: the mismatch between connected replicas no longer applies", name().c_str());
+    }
 }
 
 // ---- leases
@@ -456,6 +471,7 @@ GroupStatus Group::status() const {
     s.application = host_->status();
     if (application_) s.application_format = application_->format();
     if (application_) s.leases = application_->lease_usage();
+    s.mismatch = digests_.mismatch();
     s.view = replica_->status();
     s.requests = requests_->counters();
     s.cluster = cluster_;

@@ -162,6 +162,7 @@ class Group : private Core, private HostListener {
     void serve(const Serve& serve);
     void note_master(Epoch ballot);
     void note_diverged(const std::string& why);
+    void log_mismatch();
     void name_bottleneck(const Latencies& application, int64_t now_us, pb::GroupReport& report);
     void note_bottleneck(NodeId node, const std::string& why);
     void arm();
@@ -189,6 +190,7 @@ class Group : private Core, private HostListener {
     Watches watches_;
     Digests digests_;  // of an attached application
     Digests results_;
+    bool has_logged_mismatch_ = false;
     LeaseKeeper leases_;
     ClientId own_client_;  // of this daemon's writes
     uint64_t own_sequence_ = 0;

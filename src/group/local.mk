@@ -18,6 +18,7 @@ group_sources = \
 	src/group/host.h \
 	src/group/latencies.cc src/group/latencies.h \
 	src/group/lease_keeper.cc src/group/lease_keeper.h \
+	src/group/mismatch.h \
 	src/group/newest_verdicts.h \
 	src/group/older_verdicts.cc src/group/older_verdicts.h \
 	src/group/own_peers.h \

@@ -48,6 +48,16 @@ Json latency(const LatencyFigures& l) {
 
 Json holds_up(const Reports& r) { return r.holds_up ? Json{{"node", r.holds_up.value}, {"reason", r.why}} : Json(); }
 
+// An application that is part of a mismatch still accepts writes, but is not shown as healthy.
+std::string application_state(const GroupStatus& s, NodeId node, const std::string& state) {
+    const bool differs = s.mismatch && std::count(s.mismatch->nodes.begin(), s.mismatch->nodes.end(), node);
+    return differs && state == word(AppState::healthy) ? "inconsistent" : state;
+}
+
+Json mismatch_json(const std::optional<Mismatch>& m) {
+    return m ? Json{{"index", m->index.value}, {"nodes", numbers(m->nodes)}, {"reason", mismatch_text(*m)}} : Json();
+}
+
 Json member(const GroupStatus& s, const Progress& p) {
     const bool known = is_known(s, p);
     Json j;
@@ -69,7 +79,7 @@ Json member(const GroupStatus& s, const Progress& p) {
     j["loading"] =
         p.loading == Loading() ? Json() : Json{{"bytes", p.loading.bytes}, {"about_bytes", p.loading.about_bytes}};
     j["bytes_per_second"] = pace == s.paces.end() ? Json() : Json(pace->second.bytes_per_second);
-    j["application"] = p.application;
+    j["application"] = application_state(s, p.node, p.application);
     j["disk"] = !p.has_space ? "nearly full" : p.slow_disk ? "slow" : "";
     j["sync_us"] = p.sync_us ? Json(p.sync_us) : Json();
     const auto told = s.reports.times.find(p.node);
@@ -186,9 +196,19 @@ std::string state_word(const ReplicaView& v) {
 
 std::string text_of(const ClusterId& id) { return id ? hex(id.high) + hex(id.low) : std::string(); }
 
+std::string mismatch_text(const Mismatch& mismatch) {
+    std::string nodes;
+    for (NodeId node : mismatch.nodes) nodes += (nodes.empty() ? "" : ", ") + std::to_string(node.value);
+    return "the replicas have diverged: nodes " + nodes + " report different digests of their contents at index " +
+           std::to_string(mismatch.index.value) +
+           ", and no digest has a majority. Decide which node is right, run 'assentctl snapshot save' there, and "
+           "restore that file on the other nodes";
+}
+
 namespace {
 
 std::string application_reason(const GroupStatus& s) {
+    if (s.mismatch && s.application.state == AppState::healthy) return "its contents differ from another node's";
     if (!s.loading.from) return s.application.reason;
     const Loading& l = s.loading.come;
     const uint64_t a_second = l.bytes * 1'000'000 / uint64_t(std::max<int64_t>(s.loading_us, 1));
@@ -265,13 +285,14 @@ std::string status_json(const GroupStatus& s) {
     j["foreign"] = v.foreign ? Json(v.foreign.value) : Json();
     j["config_problem"] = !s.config_problem.empty() || !v.foreign ? s.config_problem : beside(v.foreign);
     j["set_aside"] = s.ledger.set_aside;
+    j["mismatch"] = mismatch_json(s.mismatch);
     j["voters"] = members(s, true);
     j["observers"] = members(s, false);
     j["steps"] = steps(s);
     j["holds_up"] = holds_up(s.reports);
     j["links"] = connections(s);
     j["application"] = {{"kind", s.application_kind},
-                        {"state", word(s.application.state)},
+                        {"state", application_state(s, s.node, word(s.application.state))},
                         {"reason", application_reason(s)},
                         {"applied", v.applied.value},
                         {"durable", s.application.durable.value}};
@@ -347,7 +368,7 @@ StatusKeys status_keys(const GroupStatus& s) {
     put("latency.write_p50_us", s.latency.write.last_minute.p50_us);
     put("latency.write_p99_us", s.latency.write.last_minute.p99_us);
     put("latency.fsync_p99_us", s.ledger.fsync_p99_us);
-    put("application.state", word(s.application.state));
+    put("application.state", application_state(s, s.node, word(s.application.state)));
     put("application.reason", application_reason(s));
     for (const Progress& p : v.peers) {
         std::string voter = "voter." + std::to_string(p.node.value) + ".";

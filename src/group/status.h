@@ -2,10 +2,12 @@
 #pragma once
 
 #include <map>
+#include <optional>
 #include <string>
 #include <vector>
 
 #include "group/host.h"
+#include "group/mismatch.h"
 #include "group/peer_snapshots.h"
 #include "core/replica.h"
 #include "corosync/cluster.h"
@@ -55,6 +57,7 @@ struct GroupStatus {
     HostStatus application;
     uint32_t application_format = 0;  // 0: the application is attached
     std::optional<LeaseUsage> leases;
+    std::optional<Mismatch> mismatch;
     ReplicaStatus view;
     RequestCounters requests;
     Cluster cluster;
@@ -78,6 +81,8 @@ struct GroupStatus {
 std::string state_word(const ReplicaView& view);
 // "0123456789abcdef0123456789abcdef"; empty if there is no cluster yet.
 std::string text_of(const ClusterId& id);
+// Describes the mismatch and what to do about it.
+std::string mismatch_text(const Mismatch& mismatch);
 std::string status_json(const GroupStatus& status);
 // The voters and observers alone.
 std::string members_json(const GroupStatus& status);

@@ -87,6 +87,15 @@ TEST(Findings, TwoNodeWithThreeNodes) {
     EXPECT_EQ(ids(f), Ids{"two-node"});
 }
 
+TEST(Findings, ReportsDivergedNodeAndMismatch) {
+    Seen diverged = well();
+    diverged.status["voters"][1]["application"] = "diverged";
+    EXPECT_EQ(ids(diverged), Ids{"diverged"});
+    Seen differing = well();
+    differing.status["mismatch"] = {{"index", 8}, {"nodes", {1, 2, 3}}, {"reason", "they differ"}};
+    EXPECT_EQ(ids(differing), Ids{"replicas-differ"});
+}
+
 TEST(Findings, NoQuorumProvider) {
     Seen f = well();
     f.file->erase("quorum.provider");

@@ -147,5 +147,47 @@ TEST_F(DigestsTest, KeepsTheNewestAlone) {
     EXPECT_EQ(diverged_.count(2), 1u);
 }
 
+TEST_F(DigestsTest, ReportsMismatchWhenAllDigestsDiffer) {
+    open(3);
+    for (uint32_t n = 1; n <= 3; ++n) say(n, 8, n);
+    EXPECT_TRUE(diverged_.empty());
+    for (uint32_t n = 1; n <= 3; ++n) {
+        const std::optional<Mismatch> mismatch = nodes_.at(n)->digests.mismatch();
+        ASSERT_TRUE(mismatch);
+        EXPECT_EQ(mismatch->index, Index(8));
+        EXPECT_EQ(mismatch->nodes.size(), 3u);
+    }
+    for (uint32_t n = 1; n <= 3; ++n) say(n, 16, 0xabc);
+    EXPECT_FALSE(nodes_.at(1)->digests.mismatch());
+}
+
+TEST_F(DigestsTest, ReportsNoMismatchWhenMajorityAgrees) {
+    open(3);
+    for (uint32_t n = 1; n <= 3; ++n) say(n, 8, n == 2);
+    for (uint32_t n = 1; n <= 3; ++n) EXPECT_FALSE(nodes_.at(n)->digests.mismatch());
+}
+
+TEST_F(DigestsTest, MismatchOfTwoNodesEndsWhenStoreIsReplaced) {
+    open(2);
+    say(1, 8, 1);
+    EXPECT_FALSE(nodes_.at(1)->digests.mismatch());
+    say(2, 8, 2);
+    EXPECT_TRUE(nodes_.at(1)->digests.mismatch());
+    nodes_.at(2)->digests.announce_store_replaced();
+    EXPECT_FALSE(nodes_.at(1)->digests.mismatch());
+}
+
+TEST_F(DigestsTest, IgnoresDigestsFromAnotherHistory) {
+    open(3);
+    for (uint32_t n = 1; n <= 3; ++n) {
+        auto entry = std::make_shared<Entry>(*test::write_at(1));
+        entry->digest = n == 1 ? 0x01d : 0x4e3;
+        nodes_.at(n)->ledger = {entry};
+        say(n, 1, entry->digest);
+    }
+    EXPECT_TRUE(diverged_.empty());
+    EXPECT_FALSE(nodes_.at(1)->digests.mismatch());
+}
+
 }  // namespace
 }  // namespace assent

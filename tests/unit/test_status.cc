@@ -87,10 +87,10 @@ TEST(Status, JsonHasWhatIsPromised) {
               (std::vector<std::string>{"application",    "arbiters",   "can_read",       "can_write", "cluster_id",
                                         "config_problem", "dead_paths", "epoch",          "foreign",   "group",
                                         "holds_up",       "in_sync",    "index",          "latency",   "ledger",
-                                        "links",          "master",     "master_changes", "needed",    "node",
-                                        "observers",      "quorate",    "reads",          "reason",    "schema",
-                                        "sessions",       "set_aside",  "state",          "steps",     "survives",
-                                        "view",           "voters",     "writes"}));
+                                        "links",          "master",     "master_changes", "mismatch",  "needed",
+                                        "node",           "observers",  "quorate",        "reads",     "reason",
+                                        "schema",         "sessions",   "set_aside",      "state",     "steps",
+                                        "survives",       "view",       "voters",         "writes"}));
     EXPECT_EQ(j["schema"], 1);
     EXPECT_EQ(j["group"], "kv");
     EXPECT_EQ(j["cluster_id"], "00000000000000010000000000abcdef");
@@ -321,6 +321,18 @@ TEST(Status, FollowersPublishNoProgressOfOthers) {
     EXPECT_FALSE(keys.contains("kv.voter.1.acked"));
     EXPECT_FALSE(keys.contains("kv.voter.1.lag"));
     EXPECT_TRUE(keys.contains("kv.voter.2.acked"));
+}
+
+TEST(StatusMismatch, ShowsDifferingNodesAsInconsistent) {
+    GroupStatus s = sample();
+    s.view.peers[3].application = "healthy";
+    s.mismatch = Mismatch{Index(8), {NodeId(1), NodeId(2)}};
+    const Json j = Json::parse(status_json(s));
+    EXPECT_EQ(j["mismatch"]["index"], 8);
+    EXPECT_EQ(j["application"]["state"], "inconsistent");
+    EXPECT_EQ(j["voters"][0]["application"], "inconsistent");
+    EXPECT_EQ(j["voters"][1]["application"], "hung");
+    EXPECT_EQ(j["observers"][0]["application"], "healthy");
 }
 
 }  // namespace

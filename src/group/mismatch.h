@@ -1,0 +1,17 @@
+// Replicas whose contents differ while no majority shows which of them is right.
+#pragma once
+
+#include <vector>
+
+#include "core/types.h"
+
+namespace assent {
+
+struct Mismatch {
+    // The newest index at which a difference was found.
+    Index index;
+    // This node and the nodes that differ from it, in ascending order.
+    std::vector<NodeId> nodes;
+};
+
+}  // namespace assent
