@@ -2,6 +2,7 @@
 // thread, except where said otherwise.
 #pragma once
 
+#include <atomic>
 #include <functional>
 #include <optional>
 #include <string>
@@ -94,6 +95,12 @@ class Application {
     virtual void hurry() {}
     // Digest of the applied state, the same on every node at the same index. Reads all of it.
     virtual uint64_t digest() = 0;
+    // Captures the applied state and returns a job that computes the digest by which replicas are
+    // compared; null if that is not supported. The job runs on another thread, concurrently with all
+    // calls except install(), and is destroyed before the application. It returns nothing if
+    // `cancelled` was set, and throws if the store cannot be read.
+    using DigestJob = std::function<std::optional<uint64_t>(const std::atomic<bool>& cancelled)>;
+    virtual DigestJob prepare_digest() { return {}; }
 
     // ---- versions; any thread may call these
 

@@ -20,6 +20,9 @@ struct AppDigest {
     Token token;
     Index applied;
     uint64_t digest = 0;
+    // False if the computation was cancelled, is not supported, or failed with `error`.
+    bool is_complete = true;
+    std::string error{};
 };
 
 // Work on the application's whole state (Application::save() and so on).
@@ -80,6 +83,9 @@ class ApplicationThread {
     virtual void query(Token token, Index after, std::string request, uint64_t asker) = 0;
     // After all that was handed over before is applied.
     virtual void result_of(Token token, Index index) = 0;
+    // Computes, in the background, the digest of the state that results from exactly the entries
+    // handed over so far. Yields one AppDigest, which the caller must wait for before it calls again.
+    virtual void start_digest() = 0;
     // See Application::settle.
     virtual void settle() = 0;
     // Drops a question that is not answered yet; if it is too late, its answer comes all the same.

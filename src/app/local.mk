@@ -24,6 +24,7 @@ noinst_LIBRARIES += src/app/libassent_kvmachine.a
 src_app_libassent_kvmachine_a_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS)
 kvmachine_sources = \
 	src/app/kv/kv_copy.cc src/app/kv/kv_copy.h \
+	src/app/kv/kv_digest.cc src/app/kv/kv_digest.h \
 	src/app/kv/kv_format.h \
 	src/app/kv/kv_leases.cc src/app/kv/kv_leases.h \
 	src/app/kv/kv_machine.cc src/app/kv/kv_machine.h \

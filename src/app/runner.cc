@@ -1,6 +1,7 @@
 #include "app/runner.h"
 
 #include <pthread.h>
+#include <sys/resource.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -19,6 +20,7 @@ constexpr size_t kReadTogether = 16;                // questions
 constexpr size_t kAnswersAtOnce = 64;               // so that the first of many do not wait for the last
 constexpr uint64_t kAnswerBytesAtOnce = 1 << 20;
 constexpr int64_t kAnswerUsAtOnce = 5'000;
+constexpr int kDigestNiceness = 10;
 
 void end_process(const std::string& why) {
     std::fprintf(stderr, "assentd: %s\n", why.c_str());
@@ -49,6 +51,7 @@ ApplicationRunner::~ApplicationRunner() {
     stop();
     thread_.join();
     scan_thread_.join();
+    cancel_digest();
 }
 
 void ApplicationRunner::stop() {
@@ -94,6 +97,8 @@ bool ApplicationRunner::answer_at_once(Token token, Index after, const std::stri
 void ApplicationRunner::result_of(Token token, Index index) { ask({token, AskKind::result_of, index, {}, {}}); }
 
 void ApplicationRunner::digest(Token token) { ask({token, AskKind::digest, {}, {}, {}}); }
+
+void ApplicationRunner::start_digest() { post(0, DigestMark{}); }
 
 void ApplicationRunner::copy(CopyStep step) { ask({Token(), AskKind::copy, {}, {}, std::move(step)}); }
 
@@ -219,6 +224,9 @@ void ApplicationRunner::gather() {
             batch_.push_back(*entry);
         } else if (auto* ask = std::get_if<Ask>(&item)) {
             asks_.push_back(std::move(*ask));
+        } else if (std::holds_alternative<DigestMark>(item)) {
+            if (!batch_.empty()) return;
+            launch_digest();
         } else {
             drop(std::get<Forget>(item).token);
         }
@@ -358,6 +366,37 @@ void ApplicationRunner::run_scans() {
     }
 }
 
+void ApplicationRunner::launch_digest() {
+    cancel_digest();
+    digest_cancelled_ = false;
+    const std::lock_guard use(use_);
+    application_->learn();
+    digest_thread_ = std::thread(&ApplicationRunner::run_digest, this, application_->prepare_digest(), applied_);
+}
+
+void ApplicationRunner::run_digest(Application::DigestJob job, Index index) {
+    ::pthread_setname_np(::pthread_self(), "digest");
+    ::setpriority(PRIO_PROCESS, 0, kDigestNiceness);  // affects only this thread
+    AppDigest result{Token(), index, 0, false};
+    try {
+        if (const std::optional<uint64_t> digest = job ? job(digest_cancelled_) : std::nullopt)
+            result = {Token(), index, *digest};
+    } catch (const std::exception& e) {
+        // No request depends on this scan, so its failure must not stop the daemon.
+        result.error = e.what();
+    }
+    job = nullptr;
+    AppCompletions news;
+    news.digests.push_back(std::move(result));
+    add(std::move(news));
+}
+
+// Stops the digest thread, if there is one, and waits for it.
+void ApplicationRunner::cancel_digest() {
+    digest_cancelled_ = true;
+    if (digest_thread_.joinable()) digest_thread_.join();
+}
+
 // Before the state that is read is replaced. False: stop.
 bool ApplicationRunner::end_scan() {
     std::unique_lock lock(mutex_);
@@ -376,6 +415,7 @@ void ApplicationRunner::answer_alone(const Ask& ask, AppCompletions& out) {
         case AskKind::digest: out.digests.push_back({ask.token, applied_, application_->digest()}); return;
         case AskKind::settle: application_->settle(); return;
         case AskKind::copy:
+            if (ask.step.kind == CopyStep::Kind::install) cancel_digest();
             if (ask.step.kind == CopyStep::Kind::install && !end_scan()) return;
             if (std::optional<CopyDone> done = carry_out(ask.step, *application_)) {
                 if (done->kind == CopyStep::Kind::install && done->piece) {

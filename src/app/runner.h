@@ -43,6 +43,7 @@ class ApplicationRunner : public ApplicationThread {
     void query(Token token, Index after, std::string request, uint64_t asker) override;
     void result_of(Token token, Index index) override;
     void digest(Token token);
+    void start_digest() override;
     void settle() override;
     void forget(Token token) override;
     void copy(CopyStep step) override;
@@ -76,7 +77,9 @@ class ApplicationRunner : public ApplicationThread {
         Index applied;
         Application::Reading read;
     };
-    using Item = std::variant<EntryPtr, Ask, Forget>;
+    // Ends a batch, so that the digest is computed at an exact index.
+    struct DigestMark {};
+    using Item = std::variant<EntryPtr, Ask, Forget, DigestMark>;
     static uint64_t bytes_of(const Ask& ask);
 
     bool answer_at_once(Token token, Index after, const std::string& request);
@@ -87,6 +90,9 @@ class ApplicationRunner : public ApplicationThread {
     bool begin_scan(const Ask& ask);
     Ask next_scan();
     bool end_scan();
+    void launch_digest();
+    void run_digest(Application::DigestJob job, Index index);
+    void cancel_digest();
     bool wait_for_work();
     bool has_work() const;
     void step();
@@ -144,6 +150,8 @@ class ApplicationRunner : public ApplicationThread {
 
     std::thread thread_;
     std::thread scan_thread_;
+    std::atomic<bool> digest_cancelled_ = false;
+    std::thread digest_thread_;  // started and joined by the application thread
 };
 
 }  // namespace assent

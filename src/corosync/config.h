@@ -22,7 +22,7 @@ struct GroupConfig {
     uint32_t priority = 0;  // greater goes first among candidates as complete
     // Who has which right: a user, @GROUP of unix, key:IDENTITY (* for any key), or * for everybody who can connect.
     std::vector<std::string> status, read, write, admin;
-    uint32_t digest_every = 4096;  // entries between two comparisons of what attached applications have; 0: none
+    uint32_t digest_every = 4096;  // entries between two comparisons of the replicas' contents; 0: none
     bool operator==(const GroupConfig&) const = default;
 };
 

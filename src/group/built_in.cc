@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "base/log.h"
 #include "core/text.h"
 
 namespace assent {
@@ -31,10 +32,28 @@ BuiltInSession::BuiltInSession(ApplicationThread& thread, BuiltInCopies::SayFn s
 
 bool BuiltInSession::room_for_verdict() const { return thread_.backlog_bytes() + batch_bytes_ < kMostInHand; }
 
-void BuiltInSession::give(const Verdict& verdict, int64_t) {
+void BuiltInSession::give(const Verdict& verdict, int64_t now_us) {
     batch_bytes_ += weight(*verdict.entry);
     batch_.push_back(verdict.cancel ? nothing_at(*verdict.entry) : verdict.entry);
     given_ = verdict.entry->index;
+    if (given_ == digest_at_) start_digest(now_us);
+}
+
+void BuiltInSession::schedule_digest(Index index, int64_t now_us) {
+    if (is_computing_digest() || index < given_) return;
+    digest_at_ = index;
+    if (given_ == digest_at_) start_digest(now_us);
+}
+
+void BuiltInSession::start_digest(int64_t now_us) {
+    hand_over();
+    digest_at_ = Index();
+    digest_started_us_ = now_us;
+    thread_.start_digest();
+}
+
+int64_t BuiltInSession::finish_digest(int64_t now_us) {
+    return now_us - std::exchange(digest_started_us_, std::nullopt).value_or(now_us);
 }
 
 void BuiltInSession::hand_over() {
@@ -73,6 +92,7 @@ void BuiltIn::wants(Index upto) {
 
 // Of all that is decided here, though less would do.
 void BuiltIn::query(Token token, Index after, const std::string& request, uint64_t asker) {
+    if (!diverged_.empty()) return;  // the request is passed to the next master, or times out
     if (session_.given() < newest_.last()) pump();
     wants(after);
     thread_.query(token, after, request, asker);
@@ -80,6 +100,7 @@ void BuiltIn::query(Token token, Index after, const std::string& request, uint64
 
 // A local read may be stale, but an empty store would report that existing keys are missing.
 std::string BuiltIn::local_read_refusal() const {
+    if (!diverged_.empty()) return divergence_reason();
     if (lacks_state()) {
         return "this node's store is waiting for a snapshot. Read from another node, or, if 'assentctl snapshot "
                "restore' was interrupted here, run it again";
@@ -108,6 +129,8 @@ void BuiltIn::result_of(Token token, Index index) {
 void BuiltIn::on_news() {
     AppCompletions done = thread_.take();
     listener_.on_leases(done.applied, done.leases);
+    // First, because these digests describe the store that a finished snapshot has replaced.
+    take_digests(done.digests);
     session_.take_copies(done.copied);
     if (done.applied > session_.applied()) {
         telling_from_ = next(session_.applied());
@@ -120,10 +143,40 @@ void BuiltIn::on_news() {
     for (const AppAnswer& a : done.answers) listener_.on_answered(a.token, a.answer, a.applied);
 }
 
+// ---- comparison with the other nodes
+
+void BuiltIn::compare_at(Index index) {
+    // A digest keeps the store from freeing disk space while it runs.
+    if (snapshots_.waits() || snapshots_.loading() || lacks_state() || ports_.ledger.figures().tight) return;
+    session_.schedule_digest(index, ports_.clock.raw_us());
+}
+
+void BuiltIn::take_digests(const std::vector<AppDigest>& digests) {
+    for (const AppDigest& digest : digests) {
+        listener_.on_digest_duration(session_.finish_digest(ports_.clock.raw_us()));
+        if (digest.is_complete) listener_.on_digest(digest.applied, digest.digest);
+        if (!digest.error.empty()) {
+            ASSENT_ERROR("group %s: cannot compare the store with the other nodes: %s", group_.c_str(),
+                         digest.error.c_str());
+        }
+    }
+}
+
+void BuiltIn::set_diverged(const std::string& why) {
+    if (std::exchange(diverged_, why).empty())
+        ASSENT_ERROR("group %s: %s", group_.c_str(), divergence_reason().c_str());
+}
+
+std::string BuiltIn::divergence_reason() const {
+    return "this node's store has diverged: " + diverged_ +
+           ". Run 'assentctl snapshot save FILE' on a healthy node, and 'assentctl snapshot restore FILE' here";
+}
+
 // ---- snapshots
 
 // Where a cluster was founded anew, the state is of the one before up to that CONFIG.
 BuiltIn::Refusal BuiltIn::refuses_save() const {
+    if (!diverged_.empty()) return {pb::OTHER_ERROR, divergence_reason()};
     const std::vector<EntryPtr>& configs = core_.configs();
     const auto in_force = std::find_if(configs.rbegin(), configs.rend(),
                                        [this](const EntryPtr& e) { return e->index <= session_.given(); });
@@ -144,6 +197,7 @@ BuiltIn::Refusal BuiltIn::refuses_restore(Snapshots::Restore& restore) const {
 }
 
 void BuiltIn::on_loaded(Index) {
+    diverged_.clear();
     listener_.on_store_replaced();
     tell_attached();
 }
@@ -167,6 +221,7 @@ void BuiltIn::tick(int64_t now_us) {
 // One that has had the same work in hand for too long is not accepting anything.
 HostStatus BuiltIn::status(int64_t now_us) const {
     const Index durable = snapshots_.needless(session_.durable());
+    if (!diverged_.empty()) return {AppState::diverged, divergence_reason(), durable};
     const int64_t oldest = thread_.oldest_pending_us();
     if (!oldest || now_us - oldest < hung_us_)
         return gets_nothing().value_or(HostStatus{AppState::healthy, "", durable});

@@ -23,7 +23,17 @@ class BuiltInSession final : public ApplicationSession {
     bool snapshots() const override { return true; }
     void saves() override {}
     Index last_of(Index saved) const override { return saved; }  // it applies entries of every kind
-    void restart(Index index) override { applied_ = given_ = index; }
+    void restart(Index index) override {
+        applied_ = given_ = index;
+        digest_at_ = Index();
+    }
+
+    // Starts a digest once exactly the entries up to `index` have been given. Does nothing if that
+    // point has passed, or if a digest is in progress.
+    void schedule_digest(Index index, int64_t now_us);
+    bool is_computing_digest() const { return digest_started_us_.has_value(); }
+    // Marks the digest in progress as finished, and returns its duration.
+    int64_t finish_digest(int64_t now_us);
 
     void hand_over();
     // What its thread has done.
@@ -31,12 +41,16 @@ class BuiltInSession final : public ApplicationSession {
     void has_applied(Index upto) { applied_ = upto; }
 
   private:
+    void start_digest(int64_t now_us);
+
     ApplicationThread& thread_;
     BuiltInCopies copies_;
     std::vector<EntryPtr> batch_;
     uint64_t batch_bytes_ = 0;
     Index applied_;
     Index given_;
+    Index digest_at_;  // 0: no digest is scheduled
+    std::optional<int64_t> digest_started_us_;
 };
 
 class BuiltIn final : public ApplicationHost {
@@ -47,6 +61,13 @@ class BuiltIn final : public ApplicationHost {
 
     // The application may have something to take.
     void on_news();
+
+    // Computes the digest of the store at `index` in the background and passes it to the listener.
+    // Skips the comparison if the store is already beyond `index` or is being replaced.
+    void compare_at(Index index);
+    bool is_computing_digest() const { return session_.is_computing_digest(); }
+    // Stops accepting writes and answering reads until the store is replaced.
+    void set_diverged(const std::string& why);
 
     const char* kind() const override { return thread_.application().kind(); }
     Result<bool> check_write(std::string_view request) const override {
@@ -91,6 +112,8 @@ class BuiltIn final : public ApplicationHost {
 
     void pump();
     void pump_if_due();
+    void take_digests(const std::vector<AppDigest>& digests);
+    std::string divergence_reason() const;
 
     ApplicationThread& thread_;
     const int64_t hung_us_;
@@ -102,6 +125,8 @@ class BuiltIn final : public ApplicationHost {
     std::vector<Token> empty_;  // asked for results among them
     int64_t settled_us_ = 0;
     Index settled_at_;  // applied when it last looked
+    // How the store differs from the majority's; empty if it does not.
+    std::string diverged_;
 };
 
 }  // namespace assent

@@ -49,6 +49,10 @@ Group::Group(const GroupOptions& options, std::unique_ptr<Replica> replica, cons
         auto host =
             std::make_unique<BuiltIn>(name(), *ports.application, options_.hung_us, newest_, ports_, core, listener);
         built_in_ = host.get();
+        if (!options_.diverged.empty()) {
+            const bool is_store_empty = !application_->durable_applied();
+            is_store_empty ? ports_.ledger.keep_diverged("") : built_in_->set_diverged(options_.diverged);
+        }
         host_ = std::move(host);
     } else {
         auto host =
@@ -232,6 +236,7 @@ void Group::on_time() {
         if (look_us_) timings_.timer_fired(look_us_, now_us);
         look_us_ = now_us + Host::kTickUs;
         host_->tick(now_us);
+        start_comparison_if_due(now_us);
         peer_snapshots_.tick(now_us);
         ports_.ledger.release(std::max(host_->status().durable, peer_snapshots_.needless()));
         if (catch_up_.is_due(now_us)) {
@@ -258,13 +263,13 @@ void Group::on_nodelist(const Cluster& cluster, bool taken_out) {
 void Group::on_connections(const std::vector<NodeId>& up) {
     std::vector<NodeId> gone;
     std::set_difference(connections_.begin(), connections_.end(), up.begin(), up.end(), std::back_inserter(gone));
+    // A node that connects may have restarted with another store.
+    if (!std::includes(connections_.begin(), connections_.end(), up.begin(), up.end())) comparisons_.request();
     connections_ = up;
     peer_snapshots_.on_connections(up);
     run(event::Connections{up});
-    if (attached_) {
-        digests_.on_connections(up);
-        results_.on_connections(up);
-    }
+    digests_.on_connections(up);
+    if (attached_) results_.on_connections(up);
     for (NodeId n : gone) requests_->ask_again(n);
     requests_->on_surroundings();
 }
@@ -289,11 +294,16 @@ void Group::on_forwarded(NodeId from, const pb::Forwarded& forwarded) {
     dirty_ = true;
     if (!forwarded.to_server().empty() || !forwarded.to_client().empty())
         return peer_snapshots_.on_forwarded(from, forwarded);
+    if (forwarded.compare_at()) {
+        if (from == master()) join_comparison(Index(forwarded.compare_at()));
+        return;
+    }
     const bool is_about_digests =
         forwarded.digests_size() || forwarded.result_digests_size() || forwarded.store_replaced();
     if (!is_about_digests) return requests_->on_forwarded(from, forwarded);
-    if (!attached_) return;
+    if (forwarded.store_replaced()) comparisons_.request();
     note_diverged(digests_.heard(from, forwarded));
+    if (!attached_) return;
     if (const std::string why = results_.heard(from, forwarded); !why.empty()) attached_->set_results_differ(why);
 }
 
@@ -399,6 +409,7 @@ void Group::on_digest(Index index, uint64_t digest) { note_diverged(digests_.sai
 void Group::on_results(Index index, uint64_t digest) { attached_->set_results_differ(results_.said(index, digest)); }
 
 void Group::on_store_replaced() {
+    comparisons_.request();
     digests_.announce_store_replaced();
     digests_.forget();
     results_.forget();
@@ -409,8 +420,30 @@ void Group::on_store_replaced() {
 void Group::note_diverged(const std::string& why) {
     if (why.empty()) return;
     ports_.ledger.keep_diverged(why);
-    attached_->set_diverged(why);
+    attached_ ? attached_->set_diverged(why) : built_in_->set_diverged(why);
     dirty_ = true;
+}
+
+// Uses the end of the master's ledger, because no node has applied anything beyond it yet.
+void Group::start_comparison_if_due(int64_t now_us) {
+    if (!built_in_ || !is_master() || connections_.empty() || built_in_->is_computing_digest()) return;
+    const Index last = replica_->last().index;
+    if (!comparisons_.is_due(now_us, last)) return;
+    pb::Forwarded forwarded;
+    forwarded.set_group(name());
+    forwarded.set_compare_at(last.value);
+    for (NodeId node : connections_) peers_.forward(node, forwarded.SerializeAsString());
+    join_comparison(last);
+}
+
+void Group::join_comparison(Index index) {
+    if (!built_in_ || !comparisons_.is_enabled()) return;
+    comparisons_.record_start(ports_.clock.raw_us(), index);
+    built_in_->compare_at(index);
+}
+
+void Group::on_digest_duration(int64_t duration_us) {
+    comparisons_.record_duration(ports_.clock.raw_us(), duration_us);
 }
 
 // Logs a mismatch when it appears and when it disappears.

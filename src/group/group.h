@@ -14,6 +14,7 @@
 #include "corosync/cluster.h"
 #include "group/attached/attached.h"
 #include "group/built_in.h"
+#include "group/comparison_schedule.h"
 #include "group/core.h"
 #include "group/digests.h"
 #include "group/lease_keeper.h"
@@ -38,12 +39,11 @@ struct GroupOptions {
     std::function<uint64_t()> random;
     std::function<uint64_t(uint64_t)> one_way;
     int64_t request_timeout_us = 5'000'000;
-    int64_t hung_us = 1'000'000;  // an application that finishes nothing for so long takes no work
-    // Of an attached application:
-    uint64_t max_write_bytes = 1 << 20;
+    int64_t hung_us = 1'000'000;         // an application that finishes nothing for so long takes no work
+    uint64_t max_write_bytes = 1 << 20;  // of an attached application
     uint64_t digest_every = 0;
     std::string diverged;  // what ports::Ledger::keep_diverged was told last
-    Index void_from;       // likewise by keep_void()
+    Index void_from;       // likewise by keep_void(); of an attached application
 };
 
 // Sees every step of the core: the invariants, where they are checked.
@@ -146,6 +146,7 @@ class Group : private Core, private HostListener {
     void on_applied(Index upto, const std::vector<AppliedResult>& results) override;
     void on_answered(Token token, const Result<std::string>& answer, Index applied) override;
     void on_digest(Index index, uint64_t digest) override;
+    void on_digest_duration(int64_t duration_us) override;
     void on_results(Index index, uint64_t digest) override;
     void on_leases(Index upto, const std::vector<LeaseChange>& changes) override { leases_.on_applied(upto, changes); }
     void on_store_replaced() override;
@@ -163,6 +164,8 @@ class Group : private Core, private HostListener {
     void note_master(Epoch ballot);
     void note_diverged(const std::string& why);
     void log_mismatch();
+    void start_comparison_if_due(int64_t now_us);
+    void join_comparison(Index index);
     void name_bottleneck(const Latencies& application, int64_t now_us, pb::GroupReport& report);
     void note_bottleneck(NodeId node, const std::string& why);
     void arm();
@@ -188,8 +191,9 @@ class Group : private Core, private HostListener {
     attached::AttachedHost* attached_ = nullptr;
     std::unique_ptr<Requests> requests_;
     Watches watches_;
-    Digests digests_;  // of an attached application
-    Digests results_;
+    Digests digests_;
+    Digests results_;  // of an attached application
+    ComparisonSchedule comparisons_{options_.digest_every};
     bool has_logged_mismatch_ = false;
     LeaseKeeper leases_;
     ClientId own_client_;  // of this daemon's writes

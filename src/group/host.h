@@ -22,6 +22,8 @@ class HostListener {
     virtual void on_answered(Token token, const Result<std::string>& answer, Index applied) = 0;
     // What an attached application says of its state with exactly what is up to this index.
     virtual void on_digest(Index index, uint64_t digest) = 0;
+    // Reports how long the built-in application needed to compute a digest.
+    virtual void on_digest_duration([[maybe_unused]] int64_t duration_us) {}
     // And of the results of the writes since it last came by here.
     virtual void on_results(Index index, uint64_t digest) = 0;
     // The built-in application has applied all up to here.

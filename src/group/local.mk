@@ -9,6 +9,7 @@ group_sources = \
 	src/group/attached/socket_session.cc src/group/attached/socket_session.h \
 	src/group/built_in_copies.cc src/group/built_in_copies.h \
 	src/group/built_in.cc src/group/built_in.h \
+	src/group/comparison_schedule.h \
 	src/group/core.h \
 	src/group/digests.cc src/group/digests.h \
 	src/group/feed.cc src/group/feed.h \

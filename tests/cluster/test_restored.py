@@ -1,5 +1,7 @@
 """All nodes are restored from a backup, so the cluster keeps its id and uses indexes again."""
 
+import shutil
+
 from assentcluster import Cluster, wait_for
 from assentcluster.testing import limit
 from test_recovery import back_up, put_back
@@ -68,3 +70,41 @@ def test_newer_snapshot_is_refused():
         assert host.ctl("snapshot", "restore", older, timeout=20).rc == 0
         cluster.wait_same()
         assert len(cluster.check_same_contents()) == 10
+
+
+@limit(150)
+def test_different_store_is_found():
+    """One node's store, but not its ledger, comes from a lost history. The comparison of the stores
+    finds it, and a snapshot from a healthy node repairs it."""
+    with Cluster() as cluster:
+        cluster.start()
+        wrong, healthy = cluster[1], cluster[2]
+        store, lost_store = f"{wrong.state_folder}/kv/kv", f"{cluster.folder}/lost-store"
+        back_up_all(cluster)
+        put_keys(healthy, "lost", 1)
+        cluster.wait_same()
+        wrong.daemon.stop()
+        shutil.copytree(store, lost_store)
+        restore_all(cluster)
+        put_keys(healthy, "new", 5)
+        cluster.wait_same()
+        wrong.daemon.stop()
+        shutil.rmtree(store)
+        shutil.copytree(lost_store, store)
+        wrong.daemon.start()
+
+        def findings(host) -> list[str]:
+            return [finding["id"] for finding in host.ctl("check", timeout=10).json["findings"]]
+
+        wait_for(lambda: "diverged" in findings(healthy), 90, "the store to be found", interval=0.5)
+        assert wrong.status()["application"]["state"] == "diverged"
+        assert healthy.status()["application"]["state"] in ("healthy", "inconsistent")
+        assert wrong.ctl("get", "--level", "local", "lost0", timeout=1).rc not in (0, 105)
+        put_keys(healthy, "later", 1)
+        cluster.wait_same([2, 3])
+        file = f"{cluster.folder}/repair"
+        assert healthy.ctl("snapshot", "save", file, timeout=20).rc == 0
+        assert wrong.ctl("snapshot", "restore", file, timeout=20).rc == 0
+        wait_for(lambda: not {"diverged", "replicas-differ"} & set(findings(healthy)), 30, "the repair")
+        cluster.wait_same()
+        assert len(cluster.check_same_contents()) == 6

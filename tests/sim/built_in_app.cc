@@ -67,6 +67,8 @@ void BuiltInApp::step() {
         items_.pop_front();
         if (const auto* ask = std::get_if<Ask>(&item)) {
             held_.push_back(*ask);
+        } else if (std::holds_alternative<DigestMark>(item)) {
+            news_.digests.push_back({Token(), app_.applied(), app_.digest()});
         } else if (auto done = carry_out(std::get<CopyStep>(item), app_)) {
             news_.copied.push_back(std::move(*done));
         }

@@ -29,6 +29,7 @@ class BuiltInApp : public ApplicationThread {
     void query(Token token, Index after, std::string request, uint64_t) override;
     void result_of(Token token, Index index) override;
     void settle() override {}
+    void start_digest() override { add(DigestMark{}, 0); }
     void forget(Token token) override;
     void copy(CopyStep step) override { add(std::move(step), 0); }
     AppCompletions take() override;
@@ -47,7 +48,8 @@ class BuiltInApp : public ApplicationThread {
         Index result_of;  // else
         std::string request;
     };
-    using Item = std::variant<EntryPtr, Ask, CopyStep>;
+    struct DigestMark {};
+    using Item = std::variant<EntryPtr, Ask, CopyStep, DigestMark>;
 
     void add(Item item, uint64_t bytes);
     void step();

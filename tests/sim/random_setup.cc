@@ -47,6 +47,8 @@ Setup random_setup(const RunOptions& options, Random& random) {
         s.manners.random_reject_permille = choose<uint32_t>(random, {0, 0, 30, 300});
         s.manners.late_permille = choose<uint32_t>(random, {0, 100, 600});
         s.digest_every = choose<uint64_t>(random, {0, 1, 16});
+    } else if (options.seed % 4 == 0) {
+        s.digest_every = 16;
     }
     if (random.one_in(4)) s.disk = {1'000, 60'000};
     s.segment_bytes = choose<uint64_t>(random, {4'096, 8'192, 16 << 10});

@@ -38,7 +38,7 @@ struct Setup {
     AppManners manners;
     Span process{1, 100};
     Span read{1, 1'000};
-    uint64_t digest_every = 0;  // of attached applications
+    uint64_t digest_every = 0;
     uint32_t arbiters = 0;
     bool last_man = false;
     bool settings_differ = false;                 // each start may find others

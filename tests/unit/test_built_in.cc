@@ -7,6 +7,7 @@
 
 #include "app/runner.h"
 #include "base/clock.h"
+#include "group/comparison_schedule.h"
 #include "run_loop.h"
 #include "surroundings.h"
 
@@ -69,6 +70,9 @@ class Noting : public Application {
         seen_.changed.notify_all();
     }
     uint64_t digest() override { return 0; }
+    DigestJob prepare_digest() override {
+        return [applied = applied_](const std::atomic<bool>&) { return std::optional(100 * applied.value); };
+    }
 
   private:
     Seen& seen_;
@@ -88,6 +92,7 @@ class BuiltInBench : public testing::Test, public Surroundings, public HostListe
     std::map<uint64_t, std::string> results_;
     std::map<uint64_t, std::string> answers_;  // by token
     std::vector<bool> health_;
+    std::map<uint64_t, uint64_t> digests_;  // by index
     std::function<void(Index)> on_applied_;
     std::vector<pb::Reply> replies_;
     bool tight_ = false;
@@ -120,7 +125,7 @@ class BuiltInBench : public testing::Test, public Surroundings, public HostListe
         f.tight = tight_;
         return f;
     }
-    void on_digest(Index, uint64_t) override {}
+    void on_digest(Index index, uint64_t digest) override { digests_[index.value] = digest; }
     void on_results(Index, uint64_t) override {}
     void on_store_replaced() override {}
     void TearDown() override { seen_.gate(true); }
@@ -324,6 +329,48 @@ TEST_F(BuiltInBench, RefusesLocalReadsWhileStoreWaitsForSnapshot) {
     first_index = Index(100);
     open(1);
     EXPECT_NE(host_->local_read_refusal().find("waiting for a snapshot"), std::string::npos);
+}
+
+TEST_F(BuiltInBench, ComputesDigestAtExactIndexInsideBatch) {
+    open();
+    for (uint64_t i = 1; i <= 6; ++i) append(write_at(i));
+    host_->compare_at(Index(3));
+    decide(6);
+    run_until(loop_, [&] { return digests_.size() == 1 && applied_ == Index(6); });
+    host_->compare_at(Index(5));
+    EXPECT_FALSE(host_->is_computing_digest()) << "that index has passed";
+    host_->compare_at(Index(6));
+    run_until(loop_, [&] { return digests_.size() == 2; });
+    EXPECT_EQ(digests_, (std::map<uint64_t, uint64_t>{{3, 300}, {6, 600}}));
+}
+
+TEST_F(BuiltInBench, DivergedStoreServesNoWritesReadsOrSnapshots) {
+    open(1);
+    host_->set_diverged("one is not two");
+    host_->tick(raw_us());
+    EXPECT_EQ(host_->status().state, AppState::diverged);
+    EXPECT_EQ(health_, std::vector<bool>{false});
+    EXPECT_NE(host_->local_read_refusal().find("one is not two"), std::string::npos);
+    host_->save_snapshot({77, 7, INT64_MAX});
+    ASSERT_EQ(replies_.size(), 1u);
+    EXPECT_EQ(replies_[0].code(), pb::OTHER_ERROR);
+}
+
+TEST(ComparisonScheduleTest, PausesInProportionToDuration) {
+    constexpr int64_t kSecond = 1'000'000;
+    ComparisonSchedule schedule(100);
+    EXPECT_TRUE(schedule.is_due(0, Index(1)));
+    schedule.record_start(0, Index(1));
+    EXPECT_FALSE(schedule.is_due(kSecond, Index(500)));
+    EXPECT_TRUE(schedule.is_due(10 * kSecond, Index(101)));
+    EXPECT_FALSE(schedule.is_due(10 * kSecond, Index(100)));
+    EXPECT_TRUE(schedule.is_due(60 * kSecond, Index(2)));
+    EXPECT_FALSE(schedule.is_due(60 * kSecond, Index(1)));
+    schedule.record_duration(2 * kSecond, 2 * kSecond);
+    schedule.request();
+    EXPECT_FALSE(schedule.is_due(201 * kSecond, Index(500)));
+    EXPECT_TRUE(schedule.is_due(202 * kSecond, Index(1)));
+    EXPECT_FALSE(ComparisonSchedule(0).is_due(3600 * kSecond, Index(500)));
 }
 
 }  // namespace

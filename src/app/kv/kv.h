@@ -1,6 +1,7 @@
 // The built-in application: the kv machine on RocksDB.
 #pragma once
 
+#include "app/kv/kv_digest.h"
 #include "app/kv/kv_machine.h"
 #include "app/kv/rocks_store.h"
 
@@ -50,6 +51,11 @@ class Kv : public KvRequests {
     void take_lease_changes(std::vector<LeaseChange>& changes) override { machine_.take_lease_changes(changes); }
     std::optional<LeaseUsage> lease_usage() const override { return machine_.lease_usage(); }
     uint64_t digest() override { return machine_.digest(); }
+    DigestJob prepare_digest() override {
+        return [view = std::shared_ptr<KvStore::View>(store_.view())](const std::atomic<bool>& cancelled) {
+            return contents_digest(*view, cancelled);
+        };
+    }
     Result<StatePiece> save(size_t bytes) override { return machine_.save(bytes); }
     void end_save() override { machine_.end_save(); }
     Result<bool> load(std::string_view bytes) override { return machine_.load(bytes); }

@@ -1,0 +1,52 @@
+// Decides when the master asks all nodes to compare their built-in stores. A comparison reads the
+// whole store, so the pause between two comparisons grows with their duration.
+#pragma once
+
+#include <algorithm>
+#include <cstdint>
+
+#include "core/types.h"
+
+namespace assent {
+
+class ComparisonSchedule {
+  public:
+    static constexpr int64_t kMinPauseUs = 3'000'000;
+    // The ratio of pause to duration. It limits comparisons to 1 % of the time.
+    static constexpr int64_t kPauseFactor = 100;
+    // The maximum intervals for a store that has changed, and for one that has not.
+    static constexpr int64_t kChangedIntervalUs = 60'000'000;
+    static constexpr int64_t kIdleIntervalUs = 3'600'000'000;
+
+    // A comparison becomes due after `entries` entries; 0 disables comparisons.
+    explicit ComparisonSchedule(uint64_t entries) : entries_(entries) {}
+
+    bool is_enabled() const { return entries_ != 0; }
+    bool is_due(int64_t now_us, Index last) const {
+        if (!is_enabled() || now_us < not_before_us_) return false;
+        const int64_t interval_us = last == compared_at_ ? kIdleIntervalUs : kChangedIntervalUs;
+        return is_requested_ || last.value >= compared_at_.value + entries_ || now_us - started_us_ >= interval_us;
+    }
+
+    // Makes a comparison due after the current pause, because a store may have been replaced.
+    void request() { is_requested_ = true; }
+    void record_start(int64_t now_us, Index index) {
+        is_requested_ = false;
+        compared_at_ = index;
+        started_us_ = now_us;
+        not_before_us_ = std::max(not_before_us_, now_us + kMinPauseUs);
+    }
+    // Records how long this node needed to compute its own digest.
+    void record_duration(int64_t now_us, int64_t duration_us) {
+        not_before_us_ = std::max(not_before_us_, now_us + kPauseFactor * duration_us);
+    }
+
+  private:
+    const uint64_t entries_;
+    bool is_requested_ = true;
+    Index compared_at_;
+    int64_t started_us_ = 0;
+    int64_t not_before_us_ = 0;
+};
+
+}  // namespace assent
