@@ -151,6 +151,21 @@ class Run {
         if (!world_.run(limit_, [this] { return world_.too_busy() || all_agree(); }) && !world_.failed() &&
             !all_say_so())
             world_.disagree("nodes have different data, and nobody says so:" + nodes());
+        check_watches_of_lost_history();
+    }
+
+    // A watcher that is beyond the end of the restored history must be notified, although no further
+    // write is confirmed.
+    void check_watches_of_lost_history() {
+        const auto is_watcher_stranded = [this] {
+            return !world_.too_busy() && all_agree() && world_.master()->replica().availability().read &&
+                   watchers_.is_any_beyond(world_.master()->replica().last().index);
+        };
+        if (world_.over() || !is_watcher_stranded()) return;
+        watchers_.hurry();
+        world_.run(world_.schedule().now() + kRecoveryUs, [&] { return !is_watcher_stranded(); });
+        if (!world_.over() && is_watcher_stranded())
+            world_.disagree("a watch waits beyond the end of the restored history:" + watchers_.places());
     }
 
     bool all_agree() {

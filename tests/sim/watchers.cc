@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <utility>
 
+#include "core/digest.h"
+
 namespace assent::sim {
 
 Watchers::Watchers(World& world, Sessions& sessions, uint32_t watchers)
@@ -33,7 +35,7 @@ void Watchers::watch(size_t w) {
     };
     Sessions::Ends ends;
     ends.reply = [this, w, lost](const pb::Reply& reply) {  // it ended: too many, or it could not be read
-        if (reply.code() == pb::NO_SUCH_KEY) watchers_[w].placed = false;  // the ledger does not go back so far
+        handle_end(watchers_[w], reply);
         sessions_.drop(watchers_[w].session);
         lost();
     };
@@ -44,19 +46,55 @@ void Watchers::watch(size_t w) {
     pb::Request request;
     request.set_id(watcher.request = ++requests_);
     request.mutable_watch()->set_from(watcher.placed ? next(watcher.upto).value : 0);
+    *request.mutable_watch()->mutable_after() = watcher.point;
     if (!hurried_ && world_.random().one_in(2))
         request.mutable_watch()->set_window_bytes(uint32_t(world_.random().between(1, 5'000)));
     sessions_.ask(watcher.session, request);
 }
 
+// Makes the watcher start from scratch if the ledger no longer has its position.
+void Watchers::handle_end(Watcher& watcher, const pb::Reply& reply) {
+    if (reply.code() != pb::NO_SUCH_KEY) return;
+    // fail() ignores this once the world has lost confirmed writes.
+    if (reply.reason().starts_with("the history changed") && !world_.is_founded_anew())
+        world_.fail(Kind::safety, "a watch ends although nothing was lost: " + reply.reason());
+    watcher.placed = false;
+    watcher.point.Clear();
+}
+
+// Returns whether some ledger proves that `next` does not continue what the watcher has seen. Unlike
+// wrong(), this also holds after confirmed writes were lost.
+bool Watchers::has_changed_history(const Watcher& watcher, const pb::HistoryPoint& next) {
+    if (!watcher.placed || !watcher.point.digest() || !next.digest()) return false;
+    for (NodeId n : world_.all_nodes()) {
+        if (!world_.node(n).running()) continue;
+        const Replica& replica = world_.node(n).replica();
+        const std::optional<Position> later = replica.position_at(Index(next.index()));
+        const std::optional<Position> earlier = replica.position_at(Index(watcher.point.index()));
+        if (later && earlier && later->digest == next.digest() && !agree(earlier->digest, watcher.point.digest()))
+            return true;
+    }
+    return false;
+}
+
+bool Watchers::is_any_beyond(Index end) const {
+    return std::any_of(watchers_.begin(), watchers_.end(),
+                       [end](const Watcher& w) { return w.placed && w.upto > end; });
+}
+
 void Watchers::shown(size_t w, const pb::Watched& watched) {
     Watcher& watcher = watchers_[w];
+    if (watched.point_only()) return;
+    if (has_changed_history(watcher, watched.point()))
+        return world_.disagree("a watch continues in another history after index " +
+                               std::to_string(watcher.upto.value));
     if (const std::string what = wrong(watcher, watched); !what.empty())
         return world_.fail(Kind::safety, "I8: a watcher that had seen all up to " + std::to_string(watcher.upto.value) +
                                              " is shown " + what);
     shown_ += uint64_t(watched.writes_size());
     watcher.upto = Index(watched.upto());
     watcher.placed = true;
+    watcher.point = watched.point();
     if (world_.random().one_in(50)) {
         sessions_.drop(watcher.session);
         watcher.session = 0;

@@ -17,6 +17,8 @@ class Watchers {
     uint64_t shown() const { return shown_; }
     // Everybody was shown everything up to there.
     bool all_at(Index upto) const;
+    // Returns whether a watcher still waits at an index beyond `end`.
+    bool is_any_beyond(Index end) const;
     std::string places() const;  // for a person
 
   private:
@@ -25,11 +27,14 @@ class Watchers {
         uint64_t request = 0;
         Index upto;           // everything up to here was shown
         bool placed = false;  // it knows where it began
+        pb::HistoryPoint point;
     };
 
     void watch(size_t w);
     void watch_later(size_t w);
     void shown(size_t w, const pb::Watched& watched);
+    void handle_end(Watcher& watcher, const pb::Reply& reply);
+    bool has_changed_history(const Watcher& watcher, const pb::HistoryPoint& next);
     std::string wrong(const Watcher& watcher, const pb::Watched& watched) const;
 
     World& world_;

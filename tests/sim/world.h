@@ -182,6 +182,7 @@ class World {
     // different data do not take it for the same: disagree().
     void forget(const std::string& why);
     bool forgot() const { return forgot_; }
+    bool is_founded_anew() const { return bool(founder_); }
     bool interrupted() const { return over() || forgot_; }
     void disagree(const std::string& what);
     Kind failure() const { return failure_; }
