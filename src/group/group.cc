@@ -12,8 +12,9 @@ namespace assent {
 namespace {
 
 constexpr uint64_t kMostSnapshotMs = 86'400'000;
-// Distinguishes the daemon's own HistoryEndRequest from its own writes, whose request id is 0.
-constexpr uint64_t kHistoryEndRequestId = UINT64_MAX;
+// The ids of the daemon's own HistoryEndRequests. Its own writes have the id 0.
+constexpr uint64_t kWatchCheckRequestId = UINT64_MAX;
+constexpr uint64_t kStoreCheckRequestId = UINT64_MAX - 1;
 
 attached::AttachedOptions attached_options(const GroupOptions& options) {
     attached::AttachedOptions o;
@@ -38,7 +39,7 @@ Group::Group(const GroupOptions& options, std::unique_ptr<Replica> replica, cons
       peer_snapshots_(options.name, options.incarnation, ports_, *this),
       watches_(WatchOptions{.one_way = options.one_way,
                             .application = application_,
-                            .request_history_end = [this] { request_history_end(); }},
+                            .request_history_end = [this] { request_history_end(kWatchCheckRequestId); }},
                newest_, ports_, *this),
       digests_(0, options.name, options.node, peers_, *this),
       results_(options.digest_every, options.name, options.node, peers_, *this),
@@ -237,6 +238,7 @@ void Group::on_time() {
         look_us_ = now_us + Host::kTickUs;
         host_->tick(now_us);
         start_comparison_if_due(now_us);
+        check_store_ahead_of_ledger();
         peer_snapshots_.tick(now_us);
         ports_.ledger.release(std::max(host_->status().durable, peer_snapshots_.needless()));
         if (catch_up_.is_due(now_us)) {
@@ -319,12 +321,20 @@ void Group::on_request(uint64_t session, pb::Request&& request) {
     requests_->submit({Origin::Kind::client, session, id}, std::move(request));
 }
 
-void Group::request_history_end() {
+void Group::request_history_end(uint64_t id) {
     pb::Request request;
-    request.set_id(kHistoryEndRequestId);
+    request.set_id(id);
     request.mutable_history_end();
     dirty_ = true;
     requests_->submit({Origin::Kind::daemon}, std::move(request));
+}
+
+// A store that is ahead of the local ledger may attach once the node has caught up, but only if the
+// group had confirmed its entries already. Otherwise the ledger would reach it with other entries.
+void Group::check_store_ahead_of_ledger() {
+    if (!attached_ || store_check_index_ || !master()) return;
+    store_check_index_ = attached_->unchecked_store_index();
+    if (store_check_index_) request_history_end(kStoreCheckRequestId);
 }
 
 bool Group::answer_at_once(uint64_t session, const pb::Request& request) {
@@ -478,7 +488,12 @@ void Group::end_leases(const std::vector<Lease>& leases) {
 }
 
 void Group::on_own_reply(const pb::Reply& reply) {
-    if (reply.id() == kHistoryEndRequestId) return watches_.handle_history_end(reply);
+    if (reply.id() == kWatchCheckRequestId) return watches_.handle_history_end(reply);
+    if (reply.id() == kStoreCheckRequestId) {
+        const Index applied = std::exchange(store_check_index_, Index());
+        if (reply.code() == pb::DONE) attached_->check_store_index(applied, Index(reply.index()));
+        return;
+    }
     if (reply.code() != pb::DONE) own_client_ = ClientId();  // it may be forgotten
     leases_.written();
 }

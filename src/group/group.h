@@ -171,7 +171,8 @@ class Group : private Core, private HostListener {
     void arm();
     void tell_loading();
     void let_go();
-    void request_history_end();
+    void request_history_end(uint64_t id);
+    void check_store_ahead_of_ledger();
     bool answer_at_once(uint64_t session, const pb::Request& request);
     void on_snapshot_request(uint64_t session, const pb::Request& request);
     GroupStatus status() const;
@@ -195,6 +196,8 @@ class Group : private Core, private HostListener {
     Digests results_;  // of an attached application
     ComparisonSchedule comparisons_{options_.digest_every};
     bool has_logged_mismatch_ = false;
+    // The applied index of the attached store for which a HistoryEndRequest is in flight; 0: none.
+    Index store_check_index_;
     LeaseKeeper leases_;
     ClientId own_client_;  // of this daemon's writes
     uint64_t own_sequence_ = 0;

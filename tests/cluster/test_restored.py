@@ -1,9 +1,11 @@
 """All nodes are restored from a backup, so the cluster keeps its id and uses indexes again."""
 
+import os
 import shutil
 
 from assentcluster import Cluster, wait_for
 from assentcluster.testing import limit
+from test_attached import Applications, attached_cluster, write_some
 from test_recovery import back_up, put_back
 from test_watch import assentctl_watch, library_watch
 
@@ -108,3 +110,32 @@ def test_different_store_is_found():
         wait_for(lambda: not {"diverged", "replicas-differ"} & set(findings(healthy)), 30, "the repair")
         cluster.wait_same()
         assert len(cluster.check_same_contents()) == 6
+
+
+@limit(120)
+def test_newer_attached_store_is_refused():
+    """The ledgers and two of the three stores are restored. The third store has lost writes."""
+    with attached_cluster() as cluster, Applications(cluster) as applications:
+        written = write_some(cluster.start(), 0)
+        back_up_all(cluster)
+        for node in (1, 2):
+            shutil.copy(applications.store(node), f"{cluster.folder}/store{node}")
+        for _ in range(3):
+            written = write_some(cluster[1], written)
+        cluster.wait_same()
+        for host in cluster:
+            applications[host.node].kill()
+            host.daemon.kill()
+        for node in (1, 2):
+            shutil.copy(f"{cluster.folder}/store{node}", applications.store(node))
+        for host in cluster:
+            put_back(host, f"{cluster.folder}/copy{host.node}")
+            host.daemon.start()
+            applications[host.node].start()
+        assert applications[3].wait_exit(30) == 3
+        assert "belongs to another history" in "".join(cluster[3].daemon.log_tail(100))
+        os.unlink(applications.store(3))
+        applications[3].start()
+        applications.wait_state(3, "healthy")
+        write_some(cluster[1], written)
+        applications.check_same()

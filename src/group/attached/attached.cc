@@ -49,10 +49,14 @@ void AttachedHost::attach(const Applicant& who, const pb::Attach& attach, pb::At
     reply.set_code(no.code);
     reply.set_reason(no.reason);
     if (no.code != pb::DONE) {
+        const bool is_of_this_cluster = ClusterId{attach.cluster_high(), attach.cluster_low()} == core_.cluster();
+        if (no.code == pb::BUSY && is_of_this_cluster && Index(attach.applied()) > core_.durable())
+            ahead_index_ = Index(attach.applied());
         log_refused(who, no.reason);
         return;
     }
     refusals_.clear();
+    ahead_index_ = checked_index_ = lost_index_ = Index();
     if (session_) {
         const uint64_t old = who_.session;
         end(who_.pid != who.pid);
@@ -122,6 +126,13 @@ AttachedHost::Refusal AttachedHost::refusal(const Applicant& who, const pb::Atta
         return {pb::BAD_CONFIGURATION,
                 std::string("the application's store has writes that the others do not have, ") + kCannotReplace};
     }
+    if (applied && applied == lost_index_) {
+        return {pb::BAD_CONFIGURATION,
+                "the application's store belongs to another history: it had applied index " + number(applied) +
+                    " before the group had confirmed that many entries. This happens when the ledgers are restored "
+                    "from a backup without the store. Keep a copy of the store, then restore it from the same backup, "
+                    "or start with an empty one"};
+    }
     // One whose store has diverged is taken to have it replaced, and for nothing else.
     if (applied && !diverged_.empty() && !(snapshots_.waits() && attach.snapshots())) {
         return {pb::BAD_CONFIGURATION, "the application's store has diverged: " + diverged_ +
@@ -181,6 +192,12 @@ void AttachedHost::maybe_record_gap(int64_t now_us) {
     if (upto <= complete_upto) return;
     const bool continues_recorded = recorded.after <= last_write && last_write <= recorded.upto;
     ports_.ledger.record_gap({continues_recorded ? recorded.after : last_write, upto});
+}
+
+void AttachedHost::check_store_index(Index applied, Index history_end) {
+    if (applied != ahead_index_) return;
+    checked_index_ = applied;
+    if (applied > history_end) lost_index_ = applied;
 }
 
 void AttachedHost::begin(uint64_t session) {

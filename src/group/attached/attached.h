@@ -58,6 +58,11 @@ class AttachedHost final : public ApplicationHost {
     // Its newest results are not those of a majority, says `why`. It goes on: its state may be right. Empty: nothing is
     // known against them.
     void set_results_differ(const std::string& why);
+    // Returns the applied index of a store that could not attach because it is ahead of the ledger, if
+    // it is not known yet whether the group's history reaches that far; otherwise 0.
+    Index unchecked_store_index() const { return ahead_index_ == checked_index_ ? Index() : ahead_index_; }
+    // Takes the master's answer to a HistoryEndRequest that was sent for the store at `applied`.
+    void check_store_index(Index applied, Index history_end);
 
     const char* kind() const override { return "attached"; }
     Result<bool> check_write(std::string_view request) const override;
@@ -154,6 +159,11 @@ class AttachedHost final : public ApplicationHost {
     Index void_from_;               // see ports::Ledger::keep_void
     bool is_void_ = false;          // the store of who is attached, until another node's state has replaced it
     Index may_have_;                // of what an earlier incarnation of the daemon gave
+    // The applied indexes of the last store that was ahead of the ledger, of the last one that was
+    // checked with the master, and of the last one that turned out to be from a lost history.
+    Index ahead_index_;
+    Index checked_index_;
+    Index lost_index_;
 
     Index most_applied_;                                   // by any session
     Index results_after_;                                  // those above that are not in results_ were plainly done
