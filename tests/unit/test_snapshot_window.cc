@@ -58,7 +58,7 @@ class TransferNode : public Surroundings, public PlainHost {
         end.set_id(std::exchange(save_id_, 0));
         end.set_code(pb::DONE);
         end.set_bytes(saved);
-        EXPECT_EQ(snapshots_.end(end, Index(1), Index(1)), "");
+        EXPECT_EQ(snapshots_.end(end, Index(1), {}), "");
     }
 
     // Lets the application consume one chunk.
