@@ -51,6 +51,10 @@ class FailureSummary(unittest.TestCase):
         lines = summarize(NOISE + run(sys.executable, "-c", program).stdout)
         self.assertEqual(lines[1], "    AssertionError: 1 != 2")
 
+    def test_unknown_format_shows_the_end_of_the_log(self):
+        lines = summarize(f"{NOISE}2 scenarios failed\nFAIL scenario_test (exit status: 1)\n")
+        self.assertIn("2 scenarios failed", lines)
+
     def test_first_compiler_error_comes_first(self):
         lines = summarize(f"{NOISE}a.cc:1:1: error: expected ';'\n{NOISE}")
         self.assertIn("error: expected", lines[0])
