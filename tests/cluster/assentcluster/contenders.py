@@ -190,6 +190,9 @@ class Contenders:
         self._ending = True
         wait_for(lambda: self.check_alive() or len(self._due) == len(self._processes), deadline, "all contenders to end")
         wait_for(lambda: self.cluster[1].ctl("claims").json["claims"] == [], deadline, "no claim to be left", interval=0.2)
+        # After `assentctl claim` has reported a loss, its lease owner remains for half a ttl.
+        wait_for(lambda: not any(host.find_processes("assentctl") for host in self.cluster),
+                 max(TTLS_S), "the lease owners to exit")
 
     def check(self):
         holders = 0

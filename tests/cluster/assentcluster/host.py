@@ -181,11 +181,15 @@ class Host:
 
     def guards(self):
         """Pids of the processes that watch over its assentd, or end after it."""
+        return self.find_processes("assentd-guard")
+
+    def find_processes(self, name):
+        """Returns the PIDs of the processes on this host that have the given name."""
         found = []
         for pid in self.namespaces.processes():
             try:
                 with open(f"/proc/{pid}/comm") as comm:
-                    if comm.read().strip() == "assentd-guard":
+                    if comm.read().strip() == name:
                         found.append(pid)
             except OSError:
                 continue  # ended meanwhile

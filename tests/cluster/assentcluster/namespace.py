@@ -1,5 +1,6 @@
 """A set of namespaces, held open by one process, and the running of commands in them."""
 
+import contextlib
 import ctypes
 import os
 import signal
@@ -76,10 +77,10 @@ class Namespaces:
             return []
         left = self.processes()
         for pid in left:
-            try:
+            with contextlib.suppress(OSError):
+                with open(f"/proc/{pid}/cmdline", errors="replace") as file:
+                    print(f"killing leftover process {pid}:", file.read().replace("\0", " "))
                 os.kill(pid, signal.SIGKILL)
-            except ProcessLookupError:
-                pass
         self._holder.kill()
         self._holder.wait()
         for stream in (self._holder.stdin, self._holder.stdout, self._holder.stderr):
