@@ -302,7 +302,9 @@ bool AttachedHost::is_in_current_epoch(Index index) const {
 // act as master on an outdated state. The writes of earlier masters precede this epoch's first entry.
 void AttachedHost::send_role_if_changed() {
     const Index applied = std::min(session_->applied(), newest_.last());
-    const std::pair role(master_ && applied >= role_barrier_ && is_in_current_epoch(applied), epoch_);
+    // This runs after every batch, so the ledger is not searched again once mastership is reported.
+    const bool is_reported = sent_role_ == std::pair(true, epoch_);
+    const std::pair role(master_ && applied >= role_barrier_ && (is_reported || is_in_current_epoch(applied)), epoch_);
     if (std::exchange(sent_role_, role) == role) return;
     pb::ToApplication message;
     message.mutable_role()->set_master(role.first);
