@@ -12,6 +12,7 @@
 #include <nlohmann/json.hpp>
 
 #include "ctl/command_guard.h"
+#include "ctl/job_control.h"
 #include "ctl/once_per.h"
 #include "ctl/table.h"
 #include "ctl/txn.h"
@@ -47,12 +48,26 @@ class Signals : lib::Reactor::Source {
     // Returns the first signal received other than SIGCHLD, or 0.
     int ending() const { return ending_; }
     Printed interrupted() const { return {Exit(128 + ending_), "", ""}; }
+    // Returns `printed`, unless it reports a SIGINT that this process has received. In that case
+    // the process terminates by SIGINT, because a shell that sees a normal exit assumes that Ctrl-C
+    // was handled, and continues its script. No shell shares a terminal with a session leader.
+    Printed exit_with(Printed printed) const {
+        if (!is_interrupted_ || printed.code != Exit(128 + SIGINT) || ::getsid(0) == ::getpid()) return printed;
+        std::fputs(printed.err.c_str(), stderr);
+        sigset_t interrupt;
+        sigemptyset(&interrupt);
+        sigaddset(&interrupt, SIGINT);
+        ::sigprocmask(SIG_UNBLOCK, &interrupt, nullptr);
+        ::raise(SIGINT);
+        return {printed.code, "", ""};
+    }
     std::function<void(int signal)> on_signal;
 
   private:
     void ready(uint32_t) override {
         for (signalfd_siginfo info{}; ::read(fd_.get(), &info, sizeof info) == sizeof info;) {
             if (info.ssi_signo == SIGCHLD) continue;
+            if (info.ssi_signo == SIGINT) is_interrupted_ = true;
             if (!ending_) ending_ = int(info.ssi_signo);
             if (on_signal) on_signal(int(info.ssi_signo));
         }
@@ -61,6 +76,7 @@ class Signals : lib::Reactor::Source {
     lib::Reactor& reactor_;
     Fd fd_;
     int ending_ = 0;
+    bool is_interrupted_ = false;
 };
 
 // An idle child that stands for this process as the owner of a process lease. It exits immediately
@@ -69,6 +85,7 @@ class Signals : lib::Reactor::Source {
 class LeaseOwner {
   public:
     explicit LeaseOwner(int linger_ms) {
+        std::signal(SIGCHLD, SIG_DFL);
         int ends[2];
         if (::socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, ends) != 0 || (pid_ = ::fork()) < 0)
             throw Failure(std::string("cannot start the process that owns the claim: ") + std::strerror(errno));
@@ -86,6 +103,11 @@ class LeaseOwner {
     }
 
     pid_t pid() const { return pid_; }
+    // Returns true if the child was killed, which ends the lease immediately.
+    bool has_exited() const {
+        siginfo_t info{};
+        return ::waitid(P_PID, id_t(pid_), &info, WEXITED | WNOHANG | WNOWAIT) != 0 || info.si_pid != 0;
+    }
     void linger() {
         (void)::send(socket_.get(), "", 1, MSG_NOSIGNAL);
         socket_.reset();
@@ -157,14 +179,14 @@ std::optional<Printed> compete_for_interval(const CommandLine& options, lib::Cli
 // A claim of this command, from the wait for it until it is given back.
 class Taken {
   public:
-    Taken(const CommandLine& options, lib::Client& client, pb::KvEndsWith ends_with, pid_t owner = 0)
-        : options_(options), client_(client), is_nested_(is_inside_lock(options.group, options.key)) {
+    Taken(const CommandLine& options, lib::Client& client, pb::KvEndsWith ends_with, const LeaseOwner* owner = nullptr)
+        : options_(options), client_(client), owner_(owner), is_nested_(is_inside_lock(options.group, options.key)) {
         terms_.set_claim(options.key);
         terms_.set_holder(options.holder);
         terms_.set_ttl_ms(uint32_t(options.ttl_s * 1000));
         terms_.set_ends_with(ends_with);
         terms_.set_no_wait(options.no_wait || is_nested_);
-        terms_.mutable_owner()->set_pid(uint32_t(owner));
+        terms_.mutable_owner()->set_pid(owner ? uint32_t(owner->pid()) : 0);
     }
 
     // None: it is held.
@@ -200,7 +222,15 @@ class Taken {
         if (outlives_ttl() && (now.number || options_.key.empty())) failed.err += not_given_back;
         return failed;
     }
-    lib::ClaimState state() const { return *client_.claims.state(claim_); }
+    lib::ClaimState state() const {
+        lib::ClaimState state = *client_.claims.state(claim_);
+        if (owner_ && owner_->has_exited()) {
+            state.stage = Stage::ended;
+            state.code = pb::CANCELLED;
+            state.reason = fmt::format("process {}, which owned the lease, was killed", owner_->pid());
+        }
+        return state;
+    }
     // Empty, or what is to be said of its failure.
     std::string give_back(std::chrono::seconds limit = kGiveBackLimit) {
         const std::string then =
@@ -234,6 +264,7 @@ class Taken {
 
     const CommandLine& options_;
     lib::Client& client_;
+    const LeaseOwner* const owner_;
     const bool is_nested_;
     pb::KvOpen terms_;
     uint64_t claim_ = 0;
@@ -313,7 +344,7 @@ Printed run_claim(const CommandLine& options, lib::Reactor& reactor, lib::Client
     if (claim && ends_with_process) owner.emplace(int(options.ttl_s * 500));
     Taken taken(options, client,
                 pb::KvEndsWith(std::find(std::begin(kEndsWith), std::end(kEndsWith), with) - kEndsWith),
-                owner ? owner->pid() : 0);
+                owner ? &*owner : nullptr);
     if (std::optional<Printed> failed = taken.wait(deadline, signals)) return *failed;
     if (!emit(claim_line(options, taken.state(), !ends_with_process || !claim)))
         return {Exit::error, "", "assentctl: cannot print the number, and gives the claim back\n" + taken.give_back()};
@@ -335,31 +366,45 @@ Printed run_lock(const CommandLine& options, lib::Reactor& reactor, lib::Client&
         {options.command, options.group, options.key, int64_t(options.ttl_s * 100'000), release, guard_directory});
     Signals signals(reactor, {SIGTERM, SIGINT, SIGHUP, SIGQUIT, SIGUSR1, SIGUSR2});
     if (options.once_per_s) {
-        if (std::optional<Printed> skipped = compete_for_interval(options, client, deadline, signals)) return *skipped;
+        if (std::optional<Printed> skipped = compete_for_interval(options, client, deadline, signals))
+            return signals.exit_with(*skipped);
     }
     Taken taken(options, client, pb::KV_SESSION);
-    if (std::optional<Printed> failed = taken.wait(deadline, signals)) return *failed;
+    if (std::optional<Printed> failed = taken.wait(deadline, signals)) return signals.exit_with(*failed);
     signals.on_signal = [&guard](int signal) { guard.forward_signal(signal); };
+    JobControl job_control(options, guard);
+    Signals stop_signals(reactor, {SIGTSTP, SIGTTIN, SIGTTOU});
+    stop_signals.on_signal = [&job_control](int signal) { job_control.suspend(signal); };
     bool should_notify = ::isatty(STDERR_FILENO);
     client.run(lib::kNever, [&] {
         const lib::ClaimState state = taken.state();
+        // After a suspension, this process's own view of the claim is out of date.
+        const bool is_resuming = job_control.update_renewer(state.good_until_us) && state.stage != Stage::ended;
+        if (is_resuming) return guard.poll();
         if (state.stage == Stage::held) guard.allow({state.number, state.secret, state.good_until_us});
         if (guard.has_remaining_descendants() && std::exchange(should_notify, false))
             print_unless_blocked("assentctl: the command has exited; waiting for the processes that it started\n");
         return guard.poll() || state.stage != Stage::held;
     });
+    stop_signals.on_signal = nullptr;
+    job_control.stop_renewer();
     if (!guard.poll()) {
         const std::chrono::microseconds left(guard.revoke() - boot_now_us());
         client.run(Clock::now() + left, [&guard] { return guard.poll(); });
     }
     const auto [ending, exit_code] = guard.finish();
-    if (ending == CommandGuard::Ending::completed) return {Exit(exit_code), "", taken.give_back()};
+    if (ending == CommandGuard::Ending::completed) return signals.exit_with({Exit(exit_code), "", taken.give_back()});
     // An interrupted command may only stand for work that is done elsewhere, as in ctdb-lock. The
     // claim is left to expire, so that this work has the rest of the ttl to stop.
     if (ending == CommandGuard::Ending::guard_died)
         return {Exit(exit_code), "",
                 fmt::format("assentctl: killed the command because {} was killed. The claim expires with its ttl\n",
                             kGuardProgram)};
+    if (ending == CommandGuard::Ending::unsupervised)
+        return {Exit::cancelled, "",
+                fmt::format("assentctl: the claim {} is lost: it was not renewed while {} was stopped or the host was "
+                            "suspended\n  The command has exited, but it may have run without the claim\n",
+                            one_line(options.key), kGuardProgram)};
     Printed printed = taken.lost();
     printed.err += ending == CommandGuard::Ending::killed
                        ? "  The command's processes did not exit in time and were killed with SIGKILL\n"

@@ -90,7 +90,7 @@ CommandGuard::CommandGuard(const Options& options) : grace_us_(options.grace_us)
 }
 
 void CommandGuard::forward_signal(int signal) const {
-    const GuardOrder order{permit_, signal};
+    const GuardOrder order{{}, signal};
     (void)::send(socket_.get(), &order, sizeof order, MSG_NOSIGNAL | MSG_DONTWAIT);
 }
 
@@ -122,6 +122,7 @@ CommandGuard::Outcome CommandGuard::finish() {
     if (has_died) return {Ending::guard_died, exit_code_of(*status_)};
     if (is_late || reports_.contains(GuardReport::killing)) return {Ending::killed, 0};
     if (reports_.contains(GuardReport::terminating)) return {Ending::terminated, 0};
+    if (reports_.contains(GuardReport::unsupervised)) return {Ending::unsupervised, 0};
     return {Ending::completed, exit_code_of(*status_)};
 }
 

@@ -35,7 +35,7 @@ class CommandGuard {
         // The configured installation directory of the guard.
         std::string directory;
     };
-    enum class Ending { completed, terminated, killed, guard_died };
+    enum class Ending { completed, terminated, killed, guard_died, unsupervised };
     struct Outcome {
         Ending ending;
         // The command's exit code with `completed`, and the guard's with `guard_died`.
@@ -47,6 +47,7 @@ class CommandGuard {
     explicit CommandGuard(const Options& options);
 
     void allow(const GuardPermit& permit);
+    const GuardPermit& permit() const { return permit_; }
     // Makes the guard stop the command now. Returns the time by which it has done so.
     int64_t revoke();
     void forward_signal(int signal) const;

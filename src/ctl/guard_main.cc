@@ -108,6 +108,7 @@ class Guard {
         if (!status_ && is_claim_safe()) start_command();
         const bool completed = supervise();
         const bool in_danger = now_us() >= term_us();
+        if (completed && command_ > 0 && now_us() >= permit_.good_until_us) report(GuardReport::unsupervised);
         if (!completed) stop_descendants();
         probe_.reset();
         if (!socket_ && !completed)
@@ -260,8 +261,10 @@ class Guard {
     }
 
     void handle_order(const GuardOrder& order) {
-        permit_ = order.permit;
-        if (!order.signal) return;
+        if (!order.signal) {
+            permit_ = order.permit;
+            return;
+        }
         if (command_ == 0) {
             // The command is not started, and the result is as if the signal had terminated it.
             status_ = W_EXITCODE(0, int(order.signal));

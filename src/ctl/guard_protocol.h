@@ -25,6 +25,7 @@ struct GuardPermit {
 
 // From assentctl to the guard.
 struct GuardOrder {
+    // Not used if `signal` is set.
     GuardPermit permit;
     // A signal that assentctl has received, or 0.
     int64_t signal = 0;
@@ -38,6 +39,8 @@ enum class GuardReport : char {
     // The claim is in danger, so the guard sends SIGTERM or does not start the command.
     terminating,
     killing,
+    // The guard did not run until its permit had expired, and the command has exited meanwhile.
+    unsupervised,
 };
 
 }  // namespace assent::ctl

@@ -11,6 +11,7 @@ ctl_sources = \
 	src/ctl/findings.cc src/ctl/findings.h \
 	src/ctl/guard_protocol.h \
 	src/ctl/input.cc \
+	src/ctl/job_control.cc src/ctl/job_control.h \
 	src/ctl/ledger.cc src/ctl/ledger.h \
 	src/ctl/once_per.cc src/ctl/once_per.h \
 	src/ctl/output.cc src/ctl/output.h \

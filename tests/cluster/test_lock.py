@@ -133,6 +133,96 @@ def test_once_per_interval():
         assert cluster[2].ctl(*job, as_json=False, timeout=20).out == "ran\n"
 
 
+# Acts as a shell with job control. Prints the pid of the job, and then each change of its state.
+JOB_SHELL = """
+import os, sys
+job = os.fork()
+if not job:
+    os.setpgid(0, 0)
+    print(os.getpid(), flush=True)
+    os.execv(sys.argv[1], sys.argv[1:])
+while os.WIFSTOPPED(status := os.waitpid(job, os.WUNTRACED)[1]):
+    print("stopped", os.WSTOPSIG(status), flush=True)
+print("exit", os.waitstatus_to_exitcode(status), flush=True)
+"""
+
+
+def start_job(runs, host, *arguments):
+    """Returns the shell and the job's process group, once the command has printed one line."""
+    shell = runs.python(host, JOB_SHELL, host.build.program("assentctl"), *arguments)
+    wait_for(lambda: len(lines(shell)) == 2, 30, "the command to start")
+    return shell, number_of(shell)
+
+
+@limit(90)
+def test_suspended_job_keeps_claim():
+    """One job is continued. The other is terminated as by `kill %1`, and handles the signal."""
+    with Cluster(1) as cluster, Runs() as runs:
+        host = cluster.start()
+        command = ("sh", "-c", "trap 'exit 7' TERM; sleep 600 & echo started; wait")
+        stops = {"resumed": signal.SIGTSTP, "terminated": signal.SIGTTIN}
+        jobs = {name: start_job(runs, host, "lock", name, *command) for name in stops}
+        for name, (shell, group) in jobs.items():
+            os.killpg(group, stops[name])
+            wait_for(lambda shell=shell: len(lines(shell)) == 3, 30, "the job to stop")
+        assert host.ctl("claim", "resumed", timeout=11, limit=40).rc == 124
+        os.killpg(jobs["resumed"][1], signal.SIGCONT)
+        assert host.ctl("claim", "resumed", timeout=1, limit=30).rc == 124
+        for name, (shell, group) in jobs.items():
+            send([-group], signal.SIGTERM)
+            send([-group], signal.SIGCONT)
+            assert shell.wait_exit(30) == 0 and lines(shell)[2:] == [f"stopped {stops[name]:d}", "exit 7"], lines(shell)
+        assert holders(host, "") == []
+
+
+@limit(60)
+def test_ctrl_c_ends_calling_script():
+    """bash continues a script after Ctrl-C unless its child has terminated by SIGINT."""
+    with Cluster(1) as cluster, Runs() as runs:
+        host = cluster.start()
+        script = 'assentctl lock x sh -c "echo 1; exec sleep 600"; echo continued'
+        holder = runs.start(host, "env", "--default-signal=INT", "bash", "-c", script)
+        number_of(holder)
+        waiter = runs.start(host, "env", "--default-signal=INT", "bash", "-c", script)
+        wait_for(lambda: len(holders(host, "x")) == 2, 30, "the second script to wait")
+        for shell in (waiter, holder):
+            os.killpg(shell.pid, signal.SIGINT)
+            assert shell.wait_exit(30) == -signal.SIGINT and "continued" not in lines(shell), lines(shell)
+        assert holders(host, "x") == []
+
+
+@limit(60)
+def test_reports_command_that_ran_without_claim():
+    """The command exits by itself while both assentctl and the guard are stopped."""
+    with Cluster(1) as cluster, Runs() as runs:
+        host = cluster.start()
+        shell, lock = start_job(runs, host, "lock", "x", "--ttl", "4", "sh", "-c",
+                                "trap exit USR1; echo $$ $PPID; while sleep 0.1; do :; done")
+        command, guard = map(int, lines(shell)[1].split())
+        send([guard, lock], signal.SIGSTOP)
+        wait_holders(host, "x", [])
+        os.kill(command, signal.SIGUSR1)
+        wait_for(lambda: ") Z " in pathlib.Path(f"/proc/{command}/stat").read_text(), 30, "the command to exit")
+        os.kill(guard, signal.SIGCONT)
+        wait_for(lambda: ") Z " in pathlib.Path(f"/proc/{guard}/stat").read_text(), 30, "the guard to exit")
+        os.kill(lock, signal.SIGCONT)
+        assert shell.wait_exit(30) == 0 and "is lost" in lines(shell)[3] and lines(shell)[-1] == "exit 109", lines(shell)
+
+
+@limit(60)
+def test_claim_reports_death_of_lease_owner():
+    """With this ttl, the next renewal would reveal the loss only after a minute."""
+    with Cluster(1) as cluster, Runs() as runs:
+        host = cluster.start()
+        holder = runs.ctl(host, "claim", "x", "--ttl", "600")
+        number_of(holder)
+        waiter = runs.ctl(host, "claim", "x", "--ttl", "600")
+        wait_for(lambda: len(holders(host, "x")) == 2, 30, "the second process to wait")
+        for process in (waiter, holder):
+            send(family(process.pid)[1:], signal.SIGKILL)
+            assert process.wait_exit(15) == 109 and "was killed" in " ".join(lines(process)), lines(process)
+
+
 def claim_agent(host, ttl_s):
     """Returns a function that runs an action of ocf:assent:claim without Pacemaker."""
     pathlib.Path(host.folder, "ocf-shellfuncs").write_text(OCF_STUBS)
