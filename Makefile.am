@@ -357,7 +357,7 @@ EXTRA_DIST += doc/figures/cpu.svg doc/figures/failover.svg doc/figures/growth-co
 EXTRA_DIST += debian/assent-exporter.install debian/assent-exporter.lintian-overrides debian/assent-exporter.postinst doc/figures/exporter.png
 EXTRA_DIST += README.md CONTRIBUTING.md COPYING autogen.sh check demo .ci/run tools/install-deps tools/layers tools/mutants tools/version NEWS \
 	tools/python-site-dir tools/releases tools/check-fresh tools/restrict-programs \
-	tools/summarize-failure \
+	tools/summarize-failure tools/debian-mirror \
 	.clang-format .clang-tidy .shellcheckrc tests/cluster/run tests/cluster/assentcluster \
 	doc/ARCHITECTURE.md doc/DECISIONS.md doc/RUNBOOK.md doc/TESTING.md doc/mutants.md doc/protocol.md doc/application-protocol.md doc/ledger-format.md doc/wire-format.md doc/arbiter-format.md doc/kv-format.md doc/snapshot-format.md
 dist-hook:

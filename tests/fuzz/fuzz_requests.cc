@@ -16,21 +16,12 @@ using namespace assent;
 constexpr NodeId kSelf(1);
 
 // Classifies writes by their length, so that inputs easily reach the relay and the throttle.
-class LengthClassifier : public Application {
+class LengthClassifier : public test::EmptyApplication {
   public:
     bool is_renewal(std::string_view request) const override { return request.size() % 3 == 1; }
     uint64_t estimate_work(std::string_view request) const override {
         return request.size() % 3 == 2 ? Requests::kMaxWorkInFlight : 0;
     }
-
-    const char* kind() const override { return "kv"; }
-    ClusterId cluster() const override { return {}; }
-    Index durable_applied() const override { return {}; }
-    Result<bool> check_write(std::string_view) const override { return true; }
-    size_t apply(const std::vector<EntryPtr>&, std::vector<AppliedResult>&) override { return 0; }
-    Result<std::string> result_of(Index) override { return std::string(); }
-    Result<std::string> query(std::string_view, Index) override { return std::string(); }
-    uint64_t digest() override { return 0; }
 };
 
 class Around : public test::Surroundings, public test::PlainHost {

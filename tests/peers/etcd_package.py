@@ -6,6 +6,7 @@ import subprocess
 
 SUITE = "testing"
 KEYRING = "/usr/share/keyrings/debian-archive-keyring.gpg"
+MIRROR_TOOL = os.path.join(os.path.dirname(os.path.realpath(__file__)), "../../tools/debian-mirror")
 
 # apt keeps its proxy settings, but uses private state and runs none of the system's update hooks.
 APT_CONF = """\
@@ -30,14 +31,6 @@ def run(*argv, cwd=None):
     return result.stdout
 
 
-def find_mirror():
-    """Returns the URI of the Debian mirror that this machine's apt is configured to use."""
-    uris = run("apt-get", "indextargets", "--format", "$(REPO_URI)", "Label: Debian").split()
-    if not uris:
-        raise RuntimeError("apt has no package list from a Debian mirror; run 'apt-get update'")
-    return uris[0]
-
-
 def unpack(package, directory):
     """Downloads one package and extracts it below DIRECTORY/root."""
     run("apt-get", "-qq", "-c", "apt.conf", "download", package, cwd=directory)
@@ -49,7 +42,7 @@ def download(directory):
     for name in ("lists/partial", "cache/archives/partial", "empty"):
         os.makedirs(os.path.join(directory, name))
     files = {"status": "", "apt.conf": APT_CONF.format(directory=directory),
-             "sources.list": f"deb [signed-by={KEYRING}] {find_mirror()} {SUITE} main\n"}
+             "sources.list": f"deb [signed-by={KEYRING}] {run(MIRROR_TOOL).strip()} {SUITE} main\n"}
     for name, content in files.items():
         with open(os.path.join(directory, name), "w") as file:
             file.write(content)

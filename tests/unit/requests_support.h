@@ -35,21 +35,12 @@ struct Sent {
 };
 
 // Classifies writes by their text. Requests uses no other part of an application.
-class ClassifyingApplication : public Application {
+class ClassifyingApplication : public EmptyApplication {
   public:
     bool is_renewal(std::string_view request) const override { return request == "renew"; }
     uint64_t estimate_work(std::string_view request) const override {
         return request == "expensive" ? Requests::kMaxWorkInFlight / 4 : 0;
     }
-
-    const char* kind() const override { return "kv"; }
-    ClusterId cluster() const override { return {}; }
-    Index durable_applied() const override { return {}; }
-    Result<bool> check_write(std::string_view) const override { return true; }
-    size_t apply(const std::vector<EntryPtr>&, std::vector<AppliedResult>&) override { return 0; }
-    Result<std::string> result_of(Index) override { return std::string(); }
-    Result<std::string> query(std::string_view, Index) override { return std::string(); }
-    uint64_t digest() override { return 0; }
 };
 
 class RequestsTest : public testing::Test, public Surroundings, public PlainHost {

@@ -14,6 +14,19 @@
 
 namespace assent::test {
 
+// An application without state, as a base class for tests that override a few of its methods.
+class EmptyApplication : public Application {
+  public:
+    const char* kind() const override { return "kv"; }
+    ClusterId cluster() const override { return {}; }
+    Index durable_applied() const override { return {}; }
+    Result<bool> check_write(std::string_view) const override { return true; }
+    size_t apply(const std::vector<EntryPtr>&, std::vector<AppliedResult>&) override { return 0; }
+    Result<std::string> result_of(Index) override { return std::string(); }
+    Result<std::string> query(std::string_view, Index) override { return std::string(); }
+    uint64_t digest() override { return 0; }
+};
+
 inline EntryPtr write_at(uint64_t index, std::string data = "", uint64_t epoch = 1) {
     auto e = std::make_shared<Entry>();
     e->index = Index(index);
