@@ -233,9 +233,13 @@ class _Body:
     def _renew(self, name: c_uint64) -> None:
         # Each check performs one step of the library's I/O, and a reconnection takes several.
         state = _State(size=ctypes.sizeof(_State))
-        while not self._finished.wait(min(self._claim._ttl_s / 50, 0.1)):
+        is_overdue = False
+        while not self._finished.wait(0.001 if is_overdue else min(self._claim._ttl_s / 50, 0.1)):
             if _library().assent_claim_check(self._claim._client._handle, name, byref(state)) != OK:
                 return
+            # The renewal or its reply may be behind megabytes of other requests or replies, and a
+            # step transfers only one socket buffer.
+            is_overdue = 0 < state.good_ms < self._claim._ttl_s * 375
 
     async def _cancel_on_loss(self) -> None:
         while self._claim._name.value:

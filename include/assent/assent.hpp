@@ -88,7 +88,8 @@ struct Claimant {
 class Claim {
   public:
     Claim(Claim&& other) noexcept
-        : handle_(other.handle_), name_(std::exchange(other.name_, 0)), number_(other.number_) {}
+        : handle_(other.handle_), name_(std::exchange(other.name_, 0)), number_(other.number_), ttl_ms_(other.ttl_ms_) {
+    }
     Claim& operator=(Claim&&) = delete;
     ~Claim() { release(); }
 
@@ -109,7 +110,7 @@ class Claim {
     // work is not interrupted if the claim is lost, so long work must check good_ms() itself.
     template <typename Work> void run(Work&& work) const {
         require_held();
-        const Renewer renewer(handle_, name_);
+        const Renewer renewer(handle_, name_, ttl_ms_);
         std::forward<Work>(work)();
         require_held();
     }
@@ -122,7 +123,8 @@ class Claim {
     // Renews a claim from a thread until it is destroyed.
     class Renewer {
       public:
-        Renewer(assent_handle_t handle, uint64_t name) : thread_([this, handle, name] { renew(handle, name); }) {}
+        Renewer(assent_handle_t handle, uint64_t name, uint32_t ttl_ms)
+            : thread_([this, handle, name, ttl_ms] { renew(handle, name, ttl_ms); }) {}
         ~Renewer() {
             {
                 const std::lock_guard<std::mutex> lock(mutex_);
@@ -134,12 +136,18 @@ class Claim {
 
       private:
         // Each check performs one step of the library's I/O. The period suits the minimum ttl.
-        void renew(assent_handle_t handle, uint64_t name) {
+        // It is shorter while a renewal is overdue, because the renewal or its reply may be behind
+        // megabytes of other requests or replies, and a step transfers only one socket buffer.
+        void renew(assent_handle_t handle, uint64_t name, uint32_t ttl_ms) {
             assent_claim_state_t state{};
             state.size = sizeof state;
             std::unique_lock<std::mutex> lock(mutex_);
-            while (!wake_.wait_for(lock, std::chrono::milliseconds(20), [this] { return stopping_; }))
-                (void)assent_claim_check(handle, name, &state);
+            bool is_overdue = false;
+            while (
+                !wake_.wait_for(lock, std::chrono::milliseconds(is_overdue ? 1 : 20), [this] { return stopping_; })) {
+                is_overdue = assent_claim_check(handle, name, &state) == CS_OK && state.good_ms > 0 &&
+                             state.good_ms < ttl_ms / 8 * 3;
+            }
         }
 
         std::mutex mutex_;
@@ -149,11 +157,13 @@ class Claim {
     };
 
     friend class Handle;
-    Claim(assent_handle_t handle, uint64_t name, uint64_t number) : handle_(handle), name_(name), number_(number) {}
+    Claim(assent_handle_t handle, uint64_t name, uint64_t number, uint32_t ttl_ms)
+        : handle_(handle), name_(name), number_(number), ttl_ms_(ttl_ms) {}
 
     assent_handle_t handle_;
     uint64_t name_;
     uint64_t number_;
+    uint32_t ttl_ms_;
 };
 
 // What an application and a client are told; leave out what is not of interest. Called in dispatch().
@@ -282,7 +292,8 @@ class Handle {
         const cs_error_t error = assent_claim_wait(handle_, &options, timeout_ms, &claim, &number);
         if (error == CS_ERR_EXIST || error == CS_ERR_TIMEOUT) return std::nullopt;
         check(error);
-        return Claim(handle_, claim, number);
+        constexpr uint32_t kDefaultTtlMs = 10'000;
+        return Claim(handle_, claim, number, options.ttl_ms ? options.ttl_ms : kDefaultTtlMs);
     }
     std::vector<Claimant> claims_wait(const std::string& prefix = {}, uint32_t timeout_ms = 0) {
         std::vector<Claimant> all;

@@ -105,13 +105,18 @@ void Claims::begin(Claim& claim) {
 void Claims::ask(uint64_t name, const std::shared_ptr<Holder>& holder, Time now) {
     const std::chrono::milliseconds limit(std::min<uint32_t>(holder->terms().ttl_ms() / 2, 60'000));
     if (std::optional<std::string> data = holder->write_due(boot_now_us(), uint64_t(wall_now_ms()))) {
-        requests_.submit(write_of(std::move(*data)), now + limit, [this, name, holder, limit](pb::Reply&& reply) {
+        auto done = [this, name, holder, limit](pb::Reply&& reply) {
             // What released it meanwhile may have been confirmed before what opened it.
             if (holder->opens() && !table_.contains(name) && reply.code() == pb::DONE)
                 requests_.submit(write_of(Holder::ending(holder->terms().secret(), uint64_t(wall_now_ms()))),
                                  Clock::now() + limit, nullptr);
             holder->written(reply, boot_now_us());
-        });
+        };
+        // An open keeps its place in the queue, so that it cannot overtake a release of that claim.
+        if (holder->opens())
+            requests_.submit(write_of(std::move(*data)), now + limit, std::move(done));
+        else
+            requests_.submit_urgent(write_of(std::move(*data)), now + limit, std::move(done));
     }
     if (const uint64_t lease = holder->wait_due(boot_now_us())) {
         pb::Request request;

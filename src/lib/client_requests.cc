@@ -76,7 +76,18 @@ uint64_t ClientRequests::submit(pb::Request&& request, Time deadline, Done done,
     return id;
 }
 
+void ClientRequests::submit_urgent(pb::Request&& request, Time deadline, Done done) {
+    const uint64_t id = submit(std::move(request), deadline, std::move(done));
+    table_.at(id).urgent = true;
+    to_send_.pop_back();
+    to_send_.push_front(id);
+}
+
 // ---- going out
+
+void ClientRequests::enqueue(uint64_t id, const Pending& p) {
+    p.urgent ? to_send_.push_front(id) : to_send_.push_back(id);
+}
 
 bool ClientRequests::has_room_to_send() const { return session_.up() && session_.out().bytes() < kFill; }
 
@@ -210,7 +221,7 @@ bool ClientRequests::on_up(const pb::HelloReply& hello, Time now) {
     to_send_.clear();
     nameless_.clear();
     for (auto& [id, p] : table_) {
-        if (p.retry == kNever) to_send_.push_back(id);
+        if (p.retry == kNever) enqueue(id, p);
     }
     return true;  // what there is to send goes with the next flush: behind the watches, which are to see it
 }
@@ -282,7 +293,7 @@ void ClientRequests::on_reply(pb::Reply&& reply, Time now) {
         p.code = reply.code();
         p.reason = reply.reason();
         if (p.request.ordered()) next_ordered_ = std::min(next_ordered_, it->first);
-        if (first_time) return to_send_.push_back(it->first);  // the daemon holds it until there is a master again
+        if (first_time) return enqueue(it->first, p);  // the daemon holds it until there is a master again
         again(it->first, p, now);
         return go_elsewhere(reply, now);
     }
@@ -443,7 +454,7 @@ void ClientRequests::tick(Time now) {
             expire(it);
         } else {
             it->second.retry = kNever;
-            to_send_.push_back(id);
+            enqueue(id, it->second);
         }
     }
 }

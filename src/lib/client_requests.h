@@ -45,6 +45,9 @@ class ClientRequests {
     // chosen, client, sequence and first_unanswered too. Returns its id. Repeat::no: a refusal ends it, and so does the end
     // of the session; only a write whose outcome the daemon does not know is sent again.
     uint64_t submit(pb::Request&& request, Time deadline, Done done, Repeat repeat = Repeat::yes);
+    // Like submit(), for a small write that is not ordered. It is sent before the requests that are
+    // still queued, also after a retry or a reconnection.
+    void submit_urgent(pb::Request&& request, Time deadline, Done done);
     // Called where a request is over: a client that waits for room looks again.
     std::function<void()> on_over;
     // Sends what can be sent now.
@@ -97,6 +100,7 @@ class ClientRequests {
         Time deadline;
         Done done;
         Repeat repeat = Repeat::yes;
+        bool urgent = false;
         std::shared_ptr<Era> era;  // of a write that has its id
         bool on_session = false;   // in the session's output, and no reply yet
         uint64_t leaves_at = 0;    // the session's out().written() when it has left whole
@@ -109,6 +113,7 @@ class ClientRequests {
     };
     using Table = std::map<uint64_t, Pending>;  // by id, so in the order of submission
 
+    void enqueue(uint64_t id, const Pending& p);
     void send(uint64_t id, Pending& p, Time now);
     void send_ordered(uint64_t upto_id, Time now);
     bool has_room_to_send() const;

@@ -233,8 +233,12 @@ void ClientServer::hold_back(Session& session) {
                   session.request_bytes + out + session.stream->unserved()};
     shares_.change(*session.user, std::exchange(session.use, use), use);
     if (session.application) return;
+    // Deferred requests refill the output to the limit as soon as the client takes a reply. With the
+    // same limit for input, a renewal would not be received until all of them are done.
+    const size_t max_out =
+        options_.reply_bytes_pause * (session.reads.later.empty() && session.writes.later.empty() ? 1 : 2);
     const bool has_enough = session.requests.size() >= options_.max_requests ||
-                            session.request_bytes >= options_.max_request_bytes || out >= options_.reply_bytes_pause;
+                            session.request_bytes >= options_.max_request_bytes || out >= max_out;
     if (shares_.must_wait(*session.user, use, &Use::answers) || shares_.must_wait(*session.user, use, &Use::results)) {
         waiting_.insert(session.info.id);
     } else if (!waiting_.empty()) {

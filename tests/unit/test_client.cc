@@ -52,6 +52,11 @@ class EchoServer {
         const std::lock_guard guard(mutex_);
         codes_ = {codes.rbegin(), codes.rend()};
     }
+    // Sets the result of the next write.
+    void will_return_once(std::string result) {
+        const std::lock_guard guard(mutex_);
+        next_result_ = std::move(result);
+    }
     // What was asked since the last call, but for client ids.
     std::vector<pb::Request> asked() {
         const std::lock_guard guard(mutex_);
@@ -84,6 +89,7 @@ class EchoServer {
             pb::Reply reply;
             reply.set_id(request.id());
             reply.set_result(request.has_read() ? request.read().query() : data);
+            if (request.has_write() && !next_result_.empty()) reply.set_result(std::exchange(next_result_, {}));
             if (!codes_.empty() && !request.has_identity()) {
                 reply.set_code(codes_.back());
                 reply.set_reason("as told");
@@ -109,6 +115,7 @@ class EchoServer {
     uint64_t clients_ = 0;
     std::mutex mutex_;
     std::vector<pb::Code> codes_;  // the next one last
+    std::string next_result_;
     std::vector<pb::Request> asked_;
     std::thread thread_;
 };
@@ -354,6 +361,31 @@ TEST(Client, TheFirstAnswerCountsIfNothingIsToBeRepeated) {
     EXPECT_TRUE(wait());
     EXPECT_EQ(codes["later"], pb::UNKNOWN);
     EXPECT_EQ(codes["drop"], pb::UNKNOWN);
+}
+
+TEST(Client, RenewalOvertakesQueuedWrites) {
+    constexpr int kWrites = 32;
+    EchoServer server;
+    Eager e(server.path());
+    pb::KvResult opened;
+    opened.set_id(1);
+    opened.set_number(1);
+    server.will_return_once(opened.SerializeAsString());
+    pb::KvOpen terms;
+    terms.set_claim("x");
+    const uint64_t claim = e.client.claims.take(terms);
+    ASSERT_TRUE(e.client.run(enough(), [&] { return e.client.claims.state(claim)->stage == Holder::Stage::held; }));
+    server.asked();
+
+    for (int n = 0; n < kWrites; ++n) e.client.requests.submit(write(std::string(1 << 20, 'x')), enough(), nullptr);
+    while (e.client.requests.outstanding() == kWrites) {
+        std::this_thread::sleep_until(e.client.claims.next_tick());
+        e.client.claims.tick(Clock::now());
+    }
+    std::vector<pb::Request> asked;
+    ASSERT_TRUE(e.client.run(enough(), [&] { return !(asked = server.asked()).empty(); }));
+    pb::KvWrite first;
+    EXPECT_TRUE(first.ParseFromString(asked[0].write().data()) && first.has_renew());
 }
 
 TEST(Client, MastershipIsNotMovedTwice) {

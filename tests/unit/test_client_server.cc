@@ -244,6 +244,26 @@ TEST_F(ClientServerTest, RenewalOvertakesWritesThatWaitForRoom) {
     EXPECT_LT(requests_.size(), 10u) << "the other writes are still limited";
 }
 
+TEST_F(ClientServerTest, RenewalIsReceivedWhileDeferredReadsKeepOutputFull) {
+    serve(options());
+    const Fd fd = session();
+    pb::ClientFrame frame;
+    frame.mutable_request()->mutable_read();
+    std::string reads;
+    for (uint64_t id = 1; id <= 20; ++id) {
+        frame.mutable_request()->set_id(id);
+        reads += framed(frame);
+    }
+    send(fd, reads);
+    ASSERT_TRUE(until([&] { return requests_.size() == 4; }));
+    for (const auto& [id, request] : requests_)
+        ASSERT_TRUE(server_->reply(id, reply_to(request.id(), std::string(5u << 18, 'r'))));
+    server_->flush();
+    send(fd, write_frame(21, "renew"));
+    ASSERT_TRUE(until([&] { return requests_.size() == 5; }));
+    EXPECT_EQ(requests_.back().second.id(), 21u);
+}
+
 TEST_F(ClientServerTest, WhoTakesNoRepliesIsClosed) {
     ClientServerOptions o = options();
     o.stall_us = 100'000;

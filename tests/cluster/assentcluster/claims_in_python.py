@@ -7,6 +7,7 @@ import time
 
 from assent import Client
 from assent_kv import Claim, Found, Lost, Taken, claims, delete, get, if_absent, if_claim, if_version, put, txn
+from scripted_daemon import message
 
 
 async def until(condition):
@@ -15,9 +16,14 @@ async def until(condition):
 
 
 async def blocking_body_keeps_the_claim(client):
+    assert (await txn(client, [put(b"py/large", bytes(1_000_000))])).done
     async with Claim(client, "py-blocks", ttl_ms=4000):
+        # The replies to the renewals queue up behind those to the reads.
+        reads = [asyncio.create_task(client.read(message(_1=message(_1=b"py/large")), timeout_ms=30_000)) for _ in range(40)]
+        await asyncio.sleep(0)
         other = subprocess.run(["assentctl", "-t", "5", "lock", "py-blocks", "true"], check=False)
         assert other.returncode == 124, "another process got the claim while the body was running"
+    assert all(len(reply.data) > 1_000_000 for reply in await asyncio.gather(*reads))
 
 
 async def loss_raises(client):
