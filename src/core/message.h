@@ -150,6 +150,8 @@ struct HeartbeatAnswer {
     int64_t sync_us = 0;  // as in Status
     // How long the sender typically waits for CPU time (see reported_cpu_wait_us()); 0 if unknown.
     int64_t cpu_wait_us = 0;
+    // The sender is so far behind that it would discard proposals, and is fetching the entries.
+    bool declines_proposals = false;
 };
 
 struct Fetch {
@@ -160,6 +162,10 @@ struct Fetch {
     Position last;            // the asker's last entry: where its newest run ends
     uint64_t id = 0;          // returned in ENTRIES; no two incarnations of a node use the same
     uint64_t most_bytes = 0;  // wanted at a time; 0: as much as usual
+    // If not 0, the server may send consecutive ENTRIES until this many bytes are unacknowledged.
+    // A further FETCH with the same id acknowledges the entries up to `matched`. A 0.9.0 server
+    // ignores this field and responds to each FETCH with one ENTRIES message.
+    uint64_t window_bytes = 0;
 };
 
 struct Entries {

@@ -83,15 +83,44 @@ bool take_entries(Self& me, const Position& previous, const std::vector<EntryPtr
     return true;
 }
 
+uint64_t total_weight(const std::vector<EntryPtr>& entries) {
+    return std::accumulate(entries.begin(), entries.end(), uint64_t(0),
+                           [](uint64_t sum, const EntryPtr& e) { return sum + weight(*e); });
+}
+
+uint64_t held_weight(const Propose& p) { return 64 + total_weight(p.entries); }
+
+// Returns whether take_entries() stopped before the end of `entries` because the disk is behind.
+bool is_waiting_for_disk(const Self& me, const std::vector<EntryPtr>& entries) {
+    return !entries.empty() && entries.back()->index > me.log.last().index && tail_full(me);
+}
+
+// Keeps a proposal that cannot be appended yet. Beyond the limit its entries have to be fetched.
 void hold_proposal(Self& me, Propose&& p) {
-    uint64_t bytes = 64;
-    for (const EntryPtr& e : p.entries) bytes += weight(*e);
-    if (me.followed.held_bytes + bytes > kHeldProposalBytes) return;  // FETCH will bring it
+    const uint64_t bytes = held_weight(p);
+    if (me.followed.held_bytes + bytes > kHeldProposalBytes) {
+        me.followed.has_discarded_proposal |= me.fetching.is_pipelining();
+        return;
+    }
     me.followed.held_bytes += bytes;
     me.followed.held.push_back(std::move(p));
 }
 
 void throttle(Self& me) { me.fetching.throttle(me.now(), me.disk.durability.durable() >= me.log.last().index); }
+
+Fetch make_fetch(const Self& me, const Fetching::Question& question) {
+    Fetch f;
+    f.epoch = me.state.ballot;
+    f.id = question.id;
+    f.most_bytes = question.most_bytes;
+    f.window_bytes = question.window_bytes;
+    if (me.followed.matched) f.matched = me.log.at(me.followed.matched);
+    // The last entry goes along as a run's end; the server needs it to find where the two ledgers part.
+    f.last = me.log.last();
+    const auto& runs = me.log.runs();
+    for (auto it = runs.rbegin(); it != runs.rend() && f.runs.size() < kMaxFetchRuns; ++it) f.runs.push_back(*it);
+    return f;
+}
 
 void fetch(Self& me, const Cause& why) {
     if (me.followed.differs || !me.master || !me.fetching.may_ask(me.now())) return;
@@ -105,16 +134,7 @@ void fetch(Self& me, const Cause& why) {
     std::erase_if(servers, [&me](NodeId n) { return !connected(me, n); });
     // Without any connection CPG carries it, in small pieces.
     const NodeId server = servers.empty() ? me.master : servers[me.fetching.server(servers.size())];
-    Fetch f;
-    f.epoch = me.state.ballot;
-    const Fetching::Question question = me.fetching.ask(me.now());
-    f.id = question.id;
-    f.most_bytes = question.most_bytes;
-    if (me.followed.matched) f.matched = me.log.at(me.followed.matched);
-    // The last entry goes along as a run's end; the server needs it to find where the two ledgers part.
-    f.last = me.log.last();
-    const auto& runs = me.log.runs();
-    for (auto it = runs.rbegin(); it != runs.rend() && f.runs.size() < kMaxFetchRuns; ++it) f.runs.push_back(*it);
+    Fetch f = make_fetch(me, me.fetching.ask(me.now()));
     if (std::exchange(me.followed.from_confirmed, false)) {
         f.last = f.matched = me.log.at(me.confirm);
         f.runs.clear();
@@ -128,11 +148,11 @@ void take_held_proposals(Self& me) {
         Propose& p = me.followed.held.front();
         if (p.previous.index > me.log.last().index) return;
         if (me.log.has(p.previous)) {
-            take_entries(me, p.previous, p.entries);
+            if (take_entries(me, p.previous, p.entries) && is_waiting_for_disk(me, p.entries)) return;
             if (p.last > me.log.last().index) fetch(me, {Because::too_large_for_cpg, {.index = p.last}});
         }
+        me.followed.held_bytes -= std::min(me.followed.held_bytes, held_weight(p));
         me.followed.held.pop_front();
-        if (me.followed.held.empty()) me.followed.held_bytes = 0;
     }
 }
 
@@ -148,14 +168,65 @@ void learn(Self& me, const VerdictPair& pair) {
     }
 }
 
+void abandon_pipeline(Self& me) {
+    me.followed.pieces.clear();
+    me.followed.pieces_bytes = 0;
+    me.fetching.end_pipeline();
+}
+
+// Appends buffered pieces as far as the disk allows, and acknowledges each one to the server.
+void append_fetched_pieces(Self& me) {
+    Followed& follower = me.followed;
+    while (!follower.pieces.empty()) {
+        const FetchedPiece piece = follower.pieces.front();
+        const Entries& m = piece.message;
+        const Index piece_end = m.entries.back()->index;
+        const Index matched_before = follower.matched;
+        if (!goes_on_from(me, m.previous, m.entries) || !take_entries(me, m.previous, m.entries)) {
+            if (me.fetching.is_pipelining()) me.say(Did::entries_do_not_fit, {.node = piece.server, .at = m.previous});
+            return abandon_pipeline(me);
+        }
+        if (is_waiting_for_disk(me, m.entries)) break;
+        learn(me, m.verdicts);
+        if (me.log.last().index < piece_end) return abandon_pipeline(me);  // the disk is full
+        follower.pieces_bytes -= piece.bytes;
+        follower.pieces.pop_front();
+        take_held_proposals(me);
+        if (!me.fetching.is_pipelining() || !me.fetching.is_pipeline_id(m.id)) continue;
+        const bool has_reached_end = m.last.index <= me.log.last().index;
+        if (has_reached_end) follower.has_discarded_proposal = false;
+        // The master needs a round trip to resume its proposals, so the fetch continues until they
+        // have overtaken it.
+        const bool is_overtaken = matched_before >= piece_end || follower.matched > piece_end;
+        if (has_reached_end && is_overtaken) {
+            me.fetching.end_pipeline();
+            me.mention(Did::caught_up);
+        } else {
+            send(me, piece.server, make_fetch(me, me.fetching.continue_pipeline(me.now())), me.ballot_seq());
+        }
+    }
+}
+
+void handle_pipelined_piece(Self& me, NodeId server, Entries&& m) {
+    const uint64_t bytes = total_weight(m.entries);
+    if (me.fetching.is_pipelining()) me.fetching.record_pipelined_piece(me.now(), bytes, me.options.master_timeout_us);
+    if (me.followed.pieces_bytes >= kMaxFetchWindowBytes) return;  // the server has exceeded the window
+    me.followed.pieces_bytes += bytes;
+    me.followed.pieces.push_back({server, std::move(m), bytes});
+    append_fetched_pieces(me);
+}
+
 }  // namespace
 
 void on(Self& me, const Header& h, Propose& p) {
     if (!follow(me, h, p.epoch, true)) return;
     VerdictPair verdicts = p.verdicts;
     if (goes_on_from(me, p.previous, {})) {
-        take_entries(me, p.previous, p.entries);
-        if (p.last > me.log.last().index) fetch(me, {Because::too_large_for_cpg, {.index = p.last}});
+        if (take_entries(me, p.previous, p.entries) && is_waiting_for_disk(me, p.entries)) {
+            hold_proposal(me, std::move(p));
+        } else if (p.last > me.log.last().index) {
+            fetch(me, {Because::too_large_for_cpg, {.index = p.last}});
+        }
         take_held_proposals(me);
     } else {
         const Cause why{Because::gap, {.at = p.previous}};
@@ -170,12 +241,13 @@ void on(Self& me, Followed& theirs, const Header& h, Entries& m) {
     const std::optional<int64_t> awaited = me.fetching.took_us(m.id, me.now());
     if (m.epoch != me.state.ballot || (!awaited && m.entries.empty() && !m.compaction_point)) return;
     if (!follow(me, h, m.epoch, h.from == me.master)) return;
+    if (me.fetching.is_pipeline_id(m.id) && !m.entries.empty() && !m.compaction_point)
+        return handle_pipelined_piece(me, h.from, std::move(m));
     if (awaited) me.fetching.answered(*awaited);
     if (m.compaction_point ? !take_compaction_point(me, h, m.compaction_point) : m.entries.empty())
         me.fetching.was_no_help();
     const Index end = me.log.last().index;
-    const uint64_t bytes = std::accumulate(m.entries.begin(), m.entries.end(), uint64_t(0),
-                                           [](uint64_t sum, const EntryPtr& e) { return sum + weight(*e); });
+    const uint64_t bytes = total_weight(m.entries);
     if (!goes_on_from(me, m.previous, m.entries) || !take_entries(me, m.previous, m.entries)) {
         me.say(Did::entries_do_not_fit, {.node = h.from, .at = m.previous});
         return;
@@ -196,7 +268,14 @@ void on(Self& me, Followed& theirs, const Header& h, Entries& m) {
     }
 }
 
-void on(Self& me, Followed&, const event::Persisted&) { throttle(me); }
+void on(Self& me, Followed& follower, const event::Persisted&) {
+    throttle(me);
+    append_fetched_pieces(me);
+    // Resume only proposals that waited for the disk. One that did not match has to wait for a fetch.
+    const bool matches_master = follower.matched && !follower.differs;
+    if (matches_master && !follower.held.empty() && follower.held.front().previous.index <= follower.matched)
+        take_held_proposals(me);
+}
 
 void on(Self& me, Followed&, const event::Tick&) {
     if (me.fetching.throttle_is_over(me.now()))
@@ -231,7 +310,8 @@ void on(Self& me, const Header& h, const Heartbeat& b) {
     }
     learn(me, b.verdicts);
     send_ack(me, true);  // first: a master that was rolled back learns of it before it serves a read
-    const HeartbeatAnswer answer{b.epoch, b.id, grant, me.disk.durability.usual_us(), reported_cpu_wait_us(me)};
+    HeartbeatAnswer answer{b.epoch, b.id, grant, me.disk.durability.usual_us(), reported_cpu_wait_us(me)};
+    answer.declines_proposals = me.followed.has_discarded_proposal && me.fetching.is_pipelining();
     send(me, h.from, answer, me.ballot_seq());
 }
 

@@ -112,6 +112,12 @@ struct Mastership {
 
 // ---- who follows
 
+struct FetchedPiece {
+    NodeId server;
+    Entries message;
+    uint64_t bytes = 0;
+};
+
 // What was learnt of an epoch by following it.
 struct Followed {
     Index matched;             // up to there this ledger is the master's
@@ -120,6 +126,12 @@ struct Followed {
     VerdictPair verdicts;      // the latest that this ledger has not reached yet
     std::deque<Propose> held;  // that do not fit before a gap is filled
     uint64_t held_bytes = 0;
+    // A proposal was discarded during a pipelined fetch, which has not reached the end of the
+    // server's ledger since.
+    bool has_discarded_proposal = false;
+    // Pieces of a pipelined fetch that wait for the disk.
+    std::deque<FetchedPiece> pieces;
+    uint64_t pieces_bytes = 0;
     Index last;                        // the end of the master's ledger, as its newest heartbeat said
     Position begins;                   // its EPOCH entry, likewise
     bool from_confirmed = false;       // what is asked for next: the epochs do not tell where the two ledgers part

@@ -229,7 +229,23 @@ struct Reading {
     int64_t since_us = 0;
     int64_t asked_us = 0;  // last
 };
+// The server's side of a pipelined fetch (see Fetch::window_bytes).
+struct FetchPipeline {
+    struct SentPiece {
+        Index last;
+        uint64_t bytes;
+    };
+    Epoch epoch;
+    uint64_t id = 0;
+    uint64_t window_bytes = 0;
+    Index acknowledged;
+    Position sent;  // the next piece follows this entry
+    std::deque<SentPiece> in_flight;
+    uint64_t in_flight_bytes = 0;
+    bool has_failed = false;  // the next piece could not be read
+};
 struct Serving {
+    std::map<NodeId, FetchPipeline> pipelines;
     std::map<NodeId, Reading> reading;  // for whom the ledger reads
     int64_t served_us = 0;              // when somebody was last sent some of it
 };

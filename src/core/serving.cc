@@ -1,6 +1,7 @@
 #include "core/serving.h"
 
 #include "core/compaction.h"
+#include "core/presence.h"
 #include "core/progress.h"
 #include "core/sending.h"
 
@@ -34,19 +35,92 @@ Position common_position(const Self& me, const Fetch& f) {
     return {};
 }
 
+// Starts the read, unless a read for that node is in progress. On a slow disk the node may have
+// timed out and repeated its request; the pending read serves that request too.
+void start_read(Self& me, const Serve& serve) {
+    Reading& reading = me.serving.reading[serve.to];
+    reading.asked_us = me.now();
+    if (reading.since_us && reading.epoch == serve.epoch && me.now() - reading.since_us < kReadAgainUs) return;
+    reading.epoch = serve.epoch;
+    reading.since_us = me.now();
+    me.update.serve.push_back(serve);
+}
+
+// Reads the next piece of a pipelined fetch if the window has room for it.
+void fill_pipeline(Self& me, NodeId to, const FetchPipeline& pipeline) {
+    constexpr size_t kMaxPiecesInFlight = 1'024;
+    const Index durable = own_durable(me);
+    const bool is_window_full =
+        pipeline.in_flight_bytes >= pipeline.window_bytes || pipeline.in_flight.size() >= kMaxPiecesInFlight;
+    if (pipeline.has_failed || is_window_full || pipeline.sent.index >= durable) return;
+    start_read(me, {to, pipeline.id, pipeline.epoch, pipeline.sent, next(pipeline.sent.index), durable,
+                    me.options.fetch_bytes, pipeline.acknowledged});
+}
+
+// Starts or continues a pipelined fetch for a node that has the entries up to `previous`.
+void handle_pipelined_fetch(Self& me, NodeId to, const Fetch& f, const Position& previous) {
+    FetchPipeline& pipeline = me.serving.pipelines[to];
+    const bool is_new = pipeline.epoch != f.epoch || pipeline.id != f.id;
+    if (is_new) pipeline = FetchPipeline();
+    pipeline.epoch = f.epoch;
+    pipeline.id = f.id;
+    pipeline.window_bytes = std::min(f.window_bytes, kMaxFetchWindowBytes);
+    pipeline.acknowledged = previous.index;
+    if (is_new || previous.index > pipeline.sent.index) pipeline.sent = previous;
+    // Each request acknowledges one piece. A node may have later entries from held proposals, but
+    // the pieces that contain them still occupy the connection.
+    if (!pipeline.in_flight.empty() && pipeline.in_flight.front().last <= previous.index) {
+        pipeline.in_flight_bytes -= pipeline.in_flight.front().bytes;
+        pipeline.in_flight.pop_front();
+    }
+    fill_pipeline(me, to, pipeline);
+}
+
 // Only what is durable here, and matches the master of this epoch: what this node acked itself. False: there is no more.
 bool read_for(Self& me, NodeId to, const Fetch& f, const Position& previous) {
     const Index limit = own_durable(me);
     if (previous.index >= limit) return false;
-    // The disk is slow and the asker has timed out: what is being read for it will do.
-    Reading& reading = me.serving.reading[to];
-    reading.asked_us = me.now();
-    if (reading.since_us && reading.epoch == f.epoch && me.now() - reading.since_us < kReadAgainUs) return true;
-    reading.epoch = f.epoch;
-    reading.since_us = me.now();
+    if (f.window_bytes && connected(me, to)) {
+        handle_pipelined_fetch(me, to, f, previous);
+        return true;
+    }
+    me.serving.pipelines.erase(to);
     const uint64_t most_bytes = std::clamp(f.most_bytes, me.options.fetch_bytes, kMostPieceBytes);
-    me.update.serve.push_back({to, f.id, f.epoch, previous, next(previous.index), limit, most_bytes});
+    start_read(me, {to, f.id, f.epoch, previous, next(previous.index), limit, most_bytes, previous.index});
     return true;
+}
+
+// Sends the entries that were read. Returns false if there are none or they are no longer valid.
+bool send_entries(Self& me, const event::EntriesRead& e) {
+    if (e.entries.empty()) return false;
+    Index limit = own_durable(me);
+    Index upto = e.entries.back()->index;
+    if (upto > limit || !me.log.has(e.entries.back()->position())) return false;
+    Entries m;
+    m.epoch = e.epoch;
+    m.id = e.id;
+    m.previous = e.previous;
+    m.entries = e.entries;
+    m.last = me.log.at(limit);
+    m.verdicts = announced(me);
+    send(me, e.to, std::move(m), me.ballot_seq());
+    return true;
+}
+
+// Records the outcome of a read in the node's pipelined fetch, if any, and starts the next read.
+void advance_pipeline(Self& me, const event::EntriesRead& e, bool was_sent) {
+    const auto found = me.serving.pipelines.find(e.to);
+    if (found == me.serving.pipelines.end() || found->second.epoch != e.epoch) return;
+    FetchPipeline& pipeline = found->second;
+    if (pipeline.id == e.id && !was_sent) pipeline.has_failed = true;
+    if (pipeline.id == e.id && was_sent && e.entries.back()->index > pipeline.sent.index) {
+        uint64_t bytes = 0;
+        for (const EntryPtr& entry : e.entries) bytes += weight(*entry);
+        pipeline.sent = me.log.at(e.entries.back()->index);
+        pipeline.in_flight.push_back({pipeline.sent.index, bytes});
+        pipeline.in_flight_bytes += bytes;
+    }
+    if (connected(me, e.to)) fill_pipeline(me, e.to, pipeline);
 }
 
 void tell_end(Self& me, NodeId to, const Fetch& f, const Position& previous) {
@@ -106,19 +180,9 @@ void on(Self& me, event::EntriesRead& e) {
     me.serving.reading.erase(e.to);
     if (!e.entries.empty()) me.serving.served_us = me.now();
     if (e.epoch != me.state.ballot) return;
-    if (e.dropped) return serve_compaction_point(me, e);
-    if (e.entries.empty()) return;
-    Index limit = own_durable(me);
-    Index upto = e.entries.back()->index;
-    if (upto > limit || !me.log.has(e.entries.back()->position())) return;
-    Entries m;
-    m.epoch = e.epoch;
-    m.id = e.id;
-    m.previous = e.previous;
-    m.entries = std::move(e.entries);
-    m.last = me.log.at(limit);
-    m.verdicts = announced(me);
-    send(me, e.to, std::move(m), me.ballot_seq());
+    if (e.dropped) serve_compaction_point(me, e);
+    const bool was_sent = !e.dropped && send_entries(me, e);
+    advance_pipeline(me, e, was_sent);
 }
 
 }  // namespace assent::core

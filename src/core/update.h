@@ -37,6 +37,8 @@ struct Serve {
     Index from;
     Index upto;
     uint64_t max_bytes = 0;
+    // The requesting node has the entries up to this index. Later ones may still be in flight.
+    Index acknowledged{};
 };
 
 // To be answered by ArbiterSaid, unless the connection is lost. The same number again is the same question.

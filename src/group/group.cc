@@ -177,6 +177,7 @@ void Group::report_transport() {
 // Of one peer's requests the newest counts: it asks again when it has waited for long.
 void Group::serve(const Serve& s) {
     const auto peer = ports::Reader(uint64_t(ports::Reader::first_peer) + s.to.value);
+    holds_.renew(s.to, s.acknowledged, step_us_);
     const uint64_t max_bytes = transport_.entries_bytes(s.to, s.max_bytes);
     ports_.ledger.read(peer, s.from, s.upto, max_bytes, [this, s](Result<std::vector<EntryPtr>>&& entries) {
         event::EntriesRead read{s.to, s.id, s.epoch, s.previous, {}};
@@ -184,6 +185,22 @@ void Group::serve(const Serve& s) {
         read.dropped = s.from < ports_.ledger.first();
         run(std::move(read));
     });
+}
+
+// Lets the ledger drop the entries that neither the application nor a node that is catching up needs.
+void Group::release_ledger(int64_t now_us) {
+    // A node that receives a snapshot from here may switch to this node for its entries too.
+    for (NodeId node : peer_snapshots_.receivers()) holds_.renew(node, Index(), now_us);
+    Index released = std::max(host_->status().durable, peer_snapshots_.needless());
+    held_for_ = NodeId();
+    if (holds_.expire(now_us)) {
+        const auto hold = holds_.oldest(ports_.ledger.figures(), now_us);
+        if (hold && hold->after < released) {
+            released = hold->after;
+            held_for_ = hold->node;
+        }
+    }
+    ports_.ledger.release(released);
 }
 
 // ---- time
@@ -240,7 +257,7 @@ void Group::on_time() {
         start_comparison_if_due(now_us);
         check_store_ahead_of_ledger();
         peer_snapshots_.tick(now_us);
-        ports_.ledger.release(std::max(host_->status().durable, peer_snapshots_.needless()));
+        release_ledger(now_us);
         if (catch_up_.is_due(now_us)) {
             tell_loading();
             catch_up_.look(now_us, replica_->status());
@@ -539,6 +556,7 @@ GroupStatus Group::status() const {
                  figures(host_->apply_latencies())};
     s.first = first();
     s.ledger = ports_.ledger.figures();
+    s.ledger_held_for = held_for_;
     s.loading = peer_snapshots_.progress();
     s.loading_us = s.loading.from ? ports_.clock.raw_us() - s.loading.since_us : 0;
     return s;

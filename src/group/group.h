@@ -18,6 +18,7 @@
 #include "group/core.h"
 #include "group/digests.h"
 #include "group/lease_keeper.h"
+#include "group/ledger_holds.h"
 #include "group/newest_verdicts.h"
 #include "group/own_peers.h"
 #include "group/peer_snapshots.h"
@@ -161,6 +162,7 @@ class Group : private Core, private HostListener {
     void send(Outgoing&& out);
     void report_transport();
     void serve(const Serve& serve);
+    void release_ledger(int64_t now_us);
     void note_master(Epoch ballot);
     void note_diverged(const std::string& why);
     void log_mismatch();
@@ -187,6 +189,8 @@ class Group : private Core, private HostListener {
     Transport transport_;
     NewestVerdicts newest_;
     PeerSnapshots peer_snapshots_;
+    LedgerHolds holds_;
+    NodeId held_for_;  // the node whose hold currently limits compaction; 0: none
     std::unique_ptr<ApplicationHost> host_;
     BuiltIn* built_in_ = nullptr;  // host_ is one of these two
     attached::AttachedHost* attached_ = nullptr;

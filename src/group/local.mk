@@ -27,6 +27,7 @@ group_sources = \
 	src/group/peer_snapshots.cc src/group/peer_snapshots.h \
 	src/group/reports.cc src/group/reports.h \
 	src/group/requests.cc src/group/requests.h \
+	src/group/ledger_holds.h \
 	src/group/snapshots.cc src/group/snapshots.h src/group/snapshot_window.h \
 	src/group/status.cc src/group/status.h \
 	src/group/timings.cc src/group/timings.h \

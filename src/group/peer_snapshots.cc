@@ -81,6 +81,7 @@ void PeerSnapshots::take(NodeId from, const pb::Forwarded& f, const pb::ClientFr
         for (const pb::SnapshotChunk& chunk : receiver.kept) {
             if (chunk.offset() < f.snapshot_received()) continue;
             *again.mutable_snapshot_chunk() = chunk;
+            receiver.sent_us = receiver.heard_us;
             to_receiver(receiver, again);
         }
         if (!receiver.end) return;
@@ -92,8 +93,10 @@ void PeerSnapshots::take(NodeId from, const pb::Forwarded& f, const pb::ClientFr
 // Acknowledges chunks to the local application ahead of the receiver, by the amount that the
 // receiver's window exceeds the application's.
 void PeerSnapshots::grant_credit(Receiver& receiver) {
-    const uint64_t credit =
-        std::min(receiver.sent_bytes, receiver.taken_bytes + receiver.window - Snapshots::kWindowBytes);
+    // The application chooses the chunk size, and each kept chunk has a fixed overhead in memory.
+    constexpr size_t kMaxKeptChunks = 16'384;
+    const uint64_t ahead = receiver.kept.size() < kMaxKeptChunks ? receiver.window - Snapshots::kWindowBytes : 0;
+    const uint64_t credit = std::min(receiver.sent_bytes, receiver.taken_bytes + ahead);
     if (credit <= receiver.credited_bytes) return;
     receiver.credited_bytes = credit;
     pb::ClientFrame frame;
@@ -340,6 +343,12 @@ void PeerSnapshots::tick(int64_t now_us) {
     } else if (!coming_ && now_us >= again_us_ && host_->lacks_state()) {
         begin(now_us);
     }
+}
+
+std::vector<NodeId> PeerSnapshots::receivers() const {
+    std::vector<NodeId> nodes;
+    for (const auto& [node, receiver] : receivers_) nodes.push_back(node);
+    return nodes;
 }
 
 SnapshotProgress PeerSnapshots::progress() const {

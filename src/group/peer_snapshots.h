@@ -42,6 +42,8 @@ class PeerSnapshots {
     int64_t due_us() const { return std::min(credit_due_us_, coming_ ? coming_->tell_us : kNever); }
     void go_on();
     SnapshotProgress progress() const;
+    // Returns the nodes that are receiving a snapshot from this node.
+    std::vector<NodeId> receivers() const;
     // Up to there the ledger is not needed here: what has come, and waits for the ledger to get so far, has it all.
     // That may need the space.
     Index needless() const { return coming_ ? coming_->end.index : Index(); }
@@ -63,7 +65,7 @@ class PeerSnapshots {
         std::deque<pb::SnapshotChunk> kept;           // sent, and not taken yet: at most a window
         uint64_t window = SnapshotWindow::kMinBytes;  // as announced by the node
         uint64_t sent_bytes = 0;
-        int64_t sent_us = 0;          // when the newest chunk was first sent
+        int64_t sent_us = 0;          // when a chunk was last sent or resent
         uint64_t taken_bytes = 0;     // acknowledged by the node
         uint64_t credited_bytes = 0;  // acknowledged to the local application
         std::optional<pb::Reply> end;

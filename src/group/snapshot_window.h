@@ -38,10 +38,10 @@ class SnapshotWindow {
         if (sample_start_bytes_) {
             const int64_t elapsed_us = now_us - sample_start_us_;
             if (elapsed_us < round_trip_us_) return;
-            const uint64_t per_round_trip =
-                (total_bytes - sample_start_bytes_) * uint64_t(round_trip_us_) / uint64_t(elapsed_us);
+            const int64_t delay_us = std::min(2 * round_trip_us_, kMaxDelayUs);
+            const uint64_t wanted = (total_bytes - sample_start_bytes_) * uint64_t(delay_us) / uint64_t(elapsed_us);
             // Shrink gradually, so that a short stall does not restart the ramp-up.
-            bytes_ = std::clamp(std::max(2 * per_round_trip, bytes_ / 4 * 3), kMinBytes, kMaxBytes);
+            bytes_ = std::clamp(std::max(wanted, bytes_ / 4 * 3), kMinBytes, kMaxBytes);
         }
         sample_start_bytes_ = total_bytes;
         sample_start_us_ = now_us;
@@ -50,6 +50,9 @@ class SnapshotWindow {
   private:
     // At this round-trip time the minimum window allows 100 MiB per second.
     static constexpr int64_t kHighLatencyUs = 10'000;
+    // Limits the time that the window takes to drain. The round-trip time is usually measured only
+    // once, and an overestimate must not delay heartbeats beyond the default master timeout.
+    static constexpr int64_t kMaxDelayUs = 700'000;
 
     uint64_t bytes_ = kMinBytes;
     int64_t round_trip_us_ = 0;        // 0: not measured yet

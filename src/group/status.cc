@@ -233,6 +233,8 @@ std::string kept_here_for(const GroupStatus& s) {
 std::string kept_for(const GroupStatus& s) {
     if (!s.first) return "nobody: it is empty";
     if (s.ledger.tight) return kept_here_for(s) + "; for nodes that are away there is too little disk space";
+    if (s.ledger.exceeds_tail && s.ledger_held_for)
+        return "node " + std::to_string(s.ledger_held_for.value) + ", which is catching up";
     if (s.ledger.exceeds_tail) return kept_here_for(s);
     std::string text = "nodes that may be away: the last " + std::to_string(s.ledger.retain_bytes >> 20) +
                        " MiB at least (assent.ledger_retain_bytes)";

@@ -71,6 +71,7 @@ struct GroupStatus {
     size_t sessions = 0;          // of the daemon
     Index first;                  // of the ledger; 0: empty
     ports::LedgerFigures ledger;
+    NodeId ledger_held_for;    // see LedgerHolds; 0: none
     SnapshotProgress loading;  // of the application here
     int64_t loading_us = 0;    // since it began
     std::string config_problem;

@@ -47,7 +47,7 @@ bool Transport::receive(const event::Received& received, int64_t now_us) {
     const auto member = members_.find(h.from);
     if (member == members_.end()) return true;
     if (const auto* answer = std::get_if<HeartbeatAnswer>(&received.message)) {
-        if (answer->epoch == epoch_) member->second = {now_us, proposed_bytes_};
+        if (answer->epoch == epoch_) member->second = {now_us, proposed_bytes_, answer->declines_proposals};
     } else if (const auto* status = std::get_if<Status>(&received.message)) {
         connects_back_[h.from] = std::count(status->connections.begin(), status->connections.end(), options_.node);
     }
@@ -98,9 +98,12 @@ Route Transport::to_followers(Propose& propose, const Deciders& deciders, int64_
         for (auto& [node, reader] : members_) reader = {now_us, proposed_bytes_};
     }
     if (proposes_directly(deciders, now_us)) {
+        const auto takes_proposals = [&](NodeId n) {
+            const auto member = members_.find(n);
+            return member != members_.end() && !member->second.declines_proposals && !hangs(n, now_us);
+        };
         Route route;
-        std::copy_if(connections_.begin(), connections_.end(), std::back_inserter(route.connections),
-                     [&](NodeId n) { return members_.contains(n) && !hangs(n, now_us); });
+        std::copy_if(connections_.begin(), connections_.end(), std::back_inserter(route.connections), takes_proposals);
         return route;
     }
     // CPG only announces a large entry; the others fetch it over their connections.

@@ -55,8 +55,9 @@ class Transport {
   private:
     // A member of the view, as a master knows it.
     struct Reader {
-        int64_t answered_us;  // its last heartbeat
-        uint64_t cpg_bytes;   // proposed there until then
+        int64_t answered_us;              // its last heartbeat
+        uint64_t cpg_bytes;               // proposed there until then
+        bool declines_proposals = false;  // see HeartbeatAnswer
     };
 
     bool receive(const event::Received& received, int64_t now_us);

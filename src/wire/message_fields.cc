@@ -216,6 +216,7 @@ struct Fill {
         b.set_lease_granted(m.lease_granted);
         b.set_sync_us(uint64_t(m.sync_us));
         b.set_cpu_wait_us(uint64_t(m.cpu_wait_us));
+        b.set_declines_proposals(m.declines_proposals);
     }
     void operator()(const Fetch& m) const {
         pb::Fetch& b = *to.mutable_fetch();
@@ -230,6 +231,7 @@ struct Fill {
         fill(m.last, b.mutable_last());
         b.set_id(m.id);
         b.set_most_bytes(m.most_bytes);
+        b.set_window_bytes(m.window_bytes);
     }
     void operator()(const Entries& m) const {
         pb::Entries& b = *to.mutable_served();
@@ -305,6 +307,7 @@ Result<Message> ack_of(const pb::Ack& b) {
 Result<Message> fetch_of(const pb::Fetch& b) {
     if (b.runs_size() > int(kMaxFetchRuns)) return too_long("runs");
     Fetch m{Epoch(b.epoch()), {}, position(b.matched()), position(b.last()), b.id(), b.most_bytes()};
+    m.window_bytes = b.window_bytes();
     for (const pb::Run& r : b.runs()) m.runs.push_back({Epoch(r.epoch()), Index(r.first()), r.digest()});
     return Message(std::move(m));
 }
@@ -368,7 +371,7 @@ Result<Message> message_of(const pb::Envelope& e) {
         case pb::Envelope::kHeartbeatAnswer: {
             const pb::HeartbeatAnswer& b = e.heartbeat_answer();
             return Message(HeartbeatAnswer{Epoch(b.epoch()), b.id(), b.lease_granted(), sync_time(b.sync_us()),
-                                           sync_time(b.cpu_wait_us())});
+                                           sync_time(b.cpu_wait_us()), b.declines_proposals()});
         }
         case pb::Envelope::kFetch: return fetch_of(e.fetch());
         case pb::Envelope::kServed: {

@@ -45,8 +45,10 @@ inline auto fields(const Ack& m) { return std::tie(m.epoch, m.durable, m.accepte
 inline auto fields(const Heartbeat& m) {
     return std::tie(m.epoch, m.id, m.lease_us, m.last, m.verdicts, m.durable, m.accepted, m.begins);
 }
-inline auto fields(const HeartbeatAnswer& m) { return std::tie(m.epoch, m.id, m.lease_granted, m.cpu_wait_us); }
-inline auto fields(const Fetch& m) { return std::tie(m.epoch, m.runs, m.matched, m.last, m.id); }
+inline auto fields(const HeartbeatAnswer& m) {
+    return std::tie(m.epoch, m.id, m.lease_granted, m.cpu_wait_us, m.declines_proposals);
+}
+inline auto fields(const Fetch& m) { return std::tie(m.epoch, m.runs, m.matched, m.last, m.id, m.window_bytes); }
 inline auto fields(const Entries& m) { return std::tie(m.epoch, m.id, m.previous, m.last, m.verdicts); }
 
 inline std::vector<EntryPtr> entries_in(const Message& m) {

@@ -11,6 +11,7 @@ EXTRA_tests_regress_test_regress_SOURCES = \
 	tests/regress/cancelled_before_recover.cc \
 	tests/regress/client_born_behind.cc \
 	tests/regress/client_dropped.cc \
+	tests/regress/distant_follower.cc \
 	tests/regress/epoch_while_catching_up.cc \
 	tests/regress/fetch_circle.cc \
 	tests/regress/fetch_from_unmatched.cc \

@@ -52,8 +52,9 @@ TEST(TailFull, WhatTheDiskHasNotTakenHoldsUpMore) {
     b.hear(kMaster, proposal({Epoch(1), Index(4)}, {entry(5, 1)}, {}));
     EXPECT_EQ(b.view().last.index, Index(4));
     b.sync();
+    EXPECT_EQ(b.view().last.index, Index(5)) << "the proposal was held until the disk had caught up";
     for (uint64_t id = 1; id <= 2; ++id) {
-        b.hear(kMaster, Heartbeat{Epoch(1), id, 0, {Epoch(1), Index(5)}, {}});
+        b.hear(kMaster, Heartbeat{Epoch(1), id, 0, {Epoch(1), Index(6)}, {}});
     }
     EXPECT_EQ(b.take<Fetch>().size(), 1u);
 }

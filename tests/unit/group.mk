@@ -38,6 +38,7 @@ EXTRA_tests_unit_test_verdicts_SOURCES = \
 	tests/unit/test_built_in.cc \
 	tests/unit/test_digests.cc \
 	tests/unit/test_feed.cc \
+	tests/unit/test_ledger_holds.cc \
 	tests/unit/test_peer_snapshots.cc \
 	tests/unit/test_snapshot_window.cc \
 	tests/unit/test_status.cc \

@@ -133,6 +133,7 @@ class Bench {
         for (const Answer& a : u.answers) answers_.push_back(a);
         for (const Verdict& v : u.verdicts) verdicts_.push_back(v);
         serves_ += u.serve.size();
+        pending_serves_.insert(pending_serves_.end(), u.serve.begin(), u.serve.end());
         questions_.insert(questions_.end(), u.questions.begin(), u.questions.end());
         prepared_.insert(prepared_.end(), u.prepare.begin(), u.prepare.end());
         deadline_ = u.deadline_us;
@@ -276,6 +277,7 @@ class Bench {
     std::vector<EntryPtr> prepared() { return std::exchange(prepared_, {}); }
     size_t ticks() const { return ticks_; }    // while it slept
     size_t serves() const { return serves_; }  // reads of the ledger that were asked for
+    std::vector<Serve> take_serves() { return std::exchange(pending_serves_, {}); }
     std::vector<Verdict> verdicts() { return std::exchange(verdicts_, {}); }
     std::vector<Index> undone() { return std::exchange(undone_, {}); }  // Update::undone_from
 
@@ -330,6 +332,7 @@ class Bench {
     std::vector<EntryPtr> prepared_;
     std::vector<Verdict> verdicts_;
     std::vector<Index> undone_;
+    std::vector<Serve> pending_serves_;
     size_t serves_ = 0;
     size_t ticks_ = 0;
 };

@@ -45,12 +45,12 @@ class TransferNode : public Surroundings, public PlainHost {
     // Lets the application save as much of `total` bytes as its window allows.
     void save(uint64_t total) {
         if (!save_id_) return;
-        while (saved < total && saved - credit_ + Snapshots::kChunkBytes <= Snapshots::kWindowBytes) {
+        while (saved < total && saved - credit_ + chunk_bytes <= Snapshots::kWindowBytes) {
             pb::SnapshotChunk chunk;
             chunk.set_id(save_id_);
             chunk.set_offset(saved);
-            chunk.mutable_data()->resize(Snapshots::kChunkBytes);
-            saved += Snapshots::kChunkBytes;
+            chunk.mutable_data()->resize(chunk_bytes);
+            saved += chunk_bytes;
             EXPECT_EQ(snapshots_.chunk(chunk), "");
         }
         if (saved < total) return;
@@ -61,12 +61,12 @@ class TransferNode : public Surroundings, public PlainHost {
         EXPECT_EQ(snapshots_.end(end, Index(1), {}), "");
     }
 
-    // Lets the application consume one chunk.
+    // Lets the application consume as much as one full chunk.
     void load() {
         if (loaded == delivered_) return;
         pb::SnapshotTaken taken;
         taken.set_id(load_id_);
-        taken.set_bytes(loaded += Snapshots::kChunkBytes);
+        taken.set_bytes(loaded = std::min(loaded + Snapshots::kChunkBytes, delivered_));
         EXPECT_EQ(snapshots_.taken(taken), "");
     }
 
@@ -74,6 +74,7 @@ class TransferNode : public Surroundings, public PlainHost {
     std::deque<std::pair<int64_t, pb::Forwarded>> in_flight;  // with the time of arrival
     uint64_t link_rate = 1;                                   // bytes per second
     int64_t delay_us = 0;
+    uint64_t chunk_bytes = Snapshots::kChunkBytes;
     bool is_version_090 = false;
     uint64_t link_bytes = 0;
     int64_t max_queue_us = 0;
@@ -175,6 +176,38 @@ TEST_F(SnapshotTransfer, BoundsMemoryAndResendsNothingWhileApplicationStalls) {
     EXPECT_EQ(receiver_.installed_bytes, 256 * kMiB);
     EXPECT_EQ(max_unconsumed_, SnapshotWindow::kMaxBytes);
     EXPECT_LT(sender_.link_bytes, 257 * kMiB);
+}
+
+TEST_F(SnapshotTransfer, BoundsQueueWhenRoundTripIsOverestimated) {
+    set_path(10 * kMiB, 950'000);
+    run(100 * kMiB, 1'200'000);
+    set_path(10 * kMiB, 50'000);
+    run(100 * kMiB, 20'000'000);
+    EXPECT_EQ(receiver_.installed_bytes, 100 * kMiB);
+    EXPECT_LT(sender_.max_queue_us, 900'000) << "heartbeats wait behind the chunks";
+}
+
+TEST_F(SnapshotTransfer, BoundsNumberOfSmallChunks) {
+    set_path(1000 * kMiB, 300'000);
+    sender_.chunk_bytes = 256;
+    run(48 * kMiB, 30'000'000);
+    EXPECT_EQ(receiver_.installed_bytes, 48 * kMiB);
+    EXPECT_LE(max_unconsumed_, 6 * kMiB);
+}
+
+TEST_F(SnapshotTransfer, ResendsOnceForBurstOfRepeatedRequests) {
+    set_path(25 * kMiB, 150'000);
+    run(50 * kMiB, 2'000'000);
+    // The requests of the receiver are delayed, and then arrive together.
+    sender_.in_flight.clear();
+    receiver_.delay_us = 60'000'000;
+    run(50 * kMiB, 500'000);
+    sender_.in_flight.clear();
+    run(50 * kMiB, 4'500'000);
+    const uint64_t bytes_before = sender_.link_bytes;
+    for (const auto& [arrival_us, message] : receiver_.in_flight) sender_.transfers.on_forwarded(NodeId(1), message);
+    EXPECT_GT(sender_.link_bytes - bytes_before, SnapshotWindow::kMinBytes);
+    EXPECT_LT(sender_.link_bytes - bytes_before, max_unconsumed_ * 11 / 10);
 }
 
 TEST_F(SnapshotTransfer, ResumesAfterLosingLargeWindow) {

@@ -210,6 +210,9 @@ TEST(Status, WhatTheOldestEntriesAreKeptFor) {
     s.ledger.exceeds_tail = true;
     const std::string application = "the application here, which has everything up to index 35 for good";
     EXPECT_EQ(kept_for(), application);
+    s.ledger_held_for = NodeId(3);
+    EXPECT_EQ(kept_for(), "node 3, which is catching up");
+    s.ledger_held_for = NodeId();
     s.ledger.tight = true;
     const std::string no_space = "; for nodes that are away there is too little disk space";
     EXPECT_EQ(kept_for(), application + no_space);

@@ -139,8 +139,8 @@ std::vector<Message> every_message() {
         Transfer{Epoch(5), NodeId(3)},
         Ack{Epoch(5), Index(6), Index(7), {{Index(8), "no"}, {Index(9), "never"}}},
         Heartbeat{Epoch(5), 6, 300'000, place, pair, Index(7), Index(8)},
-        HeartbeatAnswer{Epoch(5), 6, true, 7, 8},
-        Fetch{Epoch(5), {{Epoch(3), Index(4)}, {Epoch(1), Index(2)}}, place, Position{Epoch(3), Index(61)}, 77, 78},
+        HeartbeatAnswer{Epoch(5), 6, true, 7, 8, true},
+        Fetch{Epoch(5), {{Epoch(3), Index(4)}, {Epoch(1), Index(2)}}, place, Position{Epoch(3), Index(61)}, 77, 78, 79},
         Entries{Epoch(5), 77, place, {write_entry(51, std::string(100'000, 'x'))}, Position{Epoch(5), Index(99)}, pair},
         Entries{Epoch(5), 77, place, {}, Position{Epoch(5), Index(99)}, pair, compaction_point()}};
 }
@@ -329,6 +329,7 @@ TEST(MessageCodec, FieldsComeOut) {
     const auto& f = std::get<Fetch>(fetch.message);
     EXPECT_EQ(f.runs, (std::vector{assent::Run{Epoch(3), Index(4)}, assent::Run{Epoch(1), Index(2)}}));
     EXPECT_EQ(f.matched, (Position{Epoch(3), Index(50)}));
+    EXPECT_EQ(f.window_bytes, 79u);
     EXPECT_EQ(f.last, (Position{Epoch(3), Index(61)}));
     EXPECT_EQ(f.id, 77u);
 }
