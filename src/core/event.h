@@ -173,6 +173,8 @@ struct Submit {
     bool ordered = false;
     // Of an ordered write: the sequence that must be in the ledger first; 0: none.
     uint64_t predecessor = 0;
+    // A small write that may overtake queued writes, such as a lease renewal. Never `ordered`.
+    bool urgent = false;
 };
 
 // A linearizable read.

@@ -53,6 +53,17 @@ bool queued(const Mastership& my, const WriteId& id) {
                        [&](const event::Submit& s) { return s.client == id.client && s.sequence == id.sequence; });
 }
 
+// Returns the queue position for an urgent write, or nothing if too many urgent writes are queued.
+// The first write keeps its place, so that a stream of urgent writes cannot starve the others.
+std::optional<size_t> find_urgent_position(const Mastership& my) {
+    constexpr size_t kMaxUrgentWrites = 1'024;
+    size_t position = std::min<size_t>(1, my.queue.size());
+    while (position < my.queue.size() && my.queue[position].urgent) {
+        if (++position > kMaxUrgentWrites) return {};
+    }
+    return position;
+}
+
 std::shared_ptr<Entry> make_write(const Self& me, Index index, event::Submit& s) {
     auto entry = std::make_shared<Entry>();
     entry->index = index;
@@ -135,12 +146,13 @@ void on(Self& me, Mastership& my, event::Submit& e) {
         me.answer(e.token, AnswerKind::no_connections);
         return;
     }
-    if (my.queue_bytes + e.data.size() > me.options.queue_bytes) {
+    const auto position = e.urgent ? find_urgent_position(my) : std::nullopt;
+    if (!position && my.queue_bytes + e.data.size() > me.options.queue_bytes) {
         me.answer(e.token, AnswerKind::busy);
         return;
     }
     my.queue_bytes += e.data.size() + sizeof(Entry);
-    my.queue.push_back(std::move(e));
+    my.queue.insert(my.queue.begin() + std::ptrdiff_t(position.value_or(my.queue.size())), std::move(e));
 }
 
 // A write that is nowhere gets a CANCEL in its place: a copy still on its way then finds that.

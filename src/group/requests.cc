@@ -338,7 +338,7 @@ void Requests::to_core(uint64_t key, Pending& p) {
         const bool frees_space = !core_.availability().write && host_.may_use_disk_reserve(data);
         core_.post(event::Submit{token, client_of(p.request.client()), p.request.sequence(),
                                  p.request.first_unanswered(), data, frees_space, p.request.ordered(),
-                                 p.request.predecessor()});
+                                 p.request.predecessor(), !p.request.ordered() && is_renewal(p)});
     } else if (p.request.has_read() || p.request.has_history_end()) {
         core_.post(event::Read{token});
     } else if (p.request.has_outcome()) {

@@ -235,6 +235,29 @@ TEST(SenderOrder, CancelInPlaceNeitherReleasesSuccessorNorOvertakes) {
     EXPECT_EQ(kinds[1], AnswerKind::confirmed);
 }
 
+TEST(Replica, UrgentWritesEnterFullQueueDirectlyAfterItsHead) {
+    Options options = Bench::usual_options();
+    options.queue_bytes = 3 * (1'000 + sizeof(Entry));
+    Bench b(1, Bench::fresh(), {}, options);
+    b.all_here();
+    b.sync();
+    for (uint64_t n = 1; n <= 6; ++n) {
+        event::Submit write{Token(n), ClientId{Index(0), n}, 1, 1, std::string(1'000, 'x')};
+        write.urgent = n >= 5;
+        b.give(std::move(write));
+    }
+    b.give(event::Flush{});
+    b.sync();
+    std::map<Index, uint64_t> confirmed;
+    for (const Answer& a : b.answers()) {
+        EXPECT_EQ(a.kind, a.token == Token(4) ? AnswerKind::busy : AnswerKind::confirmed);
+        if (a.kind == AnswerKind::confirmed) confirmed[a.index] = a.token.value;
+    }
+    std::vector<uint64_t> order;
+    for (const auto& [index, token] : confirmed) order.push_back(token);
+    EXPECT_EQ(order, (std::vector<uint64_t>{1, 5, 6, 2, 3}));
+}
+
 TEST(Replica, ARestartEndsMastership) {
     std::vector<EntryPtr> ledger;
     NodeState state;

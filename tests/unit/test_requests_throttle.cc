@@ -98,5 +98,16 @@ TEST_F(ThrottleTest, DropsThrottledWritesOfClosedSession) {
     EXPECT_FALSE(requests_.busy());
 }
 
+TEST_F(RequestsTest, SubmitsOnlyUnorderedRenewalsAsUrgent) {
+    request(write(1, "renew"));
+    EXPECT_TRUE(last_event<event::Submit>().urgent);
+    request(write(2, "data"));
+    EXPECT_FALSE(last_event<event::Submit>().urgent);
+    pb::Request ordered = write(3, "renew");
+    ordered.set_ordered(true);
+    request(std::move(ordered));
+    EXPECT_FALSE(last_event<event::Submit>().urgent);
+}
+
 }  // namespace
 }  // namespace assent::test
