@@ -112,29 +112,55 @@ def test_different_store_is_found():
         assert len(cluster.check_same_contents()) == 6
 
 
+def restore_all_but_one_store(cluster, applications) -> int:
+    """Restores the ledgers and the stores of nodes 1 and 2, and starts everything except the
+    application of node 3, whose store has lost writes. Returns the number of writes so far."""
+    written = write_some(cluster.start(), 0)
+    back_up_all(cluster)
+    for node in (1, 2):
+        shutil.copy(applications.store(node), f"{cluster.folder}/store{node}")
+    for _ in range(3):
+        written = write_some(cluster[1], written)
+    cluster.wait_same()
+    for host in cluster:
+        applications[host.node].kill()
+        host.daemon.kill()
+    for node in (1, 2):
+        shutil.copy(f"{cluster.folder}/store{node}", applications.store(node))
+    for host in cluster:
+        put_back(host, f"{cluster.folder}/copy{host.node}")
+        host.daemon.start()
+    for node in (1, 2):
+        applications[node].start()
+    return written
+
+
 @limit(120)
 def test_newer_attached_store_is_refused():
     """The ledgers and two of the three stores are restored. The third store has lost writes."""
     with attached_cluster() as cluster, Applications(cluster) as applications:
-        written = write_some(cluster.start(), 0)
-        back_up_all(cluster)
-        for node in (1, 2):
-            shutil.copy(applications.store(node), f"{cluster.folder}/store{node}")
-        for _ in range(3):
-            written = write_some(cluster[1], written)
-        cluster.wait_same()
-        for host in cluster:
-            applications[host.node].kill()
-            host.daemon.kill()
-        for node in (1, 2):
-            shutil.copy(f"{cluster.folder}/store{node}", applications.store(node))
-        for host in cluster:
-            put_back(host, f"{cluster.folder}/copy{host.node}")
-            host.daemon.start()
-            applications[host.node].start()
+        written = restore_all_but_one_store(cluster, applications)
+        applications[3].start()
         assert applications[3].wait_exit(30) == 3
         assert "belongs to another history" in "".join(cluster[3].daemon.log_tail(100))
         os.unlink(applications.store(3))
+        applications[3].start()
+        applications.wait_state(3, "healthy")
+        write_some(cluster[1], written)
+        applications.check_same()
+
+
+@limit(120)
+def test_late_attached_store_is_replaced():
+    """The store with lost writes attaches only after the ledger has passed its index."""
+    with attached_cluster() as cluster, Applications(cluster) as applications:
+        written = restore_all_but_one_store(cluster, applications)
+        for node in (1, 2):
+            applications.wait_state(node, "healthy")
+        cluster.wait_master()
+        lost_index = applications.lines(3)[-1][0]
+        while cluster[3].indexes()["last"] <= lost_index + 2:
+            written = write_some(cluster[1], written)
         applications[3].start()
         applications.wait_state(3, "healthy")
         write_some(cluster[1], written)

@@ -389,6 +389,36 @@ TEST_F(SnapshotsOnTheirWay, OneThatAppliedWhatIsCutOffIsReplaced) {
     }
 }
 
+// The ledger was restored with two entries, and has grown since. The store was not restored.
+TEST_F(SnapshotsOnTheirWay, ReplacesStoreWithEntriesThatTheLedgerNeverDelivered) {
+    durable_index = Index(2);
+    open();
+    durable_index = Index(3);
+    decide(3);
+    pb::Attach without_snapshots = understands(3);
+    without_snapshots.set_snapshots(false);
+    EXPECT_EQ(try_attach(without_snapshots, applicant(100)).code(), pb::BAD_CONFIGURATION);
+    EXPECT_EQ(void_from, Index(3));
+    Played& newer = attach(understands(3), 101);
+    EXPECT_TRUE(host_->lacks_state());
+    die(newer);
+    Played& restored = attach(understands(2), 102);
+    EXPECT_EQ(restored.take(), Words{"confirm 3 write 3"});
+    die(restored);
+    attach(understands(3), 103);
+    EXPECT_FALSE(host_->lacks_state());
+    EXPECT_EQ(void_from, Index());
+}
+
+TEST_F(SnapshotsOnTheirWay, RemembersStoreAheadOfTheHistoryAcrossRestarts) {
+    durable_index = Index(2);
+    open();
+    EXPECT_EQ(try_attach(understands(5), applicant(100)).code(), pb::BUSY);
+    host_->check_store_index(Index(5), Index(3));
+    EXPECT_EQ(try_attach(understands(5), applicant(100)).code(), pb::BAD_CONFIGURATION);
+    EXPECT_EQ(void_from, Index(3));
+}
+
 TEST_F(SnapshotsOnTheirWay, ADivergedOneDoesNotStayWithoutIt) {
     attached_and_applied(3);
     host_->set_diverged("two is not three");

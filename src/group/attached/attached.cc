@@ -40,12 +40,23 @@ bool is_of_snapshot(const pb::FromApplication& message) {
 AttachedHost::AttachedHost(AttachedOptions options, const NewestVerdicts& newest, const Ports& ports, Core& core,
                            HostListener& listener)
     : ApplicationHost(options.group, newest, ports, core, listener, options.read_bytes), options_(std::move(options)),
-      diverged_(options_.diverged), void_from_(options_.void_from), may_have_(core.durable()) {}
+      diverged_(options_.diverged), void_from_(options_.void_from), may_have_(core.durable()),
+      max_delivered_(core.durable()) {}
 
 // ---- coming and going
 
 void AttachedHost::attach(const Applicant& who, const pb::Attach& attach, pb::AttachReply& reply) {
-    const Refusal no = refusal(who, attach);
+    Refusal no = refusal(who, attach);
+    if (no.code == pb::DONE && has_unexplained_entries(attach)) {
+        ASSENT_WARNING(
+            "group %s: the store of %s has applied index %llu, but this node's ledger has delivered nothing above "
+            "%llu. The store may be newer than a restored backup, so it must be replaced with another node's state. "
+            "See 'A store that is newer than its ledger' in assentd(8)",
+            group_.c_str(), who.name.c_str(), static_cast<unsigned long long>(attach.applied()),
+            static_cast<unsigned long long>(max_delivered_.value));
+        mark_unexplained_entries_void();
+        no = refusal(who, attach);
+    }
     reply.set_code(no.code);
     reply.set_reason(no.reason);
     if (no.code != pb::DONE) {
@@ -119,19 +130,24 @@ AttachedHost::Refusal AttachedHost::refusal(const Applicant& who, const pb::Atta
     }
     const Index applied(attach.applied());
     if (attach.durable() > attach.applied()) return {pb::BAD_REQUEST, "its durable index is above its applied index"};
-    // Of another cluster it is somebody else's, whatever the index.
-    const ClusterId theirs{attach.cluster_high(), attach.cluster_low()};
-    if (has_void(most_of(attach)) && theirs && theirs == core_.cluster()) {
-        if (attach.snapshots()) return {};
-        return {pb::BAD_CONFIGURATION,
-                std::string("the application's store has writes that the others do not have, ") + kCannotReplace};
-    }
     if (applied && applied == lost_index_) {
         return {pb::BAD_CONFIGURATION,
                 "the application's store belongs to another history: it had applied index " + number(applied) +
                     " before the group had confirmed that many entries. This happens when the ledgers are restored "
                     "from a backup without the store. Keep a copy of the store, then restore it from the same backup, "
                     "or start with an empty one"};
+    }
+    // Of another cluster it is somebody else's, whatever the index.
+    const ClusterId theirs{attach.cluster_high(), attach.cluster_low()};
+    if (has_void(most_of(attach)) && theirs && theirs == core_.cluster()) {
+        if (attach.snapshots()) return {};
+        if (core_.first() == Index(1)) {
+            return {pb::BAD_CONFIGURATION,
+                    "the application's store has writes that may belong to another history, and the application "
+                    "cannot load a snapshot. Keep a copy of the store, then start with an empty one"};
+        }
+        return {pb::BAD_CONFIGURATION,
+                std::string("the application's store has writes that the others do not have, ") + kCannotReplace};
     }
     // One whose store has diverged is taken to have it replaced, and for nothing else.
     if (applied && !diverged_.empty() && !(snapshots_.waits() && attach.snapshots())) {
@@ -197,7 +213,28 @@ void AttachedHost::maybe_record_gap(int64_t now_us) {
 void AttachedHost::check_store_index(Index applied, Index history_end) {
     if (applied != ahead_index_) return;
     checked_index_ = applied;
-    if (applied > history_end) lost_index_ = applied;
+    if (applied <= history_end) return;
+    lost_index_ = applied;
+    // A restart of the daemon must not admit the store after the ledger has passed its index.
+    if (!session_ && applied > max_delivered_) mark_unexplained_entries_void();
+}
+
+// Returns whether the store has applied entries that it cannot have received from this node's ledger.
+// A store records only an index, so nothing proves that these entries are from the group's history.
+bool AttachedHost::has_unexplained_entries(const pb::Attach& attach) const {
+    const Index applied = most_of(attach);
+    const bool is_of_this_cluster = ClusterId{attach.cluster_high(), attach.cluster_low()} == core_.cluster();
+    if (session_ || !is_of_this_cluster || applied <= max_delivered_ || has_void(applied)) return false;
+    // Without snapshots, a copy of another node's store is the only way to repair a node whose ledger
+    // was lost or no longer has all entries.
+    const bool may_need_copy = !attach.snapshots() && (!max_delivered_ || core_.first() > Index(1));
+    return !may_need_copy;
+}
+
+void AttachedHost::mark_unexplained_entries_void() {
+    if (has_void(next(max_delivered_))) return;
+    void_from_ = next(max_delivered_);
+    ports_.ledger.keep_void(void_from_);
 }
 
 void AttachedHost::begin(uint64_t session) {
@@ -223,6 +260,7 @@ void AttachedHost::end(bool died) {
                       group_.c_str(), static_cast<unsigned long long>(session_->ignored()), who_.name.c_str());
     }
     session_.reset();
+    max_delivered_ = std::max(max_delivered_, core_.durable());
     prefer(0);
     snapshots_.application_gone();
     told_ = withdrawn_ = false;

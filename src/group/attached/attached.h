@@ -97,6 +97,8 @@ class AttachedHost final : public ApplicationHost {
 
     Refusal refusal(const Applicant& who, const pb::Attach& attach) const;
     bool has_void(Index applied) const;
+    bool has_unexplained_entries(const pb::Attach& attach) const;
+    void mark_unexplained_entries_void();
     int level(int usual) const { return loops_ ? LOG_DEBUG : usual; }  // of a line on its coming or going
     void note_start(int64_t now_us);
     void log_refused(const Applicant& who, const std::string& why);
@@ -164,6 +166,9 @@ class AttachedHost final : public ApplicationHost {
     Index ahead_index_;
     Index checked_index_;
     Index lost_index_;
+    // The end of the ledger when the daemon started or the last session ended. No application has
+    // received a later entry from this ledger.
+    Index max_delivered_;
 
     Index most_applied_;                                   // by any session
     Index results_after_;                                  // those above that are not in results_ were plainly done
