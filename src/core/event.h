@@ -206,6 +206,8 @@ struct Found {
     Token token;
     bool force = false;
     Ancestor ancestor{};  // with the state of a snapshot, which the application is to be given next; else none
+    // The digest of the ancestor's ledger up to the snapshot's index; 0: unknown.
+    uint64_t ancestor_digest = 0;
 };
 
 // The voters' majority is lost for good: found the cluster anew from this ledger, with this node alone. Without `force` only

@@ -103,7 +103,7 @@ bool adopt_cluster(Self& me, const Header& h) {
 }
 
 // The application here is given that state next; what is above it comes from this ledger.
-void found_from(Self& me, const Ancestor& snapshot) {
+void found_from(Self& me, const Ancestor& snapshot, uint64_t snapshot_digest) {
     Config config;
     config.cluster = me.options.fresh_cluster;
     config.arbiter_key = me.options.fresh_arbiter_key;
@@ -115,6 +115,8 @@ void found_from(Self& me, const Ancestor& snapshot) {
     last->config = std::make_shared<Config>(config);
     auto compaction_point = std::make_shared<CompactionPoint>();
     compaction_point->at = compaction_point->cancels_upto = last->position();
+    // Every later compaction point keeps the first CONFIG, so this digest is never forgotten.
+    last->digest = snapshot_digest;
     compaction_point->runs = {{Epoch(0), Index(1)}};
     compaction_point->configs = {std::move(last)};
     compaction_point->clients.horizon = snapshot.upto;  // whose writes it has is not known

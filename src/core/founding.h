@@ -12,6 +12,6 @@ void consider_founding(Self& me);
 void found(Self& me, const Cause& why);
 void take_own_cluster(Self& me);
 bool adopt_cluster(Self& me, const Header& h);
-void found_from(Self& me, const Ancestor& snapshot);
+void found_from(Self& me, const Ancestor& snapshot, uint64_t snapshot_digest);
 
 }  // namespace assent::core

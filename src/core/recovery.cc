@@ -131,7 +131,7 @@ void on(Self& me, const event::Found& e) {
                !std::all_of(me.view.nodelist.begin(), me.view.nodelist.end(), here)) {
         me.answer(e.token, AnswerKind::refused, me.view.quorate ? availability(me).reason : Reason{Why::not_quorate});
     } else {
-        e.ancestor.upto ? found_from(me, e.ancestor) : found(me, {Because::asked_to_found});
+        e.ancestor.upto ? found_from(me, e.ancestor, e.ancestor_digest) : found(me, {Because::asked_to_found});
         me.founding = e.token;
     }
 }

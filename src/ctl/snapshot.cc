@@ -165,6 +165,7 @@ pb::Reply found_from(lib::Client& client, Limit& limit, const SnapshotHeader& he
     request.mutable_bootstrap()->set_origin_high(header.cluster_high);
     request.mutable_bootstrap()->set_origin_low(header.cluster_low);
     request.mutable_bootstrap()->set_origin_index(header.index);
+    request.mutable_bootstrap()->set_origin_digest(header.history.digest);
     return transfer(client, std::move(request), limit, [](const pb::ServerFrame&) { return std::string(); });
 }
 

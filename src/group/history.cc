@@ -23,8 +23,13 @@ pb::HistoryPoint history_point(const Core& core, Index index) {
 bool ledger_contains(const Core& core, const pb::HistoryPoint& point) {
     const std::optional<Position> local = core.position_at(Index(point.index()));
     if (!local) return false;
-    // A ledger that was bootstrapped from a snapshot knows nothing about the entries in that
-    // snapshot. It represents them as epoch 0 without a digest.
+    // A ledger that was bootstrapped from a snapshot represents the entries in that snapshot as epoch
+    // 0 without a digest. Its first CONFIG has the index and the digest of the snapshot.
+    if (!core.configs().empty()) {
+        const Entry& first = *core.configs().front();
+        const bool is_origin = first.index == local->index && first.config->ancestor.upto == first.index;
+        if (is_origin) return agree(first.digest, point.digest());
+    }
     const bool is_local_unknown = !local->epoch && !local->digest;
     const bool is_point_unknown = !point.epoch() && !point.digest();
     if (is_local_unknown || is_point_unknown) return true;

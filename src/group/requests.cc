@@ -345,8 +345,8 @@ void Requests::to_core(uint64_t key, Pending& p) {
         core_.post(event::AskOutcome{token, client_of(p.request.outcome().client()), p.request.outcome().sequence()});
     } else if (p.request.has_bootstrap()) {
         const pb::BootstrapRequest& r = p.request.bootstrap();
-        core_.post(
-            event::Found{token, r.force(), Ancestor{{r.origin_high(), r.origin_low()}, Index(r.origin_index())}});
+        const Ancestor ancestor{{r.origin_high(), r.origin_low()}, Index(r.origin_index())};
+        core_.post(event::Found{token, r.force(), ancestor, r.origin_digest()});
     } else if (p.request.has_recover()) {
         const pb::RecoverRequest& r = p.request.recover();
         if (!r.cluster_id().empty() && r.cluster_id() != text_of(core_.cluster()))

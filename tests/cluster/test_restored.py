@@ -74,6 +74,36 @@ def test_newer_snapshot_is_refused():
         assert len(cluster.check_same_contents()) == 10
 
 
+@limit(120)
+def test_second_origin_is_refused():
+    """Two snapshots have the same index but different histories. A cluster that was bootstrapped from
+    one of them does not accept the other."""
+    with Cluster() as cluster:
+        cluster.start()
+        host = cluster[2]
+        back_up_all(cluster)
+
+        def save(name: str) -> int:
+            cluster.wait_same()
+            assert host.ctl("snapshot", "save", f"{host.folder}/{name}", timeout=20).rc == 0
+            return host.ctl("snapshot", "inspect", f"{host.folder}/{name}").json["index"]
+
+        put_keys(host, "lost", 8)
+        index = save("lost")
+        restore_all(cluster)
+        while cluster.wait_master().indexes()["last"] < index:
+            put_keys(host, "new", 1)
+        assert save("new") == index
+        for other in cluster:
+            other.daemon.kill()
+        cluster.found_anew(f"{host.folder}/new", lambda node: cluster[node].daemon.start())
+        refused = host.ctl("snapshot", "restore", f"{host.folder}/lost", timeout=20)
+        assert refused.rc == 78 and "another history" in refused.err, str(refused)
+        assert host.ctl("snapshot", "restore", f"{host.folder}/new", timeout=20).rc == 0
+        cluster.wait_same()
+        assert [entry["key"] for entry in cluster.check_same_contents()] == ["new0"]
+
+
 @limit(150)
 def test_different_store_is_found():
     """One node's store, but not its ledger, comes from a lost history. The comparison of the stores
