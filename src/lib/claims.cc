@@ -75,7 +75,10 @@ uint64_t Claims::take(pb::KvOpen terms, std::function<void()> changed) {
 
 // The daemon knows who is at its socket. That may be ssh or a proxy, whose end says nothing of this process.
 void Claims::on_up(const pb::HelloReply& hello) {
-    for (auto& [name, claim] : table_) claim.failover_at = kNever;
+    for (auto& [name, claim] : table_) {
+        claim.failover_at = kNever;
+        if (claim.holder) claim.holder->note_new_session();
+    }
     if (!hello.boot() || hello.boot() != boot_id()) return;
     owner_.set_node(hello.node());
     owner_.set_boot(hello.boot());

@@ -55,6 +55,7 @@ void Holder::confirmed(const std::string& bytes, int64_t now_us) {
     if (!readable || result.status() != pb::KV_OK || (!id_ && !result.id()))
         return end(pb::BAD_REQUEST, "the answer is not one of the kv application: is this group's application kv?");
     if (!id_) id_ = result.id();
+    is_id_verified_ = true;
     code_ = pb::DONE;
     reason_.clear();
     good_until_us_ = sent_us_ + ttl_us() / 2;
@@ -81,8 +82,13 @@ uint64_t Holder::wait_due(int64_t now_us) {
 void Holder::waited(const pb::Reply& reply, int64_t now_us) {
     waiting_ = false;
     wait_us_ = now_us + kAgainUs;
-    if (reply.code() == pb::DONE) take_number(reply.index(), now_us);
-    if (reply.code() == pb::NO_SUCH_KEY) write_us_ = 0;
+    if (reply.code() == pb::DONE && is_id_verified_) return take_number(reply.index(), now_us);
+    if (reply.code() == pb::NO_SUCH_KEY || reply.code() == pb::DONE) write_us_ = 0;
+}
+
+void Holder::note_new_session() {
+    is_id_verified_ = false;
+    if (!has_turn()) write_us_ = 0;
 }
 
 void Holder::end(pb::Code code, std::string reason) {

@@ -27,6 +27,10 @@ class Holder {
     // The lease_id of a ClaimWaitRequest, likewise; 0: none is due.
     uint64_t wait_due(int64_t now_us);
     void waited(const pb::Reply& reply, int64_t now_us);
+    // Reports a new session, in which the lease's id may belong to another client's lease because
+    // the cluster was restored from a backup. A waiter renews at once, and accepts no fencing number
+    // from a ClaimWaitRequest until a renewal has been confirmed.
+    void note_new_session();
     // When one of those is due, or the stage changes.
     int64_t next_us(int64_t now_us) const;
     // The write that gives it back.
@@ -59,6 +63,8 @@ class Holder {
     bool converts_ = false;  // that write makes it outlive this process
     bool converted_ = false;
     bool waiting_ = false;
+    // A write has been confirmed in the current session, so `id_` identifies this lease.
+    bool is_id_verified_ = false;
     bool was_held_ = false;
     bool ended_ = false;
     int64_t sent_us_ = 0;

@@ -477,6 +477,36 @@ TEST_F(HolderTest, ATurnThatARestoreHasTakenBackIsOver) {
     EXPECT_EQ(holder.stage(kSecond), Stage::ended);
 }
 
+// After a restore, the lease with the waiter's id belongs to another client, which holds a claim.
+TEST_F(HolderTest, IgnoresGrantInNewSessionIfLeaseWasLostInRestore) {
+    open(1, "a");
+    lib::Holder holder(terms_of(2, "a"));
+    round(holder, 0, 0);
+    ASSERT_NE(holder.wait_due(0), 0u);
+    end({2});
+    holder.note_new_session();
+    pb::Reply grant;
+    grant.set_index(20);
+    holder.waited(grant, 0);
+    EXPECT_EQ(holder.stage(0), Stage::waiting);
+    EXPECT_EQ(holder.number(), 0u);
+    round(holder, 1, 1);
+    EXPECT_TRUE(holder.fell_out_of_line());
+}
+
+TEST_F(HolderTest, AcceptsGrantInNewSessionAfterRenewal) {
+    open(1, "a");
+    lib::Holder holder(terms_of(2, "a"));
+    round(holder, 0, 0);
+    holder.note_new_session();
+    round(holder, 1, 1);
+    ASSERT_NE(holder.wait_due(1), 0u);
+    pb::Reply grant;
+    grant.set_index(20);
+    holder.waited(grant, 1);
+    EXPECT_EQ(holder.stage(1), Stage::held);
+}
+
 TEST_F(HolderTest, ALeaseThatALateWriteOpensAgainIsNotItsOwn) {
     lib::Holder holder(terms_of(1, "a"));
     round(holder, 0, 0);
