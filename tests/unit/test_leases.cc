@@ -264,6 +264,38 @@ TEST_F(LeasesTest, NumbersGrowAfterARestoreFromBackup) {
     EXPECT_GT(line().front().second, lost) << "the number of a waiter from before the backup";
 }
 
+TEST_F(LeasesTest, VersionsDoNotRepeatAfterARestoreFromBackup) {
+    upgrade(5'000'000);
+    const auto restore = back_up();
+    uint64_t now_ms = 5'000'000;
+    std::set<uint64_t> lost;
+    for (const char* value : {"lost", "new"}) {
+        begin_epoch(++now_ms);
+        // The first put precedes the start of versioning, and the second one follows it.
+        for (int i = 0; i < 2; ++i) {
+            write(encode_put("a", value));
+            const uint64_t version = write(txn_of({op(Op::GET_VERSION, "a")})).items(0).version();
+            EXPECT_TRUE(lost.insert(version).second) << value << " " << i;
+            EXPECT_EQ(write(txn_of({op(Op::IF_VERSION, "a", "", version)})).status(), pb::KV_OK);
+        }
+        if (lost.size() == 2) restore();
+    }
+}
+
+TEST_F(LeasesTest, VersionsAreIndexesBeforeTheUpgradeAndSurviveIt) {
+    const std::string get_version = txn_of({op(Op::GET_VERSION, "a")});
+    EXPECT_TRUE(uses_versions(get_version));
+    EXPECT_FALSE(uses_versions(txn_of({op(Op::GET, "a")})));
+    pb::KvOpen terms = terms_of(1, "claim");
+    terms.set_now_ms(4'000'000);
+    const uint64_t index = write(opening(terms)).id();
+    write(get_version);
+    write(encode_put("a", "1"));
+    EXPECT_EQ(write(get_version).items(0).version(), index + 2);
+    upgrade(5'000'000);
+    EXPECT_EQ(write(get_version).items(0).version(), index + 2);
+}
+
 TEST_F(LeasesTest, ClientClocksAndSlowMasterClocksDoNotMoveNumbers) {
     join({1, 1});
     upgrade(5'000'000);

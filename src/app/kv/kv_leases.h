@@ -40,6 +40,9 @@ class Leases {
     // `at`. Never lowers the base.
     void raise_numbers(Index at, uint64_t wall_ms);
 
+    // Returns the value that is added to an index to make a fencing number.
+    uint64_t number_base() const { return numbers_from_; }
+
     bool has(uint64_t secret) const { return by_secret_.contains(secret); }
     // Returns whether the quota allows the leases and keys that the txn would leave.
     bool has_room_for(const pb::KvTxn& txn) const;

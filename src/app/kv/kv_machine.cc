@@ -238,7 +238,7 @@ void Machine::set(std::string_view key, std::optional<std::string_view> value) {
     leases_.detach(key);
     if (!versions_from_) return;
     key_.assign(kVersionPrefix).append(key);
-    value ? store_.put(key_, number_bytes(at_.value)) : store_.erase(key_);
+    value ? store_.put(key_, number_bytes(version_at(at_).value)) : store_.erase(key_);
 }
 
 // Valid until the next call.

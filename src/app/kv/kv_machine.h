@@ -78,6 +78,7 @@ class Machine {
     void check_txn(const pb::KvTxn& txn, pb::KvResult& result);
     bool holds(const pb::KvOp& op);
     Index version_of(std::string_view key);
+    Index version_at(Index index) const;
     void set(std::string_view key, std::optional<std::string_view> value);
     std::optional<std::string_view> current(std::string_view key);
     void join(const Config& config, Index index);
@@ -118,10 +119,10 @@ class KvRequests : public Application {
     uint32_t required_version(std::string_view request) const final {
         return is_new_kind(kind_of(request)) ? kLeaseFormat : 0;
     }
-    // The newest format changes only how leases behave, so a store without leases can be
+    // The newest format changes only leases and versions, so a store that uses neither can be
     // downgraded.
     uint32_t wanted_format(std::string_view request) const final {
-        return format() < kFormat && uses_leases(request) ? kFormat : 0;
+        return format() < kFormat && (uses_leases(request) || uses_versions(request)) ? kFormat : 0;
     }
     std::string upgrade_write(int64_t wall_ms) const final { return encode_upgrade(wall_ms); }
     std::string ending(const std::vector<Lease>& leases, int64_t wall_ms) const final {

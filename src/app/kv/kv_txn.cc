@@ -8,16 +8,12 @@ namespace {
 
 constexpr uint64_t kMostGotBytes = 2 << 20;  // of the values in one result
 
-bool names_version(const pb::KvOp& op) {
-    return op.kind() == pb::KvOp::IF_VERSION || op.kind() == pb::KvOp::GET_VERSION;
-}
-
 }  // namespace
 
 pb::KvResult Machine::apply_txn(const pb::KvTxn& txn) {
     // A version is one more key to write with each put: only a store in which somebody asks for them has them.
     if (!versions_from_ && std::any_of(txn.ops().begin(), txn.ops().end(), names_version)) {
-        versions_from_ = prior(at_);
+        versions_from_ = version_at(prior(at_));
         store_.put(kVersionsKey, number_bytes(versions_from_.value));
     }
     pb::KvResult result;
@@ -73,7 +69,14 @@ bool Machine::holds(const pb::KvOp& op) {
     }
 }
 
-// The index of its last write; of a key from before versions were kept, the index at which that began. 0: there is no such key.
+// Returns the version that a write at `index` gives to its keys. Indexes repeat after a restore from
+// backup, so format 3 adds the base of the fencing numbers, which every election raises.
+Index Machine::version_at(Index index) const {
+    return format_ < kFormat ? index : Index(leases_.number_base() + index.value);
+}
+
+// Returns the version of the key's last write, or 0 if the key does not exist. Keys that were written
+// before the store began to keep versions share one version.
 Index Machine::version_of(std::string_view key) {
     if (const Index written = load_number(std::string(kVersionPrefix).append(key))) return written;
     return current(key) ? versions_from_ : Index();

@@ -154,6 +154,18 @@ bool uses_leases(std::string_view request) {
     return txn.has_open() || std::any_of(txn.ops().begin(), txn.ops().end(), has_lease);
 }
 
+bool names_version(const pb::KvOp& op) {
+    return op.kind() == pb::KvOp::IF_VERSION || op.kind() == pb::KvOp::GET_VERSION;
+}
+
+bool uses_versions(std::string_view request) {
+    if (kind_of(request) != WriteKind::txn) return false;
+    const auto write = decode_write(request);
+    if (!write) return false;
+    const auto& ops = write->parsed->txn().ops();
+    return std::any_of(ops.begin(), ops.end(), names_version);
+}
+
 std::string encode_upgrade(int64_t wall_ms) {
     pb::KvWrite write;
     write.mutable_upgrade()->set_format(kFormat);

@@ -10,8 +10,9 @@
 #include "base/failure.h"
 
 namespace assent::pb {
+class KvOp;
 class KvWrite;
-}
+}  // namespace assent::pb
 
 namespace assent::kv {
 
@@ -46,6 +47,10 @@ Result<Write> decode_write(std::string_view request);
 
 // Returns whether the write opens, renews or ends a lease, or attaches a key to a lease.
 bool uses_leases(std::string_view request);
+// Returns whether the operation reads or compares the version of a key.
+bool names_version(const pb::KvOp& op);
+// Returns whether the write is a txn with such an operation.
+bool uses_versions(std::string_view request);
 // Returns the write that switches the store to kFormat.
 std::string encode_upgrade(int64_t wall_ms);
 
