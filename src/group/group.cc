@@ -489,7 +489,8 @@ void Group::log_mismatch() {
 LeaseKeeper::Hooks Group::lease_hooks() {
     return {[this] { return is_master(); }, [this](NodeId node) { return replica_->in_ring(node); },
             [this](const std::vector<Lease>& leases) { end_leases(leases); },
-            [this](Index upto) { host_->wants(std::max(upto, newest_.last())); }};
+            [this](Index upto) { host_->wants(std::max(upto, newest_.last())); },
+            [this] { return host_->status().state == AppState::diverged; }};
 }
 
 void Group::end_leases(const std::vector<Lease>& leases) {

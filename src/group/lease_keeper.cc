@@ -172,8 +172,15 @@ void LeaseKeeper::tell(Index from, Index upto) {
         told.emplace_back(it->second, kept == leases_.end() ? 0 : kept->second.lease.number);
         it = waiters_.erase(it);
     }
-    for (const auto& [waiter, number] : told)
-        reply(waiter, number ? pb::DONE : pb::NO_SUCH_KEY, number, number ? "" : "the lease has ended");
+    for (const auto& [waiter, number] : told) {
+        // A diverged store may grant a claim that another client holds on the other nodes.
+        if (hooks_.is_store_diverged()) {
+            reply(waiter, pb::OTHER_ERROR, 0,
+                  "cannot report the claim: this node's store has diverged. Renew the lease to get its state");
+        } else {
+            reply(waiter, number ? pb::DONE : pb::NO_SUCH_KEY, number, number ? "" : "the lease has ended");
+        }
+    }
 }
 
 void LeaseKeeper::reply(const Waiter& waiter, pb::Code code, uint64_t number, const char* reason) {

@@ -22,6 +22,8 @@ class LeaseKeeper {
         // Writes what ends these, each unless it was renewed since; written() is called when that is over, however it went.
         std::function<void(const std::vector<Lease>&)> end;
         std::function<void(Index)> wants;  // see Host::wants
+        // Returns whether the local store is known to differ from the majority's.
+        std::function<bool()> is_store_diverged = [] { return false; };
     };
     LeaseKeeper(std::string group, NodeId self, const Ports& ports, Hooks hooks)
         : group_(std::move(group)), self_(self), ports_(ports), hooks_(std::move(hooks)) {}

@@ -8,6 +8,7 @@
 #include "app/runner.h"
 #include "base/clock.h"
 #include "group/comparison_schedule.h"
+#include "group/lease_keeper.h"
 #include "run_loop.h"
 #include "surroundings.h"
 
@@ -371,6 +372,27 @@ TEST(ComparisonScheduleTest, PausesInProportionToDuration) {
     EXPECT_FALSE(schedule.is_due(201 * kSecond, Index(500)));
     EXPECT_TRUE(schedule.is_due(202 * kSecond, Index(1)));
     EXPECT_FALSE(ComparisonSchedule(0).is_due(3600 * kSecond, Index(500)));
+}
+
+TEST(ClaimWait, DivergedStoreGrantsNoClaim) {
+    struct Replies : Surroundings {
+        void reply(uint64_t, const pb::Reply& reply) override { codes.push_back(reply.code()); }
+        std::vector<pb::Code> codes;
+    } replies;
+    bool is_diverged = false;
+    LeaseKeeper keeper("kv", NodeId(1), replies.ports(),
+                       {[] { return false; }, [](NodeId) { return true; }, [](const std::vector<Lease>&) {},
+                        [](Index) {}, [&is_diverged] { return is_diverged; }});
+    LeaseChange granted{LeaseChange::Kind::set};
+    granted.lease.id = granted.lease.renewed = Index(1);
+    granted.lease.number = 7;
+    keeper.on_applied(Index(1), {granted});
+    pb::Request request;
+    request.mutable_claim_wait()->set_lease_id(1);
+    keeper.wait(1, request);
+    is_diverged = true;
+    keeper.wait(1, request);
+    EXPECT_EQ(replies.codes, (std::vector{pb::DONE, pb::OTHER_ERROR}));
 }
 
 }  // namespace
