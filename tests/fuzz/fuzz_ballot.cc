@@ -1,7 +1,9 @@
 // The two copies of the ballot and the header of a segment: any bytes, and any with a right checksum. A copy that is whole
 // counts, the newer one of two; whatever is taken is written as it was read.
+// The rest of the input is the file write-gap, which is either ignored or stored again unchanged.
 #include "base/crc32c.h"
 #include "core/assert.h"
+#include "daemon/set_aside.h"
 #include "fuzz/input.h"
 #include "../support/memory_env.h"
 #include "ledger/state_file.h"
@@ -64,6 +66,26 @@ void check_copies(const std::string* copies) {
     ASSENT_ASSERT(StateFile(env, kDir).load(again) && again == loaded);
 }
 
+// Bit 0 of the first byte appends the expected ledger id and a valid checksum to the text.
+void check_write_gap(fuzz::Input& input) {
+    const LedgerId ledger_id(42);
+    const std::string path = std::string(kDir) + "/write-gap";
+    const bool is_completed = input.byte() & 1;
+    std::string text(input.rest());
+    if (is_completed) {
+        text += " " + std::to_string(ledger_id.value);
+        text += " " + std::to_string(crc32c(text)) + "\n";
+    }
+    FaultEnv env;
+    env.set_contents(path, text);
+    const ports::WriteGap gap = load_write_gap(env, kDir, ledger_id);
+    if (!gap.after && !gap.upto) return;
+    ASSENT_ASSERT(!load_write_gap(env, kDir, LedgerId(43)).upto);
+    ASSENT_ASSERT(!store_write_gap(env, kDir, ledger_id, gap));
+    env.crash();
+    ASSENT_ASSERT(env.contents(path) == text);
+}
+
 }  // namespace
 
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
@@ -71,5 +93,6 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
     const std::string copies[2] = {block_of(input, "assentST"), block_of(input, "assentST")};
     check_copies(copies);
     check_segment(block_of(input, "assentSG"));
+    check_write_gap(input);
     return 0;
 }

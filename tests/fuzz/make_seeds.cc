@@ -335,6 +335,8 @@ void ledger_seeds(Seeds& seeds) {
         put_piece(other, input);
         input += '\0';
         put_piece(ledger::encode_segment({LedgerId(42), 1, 4096}), input);
+        input += '\1';
+        input += "7 19";  // the file write-gap
         seeds["fuzz_ballot"].push_back(input);
     }
 }
