@@ -26,6 +26,7 @@ from typing import Any, AsyncIterator, Awaitable, Callable, Coroutine, Generator
 
 OK, TRY_AGAIN, NOT_EXIST = 1, 6, 12
 _FAIL_FAST = 1
+_LATE_DIGESTS = 2
 _DISPATCH_ALL = 2
 
 _V = TypeVar("_V")
@@ -563,7 +564,7 @@ class Application(_Handle):
     methods are still called one at a time and in order: each waits until the coroutine before it has ended."""
 
     def __init__(self, group: str = "kv", address: Optional[str] = None, max_pending: int = 0, program: Optional[str] = None) -> None:
-        super().__init__(group, address, 0, max_pending, program=program)
+        super().__init__(group, address, 0, max_pending, flags=_LATE_DIGESTS, program=program)
         self._turns: deque[_Steps] = deque()  # the first one is under way
         self._tasks: set[asyncio.Task[None]] = set()
         self._last_word: Any = None

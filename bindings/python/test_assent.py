@@ -442,6 +442,24 @@ class TestAnswersGivenLater(unittest.TestCase):
             self.assertEqual(app.lines, ["q", "first", "second"])
 
     @runs
+    async def test_digest_is_sent_although_a_later_write_is_queued(self) -> None:
+        async with Daemon() as daemon, SlowApp(daemon.path) as app:
+            app.attach()
+            peer = await daemon.application()
+            peer.send(_4=message(_3=message(_1=1, _15=b"first")))
+            peer.send(_4=message(_15=message(_1=1)))
+            peer.send(_4=message(_3=message(_1=2, _15=b"second")))
+            peer.send(_4=message(_6=message(_1=1, _15=b"q")))
+            app.gates[b"second"].set()
+            app.gates[b"q"].set()
+            self.assertIn(4, await peer.said(), "the answer shows that both writes were delivered")
+            app.gates[b"first"].set()
+            self.assertEqual(parse((await peer.said())[3][0])[1], [1])
+            digest = await peer.said()
+            self.assertIn(10, digest)
+            self.assertEqual(parse(digest[10][0]), {1: [1], 2: [2]})
+
+    @runs
     async def test_prepare_and_snapshots(self) -> None:
         async with Daemon() as daemon, SlowApp(daemon.path) as app:
             app.attach()

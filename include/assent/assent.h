@@ -110,13 +110,16 @@ typedef enum { ASSENT_MODEL_V1 = 1 } assent_model_t;
 enum {
     /* Where there is no master, no majority or no daemon, requests end at once with ASSENT_NOT_DONE (code 114, 106, 69), and not only
        when their time is over. Of several addresses each is asked first. */
-    ASSENT_FAIL_FAST = 1
+    ASSENT_FAIL_FAST = 1,
+    /* The application queues its callbacks and executes them later, in order. assent_digest is then
+       accepted even after later verdicts were delivered. */
+    ASSENT_LATE_DIGESTS = 2
 };
 
 typedef struct {
     assent_model_t model; /* ASSENT_MODEL_V1 */
     uint32_t size;        /* sizeof(assent_model_v1_data_t): fields a caller does not know are as if 0 */
-    uint32_t flags;       /* 0, or ASSENT_FAIL_FAST */
+    uint32_t flags;       /* any of ASSENT_FAIL_FAST and ASSENT_LATE_DIGESTS */
 
     /* Where and who. NULL and 0 stand for what is in brackets. */
     const char* address; /* path of the daemon's socket, HOST:PORT or [IPv6]:PORT; or several, with commas or blanks

@@ -81,7 +81,8 @@ const char* spool_folder(const char* wanted) {
 
 // Fills in what stands for NULL and 0, and says what is wrong.
 std::string complete(assent_model_v1_data_t& m) {
-    if (m.flags & ~uint32_t(ASSENT_FAIL_FAST)) return "a flag is set that this version does not know";
+    if (m.flags & ~uint32_t(ASSENT_FAIL_FAST | ASSENT_LATE_DIGESTS))
+        return "a flag is set that this version does not know";
     m.address = or_else(m.address, "/run/assent/assentd.sock");
     m.group = or_else(m.group, "kv");
     m.program = or_else(m.program, program_invocation_short_name);

@@ -12,6 +12,7 @@ constexpr size_t kMostResult = 1u << 20;
 constexpr size_t kMostReason = 1'024;
 constexpr size_t kUndelivered = 32u << 20;  // bytes of events; beyond it the session is not read from
 constexpr size_t kChunkRoom = 1u << 20;     // of the session's output, for chunks of a snapshot
+constexpr size_t kMaxDigestsOwed = 64;
 constexpr milliseconds kBusyPause{200};
 
 // Cut where a character begins.
@@ -107,7 +108,7 @@ void Attached::lose() {
     asks_.clear();
     queries_.clear();
     held_.clear();
-    digest_owed_ = false;
+    digests_owed_.clear();
     snapshots_.lost();
     if (!prepared_.empty()) {
         const uint64_t from = *prepared_.begin();
@@ -282,7 +283,7 @@ bool Attached::begin_prepare(uint64_t token, uint64_t index, uint64_t ask) {
 bool Attached::begin_verdict(uint64_t index) {
     if (index <= delivered_) return false;
     delivered_ = index;
-    digest_owed_ = false;
+    if (!(model_.flags & ASSENT_LATE_DIGESTS)) digests_owed_.clear();
     forget_asks(0, index);
     return true;
 }
@@ -338,8 +339,8 @@ void Attached::on_digest(uint64_t index) {
     push(
         [this, index] {
             if (index < delivered_) return false;  // given in an earlier session: its state is a later one
-            digest_owed_ = true;
-            digest_index_ = index;
+            digests_owed_.insert(index);
+            if (digests_owed_.size() > kMaxDigestsOwed) digests_owed_.erase(digests_owed_.begin());
             return true;
         },
         [this, index] { model_.digest(events_.owner.handle, index, events_.owner.context); });
@@ -459,8 +460,7 @@ cs_error_t Attached::snapshot_loaded(uint64_t snapshot, const char* error, Time 
 }
 
 cs_error_t Attached::digest(uint64_t index, uint64_t value) {
-    if (!digest_owed_ || digest_index_ != index) return CS_ERR_NOT_EXIST;
-    digest_owed_ = false;
+    if (!digests_owed_.erase(index)) return CS_ERR_NOT_EXIST;
     pb::FromApplication from;
     from.mutable_digest()->set_index(index);
     from.mutable_digest()->set_value(value);

@@ -122,9 +122,8 @@ class Attached {
     std::set<uint64_t> prepared_;           // indexes shown to the application and not decided
     Runs cancelled_;                        // of those delivered, which a daemon may still ask for
     std::map<uint64_t, uint64_t> queries_;  // token -> the session's id
-    bool digest_owed_ = false;
-    uint64_t digest_index_ = 0;
-    uint32_t preference_ = 0;  // said again in each session
+    std::set<uint64_t> digests_owed_;       // indexes
+    uint32_t preference_ = 0;               // said again in each session
     bool master_ = false;
     assent_attachment_t shown_ = ASSENT_DETACHED;  // what the application was told last
     std::string shown_reason_;
