@@ -45,7 +45,7 @@ struct Server::Connection {
 };
 
 Server::Server(Loop& loop, RecordStore& store, const net::Address& at, const ServerLimits& limits)
-    : loop_(loop), store_(store), limits_(limits), started_us_(raw_now_us()) {
+    : loop_(loop), store_(store), limits_(limits) {
     (void)net::Tls(-1, net::TlsKey{"x", "x"});  // a host that allows no TLS 1.3 is told now
     listener_ = std::make_unique<net::Listener>(loop, at, [this](Fd socket, const net::Address& from) {
         accept(std::move(socket), from);
@@ -122,7 +122,7 @@ void Server::end(Id id, const std::string& why) {
     const auto of_cluster = of_cluster_.find(connection.cluster);
     of_cluster->second.erase(id);
     if (of_cluster->second.empty()) of_cluster_.erase(of_cluster);
-    if (!connection.hello.was_refused_as_copy()) original_left_us_[connection.cluster] = raw_now_us();
+    if (!connection.hello.was_refused_as_copy()) holdoffs_[connection.cluster].since_us = raw_now_us();
     store_.heard(*connection.cluster, connection.cluster->name);
     ASSENT_INFO("node %u of cluster %s at %s is gone: %s", connection.hello.node(), connection.cluster->name.c_str(),
                 connection.from.c_str(), why.c_str());
@@ -136,7 +136,7 @@ std::vector<Server::Id> Server::connections_of(const ClusterRecord& cluster) con
 void Server::drop(const ClusterRecord& cluster) {
     for (const Id id : connections_of(cluster)) end(id, "its cluster was removed");
     refused_copies_.erase(&cluster);
-    original_left_us_.erase(&cluster);
+    holdoffs_.erase(&cluster);
 }
 
 std::vector<Server::Node> Server::nodes(const ClusterRecord& cluster) const {
@@ -187,7 +187,10 @@ void Server::admit(Id id) {
     ClusterRecord* cluster = store_.find(connection.stream->identity());
     if (!cluster) return end(id, "its cluster was removed");
     // A recognized copy must not take the place of a node that has failed or is restarting.
-    if (hello.was_refused_as_copy() && is_original_recent(*cluster)) return refuse_copy(connection, *cluster);
+    if (hello.was_refused_as_copy()) {
+        note_attempt_of_copy(*cluster);
+        if (is_original_recent(*cluster)) return refuse_copy(connection, *cluster);
+    }
 
     for (const Id other_id : connections_of(*cluster)) {
         Connection& other = *connections_.at(other_id);
@@ -246,14 +249,21 @@ void Server::admit_challengers() {
     }
 }
 
-// Returns whether a node that was never refused as a copy is connected, or may be about to
-// reconnect because its connection ended or this arbiter started only recently.
+// Restarts the holdoff if no copy has tried to connect for a while. The arbiter may have been down
+// or unreachable, and then the original needs time to reconnect too.
+void Server::note_attempt_of_copy(const ClusterRecord& cluster) {
+    const int64_t now_us = raw_now_us();
+    Holdoff& holdoff = holdoffs_[&cluster];
+    const std::optional<int64_t> previous_us = std::exchange(holdoff.last_attempt_us, now_us);
+    if (!previous_us || now_us - *previous_us > limits_.copy_holdoff_us / 2) holdoff.since_us = now_us;
+}
+
+// Returns whether a node of the original is connected, or may be about to reconnect.
 bool Server::is_original_recent(const ClusterRecord& cluster) const {
     for (const Id id : connections_of(cluster)) {
         if (!connections_.at(id)->hello.was_refused_as_copy()) return true;
     }
-    const auto left = original_left_us_.find(&cluster);
-    return raw_now_us() - (left == original_left_us_.end() ? started_us_ : left->second) < limits_.copy_holdoff_us;
+    return raw_now_us() - holdoffs_.at(&cluster).since_us < limits_.copy_holdoff_us;
 }
 
 // The probe carries the challenger's ID, so the reply proves that the connection was alive after
@@ -263,6 +273,9 @@ void Server::handle_probe_reply(Id id, Connection& connection, Id challenger) {
     const auto found = challengers_.find(challenger);
     if (found == challengers_.end() || found->second != id) return;
     challengers_.erase(found);
+    // The connected nodes count as the original from now on, even if they were once refused.
+    for (const Id member : connections_of(*connection.cluster))
+        connections_.at(member)->hello.set_was_refused_as_copy(false);
     refuse_copy(*connections_.at(challenger), *connection.cluster);
 }
 

@@ -4,6 +4,7 @@
 
 #include <map>
 #include <memory>
+#include <optional>
 #include <set>
 #include <string>
 #include <string_view>
@@ -64,12 +65,19 @@ class Server {
     using Id = uint64_t;  // in the order in which they came
     struct Connection;
     struct Waiting;
+    // The period during which a recognized copy is refused although the original is not connected.
+    struct Holdoff {
+        int64_t since_us = 0;
+        // When a recognized copy last tried to connect.
+        std::optional<int64_t> last_attempt_us;
+    };
 
     void accept(Fd socket, const net::Address& from);
     void received(Id id, std::string_view frame);
     void greeted(Id id, Connection& connection, std::string_view frame);
     void admit(Id id);
     void admit_challengers();
+    void note_attempt_of_copy(const ClusterRecord& cluster);
     bool is_original_recent(const ClusterRecord& cluster) const;
     void handle_probe_reply(Id id, Connection& connection, Id challenger);
     void refuse_copy(Connection& connection, const ClusterRecord& cluster);
@@ -103,9 +111,7 @@ class Server {
     std::map<Id, Id> challengers_;
     // For each cluster, the IP addresses of its refused copies and the time of their last attempt.
     std::map<const ClusterRecord*, std::map<std::string, int64_t>> refused_copies_;
-    // When each cluster last lost a connection that had never been refused as a copy.
-    std::map<const ClusterRecord*, int64_t> original_left_us_;
-    const int64_t started_us_;
+    std::map<const ClusterRecord*, Holdoff> holdoffs_;
     int64_t refused_since_us_ = 0;
     std::unique_ptr<net::Listener> listener_;
     Loop::HookId hook_ = 0;

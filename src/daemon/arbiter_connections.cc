@@ -78,6 +78,7 @@ void ArbiterConnections::connect() {
         options.cluster_name = cluster_name_;
         options.node = self_;
         options.process = process_;
+        options.configured_address = address;
         arbiters_[address].connection = std::make_unique<net::ArbiterClient>(
             loop_, *place, key, options,
             [this, address](bool up, ArbiterId id, const std::string& trouble) {

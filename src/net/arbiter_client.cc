@@ -105,7 +105,8 @@ void ArbiterClient::dial() {
     hello.set_node(options_.node.value);
     hello.set_software(software_version());
     hello.set_process(process_);
-    hello.set_arbiter_address(place_.substr(0, wire::kMaxArbiterAddressBytes));
+    const std::string& configured = options_.configured_address.empty() ? place_ : options_.configured_address;
+    hello.set_arbiter_address(configured.substr(0, wire::kMaxArbiterAddressBytes));
     hello.set_was_refused_as_copy(is_refused_as_copy_);
     stream_->push(hello.SerializeAsString(), "");
     stream_->flush();

@@ -29,6 +29,9 @@ struct ArbiterClientOptions {
     // Identifies this process to the arbiter. The clients of one process must share the value, so
     // that the arbiter does not take them for copies of each other. 0 selects a random value.
     uint64_t process = 0;
+    // The arbiter's address as it is spelled in the configuration; empty selects HOST:PORT. It must
+    // differ between the clients of one process, although HOST and HOST:5409 are the same place.
+    std::string configured_address{};
     uint32_t version = wire::kArbiterVersion;  // spoken if the arbiter does, too; only tests set it
     size_t questions = 64;                     // without answer
     int64_t connect_timeout_us = 1'000'000;

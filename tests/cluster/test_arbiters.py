@@ -267,3 +267,17 @@ def test_one_arbiter_under_two_addresses():
         assert not findings(master) & {"cluster-copied", "arbiter-refuses-copy"}
         assert f"(same arbiter as {alias})" in master.ctl("status", as_json=False).out
         assert "under several addresses" in arbiters[0].ctl("status").stdout
+
+
+@limit(60)
+def test_one_arbiter_with_and_without_port():
+    """HOST and HOST:5409 are reported as a duplicate, and the node is not taken for a copy."""
+    with two_nodes(count=3) as cluster, Arbiters(cluster, count=2) as arbiters:
+        for host in cluster:
+            host.write_conf(host.read_conf().replace(
+                f"arbiter_3: {address(arbiters[1].node + 1)}",
+                f"arbiter_3: {address(arbiters[0].node)}:5409"))
+        master = cluster.start()
+        arbiters.start(master)
+        wait_for(lambda: "arbiter-duplicate" in findings(master), 20, "check to report it")
+        assert not findings(master) & {"cluster-copied", "arbiter-refuses-copy"}

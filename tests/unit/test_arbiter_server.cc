@@ -297,6 +297,55 @@ TEST_F(ArbiterServer, AcceptsKnownCopyOnlyAfterAllOriginalNodesAreGone) {
     EXPECT_FALSE(copy_one.connection.is_refused_as_copy());
 }
 
+TEST_F(ArbiterServer, RefusesKnownCopyThatReconnectsFirstAfterNetworkOutage) {
+    constexpr int64_t kHoldoffUs = 300'000;
+    start({.copy_holdoff_us = kHoldoffUs});
+    std::optional<Connection> one(std::in_place, loop_, port_, key('a'), 1);
+    ASSERT_TRUE(until([&] { return one->connection.up(); }));
+    // The copy is cut off from the arbiter while its own loop does not run.
+    Loop copy_loop;
+    Connection copy(copy_loop, port_, key('a'), 1, {.redial_min_us = 200'000, .redial_max_us = 200'000});
+    const auto run_both_until = [&](const std::function<bool()>& done) {
+        return until([&] {
+            bool is_over = false;
+            copy_loop.timer_once(1'000, [&is_over] { is_over = true; });
+            test::run_until(copy_loop, [&is_over] { return is_over; });
+            return done();
+        });
+    };
+    const ClusterRecord& cluster = *store_->find(key('a').identity);
+    ASSERT_TRUE(run_both_until([&] { return copy.connection.is_refused_as_copy(); }));
+    one.reset();
+    ASSERT_TRUE(until([&] { return server_->nodes(cluster).empty(); }));
+    const int64_t outage_ends_us = raw_now_us() + 2 * kHoldoffUs;
+    ASSERT_TRUE(until([&] { return raw_now_us() > outage_ends_us; }));
+    // The copy is accepted eventually, but the original first gets the full holdoff to reconnect.
+    const int64_t reachable_us = raw_now_us();
+    run_both_until([&] { return copy.connection.up() || raw_now_us() > reachable_us + kHoldoffUs; });
+    EXPECT_GE(raw_now_us() - reachable_us, kHoldoffUs);
+}
+
+TEST_F(ArbiterServer, ProtectsFormerlyRefusedClusterWhenOneOfItsNodesFails) {
+    start({.copy_holdoff_us = 0});
+    const net::ArbiterClientOptions eager{.redial_max_us = 50'000};
+    std::optional<Connection> early_one(std::in_place, loop_, port_, key('a'), 1);
+    std::optional<Connection> early_two(std::in_place, loop_, port_, key('a'), 2);
+    ASSERT_TRUE(until([&] { return early_one->connection.up() && early_two->connection.up(); }));
+    std::optional<Connection> one(std::in_place, loop_, port_, key('a'), 1, eager);
+    Connection two(loop_, port_, key('a'), 2, eager);
+    ASSERT_TRUE(until([&] { return one->connection.is_refused_as_copy() && two.connection.is_refused_as_copy(); }));
+    early_one.reset();
+    early_two.reset();
+    ASSERT_TRUE(until([&] { return one->connection.up() && two.connection.up(); }));
+
+    Connection copy(loop_, port_, key('a'), 1, eager);
+    ASSERT_TRUE(until([&] { return copy.connection.is_refused_as_copy(); }));
+    one.reset();
+    const int64_t observed_until_us = raw_now_us() + 300'000;  // several attempts of the copy
+    EXPECT_TRUE(until([&] { return copy.connection.up() || raw_now_us() > observed_until_us; }));
+    EXPECT_FALSE(copy.connection.up());
+}
+
 TEST_F(ArbiterServer, AcceptsOneProcessUnderTwoAddresses) {
     Connection by_ip(loop_, port_, key('a'), 1, {.process = 7});
     Connection by_name(loop_, port_, key('a'), 1, {.process = 7}, "localhost");
