@@ -342,6 +342,7 @@ dist_man_MANS += \
 	man/assent_unwatch.3 \
 	man/assent_version.3 \
 	man/assent_watch.3 \
+	man/assent_watch_from.3 \
 	man/assent_write.3 \
 	man/assent_write_as.3 \
 	man/assent_write_as_wait.3 \

@@ -140,6 +140,10 @@ class Watched:
     epoch: int
     id: Optional[WriteId]
     data: bytes
+    # The keys that this write deleted by ending their leases; None if the daemon cannot tell.
+    deleted_keys: Optional[tuple[bytes, ...]] = ()
+    # Pass this to Client.watch() to resume after this event.
+    position: str = field(default="", compare=False)
 
 
 @dataclass(frozen=True)
@@ -205,8 +209,12 @@ class _HandleState(ctypes.Structure):
 
 class _Watched(ctypes.Structure):
     _fields_ = [("size", c_uint32), ("event", c_int), ("index", c_uint64), ("epoch", c_uint64), ("id", _WriteId),
-                ("data", c_void_p), ("length", c_size_t), ("error", c_int), ("code", c_int32), ("reason", c_char_p)]
+                ("data", c_void_p), ("length", c_size_t), ("error", c_int), ("code", c_int32), ("reason", c_char_p),
+                ("position", c_char_p)]
 
+
+_WATCH_WRITE, _WATCH_UPTO, _WATCH_ENDED, _WATCH_DELETED, _WATCH_DELETED_UNKNOWN = range(1, 6)
+_WATCH_DELETED_KEYS = 1
 
 _ReplyFn = CFUNCTYPE(None, c_uint64, POINTER(_Reply), c_void_p)
 _WatchFn = CFUNCTYPE(None, c_uint64, POINTER(_Watched), c_void_p)
@@ -253,7 +261,7 @@ def _load() -> ctypes.CDLL:
         "identity": [h, c_uint32, _ReplyFn, c_void_p],
         "read": [h, c_int, c_uint64, c_char_p, size, c_uint32, _ReplyFn, c_void_p],
         "outcome": [h, POINTER(_WriteId), c_uint32, _ReplyFn, c_void_p],
-        "watch": [h, c_uint64, _WatchFn, c_void_p, POINTER(c_uint64)],
+        "watch_from": [h, c_char_p, c_uint32, _WatchFn, c_void_p, POINTER(c_uint64)],
         "unwatch": [h, c_uint64],
         "application_attach": [h, c_char_p, c_uint64, POINTER(_Cluster)],
         "application_detach": [h],
@@ -424,6 +432,8 @@ class Client(_Handle):
         self._waiting: dict[int, asyncio.Future[Reply]] = {}
         self._watches: dict[int, asyncio.Queue[Optional[Watched]]] = {}
         self._errors: dict[int, AssentError] = {}
+        # By watch: the keys that its next write deleted. None stands for unknown keys.
+        self._deleted_keys: dict[int, list[Optional[bytes]]] = {}
         self._room = asyncio.Event()
         self._submit_order = asyncio.Lock()  # keeps sender order among requests that wait for room
         self._last = 0
@@ -499,15 +509,25 @@ class Client(_Handle):
 
     def _seen(self, _handle: int, watched: Any, user: int) -> None:
         w = watched.contents
-        if w.event == 3:
+        if w.event == _WATCH_ENDED:
             self._errors[user] = AssentError(w.error, _text(w.reason))
             self._watches[user].put_nowait(None)
-            return
-        self._watches[user].put_nowait(
-            Watched(w.index, w.epoch, _id(w.id) if w.event == 1 else None, _bytes(w.data, w.length)))
+        elif w.event in (_WATCH_DELETED, _WATCH_DELETED_UNKNOWN):
+            key = _bytes(w.data, w.length) if w.event == _WATCH_DELETED else None
+            self._deleted_keys.setdefault(user, []).append(key)
+        elif w.event == _WATCH_WRITE:
+            reported = self._deleted_keys.pop(user, [])
+            keys = None if None in reported else tuple(filter(None, reported))
+            self._watches[user].put_nowait(
+                Watched(w.index, w.epoch, _id(w.id), _bytes(w.data, w.length), keys, _text(w.position)))
+        elif user not in self._deleted_keys:  # otherwise the position would skip the collected keys
+            self._watches[user].put_nowait(Watched(w.index, w.epoch, None, b"", (), _text(w.position)))
 
-    async def watch(self, first: int = 0) -> AsyncIterator[Watched]:
+    async def watch(self, first: Union[int, str] = 0) -> AsyncIterator[Watched]:
         """Every confirmed write from an index on, then those that come. Take them as fast as they come: they wait in memory.
+
+        `first` is an index, or the `position` of an earlier event to resume after. Store the
+        position rather than the index, because only a position detects a change of the history.
 
         Raises AssentError if the history changed, for example because the cluster was restored from
         a backup. Read the current state then, and start a new watch after its index."""
@@ -516,13 +536,15 @@ class Client(_Handle):
         queue: asyncio.Queue[Optional[Watched]] = asyncio.Queue()
         self._watches[number] = queue
         try:
-            _check(_library().assent_watch(self._handle, first, self._watched, number, byref(watch)))
+            _check(_library().assent_watch_from(self._handle, str(first).encode(), _WATCH_DELETED_KEYS, self._watched,
+                                                number, byref(watch)))
             while (item := await queue.get()) is not None:
                 yield item
         finally:
             if self._fd >= 0:
                 _library().assent_unwatch(self._handle, watch)
             del self._watches[number]  # after assent_unwatch no callback comes
+            self._deleted_keys.pop(number, None)
         if number in self._errors:
             raise self._errors.pop(number)
 

@@ -352,7 +352,11 @@ void assent_reply_free(assent_reply_t* reply);
 typedef enum {
     ASSENT_WATCH_WRITE = 1, /* a confirmed write */
     ASSENT_WATCH_UPTO = 2,  /* everything confirmed up to `index` was shown */
-    ASSENT_WATCH_ENDED = 3  /* the last one: `error` and `reason` tell why */
+    ASSENT_WATCH_ENDED = 3, /* the last one: `error` and `reason` tell why */
+    /* The following events require the flag ASSENT_WATCH_DELETED_KEYS. They precede the write at
+       `index`, which ended leases. */
+    ASSENT_WATCH_DELETED = 4,        /* the key in `data` was deleted with its lease */
+    ASSENT_WATCH_DELETED_UNKNOWN = 5 /* the daemon cannot determine which keys were deleted, if any */
 } assent_watch_event_t;
 
 typedef struct {
@@ -367,6 +371,9 @@ typedef struct {
     cs_error_t error; /* ASSENT_WATCH_ENDED */
     int32_t code;
     const char* reason;
+    /* Pass this text to assent_watch_from() to resume after this event. It is empty in
+       ASSENT_WATCH_ENDED and in watches that assent_watch() started. Since 0.9.1. */
+    const char* position;
 } assent_watched_t;
 
 typedef void (*assent_watch_fn_t)(assent_handle_t handle, const assent_watched_t* watched, void* user);
@@ -380,6 +387,17 @@ typedef void (*assent_watch_fn_t)(assent_handle_t handle, const assent_watched_t
    founded anew meanwhile: read the state, and watch from its index on; CS_ERR_INVALID_PARAM (64, 65), CS_ERR_ACCESS (77) and
    CS_ERR_LIBRARY (others) as of assent_read. */
 cs_error_t assent_watch(assent_handle_t handle, uint64_t from, assent_watch_fn_t watched, void* user, uint64_t* watch);
+
+enum { ASSENT_WATCH_DELETED_KEYS = 1 /* also report the keys that are deleted when leases end */ };
+
+/* Like assent_watch(), but resumes after `position`, which is the position of an earlier event. The
+   watch ends with CS_ERR_NOT_EXIST if the history has changed since that event. `position` can also
+   be the first index to report, in decimal, or NULL to start now. Since 0.9.1.
+   CS_ERR_INVALID_PARAM  `watched` or `watch` is NULL, or `position` or `flags` is invalid
+   CS_ERR_TRY_AGAIN      the handle has 64 watches
+   CS_ERR_NO_MEMORY */
+cs_error_t assent_watch_from(assent_handle_t handle, const char* position, uint32_t flags, assent_watch_fn_t watched,
+                             void* user, uint64_t* watch);
 
 /* Ends a watch: its callback is not called any more.  CS_ERR_NOT_EXIST  there is none of this name (any more) */
 cs_error_t assent_unwatch(assent_handle_t handle, uint64_t watch);

@@ -2,6 +2,11 @@
 // the daemon ends them when they are due (group/lease_keeper.h).
 #pragma once
 
+#include <memory>
+#include <string>
+#include <string_view>
+#include <vector>
+
 #include "core/types.h"
 
 namespace assent {
@@ -41,14 +46,54 @@ struct LeaseUsage {
     uint64_t claim_quota_bytes = 0;
 };
 
+// A list of keys in one allocation, so that the event loop can free a long list quickly.
+class PackedKeys {
+  public:
+    static constexpr size_t kMaxBytes = 16 << 20;
+
+    // Returns null if the list would exceed kMaxBytes. Each key must be shorter than 64 KiB.
+    static std::shared_ptr<const PackedKeys> pack(const std::vector<std::string>& keys) {
+        size_t bytes = 0;
+        for (const std::string& key : keys) bytes += kLengthBytes + key.size();
+        if (bytes > kMaxBytes) return nullptr;
+        auto packed = std::make_shared<PackedKeys>();
+        packed->data_.reserve(bytes);
+        for (const std::string& key : keys) {
+            packed->data_ += char(key.size() >> 8);
+            packed->data_ += char(key.size() & 0xff);
+            packed->data_ += key;
+        }
+        return packed;
+    }
+
+    size_t bytes() const { return data_.size(); }
+
+    // Returns the key at `offset`, which must be below bytes(), and moves `offset` to the next key.
+    std::string_view read(size_t& offset) const {
+        const size_t length = size_t(uint8_t(data_[offset])) << 8 | uint8_t(data_[offset + 1]);
+        offset += kLengthBytes + length;
+        return std::string_view(data_).substr(offset - length, length);
+    }
+
+  private:
+    static constexpr size_t kLengthBytes = 2;
+    std::string data_;
+};
+
 struct LeaseChange {
     enum class Kind : uint8_t {
         set,    // opened, renewed, or given its claim
         ended,  // only the id counts
         anew,   // the state is another one: all leases that it has follow
+        // The write at `index` deleted `keys` by ending their leases.
+        keys_deleted,
+        // A snapshot of `index` was installed.
+        store_replaced,
     };
     Kind kind = Kind::set;
     Lease lease{};
+    Index index{};
+    std::shared_ptr<const PackedKeys> keys{};  // null: too many to list
 };
 
 }  // namespace assent

@@ -10,6 +10,7 @@
 #include "base/version.h"
 #include "ctl/completion.h"
 #include "ctl/exit_code.h"
+#include "lib/watch_position.h"
 
 namespace assent::ctl {
 namespace {
@@ -252,9 +253,14 @@ void Tree::add_kv() {
     CLI::App* watch =
         verb(Verb::watch, "watch", "print confirmed writes to keys that begin with PREFIX, as they come; -t ends it");
     watch->add_option("PREFIX", options.key)->type_name("");
-    watch->add_option("--from", options.from, "from this index on; without it, from now on")
-        ->check(positive())
-        ->type_name("INDEX");
+    watch->add_option("--from", options.from, "start at this index, or after this position (default: now)")
+        ->check([](const std::string& word) {
+            const auto position = lib::WatchPosition::parse(word);
+            if (position && position->from) return std::string();
+            return "invalid value \"" + word + "\": expected a positive integer or a position printed by --positions";
+        })
+        ->type_name("START");
+    watch->add_flag("--positions", options.positions, "print a position for --from with each line");
     watch->add_option("--limit", options.limit, "end after so many")->check(positive())->type_name("N");
     watch->add_flag("--raw", options.raw, "any application: each write as it is, not as one of the kv application");
 

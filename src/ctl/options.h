@@ -65,11 +65,12 @@ struct CommandLine {
     bool remove = false;    // cas: delete the key
     bool raw = false;
     bool keys_only = false;
-    uint64_t limit = 0;  // of scan and watch; 0: everything
-    uint64_t from = 0;   // of watch; 0: from now on
-    bool local = false;  // --level local
-    std::string file;    // of a snapshot or a report; the folder of a ledger
-    std::string client;  // of outcome, as text
+    uint64_t limit = 0;      // of scan and watch; 0: everything
+    std::string from = "0";  // of watch: an index or a position; "0": from now on
+    bool positions = false;  // watch prints a position with each line
+    bool local = false;      // --level local
+    std::string file;        // of a snapshot or a report; the folder of a ledger
+    std::string client;      // of outcome, as text
     uint64_t sequence = 0;
     std::string conf = "/etc/corosync/corosync.conf";  // for check and report
     uint32_t node = 0;                                 // to move the master to; 0: the best node

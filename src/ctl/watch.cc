@@ -73,6 +73,39 @@ std::string raw_line(uint64_t index, std::string_view data, const CommandLine& o
     return dump(json) + "\n";
 }
 
+// Returns the line for a key that was deleted with its lease, or nothing if it lacks the prefix.
+std::string deleted_key_line(uint64_t index, std::string_view key, const CommandLine& options) {
+    if (!key.starts_with(options.key)) return {};
+    if (options.form == Form::text) return std::to_string(index) + "\tdel\t" + one_line(key) + "\n";
+    Json json{{"schema", 1}, {"index", index}, {"write", "del"}};
+    add_bytes(json, "key", key);
+    json["cause"] = "lease";
+    return dump(json) + "\n";
+}
+
+std::string unknown_keys_line(uint64_t index, const CommandLine& options) {
+    const std::string reason =
+        "leases ended, and this node cannot determine which keys were deleted with them, if any. Read the keys again";
+    if (options.form == Form::text) return std::to_string(index) + "\tunknown\t" + reason + "\n";
+    return dump(Json{{"schema", 1}, {"index", index}, {"write", "unknown"}, {"cause", "lease"}, {"reason", reason}}) +
+           "\n";
+}
+
+// Adds the position to each line: as the first column of text, or as the last member of JSON.
+std::string with_position(std::string_view lines, const std::string& position, const CommandLine& options) {
+    std::string result;
+    while (!lines.empty()) {
+        const std::string_view line = lines.substr(0, lines.find('\n'));
+        lines.remove_prefix(line.size() + 1);
+        if (options.form == Form::text) {
+            result.append(position).append("\t").append(line).append("\n");
+        } else {
+            result.append(line.substr(0, line.size() - 1)).append(",\"position\":\"" + position + "\"}\n");
+        }
+    }
+    return result;
+}
+
 class Watch {
   public:
     Watch(const CommandLine& options, const std::function<bool(const std::string&)>& emit)
@@ -84,20 +117,31 @@ class Watch {
         const auto fn = [](assent_handle_t, const assent_watched_t* w, void* self) {
             static_cast<Watch*>(self)->shown(*w);
         };
-        client.watches.add(options_.from, fn, this);
+        client.watches.add({.position = lib::WatchPosition::parse(options_.from).value(),
+                            .reports_positions = options_.positions,
+                            .reports_deleted_keys = !options_.raw},
+                           fn, this);
         client.run(deadline, [this] { return over_; });
         return std::move(end_);
     }
 
   private:
+    void append(const std::string& lines, const assent_watched_t& event) {
+        text_ += options_.positions ? with_position(lines, event.position, options_) : lines;
+    }
+
     void shown(const assent_watched_t& w) {
         if (over_) return;
         if (w.event == ASSENT_WATCH_ENDED) {
             over_ = true;
             end_ = print_failure(exit_of(w.code), w.reason, options_);
-        } else if (w.event == ASSENT_WATCH_WRITE) {
-            const std::string line = watched_line(w.index, {static_cast<const char*>(w.data), w.length}, options_);
-            text_ += line;
+        } else if (w.event == ASSENT_WATCH_DELETED_UNKNOWN) {
+            append(unknown_keys_line(w.index, options_), w);
+        } else if (w.event == ASSENT_WATCH_WRITE || w.event == ASSENT_WATCH_DELETED) {
+            const std::string_view data(static_cast<const char*>(w.data), w.length);
+            const std::string line = w.event == ASSENT_WATCH_WRITE ? watched_line(w.index, data, options_)
+                                                                   : deleted_key_line(w.index, data, options_);
+            append(line, w);
             over_ = !line.empty() && ++lines_ == options_.limit;
         }
         // What came together is written together.

@@ -39,7 +39,8 @@ Group::Group(const GroupOptions& options, std::unique_ptr<Replica> replica, cons
       peer_snapshots_(options.name, options.incarnation, ports_, *this),
       watches_(WatchOptions{.one_way = options.one_way,
                             .application = application_,
-                            .request_history_end = [this] { request_history_end(kWatchCheckRequestId); }},
+                            .request_history_end = [this] { request_history_end(kWatchCheckRequestId); },
+                            .request_apply = [this](Index upto) { host_->wants(upto); }},
                newest_, ports_, *this),
       digests_(0, options.name, options.node, peers_, *this),
       results_(options.digest_every, options.name, options.node, peers_, *this),
@@ -485,6 +486,11 @@ void Group::log_mismatch() {
 }
 
 // ---- leases
+
+void Group::on_leases(Index upto, const std::vector<LeaseChange>& changes) {
+    watches_.handle_applied(upto, changes);
+    leases_.on_applied(upto, changes);
+}
 
 LeaseKeeper::Hooks Group::lease_hooks() {
     return {[this] { return is_master(); }, [this](NodeId node) { return replica_->in_ring(node); },

@@ -149,7 +149,7 @@ class Group : private Core, private HostListener {
     void on_digest(Index index, uint64_t digest) override;
     void on_digest_duration(int64_t duration_us) override;
     void on_results(Index index, uint64_t digest) override;
-    void on_leases(Index upto, const std::vector<LeaseChange>& changes) override { leases_.on_applied(upto, changes); }
+    void on_leases(Index upto, const std::vector<LeaseChange>& changes) override;
     void on_store_replaced() override;
 
     LeaseKeeper::Hooks lease_hooks();

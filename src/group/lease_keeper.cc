@@ -30,7 +30,9 @@ void LeaseKeeper::on_applied(Index upto, const std::vector<LeaseChange>& changes
         anew = true;
     }
     tell(anew ? Index() : next(before), upto);
-    for (const LeaseChange& change : changes) tell(change.lease.id, change.lease.id);
+    for (const LeaseChange& change : changes) {
+        if (change.lease.id) tell(change.lease.id, change.lease.id);
+    }
     end_due(now_us);
 }
 

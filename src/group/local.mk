@@ -11,6 +11,7 @@ group_sources = \
 	src/group/built_in.cc src/group/built_in.h \
 	src/group/comparison_schedule.h \
 	src/group/core.h \
+	src/group/deleted_keys.h \
 	src/group/digests.cc src/group/digests.h \
 	src/group/feed.cc src/group/feed.h \
 	src/group/group.cc src/group/group.h \

@@ -5,7 +5,6 @@
 
 #include "core/digest.h"
 #include "core/text.h"
-#include "group/history.h"
 
 namespace assent {
 
@@ -13,12 +12,18 @@ namespace {
 
 constexpr uint64_t kFrameCost = 64;  // what a frame counts beside the writes in it
 constexpr uint64_t kWriteCost = 64;
+constexpr uint64_t kKeyCost = 64;
 constexpr unsigned kMostFailures = 20;
 constexpr size_t kFewWatches = 64;  // with more of them each may have less waiting
+constexpr uint64_t kCancelCheckBytes = 64 << 10;
 constexpr int64_t kHistoryEndIntervalUs = 1'000'000;
 
 uint64_t cost(const Verdict& v) {
     return v.entry->kind == EntryKind::write && !v.cancel ? kWriteCost + v.entry->data.size() : 0;
+}
+
+void extend_horizon(Position& horizon, const Entry& entry) {
+    if (entry.index >= horizon.index) horizon = entry.position();
 }
 
 }  // namespace
@@ -59,7 +64,14 @@ void Watches::begin(uint64_t session, const pb::Request& request) {
     dirty_ = true;
     watch.wants_points = request.watch().has_after();
     watch.after = request.watch().after();
+    watch.wants_deleted_keys = request.watch().deleted_keys() && options_.application;
     if (watch.after.index()) {
+        watch.horizon.index = Index(watch.after.index());
+        watch.horizon.epoch = Epoch(watch.after.epoch());
+        watch.horizon.digest = watch.after.digest();
+        // The built-in application accepts every write, so its ledger has no cancelled writes.
+        watch.seen_from = options_.application ? Index() : Index(request.watch().seen_from());
+        if (watch.seen_from && watch.seen_from < from) watch.check_from = next(watch.horizon.index);
         watch.is_verified = false;
         has_unverified_ = true;
     } else if (!from || (watch.wants_points && from > Index(1))) {
@@ -72,7 +84,7 @@ void Watches::begin(uint64_t session, const pb::Request& request) {
 void Watches::send_start(const Key& key, Watch& watch, bool point_only) {
     const Index start = std::min(prior(watch.next), newest_.last());
     pb::Watched watched;
-    if (watch.wants_points) *watched.mutable_point() = history_point(core_, start);
+    if (watch.wants_points) *watched.mutable_point() = with_cluster(history_point(core_, start));
     if (point_only) {
         watched.set_point_only(true);
         return ports_.clients.send(key.first, key.second, std::make_shared<std::string>(watched.SerializeAsString()));
@@ -83,6 +95,20 @@ void Watches::send_start(const Key& key, Watch& watch, bool point_only) {
 
 // ---- resuming in the same history
 
+pb::HistoryPoint Watches::with_cluster(pb::HistoryPoint point) const {
+    point.set_cluster(core_.cluster().high ^ core_.cluster().low);
+    return point;
+}
+
+HistoryMatch Watches::match_resume_point(const Watch& watch) const {
+    // A CANCEL that has decided an outcome is final even before it has been decided itself.
+    const bool is_final = watch.after.index() <= newest_.handed().stored.value && ledger_contains(core_, watch.after);
+    const HistoryMatch match = is_final ? HistoryMatch::same : match_history(core_, newest_.last(), watch.after);
+    if (match != HistoryMatch::same) return match;
+    // A cluster that was bootstrapped from a snapshot has no digests for the entries in it.
+    return agree(watch.after.cluster(), with_cluster({}).cluster()) ? HistoryMatch::same : HistoryMatch::different;
+}
+
 // Releases the watches whose resume point is in the decided history, and ends those that it
 // contradicts.
 void Watches::verify_resume_points() {
@@ -90,7 +116,7 @@ void Watches::verify_resume_points() {
     std::vector<Key> contradicted;
     for (auto& [key, watch] : table_) {
         if (watch.is_verified) continue;
-        switch (match_history(core_, newest_.last(), watch.after)) {
+        switch (match_resume_point(watch)) {
             case HistoryMatch::same: watch.is_verified = true; break;
             case HistoryMatch::different: contradicted.push_back(key); break;
             case HistoryMatch::undetermined: has_unverified_ = true; break;
@@ -98,6 +124,47 @@ void Watches::verify_resume_points() {
     }
     for (const Key& key : contradicted) end_for_changed_history(key);
 }
+
+// A matching digest does not prove that the outcomes match, because a CANCEL comes after the write
+// that it names. If the backup contained a write but not its outcome, the restored cluster decides
+// the write again. The resume point includes every CANCEL that the watch has relied on, so any
+// CANCEL after that point that names a reported write is a contradiction.
+void Watches::read_cancels(const Key& key, const Watch& watch) {
+    ports_.ledger.read(ports::Reader::watchers, watch.check_from, last_possible_cancel(), kCancelCheckBytes,
+                       [this, key, number = watch.number](Result<std::vector<EntryPtr>>&& entries) {
+                           reading_ = false;
+                           check_cancels(key, number, entries);
+                           read();
+                       });
+}
+
+void Watches::check_cancels(const Key& key, uint64_t number, const Result<std::vector<EntryPtr>>& entries) {
+    const auto found = table_.find(key);
+    if (found == table_.end() || found->second.number != number) return;
+    Watch& watch = found->second;
+    watch.wants_piece = false;
+    if (!entries) return was_not_read(key, watch, entries.error());
+    if (entries->empty()) return was_not_read(key, watch, concat("the ledger has no entry ", watch.check_from));
+    watch.failures = 0;
+    dirty_ = true;
+    for (const EntryPtr& entry : *entries) {
+        const Index cancelled = entry->kind == EntryKind::cancel ? entry->cancel.index : Index();
+        const bool cancels_reported_write = cancelled >= watch.seen_from && cancelled < watch.next;
+        const bool has_other_prefix =
+            entry->index == next(watch.horizon.index) && !follows(watch.after.digest(), *entry);
+        if (cancels_reported_write || has_other_prefix) return end_for_changed_history(key);
+        // No CANCEL can follow the announcement that the reported writes are decided.
+        if (next(entry->announced.confirm) >= watch.next) {
+            watch.check_from = Index();
+            return;
+        }
+        watch.check_from = next(entry->index);
+    }
+}
+
+// Returns the last index at which a CANCEL of a decided write can be. After a restart, the stored
+// index that applied to earlier verdicts is unknown, so every CANCEL in the ledger counts.
+Index Watches::last_possible_cancel() const { return std::max(newest_.handed().stored, core_.durable()); }
 
 // A client can be ahead of this node because the node lags, or because confirmed entries were lost.
 // Only the master can distinguish the two cases.
@@ -143,8 +210,11 @@ void Watches::taken(uint64_t session, const pb::WatchTaken& taken) {
     if (found == table_.end()) return;  // it has just ended
     Watch& watch = found->second;
     while (!watch.shown.empty() && watch.shown.front().upto.value <= taken.upto()) {
-        watch.shown_bytes -= watch.shown.front().bytes;
+        const Shown frame = watch.shown.front();
+        watch.shown_bytes -= frame.bytes;
         watch.shown.pop_front();
+        // Frames with deleted keys repeat `upto`, and are acknowledged one at a time.
+        if (frame.upto.value == taken.upto()) break;
     }
     dirty_ = true;
 }
@@ -168,9 +238,67 @@ void Watches::on_session_closed(uint64_t session) {
 
 void Watches::forget(Table::iterator watch) { table_.erase(watch); }
 
+// ---- keys that were deleted with their leases
+
+void Watches::handle_applied(Index upto, const std::vector<LeaseChange>& changes) {
+    if (upto != deleted_keys_.applied()) stalled_ticks_ = 0;
+    deleted_keys_.record(upto, changes);
+    if (std::exchange(has_waiting_for_keys_, false)) dirty_ = true;
+}
+
+// Returns whether the watch must send deleted keys, or wait for them, before it sends this write.
+bool Watches::has_unreported_keys(const Watch& watch, const Verdict& verdict) const {
+    if (!watch.wants_deleted_keys || !cost(verdict) || !options_.application->ends_leases(verdict.entry->data))
+        return false;
+    if (watch.keys.index == verdict.entry->index && watch.keys.is_done) return false;
+    return deleted_keys_.state_at(verdict.entry->index) != DeletedKeys::State::none;
+}
+
+bool Watches::is_waiting_for_keys(const Watch& watch) const {
+    return watch.keys.index == watch.next && !watch.keys.is_done && stalled_ticks_ < options_.max_stalled_ticks &&
+           deleted_keys_.state_at(watch.next) == DeletedKeys::State::pending;
+}
+
+// Sends one frame of the keys that `entry` deleted, and returns its cost. Sends nothing while the
+// watch waits for the application.
+uint64_t Watches::send_deleted_keys(const Key& key, Watch& watch, const Entry& entry) {
+    KeyCursor& cursor = watch.keys;
+    if (cursor.index != entry.index) cursor = {entry.index};
+    if (is_waiting_for_keys(watch)) {
+        has_waiting_for_keys_ = true;
+        if (options_.request_apply) options_.request_apply(newest_.last());
+        return 0;
+    }
+    pb::Watched watched;
+    pb::WatchedKeys& deleted = *watched.mutable_deleted_keys();
+    deleted.set_index(entry.index.value);
+    deleted.set_skipped(cursor.count);
+    uint64_t bytes = 0;
+    if (deleted_keys_.state_at(entry.index) == DeletedKeys::State::known) {
+        const PackedKeys& keys = deleted_keys_.keys_at(entry.index);
+        const uint64_t room = std::min(options_.frame_bytes, watch.window - watch.shown_bytes);
+        while (cursor.offset < keys.bytes() && bytes < room) {
+            const std::string_view name = keys.read(cursor.offset);
+            deleted.add_keys(name.data(), name.size());
+            bytes += kKeyCost + name.size();
+            ++cursor.count;
+        }
+        cursor.is_done = cursor.offset >= keys.bytes();
+    } else {
+        deleted.set_unknown(true);
+        cursor.is_done = true;
+    }
+    watched.set_upto(prior(entry.index).value);
+    extend_horizon(watch.horizon, entry);
+    if (watch.wants_points) *watched.mutable_point() = with_cluster(history_point(core_, watch.horizon));
+    return send(key, watch, std::make_shared<std::string>(watched.SerializeAsString()), bytes);
+}
+
 // ---- showing
 
 void Watches::tick() {
+    const bool has_backlog = options_.application && deleted_keys_.applied() < newest_.last();
+    stalled_ticks_ = has_backlog ? std::min(stalled_ticks_ + 1, options_.max_stalled_ticks) : 0;
     if (table_.empty()) return;
     dirty_ = true;
     ports_.clock.wake_now();
@@ -208,46 +336,60 @@ bool Watches::has_room(const Key& key, const Watch& watch) const {
 
 uint64_t Watches::advance(const Key& key, Watch& watch, uint64_t budget) {
     uint64_t used = 0;
+    if (watch.check_from) {
+        if (!watch.is_verified || prior(watch.next) > newest_.last()) return 0;
+        if (watch.check_from <= last_possible_cancel()) {
+            request_read(key, watch);
+            return 0;
+        }
+        watch.check_from = Index();
+    }
     while (watch.is_verified && used < budget && watch.next <= newest_.last() && has_room(key, watch)) {
+        if (is_waiting_for_keys(watch)) {
+            has_waiting_for_keys_ = true;
+            break;
+        }
         if (watch.next >= newest_.first()) {
             used += show(key, watch, newest_.at(watch.next), newest_.end());
             continue;
         }
-        if (!std::exchange(watch.wants_piece, true)) wait_for_piece_.push_back(key);
-        read();
+        request_read(key, watch);
         break;
     }
     return used;
 }
 
-// One frame, of at least one verdict. Returns what it counts.
+// Sends one frame and returns its cost. The frame has either deleted keys or at least one verdict.
 template <typename It> uint64_t Watches::show(const Key& key, Watch& watch, It from, It end) {
+    if (has_unreported_keys(watch, *from)) return send_deleted_keys(key, watch, *from->entry);
     const uint64_t room = std::min(options_.frame_bytes, watch.window - std::min(watch.window, watch.shown_bytes));
     uint64_t bytes = 0;
     It upto = from;
     for (; upto != end; ++upto) {
         const uint64_t more = cost(*upto);
-        if (upto != from && bytes + more > room) break;
+        if (upto != from && (bytes + more > room || has_unreported_keys(watch, *upto))) break;
         bytes += more;
+        if (upto->cancel) extend_horizon(watch.horizon, *upto->cancel);
     }
+    extend_horizon(watch.horizon, *std::prev(upto)->entry);
     watch.next = next(std::prev(upto)->entry->index);
-    return send(key, watch, encode(from, upto, watch.wants_points), bytes);
+    return send(key, watch, encode(from, upto, watch.wants_points ? watch.horizon : Position()), bytes);
 }
 
-template <typename It> std::shared_ptr<const std::string> Watches::encode(It from, It end, bool with_point) {
+template <typename It> std::shared_ptr<const std::string> Watches::encode(It from, It end, const Position& point) {
     const Index first = from->entry->index;
     const Index last = std::prev(end)->entry->index;
     for (const Encoded& e : encoded_) {
-        if (e.from == first && e.upto == last && e.has_point == with_point) return e.watched;
+        if (e.from == first && e.upto == last && e.point == point.index) return e.watched;
     }
     pb::Watched watched;
     for (It v = from; v != end; ++v) {
         if (cost(*v)) add_write(watched, *v->entry);
     }
     watched.set_upto(last.value);
-    if (with_point) *watched.mutable_point() = history_point(core_, std::prev(end)->entry->position());
+    if (point.index) *watched.mutable_point() = with_cluster(history_point(core_, point));
     return encoded_
-        .emplace_back(Encoded{first, last, with_point, std::make_shared<std::string>(watched.SerializeAsString())})
+        .emplace_back(Encoded{first, last, point.index, std::make_shared<std::string>(watched.SerializeAsString())})
         .watched;
 }
 
@@ -262,6 +404,11 @@ uint64_t Watches::send(const Key& key, Watch& watch, const std::shared_ptr<const
 
 // ---- from the ledger, for one after the other
 
+void Watches::request_read(const Key& key, Watch& watch) {
+    if (!std::exchange(watch.wants_piece, true)) wait_for_piece_.push_back(key);
+    read();
+}
+
 void Watches::read() {
     while (!reading_ && !wait_for_piece_.empty()) {
         const Key key = wait_for_piece_.front();
@@ -270,9 +417,8 @@ void Watches::read() {
         if (found == table_.end() || !found->second.wants_piece) continue;
         const Watch& watch = found->second;
         reading_ = true;
-        // With what was applied before a start came a CANCEL of which the stored index of that time is not known any more:
-        // each one in the ledger counts (Replica::handed()).
-        const VerdictPair handed{newest_.last(), std::max(newest_.handed().stored, core_.durable())};
+        if (watch.check_from) return read_cancels(key, watch);
+        const VerdictPair handed{newest_.last(), last_possible_cancel()};
         older_.ask(watch.next, prior(newest_.first()), handed,
                    std::clamp(watch.window, std::min<uint64_t>(options_.read_bytes, 4096), options_.read_bytes),
                    [this, key, number = watch.number](const OlderVerdicts::Piece& piece) {
@@ -293,9 +439,10 @@ void Watches::was_read(const Key& key, uint64_t number, const OlderVerdicts::Pie
     // What there is no room for is read again when there is.
     const Index first = piece.verdicts.front().entry->index;
     // The core remembers only the newest digests. An older one is checked against the next entry.
-    if (first.value == watch.after.index() + 1 && !follows(watch.after.digest(), *piece.verdicts.front().entry))
+    const uint64_t successor = watch.after.index() + 1 - first.value;
+    if (successor < piece.verdicts.size() && !follows(watch.after.digest(), *piece.verdicts[successor].entry))
         return end_for_changed_history(key);
-    while (has_room(key, watch) && watch.next <= piece.verdicts.back().entry->index)
+    while (has_room(key, watch) && !is_waiting_for_keys(watch) && watch.next <= piece.verdicts.back().entry->index)
         show(key, watch, piece.verdicts.begin() + std::ptrdiff_t(watch.next.value - first.value), piece.verdicts.end());
     dirty_ = true;
 }

@@ -12,6 +12,8 @@
 #include <vector>
 
 #include "group/core.h"
+#include "group/deleted_keys.h"
+#include "group/history.h"
 #include "group/newest_verdicts.h"
 #include "group/older_verdicts.h"
 
@@ -22,6 +24,13 @@ struct WatchOptions {
     const Application* application = nullptr;   // that is built in: its writes may have secrets
     // Sends a HistoryEndRequest to the master. The reply must go to Watches::handle_history_end().
     std::function<void()> request_history_end = {};
+    // Makes the built-in application apply the entries up to an index without batching them.
+    std::function<void(Index)> request_apply = {};
+    // The size limit of the history of keys that were deleted with their leases.
+    uint64_t deleted_keys_bytes = 32 << 20;
+    // After this number of ticks in which the application applied none of its backlog, watches stop
+    // waiting for deleted keys and report them as unknown.
+    unsigned max_stalled_ticks = 100;
     size_t most = 1024;
     size_t kept = 64;           // of these, for trusted users
     size_t most_of_user = 512;  // who is not
@@ -38,8 +47,9 @@ struct WatchOptions {
 class Watches {
   public:
     Watches(const WatchOptions& options, const NewestVerdicts& newest, const Ports& ports, const Core& core)
-        : options_(options), newest_(newest), ports_(ports), core_(core),
-          older_(ports.ledger, ports::Reader::watchers) {}
+        : options_(options), newest_(newest), ports_(ports), core_(core), older_(ports.ledger, ports::Reader::watchers),
+          deleted_keys_(options.application ? options.application->durable_applied() : Index(),
+                        options.deleted_keys_bytes) {}
 
     // There are new verdicts.
     void decided() { dirty_ = dirty_ || !table_.empty(); }
@@ -49,6 +59,8 @@ class Watches {
     void stop(uint64_t session, const pb::WatchStop& stop);
     void on_session_closed(uint64_t session);
     void handle_history_end(const pb::Reply& reply);
+    // Records that the built-in application has applied the entries up to `upto`.
+    void handle_applied(Index upto, const std::vector<LeaseChange>& changes);
 
     // At the end of a batch: shows what there is and what there is room for.
     void flush();
@@ -60,6 +72,13 @@ class Watches {
     struct Shown {
         Index upto;
         uint64_t bytes;
+    };
+    // A watch's progress within the deleted keys of one write.
+    struct KeyCursor {
+        Index index;
+        size_t offset = 0;
+        uint64_t count = 0;
+        bool is_done = false;
     };
     struct Watch {
         std::string user;
@@ -74,26 +93,44 @@ class Watches {
         // The point that the client resumes after. Nothing is sent until it has been verified.
         pb::HistoryPoint after;
         bool is_verified = true;
+        // The last entry on which the outcomes reported so far depend. It is sent as the point.
+        Position horizon;
+        // See WatchRequest.seen_from.
+        Index seen_from;
+        // The next entry to check for a CANCEL of a reported write; 0: the check is complete.
+        // Nothing is sent until then.
+        Index check_from;
+        bool wants_deleted_keys = false;
+        KeyCursor keys;
     };
     using Table = std::map<Key, Watch>;
     // What one was just shown, for others in the same place.
     struct Encoded {
         Index from;
         Index upto;
-        bool has_point;
+        Index point;  // 0: none
         std::shared_ptr<const std::string> watched;
     };
 
     void add_write(pb::Watched& watched, const Entry& entry);
     std::string why_not(uint64_t session, const ports::User& user) const;
     void send_start(const Key& key, Watch& watch, bool point_only);
+    pb::HistoryPoint with_cluster(pb::HistoryPoint point) const;
+    HistoryMatch match_resume_point(const Watch& watch) const;
     void verify_resume_points();
+    void read_cancels(const Key& key, const Watch& watch);
+    void check_cancels(const Key& key, uint64_t number, const Result<std::vector<EntryPtr>>& entries);
+    Index last_possible_cancel() const;
+    bool has_unreported_keys(const Watch& watch, const Verdict& verdict) const;
+    bool is_waiting_for_keys(const Watch& watch) const;
+    uint64_t send_deleted_keys(const Key& key, Watch& watch, const Entry& entry);
     void end_for_changed_history(const Key& key);
     bool has_room(const Key& key, const Watch& watch) const;
     uint64_t advance(const Key& key, Watch& watch, uint64_t budget);
     template <typename It> uint64_t show(const Key& key, Watch& watch, It from, It end);
-    template <typename It> std::shared_ptr<const std::string> encode(It from, It end, bool with_point);
+    template <typename It> std::shared_ptr<const std::string> encode(It from, It end, const Position& point);
     uint64_t send(const Key& key, Watch& watch, const std::shared_ptr<const std::string>& watched, uint64_t bytes);
+    void request_read(const Key& key, Watch& watch);
     void read();
     void was_read(const Key& key, uint64_t number, const OlderVerdicts::Piece& piece);
     void was_not_read(const Key& key, Watch& watch, const std::string& trouble);
@@ -118,6 +155,9 @@ class Watches {
     int64_t next_history_end_us_ = 0;
     bool has_unverified_ = false;
     OlderVerdicts older_;
+    DeletedKeys deleted_keys_;
+    bool has_waiting_for_keys_ = false;
+    unsigned stalled_ticks_ = 0;
 };
 
 }  // namespace assent

@@ -375,7 +375,19 @@ void assent_reply_free(assent_reply_t* reply) { std::free(reply); }
 cs_error_t assent_watch(assent_handle_t handle, uint64_t from, assent_watch_fn_t watched, void* user, uint64_t* watch) {
     return with(handle, [&](Handle& h) {
         if (!watched || !watch) return invalid("watched or watch is NULL");
-        return h.watch(from, watched, user, *watch);
+        return h.watch({.position = {.from = from}}, watched, user, *watch);
+    });
+}
+
+cs_error_t assent_watch_from(assent_handle_t handle, const char* position, uint32_t flags, assent_watch_fn_t watched,
+                             void* user, uint64_t* watch) {
+    return with(handle, [&](Handle& h) {
+        if (!watched || !watch) return invalid("watched or watch is NULL");
+        if (flags & ~uint32_t(ASSENT_WATCH_DELETED_KEYS)) return invalid("flags contains an unknown flag");
+        const auto start = assent::lib::WatchPosition::parse(position ? position : "0");
+        if (!start) return invalid("invalid position: expected an index or the position of a watch event");
+        return h.watch({.position = *start, .reports_positions = true, .reports_deleted_keys = flags != 0}, watched,
+                       user, *watch);
     });
 }
 

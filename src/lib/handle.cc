@@ -280,11 +280,11 @@ void Handle::wake_waiters() {
     for (Waiter* w : waiters_) w->woken.signal();
 }
 
-cs_error_t Handle::watch(uint64_t from, assent_watch_fn_t fn, void* user, uint64_t& watch) {
+cs_error_t Handle::watch(const WatchStart& start, assent_watch_fn_t fn, void* user, uint64_t& watch) {
     const Lock lock(mutex_);
     if (closed()) return CS_ERR_BAD_HANDLE;
     client_.session.start(Clock::now());
-    watch = client_.watches.add(from, fn, user);
+    watch = client_.watches.add(start, fn, user);
     sent();
     return watch ? CS_OK : CS_ERR_TRY_AGAIN;
 }

@@ -42,7 +42,7 @@ class Handle {
                       Explain explain = nullptr, Room room = Room::bounded);
     // Waits for the reply. Without CS_OK nothing was submitted, but for CS_ERR_BAD_HANDLE.
     cs_error_t call(pb::Request&& request, uint32_t timeout_ms, pb::Reply& reply);
-    cs_error_t watch(uint64_t from, assent_watch_fn_t fn, void* user, uint64_t& watch);
+    cs_error_t watch(const WatchStart& start, assent_watch_fn_t fn, void* user, uint64_t& watch);
     cs_error_t unwatch(uint64_t watch);
 
     cs_error_t claim(pb::KvOpen&& terms, assent_claim_fn_t fn, void* user, uint64_t& claim);

@@ -10,7 +10,8 @@ client_sources = \
 	src/lib/reactor.cc src/lib/reactor.h \
 	src/lib/client_requests.cc src/lib/client_requests.h \
 	src/lib/daemon_session.cc src/lib/daemon_session.h \
-	src/lib/subscriptions.cc src/lib/subscriptions.h
+	src/lib/subscriptions.cc src/lib/subscriptions.h \
+	src/lib/watch_position.h
 
 noinst_LTLIBRARIES += src/lib/libassent_client.la
 src_lib_libassent_client_la_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS) $(GNUTLS_CFLAGS)
@@ -31,7 +32,7 @@ assentincludedir = $(includedir)/assent
 assentinclude_HEADERS = include/assent/assent.h include/assent/assent.hpp
 src_lib_libassent_la_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS) $(GNUTLS_CFLAGS)
 src_lib_libassent_la_CXXFLAGS = $(hidden_cxxflags)
-src_lib_libassent_la_LDFLAGS = $(AM_LDFLAGS) -version-info 4:0:3 \
+src_lib_libassent_la_LDFLAGS = $(AM_LDFLAGS) -version-info 5:0:4 \
 	-Wl,--version-script=$(top_srcdir)/src/lib/libassent.versions -Wl,-z,nodelete
 src_lib_libassent_la_LIBADD = src/lib/libassent_client.la src/net/libassent_channel.la proto/libclient.la proto/libkv.la $(PROTOBUF_LIBS) $(GNUTLS_LIBS)
 libassent_sources = \

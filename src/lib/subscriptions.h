@@ -5,8 +5,15 @@
 
 #include "lib/events.h"
 #include "lib/client_requests.h"
+#include "lib/watch_position.h"
 
 namespace assent::lib {
+
+struct WatchStart {
+    WatchPosition position;
+    bool reports_positions = false;
+    bool reports_deleted_keys = false;
+};
 
 class Subscriptions {
   public:
@@ -14,7 +21,7 @@ class Subscriptions {
         : reactor_(reactor), session_(session), requests_(requests), events_(events) {}
 
     // 0: there are too many.
-    uint64_t add(uint64_t from, assent_watch_fn_t fn, void* user);
+    uint64_t add(const WatchStart& start, assent_watch_fn_t fn, void* user);
     bool remove(uint64_t watch);
     bool empty() const { return table_.empty(); }
 
@@ -28,11 +35,12 @@ class Subscriptions {
 
   private:
     struct Watch {
-        uint64_t from = 0;     // next index wanted; 0: from now on
+        // The position after the events that have been queued.
+        WatchPosition position;
+        bool reports_positions = false;
+        bool reports_deleted_keys = false;
         uint64_t request = 0;  // under way in this session; 0: none
         bool asked = false;    // in a session before
-        // The newest point in history that the daemon has reported; empty if there is none yet.
-        pb::HistoryPoint point;
         Time retry = kNever;
         assent_watch_fn_t fn = nullptr;
         void* user = nullptr;
@@ -42,6 +50,9 @@ class Subscriptions {
     void ask(Watch& watch);
     Table::iterator find_request(uint64_t request);
     void show(uint64_t id, const Watch& watch, const pb::WatchedWrite& write);
+    void report_deleted_keys(uint64_t id, Watch& watch, const pb::WatchedKeys& deleted);
+    void report_deletion(uint64_t id, const Watch& watch, assent_watch_event_t kind, const std::string& key);
+    static std::string position_text(const Watch& watch);
     void show_upto(uint64_t id, const Watch& watch, uint64_t upto);
     void show_end(uint64_t id, const Watch& watch, const pb::Reply& reply);
 

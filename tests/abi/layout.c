@@ -32,6 +32,7 @@ static void requests(void) {
     FIELD(assent_watched_t, error);
     FIELD(assent_watched_t, code);
     FIELD(assent_watched_t, reason);
+    FIELD(assent_watched_t, position);
     SIZE(assent_state_t);
     FIELD(assent_state_t, connected);
     FIELD(assent_state_t, max_request_bytes);
@@ -118,5 +119,8 @@ int main(void) {
     NUMBER(ASSENT_WATCH_WRITE);
     NUMBER(ASSENT_WATCH_UPTO);
     NUMBER(ASSENT_WATCH_ENDED);
+    NUMBER(ASSENT_WATCH_DELETED);
+    NUMBER(ASSENT_WATCH_DELETED_UNKNOWN);
+    NUMBER(ASSENT_WATCH_DELETED_KEYS);
     return 0;
 }

@@ -1,5 +1,6 @@
 """All nodes are restored from a backup, so the cluster keeps its id and uses indexes again."""
 
+import json
 import os
 import shutil
 
@@ -41,12 +42,18 @@ def test_watches_end():
             successor = cluster.others(cluster.wait_master().node)[0]
             assert successor.ctl("master", "move", successor.node, timeout=20).rc == 0
         put_keys(cluster[1], "old", 5)
-        with assentctl_watch(cluster[1]) as first, library_watch(cluster[2]) as second:
+        with assentctl_watch(cluster[1], "--positions") as first, library_watch(cluster[2]) as second:
             wait_for(lambda: len(first.lines()) == len(second.lines()) == 5, 30, "the old writes")
             restore_all(cluster)
             for watcher, exit_code in ((first, 105), (second, 1)):
                 assert watcher.process.wait_exit(30) == exit_code
                 assert "the history changed" in "".join(watcher.process.log_tail())
+            position = json.loads(first.lines()[0])["position"]
+        # A stored position is refused both before and after the cluster has reached its index.
+        for count in (0, 12):
+            put_keys(cluster[1], "new", count)
+            resumed = cluster[3].ctl("watch", "--from", position, "--limit", "1", timeout=30, limit=40)
+            assert resumed.rc == 105 and "the history changed" in resumed.err, str(resumed)
 
 
 @limit(120)

@@ -140,6 +140,61 @@ def test_watch_a_prefix():
         assert answer.rc == 65 and "nobody" in answer.err, str(answer)
 
 
+DELETED_KEYS_WATCH = LIBRARY_WATCH.replace("if seen.id:", "if seen.deleted_keys != ():").replace(
+    "seen.index,", "seen.index, seen.deleted_keys,")
+
+
+def watch_rows(host, *arguments: str) -> list[list[str]]:
+    """Runs a watch that ends by itself, and returns the columns of its text output."""
+    answer = host.ctl("watch", *arguments, timeout=30, limit=40, as_json=False)
+    assert answer.rc == 0, str(answer)
+    return [line.split("\t") for line in answer.out.splitlines()]
+
+
+@limit(120)
+def test_keys_deleted_with_their_lease():
+    """A follower reports the keys of an expired and of an ended lease, both live and in a replay.
+    After a restart, a replay reports that the keys are unknown."""
+    with Cluster() as cluster:
+        master = cluster.start()
+        host = cluster.others(master.node)[0]
+        with assentctl_watch(host, "app/") as live, library_watch(host, DELETED_KEYS_WATCH) as library:
+            def deletions() -> list[tuple[str, str]]:
+                events = map(json.loads, live.lines())
+                return [(event["key"], event["cause"]) for event in events if event["write"] == "del"]
+
+            assert master.ctl("put", "--lease", "1", "app/expired", "v", timeout=20).rc == 0
+            wait_for(deletions, 30, "the expired key")
+            lease = master.ctl("lease", "grant", "--ttl", "600", timeout=20, as_json=False).out.strip()
+            for key in ("app/a", "app/b", "app/kept", "other"):
+                assert master.ctl("put", "--lease", lease, key, "v", timeout=20).rc == 0
+            assert master.put("app/kept", "without a lease", timeout=20).rc == 0
+            assert master.ctl("lease", "end", lease, timeout=20).rc == 0
+            assert master.put("app/last", "v", timeout=20).rc == 0
+            wait_for(lambda: "app/last" in live.lines()[-1] and len(library.lines()) == 2, 30, "the last write")
+            assert deletions() == [("app/expired", "lease"), ("app/a", "lease"), ("app/b", "lease")]
+            assert library.writes() == ["(b'app/expired',)", "(b'app/a', b'app/b', b'other')"]
+
+        # Stop after the first key of the ended lease, and resume with the second key.
+        rows = watch_rows(host, "--from", "1", "--positions", "--limit", "7", "app/")
+        assert [row[2:] for row in rows if row[2] == "del"] == [["del", "app/expired"], ["del", "app/a"]], rows
+        position = rows[-1][0]
+        rest = watch_rows(host, "--from", position, "--limit", "2", "app/")
+        assert [row[1:3] for row in rest] == [["del", "app/b"], ["put", "app/last"]], rest
+
+        # A node that installs a snapshot has not applied the writes in it.
+        file = f"{host.folder}/snapshot"
+        for action in ("save", "restore"):
+            assert host.ctl("snapshot", action, file, timeout=20).rc == 0
+        for restart in (False, True):
+            if restart:
+                host.daemon.stop()
+                host.daemon.start()
+                cluster.wait_master()
+            rest = watch_rows(host, "--from", position, "--limit", "1", "app/")
+            assert [row[1] for row in rest] == ["unknown", "put"] and rest[0][0] == rows[-1][1], rest
+
+
 @limit(120)
 def test_watch_an_attached_group():
     """On the node whose own application is gone: what the group confirms is seen, what it cancels is not."""

@@ -79,7 +79,10 @@ struct Watched {
     static void shown(assent_handle_t, const assent_watched_t* w, void* user) {
         Watched& self = *static_cast<Watched*>(user);
         ASSENT_ASSERT(!self.over && w->reason);
-        if (w->event == ASSENT_WATCH_WRITE)
+        const bool is_deletion = w->event == ASSENT_WATCH_DELETED || w->event == ASSENT_WATCH_DELETED_UNKNOWN;
+        if (const auto position = lib::WatchPosition::parse(w->position))
+            ASSENT_ASSERT(lib::WatchPosition::parse(position->to_text()) == position);
+        if (w->event == ASSENT_WATCH_WRITE || is_deletion)
             ASSENT_ASSERT(w->index >= self.from);
         else if (w->event == ASSENT_WATCH_UPTO)
             self.from = std::max(self.from, w->index + 1);
@@ -213,6 +216,16 @@ class Library {
             w.mutable_writes(w.writes_size() - 1)->set_data(std::string(input.piece()));
         }
         w.set_upto(input.byte());
+        if (w.upto() & 128) {
+            w.mutable_point()->set_index(input.byte());
+            pb::WatchedKeys& deleted = *w.mutable_deleted_keys();
+            deleted.set_index(input.byte());
+            deleted.set_skipped(input.byte() % 4);
+            deleted.set_unknown(input.byte() & 1);
+            deleted.add_keys(std::string(input.piece()));
+            if (const auto position = lib::WatchPosition::parse(deleted.keys(0)); position && position->from)
+                ASSENT_ASSERT(lib::WatchPosition::parse(position->to_text()) == position);
+        }
         say(fuzz::framed(frame.SerializeAsString()));
     }
 
@@ -242,7 +255,8 @@ class Library {
         if (add && watched_.size() < 8) {
             Watched& w = watched_.emplace_back();
             w.from = number;
-            w.id = watches_.add(number, &Watched::shown, &w);
+            w.id = watches_.add({.position = {.from = number}, .reports_positions = true, .reports_deleted_keys = true},
+                                &Watched::shown, &w);
         } else if (!watched_.empty()) {
             Watched& w = watched_[number % watched_.size()];
             (void)watches_.remove(w.id);

@@ -47,6 +47,7 @@ void Watchers::watch(size_t w) {
     request.set_id(watcher.request = ++requests_);
     request.mutable_watch()->set_from(watcher.placed ? next(watcher.upto).value : 0);
     *request.mutable_watch()->mutable_after() = watcher.point;
+    if (watcher.placed) request.mutable_watch()->set_seen_from(watcher.seen_from.value);
     if (!hurried_ && world_.random().one_in(2))
         request.mutable_watch()->set_window_bytes(uint32_t(world_.random().between(1, 5'000)));
     sessions_.ask(watcher.session, request);
@@ -93,7 +94,7 @@ void Watchers::shown(size_t w, const pb::Watched& watched) {
                                              " is shown " + what);
     shown_ += uint64_t(watched.writes_size());
     watcher.upto = Index(watched.upto());
-    watcher.placed = true;
+    if (!std::exchange(watcher.placed, true)) watcher.seen_from = next(watcher.upto);
     watcher.point = watched.point();
     if (world_.random().one_in(50)) {
         sessions_.drop(watcher.session);

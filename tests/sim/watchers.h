@@ -28,6 +28,7 @@ class Watchers {
         Index upto;           // everything up to here was shown
         bool placed = false;  // it knows where it began
         pb::HistoryPoint point;
+        Index seen_from;
     };
 
     void watch(size_t w);

@@ -315,10 +315,14 @@ TEST(CtlWatch, CommandLine) {
     ASSERT_TRUE(parsed.go_on) << parsed.text;
     EXPECT_EQ(parsed.options.verb, Verb::watch);
     EXPECT_TRUE(parsed.options.seconds_given);
-    EXPECT_EQ(parsed.options.from, 7u);
+    EXPECT_EQ(parsed.options.from, "7");
     EXPECT_EQ(parsed.options.limit, 2u);
     EXPECT_FALSE(parse_options({"watch"}).options.seconds_given);
     EXPECT_EQ(parse_options({"watch", "--from", "0"}).exit_code, 64);
+    EXPECT_TRUE(parse_options({"watch", "--from", "8-3-0-7-2-ab-cd-efz"}).go_on);
+    for (const char* invalid :
+         {"", "7x", "8-3-0-7-2-ab-cd-e", "8-3-0-7-2-abz", "0-3-0-7-2-ab-cd-efz", "99999999999999999999"})
+        EXPECT_EQ(parse_options({"watch", "--from", invalid}).exit_code, 64) << invalid;
 }
 
 TEST(CtlInput, EndLimitAndTime) {

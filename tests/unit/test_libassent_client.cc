@@ -687,6 +687,30 @@ TEST_F(LibassentClient, AWatchEndsWhenTheClusterIsFoundedAnew) {
     EXPECT_EQ(seen.code, pb::NO_SUCH_KEY);
 }
 
+TEST_F(LibassentClient, WatchReportsUnknownKeysWhenDaemonIsOld) {
+    std::vector<assent_watch_event_t> events;
+    const auto note = [](assent_handle_t, const assent_watched_t* w, void* user) {
+        static_cast<std::vector<assent_watch_event_t>*>(user)->push_back(w->event);
+    };
+    open();
+    uint64_t watch = 0;
+    EXPECT_EQ(assent_watch_from(handle, "3-", 0, note, &events, &watch), CS_ERR_INVALID_PARAM);
+    EXPECT_EQ(assent_watch_from(handle, "3", 2, note, &events, &watch), CS_ERR_INVALID_PARAM);
+    ASSERT_EQ(assent_watch_from(handle, "3", ASSENT_WATCH_DELETED_KEYS, note, &events, &watch), CS_OK);
+    Peer peer = daemon.client(handle, 11);
+    pb::ServerFrame frame;
+    frame.mutable_watched()->set_id(peer.request(handle).id());
+    frame.mutable_watched()->set_upto(4);
+    pb::WatchedWrite& write = *frame.mutable_watched()->add_writes();
+    write.set_index(4);
+    write.set_data(
+        "\x3a\x0b\x0a\x09\x09"
+        "a secret");  // a KvEnd of one lease
+    peer.send(frame);
+    EXPECT_TRUE(until(handle, [&] { return events.size() == 3; }));
+    EXPECT_EQ(events, (std::vector{ASSENT_WATCH_DELETED_UNKNOWN, ASSENT_WATCH_WRITE, ASSENT_WATCH_UPTO}));
+}
+
 // As assent_watch(3) lists them; all others make the library ask again.
 TEST_F(LibassentClient, AWatchEndsWithTheseCodes) {
     const std::vector<std::pair<pb::Code, cs_error_t>> ends{{pb::NO_SUCH_KEY, CS_ERR_NOT_EXIST},

@@ -368,10 +368,12 @@ class ResumedWatchTest : public WatchesTest {
         result.set_epoch(epoch);
         result.set_digest(digest);
         result.set_epoch_digest(epoch_digest);
+        result.set_cluster(1 ^ 2);
         return result;
     }
-    Watcher& resume(const pb::HistoryPoint& after, uint64_t from = 0) {
+    Watcher& resume(const pb::HistoryPoint& after, uint64_t from = 0, uint64_t seen_from = 0) {
         pb::Request request;
+        request.mutable_watch()->set_seen_from(seen_from);
         request.set_id(watchers_.size() + 1);
         request.mutable_watch()->set_from(from ? from : after.index() + 1);
         *request.mutable_watch()->mutable_after() = after;
@@ -472,6 +474,198 @@ TEST_F(ResumedWatchTest, ReportsPointToWatchThatStartsAtIndex) {
     resume({}, 6);
     EXPECT_TRUE(last_frame().point_only());
     EXPECT_EQ(last_frame().point().digest(), ledger[4]->digest);
+}
+
+TEST_F(ResumedWatchTest, EndsWhenPointBelongsToAnotherCluster) {
+    start(5);
+    cluster_id = {5, 9};
+    EXPECT_TRUE(has_history_changed(resume(point(3, 2, ledger[2]->digest))));
+}
+
+// A backup contains the writes 1 to 3, but not their outcomes.
+class ChangedOutcomeTest : public ResumedWatchTest {
+  protected:
+    // Starts a daemon from the backup, appends `tail`, and decides the entries up to `decided`.
+    void restore(const std::vector<EntryPtr>& tail, uint64_t decided) {
+        watches_.reset();
+        forget_newest();
+        ledger.clear();
+        around_.handed = {};
+        extend(3, 1);
+        for (const EntryPtr& original : tail) {
+            auto entry = std::make_shared<Entry>(*original);
+            entry->digest = digest_of(ledger.back()->digest, *entry);
+            ledger.push_back(entry);
+        }
+        open();
+        decide(decided);
+    }
+    // Returns the point of a new watch that has received all decided entries from `from` on.
+    pb::HistoryPoint watch_all(uint64_t from = 1) {
+        resume({}, from);
+        return last_frame().point();
+    }
+    const Watcher& resume_at_4(const pb::HistoryPoint& after, uint64_t seen_from = 1) {
+        const Watcher& watcher = resume(after, 4, seen_from);
+        while (finish_reads()) watches_->flush();
+        return watcher;
+    }
+};
+
+TEST_F(ChangedOutcomeTest, EndsWhenSkippedWriteIsNowConfirmed) {
+    restore({cancel_at(4, 2, "no")}, 3);
+    const pb::HistoryPoint after = watch_all();
+    restore({other_at(4), write_at(5)}, 5);
+    EXPECT_TRUE(has_history_changed(resume_at_4(after)));
+}
+
+TEST_F(ChangedOutcomeTest, EndsWhenReportedWriteIsNowCancelled) {
+    restore({}, 3);
+    const pb::HistoryPoint after = watch_all();
+    restore({other_at(4), write_at(5, std::string(100'000, 'x')), cancel_at(6, 2, "no")}, 5);
+    EXPECT_TRUE(has_history_changed(resume_at_4(after)));
+}
+
+TEST_F(ChangedOutcomeTest, ContinuesWhenOutcomesAreUnchanged) {
+    const std::vector<EntryPtr> tail{write_at(4), cancel_at(5, 2, "no"), write_at(6), cancel_at(7, 6, "no")};
+    restore(tail, 3);
+    const pb::HistoryPoint after = watch_all();
+    restore(tail, 4);
+    const Watcher& watcher = resume_at_4(after);
+    EXPECT_FALSE(watcher.ended);
+    EXPECT_EQ(watcher.indexes, range(4, 4)) << "the watch does not wait until the CANCEL is decided";
+}
+
+TEST_F(ChangedOutcomeTest, IgnoresCancelOfWriteBeforeStartOfWatch) {
+    restore({cancel_at(4, 2, "no"), write_at(5)}, 3);
+    const pb::HistoryPoint after = watch_all(3);
+    decide(5);
+    EXPECT_EQ(resume_at_4(after, 3).indexes, range(5, 5));
+}
+
+// In this application, the write "end" ends leases.
+class LeaseApplication : public Application {
+  public:
+    bool ends_leases(std::string_view request) const override { return request == "end"; }
+    const char* kind() const override { return "kv"; }
+    ClusterId cluster() const override { return {}; }
+    Index durable_applied() const override { return {}; }
+    Result<bool> check_write(std::string_view) const override { return true; }
+    size_t apply(const std::vector<EntryPtr>&, std::vector<AppliedResult>&) override { return 0; }
+    Result<std::string> result_of(Index) override { return std::string(); }
+    Result<std::string> query(std::string_view, Index) override { return std::string(); }
+    uint64_t digest() override { return 0; }
+};
+
+class DeletedKeysTest : public WatchesTest {
+  protected:
+    using Events = std::vector<std::string>;
+
+    // Decides three writes, of which the last two end leases.
+    void start() {
+        options_.application = &application_;
+        ledger = {write_at(1), write_at(2, "end"), write_at(3, "end")};
+        open();
+        decide(3);
+    }
+    void watch_keys(uint32_t window = 0) {
+        pb::Request request;
+        request.set_id(1);
+        request.mutable_watch()->set_from(1);
+        request.mutable_watch()->set_window_bytes(window);
+        request.mutable_watch()->set_deleted_keys(true);
+        watches_->begin(kSession, request);
+        watches_->flush();
+    }
+    static LeaseChange deletion(uint64_t index, const std::vector<std::string>& keys) {
+        return {LeaseChange::Kind::keys_deleted, {}, Index(index), PackedKeys::pack(keys)};
+    }
+    void apply(uint64_t upto, const std::vector<LeaseChange>& changes) {
+        watches_->handle_applied(Index(upto), changes);
+        watches_->flush();
+    }
+    // Returns everything that was sent: the indexes of writes, deleted keys, and "?" for unknown.
+    Events reported() const {
+        Events all;
+        for (const auto& bytes : sent_) {
+            pb::Watched frame;
+            EXPECT_TRUE(frame.ParseFromString(*bytes));
+            for (const std::string& key : frame.deleted_keys().keys()) all.push_back(key);
+            if (frame.deleted_keys().unknown()) all.push_back("?");
+            for (const pb::WatchedWrite& write : frame.writes()) all.push_back(std::to_string(write.index()));
+        }
+        return all;
+    }
+
+    LeaseApplication application_;
+};
+
+TEST_F(DeletedKeysTest, WaitsForApplicationAndSendsKeysBeforeTheirWrite) {
+    start();
+    watch_keys();
+    EXPECT_EQ(reported(), (Events{"1"}));
+    apply(3, {deletion(2, {"a", "b"})});
+    EXPECT_EQ(reported(), (Events{"1", "a", "b", "2", "3"}));
+}
+
+TEST_F(DeletedKeysTest, ReplayFromLedgerIncludesKeys) {
+    kept_bytes_ = 1;
+    start();
+    watch_keys();
+    finish_reads();
+    apply(3, {deletion(2, {"a"})});
+    until(watchers_[{kSession, 1}], 3);
+    EXPECT_EQ(reported(), (Events{"1", "a", "2", "3"}));
+}
+
+TEST_F(DeletedKeysTest, OldClientNeitherWaitsNorReceivesKeys) {
+    start();
+    apply(2, {deletion(2, {"a"})});
+    watch(1);
+    EXPECT_EQ(reported(), (Events{"1", "2", "3"}));
+}
+
+TEST_F(DeletedKeysTest, EachAcknowledgementReleasesOneFrame) {
+    options_.frame_bytes = 1;
+    start();
+    apply(3, {deletion(2, {"a", "b", "c", "d", "e"})});
+    watch_keys(300);
+    EXPECT_EQ(reported(), (Events{"1", "a", "b"}));
+    take(1);
+    EXPECT_EQ(reported(), (Events{"1", "a", "b", "c"}));
+}
+
+TEST_F(DeletedKeysTest, ReportsEvictedKeysAsUnknown) {
+    options_.deleted_keys_bytes = 200;
+    start();
+    apply(3, {deletion(2, {"a"}), deletion(3, {"b"})});
+    watch_keys();
+    EXPECT_EQ(reported(), (Events{"1", "?", "2", "b", "3"}));
+}
+
+TEST_F(DeletedKeysTest, ReportsOversizedListAsUnknown) {
+    start();
+    apply(3, {deletion(2, std::vector(4096, std::string(4096, 'k')))});
+    watch_keys();
+    EXPECT_EQ(reported(), (Events{"1", "?", "2", "3"}));
+}
+
+TEST_F(DeletedKeysTest, ReportsWritesInSnapshotAsUnknown) {
+    start();
+    watch_keys();
+    apply(3, {{LeaseChange::Kind::store_replaced, {}, Index(2)}, deletion(3, {"b"})});
+    EXPECT_EQ(reported(), (Events{"1", "?", "2", "b", "3"}));
+}
+
+TEST_F(DeletedKeysTest, StopsWaitingForStalledApplication) {
+    start();
+    watch_keys();
+    for (unsigned tick = 0; tick < options_.max_stalled_ticks; ++tick) {
+        EXPECT_EQ(reported(), (Events{"1"}));
+        watches_->tick();
+        watches_->flush();
+    }
+    EXPECT_EQ(reported(), (Events{"1", "?", "2", "?", "3"}));
 }
 
 }  // namespace

@@ -258,6 +258,7 @@ std::vector<std::string> Leases::end(const pb::KvEnd& end, Index at) {
         next->lease.mutable_terms()->set_now_ms(end.now_ms());
         save(*next);
     }
+    if (!keys.empty()) changes_.push_back({LeaseChange::Kind::keys_deleted, {}, at, PackedKeys::pack(keys)});
     return keys;
 }
 

@@ -294,6 +294,7 @@ Result<bool> Machine::install(Index index, const ClusterId& cluster) {
     if (auto good = store_.install(index); !good) return good;
     writer_.reset();
     open();
+    leases_.note_store_replaced(applied_);
     return true;
 }
 
