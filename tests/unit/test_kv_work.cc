@@ -48,6 +48,31 @@ class WorkEstimate : public testing::Test {
         return write.SerializeAsString();
     }
 
+    // Returns a txn with 128 operations on different keys.
+    static std::string large_txn(pb::KvOp::Kind kind) {
+        pb::KvWrite write;
+        for (int i = 0; i < 128; ++i) {
+            pb::KvOp& op = *write.mutable_txn()->add_ops();
+            op.set_kind(kind);
+            op.set_key(std::to_string(i));
+        }
+        return write.SerializeAsString();
+    }
+    // Returns how many of the writes are applied by one call.
+    size_t apply_batch(const std::vector<std::string>& requests) {
+        std::vector<EntryPtr> entries;
+        for (const std::string& request : requests) {
+            auto entry = std::make_shared<Entry>();
+            entry->index = Index(index_ + 1 + entries.size());
+            entry->data = request;
+            entries.push_back(std::move(entry));
+        }
+        std::vector<AppliedResult> results;
+        const size_t applied = kv_->apply(entries, results);
+        index_ += applied;
+        return applied;
+    }
+
     const std::string large_ = std::string(kLarge, 'x');
     std::string directory_ = "/tmp/assent-work.XXXXXX";
     std::unique_ptr<Kv> kv_;
@@ -83,6 +108,16 @@ TEST_F(WorkEstimate, AssumesLargeValuesAfterRestartAndAfterUnexpectedLargeRead) 
     EXPECT_EQ(kv_->estimate_work(gets({"b"})), kLarge);
     read_small_values();
     EXPECT_EQ(kv_->estimate_work(gets({"a"})), kLarge);
+}
+
+TEST_F(WorkEstimate, CountsKeysThatTxnChanges) {
+    EXPECT_EQ(kv_->estimate_work(large_txn(pb::KvOp::DELETE)), 128u << 10);
+    EXPECT_EQ(kv_->estimate_work(large_txn(pb::KvOp::PUT)), 128u << 10);
+}
+
+TEST_F(WorkEstimate, BatchEndsAfterManyOperations) {
+    EXPECT_EQ(apply_batch(std::vector(200, large_txn(pb::KvOp::DELETE))), 64u);
+    EXPECT_EQ(apply_batch(std::vector(4096, encode_put("a", "b"))), 4096u);
 }
 
 }  // namespace

@@ -9,6 +9,9 @@ namespace assent::kv {
 namespace {
 
 constexpr uint64_t kResultBytesAtOnce = 4 << 20;
+// A batch ends after this number of txn operations, so that reads are served in between and the
+// application does not appear to hang.
+constexpr size_t kMaxOperationsPerBatch = 8'192;
 // A valid KvOpen is always shorter. Protobuf preserves a field with the wrong wire type as an
 // unknown field, which would be stored again at each renewal and returned in each list of claims.
 constexpr size_t kMaxTermsBytes = 512;
@@ -143,14 +146,14 @@ bool Machine::may_use_disk_reserve(std::string_view request) const {
 
 size_t Machine::apply(const std::vector<EntryPtr>& entries, std::vector<AppliedResult>& results) {
     if (entries.empty()) return 0;
-    decode(entries);
+    const size_t decoded = decode(entries);
     read_ahead();
     uint64_t bytes = 0;
     uint64_t result_bytes = 0;
     size_t next_write = 0;
     size_t done = 0;
     // A compare that fails is answered with the value there is, which may be ten thousand times as long as the request.
-    while (done < entries.size() && result_bytes < kResultBytesAtOnce) {
+    while (done < decoded && result_bytes < kResultBytesAtOnce) {
         const EntryPtr& entry = entries[done++];
         bytes += weight(*entry);
         at_ = entry->index;
@@ -174,11 +177,16 @@ size_t Machine::apply(const std::vector<EntryPtr>& entries, std::vector<AppliedR
     return done;
 }
 
-// Fills writes_. Nothing is changed if an entry cannot be applied.
-void Machine::decode(const std::vector<EntryPtr>& entries) {
+// Fills writes_ from as many entries as fit into one batch, and returns the number of those entries.
+// Throws before anything is changed if one of them cannot be applied.
+size_t Machine::decode(const std::vector<EntryPtr>& entries) {
     writes_.clear();
+    size_t decoded = 0;
+    size_t txn_operations = 0;
     Index expected = next(applied_);
     for (const EntryPtr& entry : entries) {
+        if (txn_operations >= kMaxOperationsPerBatch) break;
+        ++decoded;
         const auto here = [&] { return "the kv application was given entry " + std::to_string(entry->index.value); };
         if (entry->index != expected)
             throw Failure(here() + " where " + std::to_string(expected.value) + " comes next");
@@ -190,8 +198,10 @@ void Machine::decode(const std::vector<EntryPtr>& entries) {
         if (!write)
             throw Failure(here() + ", which it cannot apply: " + write.error() +
                           ". Install the newest assentd of the cluster");
+        if (write->kind == WriteKind::txn) txn_operations += size_t(write->parsed->txn().ops_size());
         writes_.push_back(std::move(*write));
     }
+    return decoded;
 }
 
 // What compares have to know of a large store: read together it costs half.

@@ -69,7 +69,7 @@ class Machine {
     void publish_lease_usage();
     void load_cluster();
     void load_results();
-    void decode(const std::vector<EntryPtr>& entries);
+    size_t decode(const std::vector<EntryPtr>& entries);
     void read_ahead();
     std::string apply_write(const Write& write);
     std::string apply_new_kind(const pb::KvWrite& write);

@@ -47,14 +47,17 @@ uint64_t ValueSizes::estimate_work(std::string_view request) {
     uint64_t work = write->kind == WriteKind::cas ? estimate_size(write->key) : 0;
     if (write->value) record_if_large(write->key, write->value->size());
     if (write->kind != WriteKind::txn) return work;
+    uint64_t other_operations = 0;
     for (const pb::KvOp& op : write->parsed->txn().ops()) {
-        if (op.kind() == pb::KvOp::PUT) {
-            record_if_large(op.key(), op.value().size());
-        } else if (op.kind() != pb::KvOp::DELETE && op.kind() != pb::KvOp::IF_CLAIM) {
+        if (op.kind() == pb::KvOp::PUT) record_if_large(op.key(), op.value().size());
+        if (op.kind() == pb::KvOp::PUT || op.kind() == pb::KvOp::DELETE || op.kind() == pb::KvOp::IF_CLAIM) {
+            ++other_operations;
+        } else {
             work += estimate_size(op.key());
         }
     }
-    return work;
+    // A single operation costs no more than a plain put, which is not throttled.
+    return work + (other_operations > 1 ? other_operations * kWorkPerKey : 0);
 }
 
 }  // namespace assent::kv

@@ -16,6 +16,9 @@ class KvWrite;
 
 namespace assent::kv {
 
+// The estimated work of changing one key, in the unit of Application::estimate_work().
+constexpr uint64_t kWorkPerKey = 1 << 10;
+
 constexpr size_t kMaxKeyBytes = 4096;
 constexpr size_t kMaxClaimBytes = 256;
 constexpr size_t kMaxHolderBytes = 128;
