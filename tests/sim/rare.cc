@@ -13,7 +13,9 @@ Rare* current = nullptr;
 
 Rare::Rare(uint64_t seed) : seed_(seed), random_(seed ^ 0xa5e) {
     current = this;
-    planted::rarely = [](uint64_t id, const char* name) { return current && current->take(id, name); };
+    planted::rarely = [](uint64_t id, const char* name, std::optional<int64_t> key) {
+        return current && current->take(id, name, key);
+    };
 }
 
 Rare::~Rare() {
@@ -21,7 +23,7 @@ Rare::~Rare() {
     current = nullptr;
 }
 
-bool Rare::take(uint64_t id, const char* name) {
+bool Rare::take(uint64_t id, const char* name, std::optional<int64_t> key) {
     Place& place = places_[id];
     if (!place.name) {
         place.name = name;
@@ -29,7 +31,8 @@ bool Rare::take(uint64_t id, const char* name) {
     }
     ++place.count.asked;
     const bool small = id == planted::id("entry_written_by_itself") || id == planted::id("page_not_filled");
-    if (!random_.permille(small_writes_ && small ? 500 : place.permille)) return false;
+    const uint64_t permille = small_writes_ && small ? 500 : place.permille;
+    if (!(key ? Random(seed_ ^ id ^ uint64_t(*key)).permille(permille) : random_.permille(permille))) return false;
     ++place.count.taken;
     return true;
 }

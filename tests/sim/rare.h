@@ -3,6 +3,7 @@
 
 #include <cstdint>
 #include <map>
+#include <optional>
 #include <string>
 
 #include "random.h"
@@ -33,7 +34,7 @@ class Rare {
         uint64_t permille = 0;
         RareCount count;
     };
-    bool take(uint64_t id, const char* name);
+    bool take(uint64_t id, const char* name, std::optional<int64_t> key);
 
     uint64_t seed_;
     Random random_;
