@@ -183,7 +183,7 @@ check-sim: $(sim_program)
 
 # The simulator must catch every mutant: make check-mutants [MUTANTS="a b"] [MUTANT_SEEDS=N] [MUTANT_MINUTES=N] [QUICK=1] [MUTANTS_FILE=F]
 MUTANTS =
-MUTANT_SEEDS = 2000
+MUTANT_SEEDS = 10000
 MUTANT_MINUTES =
 QUICK =
 MUTANTS_FILE =
