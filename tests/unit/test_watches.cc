@@ -544,17 +544,9 @@ TEST_F(ChangedOutcomeTest, IgnoresCancelOfWriteBeforeStartOfWatch) {
 }
 
 // In this application, the write "end" ends leases.
-class LeaseApplication : public Application {
+class LeaseApplication : public test::EmptyApplication {
   public:
     bool ends_leases(std::string_view request) const override { return request == "end"; }
-    const char* kind() const override { return "kv"; }
-    ClusterId cluster() const override { return {}; }
-    Index durable_applied() const override { return {}; }
-    Result<bool> check_write(std::string_view) const override { return true; }
-    size_t apply(const std::vector<EntryPtr>&, std::vector<AppliedResult>&) override { return 0; }
-    Result<std::string> result_of(Index) override { return std::string(); }
-    Result<std::string> query(std::string_view, Index) override { return std::string(); }
-    uint64_t digest() override { return 0; }
 };
 
 class DeletedKeysTest : public WatchesTest {
