@@ -699,6 +699,9 @@ void Requests::give_up(uint64_t key, bool surely_not_done) {
                "the outcome is not known: the write is older than what is remembered, or not decided yet");
     } else if (!core_.master()) {
         finish(key, o.blocked ? pb::NO_MAJORITY : pb::NO_MASTER, refusal(p.request) + why);
+    } else if (p.request.has_write() && (o.reason.why == Why::disks_full || o.reason.why == Why::master_full)) {
+        // Use the code with which the master refuses the write, so that it does not depend on timing.
+        finish(key, pb::BUSY, why + "; try again");
     } else if (o.reason) {
         finish(key, pb::NO_MAJORITY, refusal(p.request) + why);
     } else {

@@ -12,6 +12,7 @@ using std::chrono::milliseconds;
 constexpr size_t kFill = 256u << 10;  // bytes in the session's output: what has not left can still be taken back
 constexpr milliseconds kAnswerTravel{20};
 constexpr milliseconds kLongestRepeat{500};
+constexpr milliseconds kMinRetryTime{100};
 constexpr milliseconds kGrace{200};
 constexpr milliseconds kStay{5'000};  // with a server, once all have said that they cannot
 constexpr milliseconds kIdle{1'000};  // at the least: 65,536 clients cannot write in less
@@ -356,6 +357,10 @@ bool ClientRequests::is_worth_repeating(const Pending& p, const pb::Reply& reply
 
 void ClientRequests::again(uint64_t id, Pending& p, Time now) {
     p.retry = now + p.back_off;
+    // A retry just before the deadline would probably time out, and thereby turn a definite refusal
+    // into an unknown outcome. Schedule it after the deadline, so that the refusal is reported.
+    const bool is_too_late = p.deadline - p.retry < std::min(p.back_off, kMinRetryTime);
+    if (is_too_late && !p.maybe_done) p.retry = p.deadline + p.back_off;
     p.back_off = std::min(2 * p.back_off, kLongestRepeat);
     times_.emplace(p.retry, id);
     reactor_.wake_at(p.retry);

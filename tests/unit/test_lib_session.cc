@@ -9,6 +9,7 @@
 
 #include "lib/places.h"
 #include "net/resolver.h"
+#include "lib/client_requests.h"
 #include "lib/daemon_session.h"
 #include "libassent_support.h"
 
@@ -102,6 +103,35 @@ TEST_F(LibSession, TheNextAddressIsTriedAtOnceAndAllOfThemAgainAfterAPause) {
     while (session.up()) pump();
     one.start();
     (void)greeted(one, seconds(2));
+}
+
+TEST_F(LibSession, RefusedWriteIsNotRetriedJustBeforeItsDeadline) {
+    using std::chrono::milliseconds;
+    lib::Time now = Clock::now();
+    session.start(now);
+    Peer peer = greeted(one);
+    lib::ClientRequests requests(reactor, session, {}, [] {});
+    pb::HelloReply hello;
+    hello.mutable_client()->set_random(11);
+    ASSERT_TRUE(requests.on_up(hello, now));
+    pb::Request write;
+    write.mutable_write()->set_data("x");
+    std::optional<pb::Code> code;
+    const lib::Time deadline = now + milliseconds(640);  // The seventh attempt is due after 636 ms.
+    requests.submit(std::move(write), deadline, [&code](pb::Reply&& reply) { code = reply.code(); });
+    while (!code) {
+        requests.fill(now);
+        session.flush();
+        pb::Reply refusal;
+        refusal.set_id(peer.request().id());
+        refusal.set_code(pb::BUSY);
+        now += milliseconds(1);
+        requests.on_reply(std::move(refusal), now);
+        now = requests.next_tick();
+        ASSERT_TRUE(now == deadline || deadline - now >= milliseconds(100));
+        requests.tick(now);
+    }
+    EXPECT_EQ(code, pb::BUSY);
 }
 
 bool finds(const std::string& where) {

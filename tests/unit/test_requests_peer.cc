@@ -38,6 +38,18 @@ TEST_F(RequestsTest, ForwardedToTheMasterAndAnswered) {
     EXPECT_EQ(replies_.size(), 1u);
 }
 
+TEST_F(RequestsTest, ReportsFullDisksAsBusyWhenDeadlineIsTooCloseToForward) {
+    master_ = NodeId(2);
+    availability_.reason = {Why::disks_full};
+    pb::Request late = write();
+    late.set_deadline_ms(10);
+    request(late);
+    EXPECT_TRUE(sent_.empty());
+    wait(Requests::kTickUs + 10'000);
+    EXPECT_EQ(told().code(), pb::BUSY);
+    EXPECT_TRUE(says(told(), "no disk space"));
+}
+
 TEST_F(RequestsTest, ReplyOfAnotherNodeIsNotTaken) {
     master_ = NodeId(2);
     request(write());
