@@ -269,7 +269,11 @@ def test_lost_disk_without_snapshots():
         master = cluster.start()
         lost, other = cluster.others(master.node)
         while min(host.indexes()["first"] for host in cluster) < 5:
-            assert write(master, "x" * 400_000, timeout=20).rc == 0
+            answer = write(master, "x" * 400_000, timeout=20)
+            assert answer.rc == 0, str(answer)
+            # The ledger retains only two such writes, and no application here could load a snapshot.
+            wait_for(lambda: min(host.indexes()["applied"] for host in cluster) >= answer.json["index"], 30,
+                     "every node to apply the write")
         assert "no snapshots" in lost.status()["application"]["reason"]
         assert sum("no snapshots" in line for line in lost.daemon.log_tail(2000)) == 1
         lost.daemon.kill()
