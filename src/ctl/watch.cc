@@ -25,23 +25,37 @@ void add_or_null(Json& json, const std::string& name, const std::optional<std::s
     }
 }
 
-std::string kv_line(uint64_t index, const kv::Write& write, const CommandLine& options) {
+// Returns one line of text. It starts with the position, if there is one, and the index.
+std::string text_line(const WatchedEntry& entry, const std::string& columns) {
+    const std::string position = entry.position.empty() ? "" : std::string(entry.position) + "\t";
+    return position + std::to_string(entry.index) + "\t" + columns + "\n";
+}
+
+// Returns one line of JSON: the schema, the index, `members`, and the position if there is one.
+std::string json_line(const WatchedEntry& entry, const Json& members) {
+    Json json{{"schema", 1}, {"index", entry.index}};
+    json.update(members);
+    if (!entry.position.empty()) json["position"] = entry.position;
+    return dump(json) + "\n";
+}
+
+std::string kv_line(const WatchedEntry& entry, const kv::Write& write, const CommandLine& options) {
     const bool cas = write.kind == kv::WriteKind::cas;
     if (options.form == Form::json) {
-        Json json{{"schema", 1}, {"index", index}, {"write", word_of(write.kind)}};
+        Json json{{"write", word_of(write.kind)}};
         add_bytes(json, "key", write.key);
         if (cas) add_or_null(json, "old", write.old_value);
         if (write.kind != kv::WriteKind::del) add_or_null(json, "value", write.value);
-        return dump(json) + "\n";
+        return json_line(entry, json);
     }
-    std::string line = std::to_string(index) + "\t" + word_of(write.kind) + "\t" + one_line(write.key);
+    std::string line = std::string(word_of(write.kind)) + "\t" + one_line(write.key);
     if (cas) line += "\t" + (write.old_value ? one_line(*write.old_value) : "");
     if (write.kind != kv::WriteKind::del) line += "\t" + (write.value ? one_line(*write.value) : "");
-    return line + "\n";
+    return text_line(entry, line);
 }
 
 // A line for each operation but gets. A watcher is shown a hash of each lease.
-std::string txn_lines(uint64_t index, const pb::KvTxn& txn, const CommandLine& options) {
+std::string txn_lines(const WatchedEntry& entry, const pb::KvTxn& txn, const CommandLine& options) {
     const auto concerns = [&options](const pb::KvOp& op) {
         return op.kind() >= pb::KvOp::PUT && op.key().starts_with(options.key);
     };
@@ -57,53 +71,37 @@ std::string txn_lines(uint64_t index, const pb::KvTxn& txn, const CommandLine& o
         if (has_value) add_bytes(one, "value", op.value());
         if (has_number) one["number"] = op.number();
         if (op.lease()) one["lease"] = lease_text(op.lease());
-        text += std::to_string(index) + "\t" + op_name(op.kind()) + "\t" + one_line(op.key()) +
-                (has_value ? "\t" + one_line(op.value()) : "") +
-                (has_number ? "\t" + std::to_string(op.number()) : "") +
-                (op.lease() ? "\t" + lease_text(op.lease()) : "") + "\n";
+        text += text_line(entry, std::string(op_name(op.kind())) + "\t" + one_line(op.key()) +
+                                     (has_value ? "\t" + one_line(op.value()) : "") +
+                                     (has_number ? "\t" + std::to_string(op.number()) : "") +
+                                     (op.lease() ? "\t" + lease_text(op.lease()) : ""));
     }
     if (options.form == Form::text) return text;
-    return dump(Json{{"schema", 1}, {"index", index}, {"write", "txn"}, {"ops", ops}}) + "\n";
+    return json_line(entry, {{"write", "txn"}, {"ops", ops}});
 }
 
-std::string raw_line(uint64_t index, std::string_view data, const CommandLine& options) {
-    if (options.form == Form::text) return std::to_string(index) + "\t" + one_line(data) + "\n";
-    Json json{{"schema", 1}, {"index", index}};
+std::string raw_line(const WatchedEntry& entry, std::string_view data, const CommandLine& options) {
+    if (options.form == Form::text) return text_line(entry, one_line(data));
+    Json json;
     add_bytes(json, "data", data);
-    return dump(json) + "\n";
+    return json_line(entry, json);
 }
 
 // Returns the line for a key that was deleted with its lease, or nothing if it lacks the prefix.
-std::string deleted_key_line(uint64_t index, std::string_view key, const CommandLine& options) {
+std::string deleted_key_line(const WatchedEntry& entry, std::string_view key, const CommandLine& options) {
     if (!key.starts_with(options.key)) return {};
-    if (options.form == Form::text) return std::to_string(index) + "\tdel\t" + one_line(key) + "\n";
-    Json json{{"schema", 1}, {"index", index}, {"write", "del"}};
+    if (options.form == Form::text) return text_line(entry, "del\t" + one_line(key));
+    Json json{{"write", "del"}};
     add_bytes(json, "key", key);
     json["cause"] = "lease";
-    return dump(json) + "\n";
+    return json_line(entry, json);
 }
 
-std::string unknown_keys_line(uint64_t index, const CommandLine& options) {
+std::string unknown_keys_line(const WatchedEntry& entry, const CommandLine& options) {
     const std::string reason =
         "leases ended, and this node cannot determine which keys were deleted with them, if any. Read the keys again";
-    if (options.form == Form::text) return std::to_string(index) + "\tunknown\t" + reason + "\n";
-    return dump(Json{{"schema", 1}, {"index", index}, {"write", "unknown"}, {"cause", "lease"}, {"reason", reason}}) +
-           "\n";
-}
-
-// Adds the position to each line: as the first column of text, or as the last member of JSON.
-std::string with_position(std::string_view lines, const std::string& position, const CommandLine& options) {
-    std::string result;
-    while (!lines.empty()) {
-        const std::string_view line = lines.substr(0, lines.find('\n'));
-        lines.remove_prefix(line.size() + 1);
-        if (options.form == Form::text) {
-            result.append(position).append("\t").append(line).append("\n");
-        } else {
-            result.append(line.substr(0, line.size() - 1)).append(",\"position\":\"" + position + "\"}\n");
-        }
-    }
-    return result;
+    if (options.form == Form::text) return text_line(entry, "unknown\t" + reason);
+    return json_line(entry, {{"write", "unknown"}, {"cause", "lease"}, {"reason", reason}});
 }
 
 class Watch {
@@ -126,8 +124,8 @@ class Watch {
     }
 
   private:
-    void append(const std::string& lines, const assent_watched_t& event) {
-        text_ += options_.positions ? with_position(lines, event.position, options_) : lines;
+    WatchedEntry entry_of(const assent_watched_t& event) const {
+        return {event.index, options_.positions ? event.position : ""};
     }
 
     void shown(const assent_watched_t& w) {
@@ -136,12 +134,12 @@ class Watch {
             over_ = true;
             end_ = print_failure(exit_of(w.code), w.reason, options_);
         } else if (w.event == ASSENT_WATCH_DELETED_UNKNOWN) {
-            append(unknown_keys_line(w.index, options_), w);
+            text_ += unknown_keys_line(entry_of(w), options_);
         } else if (w.event == ASSENT_WATCH_WRITE || w.event == ASSENT_WATCH_DELETED) {
             const std::string_view data(static_cast<const char*>(w.data), w.length);
-            const std::string line = w.event == ASSENT_WATCH_WRITE ? watched_line(w.index, data, options_)
-                                                                   : deleted_key_line(w.index, data, options_);
-            append(line, w);
+            const std::string line = w.event == ASSENT_WATCH_WRITE ? watched_line(entry_of(w), data, options_)
+                                                                   : deleted_key_line(entry_of(w), data, options_);
+            text_ += line;
             over_ = !line.empty() && ++lines_ == options_.limit;
         }
         // What came together is written together.
@@ -161,13 +159,13 @@ class Watch {
 
 }  // namespace
 
-std::string watched_line(uint64_t index, std::string_view data, const CommandLine& options) {
-    if (options.raw) return raw_line(index, data, options);
+std::string watched_line(const WatchedEntry& entry, std::string_view data, const CommandLine& options) {
+    if (options.raw) return raw_line(entry, data, options);
     const auto decoded = kv::decode_write(data);
-    if (!decoded) return options.key.empty() ? raw_line(index, data, options) : std::string();
-    if (decoded->parsed) return txn_lines(index, decoded->parsed->txn(), options);
+    if (!decoded) return options.key.empty() ? raw_line(entry, data, options) : std::string();
+    if (decoded->parsed) return txn_lines(entry, decoded->parsed->txn(), options);
     if (decoded->key.substr(0, options.key.size()) != options.key) return {};
-    return kv_line(index, *decoded, options);
+    return kv_line(entry, *decoded, options);
 }
 
 Printed run_watch(const CommandLine& options, lib::Client& client, TimePoint deadline,

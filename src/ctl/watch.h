@@ -9,8 +9,15 @@
 
 namespace assent::ctl {
 
-// One line, or empty if the write is none of those asked for.
-std::string watched_line(uint64_t index, std::string_view data, const CommandLine& options);
+// Identifies the ledger entry that a line of output describes.
+struct WatchedEntry {
+    uint64_t index = 0;
+    // The token for --from. It is empty unless --positions was given.
+    std::string_view position;
+};
+
+// Returns the output for the write `data`, or nothing if the write does not match the key prefix.
+std::string watched_line(const WatchedEntry& entry, std::string_view data, const CommandLine& options);
 
 // Until the deadline (TimePoint::max(): none), Options::limit, or `emit` says that nobody reads on.
 Printed run_watch(const CommandLine& options, lib::Client& client, TimePoint deadline,

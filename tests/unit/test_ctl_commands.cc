@@ -290,7 +290,7 @@ std::string watched(const std::string& data, std::vector<std::string> arguments)
     arguments.insert(arguments.begin(), "watch");
     const Parsed parsed = parse_options(std::move(arguments));
     EXPECT_TRUE(parsed.go_on) << parsed.text;
-    return watched_line(12, data, parsed.options);
+    return watched_line({12, ""}, data, parsed.options);
 }
 
 TEST(CtlWatch, OneLineForEachWrite) {
