@@ -4,7 +4,9 @@ libassent_test_libs = src/lib/libassent.la src/net/libassent_net.a src/net/libas
 
 check_PROGRAMS += tests/unit/test_libassent_client tests/unit/test_libassent_application
 tests_unit_test_libassent_client_CPPFLAGS = $(AM_CPPFLAGS) -I$(top_srcdir)/tests/unit $(PROTOBUF_CFLAGS)
-tests_unit_test_libassent_client_SOURCES = tests/unit/test_libassent_client.cc tests/unit/libassent_support.h
+nodist_tests_unit_test_libassent_client_SOURCES = tests/unit/test_libassent_client.parts.cc
+EXTRA_tests_unit_test_libassent_client_SOURCES = tests/unit/test_libassent_client.cc tests/unit/test_libassent_dispatch.cc \
+	tests/unit/test_libassent_watch.cc tests/unit/libassent_client_support.h tests/unit/libassent_support.h
 tests_unit_test_libassent_client_LDADD = $(libassent_test_libs)
 tests_unit_test_libassent_application_CPPFLAGS = $(AM_CPPFLAGS) -I$(top_srcdir)/tests/unit $(PROTOBUF_CFLAGS)
 nodist_tests_unit_test_libassent_application_SOURCES = tests/unit/test_libassent_application.parts.cc

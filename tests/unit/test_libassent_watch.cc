@@ -1,0 +1,140 @@
+// Watches through libassent, against a scripted daemon.
+#include <vector>
+
+#include "libassent_client_support.h"
+
+namespace assent::test {
+namespace {
+
+TEST_F(LibassentClient, Watching) {
+    struct Seen {
+        std::vector<std::pair<assent_watch_event_t, uint64_t>> events;
+        std::string reason;
+    } seen;
+    open();
+    uint64_t watch = 0;
+    ASSERT_EQ(assent_watch(
+                  handle, 3,
+                  [](assent_handle_t, const assent_watched_t* w, void* user) {
+                      static_cast<Seen*>(user)->events.emplace_back(w->event, w->index);
+                      static_cast<Seen*>(user)->reason = w->reason;
+                  },
+                  &seen, &watch),
+              CS_OK);
+    const auto show = [](Peer& peer, uint64_t id, std::vector<uint64_t> indexes, uint64_t upto) {
+        pb::ServerFrame frame;
+        frame.mutable_watched()->set_id(id);
+        for (uint64_t i : indexes) frame.mutable_watched()->add_writes()->set_index(i);
+        frame.mutable_watched()->set_upto(upto);
+        peer.send(frame);
+    };
+    Peer peer = daemon.client(handle, 11);
+    pb::Request request = peer.request(handle);
+    EXPECT_EQ(request.watch().from(), 3u);
+    show(peer, request.id(), {3, 5}, 6);
+    const pb::ClientFrame taken = peer.receive(handle);
+    EXPECT_EQ(taken.watch_taken().id(), request.id());
+    EXPECT_EQ(taken.watch_taken().upto(), 6u);
+    peer.close();
+    peer = daemon.client(handle, 12);
+    request = peer.request(handle);
+    EXPECT_EQ(request.watch().from(), 7u) << "goes on where it was";
+    show(peer, request.id(), {6, 7}, 7);
+    until(handle, [&] { return seen.events.size() == 5; });
+    const std::vector<std::pair<assent_watch_event_t, uint64_t>> wanted{{ASSENT_WATCH_WRITE, 3},
+                                                                        {ASSENT_WATCH_WRITE, 5},
+                                                                        {ASSENT_WATCH_UPTO, 6},
+                                                                        {ASSENT_WATCH_WRITE, 7},
+                                                                        {ASSENT_WATCH_UPTO, 7}};
+    EXPECT_EQ(seen.events, wanted);
+    (void)peer.receive(handle);
+    peer.reply(request.id(), pb::OTHER_ERROR, "the ledger begins later");
+    until(handle, [&] { return seen.events.size() == 6; });
+    EXPECT_EQ(seen.events.back().first, ASSENT_WATCH_ENDED);
+    EXPECT_EQ(seen.reason, "the ledger begins later");
+    EXPECT_EQ(assent_unwatch(handle, watch), CS_ERR_NOT_EXIST);
+}
+
+// Its indexes are others: what was written after the place where the new one begins would be left out.
+TEST_F(LibassentClient, AWatchEndsWhenTheClusterIsFoundedAnew) {
+    struct Seen {
+        uint64_t upto = 0;
+        int32_t code = 0;
+    } seen;
+    open();
+    uint64_t watch = 0;
+    const auto note = [](assent_handle_t, const assent_watched_t* w, void* user) {
+        auto& s = *static_cast<Seen*>(user);
+        s.upto = w->index;
+        s.code = w->code;
+    };
+    ASSERT_EQ(assent_watch(handle, 3, note, &seen, &watch), CS_OK);
+    Peer peer = daemon.client(handle, 11);
+    pb::ServerFrame frame;
+    frame.mutable_watched()->set_id(peer.request(handle).id());
+    frame.mutable_watched()->set_upto(1000);
+    peer.send(frame);
+    until(handle, [&] { return seen.upto == 1000; });
+    peer.close();
+    peer = daemon.client(handle, 12, 8);
+    EXPECT_TRUE(until(handle, [&] { return seen.code != 0; }));
+    EXPECT_EQ(seen.code, pb::NO_SUCH_KEY);
+}
+
+TEST_F(LibassentClient, WatchReportsUnknownKeysWhenDaemonIsOld) {
+    std::vector<assent_watch_event_t> events;
+    const auto note = [](assent_handle_t, const assent_watched_t* w, void* user) {
+        static_cast<std::vector<assent_watch_event_t>*>(user)->push_back(w->event);
+    };
+    open();
+    uint64_t watch = 0;
+    EXPECT_EQ(assent_watch_from(handle, "3-", 0, note, &events, &watch), CS_ERR_INVALID_PARAM);
+    EXPECT_EQ(assent_watch_from(handle, "3", 2, note, &events, &watch), CS_ERR_INVALID_PARAM);
+    ASSERT_EQ(assent_watch_from(handle, "3", ASSENT_WATCH_DELETED_KEYS, note, &events, &watch), CS_OK);
+    Peer peer = daemon.client(handle, 11);
+    pb::ServerFrame frame;
+    frame.mutable_watched()->set_id(peer.request(handle).id());
+    frame.mutable_watched()->set_upto(4);
+    pb::WatchedWrite& write = *frame.mutable_watched()->add_writes();
+    write.set_index(4);
+    write.set_data(
+        "\x3a\x0b\x0a\x09\x09"
+        "a secret");  // a KvEnd of one lease
+    peer.send(frame);
+    EXPECT_TRUE(until(handle, [&] { return events.size() == 3; }));
+    EXPECT_EQ(events, (std::vector{ASSENT_WATCH_DELETED_UNKNOWN, ASSENT_WATCH_WRITE, ASSENT_WATCH_UPTO}));
+}
+
+// As assent_watch(3) lists them; all others make the library ask again.
+TEST_F(LibassentClient, AWatchEndsWithTheseCodes) {
+    const std::vector<std::pair<pb::Code, cs_error_t>> ends{{pb::NO_SUCH_KEY, CS_ERR_NOT_EXIST},
+                                                            {pb::USAGE, CS_ERR_INVALID_PARAM},
+                                                            {pb::BAD_REQUEST, CS_ERR_INVALID_PARAM},
+                                                            {pb::NOT_PERMITTED, CS_ERR_ACCESS},
+                                                            {pb::OTHER_ERROR, CS_ERR_LIBRARY}};
+    const std::vector<pb::Code> passing{pb::DONE, pb::BUSY, pb::NO_MAJORITY, pb::NO_MASTER, pb::TIMED_OUT};
+    using Ended = std::pair<int32_t, cs_error_t>;
+    std::vector<Ended> seen, wanted;
+    open();
+    std::unique_ptr<Peer> peer;
+    for (const auto& [code, error] : ends) {
+        uint64_t watch = 0;
+        ASSERT_EQ(assent_watch(
+                      handle, 3,
+                      [](assent_handle_t, const assent_watched_t* w, void* user) {
+                          EXPECT_EQ(w->event, ASSENT_WATCH_ENDED);
+                          static_cast<std::vector<Ended>*>(user)->emplace_back(w->code, w->error);
+                      },
+                      &seen, &watch),
+                  CS_OK);
+        if (!peer) peer = std::make_unique<Peer>(daemon.client(handle, 11));
+        for (const pb::Code again : passing) peer->reply(peer->request(handle).id(), again, "not now");
+        peer->reply(peer->request(handle).id(), code, "for ever");
+        wanted.emplace_back(code, error);
+        EXPECT_TRUE(until(handle, [&] { return seen.size() == wanted.size(); }));
+    }
+    EXPECT_EQ(seen, wanted);
+}
+
+}  // namespace
+}  // namespace assent::test
