@@ -1,5 +1,7 @@
 #include "core/entries.h"
 
+#include <numeric>
+
 #include "core/verdicts.h"
 
 namespace assent::core {
@@ -20,6 +22,11 @@ void undo_verdict(Self& me, Index of) {
 }
 
 }  // namespace
+
+uint64_t total_weight(const std::vector<EntryPtr>& entries) {
+    return std::accumulate(entries.begin(), entries.end(), uint64_t(0),
+                           [](uint64_t sum, const EntryPtr& e) { return sum + weight(*e); });
+}
 
 void append(Self& me, const EntryPtr& e) {
     me.log.append(e);

@@ -1,7 +1,5 @@
 #include "core/replication.h"
 
-#include <numeric>
-
 #include "core/ballot.h"
 #include "core/compaction.h"
 #include "core/disk_space.h"
@@ -83,13 +81,6 @@ bool take_entries(Self& me, const Position& previous, const std::vector<EntryPtr
     return true;
 }
 
-uint64_t total_weight(const std::vector<EntryPtr>& entries) {
-    return std::accumulate(entries.begin(), entries.end(), uint64_t(0),
-                           [](uint64_t sum, const EntryPtr& e) { return sum + weight(*e); });
-}
-
-uint64_t held_weight(const Propose& p) { return 64 + total_weight(p.entries); }
-
 // Returns whether take_entries() stopped before the end of `entries` because the disk is behind.
 bool is_waiting_for_disk(const Self& me, const std::vector<EntryPtr>& entries) {
     return !entries.empty() && entries.back()->index > me.log.last().index && tail_full(me);
@@ -97,13 +88,14 @@ bool is_waiting_for_disk(const Self& me, const std::vector<EntryPtr>& entries) {
 
 // Keeps a proposal that cannot be appended yet. Beyond the limit its entries have to be fetched.
 void hold_proposal(Self& me, Propose&& p) {
-    const uint64_t bytes = held_weight(p);
+    constexpr uint64_t kOverheadBytes = 64;
+    const uint64_t bytes = kOverheadBytes + total_weight(p.entries);
     if (me.followed.held_bytes + bytes > kHeldProposalBytes) {
         me.followed.has_discarded_proposal |= me.fetching.is_pipelining();
         return;
     }
     me.followed.held_bytes += bytes;
-    me.followed.held.push_back(std::move(p));
+    me.followed.held.push_back({std::move(p), bytes});
 }
 
 void throttle(Self& me) { me.fetching.throttle(me.now(), me.disk.durability.durable() >= me.log.last().index); }
@@ -145,13 +137,13 @@ void fetch(Self& me, const Cause& why) {
 
 void take_held_proposals(Self& me) {
     while (!me.followed.held.empty()) {
-        Propose& p = me.followed.held.front();
+        const auto& [p, bytes] = me.followed.held.front();
         if (p.previous.index > me.log.last().index) return;
         if (me.log.has(p.previous)) {
             if (take_entries(me, p.previous, p.entries) && is_waiting_for_disk(me, p.entries)) return;
             if (p.last > me.log.last().index) fetch(me, {Because::too_large_for_cpg, {.index = p.last}});
         }
-        me.followed.held_bytes -= std::min(me.followed.held_bytes, held_weight(p));
+        me.followed.held_bytes -= bytes;
         me.followed.held.pop_front();
     }
 }
@@ -178,7 +170,7 @@ void abandon_pipeline(Self& me) {
 void append_fetched_pieces(Self& me) {
     Followed& follower = me.followed;
     while (!follower.pieces.empty()) {
-        const FetchedPiece piece = follower.pieces.front();
+        const FetchedPiece& piece = follower.pieces.front();
         const Entries& m = piece.message;
         const Index piece_end = m.entries.back()->index;
         const Index matched_before = follower.matched;
@@ -189,11 +181,14 @@ void append_fetched_pieces(Self& me) {
         if (is_waiting_for_disk(me, m.entries)) break;
         learn(me, m.verdicts);
         if (me.log.last().index < piece_end) return abandon_pipeline(me);  // the disk is full
+        const NodeId server = piece.server;
+        const uint64_t fetch_id = m.id;
+        const Index server_end = m.last.index;
         follower.pieces_bytes -= piece.bytes;
         follower.pieces.pop_front();
         take_held_proposals(me);
-        if (!me.fetching.is_pipelining() || !me.fetching.is_pipeline_id(m.id)) continue;
-        const bool has_reached_end = m.last.index <= me.log.last().index;
+        if (!me.fetching.is_pipelining() || !me.fetching.is_pipeline_id(fetch_id)) continue;
+        const bool has_reached_end = server_end <= me.log.last().index;
         if (has_reached_end) follower.has_discarded_proposal = false;
         // The master needs a round trip to resume its proposals, so the fetch continues until they
         // have overtaken it.
@@ -202,7 +197,7 @@ void append_fetched_pieces(Self& me) {
             me.fetching.end_pipeline();
             me.mention(Did::caught_up);
         } else {
-            send(me, piece.server, make_fetch(me, me.fetching.continue_pipeline(me.now())), me.ballot_seq());
+            send(me, server, make_fetch(me, me.fetching.continue_pipeline(me.now())), me.ballot_seq());
         }
     }
 }
@@ -273,7 +268,7 @@ void on(Self& me, Followed& follower, const event::Persisted&) {
     append_fetched_pieces(me);
     // Resume only proposals that waited for the disk. One that did not match has to wait for a fetch.
     const bool matches_master = follower.matched && !follower.differs;
-    if (matches_master && !follower.held.empty() && follower.held.front().previous.index <= follower.matched)
+    if (matches_master && !follower.held.empty() && follower.held.front().message.previous.index <= follower.matched)
         take_held_proposals(me);
 }
 

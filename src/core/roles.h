@@ -112,6 +112,11 @@ struct Mastership {
 
 // ---- who follows
 
+struct HeldProposal {
+    Propose message;
+    uint64_t bytes = 0;
+};
+
 struct FetchedPiece {
     NodeId server;
     Entries message;
@@ -120,11 +125,12 @@ struct FetchedPiece {
 
 // What was learnt of an epoch by following it.
 struct Followed {
-    Index matched;             // up to there this ledger is the master's
-    Index announced;           // the first stored index heard
-    Index had;                 // durable here once, as others heard
-    VerdictPair verdicts;      // the latest that this ledger has not reached yet
-    std::deque<Propose> held;  // that do not fit before a gap is filled
+    Index matched;         // up to there this ledger is the master's
+    Index announced;       // the first stored index heard
+    Index had;             // durable here once, as others heard
+    VerdictPair verdicts;  // the latest that this ledger has not reached yet
+    // Proposals that wait for a gap to be filled, or for the disk.
+    std::deque<HeldProposal> held;
     uint64_t held_bytes = 0;
     // A proposal was discarded during a pipelined fetch, which has not reached the end of the
     // server's ledger since.

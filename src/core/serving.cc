@@ -1,6 +1,7 @@
 #include "core/serving.h"
 
 #include "core/compaction.h"
+#include "core/entries.h"
 #include "core/presence.h"
 #include "core/progress.h"
 #include "core/sending.h"
@@ -8,6 +9,8 @@
 namespace assent::core {
 
 namespace {
+
+using SentPiece = FetchPipeline::SentPiece;
 
 constexpr int64_t kReadingUs = 5'000'000;  // a read that nobody has asked for since is not waited for
 // On a slow disk each would stand behind those that nobody waits for any more.
@@ -90,35 +93,35 @@ bool read_for(Self& me, NodeId to, const Fetch& f, const Position& previous) {
     return true;
 }
 
-// Sends the entries that were read. Returns false if there are none or they are no longer valid.
-bool send_entries(Self& me, const event::EntriesRead& e) {
-    if (e.entries.empty()) return false;
+// Moves the entries that were read into a message and sends it. Returns nothing if there are no
+// entries or they are no longer valid.
+std::optional<SentPiece> send_entries(Self& me, event::EntriesRead& e) {
+    if (e.entries.empty()) return {};
     Index limit = own_durable(me);
     Index upto = e.entries.back()->index;
-    if (upto > limit || !me.log.has(e.entries.back()->position())) return false;
+    if (upto > limit || !me.log.has(e.entries.back()->position())) return {};
+    const SentPiece piece{upto, total_weight(e.entries)};
     Entries m;
     m.epoch = e.epoch;
     m.id = e.id;
     m.previous = e.previous;
-    m.entries = e.entries;
+    m.entries = std::move(e.entries);
     m.last = me.log.at(limit);
     m.verdicts = announced(me);
     send(me, e.to, std::move(m), me.ballot_seq());
-    return true;
+    return piece;
 }
 
 // Records the outcome of a read in the node's pipelined fetch, if any, and starts the next read.
-void advance_pipeline(Self& me, const event::EntriesRead& e, bool was_sent) {
+void advance_pipeline(Self& me, const event::EntriesRead& e, const std::optional<SentPiece>& piece) {
     const auto found = me.serving.pipelines.find(e.to);
     if (found == me.serving.pipelines.end() || found->second.epoch != e.epoch) return;
     FetchPipeline& pipeline = found->second;
-    if (pipeline.id == e.id && !was_sent) pipeline.has_failed = true;
-    if (pipeline.id == e.id && was_sent && e.entries.back()->index > pipeline.sent.index) {
-        uint64_t bytes = 0;
-        for (const EntryPtr& entry : e.entries) bytes += weight(*entry);
-        pipeline.sent = me.log.at(e.entries.back()->index);
-        pipeline.in_flight.push_back({pipeline.sent.index, bytes});
-        pipeline.in_flight_bytes += bytes;
+    if (pipeline.id == e.id && !piece) pipeline.has_failed = true;
+    if (pipeline.id == e.id && piece && piece->last > pipeline.sent.index) {
+        pipeline.sent = me.log.at(piece->last);
+        pipeline.in_flight.push_back(*piece);
+        pipeline.in_flight_bytes += piece->bytes;
     }
     if (connected(me, e.to)) fill_pipeline(me, e.to, pipeline);
 }
@@ -181,8 +184,8 @@ void on(Self& me, event::EntriesRead& e) {
     if (!e.entries.empty()) me.serving.served_us = me.now();
     if (e.epoch != me.state.ballot) return;
     if (e.dropped) serve_compaction_point(me, e);
-    const bool was_sent = !e.dropped && send_entries(me, e);
-    advance_pipeline(me, e, was_sent);
+    const std::optional<SentPiece> piece = e.dropped ? std::nullopt : send_entries(me, e);
+    advance_pipeline(me, e, piece);
 }
 
 }  // namespace assent::core
