@@ -29,12 +29,20 @@ bool grant_runs(const Self& me, const Mastership& my, const Voter& v, Now now) {
     return now.awake_or_not_us() - f->lease_sent->awake_or_not_us() < length;
 }
 
+// Records that a majority has responded to `beat`. `base_us` is the shortest round-trip time to the
+// node whose response completed that majority.
+void record_majority_response(const Self& me, Mastership& my, const Beat& beat, int64_t base_us) {
+    if (beat.sent.raw_us <= my.majority_heard_us) return;
+    my.majority_heard_us = beat.sent.raw_us;
+    my.window.record_heartbeat(beat.unstored_bytes, me.now() - beat.sent.raw_us, base_us, me.options.master_timeout_us);
+}
+
 }  // namespace
 
 void send_heartbeats(Self& me, Mastership& my) {
     ++my.heartbeat_id;
     // This step's clock was read before any of these is sent.
-    my.beats.push_back({my.heartbeat_id, me.clock});
+    my.beats.push_back({my.heartbeat_id, me.clock, unstored_bytes(me)});
     if (my.beats.size() > kBeatsKept) my.beats.pop_front();
     my.next_heartbeat_us = me.now() + me.options.heartbeat_us;
     my.confirm_at_us = kNever;
@@ -49,8 +57,8 @@ void send_heartbeats(Self& me, Mastership& my) {
     Follower& self = my.followers[me.node];
     self.answered = my.heartbeat_id;
     if (me.options.lease_us > 0 && me.ballot_durable()) self.lease_sent = me.clock;
-    if (majority_answered(me, my) == my.heartbeat_id)
-        my.majority_heard_us = me.now();  // a voter that is a majority alone
+    const bool is_majority_alone = majority_answered(me, my) == my.heartbeat_id;
+    if (is_majority_alone) record_majority_response(me, my, my.beats.back(), 0);
 }
 
 void on(Self& me, Mastership& my, const Header& h, const HeartbeatAnswer& a) {
@@ -61,12 +69,13 @@ void on(Self& me, Mastership& my, const Header& h, const HeartbeatAnswer& a) {
     f->cpu_wait_us = a.cpu_wait_us;
     auto beat = std::find_if(my.beats.begin(), my.beats.end(), [&](const Beat& b) { return b.id == a.id; });
     if (beat == my.beats.end()) return;
+    f->min_round_trip_us = std::min(f->min_round_trip_us, me.now() - beat->sent.raw_us);
     const auto after = my.connected_after.find(h.from);
     const bool in_force = connected(me, h.from) && (after == my.connected_after.end() || a.id > after->second);
     if (a.lease_granted && in_force) f->lease_sent = beat->sent;
     uint64_t answered = majority_answered(me, my);
     auto heard = std::find_if(my.beats.begin(), my.beats.end(), [&](const Beat& b) { return b.id == answered; });
-    if (heard != my.beats.end()) my.majority_heard_us = std::max(my.majority_heard_us, heard->sent.raw_us);
+    if (heard != my.beats.end()) record_majority_response(me, my, *heard, f->min_round_trip_us);
 }
 
 // Who sees the connection from here end may take this process for dead, and vote for another. So what it granted over

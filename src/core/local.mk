@@ -40,6 +40,7 @@ core_sources = \
 	src/core/options.h \
 	src/core/presence.cc src/core/presence.h \
 	src/core/progress.cc src/core/progress.h \
+	src/core/proposal_window.h \
 	src/core/proposals.cc src/core/proposals.h \
 	src/core/quorum.h \
 	src/core/reason.h \

@@ -36,6 +36,8 @@ inline Index matched(const Self&, const Followed& theirs) { return theirs.matche
 inline Index matched(const Self& me) {
     return me.in_role([&me](const auto& role) { return matched(me, role); });
 }
+// Returns the weight of the entries that a majority has not stored yet.
+inline uint64_t unstored_bytes(const Self& me) { return me.log.bytes_above(me.stored); }
 inline bool lacks_state(const Self& me) { return me.app.applied < me.app.begins_after; }
 // Of a node that the master knows: itself too, which sends itself no acks.
 inline Index accepted_by(const Self& me, NodeId node, const Follower& f) {

@@ -212,13 +212,14 @@ void propose_queued(Self& me, Mastership& my) {
     if (const Reason why = no_space_for_new(me, my)) refuse_queue(me, my, AnswerKind::busy, why, takes_deletes(me));
     forget_stored(me, my);
     while (!my.queue.empty() && may_propose(me, my) && takes_another(me, my) &&
-           undecided_bytes(me) < me.options.undecided_bytes) {
+           undecided_bytes(me) < me.options.undecided_bytes && unstored_bytes(me) < my.window.bytes()) {
+        const uint64_t max_bytes = std::min(me.view.transport.batch_bytes, my.window.bytes() - unstored_bytes(me));
         std::vector<std::shared_ptr<Entry>> batch;
         uint64_t bytes = 0;
         while (!my.queue.empty()) {
             event::Submit& s = my.queue.front();
             uint64_t size = s.data.size() + sizeof(Entry);
-            bool fits = bytes + size <= me.view.transport.batch_bytes;
+            bool fits = bytes + size <= max_bytes;
             if (!batch.empty() && !fits) break;
             my.queue_bytes -= size;
             bool seen = decided_already(me, s.token, {s.client, s.sequence}, &s.data);

@@ -8,6 +8,7 @@
 
 #include "core/candidacy.h"
 #include "core/event.h"
+#include "core/proposal_window.h"
 #include "core/update.h"
 #include "core/view.h"
 
@@ -33,11 +34,14 @@ struct Follower {
     int64_t backoff_us = 0;   // from then on, before it is waited for again
     bool lacks_state = false;
     Index once_accepted;  // the greatest in this epoch: an accept stands, though it be forgotten
+    // The shortest time in which the node has responded to a heartbeat in this epoch.
+    int64_t min_round_trip_us = kNever;
 };
 
 struct Beat {
     uint64_t id;
     Now sent;
+    uint64_t unstored_bytes;  // when the heartbeat was sent
 };
 
 struct WaitingRead {
@@ -84,6 +88,8 @@ struct Mastership {
     std::map<NodeId, uint64_t> connected_after;  // the last heartbeat before its connection came or went
     int64_t next_heartbeat_us = 0;
     std::deque<WaitingRead> reads;
+
+    ProposalWindow window;
 
     std::deque<event::Submit> queue;
     uint64_t queue_bytes = 0;

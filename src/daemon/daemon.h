@@ -93,6 +93,9 @@ class Daemon : private ports::Clients, private ports::Peers {
     bool forward(NodeId to, std::string forwarded) override {
         return connections_->send(to, net::FrameKind::forward, std::move(forwarded));
     }
+    bool forward_urgent(NodeId to, std::string forwarded) override {
+        return connections_->forward_urgent(to, std::move(forwarded));
+    }
     bool answers(NodeId node) const override { return connections_->hears(node); }
     std::vector<net::PeerConnectionState> connections() const override { return connections_->states(); }
 

@@ -17,13 +17,11 @@ class OwnPeers : public ports::Peers {
     OwnPeers(ports::Peers& all, const Core& core) : all_(all), core_(core) {}
 
     void send(const std::vector<NodeId>& to, std::string message) override { all_.send(to, std::move(message)); }
-    // Fields that are appended count like those before.
     bool forward(NodeId to, std::string forwarded) override {
-        pb::Forwarded ours;
-        ours.set_cluster_high(core_.cluster().high);
-        ours.set_cluster_low(core_.cluster().low);
-        ours.AppendToString(&forwarded);
-        return all_.forward(to, std::move(forwarded));
+        return all_.forward(to, with_cluster_id(std::move(forwarded)));
+    }
+    bool forward_urgent(NodeId to, std::string forwarded) override {
+        return all_.forward_urgent(to, with_cluster_id(std::move(forwarded)));
     }
     bool answers(NodeId node) const override { return all_.answers(node); }
     std::vector<net::PeerConnectionState> connections() const override { return all_.connections(); }
@@ -35,6 +33,15 @@ class OwnPeers : public ports::Peers {
     }
 
   private:
+    // Appends the cluster ID to a serialized pb::Forwarded. Protobuf merges appended fields.
+    std::string with_cluster_id(std::string forwarded) const {
+        pb::Forwarded ours;
+        ours.set_cluster_high(core_.cluster().high);
+        ours.set_cluster_low(core_.cluster().low);
+        ours.AppendToString(&forwarded);
+        return forwarded;
+    }
+
     ports::Peers& all_;
     const Core& core_;
 };

@@ -47,6 +47,8 @@ class Peers {
     virtual void send(const std::vector<NodeId>& to, std::string message) = 0;
     // A pb::Forwarded. False: there is no connection, or it takes no more.
     virtual bool forward(NodeId to, std::string forwarded) = 0;
+    // As forward(), but the message may overtake those that are queued for the node.
+    virtual bool forward_urgent(NodeId to, std::string forwarded) { return forward(to, std::move(forwarded)); }
     // Can an answer come from there? A node that cannot be dialled hears others, and never hears back.
     virtual bool answers(NodeId node) const = 0;
     virtual std::vector<net::PeerConnectionState> connections() const = 0;

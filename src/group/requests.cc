@@ -188,6 +188,17 @@ bool Requests::is_renewal(const Pending& p) const {
     return options_.application && p.request.has_write() && options_.application->is_renewal(p.request.write().data());
 }
 
+// Returns whether the request may overtake queued writes, on the master and on the way to it.
+bool Requests::is_urgent(const pb::Request& request) const {
+    return options_.application && request.has_write() && !request.ordered() &&
+           options_.application->is_renewal(request.write().data());
+}
+
+bool Requests::send_to_peer(NodeId node, const pb::Forwarded& forwarded, bool urgent) {
+    return urgent ? ports_.peers.forward_urgent(node, forwarded.SerializeAsString())
+                  : ports_.peers.forward(node, forwarded.SerializeAsString());
+}
+
 // Sends a lease renewal to the next voter, which executes it or forwards it to the master. Returns
 // false if all voters have been tried in this round.
 //
@@ -218,7 +229,7 @@ void Requests::deny_mastership(uint64_t key, bool may_be_proposed) {
     pb::Forwarded f = answer_to(p.origin);
     f.set_not_master(true);
     if (may_be_proposed) reply_to(p.request, pb::UNKNOWN, "").SerializeToString(f.mutable_reply());
-    ports_.peers.forward(NodeId(static_cast<uint32_t>(p.origin.id)), f.SerializeAsString());
+    send_to_peer(NodeId(static_cast<uint32_t>(p.origin.id)), f, p.origin.urgent);
     drop(it);
 }
 
@@ -338,7 +349,7 @@ void Requests::to_core(uint64_t key, Pending& p) {
         const bool frees_space = !core_.availability().write && host_.may_use_disk_reserve(data);
         core_.post(event::Submit{token, client_of(p.request.client()), p.request.sequence(),
                                  p.request.first_unanswered(), data, frees_space, p.request.ordered(),
-                                 p.request.predecessor(), !p.request.ordered() && is_renewal(p)});
+                                 p.request.predecessor(), is_urgent(p.request)});
     } else if (p.request.has_read() || p.request.has_history_end()) {
         core_.post(event::Read{token});
     } else if (p.request.has_outcome()) {
@@ -376,7 +387,7 @@ bool Requests::to_peer(uint64_t key, Pending& p, NodeId node, bool relay) {
     if (p.request.has_read()) f.set_asker(asker_of(p.origin));
     request.SerializeToString(f.mutable_request());
     request.set_deadline_ms(deadline_ms);
-    if (!ports_.peers.forward(node, f.SerializeAsString())) return false;
+    if (!send_to_peer(node, f, is_urgent(p.request))) return false;
     if (p.request.has_read()) ++counters_.reads_forwarded;
     p.where = Where::peer;
     p.peer = node;
@@ -394,7 +405,8 @@ void Requests::on_forwarded(NodeId from, const pb::Forwarded& f) {
     }
     pb::Request request;
     if (!request.ParseFromString(f.request())) return;
-    submit({Origin::Kind::peer, from.value, f.key(), Incarnation(f.incarnation()), f.asker(), f.relay()},
+    const bool urgent = is_urgent(request);
+    submit({Origin::Kind::peer, from.value, f.key(), Incarnation(f.incarnation()), f.asker(), f.relay(), urgent},
            std::move(request));
 }
 
@@ -604,7 +616,7 @@ void Requests::deliver(const Origin& to, const pb::Reply& reply) {
     pb::Forwarded f = answer_to(to);
     reply.SerializeToString(f.mutable_reply());
     const NodeId asker(static_cast<uint32_t>(to.id));
-    if (ports_.peers.forward(asker, f.SerializeAsString()) || reply.result().empty()) return;
+    if (send_to_peer(asker, f, to.urgent) || reply.result().empty()) return;
     // The connection takes no more of such a size. Without its result the answer says what matters.
     pb::Reply rest = reply;
     rest.clear_result();

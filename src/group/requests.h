@@ -27,6 +27,7 @@ struct Origin {
     Incarnation incarnation{};  // of the node that forwarded: a later one counts its requests from 1 again
     uint64_t asker = 0;         // likewise: a hash of the user's name there
     bool relay = false;         // see Forwarded.relay in proto/peer.proto
+    bool urgent = false;        // the request is a renewal, so its reply may overtake queued data
 };
 
 struct RequestCounters {
@@ -132,6 +133,8 @@ class Requests {
     void to_core(uint64_t key, Pending& p);
     bool to_peer(uint64_t key, Pending& p, NodeId node, bool relay = false);
     bool is_renewal(const Pending& p) const;
+    bool is_urgent(const pb::Request& request) const;
+    bool send_to_peer(NodeId node, const pb::Forwarded& forwarded, bool urgent);
     bool relay_renewal(uint64_t key, Pending& p);
     bool is_overdue(const Pending& p, NodeId master, int64_t now_us) const;
     void park(uint64_t key, Pending& p);

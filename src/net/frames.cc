@@ -139,6 +139,50 @@ bool OutQueue::push(std::string_view head, const std::shared_ptr<const std::stri
     return true;
 }
 
+bool OutQueue::push(Lane lane, std::string_view head, std::string body) {
+    LaneState& state = lanes_[size_t(lane)];
+    if (state.held.empty() && state.has_room(kLengthBytes + head.size() + body.size()))
+        return push_in_turn(state, head, std::move(body));
+    return hold(state, {std::string(head), std::make_shared<const std::string>(std::move(body))});
+}
+
+bool OutQueue::push(Lane lane, std::string_view head, const std::shared_ptr<const std::string>& body) {
+    LaneState& state = lanes_[size_t(lane)];
+    if (state.held.empty() && state.has_room(kLengthBytes + head.size() + body->size()))
+        return push_in_turn(state, head, body);
+    return hold(state, {std::string(head), body});
+}
+
+template <typename Body> bool OutQueue::push_in_turn(LaneState& lane, std::string_view head, Body&& body) {
+    const uint64_t start = pushed_;
+    if (!push(head, std::forward<Body>(body))) return false;
+    lane.turn_bytes += size_t(pushed_ - start);
+    lane.turn_end = pushed_;
+    return true;
+}
+
+// Holds a frame back for a later turn. Returns false if the queue is full.
+bool OutQueue::hold(LaneState& lane, HeldFrame frame) {
+    if (frame.size() > UINT32_MAX || bytes() + frame.memory() > max_bytes_) return false;
+    held_bytes_ += frame.memory();
+    lane.held.push_back(std::move(frame));
+    return true;
+}
+
+// Adds held frames to the output for each lane whose turn has been written. The output is therefore
+// never empty while a frame is held.
+void OutQueue::start_next_turns() {
+    for (LaneState& lane : lanes_) {
+        if (written_ < lane.turn_end) continue;
+        lane.turn_bytes = 0;
+        for (; !lane.held.empty() && lane.has_room(lane.held.front().size()); lane.held.pop_front()) {
+            const HeldFrame& frame = lane.held.front();
+            held_bytes_ -= frame.memory();
+            push_in_turn(lane, frame.head, frame.body);  // cannot fail, because hold() reserved the space
+        }
+    }
+}
+
 void OutQueue::consume(size_t bytes) {
     written_ += bytes;
     while (bytes > 0) {
@@ -177,6 +221,7 @@ OutQueue::Output OutQueue::write_to(Channel& channel, size_t budget) {
             return errno == EAGAIN || errno == EWOULDBLOCK ? Output::more : Output::failed;
         }
         consume(size_t(n));
+        start_next_turns();
         done += size_t(n);
     }
     return Output::drained;

@@ -159,13 +159,21 @@ bool PeerConnections::send(NodeId to, FrameKind kind, std::string payload) {
     Stream* stream = open(to, payload.size());
     if (!stream) return false;
     const std::string sum = kind == FrameKind::forward ? checksum_of(payload) : "";  // a message has its own
-    return stream->push(head(kind) + sum, std::move(payload));
+    const Lane lane = kind == FrameKind::forward ? Lane::requests : Lane::replication;
+    return stream->push(lane, head(kind) + sum, std::move(payload));
+}
+
+bool PeerConnections::forward_urgent(NodeId to, std::string payload) {
+    Stream* stream = open(to, payload.size());
+    if (!stream) return false;
+    const std::string sum = checksum_of(payload);
+    return stream->push(head(FrameKind::forward) + sum, std::move(payload));
 }
 
 void PeerConnections::send(const std::vector<NodeId>& to, std::string message) {
     const auto shared = std::make_shared<const std::string>(std::move(message));
     for (NodeId n : to) {
-        if (Stream* stream = open(n, shared->size())) stream->push(head(FrameKind::message), shared);
+        if (Stream* stream = open(n, shared->size())) stream->push(Lane::replication, head(FrameKind::message), shared);
     }
 }
 

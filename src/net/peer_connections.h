@@ -89,7 +89,10 @@ class PeerConnections {
     // whose address is not the old one. Addresses that are not numeric are left out, with a warning.
     void set_peers(const std::map<NodeId, NodeAddresses>& peers);
     // Queues a frame; what a connection has not sent when it goes down is lost. False: the connection is down or its queue full.
+    // Frames of one kind keep their order, but messages and forwarded frames take turns.
     bool send(NodeId to, FrameKind kind, std::string payload);
+    // As send() of a forwarded frame, but the frame overtakes the backlog of both kinds.
+    bool forward_urgent(NodeId to, std::string payload);
     // A message to each of these.
     void send(const std::vector<NodeId>& to, std::string message);
     // Writes what was queued.

@@ -39,6 +39,9 @@ class Stream : public std::enable_shared_from_this<Stream> {
     template <typename Body> bool push(std::string_view head, Body&& body) {
         return !closed() && !finishing_ && out_.push(head, std::forward<Body>(body));
     }
+    template <typename Body> bool push(Lane lane, std::string_view head, Body&& body) {
+        return !closed() && !finishing_ && out_.push(lane, head, std::forward<Body>(body));
+    }
     // Writes what the socket takes now.
     void flush();
     // From here on over TLS, in both directions, with the key of the side that dialled. False: something was sent or came that belongs

@@ -11,6 +11,7 @@ EXTRA_tests_unit_test_core_SOURCES = \
 	tests/unit/test_core_availability.cc \
 	tests/unit/test_core_owners.cc \
 	tests/unit/test_core_preference.cc \
+	tests/unit/test_core_proposal_window.cc \
 	tests/unit/test_core_quorum.cc \
 	tests/unit/test_core_replica.cc \
 	tests/unit/test_core_voters.cc \

@@ -22,6 +22,7 @@ inline constexpr ClientId kClient{Index(3), 77};
 struct Sent {
     NodeId to;
     pb::Forwarded f;
+    bool urgent = false;
     pb::Request request() const {
         pb::Request r;
         EXPECT_TRUE(r.ParseFromString(f.request()));
@@ -62,6 +63,11 @@ class RequestsTest : public testing::Test, public Surroundings, public PlainHost
         EXPECT_TRUE(s.f.ParseFromString(bytes));
         EXPECT_EQ(s.f.group(), "kv");
         sent_.push_back(s);
+        return true;
+    }
+    bool forward_urgent(NodeId to, std::string bytes) override {
+        if (!forward(to, std::move(bytes))) return false;
+        sent_.back().urgent = true;
         return true;
     }
     bool answers(NodeId) const override { return connected_back_; }

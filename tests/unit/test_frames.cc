@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <ctime>
+#include <map>
 #include <random>
 
 #include "base/fd.h"
@@ -119,6 +120,34 @@ TEST(OutQueue, WhatGoesInComesOutOfTheReader) {
     EXPECT_EQ(got, sent);
     EXPECT_TRUE(queue.empty());
     EXPECT_EQ(queue.pushed(), queue.written());
+}
+
+TEST(OutQueue, LanesKeepTheirOrderAndLoseNothing) {
+    std::mt19937_64 random(12);
+    auto [left, right] = socket_pair();
+    OutQueue queue(4u << 20);
+    FrameReader reader(2u << 20);
+    std::map<char, std::vector<std::string>> sent, received;
+    size_t refused = 0;
+    for (int round = 0; round < 600 || !queue.empty(); ++round) {
+        if (round < 600) {
+            const std::string head(1, "rq-"[random() % 3]);
+            const size_t size = random() % 8 == 0 ? random() % 1'200'000 : random() % 200;
+            const std::string body = std::to_string(round) + std::string(size, 'x');
+            const bool queued = head == "r"   ? queue.push(Lane::replication, head, std::make_shared<std::string>(body))
+                                : head == "q" ? queue.push(Lane::requests, head, body)
+                                              : queue.push(head, body);
+            if (queued) sent[head[0]].push_back(head + body);
+            refused += !queued;
+            ASSERT_LE(queue.bytes(), 4u << 20);
+        }
+        ASSERT_NE(queue.write_to(left.get(), 1 + random() % 50'000), OutQueue::Output::failed);
+        ASSERT_EQ(reader.read_from(right.get(), 1u << 20), FrameReader::Input::open);
+        for (std::string_view frame; reader.next(frame);) received[frame[0]].emplace_back(frame);
+    }
+    EXPECT_GT(refused, 0u);
+    EXPECT_TRUE(received == sent);
+    EXPECT_EQ(queue.bytes(), 0u);
 }
 
 TEST(OutQueue, ABodyMayBeShared) {

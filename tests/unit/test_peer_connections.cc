@@ -104,6 +104,31 @@ TEST(PeerConnections, ComeUpAndCarryFramesInOrder) {
     EXPECT_EQ(one.changes[0], std::vector{NodeId(2)});
 }
 
+TEST(PeerConnections, BacklogDelaysNeitherTheOtherKindNorUrgentFrames) {
+    constexpr size_t kBacklogFrames = 20;
+    for (const bool backlog_is_forwarded : {true, false}) {
+        Loop loop;
+        PeerConnectionOptions options = quick(1);
+        options.pong_timeout_us = options.stall_us = 10'000'000;
+        Node one(loop, options), two(loop, quick(2));
+        const auto flush = [&] { one.connections->flush(), two.connections->flush(); };
+        const auto send = [&](bool forwarded, const std::string& payload) {
+            if (!forwarded) return one.connections->send(std::vector{NodeId(2)}, payload);
+            ASSERT_TRUE(one.connections->send(NodeId(2), FrameKind::forward, payload));
+        };
+        join(one, two);
+        ASSERT_TRUE(run_until(
+            loop, [&] { return one.sees(2); }, flush));
+        for (size_t n = 0; n < kBacklogFrames; ++n) send(backlog_is_forwarded, std::string(600'000, 'x'));
+        send(!backlog_is_forwarded, "other kind");
+        ASSERT_TRUE(one.connections->forward_urgent(NodeId(2), "urgent"));
+        ASSERT_TRUE(run_until(
+            loop, [&] { return two.frames.size() == kBacklogFrames + 2; }, flush));
+        EXPECT_TRUE(two.frames[1].payload == "other kind");
+        EXPECT_TRUE(two.frames[2].payload == "urgent");
+    }
+}
+
 class ConnectionsThatCarry : public ::testing::TestWithParam<bool> {};
 
 TEST_P(ConnectionsThatCarry, TheLargestFrameWithoutLosingTheConnection) {

@@ -74,6 +74,20 @@ TEST_F(RelayTest, ForwardsRelayedRenewalToMasterAndReturnsReply) {
     EXPECT_EQ(sent_[1].reply().result(), "renewed");
 }
 
+TEST_F(RelayTest, OnlyRenewalsAndTheirRepliesAreUrgent) {
+    master_ = NodeId(2);
+    receive_relayed(write(1, "renew"));
+    peer_replies(sent_.at(0), pb::DONE);
+    request(write(2));
+    pb::Request ordered_renewal = write(3, "renew");
+    ordered_renewal.set_ordered(true);
+    request(ordered_renewal);
+    receive_relayed(write(4));
+    std::vector<bool> urgent;
+    for (const Sent& sent : sent_) urgent.push_back(sent.urgent);
+    EXPECT_EQ(urgent, (std::vector{true, true, false, false, false}));
+}
+
 TEST_F(RelayTest, ForwardsRelayedRenewalOnlyOnce) {
     master_ = NodeId(2);
     receive_relayed(write(1, "renew"));
