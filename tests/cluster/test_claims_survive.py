@@ -81,3 +81,19 @@ def test_broken_connection_to_master():
         assert_jobs_survive([job])
         cluster.switch.heal()
         stop_jobs([job])
+
+
+@limit(90)
+def test_broken_link_between_master_and_one_follower():
+    """All traffic between the two nodes is lost, so corosync excludes one of them.
+
+    corosync then retries to merge the memberships and uses a whole CPU on two nodes. With real-time
+    priority it would starve every assentd, because the hosts of a test share their CPUs."""
+    with Cluster(token=DEFAULT_TOKEN_MS, realtime=False) as cluster, Runs() as runs:
+        master = cluster.start(deadline=60)
+        jobs = [start_job(runs, host, f"job{host.node}") for host in cluster]
+        cluster.switch.cut(cluster.others(master.node)[0].node, peer=master.node)
+        corosync_timeout_seconds = 7
+        assert_jobs_survive(jobs, corosync_timeout_seconds + SECONDS_TO_SURVIVE)
+        cluster.switch.heal()
+        stop_jobs(jobs)
