@@ -56,6 +56,9 @@ class Application {
     // Can entries be applied now? False: its store has no space for them. It is asked again soon, and answers questions
     // meanwhile.
     virtual bool ready() { return true; }
+    // Returns the CLOCK_MONOTONIC_RAW time at which a long apply(), or the work that ready() waits
+    // for, last made progress; 0 if it never did. Such an application is busy, not hung. Any thread.
+    virtual int64_t last_progress_us() const { return 0; }
     // Decided entries of every kind, in index order without holes, starting right after the last one applied. WRITEs
     // take effect, the others only move the applied index. Appends, in index order, the results that are not empty. Returns how
     // many it has applied: at least one, and not all if their results are large.

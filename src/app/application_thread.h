@@ -100,7 +100,8 @@ class ApplicationThread {
 
     // Bytes that were handed over and are not done with: weight of entries, requests.
     virtual uint64_t backlog_bytes() const = 0;
-    // CLOCK_MONOTONIC_RAW since when the application has work and has not finished any of it; 0: it has none.
+    // Returns the CLOCK_MONOTONIC_RAW time since which the application has had work without making
+    // progress, or 0 if it has no work.
     virtual int64_t oldest_pending_us() const = 0;
     // The application is not ready: entries wait, questions are answered.
     virtual bool held_up() const = 0;

@@ -44,6 +44,7 @@ if WITH_ROCKSDB
 noinst_LIBRARIES += src/app/libassent_kv.a
 src_app_libassent_kv_a_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS)
 kv_sources = \
+	src/app/kv/background_steps.h \
 	src/app/kv/kv.h \
 	src/app/kv/kv_gaps.cc src/app/kv/kv_gaps.h \
 	src/app/kv/kv_recent.cc src/app/kv/kv_recent.h \

@@ -142,6 +142,12 @@ AppCompletions ApplicationRunner::take() {
     return out;
 }
 
+int64_t ApplicationRunner::oldest_pending_us() const {
+    const int64_t since_us = busy_since_.load(std::memory_order_relaxed);
+    if (!since_us) return 0;
+    return std::clamp(application_->last_progress_us(), since_us, since_us + options_.max_busy_us);
+}
+
 void ApplicationRunner::run() {
     ::pthread_setname_np(::pthread_self(), "application");
     try {

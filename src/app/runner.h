@@ -23,6 +23,9 @@ struct RunnerOptions {
     uint64_t batch_bytes = 4 << 20;  // most weight of entries in one apply, if they are more than one
     size_t batch_entries = 4096;
     uint64_t unread_bytes = 8 << 20;  // of answers and results that were not taken yet; with more, all waits
+    // Application::last_progress_us() counts for at most this long after the last finished request,
+    // so that an extremely slow application is eventually reported as hung.
+    int64_t max_busy_us = 10'000'000;
 };
 
 class ApplicationRunner : public ApplicationThread {
@@ -55,7 +58,7 @@ class ApplicationRunner : public ApplicationThread {
         return std::exchange(at_once_, {});
     }
     uint64_t backlog_bytes() const override { return backlog_.load(std::memory_order_relaxed); }
-    int64_t oldest_pending_us() const override { return busy_since_.load(std::memory_order_relaxed); }
+    int64_t oldest_pending_us() const override;
     bool held_up() const override { return held_up_.load(std::memory_order_relaxed); }
 
   private:

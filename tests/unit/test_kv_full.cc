@@ -122,6 +122,14 @@ TEST_F(FullDisk, GoesOnInMemoryAndThenWaits) {
     EXPECT_EQ(decode_scan(*page)->entries[0].first, last);
 }
 
+TEST_F(FullDisk, ReportsNoProgressWhileWaitingForSpace) {
+    fill();
+    ASSERT_LT(apply(2000), 2000);
+    const int64_t progress_us = kv_->last_progress_us();
+    EXPECT_FALSE(ready_soon(std::chrono::milliseconds(500)));
+    EXPECT_EQ(kv_->last_progress_us(), progress_us);
+}
+
 // Each would keep a copy of what is in memory.
 TEST_F(FullDisk, FewScansAreKept) {
     options_.scan_entries = 1;

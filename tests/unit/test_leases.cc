@@ -144,6 +144,33 @@ class LeasesTest : public ::testing::Test {
     std::unique_ptr<Machine> machine_ = std::make_unique<Machine>(*store_, Limits());
 };
 
+// The results of a batch are published together, so a renewal must not share one with many expiries.
+TEST_F(LeasesTest, BatchEndsAfterDeletingManyLeasedKeys) {
+    constexpr unsigned kLeases = 3;
+    constexpr unsigned kTxnsPerLease = 64;
+    std::vector<EntryPtr> endings;
+    for (uint64_t secret = 1; secret <= kLeases; ++secret) open(secret);
+    for (unsigned txn = 0; txn < kLeases * kTxnsPerLease; ++txn) {
+        std::vector<Op> ops;
+        for (int i = 0; i < kMaxOperations; ++i)
+            ops.push_back(op(Op::PUT, std::to_string(txn) + "/" + std::to_string(i), "v", txn % kLeases + 1));
+        ASSERT_EQ(write(txn_of(ops)).status(), pb::KV_OK);
+    }
+    for (uint64_t secret = 1; secret <= kLeases; ++secret) {
+        Lease lease;
+        lease.secret = secret;
+        auto entry = std::make_shared<Entry>();
+        entry->index = Index(machine_->applied().value + secret);
+        entry->data = Leases::ending({lease}, 0);
+        endings.push_back(entry);
+    }
+    std::vector<AppliedResult> results;
+    ASSERT_EQ(machine_->apply(endings, results), 1u);
+    EXPECT_EQ(machine_->lease_usage().keys, (kLeases - 1) * kTxnsPerLease * kMaxOperations);
+    for (unsigned txn = 0; txn < kLeases * kTxnsPerLease; ++txn)
+        EXPECT_EQ(get(std::to_string(txn) + "/7").has_value(), txn % kLeases != 0) << txn;
+}
+
 TEST_F(LeasesTest, AClaimGoesToWhoWaitsLongest) {
     EXPECT_EQ(open(7, "a").number(), 1u);
     for (const uint64_t secret : {9, 3, 5}) EXPECT_EQ(open(secret, "a").number(), 0u);

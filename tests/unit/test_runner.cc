@@ -74,6 +74,7 @@ class TestApplication : public Application {
         std::vector<size_t> batches;
         bool closed = false;
         std::atomic<bool> ready = true;
+        std::atomic<int64_t> progress_us = 0;
         std::atomic<bool> installed = false;
         Gate apart;
         Gate learns;  // the runner calls that before each step that may change the state
@@ -88,6 +89,7 @@ class TestApplication : public Application {
     Index durable_applied() const override { return Index(10); }
     Result<bool> check_write(std::string_view) const override { return true; }
     bool ready() override { return seen_->ready; }
+    int64_t last_progress_us() const override { return seen_->progress_us; }
     void learn() override { seen_->learns.pass(); }
     size_t apply(const std::vector<EntryPtr>& entries, std::vector<AppliedResult>& results) override {
         seen_->gate.pass();
@@ -480,6 +482,25 @@ TEST_F(RunnerTest, a_hung_application_shows) {
     EXPECT_EQ(runner_->backlog_bytes(), 2 * weight(*make_entry(11)));
     seen_->gate.open();
     ASSERT_TRUE(take_applied(12));
+    EXPECT_TRUE(wait_idle());
+}
+
+TEST_F(RunnerTest, reported_progress_postpones_being_hung_up_to_a_limit) {
+    start();
+    seen_->progress_us = 1;
+    EXPECT_TRUE(wait_idle());
+    const int64_t before = raw_now_us();
+    seen_->gate.close();
+    runner_->apply(entries(11, 11));
+    ASSERT_TRUE(seen_->gate.wait_arrived(1));
+    const int64_t since = runner_->oldest_pending_us();
+    EXPECT_GE(since, before);
+    seen_->progress_us = since + 3'000'000;
+    EXPECT_EQ(runner_->oldest_pending_us(), since + 3'000'000);
+    seen_->progress_us = since + 2 * RunnerOptions().max_busy_us;
+    EXPECT_EQ(runner_->oldest_pending_us(), since + RunnerOptions().max_busy_us);
+    seen_->gate.open();
+    ASSERT_TRUE(take_applied(11));
     EXPECT_TRUE(wait_idle());
 }
 

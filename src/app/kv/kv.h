@@ -28,6 +28,7 @@ class Kv : public KvRequests {
         return machine_.may_use_disk_reserve(request);
     }
     bool ready() override { return store_.ready(); }
+    int64_t last_progress_us() const override { return store_.last_progress_us(); }
     size_t apply(const std::vector<EntryPtr>& entries, std::vector<AppliedResult>& results) override {
         return machine_.apply(entries, results);
     }

@@ -243,9 +243,13 @@ std::vector<std::string> Leases::end(const pb::KvEnd& end, Index at) {
         if (found == by_secret_.end()) continue;
         const pb::KvLease& lease = found->second.lease;
         if (named.renewed() && named.renewed() != lease.renewed()) continue;
-        for (const std::string& key : std::exchange(found->second.keys, {})) {
-            detach(key);
-            keys.push_back(key);
+        std::set<std::string>& attached = found->second.keys;
+        // Both containers are sorted, so the next key often needs no search.
+        auto next = keys_.end();
+        while (!attached.empty()) {
+            keys.push_back(std::move(attached.extract(attached.begin()).value()));
+            if (next == keys_.end() || next->first != keys.back()) next = keys_.find(keys.back());
+            next = erase_key(next);
         }
         if (lease.number()) claims.push_back(lease.terms().claim());
         remove(named.secret());
@@ -309,9 +313,14 @@ void Leases::detach(std::string_view key) {
     Held& held = by_secret_.at(found->second);
     held.keys.erase(found->first);
     if (held.keys.empty() && ends_with_last_key(held.lease)) emptied_.push_back(found->second);
-    lease_bytes_ -= bytes_of(key);
-    store_.erase(std::string(kLeasedPrefix) + found->first);
-    keys_.erase(found);
+    erase_key(found);
+}
+
+// Removes a key from keys_, the quota and the store, but not from its lease. Returns the next key.
+Leases::Keys::iterator Leases::erase_key(Keys::iterator key) {
+    lease_bytes_ -= bytes_of(key->first);
+    store_.erase(std::string(kLeasedPrefix) + key->first);
+    return keys_.erase(key);
 }
 
 void Leases::end_unused() {

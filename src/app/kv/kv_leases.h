@@ -70,6 +70,9 @@ class Leases {
     using Queue = std::map<std::pair<std::string, uint64_t>,
                            Held*>;  // by claim and id: the first of a claim holds it. "": no claim
 
+    using Keys = std::map<std::string, uint64_t, std::less<>>;
+
+    Keys::iterator erase_key(Keys::iterator key);
     Held& add(pb::KvLease&& lease);
     void remove(uint64_t secret);
     uint64_t bytes_of(const pb::KvOpen& terms) const;
@@ -87,7 +90,7 @@ class Leases {
     uint32_t format_ = 0;
     std::unordered_map<uint64_t, Held> by_secret_;
     Queue queue_;
-    std::map<std::string, uint64_t, std::less<>> keys_;  // and the secrets of their leases
+    Keys keys_;  // and the secrets of their leases
     uint64_t lease_bytes_ = 0;
     uint64_t claim_bytes_ = 0;
     uint64_t leases_with_claim_ = 0;

@@ -9,8 +9,8 @@ namespace assent::kv {
 namespace {
 
 constexpr uint64_t kResultBytesAtOnce = 4 << 20;
-// A batch ends after this number of txn operations, so that reads are served in between and the
-// application does not appear to hang.
+// A batch ends after this number of txn operations, or of keys deleted with their leases, so that
+// reads are served in between and the application does not appear to hang.
 constexpr size_t kMaxOperationsPerBatch = 8'192;
 // A valid KvOpen is always shorter. Protobuf preserves a field with the wrong wire type as an
 // unknown field, which would be stored again at each renewal and returned in each list of claims.
@@ -152,8 +152,9 @@ size_t Machine::apply(const std::vector<EntryPtr>& entries, std::vector<AppliedR
     uint64_t result_bytes = 0;
     size_t next_write = 0;
     size_t done = 0;
+    expired_keys_ = 0;
     // A compare that fails is answered with the value there is, which may be ten thousand times as long as the request.
-    while (done < decoded && result_bytes < kResultBytesAtOnce) {
+    while (done < decoded && result_bytes < kResultBytesAtOnce && expired_keys_ < kMaxOperationsPerBatch) {
         const EntryPtr& entry = entries[done++];
         bytes += weight(*entry);
         at_ = entry->index;
@@ -238,14 +239,21 @@ std::string Machine::apply_new_kind(const pb::KvWrite& write) {
     if (write.has_txn()) return apply_txn(write.txn()).SerializeAsString();
     if (write.has_open()) return leases_.open(write.open(), at_, Leases::Opener::client).SerializeAsString();
     if (write.has_renew()) return leases_.renew(write.renew(), at_).SerializeAsString();
-    for (const std::string& key : leases_.end(write.end(), at_)) set(key, std::nullopt);
+    const std::vector<std::string> keys = leases_.end(write.end(), at_);
+    for (const std::string& key : keys) store_value(key, std::nullopt);
+    expired_keys_ += keys.size();
     return {};
 }
 
 void Machine::set(std::string_view key, std::optional<std::string_view> value) {
+    leases_.detach(key);
+    store_value(key, value);
+}
+
+// Writes or deletes the value and the version of a key that has no lease.
+void Machine::store_value(std::string_view key, std::optional<std::string_view> value) {
     key_.assign(kDataPrefix).append(key);
     value ? store_.put(key_, *value) : store_.erase(key_);
-    leases_.detach(key);
     if (!versions_from_) return;
     key_.assign(kVersionPrefix).append(key);
     value ? store_.put(key_, number_bytes(version_at(at_).value)) : store_.erase(key_);

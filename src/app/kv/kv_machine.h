@@ -80,6 +80,7 @@ class Machine {
     Index version_of(std::string_view key);
     Index version_at(Index index) const;
     void set(std::string_view key, std::optional<std::string_view> value);
+    void store_value(std::string_view key, std::optional<std::string_view> value);
     std::optional<std::string_view> current(std::string_view key);
     void join(const Config& config, Index index);
     void keep_result(Index index, const std::string& result);
@@ -91,7 +92,8 @@ class Machine {
     KvStore& store_;
     const Limits limits_;
     Index applied_;
-    Index at_;  // of the entry that is being applied
+    Index at_;                 // of the entry that is being applied
+    size_t expired_keys_ = 0;  // deleted with their leases in the current batch
     std::atomic<uint32_t> format_ = 0;
     Index versions_from_;  // 0: keys have no versions
     Leases leases_;

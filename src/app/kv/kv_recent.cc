@@ -2,7 +2,9 @@
 
 #include <algorithm>
 #include <array>
+#include <bit>
 #include <cstring>
+#include <new>
 #include <utility>
 
 namespace assent::kv {
@@ -45,11 +47,38 @@ std::string_view Recent::copy(std::string_view bytes) {
     return {to, bytes.size()};
 }
 
-Recent::Entries::value_type& Recent::entry(std::string_view key) {
-    if (const auto found = entries_.find(key); found != entries_.end()) return *found;
+// Returns the position of the key's slot, or of the free slot in which the key belongs.
+size_t Recent::find_slot(std::string_view key, size_t hash) const {
+    const size_t mask = slots_.size() - 1;
+    for (size_t at = hash & mask;; at = (at + 1) & mask) {
+        const Slot& slot = slots_[at];
+        if (!slot.number || (slot.hash == uint32_t(hash) && entries_[slot.number - 1]->key == key)) return at;
+    }
+}
+
+void Recent::grow_table() {
+    const std::vector<Slot> old = std::exchange(slots_, std::vector<Slot>(2 * slots_.size()));
+    const size_t mask = slots_.size() - 1;
+    for (const Slot& slot : old) {
+        if (!slot.number) continue;
+        size_t at = slot.hash & mask;
+        while (slots_[at].number) at = (at + 1) & mask;
+        slots_[at] = slot;
+    }
+}
+
+// Returns the entry of the key, and creates it if necessary.
+Recent::Entry& Recent::entry(std::string_view key) {
+    if (2 * entries_.size() >= slots_.size()) grow_table();
+    const size_t key_hash = hash(key);
+    Slot& slot = slots_[find_slot(key, key_hash)];
+    if (slot.number) return *entries_[slot.number - 1];
     bytes_ += kNodeBytes;
-    seen_[hash(key) % kSeen] = true;
-    return *entries_.emplace(copy(key), Entry()).first;
+    seen_[key_hash % kSeen] = true;
+    void* memory = copies_.allocate(sizeof(Entry), alignof(Entry));
+    entries_.push_back(new (memory) Entry{copy(key), {}});
+    slot = {uint32_t(key_hash), uint32_t(entries_.size())};
+    return *entries_.back();
 }
 
 // A value that is no longer than the one before takes its place: keys that change all the time need no more memory.
@@ -63,17 +92,17 @@ void Recent::assign(Entry& entry, Value value) {
 }
 
 void Recent::set(std::string_view key, Value value) {
-    Entries::value_type& at = entry(key);
-    assign(at.second, value);
-    if (!std::exchange(at.second.changed, true)) changed_.push_back(&at);
+    Entry& at = entry(key);
+    assign(at, value);
+    if (!std::exchange(at.changed, true)) changed_.push_back(&at);
 }
 
-void Recent::keep(std::string_view key, Value value) { assign(entry(key).second, value); }
+void Recent::keep(std::string_view key, Value value) { assign(entry(key), value); }
 
 std::vector<Recent::Change> Recent::unsorted_changes() const {
     std::vector<Change> changes;
     changes.reserve(changed_.size());
-    for (const Entries::value_type* at : changed_) changes.push_back({0, at->first, at->second.value});
+    for (const Entry* at : changed_) changes.push_back({0, at->key, at->value});
     return changes;
 }
 
@@ -84,11 +113,13 @@ std::vector<Recent::Change> Recent::changes() const {
 }
 
 void Recent::written() {
-    for (Entries::value_type* at : changed_) at->second.changed = false;
+    for (Entry* at : changed_) at->changed = false;
     changed_.clear();
 }
 
 void Recent::clear() {
+    // Size the table for as many keys as it had, because the next generation is probably similar.
+    slots_ = std::vector<Slot>(std::max(kMinSlots, std::bit_ceil(2 * entries_.size())));
     entries_.clear();
     seen_.assign(seen_.size(), false);
     changed_.clear();

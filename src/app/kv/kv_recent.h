@@ -8,7 +8,6 @@
 #include <mutex>
 #include <optional>
 #include <string_view>
-#include <unordered_map>
 #include <vector>
 
 namespace assent::kv {
@@ -34,8 +33,8 @@ class Recent {
     // Null: not known here. Good until the next call that is not const.
     const Value* find(std::string_view key, size_t hash) const {
         if (!seen_[hash % kSeen]) return nullptr;
-        const auto found = entries_.find(key);
-        return found == entries_.end() ? nullptr : &found->second.value;
+        const Slot& slot = slots_[find_slot(key, hash)];
+        return slot.number ? &entries_[slot.number - 1]->value : nullptr;
     }
     bool has_changes() const { return !changed_.empty(); }
     size_t change_count() const { return changed_.size(); }
@@ -50,23 +49,32 @@ class Recent {
 
   private:
     struct Entry {
+        std::string_view key;
         Value value;
         bool changed = false;
     };
+    // A slot of the hash table, which uses linear probing. Lookups and growth need no access to the
+    // entries of other keys, so an insertion costs about one cache miss. That matters when one
+    // write deletes all keys of a large lease.
+    struct Slot {
+        uint32_t hash = 0;
+        uint32_t number = 0;  // position in entries_ plus 1; 0 if the slot is free
+    };
+    static constexpr size_t kMinSlots = 1 << 10;  // a power of two
     // Of a large store's keys most are not here: this says so without the map, whose memory is in no cache.
     static constexpr size_t kSeen = 1 << 20;
 
-    using Entries = std::pmr::unordered_map<std::string_view, Entry>;
-
     std::string_view copy(std::string_view bytes);
-    Entries::value_type& entry(std::string_view key);
+    size_t find_slot(std::string_view key, size_t hash) const;
+    void grow_table();
+    Entry& entry(std::string_view key);
     void assign(Entry& entry, Value value);
 
     const std::unique_ptr<char[]> first_;
     std::pmr::monotonic_buffer_resource copies_;
-    std::pmr::unsynchronized_pool_resource nodes_;
-    Entries entries_{&nodes_};
-    std::vector<Entries::value_type*> changed_;
+    std::vector<Entry*> entries_;  // allocated from copies_
+    std::vector<Slot> slots_ = std::vector<Slot>(kMinSlots);
+    std::vector<Entry*> changed_;
     std::vector<bool> seen_ = std::vector<bool>(kSeen);
     uint64_t bytes_ = 0;
 };

@@ -44,6 +44,7 @@ class RetryingFile : public rocksdb::FSWritableFile {
             }
             done += size_t(n);
             size_ += uint64_t(n);
+            files_.count_written(uint64_t(n));
         }
         return IOStatus::OK();
     }

@@ -20,6 +20,9 @@ class RetryingFiles : public rocksdb::FileSystemWrapper {
 
     // Something waits.
     bool waits() const;
+    // Returns the total number of bytes written to new files.
+    uint64_t written_bytes() const { return written_bytes_; }
+    void count_written(uint64_t bytes) { written_bytes_ += bytes; }
     // From so long from now on nothing waits, and RocksDB gets the error: it is about to be closed, or can be begun anew.
     void give_up(std::chrono::milliseconds from_now);
     // After an error: true when it is worth another try, false if it is none that passes, or waiting is over.
@@ -48,6 +51,7 @@ class RetryingFiles : public rocksdb::FileSystemWrapper {
     bool no_descriptor(const std::string& path);
 
     std::atomic<bool> keeps_all_ = false;
+    std::atomic<uint64_t> written_bytes_ = 0;
     mutable std::mutex mutex_;
     std::condition_variable wake_;
     Clock::time_point waits_until_;                          // under mutex_; then it is looked whether it has to go on

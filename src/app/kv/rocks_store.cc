@@ -12,7 +12,6 @@
 
 #include <fcntl.h>
 #include <pthread.h>
-#include <sys/resource.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -24,9 +23,11 @@
 #include <iterator>
 #include <utility>
 
+#include "app/kv/background_steps.h"
 #include "app/kv/kv_format.h"
 #include "app/kv/retrying_files.h"
 #include "app/kv/rocks_load.h"
+#include "base/clock.h"
 #include "base/fd.h"
 #include "base/log.h"
 #include "base/spare_fds.h"
@@ -45,7 +46,7 @@ constexpr size_t kOlder = 2;              // generations
 constexpr uint64_t kLookBytes = 1 << 20;  // of another state, between two looks for space
 constexpr uint64_t kMostKeptFree = 256 << 20;
 constexpr uint64_t kAheadAtMost = 1 << 20;  // of values that are read together
-constexpr int kBehindOthers = 5;
+constexpr size_t kChangesPerStep = 1'024;   // between two reports of progress
 constexpr size_t kMostRemembered = 16 << 10;
 constexpr size_t kAsked = 1 << 20;  // bits
 
@@ -76,6 +77,33 @@ class Log : public rocksdb::Logger {
         std::vsnprintf(line.data(), line.size(), format, arguments);
         ASSENT_WARNING("kv store: %s", line.data());
     }
+};
+
+// Recognizes deletions of keys that RocksDB never had. RocksDB subtracts every deletion from its
+// estimate of the number of keys, so a compaction that appears to fit could fill the disk.
+//
+// The lookup of an existing key costs several times as much as writing its deletion. After a run of
+// existing keys, the following ones are therefore assumed to exist. That is safe, because a
+// needless deletion affects only the estimate.
+class DeletionFilter {
+  public:
+    explicit DeletionFilter(rocksdb::DB& db) : db_(db) {}
+
+    // Returns whether the change must be written. Call it in key order.
+    bool admit(const Recent::Change& change) {
+        if (change.value) return true;
+        const bool exists = run_ >= kChecked || db_.KeyMayExist(rocksdb::ReadOptions(), slice(change.key), &value_);
+        run_ = exists ? (run_ + 1) % kMaxRun : 0;
+        return exists;
+    }
+
+  private:
+    static constexpr size_t kChecked = 32;
+    static constexpr size_t kMaxRun = 512;
+
+    rocksdb::DB& db_;
+    size_t run_ = 0;  // the number of consecutive keys that exist or are assumed to
+    std::string value_;
 };
 
 rocksdb::Options store_options(const RocksOptions& options, rocksdb::Env* env) {
@@ -129,6 +157,7 @@ void RocksStore::hurry() {
 RocksStore::~RocksStore() {
     if (!db_) return;
     hurry();
+    flush_is_urgent_ = true;
     // Best effort: what is not on the disk is applied again from the ledger.
     try {
         end_turn();
@@ -271,9 +300,22 @@ bool RocksStore::has_space_to_merge(uint64_t left) const {
 
 bool RocksStore::ready() {
     if (whole_ && !read_only_ && deletes_free_space()) (void)turn({});
-    if (!read_only_ && young_->bytes() < share_of(options_.recent_bytes) && weight_ < share_of(options_.flush_bytes))
-        return true;
-    return turn(may_wait() ? std::chrono::milliseconds(0) : kTimeout) || may_wait();
+    const auto is_below = [this](double part) {
+        return double(young_->bytes()) < part * double(share_of(options_.recent_bytes)) &&
+               double(weight_) < part * double(share_of(options_.flush_bytes));
+    };
+    if (!is_below(0.5)) flush_is_urgent_ = true;
+    if (!read_only_ && is_below(1)) return true;
+    const bool is_ready = turn(may_wait() ? std::chrono::milliseconds(0) : kTimeout) || may_wait();
+    note_background_progress();
+    return is_ready;
+}
+
+// Records whether the work that turn() waits for has advanced: the flush if one is in progress, and
+// otherwise the compaction. Neither advances while the disk hangs or is full.
+void RocksStore::note_background_progress() {
+    const uint64_t work = turning_.valid() ? flush_steps_.load() : files_->written_bytes();
+    if (std::exchange(noted_background_work_, work) != work) last_progress_us_ = raw_now_us();
 }
 
 void RocksStore::settle() {
@@ -302,9 +344,9 @@ bool RocksStore::turn(std::chrono::milliseconds timeout) {
     erased_ = looked_at_erased_ = 0;
     share_ = 1;
     if (older_.front()->has_changes() || shown_) {
+        flush_is_urgent_ = false;
         turning_ = std::async(std::launch::async, [this, recent = older_.front().get(), applied = applied_] {
             ::pthread_setname_np(::pthread_self(), "kv changes");
-            ::setpriority(PRIO_PROCESS, 0, kBehindOthers);  // of this thread: nobody waits for it
             keep(*recent, applied);
         });
     }
@@ -313,6 +355,7 @@ bool RocksStore::turn(std::chrono::milliseconds timeout) {
 
 void RocksStore::end_turn() {
     if (!turning_.valid()) return;
+    flush_is_urgent_ = true;
     copied_turning_.reset();
     const bool whole = std::exchange(whole_, false);  // where that failed, nothing later may be written
     turning_.get();
@@ -452,7 +495,8 @@ void RocksStore::put(std::string_view key, std::string_view value) {
 
 void RocksStore::erase(std::string_view key) {
     whole_ = false;
-    ++erased_;
+    // A single write can delete all keys of a large lease.
+    if (++erased_ % kChangesPerStep == 0) last_progress_us_ = raw_now_us();
     if (key.starts_with(kDataPrefix)) value_sizes_.record_write(key.substr(kDataPrefix.size()), 0);
     young_->set(key, {});
 }
@@ -464,22 +508,14 @@ void RocksStore::write(Index applied, uint64_t weight) {
     (void)ready();
 }
 
-// What RocksDB has to hear. Not of deleted keys that it never had: it would count them as keys less, and a merge for which there
-// seems to be space would fill the disk. Most are told by the filters.
-std::vector<Recent::Change> RocksStore::changes_of(const Recent& recent) const {
-    std::vector<Recent::Change> changes = recent.changes();
-    std::string unused;
-    std::erase_if(changes, [&](const Recent::Change& c) {
-        return !c.value && !db_->KeyMayExist(rocksdb::ReadOptions(), slice(c.key), &unused);
-    });
-    return changes;
-}
-
 // Into RocksDB's memory. All at once, or what a flush leaves would be no state that there was. False: it takes nothing now.
 bool RocksStore::show(const Recent& recent) {
     batch_->Clear();
-    for (const Recent::Change& c : changes_of(recent))
+    DeletionFilter filter(*db_);
+    for (const Recent::Change& c : recent.changes()) {
+        if (!filter.admit(c)) continue;
         check(c.value ? batch_->Put(slice(c.key), slice(*c.value)) : batch_->Delete(slice(c.key)), "writing");
+    }
     rocksdb::WriteOptions unlogged;
     unlogged.disableWAL = true;
     unlogged.no_slowdown = true;
@@ -524,6 +560,40 @@ void RocksStore::clear_up(const std::vector<Recent::Change>& changes) {
     deleted_upto_.clear();
 }
 
+// Writes the changes that RocksDB needs to a synced file and returns them in key order. Creates no
+// file if there are none.
+std::vector<Recent::Change> RocksStore::write_changes_file(const Recent& recent) {
+    constexpr size_t kBytesPerStep = 1 << 20;
+    const std::string path = changes_file(options_);
+    rocksdb::SstFileWriter file(rocksdb::EnvOptions(db_->GetDBOptions()), db_->GetOptions());
+    DeletionFilter filter(*db_);
+    std::vector<Recent::Change> changes;
+    size_t next = 0;
+    size_t written = 0;
+    run_background_steps(flush_is_urgent_, [&] {
+        if (next == 0) changes = recent.changes();
+        const size_t end = std::min(next + kChangesPerStep, changes.size());
+        for (size_t bytes = 0; next < end && bytes < kBytesPerStep; ++next) {
+            const Recent::Change c = changes[next];
+            if (!filter.admit(c)) continue;
+            if (written == 0) {
+                // A process that was killed may have left this name as a link to a file of RocksDB.
+                std::filesystem::remove(path);
+                check(file.Open(path), "writing");
+            }
+            check(c.value ? file.Put(slice(c.key), slice(*c.value)) : file.Delete(slice(c.key)), "writing");
+            bytes += c.key.size() + c.value.value_or("").size();
+            changes[written++] = c;
+        }
+        ++flush_steps_;
+        return next < changes.size();
+    });
+    changes.resize(written);
+    if (written) check(file.Finish(), "writing");
+    ++flush_steps_;
+    return changes;
+}
+
 // Onto the disk: what was shown before, then the rest as one file, which is there whole or not at all.
 void RocksStore::keep(const Recent& recent, Index applied) {
     keep_reserve();
@@ -532,18 +602,8 @@ void RocksStore::keep(const Recent& recent, Index applied) {
         at_once.allow_write_stall = true;  // nobody else writes
         check(db_->Flush(at_once), "flushing");
     }
-    const std::vector<Recent::Change> changes = changes_of(recent);
-    if (!changes.empty()) {
-        const std::string path = changes_file(options_);
-        // A run that was killed may have left it, and RocksDB have the same file under another name.
-        std::filesystem::remove(path);
-        rocksdb::SstFileWriter file(rocksdb::EnvOptions(db_->GetDBOptions()), db_->GetOptions());
-        check(file.Open(path), "writing");
-        for (const Recent::Change& c : changes)
-            check(c.value ? file.Put(slice(c.key), slice(*c.value)) : file.Delete(slice(c.key)), "writing");
-        check(file.Finish(), "writing");
-        check(take_over({path}, *db_), "writing");
-    }
+    const std::vector<Recent::Change> changes = write_changes_file(recent);
+    if (!changes.empty()) check(take_over({changes_file(options_)}, *db_), "writing");
     durable_ = applied.value;
     if (!changes.empty()) clear_up(changes);
 }

@@ -62,6 +62,8 @@ class RocksStore : public KvStore {
     Index durable() const { return Index(durable_.load()); }
     // False: there are too many changes for memory, and RocksDB has no disk space, or too slow a disk.
     bool ready();
+    // See Application::last_progress_us(). Any thread.
+    int64_t last_progress_us() const { return last_progress_us_; }
     // Writes what is in memory to the disk, if nothing else is being written.
     void settle();
     // Any thread. From some seconds from now on nothing waits for disk space.
@@ -108,7 +110,8 @@ class RocksStore : public KvStore {
     bool deletes_free_space();
     bool has_space_to_merge(uint64_t left) const;
     void clear_up(const std::vector<Recent::Change>& changes);
-    std::vector<Recent::Change> changes_of(const Recent& recent) const;
+    void note_background_progress();
+    std::vector<Recent::Change> write_changes_file(const Recent& recent);
     void keep(const Recent& recent, Index applied);
     bool show(const Recent& recent);
     const Recent::Value* find(std::string_view key) const;
@@ -132,6 +135,12 @@ class RocksStore : public KvStore {
     size_t asked_keys_ = 0;
     std::unique_ptr<Ahead> ahead_;  // what look_ahead() read
     std::future<void> turning_;     // keeps the changes of the first of them; nothing else may write meanwhile
+    // Set if applying waits for turning_, or will soon.
+    std::atomic<bool> flush_is_urgent_ = false;
+    std::atomic<uint64_t> flush_steps_ = 0;
+    uint64_t noted_background_work_ = 0;
+    // Only the applying thread sets this, so it does not advance if that thread is stuck.
+    std::atomic<int64_t> last_progress_us_ = 0;
     // Copies that views share: of the changes that turning_ is writing, and of the changes that
     // young_ had at copied_at_. Each is null until a view needs it.
     std::shared_ptr<const CopiedChanges> copied_turning_;

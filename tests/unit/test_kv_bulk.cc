@@ -1,0 +1,139 @@
+// Deleting many keys must neither stall the store nor make it appear hung.
+#include <gtest/gtest.h>
+#include <rocksdb/perf_context.h>
+#include <rocksdb/perf_level.h>
+
+#include <filesystem>
+#include <thread>
+
+#include "app/kv/background_steps.h"
+#include "app/kv/rocks_store.h"
+#include "base/clock.h"
+
+namespace assent::kv {
+namespace {
+
+class BulkChanges : public testing::Test {
+  protected:
+    static constexpr unsigned kKeys = 20'000;
+
+    void SetUp() override {
+        char folder[] = "/tmp/assent-bulk.XXXXXX";
+        ASSERT_NE(::mkdtemp(folder), nullptr);
+        folder_ = folder;
+        options_.dir = folder_ + "/kv";
+        reopen();
+    }
+    void TearDown() override {
+        store_.reset();
+        std::filesystem::remove_all(folder_);
+    }
+    // Closing the store flushes its changes on this thread.
+    void reopen() {
+        store_.reset();
+        store_ = std::make_unique<RocksStore>(options_);
+    }
+    static std::string key(unsigned n) { return "key" + std::to_string(100'000 + n); }
+    void put_keys() {
+        for (unsigned n = 0; n < kKeys; ++n) store_->put(key(n), "value");
+    }
+    void erase_keys() {
+        for (unsigned n = 0; n < kKeys; ++n) store_->erase(key(n));
+    }
+    bool wait_ready() {
+        const int64_t deadline_us = raw_now_us() + 60'000'000;
+        while (!store_->ready()) {
+            if (raw_now_us() > deadline_us) return false;
+        }
+        return true;
+    }
+    size_t count_keys() {
+        size_t count = 0;
+        store_->scan("key", "kez", [&count](std::string_view, std::string_view) { return ++count; });
+        return count;
+    }
+
+    std::string folder_;
+    RocksOptions options_;
+    std::unique_ptr<RocksStore> store_;
+};
+
+TEST_F(BulkChanges, FlushLooksUpFewDeletedKeysIfTheyExist) {
+    put_keys();
+    store_->write(Index(1), 100);
+    reopen();
+    erase_keys();
+    store_->write(Index(2), 100);
+    rocksdb::SetPerfLevel(rocksdb::PerfLevel::kEnableCount);
+    rocksdb::get_perf_context()->Reset();
+    reopen();
+    EXPECT_GT(rocksdb::get_perf_context()->bloom_sst_hit_count, 0u);
+    EXPECT_LT(rocksdb::get_perf_context()->bloom_sst_hit_count, kKeys / 10);
+    EXPECT_EQ(count_keys(), 0u);
+}
+
+TEST_F(BulkChanges, FlushOmitsDeletionsOfKeysThatNeverExisted) {
+    erase_keys();
+    store_->write(Index(1), 100);
+    reopen();
+    for (const auto& file : std::filesystem::directory_iterator(options_.dir))
+        EXPECT_NE(file.path().extension(), ".sst");
+}
+
+TEST_F(BulkChanges, ReportsProgressOfFlushThatApplyingWaitsFor) {
+    put_keys();
+    store_->write(Index(1), options_.flush_bytes);
+    const int64_t before_us = raw_now_us();
+    put_keys();
+    store_->write(Index(2), options_.flush_bytes);
+    ASSERT_TRUE(wait_ready());
+    EXPECT_GE(store_->last_progress_us(), before_us);
+}
+
+TEST_F(BulkChanges, ReportsProgressWithinOneLargeWrite) {
+    const int64_t before_us = raw_now_us();
+    erase_keys();
+    EXPECT_GE(store_->last_progress_us(), before_us);
+}
+
+TEST(BackgroundSteps, LeaveLowPriorityThreadOnceUrgent) {
+    std::atomic<bool> urgent = false;
+    std::vector<int> niceness;
+    std::vector<bool> on_caller;
+    const std::thread::id caller = std::this_thread::get_id();
+    run_background_steps(urgent, [&] {
+        niceness.push_back(::getpriority(PRIO_PROCESS, 0));
+        on_caller.push_back(std::this_thread::get_id() == caller);
+        if (niceness.size() == 2) urgent = true;
+        return niceness.size() < 4;
+    });
+    ASSERT_EQ(on_caller, (std::vector<bool>{false, false, true, true}));
+    EXPECT_GE(niceness.front(), kBackgroundNiceness);
+    EXPECT_EQ(niceness.back(), ::getpriority(PRIO_PROCESS, 0));
+}
+
+TEST(BackgroundSteps, PassOnExceptions) {
+    const std::atomic<bool> urgent = false;
+    EXPECT_THROW(run_background_steps(urgent, []() -> bool { throw Failure("cannot write"); }), Failure);
+}
+
+TEST(Recent, FindsKeysAfterGrowthAndForgetsThemWhenCleared) {
+    Recent recent(1'000);
+    const auto find = [&recent](const std::string& key) { return recent.find(key, Recent::hash(key)); };
+    for (const unsigned count : {50'000u, 10u, 5'000u}) {
+        for (unsigned n = 0; n < count; ++n) recent.set(std::to_string(n), "old");
+        for (unsigned n = 0; n < count; n += 2) recent.set(std::to_string(n), {});
+        EXPECT_EQ(recent.change_count(), count);
+        for (unsigned n = 0; n < count; ++n) {
+            const Recent::Value* value = find(std::to_string(n));
+            ASSERT_TRUE(value);
+            ASSERT_EQ(*value, n % 2 ? Recent::Value("old") : Recent::Value());
+            ASSERT_FALSE(find(std::to_string(count + n)));
+        }
+        recent.clear();
+        EXPECT_FALSE(find("1"));
+    }
+}
+
+}  // namespace
+}  // namespace assent::kv
