@@ -168,6 +168,12 @@ class TestSettings(Case):
         self.assertEqual(found, config.Config(fences=found.fences))
         self.assertEqual(found.fences[0].parameters["action"], "reboot")
 
+    def test_lists_accept_commas_and_blanks(self):
+        for text in ("root,4711,postgres", "root 4711 postgres", "root, 4711,\n  postgres"):
+            found = self.read(f"[assent-etcd]\nlocal_users = {text}\nlisten = 127.0.0.1:1,[::1]:2")
+            self.assertEqual(found.local_users, ["root", "4711", "postgres"])
+            self.assertEqual(found.listen, ["127.0.0.1:1", "[::1]:2"])
+
     def test_the_manual_has_every_key(self):
         with open(f"{HERE}/../man/assent-etcd.8", encoding="utf-8") as file:
             items = " ".join(line for line in file if line.startswith(".It Cm")).split()

@@ -84,7 +84,7 @@ def _fill(target: Config | Fence, section: configparser.SectionProxy) -> None:
         value: object = text
         match getattr(target, name):
             case list():
-                value = text.split()
+                value = text.replace(",", " ").split()
             case dict():
                 pairs = [line.partition("=") for line in text.splitlines() if line]
                 if not all(equals for _, equals, _ in pairs):

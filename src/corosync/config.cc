@@ -14,6 +14,7 @@
 #include "base/failure.h"
 #include "base/log.h"
 #include "corosync/conf_file.h"
+#include "corosync/settings.h"
 
 namespace assent {
 
@@ -57,17 +58,6 @@ bool valid_name(std::string_view name) {
     const auto good = [](char c) { return (c >= 'a' && c <= 'z') || (c >= '0' && c <= '9') || c == '_' || c == '-'; };
     return !name.empty() && name.size() <= kMaxName && name[0] >= 'a' && name[0] <= 'z' &&
            std::all_of(name.begin(), name.end(), good);
-}
-
-std::vector<std::string> words(const std::string& text) {
-    std::vector<std::string> out;
-    size_t at = 0;
-    while ((at = text.find_first_not_of(" \t", at)) != std::string::npos) {
-        const size_t end = std::min(text.find_first_of(" \t", at), text.size());
-        out.push_back(text.substr(at, end - at));
-        at = end;
-    }
-    return out;
 }
 
 // One key: how its value gets into the configuration. False: the value is none of those that `expected` describes.
@@ -149,7 +139,7 @@ bool take_arbiter_votes(DaemonConfig& c, const std::string& text) {
 }
 
 bool take_groups(DaemonConfig& c, const std::string& text) {
-    const std::vector<std::string> names = words(text);
+    const std::vector<std::string> names = split_list(text);
     std::set<std::string> seen;
     for (const std::string& name : names) {
         if (!valid_name(name) || kReservedNames.contains(name) || !seen.insert(name).second) return false;
@@ -161,8 +151,8 @@ bool take_groups(DaemonConfig& c, const std::string& text) {
 const Keys<DaemonConfig>& keys() {
     static const Keys<DaemonConfig> all = {
         {"groups",
-         {"1 to 16 different names of up to 32 letters a-z, digits, _ and -, a letter first, none of them a key of its "
-          "own",
+         {"a comma-separated list of 1 to 16 different names (up to 32 of a-z, 0-9, _ and -, starting with a letter, "
+          "and not the name of a key)",
           take_groups}},
         {"port", number(&DaemonConfig::port, 1, 65535)},
         {"listen", {"an IP address of this host", take_listen}},
@@ -225,10 +215,11 @@ bool take_digest_every(GroupConfig& g, const std::string& text) {
 }
 
 Key<GroupConfig> names(std::vector<std::string> GroupConfig::*field) {
-    return {"a list of users, @GROUPs of unix, key:IDENTITYs, or *", [=](GroupConfig& g, const std::string& text) {
-                g.*field = words(text);
+    return {"a comma-separated list of users, @GROUPs of unix, key:IDENTITYs, or *",
+            [=](GroupConfig& g, const std::string& text) {
+                g.*field = split_list(text);
                 return !(g.*field).empty() && std::none_of((g.*field).begin(), (g.*field).end(), [](const auto& name) {
-                    return name == "@" || name == "key:" || name.find_first_of(",/") != std::string::npos;
+                    return name == "@" || name == "key:" || name.find('/') != std::string::npos;
                 });
             }};
 }

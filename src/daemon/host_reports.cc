@@ -9,6 +9,7 @@
 #include "base/failure.h"
 #include "base/version.h"
 #include "corosync/conf_file.h"
+#include "corosync/settings.h"
 
 namespace assent {
 
@@ -25,11 +26,12 @@ uint32_t digest(const Section& section) {
     return sum;
 }
 
-// What may differ from node to node: in the section assent, where alone there are such keys.
+// Removes the differences that are allowed between nodes: per-node keys and list separators. Only
+// the section "assent" has such keys.
 Section shared(Section section) {
     std::erase_if(section,
                   [](const auto& item) { return item.first == "listen" || item.first.ends_with(".priority"); });
-    return section;
+    return normalized_settings(std::move(section));
 }
 
 bool same_file(const struct stat& a, const struct stat& b) {

@@ -150,7 +150,7 @@ int test_configuration(const Arguments& a) {
         throw Failure(trouble, kExitConfig);
     if (!a.other_conf) test_running(path, file);
     std::string groups;
-    for (const GroupConfig& g : config.groups) groups += " " + g.name;
+    for (const GroupConfig& g : config.groups) groups += (groups.empty() ? " " : ",") + g.name;
     std::printf("%s: the section assent is fine; groups:%s\n", path.c_str(), groups.c_str());
     return 0;
 }

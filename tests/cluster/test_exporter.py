@@ -139,7 +139,7 @@ def is_closed(sock):
 @limit(90)
 def test_bad_days():
     """No daemon, no right, the right 'status' in one group of two, a daemon that hangs, and clients that never finish."""
-    groups = "groups: kv other\n"
+    groups = "groups: kv,other\n"
     with Cluster(size=1, assent=groups) as cluster:
         host = cluster[1]
 

@@ -101,7 +101,7 @@ def test_keys_change():
 @limit(90)
 def test_rights():
     """By user and group on the socket, by key over TCP; who has none is told which he lacks."""
-    rights = "kv {\n    read: nobody key:web\n    write: key:batch @daemon\n}"
+    rights = "kv {\n    read: nobody,key:web\n    write: key:batch,@daemon\n}"
     with Cluster(assent=f"{REMOTE}\n{rights}") as cluster:
         master, far, _ = begin(cluster, web=WEB, batch=BATCH)
         assert master.put("k", "v").rc == 0, "root may all"

@@ -6,7 +6,7 @@ from assentcluster.testing import limit
 
 # Three nodes and a device with two votes: three of five are the quorum.
 DEVICE = "expected_votes: 5\ndevice {\n    model: net\n    votes: 2\n    timeout: 30000\n}"
-JOBS = "groups: kv jobs\njobs {\napplication: attached\n}"
+JOBS = "groups: kv,jobs\njobs {\napplication: attached\n}"
 
 
 def refused_at_once(host, *command, **more):

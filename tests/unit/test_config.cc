@@ -29,6 +29,21 @@ std::string problem(const Section& section) {
 
 bool has(const std::string& text, const std::string& part) { return text.find(part) != std::string::npos; }
 
+TEST(Config, ListsAcceptCommasAndBlanks) {
+    const auto parse = [](const std::string& separator) {
+        const std::string names = "alice" + separator + "@staff" + separator + "key:web";
+        return parse_config({{"groups", "kv" + separator + "etcd"},
+                             {"kv.status", names},
+                             {"kv.read", names},
+                             {"kv.write", names},
+                             {"etcd.admin", names}});
+    };
+    const DaemonConfig config = parse(",");
+    ASSERT_EQ(config.groups.size(), 2u);
+    EXPECT_EQ(config.groups[1].admin, (std::vector<std::string>{"alice", "@staff", "key:web"}));
+    for (const char* separator : {" ", ", ", " ,\t"}) EXPECT_TRUE(parse(separator) == config) << separator;
+}
+
 TEST(DaemonConfig, WithoutASectionThereIsOneGroupWithTheDefaults) {
     const DaemonConfig c = parse_config({});
     ASSERT_EQ(c.groups.size(), 1u);
@@ -141,7 +156,10 @@ TEST(DaemonConfig, ValuesOutsideTheirRangeAreNamedWithIt) {
         {"kv.priority", "1001"},
         {"kv.user", "a b"},
         {"kv.read", ""},
-        {"kv.write", "alice,bob"},
+        {"kv.write", ","},
+        {"kv.write", "alice,key:"},
+        {"groups", "kv,kv"},
+        {"groups", ","},
         {"kv.admin", "key:"},
         {"client_keys", "keys"},
     };

@@ -4,6 +4,7 @@
 #include <cstdio>
 #include <fstream>
 
+#include "base/crc32c.h"
 #include "daemon/host_reports.h"
 
 namespace assent {
@@ -44,6 +45,17 @@ TEST_F(HostsTest, OnlyWhatMattersChangesTheDigests) {
               assent("listen: 10.0.0.2\nlease_ms: 200\n"))
         << "these may differ";
     EXPECT_NE(assent("lease_ms: 200\n"), assent("lease_ms: 300\n"));
+}
+
+TEST_F(HostsTest, ListSeparatorsDoNotChangeTheDigest) {
+    const auto digest_of = [this](const std::string& groups, const std::string& readers) {
+        write("assent {\ngroups: " + groups + "\nkv {\nread: " + readers + "\n}\n}\n");
+        return own().conf(3);
+    };
+    const uint32_t sent_by_0_9_0 = crc32c("kv.read:a b\n", crc32c("groups:kv etcd\n", 0));
+    EXPECT_EQ(digest_of("kv,etcd", "a,b"), sent_by_0_9_0);
+    EXPECT_EQ(digest_of("kv,  etcd", "a b"), sent_by_0_9_0);
+    EXPECT_NE(digest_of("etcd,kv", "a,b"), sent_by_0_9_0) << "the first group is the default quorum_group";
 }
 
 TEST_F(HostsTest, TellsNewConnectionsAndAllWhenTheFileChanges) {
