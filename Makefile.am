@@ -240,6 +240,7 @@ dist_sos_DATA = init/sos/assent
 # Pacemaker's agents, and CTDB's cluster lock
 dist_ocf_SCRIPTS = pacemaker/claim pacemaker/master
 dist_pkglibexec_SCRIPTS = ctdb/ctdb-lock
+EXTRA_DIST += doc/CTDB.md
 
 # What shells complete: assentctl itself says it.
 bashcompletiondir = $(datadir)/bash-completion/completions

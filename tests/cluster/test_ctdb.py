@@ -1,4 +1,7 @@
-"""ctdb/ctdb-lock: by CTDB's protocol for helpers, and under a real CTDB. $ASSENT_ROUNDS (1) times each fault."""
+"""Tests ctdb/ctdb-lock against CTDB's helper protocol and under a real CTDB.
+
+$ASSENT_ROUNDS (1) repeats the leader changes. test_ctdb_faults.py has the tests that take minutes.
+"""
 
 import os
 import select
@@ -8,12 +11,13 @@ import time
 
 from assentcluster import Cluster, wait_for
 from assentcluster.arbiters import Arbiters
-from assentcluster.build import TOP
-from assentcluster.ctdb import Ctdb
+from assentcluster.ctdb import HELPER, Ctdb
 from assentcluster.testing import limit
 
 ROUNDS = int(os.environ.get("ASSENT_ROUNDS", "1"))
-HELPER = f"{TOP}/ctdb/ctdb-lock"
+# Keeps the leader changes short. By default, CTDB takes 25 s to declare a node dead.
+SHORT_TIMERS = {"lock_options": "--ttl 4", "cluster_options": "leader timeout = 3",
+                "tunables": "KeepaliveInterval=1\nKeepaliveLimit=3\nRerecoveryTimeout=1\n"}
 
 
 def start(host, *argv):
@@ -50,12 +54,63 @@ def test_helper():
         wait_free()
 
         assert says(start(host, HELPER, "--ttl")) == "3"
+        assert says(start(host, HELPER, "--group", "missing")) == "3"
         holder = start(host, HELPER, "--ttl", "4", "other")
         assert says(holder) == "0"
         host.daemon.kill()
         assert says(holder) == ""
-        assert says(start(host, HELPER)) in ("2", "3")
+        assert says(start(host, HELPER)) == "2"
         wait_for(lambda: host.namespaces.processes() == [host.corosync.pid], 30, "all of the helpers to be gone")
+
+
+@limit(120)
+def test_helper_without_assent():
+    """While assent is unavailable, CTDB's lock test passes (2) except on the holder's node (3)."""
+    with Cluster(2, quorum="two_node: 0") as cluster:
+        cluster.start()
+        leader, follower = cluster
+        holder = start(leader, HELPER, "--ttl", "600")
+        assert says(holder) == "0"
+
+        def statuses(*hosts):
+            return [says(helper) for helper in [start(host, HELPER) for host in hosts]]
+
+        assert statuses(leader, follower) == ["1", "1"]
+        follower.daemon.pause()
+        assert statuses(leader, follower) == ["3", "2"], "no majority; frozen assentd"
+        follower.daemon.kill()
+        leader.daemon.kill()
+        assert statuses(leader, follower) == ["3", "2"], "stopped assentd"
+
+        holder.terminate()
+        wait_for(lambda: all(host.namespaces.processes() == [host.corosync.pid] for host in cluster),
+                 60, "all helpers to exit")
+        assert statuses(leader) == ["2"], "the node no longer holds the lock"
+
+
+@limit(300)
+def test_stopped_daemon():
+    """CTDB, with its default timers, recovers while the assentd of one node is stopped."""
+    with Cluster(3) as cluster:
+        cluster.start()
+        nodes = list(cluster.hosts)
+        with Ctdb(cluster) as ctdb:
+            old = ctdb.wait_leader(nodes)
+            follower = cluster.others(old)[0]
+            follower.daemon.stop()
+            cluster.wait_master()
+            ctdb.recover(old)
+            assert ctdb.wait_leader(nodes, claims_from=old) == old
+            follower.daemon.start()
+            cluster.wait_master()
+
+            stopped = time.monotonic()
+            cluster[old].daemon.stop()
+            others = [node for node in nodes if node != old]
+            seconds = ctdb.wait_logged(others, ctdb.RECOVERED, stopped)
+            assert ctdb.wait_leader(nodes, claims_from=follower.node) != old
+            assert not ctdb.logged(nodes, ctdb.BANNED)
+            print(f"# recovered {seconds:.0f} s after the leader's assentd was stopped")
 
 
 def killed(cluster, ctdb, old, others):
@@ -76,11 +131,13 @@ def cut_off(cluster, ctdb, old, others):
     assert ctdb.logged([old], ctdb.TAKEN) == taken, "the node that is cut off has taken the lock"
     cluster.switch.heal()
     cluster.wait_corosync(deadline=60)
+    # The old leader may have banned itself for 300 s. test_ctdb_faults.py tests that ban.
+    ctdb.ask(old, "unban")
 
 
 def leader_changes(cluster, faults, settled=lambda: None):
     nodes = list(cluster.hosts)
-    with Ctdb(cluster) as ctdb:
+    with Ctdb(cluster, **SHORT_TIMERS) as ctdb:
         for fault in faults * ROUNDS:
             old = ctdb.wait_leader(nodes)
             settled()

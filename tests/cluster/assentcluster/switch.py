@@ -14,7 +14,8 @@ type filter hook forward priority 0; policy accept;
 }}
 }}
 """
-MATCHES = {"all": ("",), "corosync": (COROSYNC,), "side": SIDE_CHANNEL}
+MATCHES = {"all": ("",), "corosync": (COROSYNC,), "side": SIDE_CHANNEL,
+           "ctdb": ("tcp dport 4379", "tcp sport 4379")}
 
 
 class Switch:
@@ -34,8 +35,9 @@ class Switch:
             self.namespaces.run(["ip"] + line.split())
 
     def cut(self, node, what="all", direction="both", peer=None):
-        """Drops packets of a node. what: all, corosync (UDP) or side (TCP 5407). direction: both, or those that the
-        node sends (out) or gets (in). With `peer`, only those between the two. Cuts add up until heal()."""
+        """Drops packets of a node. what: all, corosync (UDP), side (TCP 5407) or ctdb (TCP 4379).
+        direction: both, or the packets that the node sends (out) or receives (in). With `peer`,
+        only packets between the two nodes are dropped. Cuts add up until heal()."""
         other = f'"p{peer}"' if peer else None
         for match in MATCHES[what]:
             if direction in ("both", "out"):
