@@ -161,6 +161,13 @@ check-postgresql-pacemaker: all
 	ASSENT_BUILD='$(abs_top_builddir)' $(top_srcdir)/tests/cluster/postgresql-pacemaker $(ROUNDS:%=--rounds %) $(WORDS)
 .PHONY: check-postgresql-pacemaker
 
+# Patroni and vip-manager under systemd, which needs root:
+# make check-vip-manager DEBS="FILE..." [RELEASE=bookworm] [ETCD=1]
+EXTRA_DIST += tests/package/vip-manager
+check-vip-manager:
+	$(top_srcdir)/tests/package/vip-manager $(RELEASE:%=--release %) $(if $(ETCD),--etcd) $(DEBS)
+.PHONY: check-vip-manager
+
 # Holders of claims under faults: make nemesis-claims HOURS=N [SEED=S]
 nemesis-claims: all
 	ASSENT_BUILD='$(abs_top_builddir)' $(top_srcdir)/tests/cluster/claims-nemesis --hours $(HOURS) $(if $(SEED),--seed $(SEED))
@@ -238,7 +245,7 @@ sosdir = $(sysconfdir)/sos/extras.d
 dist_sos_DATA = init/sos/assent
 
 # Pacemaker's agents, and CTDB's cluster lock
-dist_ocf_SCRIPTS = pacemaker/claim pacemaker/master
+dist_ocf_SCRIPTS = pacemaker/claim pacemaker/master pacemaker/postgresql
 dist_pkglibexec_SCRIPTS = ctdb/ctdb-lock
 EXTRA_DIST += doc/CTDB.md
 

@@ -23,7 +23,7 @@ endif
 uninstall-etcd:
 	rm -f '$(DESTDIR)$(sysconfdir)/assent-etcd/assent-etcd.conf' '$(DESTDIR)$(prefix)/lib/sysusers.d/assent-etcd.conf'
 
-# Real Patroni and PostgreSQL under failures, which needs root: make check-patroni [ROUNDS=5] [SYNC=1] [ETCD=1] [WORDS="of events"]
+# Real Patroni and PostgreSQL under failures, which needs root: make check-patroni [ROUNDS=5] [ASYNC=1] [ETCD=1] [WORDS="of events"]
 check-patroni: all
-	ASSENT_BUILD='$(abs_top_builddir)' $(top_srcdir)/tests/cluster/patroni $(ROUNDS:%=--rounds %) $(if $(SYNC),--sync) $(if $(ETCD),--etcd) $(WORDS)
+	ASSENT_BUILD='$(abs_top_builddir)' $(top_srcdir)/tests/cluster/patroni $(ROUNDS:%=--rounds %) $(if $(ASYNC),--async) $(if $(ETCD),--etcd) $(WORDS)
 .PHONY: check-patroni install-etcd uninstall-etcd

@@ -58,6 +58,7 @@ class Lab(Databases):
         super().__init__(cluster)
         self.arbiters, self.arbiter = arbiters, arbiters[0]
         self.administrator = Administrator(self)
+        self.synchronous = True
         self.units = {}
         self.uids = {host.node: 1_000_000 + 4 * os.getpid() + host.node for host in cluster}
         self.administrator.own_etc()
@@ -113,7 +114,7 @@ class Lab(Databases):
         for host in self.cluster:
             start(host)
         self.sql(self.wait_well(), "CREATE TABLE rows(node int, number bigint)")
-        assert re.search("(?s)Leader.*Replica|Replica.*Leader", show(self.cluster[1]))
+        assert re.search("(?s)Leader.*Standby|Standby.*Leader", show(self.cluster[1]))
         password = re.search('password: "(.*?)"', self.cluster[1].run("cat", "/etc/patroni/config.yml").stdout)[1]
         self.start_writers(password)
 
@@ -125,6 +126,18 @@ class Lab(Databases):
     def patronictl(self, node, *words):
         return self.cluster[node].namespaces.run(["patronictl", "-c", "/etc/patroni/config.yml", *words], timeout=120,
                                                  env=dict(os.environ, LC_ALL="C.UTF-8")).stdout
+
+    def _check_store(self, primary):
+        """Raises ValueError unless the store can lose either host and its master is the primary."""
+        status = self.status(primary)
+        seen = (status["master"], status["in_sync"], status["steps"],
+                status["arbiters"][0]["agrees"])
+        if seen != (primary, [1, 2], [], True):
+            raise ValueError(f"the store is degraded, or its master is not node {primary}: {status}")
+        return True
+
+    def wait_store_well(self, primary):
+        wait_for(lambda: self._check_store(primary), 180, "both stores to be in sync", interval=1)
 
     def wait_well(self):
         """Until the replica streams, Patroni knows that, and the store can lose either host. Returns the primary."""
@@ -138,22 +151,21 @@ class Lab(Databases):
             if self.synchronous and f'"sync_standby":"{NAMES[3 - primary]}"' not in store.get("/service/main/sync"):
                 raise ValueError("the replica is not the synchronous one yet")
             if not self.on_etcd:
-                status = self.status(primary)
-                if (status["master"], status["in_sync"], status["steps"], status["arbiters"][0]["agrees"]) != (primary, [1, 2], [], True):
-                    raise ValueError(f"the store is not well, or its master not beside node {primary}: {status}")
+                self._check_store(primary)
             return primary
 
         return wait_for(well, 180, "a primary with a replica", interval=1)
 
     # ---- Faults
 
-    def boot(self, node, still_off=()):
+    def boot(self, node, still_off=(), with_patroni=True):
         """Starts what does not run there."""
         host, units = self.cluster[node], self.units[node]
         self.cluster.switch.heal()
         for other in still_off:
             self.cluster.switch.cut(other)
         store = [units["etcd"]] if self.on_etcd else [host.corosync, host.daemon, units["assent-etcd"]]
-        for process in (*store, units["patroni"], self.writers[node]):
+        patroni = [units["patroni"]] if with_patroni else []
+        for process in (*store, *patroni, self.writers[node]):
             if not process.alive:
                 process.start()

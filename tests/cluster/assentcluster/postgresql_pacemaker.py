@@ -1,4 +1,4 @@
-"""Pacemaker and PostgreSQL on two hosts, set up by the commands of doc/POSTGRESQL-PACEMAKER.md. PAF is the project of the agent pgsqlms."""
+"""Pacemaker and PostgreSQL on two hosts, set up by the commands of doc/POSTGRESQL-PACEMAKER.md."""
 
 import os
 import shlex
@@ -8,12 +8,14 @@ from concurrent.futures import ThreadPoolExecutor
 
 from .build import TOP
 from .databases import AS_POSTGRES, NAMES, Databases
-from .pacemaker import ADDRESS, FOLDERS, GROUP, USER, pacemakerd
+from .pacemaker import ADDRESS, AGENTS, FOLDERS, GROUP, USER, pacemakerd
 from .runbook import Operator, sections
 from .wait import wait_for
 
 DOCUMENT = os.path.join(TOP, "doc/POSTGRESQL-PACEMAKER.md")
-BLOCKS = {"Install": 11, "Every day": 2, "Bring a machine back": 1, "Start when both were off": 2, "The replica is not promoted": 2}
+BLOCKS = {"Install": 11, "Every day": 2, "Bring a machine back": 2, "Force a promotion": 1,
+          "Convert from pgsqlms": 2}
+RECORD_KEY = "postgresql/postgres"
 # The real agent says which parameters it has. In place of IPMI, a file asks the test to cut the power of the host with that address.
 AGENT = """#!/bin/sh
 while read -r line; do
@@ -37,9 +39,22 @@ install -d -o postgres -g postgres /var/lib/postgresql /var/log/postgresql /run/
 pg_createcluster --start --locale C.UTF-8 "$(ls /usr/lib/postgresql)" main -- --no-sync
 cp /usr/sbin/fence_ipmilan /var/lib/
 printf %s {shlex.quote(AGENT)} >/var/lib/agent && chmod +x /var/lib/agent
-mount --bind /var/lib/agent /usr/sbin/fence_ipmilan"""
+mount --bind /var/lib/agent /usr/sbin/fence_ipmilan
+cp -a {AGENTS} /var/lib/resource.d
+cp -rT {shlex.quote(TOP)}/pacemaker /var/lib/resource.d/assent
+mount --bind /var/lib/resource.d {AGENTS}"""
 # What does not survive a power cut.
 FORGET = f"rm -rf /run/postgresql/.s.* /run/postgresql/* /run/resource-agents/* /dev/shm/*; ip addr del {ADDRESS}/24 dev eth0"
+
+
+def pacemakerd_with_init(host):
+    """Returns pacemakerd under a shell that reaps orphans, as the first process of a host does.
+
+    Otherwise a killed postmaster would remain a zombie, which PostgreSQL takes for a live server.
+    """
+    process = pacemakerd(host)
+    process.argv = [*process.argv[:-1], "sh", "-c", "pacemakerd; exit"]
+    return process
 
 
 class Administrator(Operator):
@@ -60,9 +75,12 @@ class Administrator(Operator):
         return self.run(self.cluster[node], first + edit(self.blocks[title][number]), deadline=240)
 
     def systemctl(self, host, verb, *units):
+        if verb == "enable":
+            assert units[0] == "--now", units
+            verb, units = "start", units[1:]
+            self.lab.enabled_units[host.node].update(units)
         pacemaker = self.lab.pacemakers[host.node]
-        if "pacemaker" in units and verb != "start" and pacemaker.alive:
-            self.lab.stop_pacemaker(host.node)
+        assert verb == "start" or not pacemaker.alive, "stopping Pacemaker is not supported"
         if units != ("pacemaker",):
             super().systemctl(host, verb, *(unit for unit in units if unit != "pacemaker"))
         if "pacemaker" in units and verb == "start":
@@ -76,7 +94,8 @@ class Lab(Databases):
         super().__init__(cluster)
         self.arbiter = arbiters[0]
         self.administrator = Administrator(self)
-        self.pacemakers = {host.node: pacemakerd(host) for host in cluster}
+        self.pacemakers = {host.node: pacemakerd_with_init(host) for host in cluster}
+        self.enabled_units = {node: set() for node in NAMES}
         self.off = set()
         self.fenced = []  # nodes
         self._power = threading.RLock()
@@ -115,27 +134,35 @@ class Lab(Databases):
         self.sql(self.wait_well(), "CREATE TABLE rows(node int, number bigint)")
         self.start_writers(self.cluster[1].run("cut", "-d:", "-f5", "/var/lib/postgresql/.pgpass").stdout.strip())
 
-    def stop_pacemaker(self, node):
-        """In order. The signal is for pacemakerd, the child of the process that made its namespace."""
-        process = self.pacemakers[node]
-        self.cluster[node].run("pkill", "--parent", str(process.pid))
-        process.wait_exit(120)
-
     # ---- Looking
 
     def status(self, node):
         return self.cluster[node].status(timeout=2)
 
-    def score(self, asked, node):
-        """The agent's promotion score of `node`, as the Pacemaker of `asked` has it."""
-        return self.cluster[asked].run("crm_attribute", "--node", NAMES[node], "--name", "master-postgres", "--query", "--quiet",
-                                       check=False, timeout=30).stdout.strip()
+    def promotable(self, node):
+        """Returns the nodes in the promotion record, the primary first, as read on `node`."""
+        answer = self.cluster[node].ctl("get", RECORD_KEY, as_json=False, limit=30)
+        if answer.rc != 0:
+            raise ValueError(str(answer))
+        names = [word.split("@")[0] for word in answer.out.split()[:2]]
+        return [number for name in names for number in NAMES if NAMES[number] == name]
+
+    def wait_refused(self, node):
+        """Waits until the node runs a replica that the agent has excluded from promotion."""
+        def is_refused():
+            score = self.cluster[node].run("crm_attribute", "--promotion=postgres", "--query",
+                                           "--quiet", check=False, timeout=30).stdout.strip()
+            return score == "-INFINITY" and self.sql(node, "SELECT pg_is_in_recovery()") == "t"
+
+        wait_for(is_refused, 180, f"node {node} to run a replica that is not promotable",
+                 interval=1)
+        self.cluster[node].run("crm_resource", "--wait", timeout=120)
 
     def at_address(self, node):
         """The name of the host that answers at the floating address when this one asks, or nothing."""
         asked = self.cluster[node].run(*AS_POSTGRES, "env", "HOME=/var/lib/postgresql", "PGCONNECT_TIMEOUT=5", "psql", "-h", ADDRESS, "-Atc",
-                                       "SHOW primary_conninfo", check=False, timeout=30).stdout
-        return next((name for name in NAMES.values() if f"application_name={name}" in asked), None)
+                                       "SHOW cluster_name", check=False, timeout=30).stdout
+        return next((name for name in NAMES.values() if asked.startswith(f"{name}@")), None)
 
     def wait_in_sync(self, node, nodes):
         def agreed():
@@ -156,10 +183,10 @@ class Lab(Databases):
         """Until the replica streams and could be promoted, the address leads to the primary, and either host can be lost. Returns the primary."""
         def well():
             [primary] = [node for node in NAMES if self.sql(node, "SELECT pg_is_in_recovery()") == "f"]
-            seen = (self.sql(primary, "SELECT state FROM pg_stat_replication"), self.score(primary, primary), self.score(primary, 3 - primary),
-                    self.at_address(3 - primary))
-            if seen != ("streaming", "1001", "1000", NAMES[primary]):
-                raise ValueError(f"replica, scores and address of node {primary}: {seen}")
+            seen = (self.sql(primary, "SELECT sync_state FROM pg_stat_replication"),
+                    self.promotable(primary), self.at_address(3 - primary))
+            if seen != ("sync", [primary, 3 - primary], NAMES[primary]):
+                raise ValueError(f"replica, record and address of node {primary}: {seen}")
             return primary
 
         primary = wait_for(well, 180, "a primary with a replica", interval=1)
@@ -177,11 +204,13 @@ class Lab(Databases):
         return moment
 
     def boot(self, node):
-        """Nothing of the cluster starts by that."""
+        """Starts the units that the document has enabled. Returns the time of the boot."""
         with self._power:
             self.off.remove(node)
             self.cluster.switch.heal()
             for other in self.off:
                 self.cluster.switch.cut(other)
+        moment = time.monotonic()
         self.writers[node].start()
-        return time.monotonic()
+        self.administrator.systemctl(self.cluster[node], "start", *self.enabled_units[node])
+        return moment
