@@ -5,6 +5,7 @@
 // cfg.h needs the two above but does not include them.
 #include <corosync/cfg.h>
 
+#include <cstring>
 #include <utility>
 
 namespace assent {
@@ -26,7 +27,7 @@ int Cfg::open() {
     cs_error_t e = corosync_cfg_initialize(&handle, &callbacks);
     if (e != CS_OK) return e;
     int fd = -1;
-    if ((e = corosync_cfg_trackstart(handle, 0)) != CS_OK || (e = corosync_cfg_fd_get(handle, &fd)) != CS_OK) {
+    if ((e = corosync_cfg_fd_get(handle, &fd)) != CS_OK) {
         corosync_cfg_finalize(handle);
         return e;
     }
@@ -35,6 +36,8 @@ int Cfg::open() {
     asked_ = false;
     return CS_OK;
 }
+
+int Cfg::track_shutdown() { return corosync_cfg_trackstart(handle_, 0); }
 
 void Cfg::close() {
     if (fd_ < 0) return;
@@ -54,6 +57,25 @@ int Cfg::read_local(NodeId& id) {
     const cs_error_t e = corosync_cfg_local_get(handle_, &value);
     id = NodeId(value);
     return e;
+}
+
+int Cfg::read_links(NodeId id, LinkEnds& ends) {
+    corosync_cfg_node_status_v1 status{};
+    const cs_error_t e = corosync_cfg_node_status_get(handle_, id.value, CFG_NODE_STATUS_V1, &status);
+    if (e != CS_OK) return e == CS_ERR_FAILED_OPERATION ? CS_OK : e;
+    for (uint32_t link = 0; link < CFG_MAX_LINKS; ++link) {
+        const auto& reported = status.link_status[link];
+        const std::string source(reported.src_ipaddr, ::strnlen(reported.src_ipaddr, sizeof reported.src_ipaddr));
+        const std::string target(reported.dst_ipaddr, ::strnlen(reported.dst_ipaddr, sizeof reported.dst_ipaddr));
+        if (!target.empty()) {
+            ends.node[link] = target;
+            ends.local[link] = source;
+        } else if (!source.empty()) {
+            // The udp and udpu transports report the node's address as the source.
+            ends.node[link] = source;
+        }
+    }
+    return CS_OK;
 }
 
 bool Cfg::take_asked() { return std::exchange(asked_, false); }

@@ -12,12 +12,17 @@
 
 namespace assent {
 
+// A node's addresses by link number, which is the X of ringX_addr.
+using LinkAddresses = std::map<uint32_t, std::string>;
+
 // A node of corosync.conf's nodelist, member or not.
 struct Node {
     NodeId id;
-    std::string name;                    // may be empty
-    std::vector<std::string> addresses;  // ring0_addr first; numeric, if they could be resolved
-    uint32_t votes = 1;                  // votequorum's; for a node it has never seen, the configuration's
+    std::string name;          // may be empty
+    LinkAddresses configured;  // as written in the nodelist
+    uint32_t votes = 1;        // votequorum's; for a node it has never seen, the configuration's
+    // The numeric addresses that corosync uses. Set by read_addresses().
+    LinkAddresses addresses = {};
     bool operator==(const Node&) const = default;
 };
 
@@ -27,9 +32,15 @@ struct Cluster {
     std::vector<Node> nodes;           // sorted by id
     bool encrypted = false;            // what corosync sends
     uint32_t silent_device_votes = 0;  // of corosync's quorum device, if it casts none on this host
-    bool lists(NodeId id) const {
-        return std::any_of(nodes.begin(), nodes.end(), [id](const Node& n) { return n.id == id; });
+    // Entries of the nodelist that have no nodeid and no numeric address to generate one from.
+    std::vector<Node> unidentified = {};
+    // knet_link_priority by link number, for the links that set it.
+    std::map<uint32_t, uint32_t> link_priorities = {};
+    const Node* find(NodeId id) const {
+        const auto found = std::find_if(nodes.begin(), nodes.end(), [id](const Node& n) { return n.id == id; });
+        return found == nodes.end() ? nullptr : &*found;
     }
+    bool lists(NodeId id) const { return find(id) != nullptr; }
     bool operator==(const Cluster&) const = default;
 };
 

@@ -1,11 +1,8 @@
 #include "corosync/cmap_adapter.h"
 
-#include <arpa/inet.h>
 #include <corosync/cmap.h>
 #include <corosync/corotypes.h>
-#include <netdb.h>
 #include <signal.h>
-#include <sys/socket.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -14,6 +11,7 @@
 #include <cstring>
 #include <utility>
 
+#include "corosync/addresses.h"
 #include "corosync/conf_file.h"
 #include "corosync/status.h"
 
@@ -25,27 +23,13 @@ namespace {
 constexpr size_t kMaxValue = 16'384;
 constexpr size_t kMaxKeys = 65'536;
 constexpr useconds_t kOpenRetryUs = 50'000;
+constexpr uint32_t kMaxLinks = 8;
 constexpr uint32_t kMaxVotes = 255;  // votequorum counts in 8 bits
 
 const char* const kReloadKey = "config.reload_in_progress";
 const char* const kOurPrefix = "assent.";
 
-bool is_numeric(const std::string& address) {
-    in6_addr bytes;
-    return ::inet_pton(AF_INET, address.c_str(), &bytes) == 1 || ::inet_pton(AF_INET6, address.c_str(), &bytes) == 1;
-}
-
-// The nodelist may have names, which corosync resolves at its start, as a rule from /etc/hosts. Blocks.
-std::optional<std::string> numeric_address(const std::string& name) {
-    addrinfo hints{};
-    hints.ai_socktype = SOCK_STREAM;
-    addrinfo* found = nullptr;
-    if (::getaddrinfo(name.c_str(), nullptr, &hints, &found) != 0) return std::nullopt;
-    char numeric[NI_MAXHOST];
-    const int e = ::getnameinfo(found->ai_addr, found->ai_addrlen, numeric, sizeof numeric, nullptr, 0, NI_NUMERICHOST);
-    ::freeaddrinfo(found);
-    return e == 0 ? std::optional<std::string>(numeric) : std::nullopt;
-}
+std::string priority_key(uint32_t link) { return "interface." + std::to_string(link) + ".knet_link_priority"; }
 
 template <typename T> std::string number_text(const char* bytes) {
     T value;
@@ -175,24 +159,19 @@ int Cmap::read_all(const std::string& prefix, Section& values) {
 
 int Cmap::read_cluster(Cluster& cluster) {
     Section nodelist;
+    Section totem;
     int e = read_all("nodelist.", nodelist);
-    if (e != CS_OK) return e;
-    cluster = parse_nodelist(nodelist);
-    bool names_are_known = true;  // one name may take the name service long: it is not waited for a second time
-    for (Node& node : cluster.nodes) {
-        for (size_t link = 0; link < node.addresses.size(); ++link) {
-            std::string& address = node.addresses[link];
-            if (is_numeric(address)) continue;
-            std::optional<std::string> found;
-            if (names_are_known) found = numeric_address(address);
-            names_are_known = found.has_value();
-            // corosync still knows what it stood for when the node first came.
-            std::string member;
-            if (!found && read("runtime.members." + std::to_string(node.id.value) + ".ip", member) == CS_OK)
-                found = member_address(member, link);
-            if (found) address = std::move(*found);
-        }
+    // Selected keys only, because the section can contain corosync's secret key.
+    std::vector<std::string> keys = {"transport", "clear_node_high_bit"};
+    for (uint32_t link = 0; link < kMaxLinks; ++link) keys.push_back(priority_key(link));
+    for (size_t i = 0; i < keys.size() && e == CS_OK; ++i) {
+        std::string value;
+        e = read("totem." + keys[i], value);
+        if (e == CS_OK) totem[keys[i]] = value;
+        if (e == CS_ERR_NOT_EXIST) e = CS_OK;
     }
+    if (e != CS_OK) return e;
+    cluster = parse_nodelist(nodelist, totem);
     e = read("totem.cluster_name", cluster.name);
     return e == CS_OK || e == CS_ERR_NOT_EXIST ? read_encrypted(cluster.encrypted) : e;
 }
@@ -240,9 +219,8 @@ int Cmap::remove(const std::string& key) {
     return e == CS_ERR_NOT_EXIST ? CS_OK : e;
 }
 
-Cluster parse_nodelist(const Section& nodelist) {
+Cluster parse_nodelist(const Section& nodelist, const Section& totem) {
     std::map<uint32_t, Node> by_position;
-    std::map<uint32_t, std::map<uint32_t, std::string>> addresses;
     for (const auto& [key, value] : nodelist) {
         if (!key.starts_with("node.")) continue;
         const size_t dot = key.find('.', 5);
@@ -258,13 +236,22 @@ Cluster parse_nodelist(const Section& nodelist) {
         else if (field == "quorum_votes")
             node.votes = std::min(number(value).value_or(1), kMaxVotes);
         else if (field.starts_with("ring") && field.ends_with("_addr") && field.size() == 10)
-            addresses[*position][uint32_t(field[4] - '0')] = value;
+            node.configured[uint32_t(field[4] - '0')] = value;
     }
     Cluster cluster;
     for (auto& [position, node] : by_position) {
-        if (!node.id) continue;
-        for (auto& [ring, address] : addresses[position]) node.addresses.push_back(address);
-        cluster.nodes.push_back(std::move(node));
+        const auto first = node.configured.find(0);
+        if (!node.id && first != node.configured.end())
+            node.id = generate_node_id(first->second, totem).value_or(NodeId());
+        if (node.id) {
+            cluster.nodes.push_back(std::move(node));
+        } else if (first != node.configured.end()) {
+            cluster.unidentified.push_back(std::move(node));
+        }
+    }
+    for (uint32_t link = 0; link < kMaxLinks; ++link) {
+        const auto priority = totem.find(priority_key(link));
+        if (priority != totem.end()) cluster.link_priorities[link] = number(priority->second).value_or(1);
     }
     std::sort(cluster.nodes.begin(), cluster.nodes.end(), [](const Node& a, const Node& b) { return a.id < b.id; });
     return cluster;

@@ -30,8 +30,8 @@ class Cmap {
     int dispatch();
     int fd() const { return fd_; }  // -1: closed
 
-    // The nodelist; votes are the configuration's. Not `local`: the nodelist forgets which node is this one when corosync
-    // refuses a reload.
+    // Reads the nodelist with the configured votes and without the resolved addresses. Does not set
+    // `local`, because cmap loses the local node's position when corosync refuses a reload.
     int read_cluster(Cluster& cluster);
     int read_encrypted(bool& encrypted);
     // Is a provider of quorum configured? Without one corosync runs no votequorum.
@@ -66,8 +66,9 @@ class Cmap {
     bool keys_changed_ = false;
 };
 
-// The nodelist as the keys below "nodelist." tell it. A node without an id in reach is left out.
-Cluster parse_nodelist(const Section& nodelist);
+// Parses the keys below "nodelist.". `totem` supplies the link priorities and the settings for
+// generating node IDs. Does not resolve names and leaves Node::addresses empty.
+Cluster parse_nodelist(const Section& nodelist, const Section& totem = {});
 
 // The address of a link in the value of runtime.members.NODE.ip: "r(0) ip(192.0.2.1) r(1) ip(198.51.100.1) ".
 std::optional<std::string> member_address(std::string_view member, size_t link);

@@ -13,6 +13,7 @@
 #include "base/descriptors.h"
 #include "base/log.h"
 #include "base/without_signals.h"
+#include "corosync/addresses.h"
 #include "corosync/status.h"
 
 namespace assent {
@@ -147,6 +148,7 @@ int Control::connect_all() {
     if (e == CS_OK) e = cmap_.read_votequorum(with_votequorum_);
     if (e == CS_OK && with_votequorum_ && votequorum_.fd() < 0) e = votequorum_.open();
     if (e == CS_OK && cfg_.fd() < 0) e = cfg_.open();
+    if (e == CS_OK) e = cfg_.track_shutdown();
     Section section;
     Cluster cluster;
     if (e == CS_OK) e = read_all(section, cluster);
@@ -255,6 +257,7 @@ int Control::read_all(Section& section, Cluster& cluster) {
     int e = cmap_.read_section(section);
     if (e == CS_OK) e = cmap_.read_cluster(cluster);
     if (e == CS_OK) e = cfg_.read_local(cluster.local);
+    if (e == CS_OK) e = read_addresses(cmap_, cfg_, cluster_, cluster);
     if (e != CS_OK || !with_votequorum_) return e;
     votequorum_.take_changed();
     for (Node& node : cluster.nodes) {

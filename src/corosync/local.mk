@@ -3,6 +3,8 @@
 noinst_LIBRARIES += src/corosync/libassent_cmap.a
 src_corosync_libassent_cmap_a_CPPFLAGS = $(AM_CPPFLAGS) $(QB_CFLAGS)
 cmap_sources = \
+	src/corosync/addresses.cc src/corosync/addresses.h \
+	src/corosync/cfg_adapter.cc src/corosync/cfg_adapter.h \
 	src/corosync/cluster.h \
 	src/corosync/cmap_adapter.cc src/corosync/cmap_adapter.h \
 	src/corosync/conf_file.cc src/corosync/conf_file.h \
@@ -21,7 +23,6 @@ endif
 noinst_LIBRARIES += src/corosync/libassent_corosync.a
 src_corosync_libassent_corosync_a_CPPFLAGS = $(AM_CPPFLAGS) $(QB_CFLAGS)
 corosync_sources = \
-	src/corosync/cfg_adapter.cc src/corosync/cfg_adapter.h \
 	src/corosync/control.cc src/corosync/control.h \
 	src/corosync/corosync.cc src/corosync/corosync.h \
 	src/corosync/cpg_adapter.cc src/corosync/cpg_adapter.h \

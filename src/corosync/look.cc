@@ -2,6 +2,8 @@
 
 #include <corosync/corotypes.h>
 
+#include "corosync/addresses.h"
+#include "corosync/cfg_adapter.h"
 #include "corosync/cmap_adapter.h"
 #include "corosync/status.h"
 
@@ -23,6 +25,11 @@ CorosyncLook look_at_corosync() {
         look.keys.clear();
         return look;
     }
+    Cfg cfg;
+    Cluster cluster;
+    if (cfg.open() == CS_OK && cmap.read_cluster(cluster) == CS_OK && cfg.read_local(cluster.local) == CS_OK &&
+        read_addresses(cmap, cfg, Cluster(), cluster) == CS_OK)
+        look.nodes = std::move(cluster.nodes);
     Votequorum votequorum;
     VoteCounts counts;
     if (votequorum.open() == CS_OK && votequorum.read_counts(counts) == CS_OK) look.votes = counts;

@@ -3,6 +3,7 @@
 
 #include <optional>
 #include <string>
+#include <vector>
 
 #include "corosync/cluster.h"
 #include "corosync/votequorum_adapter.h"
@@ -14,6 +15,8 @@ struct CorosyncLook {
     std::string problem;   // why nothing could be read, for people; empty: `keys` are there
     Section keys;          // of cmap: all that was configured, and what corosync made of it
     std::optional<VoteCounts> votes;
+    // The nodes with the addresses that corosync uses. Empty if they could not be read.
+    std::vector<Node> nodes;
 };
 
 // Blocks for as long as corosync does not answer.

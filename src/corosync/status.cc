@@ -2,6 +2,8 @@
 
 #include <corosync/corotypes.h>
 
+#include "corosync/addresses.h"
+
 namespace assent {
 
 namespace {
@@ -22,6 +24,9 @@ const char* words(int cs_error) {
         case CS_ERR_NO_SPACE: return "no space left in /dev/shm";
         case CS_ERR_NO_RESOURCES: return "no resources left";
         case CS_ERR_TOO_MANY_GROUPS: return "too many groups";
+        case kUnidentifiedNodes:
+            return "cannot identify all nodes, because a refused reload removed their generated IDs from cmap. Fix "
+                   "corosync.conf or the name service, then run corosync-cfgtool -R";
         default: return "unexpected error";
     }
 }

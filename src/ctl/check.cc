@@ -7,10 +7,12 @@
 #include <fstream>
 #include <future>
 #include <nlohmann/json.hpp>
+#include <set>
 #include <sstream>
 #include <thread>
 
 #include "base/failure.h"
+#include "corosync/addresses.h"
 #include "corosync/conf_file.h"
 
 namespace assent::ctl {
@@ -50,6 +52,37 @@ void read_corosync(TimePoint deadline, Facts& facts) {
     facts.looked_at.push_back("what corosync runs with");
     facts.running = std::move(look.keys);
     facts.votes = look.votes;
+    facts.running_nodes = std::move(look.nodes);
+}
+
+void resolve_addresses(TimePoint deadline, Facts& facts) {
+    if (!facts.file) return;
+    std::set<std::string> names;
+    for (const auto& [key, value] : section_of(*facts.file, "nodelist")) {
+        if (key.find(".ring") != std::string::npos && key.ends_with("_addr")) names.insert(value);
+    }
+    std::erase_if(names, [&facts](const std::string& name) {
+        const auto numeric = canonical_address(name);
+        if (numeric) facts.resolved[name] = numeric;
+        return numeric.has_value();
+    });
+    if (names.empty()) return;
+    // A reload cannot change ip_version, so the running value applies.
+    Section totem = section_of(facts.running ? *facts.running : *facts.file, "totem");
+    std::promise<decltype(facts.resolved)> promise;
+    auto future = promise.get_future();
+    // The thread is abandoned if the name service hangs, because the program exits soon.
+    std::thread([promise = std::move(promise), names = std::move(names), totem = std::move(totem)]() mutable {
+        decltype(Facts::resolved) resolved;
+        for (const std::string& name : names) resolved[name] = resolve_like_corosync(name, totem);
+        promise.set_value(std::move(resolved));
+    }).detach();
+    // Half of the remaining time is left for the requests to assentd.
+    if (future.wait_for((deadline - TimePoint::clock::now()) / 2) == std::future_status::ready) {
+        facts.resolved.merge(future.get());
+    } else {
+        facts.not_seen.push_back("the addresses of the names in the nodelist: the name service did not respond");
+    }
 }
 
 // Notes why the daemon gave no answer. Returns whether another question may get one.
@@ -122,6 +155,7 @@ Facts look_at_host(const std::string& conf, TimePoint deadline) {
     Facts facts;
     read_file(conf, facts);
     read_corosync(deadline, facts);
+    resolve_addresses(deadline, facts);
     return facts;
 }
 

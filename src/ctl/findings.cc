@@ -9,6 +9,7 @@
 #include <set>
 
 #include "base/failure.h"
+#include "corosync/addresses.h"
 #include "corosync/cmap_adapter.h"
 #include "corosync/conf_file.h"
 #include "corosync/config.h"
@@ -47,11 +48,29 @@ uint32_t votes_of(const std::vector<Node>& nodes) {
     return std::accumulate(nodes.begin(), nodes.end(), 0u, [](uint32_t sum, const Node& n) { return sum + n.votes; });
 }
 
+// Returns every entry of the nodelist. An entry whose ID is generated from a name has the ID 0.
+std::vector<Node> all_nodes(const Section& keys) {
+    Cluster cluster = parse_nodelist(section_of(keys, "nodelist"), section_of(keys, "totem"));
+    cluster.nodes.insert(cluster.nodes.end(), cluster.unidentified.begin(), cluster.unidentified.end());
+    return std::move(cluster.nodes);
+}
+
+// Returns whether `key` is a node ID that `file` leaves to corosync and that has the generated
+// value in `running`. For a host name, any value is accepted.
+bool is_generated_id(const std::string& key, const Section& file, const Section& running) {
+    const std::string_view suffix = "nodeid";
+    if (!key.starts_with("nodelist.node.") || !key.ends_with(suffix) || number(file, key) != 0) return false;
+    const std::string address = value(file, key.substr(0, key.size() - suffix.size()) + "ring0_addr");
+    if (address.empty() || !value(file, "totem.transport").starts_with("udp")) return false;
+    const auto generated = generate_node_id(address, section_of(file, "totem"));
+    return !generated || generated->value == number(running, key);
+}
+
 class Search {
   public:
     Search(const Facts& facts, const Json& status)
         : facts_(facts), status_(status), conf_(facts.running ? *facts.running : facts.file.value_or(Section())),
-          nodes_(parse_nodelist(section_of(conf_, "nodelist")).nodes) {}
+          nodes_(all_nodes(conf_)) {}
 
     std::vector<Finding> run() {
         if (!conf_.empty()) {
@@ -67,6 +86,7 @@ class Search {
             arbiters_on_nodes();
         }
         file();
+        name_resolution();
         if (facts_.running) reloads(*facts_.running);
         if (facts_.running && facts_.file) file_and_running(*facts_.file, *facts_.running);
         hosts();
@@ -210,9 +230,14 @@ class Search {
     void arbiters_on_nodes() {
         const DaemonConfig config = readable_config();
         for (const Node& node : nodes_) {
+            std::vector<std::string> addresses;
+            for (const auto& [link, configured] : node.configured) {
+                addresses.push_back(configured);
+                if (const auto used = address_in_use(node.id, link)) addresses.push_back(*used);
+            }
             std::vector<std::string> here;
             for (const std::string& arbiter : config.arbiters) {
-                const bool on_it = std::any_of(node.addresses.begin(), node.addresses.end(), [&](const std::string& a) {
+                const bool on_it = std::any_of(addresses.begin(), addresses.end(), [&](const std::string& a) {
                     return arbiter == a || arbiter.starts_with(a + ":") || arbiter.starts_with("[" + a + "]");
                 });
                 if (on_it) here.push_back(arbiter);
@@ -220,7 +245,7 @@ class Search {
             if (here.empty() || 2 * here.size() < config.arbiters.size()) continue;
             add("arbiter-on-node", Severity::outage,
                 fmt::format("with node {} half of the arbiters are lost or more, and the others cannot go on",
-                            node.id.value),
+                            node.id ? std::to_string(node.id.value) : one_line(addresses.front())),
                 "arbiters run on a node of the cluster that they are for: " + listed(here),
                 "put them on hosts of their own, or of other clusters, and name those in corosync.conf on all nodes");
         }
@@ -250,7 +275,8 @@ class Search {
     void reloads(const Section& running) {
         const uint32_t status = number(running, "config.reload_status");
         if (facts_.file) addresses(*facts_.file, running);
-        if (!value(running, "config.reload_status").empty() && status != 1 && !found("address-changed"))
+        if (!value(running, "config.reload_status").empty() && status != 1 && !found("address-changed") &&
+            !found("name-resolution"))
             add("reload-refused", Severity::outage, "corosync goes on with an older configuration than the file's",
                 fmt::format("it refused the last reload (error {})", status),
                 "its log says why; fix corosync.conf on all nodes, then run: corosync-cfgtool -R");
@@ -260,16 +286,62 @@ class Search {
                 "test the file with corosync -t, then run: corosync-cfgtool -R");
     }
 
+    std::optional<std::string> address_in_use(NodeId id, uint32_t link) const {
+        for (const Node& node : facts_.running_nodes) {
+            if (node.id == id && node.addresses.contains(link)) return node.addresses.at(link);
+        }
+        return std::nullopt;
+    }
+
+    // Returns the address that the running corosync uses for an entry of the file, if corosync was
+    // configured with the same text.
+    std::optional<std::string> address_in_use(const std::string& configured, uint32_t link) const {
+        for (const Node& node : facts_.running_nodes) {
+            const auto running = node.configured.find(link);
+            if (running != node.configured.end() && running->second == configured) return address_in_use(node.id, link);
+        }
+        return std::nullopt;
+    }
+
+    // corosync resolves all names again at every start and reload.
+    void name_resolution() {
+        if (!facts_.file) return;
+        std::vector<std::string> problems;
+        for (const Node& node : all_nodes(*facts_.file)) {
+            for (const auto& [link, name] : node.configured) {
+                const auto lookup = facts_.resolved.find(name);
+                if (lookup == facts_.resolved.end()) continue;
+                const std::optional<std::string>& resolved = lookup->second;
+                const auto used = address_in_use(name, link);
+                if (!resolved) {
+                    problems.push_back(fmt::format("{} does not resolve", name));
+                } else if (used && *used != *resolved) {
+                    problems.push_back(fmt::format("{} resolves to {} but corosync uses {}", name, *resolved, *used));
+                }
+            }
+        }
+        if (problems.empty()) return;
+        add("name-resolution", Severity::outage,
+            "corosync on this host will refuse every reload, and may not rejoin the cluster after a restart",
+            listed(problems),
+            "correct /etc/hosts or DNS on all nodes, or write the addresses that corosync-cfgtool -n shows into "
+            "corosync.conf. Then run: corosync-cfgtool -R");
+    }
+
     void addresses(const Section& file, const Section& running) {
         std::vector<std::string> moved;
-        const std::vector<Node> wanted = parse_nodelist(section_of(file, "nodelist")).nodes;
-        for (const Node& now : parse_nodelist(section_of(running, "nodelist")).nodes) {
-            const auto next = std::find_if(wanted.begin(), wanted.end(), [&](const Node& n) { return n.id == now.id; });
-            if (next == wanted.end()) continue;
-            for (size_t i = 0; i < std::min(now.addresses.size(), next->addresses.size()); i++) {
-                if (now.addresses[i] == next->addresses[i]) continue;
-                moved.push_back(
-                    fmt::format("node {} from {} to {}", now.id.value, now.addresses[i], next->addresses[i]));
+        const Cluster wanted = parse_nodelist(section_of(file, "nodelist"), section_of(file, "totem"));
+        for (const Node& now : all_nodes(running)) {
+            const Node* next = wanted.find(now.id);
+            if (!next) continue;
+            for (const auto& [link, text] : next->configured) {
+                const auto old = now.configured.find(link);
+                if (old == now.configured.end() || old->second == text) continue;
+                // corosync accepts another spelling of the same address, such as a name.
+                const auto lookup = facts_.resolved.find(text);
+                const auto used = address_in_use(now.id, link);
+                if (used && lookup != facts_.resolved.end() && lookup->second == used) continue;
+                moved.push_back(fmt::format("node {} from {} to {}", now.id.value, old->second, text));
             }
         }
         if (moved.empty()) return;
@@ -282,7 +354,8 @@ class Search {
 
     void file_and_running(const Section& file, const Section& running) {
         stale_keys(file, running);
-        for (const char* first : {"conf-broken", "address-changed", "reload-refused", "reload-stuck"}) {
+        for (const char* first :
+             {"conf-broken", "address-changed", "name-resolution", "reload-refused", "reload-stuck"}) {
             if (found(first)) return;
         }
         std::vector<std::string> differing;
@@ -291,12 +364,13 @@ class Search {
             const bool whole = key.starts_with("nodelist.") || key.starts_with("quorum.") || key.starts_with("assent.");
             // Interfaces get other names, and not all of totem is kept as it was written.
             if (!whole && (!key.starts_with("totem.") || key.starts_with("totem.interface"))) continue;
+            if (is_generated_id(key, file, running)) continue;
             if (now == running.end() ? whole : now->second != wanted) differing.push_back(key);
         }
         for (const auto& [key, now] : running) {
             const bool kept =
                 key.starts_with("nodelist.node.") || key == "quorum.two_node" || key == "quorum.expected_votes";
-            if (kept && !file.contains(key)) differing.push_back(key);
+            if (kept && !file.contains(key) && !is_generated_id(key, file, running)) differing.push_back(key);
         }
         if (differing.empty()) return;
         add("not-reloaded", Severity::outage,
@@ -626,7 +700,7 @@ class Search {
             const bool votes = std::any_of(voters.begin(), voters.end(), [&](const Json& v) {
                 return v.is_object() && v.value("node", Json()) == Json(node.id.value);
             });
-            if (votes || !node.votes) continue;
+            if (votes || !node.votes || !node.id) continue;
             out.push_back(fmt::format("node {}", node.id.value));
             absent |= members.is_array() && !members.empty() &&
                       std::find(members.begin(), members.end(), Json(node.id.value)) == members.end();

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <cstdint>
+#include <map>
 #include <optional>
 #include <string>
 #include <vector>
@@ -20,6 +21,10 @@ struct Facts {
     std::optional<Section> running;  // cmap: the same keys as corosync has them, and what it made of them
     bool corosync_missing = false;   // it does not run
     std::optional<VoteCounts> votes;
+    // The nodes with the addresses that corosync uses.
+    std::vector<Node> running_nodes;
+    // What corosync would now make of each address in the file: a numeric address, or a failure.
+    std::map<std::string, std::optional<std::string>> resolved;
     std::string assentd_problem;  // why this host's assentd gives no answer
     std::vector<pb::Host> hosts;  // what daemons tell of their hosts, this one first
 

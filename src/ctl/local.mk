@@ -62,4 +62,4 @@ src_ctl_assentctl_LDADD = \
 	src/net/libassent_net.a src/net/libassent_channel.la \
 	src/wire/libassent_wire.a \
 	src/base/libassent_base.a \
-	$(proto_libs) $(FMT_LIBS) $(CMAP_LIBS) $(VOTEQUORUM_LIBS) $(QB_LIBS) $(GNUTLS_LIBS)
+	$(proto_libs) $(FMT_LIBS) $(CMAP_LIBS) $(CFG_LIBS) $(VOTEQUORUM_LIBS) $(QB_LIBS) $(GNUTLS_LIBS)

@@ -86,9 +86,11 @@ std::string no_secret(const DaemonConfig& config, bool encrypted) {
 
 bool is_unconfigured(const std::vector<Node>& nodes) {
     if (nodes.size() != 1) return false;
-    const std::vector<std::string>& at = nodes.front().addresses;
-    return std::all_of(at.begin(), at.end(),
-                       [](const std::string& a) { return a.starts_with("127.") || a == "::1" || a == "localhost"; });
+    const LinkAddresses& links = nodes.front().addresses.empty() ? nodes.front().configured : nodes.front().addresses;
+    return std::all_of(links.begin(), links.end(), [](const auto& link) {
+        const std::string& address = link.second;
+        return address.starts_with("127.") || address == "::1" || address == "localhost";
+    });
 }
 
 std::vector<std::string> unknown_users(const std::vector<GroupConfig>& groups) {

@@ -8,6 +8,7 @@
 #include "base/descriptors.h"
 #include "base/log.h"
 #include "base/version.h"
+#include "corosync/addresses.h"
 #include "daemon/conf_check.h"
 #include "ledger/folder.h"
 #include "net/address.h"
@@ -230,19 +231,50 @@ void Daemon::exchange_keys() {
     keys_ = &corosync_->join(kKeysGroup, std::move(callbacks));
 }
 
+// Returns the addresses to listen on, ordered by link number. Link priorities do not apply, because
+// remote clients use the first address.
 net::NodeAddresses Daemon::own_addresses() const {
     if (!config_->listen.empty()) return {{config_->listen}, config_->port};
-    for (const Node& n : cluster_->nodes) {
-        if (n.id == cluster_->local && !n.addresses.empty()) return {n.addresses, config_->port};
+    net::NodeAddresses own{{}, config_->port};
+    if (const Node* local = cluster_->find(cluster_->local)) {
+        for (const auto& [link, address] : local->addresses) own.ips.push_back(address);
     }
-    return {{}, config_->port};
+    return own;
 }
 
+// Returns both ends of each of corosync's links to `peer`, in corosync's order of preference.
+net::NodeAddresses Daemon::peer_addresses(const Node& peer) const {
+    const Node* local = cluster_->find(cluster_->local);
+    net::NodeAddresses addresses{{}, config_->port};
+    for (const uint32_t link : rank_links(*cluster_, peer)) {
+        const std::string& ip = peer.addresses.at(link);
+        addresses.ips.push_back(ip);
+        if (local && local->addresses.contains(link)) addresses.sources.emplace(ip, local->addresses.at(link));
+    }
+    return addresses;
+}
+
+// Passes the current addresses to `connections_` if they have changed.
 void Daemon::set_peers() {
-    std::map<NodeId, net::NodeAddresses> peers;
-    for (const Node& n : cluster_->nodes) peers[n.id] = {n.addresses, config_->port};
-    connections_->listen(own_addresses());
-    connections_->set_peers(peers);
+    const auto add_legacy_addresses = [this](const Node& node, net::NodeAddresses& addresses) {
+        for (std::string& ip : legacy_addresses_.look_up(node)) addresses.ips.push_back(std::move(ip));
+    };
+    std::map<NodeId, net::NodeAddresses> all;
+    bool has_legacy_peer = false;
+    for (const Node& node : cluster_->nodes) {
+        all[node.id] = peer_addresses(node);
+        if (!connections_->has_legacy_addresses(node.id)) continue;
+        has_legacy_peer = true;
+        add_legacy_addresses(node, all[node.id]);
+    }
+    net::NodeAddresses& own = all[cluster_->local] = own_addresses();
+    const Node* local = cluster_->find(cluster_->local);
+    if (has_legacy_peer && local && config_->listen.empty()) add_legacy_addresses(*local, own);
+    if (!has_legacy_peer) legacy_addresses_.clear();
+    if (all == peer_addresses_) return;
+    connections_->listen(own);
+    connections_->set_peers(all);
+    peer_addresses_ = std::move(all);
 }
 
 // ---- peers
@@ -297,6 +329,7 @@ void Daemon::report_groups() {
 void Daemon::publish() {
     report_groups();
     follow_rights();
+    set_peers();           // a lookup of legacy addresses may have finished
     listen_for_clients();  // its address may have changed
     use_arbiter_key();
     const pb::Hosts hosts = host_reports_->all();

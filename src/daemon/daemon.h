@@ -16,6 +16,7 @@
 #include "daemon/guard.h"
 #include "daemon/hosted_group.h"
 #include "daemon/host_reports.h"
+#include "daemon/legacy_addresses.h"
 #include "daemon/rights_lookup.h"
 #include "ledger/env.h"
 #include "net/client_server.h"
@@ -103,6 +104,7 @@ class Daemon : private ports::Clients, private ports::Peers {
     void exchange_keys();
     void set_peers();
     net::NodeAddresses own_addresses() const;
+    net::NodeAddresses peer_addresses(const Node& peer) const;
     void tell_nodelist();
     void report_groups();
     void publish();
@@ -127,6 +129,9 @@ class Daemon : private ports::Clients, private ports::Peers {
     std::vector<std::string> config_remarks_, cluster_remarks_;
     std::unique_ptr<net::ClientServer> server_;
     std::unique_ptr<net::PeerConnections> connections_;
+    // The addresses that `connections_` was last given, including this node's.
+    std::map<NodeId, net::NodeAddresses> peer_addresses_;
+    LegacyAddresses legacy_addresses_;
     std::unique_ptr<ArbiterConnections> arbiters_;
     std::unique_ptr<HostReports> host_reports_;
     bool listed_ = true;    // in the nodelist that corosync runs with

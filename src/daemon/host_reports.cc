@@ -8,6 +8,7 @@
 #include "base/crc32c.h"
 #include "base/failure.h"
 #include "base/version.h"
+#include "corosync/cmap_adapter.h"
 #include "corosync/conf_file.h"
 #include "corosync/settings.h"
 
@@ -39,15 +40,11 @@ bool same_file(const struct stat& a, const struct stat& b) {
            a.st_mtim.tv_nsec == b.st_mtim.tv_nsec;
 }
 
-// A node without a nodeid gets one from its address, and may be any.
-bool may_list(const Section& nodelist, uint32_t node) {
-    size_t nodes = 0;
-    size_t others = 0;
-    for (const auto& [key, value] : nodelist) {
-        nodes += key.ends_with(".ring0_addr");
-        others += key.ends_with(".nodeid") && std::strtoul(value.c_str(), nullptr, 10) != node;
-    }
-    return nodes == 0 || others < nodes;
+// Returns false only if the file certainly lacks `node`. The ID that corosync generates from a host
+// name is not known here, so such an entry may be any node.
+bool may_list(const Section& keys, NodeId node) {
+    const Cluster cluster = parse_nodelist(section_of(keys, "nodelist"), section_of(keys, "totem"));
+    return cluster.nodes.empty() || !cluster.unidentified.empty() || cluster.lists(node);
 }
 
 void keep_statuses(pb::Host& before, pb::Host& now) {
@@ -91,7 +88,7 @@ bool HostReports::read_conf() {
         if (file) {
             const Section keys = parse_corosync_conf(text.str());
             for (const char* name : kSections) own_.add_conf(digest(shared(section_of(keys, name))));
-            in_file_ = may_list(section_of(keys, "nodelist"), own_.node());
+            in_file_ = may_list(keys, NodeId(own_.node()));
         }
     } catch (const Failure&) {
         // `assentctl check` on that host says what is wrong with it.

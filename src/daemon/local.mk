@@ -9,6 +9,7 @@ daemon_sources = \
 	src/daemon/guard.cc src/daemon/guard.h \
 	src/daemon/hosted_group.cc src/daemon/hosted_group.h \
 	src/daemon/host_reports.cc src/daemon/host_reports.h \
+	src/daemon/legacy_addresses.cc src/daemon/legacy_addresses.h \
 	src/daemon/processes.cc src/daemon/processes.h \
 	src/daemon/program.cc src/daemon/program.h \
 	src/daemon/rights.cc src/daemon/rights.h \

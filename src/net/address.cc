@@ -2,6 +2,7 @@
 
 #include <arpa/inet.h>
 
+#include <charconv>
 #include <cstring>
 
 namespace assent::net {
@@ -17,7 +18,14 @@ sockaddr_in6& v6(sockaddr_storage& s) { return reinterpret_cast<sockaddr_in6&>(s
 
 Result<Address> Address::parse(const std::string& ip, uint16_t port) {
     Address a;
-    if (ip.empty() || inet_pton(AF_INET6, ip.c_str(), &v6(a.storage_).sin6_addr) == 1) {
+    const size_t zone = ip.find('%');
+    if (ip.empty() || inet_pton(AF_INET6, ip.substr(0, zone).c_str(), &v6(a.storage_).sin6_addr) == 1) {
+        if (zone != std::string::npos) {
+            const char* end = ip.data() + ip.size();
+            const auto parsed = std::from_chars(ip.data() + zone + 1, end, v6(a.storage_).sin6_scope_id);
+            if (parsed.ec != std::errc() || parsed.ptr != end)
+                return Error{"invalid address '" + ip + "': expected an interface index after '%'"};
+        }
         a.storage_.ss_family = AF_INET6;  // the empty one: ::, with IPv4 too
         v6(a.storage_).sin6_port = htons(port);
         return Address(a.storage_);
@@ -64,14 +72,18 @@ bool Address::same_ip(const Address& other) const {
     return IN6_ARE_ADDR_EQUAL(&v6(storage_).sin6_addr, &v6(other.storage_).sin6_addr);
 }
 
-std::string Address::text() const {
+std::string Address::ip() const {
     char ip[INET6_ADDRSTRLEN] = "?";
     if (family() == AF_INET)
         inet_ntop(AF_INET, &v4(storage_).sin_addr, ip, sizeof ip);
     else
         inet_ntop(AF_INET6, &v6(storage_).sin6_addr, ip, sizeof ip);
+    return ip;
+}
+
+std::string Address::text() const {
     const std::string port_text = ":" + std::to_string(port());
-    return family() == AF_INET ? ip + port_text : "[" + std::string(ip) + "]" + port_text;
+    return family() == AF_INET ? ip() + port_text : "[" + ip() + "]" + port_text;
 }
 
 }  // namespace assent::net

@@ -14,7 +14,8 @@ namespace assent::net {
 class Address {
   public:
     Address() = default;
-    // `ip` is numeric ("10.1.1.1", "fd00::1"), names are not resolved: that would block. Empty: every address of the host.
+    // Parses a numeric address: "10.1.1.1", "fd00::1", or "fe80::1%2" with an interface index.
+    // Does not resolve names, because that would block. An empty `ip` means every local address.
     static Result<Address> parse(const std::string& ip, uint16_t port);
     explicit Address(const sockaddr_storage& from);
     // This end of a socket; empty if it has none.
@@ -29,6 +30,8 @@ class Address {
     // IPv4 mapped into IPv6 counts as IPv4.
     bool same_ip(const Address& other) const;
     bool operator==(const Address& other) const { return same_ip(other) && port() == other.port(); }
+    // Returns the address without port and interface index.
+    std::string ip() const;
     // "10.1.1.1:5407", "[fd00::1]:5407"
     std::string text() const;
 

@@ -21,12 +21,6 @@ constexpr int64_t kLookUs = 20'000;  // whether a name was found
 constexpr size_t kQueueBytes = 1u << 20;
 constexpr size_t kReadPass = 64u << 10;
 
-bool is_connected(int fd) {
-    sockaddr_storage peer{};
-    socklen_t size = sizeof peer;
-    return ::getpeername(fd, reinterpret_cast<sockaddr*>(&peer), &size) == 0;
-}
-
 }  // namespace
 
 Result<std::string> arbiter_place(const std::string& text) {

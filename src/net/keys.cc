@@ -26,6 +26,7 @@ void random_bytes(gnutls_rnd_level_t level, void* to, size_t size) {
 
 struct Keyring::Slot {
     KeyId id;
+    bool has_legacy_addresses;
     uint8_t secret[kSecretBytes];
 };
 
@@ -60,10 +61,16 @@ Keyring::Slot* Keyring::find(const KeyId& id) const {
 
 bool Keyring::knows(const KeyId& id) const { return find(id) != nullptr; }
 
+bool Keyring::has_legacy_addresses(NodeId node) const {
+    const Slot* slot = find(node);
+    return slot && slot->has_legacy_addresses;
+}
+
 std::string Keyring::announcement() const {
     pb::ConnectionKey key;
     key.set_incarnation(slots_->id.incarnation.value);
     key.set_secret(slots_->secret, kSecretBytes);
+    key.set_uses_corosync_addresses(true);
     return key.SerializeAsString();
 }
 
@@ -80,6 +87,7 @@ Keyring::Heard Keyring::hear(NodeId from, std::string_view announcement) {
         oldest_ = oldest_ + 1 < kMostNodes ? oldest_ + 1 : 1;
     }
     slot->id = id;
+    slot->has_legacy_addresses = !key.uses_corosync_addresses();
     std::memcpy(slot->secret, key.secret().data(), kSecretBytes);
     gnutls_memset(key.mutable_secret()->data(), 0, kSecretBytes);
     return Heard::fresh;

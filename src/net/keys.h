@@ -42,6 +42,8 @@ class Keyring {
 
     bool knows(NodeId node) const { return find(node) != nullptr; }
     bool knows(const KeyId& id) const;
+    // Returns whether the node's last announcement came from a version that resolves names itself.
+    bool has_legacy_addresses(NodeId node) const;
 
     const std::vector<TlsKey>& files() const { return files_; }
 

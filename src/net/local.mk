@@ -8,6 +8,7 @@ net_sources = \
 	src/net/keys.cc src/net/keys.h \
 	src/net/peer_connections.cc src/net/peer_connections.h src/net/peer_connections_impl.h \
 	src/net/peer_connections_accepted.cc \
+	src/net/peer_connections_failback.cc \
 	src/net/peer_connection_state.h \
 	src/net/listener.cc src/net/listener.h \
 	src/net/shares.cc src/net/shares.h \

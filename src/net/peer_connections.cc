@@ -31,6 +31,25 @@ std::vector<Address> numeric(const NodeAddresses& at, const std::string& whose) 
     return addresses;
 }
 
+std::map<std::string, Address> parse_sources(const NodeAddresses& at) {
+    std::map<std::string, Address> sources;
+    for (const auto& [destination, source] : at.sources) {
+        const Result<Address> to = Address::parse(destination, 0);
+        const Result<Address> from = Address::parse(source, 0);
+        if (to && from && to->family() == from->family()) sources.emplace(to->ip(), *from);
+    }
+    return sources;
+}
+
+// Selects the source address of a socket before connect(). If the host does not have that address,
+// the kernel selects one as usual.
+void bind_source(int fd, const Address& source) {
+    // Leaves the choice of the port to connect(), as for an unbound socket.
+    const int enable = 1;
+    ::setsockopt(fd, IPPROTO_IP, IP_BIND_ADDRESS_NO_PORT, &enable, sizeof enable);
+    (void)::bind(fd, source.data(), source.size());
+}
+
 std::string milliseconds(int64_t us) { return std::to_string(us / 1000) + " ms"; }
 
 }  // namespace
@@ -127,8 +146,10 @@ void PeerConnections::set_peers(const std::map<NodeId, NodeAddresses>& peers) {
     });
     for (auto& [node, addresses] : wanted) {
         std::unique_ptr<Peer>& peer = peers_[node];
-        if (peer && peer->addresses == addresses) continue;
         if (!peer) peer = std::make_unique<Peer>(node);
+        peer->sources = parse_sources(peers.at(node));
+        if (peer->addresses == addresses) continue;
+        peer->failback.reset_probes();
         const auto same =
             peer->addresses.empty() ? addresses.end() : std::find(addresses.begin(), addresses.end(), peer->address());
         const auto at = size_t(same - addresses.begin());
@@ -212,19 +233,32 @@ void PeerConnections::changed() {
     });
 }
 
+// Starts a non-blocking connect() to one of the peer's addresses. On failure, returns an empty Fd
+// and sets errno.
+Fd PeerConnections::start_connecting(const Peer& peer, size_t at) {
+    const Address& address = peer.addresses[at];
+    const int family = address.family();
+    Fd socket = SpareFds::all().open([=] { return ::socket(family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0); });
+    if (!socket) return socket;
+    tune_tcp(socket.get());
+    if (peer.small_at == address) use_small_segments(socket.get());
+    if (const auto source = peer.sources.find(address.ip()); source != peer.sources.end())
+        bind_source(socket.get(), source->second);
+    if (::connect(socket.get(), address.data(), address.size()) == 0 || errno == EINPROGRESS) return socket;
+    const int error = errno;
+    socket = Fd();
+    errno = error;
+    return socket;
+}
+
 void PeerConnections::dial(Peer& peer) {
     peer.redial = 0;
     if (!keys_.knows(peer.node)) {  // hear_key() goes on
         peer.trouble = "corosync has not brought its key yet: is assentd running there?";
         return;
     }
-    const int family = peer.address().family();
-    Fd socket = SpareFds::all().open([=] { return ::socket(family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0); });
+    Fd socket = start_connecting(peer, peer.at);
     if (!socket) return redial(peer, std::strerror(errno));
-    tune_tcp(socket.get());
-    if (peer.small_segments()) use_small_segments(socket.get());
-    if (::connect(socket.get(), peer.address().data(), peer.address().size()) != 0 && errno != EINPROGRESS)
-        return redial(peer, std::strerror(errno));
     peer.stream = Stream::open(
         loop_, std::move(socket), Priority::medium,
         {.frame = kGreetingBytes, .queue = options_.queue_bytes, .read_pass = kGreetingBytes},
@@ -252,6 +286,7 @@ void PeerConnections::redial(Peer& peer, const std::string& why) {
         ASSENT_NOTICE("no connection to node %u at %s yet: %s; trying again", peer.node.value, address.c_str(),
                       why.c_str());
     const size_t failures = (peer.up ? 0 : peer.failures) + 1;
+    assess_failback(peer);
     drop(peer);
     peer.trouble = address + ": " + why;
     peer.failures = failures;
@@ -268,6 +303,7 @@ void PeerConnections::drop(Peer& peer) {
     if (peer.stream && peer.up) to_close_.push_back(peer.stream->abandon());
     if (peer.stream) peer.stream->close();
     peer.stream.reset();
+    peer.failback.reset_probes();
     if (peer.up) changed();
     peer.up = false;
 }
@@ -382,6 +418,7 @@ void PeerConnections::tick() {
         peer->progress_us += late;
         if (peer->ping_sent_us) peer->ping_sent_us += late;
         check(*peer, now);
+        probe_preferred_address(*peer, now);
     }
     std::erase_if(accepted_, [&](auto& item) {
         Accepted& connection = *item.second;

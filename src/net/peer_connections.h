@@ -34,10 +34,14 @@ enum class FrameKind : uint8_t {
     proof = 6,    // payload: Handshake::proof; none: the other side has not proven itself
 };
 
-// Of one node, in the order in which they are tried.
+// The addresses of one node, the most preferred first.
 struct NodeAddresses {
     std::vector<std::string> ips;  // numeric
     uint16_t port = 0;
+    // The local address from which to connect, for those of `ips` that have one.
+    std::map<std::string, std::string> sources = {};
+
+    bool operator==(const NodeAddresses&) const = default;
 };
 
 struct PeerConnectionOptions {
@@ -50,6 +54,7 @@ struct PeerConnectionOptions {
     int64_t silence_us = 5'000'000;        // without a PING an accepted connection is closed
     int64_t redial_min_us = 50'000;
     int64_t redial_max_us = 1'000'000;
+    int64_t probe_us = 1'000'000;   // between probes of a preferred address
     bool tls = false;               // the same on all nodes
     std::vector<TlsKey> keys = {};  // likewise, or one of them: where corosync does not encrypt
     size_t max_frame = 72u << 20;
@@ -81,6 +86,8 @@ class PeerConnections {
     std::string key() const { return keys_.announcement(); }
     // What another node told of its own: a connection needs it. True: it was not known, so that node may not know this one's.
     bool hear_key(NodeId from, std::string_view key);
+    // See Keyring::has_legacy_addresses().
+    bool has_legacy_addresses(NodeId node) const { return keys_.has_legacy_addresses(node); }
 
     // Listens there instead of where it did before; without any numeric address among them it goes on as it did. What cannot
     // be had is tried again until it can.
@@ -116,7 +123,10 @@ class PeerConnections {
 
     void open_doors();
     Stream* open(NodeId to, size_t payload) const;
+    static Fd start_connecting(const Peer& peer, size_t at);
     void dial(Peer& peer);
+    void probe_preferred_address(Peer& peer, int64_t now);
+    void assess_failback(Peer& peer) const;
     void redial(Peer& peer, const std::string& why);
     void drop(Peer& peer);
     void answered(Peer& peer, std::string_view frame);

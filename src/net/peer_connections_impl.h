@@ -32,12 +32,32 @@ pb::ConnectionTerms own_terms(const std::string& refusal);
 
 // A node of the nodelist, and the connection dialled to it.
 struct PeerConnections::Peer {
+    struct Failback {
+        // Discards the probes made so far. Required whenever `addresses` or `at` changes.
+        void reset_probes() {
+            probe = Fd();
+            is_pending = false;
+            candidate = successes = 0;
+        }
+
+        Fd probe;
+        bool is_pending = false;  // the last probe has not connected
+        size_t candidate = 0;     // index of the address that is probed
+        uint32_t successes = 0;   // consecutive
+        uint32_t failures = 0;    // consecutive failbacks that did not last
+        int64_t probed_us = 0;
+        int64_t moved_us = 0;  // time of the last failback; 0 once it has been assessed
+    };
+
     explicit Peer(NodeId n) : node(n) {}
     const Address& address() const { return addresses[at]; }
 
     const NodeId node;
     std::vector<Address> addresses;
     size_t at = 0;  // the one of the connection, or to be dialled next
+    // The local address to connect from, by Address::ip() of the destination.
+    std::map<std::string, Address> sources;
+    Failback failback;
     std::optional<Handshake> handshake;
     std::shared_ptr<Stream> stream;
     bool up = false;

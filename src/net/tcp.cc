@@ -31,6 +31,12 @@ void use_small_segments(int fd) {
     set_option(fd, IPPROTO_TCP, TCP_MAXSEG, kBytes);
 }
 
+bool is_connected(int fd) {
+    sockaddr_storage peer{};
+    socklen_t size = sizeof peer;
+    return ::getpeername(fd, reinterpret_cast<sockaddr*>(&peer), &size) == 0;
+}
+
 size_t unacknowledged(int fd) {
     int bytes = 0;
     return ::ioctl(fd, SIOCOUTQ, &bytes) == 0 ? size_t(bytes) : 0;

@@ -14,4 +14,7 @@ void use_small_segments(int fd);
 // Bytes that the other side's kernel has not acknowledged.
 size_t unacknowledged(int fd);
 
+// Returns whether a non-blocking connect() has succeeded.
+bool is_connected(int fd);
+
 }  // namespace assent::net

@@ -84,7 +84,7 @@ struct Probe {
         std::printf("cluster %s local %u:", cluster.name.c_str(), cluster.local.value);
         for (const Node& n : cluster.nodes)
             std::printf(" %u=%s,%s,votes=%u", n.id.value, n.name.c_str(),
-                        n.addresses.empty() ? "" : n.addresses[0].c_str(), n.votes);
+                        n.addresses.empty() ? "" : n.addresses.begin()->second.c_str(), n.votes);
         std::printf("\n");
     }
 

@@ -68,6 +68,9 @@ EXTRA_DIST += tests/cluster/ageing tests/cluster/bench tests/cluster/bench-snaps
 	tests/cluster/test_watch.py \
 	tests/cluster/nemesis tests/cluster/claims-nemesis
 
+EXTRA_DIST += tests/cluster/test_addresses.py tests/cluster/test_old_release.py \
+	tests/cluster/corosync-conf
+
 # An attached application of the cluster tests.
 noinst_PROGRAMS += tests/cluster/assent-test-application
 tests_cluster_assent_test_application_SOURCES = tests/cluster/application.cc

@@ -3,6 +3,7 @@
 
 #include "base/failure.h"
 #include "core/assert.h"
+#include "corosync/addresses.h"
 #include "corosync/cmap_adapter.h"
 #include "corosync/config.h"
 #include "fuzz/input.h"
@@ -12,12 +13,17 @@ namespace {
 using namespace assent;
 
 void check_nodelist(const Section& nodelist) {
-    const Cluster cluster = parse_nodelist(nodelist);
+    const Cluster cluster = parse_nodelist(nodelist, {{"transport", "udpu"}});
     ASSENT_ASSERT(cluster.nodes.size() <= nodelist.size());
     ASSENT_ASSERT(std::is_sorted(cluster.nodes.begin(), cluster.nodes.end(),
                                  [](const Node& a, const Node& b) { return a.id < b.id; }));
-    for (const Node& node : cluster.nodes)
-        ASSENT_ASSERT(node.id && node.votes <= 255 && node.addresses.size() <= nodelist.size());
+    for (const Node& node : cluster.nodes) {
+        ASSENT_ASSERT(node.id && node.votes <= 255 && node.configured.size() <= nodelist.size());
+        for (const auto& [link, text] : node.configured) {
+            const auto address = canonical_address(text);
+            ASSENT_ASSERT(!address || canonical_address(*address) == address);
+        }
+    }
 }
 
 void check_section(const Section& section) {

@@ -1,6 +1,7 @@
 // The parts of the corosync adapters that need no corosync. The rest: tests/cluster/adapter_probe.
 #include <gtest/gtest.h>
 
+#include "corosync/addresses.h"
 #include "corosync/cmap_adapter.h"
 #include "corosync/outbox.h"
 #include "corosync/publisher.h"
@@ -201,10 +202,44 @@ TEST(Nodelist, IsReadFromItsKeys) {
                                       {"node.4.nodeid", "-1"}});
     ASSERT_EQ(c.nodes.size(), 2u);
     EXPECT_EQ(c.nodes[0], (Node{NodeId(2), "", {}, 4}));
-    EXPECT_EQ(c.nodes[1], (Node{NodeId(9), "nine", {"10.0.0.9", "10.1.0.9"}, 1}));
+    EXPECT_EQ(c.nodes[1], (Node{NodeId(9), "nine", {{0, "10.0.0.9"}, {1, "10.1.0.9"}}, 1}));
     EXPECT_TRUE(c.lists(NodeId(9)));
     EXPECT_FALSE(c.lists(NodeId(5)));
     EXPECT_TRUE(parse_nodelist({}).nodes.empty());
+}
+
+TEST(Nodelist, GeneratesMissingIdsFromNumericAddresses) {
+    const Section nodelist = {{"node.0.ring0_addr", "192.168.77.1"}, {"node.1.ring0_addr", "cedar"}};
+    const Cluster plain = parse_nodelist(nodelist, {{"transport", "udpu"}});
+    EXPECT_TRUE(plain.lists(NodeId(3'232'255'233)));
+    EXPECT_EQ(plain.unidentified.size(), 1u);
+    const Cluster cleared = parse_nodelist(nodelist, {{"transport", "udp"}, {"clear_node_high_bit", "yes"}});
+    EXPECT_TRUE(cleared.lists(NodeId(1'084'771'585)));
+    EXPECT_TRUE(parse_nodelist(nodelist).nodes.empty()) << "knet does not generate IDs";
+}
+
+TEST(Nodelist, RanksLinksByPriorityAndThenByNumber) {
+    const Cluster cluster = parse_nodelist({}, {{"interface.0.knet_link_priority", "0"},
+                                                {"interface.5.knet_link_priority", "20"},
+                                                {"interface.7.knet_link_priority", "3"}});
+    Node node;
+    node.addresses = {{0, "a"}, {2, "b"}, {5, "c"}, {7, "d"}};
+    EXPECT_EQ(rank_links(cluster, node), (std::vector<uint32_t>{5, 7, 0, 2}));
+}
+
+TEST(Nodelist, CanonicalAddressHasZoneOnlyIfLinkLocal) {
+    EXPECT_EQ(canonical_address("192.0.2.1"), "192.0.2.1");
+    EXPECT_EQ(canonical_address("FD00:0::1%2"), "fd00::1");
+    EXPECT_EQ(canonical_address("fe80::1"), "fe80::1%2");
+    EXPECT_EQ(canonical_address("fe80::1%eth0"), "fe80::1%2");
+    for (const char* text : {"", "birch", "[fd00::1]", "%2"}) EXPECT_EQ(canonical_address(text), std::nullopt);
+}
+
+TEST(Nodelist, ResolvesOnlyTheFamiliesThatIpVersionAllows) {
+    EXPECT_EQ(resolve_like_corosync("192.0.2.1", {}), "192.0.2.1");
+    EXPECT_EQ(resolve_like_corosync("fd00::1", {{"ip_version", "ipv4-6"}}), "fd00::1");
+    EXPECT_EQ(resolve_like_corosync("fd00::1", {{"ip_version", "ipv4"}}), std::nullopt);
+    EXPECT_EQ(resolve_like_corosync("fd00::1", {{"transport", "udp"}}), std::nullopt);
 }
 
 TEST(Nodelist, AddressesAsCorosyncHasThem) {

@@ -196,6 +196,62 @@ TEST(Findings, AnAddressThatChanged) {
     EXPECT_NE(find_problems(f)[0].why.find("node 3 from 10.0.0.3 to 10.0.0.33"), std::string::npos);
 }
 
+TEST(Findings, ComparesAddressesByLinkNumber) {
+    Seen f = well();
+    for (const std::string node : {"0", "1", "2"}) {
+        set(f, "nodelist.node." + node + ".ring1_addr", "10.1.0.1" + node);
+        f.file->erase("nodelist.node." + node + ".ring0_addr");
+    }
+    EXPECT_EQ(ids(f), Ids{"not-reloaded"});
+}
+
+TEST(Findings, AcceptsGeneratedNodeIds) {
+    Seen f = well();
+    set(f, "totem.transport", "udpu");
+    f.file->erase("nodelist.node.2.nodeid");
+    EXPECT_EQ(ids(f), (Ids{"no-crypto", "not-reloaded"})) << "the ID changes from 3 at the next restart";
+    (*f.running)["nodelist.node.2.nodeid"] = "167772163";
+    f.status["voters"][2]["node"] = 167772163;
+    EXPECT_EQ(ids(f), Ids{"no-crypto"});
+    set(f, "nodelist.node.2.ring0_addr", "larch");
+    EXPECT_EQ(ids(f), Ids{"no-crypto"});
+    f.running.reset();
+    f.votes.reset();
+    (*f.file)["quorum.expected_votes"] = "3";
+    EXPECT_EQ(ids(f), Ids{"no-crypto"}) << "a node without a known ID still has a vote";
+}
+
+// Returns a healthy cluster in which corosync has resolved node 3's name to 10.0.0.3.
+Seen with_named_node() {
+    Seen f = well();
+    set(f, "nodelist.node.2.ring0_addr", "larch");
+    f.running_nodes = {Node{NodeId(3), "", {{0, "larch"}}, 1, {{0, "10.0.0.3"}}}};
+    f.resolved = {{"larch", "10.0.0.3"}, {"10.0.0.3", "10.0.0.3"}};
+    return f;
+}
+
+TEST(Findings, ReportsNameThatNoLongerResolvesToAddressInUse) {
+    Seen f = with_named_node();
+    EXPECT_EQ(ids(f), Ids());
+    f.resolved["larch"] = "10.0.0.33";
+    EXPECT_EQ(ids(f), Ids{"name-resolution"});
+    f.resolved["larch"] = std::nullopt;
+    (*f.running)["config.reload_status"] = "7";
+    EXPECT_EQ(ids(f), Ids{"name-resolution"});
+}
+
+TEST(Findings, ReplacingNameWithItsAddressIsNotAnAddressChange) {
+    Seen f = with_named_node();
+    (*f.file)["nodelist.node.2.ring0_addr"] = "10.0.0.3";
+    EXPECT_EQ(ids(f), Ids{"not-reloaded"});
+}
+
+TEST(Findings, ReportsArbiterAtResolvedAddressOfNode) {
+    Seen f = with_named_node();
+    set(f, "assent.arbiter_1", "10.0.0.3");
+    EXPECT_EQ(ids(f), Ids{"arbiter-on-node"});
+}
+
 TEST(Findings, ReloadsThatWereRefusedOrBrokeOff) {
     Seen f = well();
     (*f.running)["config.reload_status"] = "1";

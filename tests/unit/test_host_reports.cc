@@ -87,5 +87,17 @@ TEST_F(HostsTest, KnowsThoseThatAreConnected) {
     EXPECT_EQ(hosts.all().hosts_size(), 1);
 }
 
+TEST_F(HostsTest, DetectsRemovalFromNodelistWithoutLinkZero) {
+    write("nodelist {\n node {\n nodeid: 2\n ring1_addr: 10.0.0.2\n }\n}\n");
+    EXPECT_FALSE(hosts.is_in_file());
+}
+
+TEST_F(HostsTest, TreatsIdGeneratedFromNameAsPossiblyOwn) {
+    write(
+        "totem {\n transport: udpu\n}\nnodelist {\n node {\n ring0_addr: 10.0.0.2\n }\n"
+        " node {\n ring0_addr: birch\n }\n}\n");
+    EXPECT_TRUE(hosts.is_in_file());
+}
+
 }  // namespace
 }  // namespace assent

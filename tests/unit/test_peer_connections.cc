@@ -315,6 +315,67 @@ TEST(PeerConnections, UseTheNextAddressWhenOneIsDead) {
     EXPECT_EQ(two.connections->port(), port) << "a typo takes nothing away";
 }
 
+// Node 1 is connected to node 2 at its second address, because the first one is not reachable.
+struct FailbackTest : ::testing::Test {
+    static constexpr const char* kPreferred = "127.0.1.2";
+
+    static PeerConnectionOptions probing() {
+        PeerConnectionOptions options = quick(1);
+        options.probe_us = 20'000;
+        options.pong_timeout_us = options.stall_us = options.hello_timeout_us = 30'000'000;
+        return options;
+    }
+    void SetUp() override {
+        two.connections->set_peers(peer(1, one.connections->port()));
+        one.connections->set_peers({{NodeId(2), {{kPreferred, ip(2)}, port, {{kPreferred, "127.0.1.1"}}}}});
+        exchange_keys(one, two);
+        ASSERT_TRUE(run_until(loop, [&] { return uses(ip(2)); }));
+    }
+    bool uses(const std::string& address) const {
+        return one.connections->states()[0].address == address + ":" + std::to_string(port);
+    }
+
+    Loop loop;
+    Node one{loop, probing()};
+    Node two{loop, quick(2)};
+    const uint16_t port = two.connections->port();
+};
+
+TEST_F(FailbackTest, ReturnsToPreferredAddressWhenItIsReachable) {
+    two.connections->listen({{kPreferred, ip(2)}, port});
+    EXPECT_TRUE(run_until(loop, [&] { return uses(kPreferred); }));
+}
+
+TEST_F(FailbackTest, BacksOffIfPreferredAddressAcceptsButHandshakeFails) {
+    size_t accepted = 0;
+    const Listener broken(loop, *Address::parse(kPreferred, port), [&](Fd, const Address& from) {
+        EXPECT_EQ(from.ip(), "127.0.1.1");
+        ++accepted;
+    });
+    const auto interruptions = [&] {
+        return std::count(one.changes.begin(), one.changes.end(), std::vector<NodeId>());
+    };
+    ASSERT_TRUE(run_until(loop, [&] { return interruptions() == 3 && uses(ip(2)); }));
+    EXPECT_GE(accepted, 3u + 6u + 12u);
+}
+
+TEST(PeerConnections, RecognizeKeyOfVersionThatResolvesNamesItself) {
+    Loop loop;
+    Node one(loop, quick(1)), two(loop, quick(2));
+    pb::ConnectionKey legacy;
+    legacy.set_secret(std::string(kSecretBytes, 'x'));
+    one.connections->hear_key(NodeId(2), legacy.SerializeAsString());
+    EXPECT_TRUE(one.connections->has_legacy_addresses(NodeId(2)));
+    exchange_keys(one, two);
+    EXPECT_FALSE(one.connections->has_legacy_addresses(NodeId(2)));
+}
+
+TEST(PeerConnections, AddressAcceptsNumericZoneOnly) {
+    EXPECT_EQ(Address::parse("fe80::1%2", 5407)->text(), "[fe80::1]:5407");
+    for (const char* text : {"fe80::1%", "fe80::1%eth0", "fe80::1%2x", "10.0.0.1%2"})
+        EXPECT_FALSE(Address::parse(text, 5407)) << text;
+}
+
 TEST(PeerConnections, AnAddressThatCannotBeHadIsTriedAgain) {
     Loop loop;
     Node one(loop, quick(1));

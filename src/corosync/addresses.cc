@@ -1,0 +1,153 @@
+// corosync_cfg_get_node_addrs() is not used here: it omits the link numbers, and it reports all
+// links in the address family of the first one. The node status has neither limitation.
+#include "corosync/addresses.h"
+
+#include <arpa/inet.h>
+#include <corosync/corotypes.h>
+#include <netdb.h>
+
+#include <algorithm>
+#include <cstdlib>
+#include <memory>
+
+#include "corosync/cfg_adapter.h"
+#include "corosync/cmap_adapter.h"
+
+namespace assent {
+
+namespace {
+
+// corosync ignores the zone of a link-local address and always uses the interface with index 2.
+constexpr char kCorosyncZone[] = "%2";
+
+std::string value_or(const Section& section, const char* key, const char* fallback) {
+    const auto found = section.find(key);
+    return found == section.end() ? fallback : found->second;
+}
+
+// Adds the valid addresses in `reported` for those links that `addresses` does not have yet.
+void add_missing(LinkAddresses& addresses, const LinkAddresses& reported) {
+    for (const auto& [link, text] : reported) {
+        if (const auto address = canonical_address(text)) addresses.emplace(link, *address);
+    }
+}
+
+int recover_generated_ids(Cmap& cmap, Cfg& cfg, const Cluster& previous, Cluster& cluster) {
+    std::vector<std::string> keys;
+    const std::string prefix = "runtime.members.";
+    if (const int e = cmap.list(prefix, keys); e != CS_OK) return e;
+    std::vector<Node> candidates = previous.nodes;
+    for (const std::string& key : keys) {
+        if (!key.ends_with(".ip")) continue;
+        Node& member = candidates.emplace_back();
+        member.id = NodeId(uint32_t(std::strtoul(key.c_str() + prefix.size(), nullptr, 10)));
+    }
+    const size_t expected = cluster.nodes.size() + cluster.unidentified.size();
+    for (Node& candidate : candidates) {
+        if (cluster.lists(candidate.id)) continue;
+        LinkEnds ends;
+        if (const int e = cfg.read_links(candidate.id, ends); e != CS_OK) return e;
+        // corosync keeps the member keys of a removed node, but not its links.
+        if (ends.node.empty()) continue;
+        candidate.addresses.clear();
+        cluster.nodes.push_back(std::move(candidate));
+    }
+    if (cluster.nodes.size() < expected) return kUnidentifiedNodes;
+    cluster.unidentified.clear();
+    std::sort(cluster.nodes.begin(), cluster.nodes.end(), [](const Node& a, const Node& b) { return a.id < b.id; });
+    return CS_OK;
+}
+
+// Completes this host's addresses. knet reports only a loopback link for the local node, so a link
+// without any peer is known only from the nodelist or from the member key.
+int complete_local_addresses(Cmap& cmap, Node& local) {
+    add_missing(local.addresses, local.configured);
+    std::string member;
+    const int e = cmap.read("runtime.members." + std::to_string(local.id.value) + ".ip", member);
+    if (e != CS_OK) return e == CS_ERR_NOT_EXIST ? CS_OK : e;
+    // The member key numbers the links consecutively.
+    size_t position = 0;
+    for (const auto& [link, name] : local.configured) {
+        if (const auto address = member_address(member, position++)) add_missing(local.addresses, {{link, *address}});
+    }
+    return CS_OK;
+}
+
+}  // namespace
+
+int read_addresses(Cmap& cmap, Cfg& cfg, const Cluster& previous, Cluster& cluster) {
+    if (!cluster.unidentified.empty()) {
+        if (const int e = recover_generated_ids(cmap, cfg, previous, cluster); e != CS_OK) return e;
+    }
+    Node* local = nullptr;
+    LinkAddresses local_ends;
+    for (Node& node : cluster.nodes) {
+        LinkEnds ends;
+        if (const int e = cfg.read_links(node.id, ends); e != CS_OK) return e;
+        add_missing(node.addresses, ends.node);
+        add_missing(local_ends, ends.local);
+        if (node.id == cluster.local) {
+            local = &node;
+        } else {
+            add_missing(node.addresses, node.configured);
+        }
+    }
+    if (!local) return CS_OK;
+    add_missing(local->addresses, local_ends);
+    return complete_local_addresses(cmap, *local);
+}
+
+std::vector<uint32_t> rank_links(const Cluster& cluster, const Node& node) {
+    const auto priority_of = [&cluster](uint32_t link) {
+        const auto found = cluster.link_priorities.find(link);
+        // corosync's default is 1, and it replaces a configured 0 with the default.
+        return found == cluster.link_priorities.end() ? 1u : std::max(found->second, 1u);
+    };
+    std::vector<uint32_t> links;
+    links.reserve(node.addresses.size());
+    for (const auto& [link, address] : node.addresses) links.push_back(link);
+    std::sort(links.begin(), links.end(), [&](uint32_t a, uint32_t b) {
+        return priority_of(a) != priority_of(b) ? priority_of(a) > priority_of(b) : a < b;
+    });
+    return links;
+}
+
+std::optional<std::string> canonical_address(std::string_view text) {
+    const std::string ip(text.substr(0, text.find('%')));
+    char canonical[INET6_ADDRSTRLEN];
+    if (in_addr v4{}; ::inet_pton(AF_INET, ip.c_str(), &v4) == 1)
+        return ::inet_ntop(AF_INET, &v4, canonical, sizeof canonical);
+    in6_addr v6{};
+    if (::inet_pton(AF_INET6, ip.c_str(), &v6) != 1) return std::nullopt;
+    ::inet_ntop(AF_INET6, &v6, canonical, sizeof canonical);
+    return std::string(canonical) + (IN6_IS_ADDR_LINKLOCAL(&v6) ? kCorosyncZone : "");
+}
+
+std::optional<NodeId> generate_node_id(const std::string& address, const Section& totem) {
+    in_addr v4{};
+    if (value_or(totem, "transport", "knet") == "knet" || ::inet_aton(address.c_str(), &v4) == 0) return std::nullopt;
+    const uint32_t mask = value_or(totem, "clear_node_high_bit", "no") == "yes" ? 0x7fff'ffff : 0xffff'ffff;
+    return NodeId(ntohl(v4.s_addr) & mask);
+}
+
+std::optional<std::string> resolve_like_corosync(const std::string& name, const Section& totem) {
+    const bool is_multicast = value_or(totem, "transport", "knet") == "udp";
+    const std::string version = value_or(totem, "ip_version", is_multicast ? "ipv4" : "ipv6-4");
+    const int preferred = version.starts_with("ipv4") ? AF_INET : AF_INET6;
+    addrinfo hints{};
+    hints.ai_family = version == "ipv4" || version == "ipv6" ? preferred : AF_UNSPEC;
+    hints.ai_socktype = SOCK_DGRAM;
+    addrinfo* results = nullptr;
+    if (::getaddrinfo(name.c_str(), nullptr, &hints, &results) != 0) return std::nullopt;
+    const std::unique_ptr<addrinfo, void (*)(addrinfo*)> owner(results, ::freeaddrinfo);
+    const addrinfo* selected = results;
+    for (const addrinfo* result = results; result && selected->ai_family != preferred; result = result->ai_next) {
+        if (result->ai_family == preferred) selected = result;
+    }
+    char numeric[NI_MAXHOST];
+    if (::getnameinfo(selected->ai_addr, selected->ai_addrlen, numeric, sizeof numeric, nullptr, 0, NI_NUMERICHOST))
+        return std::nullopt;
+    return canonical_address(numeric);
+}
+
+}  // namespace assent
