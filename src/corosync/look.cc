@@ -13,8 +13,8 @@ CorosyncLook look_at_corosync() {
     CorosyncLook look;
     Cmap cmap;
     int e = cmap.open();
-    for (const char* prefix :
-         {"assent.", "config.", "nodelist.", "quorum.", "runtime.config.totem.", "runtime.members.", "totem."}) {
+    for (const char* prefix : {"assent.", "config.", "nodelist.", "quorum.", "runtime.config.totem.",
+                               "runtime.members.", "runtime.votequorum.", "totem."}) {
         Section section;
         if (e == CS_OK) e = cmap.read_all(prefix, section);
         for (auto& [key, value] : section) look.keys[prefix + key] = std::move(value);

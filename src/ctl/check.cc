@@ -14,6 +14,7 @@
 #include "base/failure.h"
 #include "corosync/addresses.h"
 #include "corosync/conf_file.h"
+#include "ctl/split_findings.h"
 
 namespace assent::ctl {
 namespace {
@@ -32,6 +33,19 @@ void read_file(const std::string& path, Facts& facts) {
     } catch (const Failure& failure) {
         facts.file_problem = failure.what();
     }
+}
+
+void read_pacemaker_policy(Facts& facts) {
+    const std::string path = "/var/lib/pacemaker/cib/cib.xml";
+    std::ifstream file(path);
+    if (!file) {
+        if (errno != ENOENT) facts.not_seen.push_back(path + ": " + std::strerror(errno));
+        return;
+    }
+    std::stringstream text;
+    text << file.rdbuf();
+    facts.pacemaker = parse_pacemaker_policy(text.str());
+    facts.looked_at.push_back(path);
 }
 
 void read_corosync(TimePoint deadline, Facts& facts) {
@@ -116,6 +130,30 @@ void ask_daemon(const CommandLine& options, Context& context, Facts& facts, Json
     if (!nodes.empty()) facts.looked_at.push_back("versions and corosync.conf of nodes " + nodes);
 }
 
+// Returns the status of each group except the selected one, as far as this user may see them.
+std::vector<Json> fetch_other_groups(const CommandLine& options, Context& context, Facts& facts) {
+    std::vector<Json> statuses;
+    if (facts.hosts.empty()) return statuses;
+    for (const pb::GroupReport& report : facts.hosts.front().groups()) {
+        if (report.group() == options.group) continue;
+        if (report.group().empty()) {
+            facts.not_seen.emplace_back("a group for which you lack the status permission");
+            continue;
+        }
+        pb::Request request;
+        request.set_group(report.group());
+        request.mutable_status();
+        const pb::Reply reply = context.ask(std::move(request));
+        if (reply.code() != pb::DONE) {
+            facts.not_seen.push_back("the status of group " + report.group() + ": " + reply.reason());
+            continue;
+        }
+        statuses.push_back(parse_answer(reply.json()));
+        facts.looked_at.push_back("master and voters of group " + report.group());
+    }
+    return statuses;
+}
+
 std::string joined(const std::vector<std::string>& words) {
     std::string text;
     for (const std::string& word : words) text += (text.empty() ? "" : "; ") + one_line(word);
@@ -129,9 +167,12 @@ std::string full_sentence(const std::string& text) {
 
 std::string text_of(const std::vector<Finding>& findings, const Facts& facts) {
     std::string text;
-    for (const Finding& f : findings)
+    for (const Finding& f : findings) {
         text += fmt::format("{}: {}: {}: {} To fix it: {}\n", word(f.severity), f.id, f.what, full_sentence(f.why),
                             f.remedy);
+        std::istringstream configuration(f.configuration);
+        for (std::string line; std::getline(configuration, line);) text += "    " + line + "\n";
+    }
     if (findings.empty())
         text += fmt::format("nothing found that will hurt{}\n", facts.not_seen.empty() ? "" : ", but not all was seen");
     if (!facts.looked_at.empty()) text += "looked at: " + joined(facts.looked_at) + "\n";
@@ -141,9 +182,11 @@ std::string text_of(const std::vector<Finding>& findings, const Facts& facts) {
 
 std::string json_of(const std::vector<Finding>& findings, bool hurts, const Facts& facts) {
     Json json{{"schema", 1}, {"hurts", hurts}, {"findings", Json::array()}};
-    for (const Finding& f : findings)
+    for (const Finding& f : findings) {
         json["findings"].push_back(
             {{"id", f.id}, {"severity", word(f.severity)}, {"what", f.what}, {"why", f.why}, {"remedy", f.remedy}});
+        if (!f.configuration.empty()) json["findings"].back()["configuration"] = f.configuration;
+    }
     json["looked_at"] = facts.looked_at;
     json["not_seen"] = facts.not_seen;
     return dump(json) + "\n";
@@ -154,6 +197,8 @@ std::string json_of(const std::vector<Finding>& findings, bool hurts, const Fact
 Facts look_at_host(const std::string& conf, TimePoint deadline) {
     Facts facts;
     read_file(conf, facts);
+    // Pacemaker belongs to the host's own cluster, and not to one that --conf selects.
+    if (conf == CommandLine().conf) read_pacemaker_policy(facts);
     read_corosync(deadline, facts);
     resolve_addresses(deadline, facts);
     return facts;
@@ -168,7 +213,8 @@ Facts look_from_afar(const std::string& host) {
 Printed run_check(const CommandLine& options, Context& context, Facts facts) {
     Json status;
     ask_daemon(options, context, facts, status);
-    const std::vector<Finding> findings = find_problems(facts, status);
+    const std::vector<Json> other_groups = fetch_other_groups(options, context, facts);
+    const std::vector<Finding> findings = find_problems(facts, status, other_groups);
     const bool hurts = !findings.empty() && findings.front().severity != Severity::advice;
     const bool json = options.form == Form::json;
     return {hurts ? Exit::error : Exit::done, json ? json_of(findings, hurts, facts) : text_of(findings, facts), ""};

@@ -13,6 +13,7 @@
 #include "corosync/cmap_adapter.h"
 #include "corosync/conf_file.h"
 #include "corosync/config.h"
+#include "ctl/split_findings.h"
 #include "ctl/status_text.h"
 
 namespace assent::ctl {
@@ -72,10 +73,11 @@ class Search {
         : facts_(facts), status_(status), conf_(facts.running ? *facts.running : facts.file.value_or(Section())),
           nodes_(all_nodes(conf_)) {}
 
-    std::vector<Finding> run() {
+    std::vector<Finding> run(const std::vector<Json>& other_groups) {
         if (!conf_.empty()) {
             two_node();
             provider();
+            check_splits(other_groups);
             device_votes();
             silent_device();
             expected_votes();
@@ -114,6 +116,44 @@ class Search {
             "remove two_node from corosync.conf on all nodes, then run: corosync-cfgtool -R");
     }
 
+    ClusterSetup current_setup() const {
+        ClusterSetup setup{conf_, nodes_, readable_config(), facts_.votes ? &*facts_.votes : nullptr};
+        if (!setup.assent.arbiters.empty() || !status_.is_object()) return setup;
+        // Arbiters that were removed from the configuration count until the group has dropped them.
+        for (const Json& arbiter : status_.value("arbiters", Json::array())) {
+            if (arbiter.is_object() && arbiter.value("address", Json()).is_string())
+                setup.assent.arbiters.push_back(arbiter["address"].get<std::string>());
+        }
+        return setup;
+    }
+
+    // Returns the setup that results from a reload of `file`.
+    ClusterSetup pending_setup(const Section& file) const {
+        ClusterSetup setup{file, all_nodes(file), readable_config()};
+        try {
+            if (const Section assent = section_of(file, "assent"); !assent.empty()) setup.assent = parse_config(assent);
+        } catch (const Failure&) {
+            return setup;  // reported as conf-broken
+        }
+        return setup;
+    }
+
+    void check_splits(std::vector<Json> groups) {
+        const ClusterSetup setup = current_setup();
+        for (Finding& finding : find_quorum_conflicts(setup, facts_.pacemaker)) found_.push_back(std::move(finding));
+        groups.insert(groups.begin(), status_);
+        for (Finding& finding : find_group_conflicts(setup, groups)) found_.push_back(std::move(finding));
+        if (!facts_.running || !facts_.file || has_tie_breaker_conflict()) return;
+        for (Finding& finding : find_quorum_conflicts(pending_setup(*facts_.file), facts_.pacemaker)) {
+            if (found(finding.id)) continue;
+            finding.why = "once corosync has read the changed corosync.conf, " + finding.why;
+            found_.push_back(std::move(finding));
+        }
+    }
+
+    // Returns true if a finding already asks to replace corosync's tie-breaker.
+    bool has_tie_breaker_conflict() const { return found("two-tie-breakers") || found("quorum-without-store"); }
+
     void provider() {
         if (!value(conf_, "quorum.provider").empty()) return;
         add("no-quorum-provider", Severity::danger, "after a split every part counts itself as the cluster",
@@ -149,7 +189,10 @@ class Search {
         add("device-silent", Severity::outage, "fewer nodes may fail: corosync's quorum device does not vote here",
             fmt::format("the nodes alone have to reach a quorum of {}, counted with {} of the device",
                         facts_.votes->quorum, facts_.votes->device_votes),
-            "look at corosync-qdevice-tool -s, and start corosync-qdevice on this host, or the host of its qnetd");
+            has_tie_breaker_conflict()
+                ? "replace the device with the configuration shown above, because it can choose another side than "
+                  "assent"
+                : "check 'corosync-qdevice-tool -s', and start corosync-qdevice on this host or qnetd on its host");
     }
 
     void expected_votes() {
@@ -541,11 +584,13 @@ class Search {
     void arbiters() {
         const Json all = status_.value("arbiters", Json::array());
         if (!all.is_array()) return;
-        if (all.empty() && nodes_.size() == 2)
+        if (all.empty() && nodes_.size() == 2 && !has_tie_breaker_conflict()) {
             add("no-arbiters", Severity::advice, "the loss of either host stops all writes",
                 "there are two nodes, and no arbiter remembers which of them has everything",
-                "install assent-arbiterd on one other host or three, and name them in the section assent: see "
-                "assent-arbiterd(8)");
+                "install assent-arbiterd on one or three other hosts (see assent-arbiterd(8)), and use this "
+                "configuration on both nodes. Do not combine arbiters with corosync-qdevice or two_node");
+            found_.back().configuration = safe_configuration(current_setup(), true);
+        }
         std::vector<std::string> silent;
         for (const Json& arbiter : all) {
             if (!arbiter.is_object() || arbiter.value("reachable", Json()) != Json(false)) continue;
@@ -732,6 +777,10 @@ const char* word(Severity severity) {
     return "";
 }
 
-std::vector<Finding> find_problems(const Facts& facts, const Json& status) { return Search(facts, status).run(); }
+std::vector<Finding> find_problems(const Facts& facts, const Json& status) { return find_problems(facts, status, {}); }
+
+std::vector<Finding> find_problems(const Facts& facts, const Json& status, const std::vector<Json>& other_groups) {
+    return Search(facts, status).run(other_groups);
+}
 
 }  // namespace assent::ctl

@@ -14,6 +14,12 @@
 
 namespace assent::ctl {
 
+// The settings in Pacemaker's CIB that decide what happens after a split.
+struct PacemakerPolicy {
+    bool has_resources = false;
+    bool fences_without_quorum = false;
+};
+
 // What is empty could not be seen.
 struct Facts {
     std::optional<Section> file;     // all keys of this host's corosync.conf
@@ -27,6 +33,7 @@ struct Facts {
     std::map<std::string, std::optional<std::string>> resolved;
     std::string assentd_problem;  // why this host's assentd gives no answer
     std::vector<pb::Host> hosts;  // what daemons tell of their hosts, this one first
+    PacemakerPolicy pacemaker;
 
     std::vector<std::string> looked_at;  // for the report alone, as the next one
     std::vector<std::string> not_seen;   // and why
@@ -39,16 +46,20 @@ enum class Severity {
 };
 
 struct Finding {
-    std::string id;  // stable, for scripts
+    std::string id{};  // stable, for scripts
     Severity severity = Severity::advice;
-    std::string what;  // happens
-    std::string why;
-    std::string remedy;
+    std::string what{};  // happens
+    std::string why{};
+    std::string remedy{};
+    // The lines of corosync.conf that the remedy refers to, if any.
+    std::string configuration{};
 };
 
 const char* word(Severity severity);
 
 // Worst first. `status`: that of one group; null: none.
 std::vector<Finding> find_problems(const Facts& facts, const Json& status);
+// Also compares the groups with each other. `other_groups` holds the status of each further group.
+std::vector<Finding> find_problems(const Facts& facts, const Json& status, const std::vector<Json>& other_groups);
 
 }  // namespace assent::ctl

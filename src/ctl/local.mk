@@ -20,6 +20,8 @@ ctl_sources = \
 	src/ctl/report.cc src/ctl/report.h \
 	src/ctl/snapshot.cc src/ctl/snapshot.h \
 	src/ctl/snapshot_file.cc src/ctl/snapshot_file.h \
+	src/ctl/split_findings.cc src/ctl/split_findings.h \
+	src/ctl/split_rules.cc src/ctl/split_rules.h \
 	src/ctl/status_text.cc src/ctl/status_text.h \
 	src/ctl/table.cc src/ctl/table.h \
 	src/ctl/txn.cc src/ctl/txn.h \

@@ -1,7 +1,9 @@
 // What `assentctl check` finds, each thing on its own in a cluster that is well otherwise.
 #include <nlohmann/json.hpp>
 
+#include "corosync/conf_file.h"
 #include "ctl/check.h"
+#include "ctl/split_findings.h"
 #include "ctl_support.h"
 
 namespace assent::ctl {
@@ -55,7 +57,7 @@ Seen well(uint32_t nodes = 3) {
         f.status["voters"].push_back({{"node", i}, {"present", true}});
         f.hosts.push_back(host(i));
     }
-    if (nodes == 2) f.status["arbiters"] = {arbiter("third")};
+    if (nodes == 2) f.status["arbiters"] = Json::array({arbiter("third")});
     return f;
 }
 
@@ -72,9 +74,6 @@ Ids ids(const Seen& facts) {
 
 TEST(Findings, NothingInAClusterThatIsWell) {
     for (uint32_t nodes : {1, 2, 3, 5}) EXPECT_EQ(ids(well(nodes)), Ids());
-    Seen two = well(2);
-    set(two, "quorum.two_node", "1");
-    EXPECT_EQ(ids(two), Ids());
 }
 
 TEST(Findings, TwoNodeWithThreeNodes) {
@@ -114,11 +113,11 @@ TEST(Findings, VotesOfAQuorumDeviceWrittenOut) {
         f.votes = VoteCounts{all, all, all / 2 + 1};
         return f;
     };
-    EXPECT_EQ(ids(with_device(2, 1)), Ids());
-    EXPECT_EQ(ids(with_device(4, 1)), Ids());
-    EXPECT_EQ(ids(with_device(3, 0)), Ids());
+    EXPECT_EQ(ids(with_device(2, 1)), Ids{"two-tie-breakers"});
+    EXPECT_EQ(ids(with_device(4, 1)), Ids{"quorum-without-store"});
+    EXPECT_EQ(ids(with_device(3, 0)), Ids{"two-tie-breakers"});
     EXPECT_EQ(ids(with_device(3, 1)), Ids{"device-votes"});
-    EXPECT_EQ(ids(with_device(3, 2)), Ids{"device-votes"});
+    EXPECT_EQ(ids(with_device(3, 2)), (Ids{"device-votes", "two-tie-breakers"}));
     Seen lowered = with_device(3, 2);
     lowered.votes->expected = 4;
     EXPECT_NE(find_problems(lowered).at(0).remedy.find("expected_votes: 5"), std::string::npos);
@@ -128,9 +127,11 @@ TEST(Findings, VotesOfAQuorumDeviceWrittenOut) {
 }
 
 TEST(Findings, AQuorumDeviceThatIsDown) {
-    Seen f = well(4);
+    Seen f = well(3);
     set(f, "quorum.device.model", "net");
-    f.votes = VoteCounts{.expected = 5, .highest_expected = 5, .quorum = 3, .total = 4, .device_votes = 1};
+    set(f, "quorum.device.votes", "1");
+    set(f, "quorum.expected_votes", "4");
+    f.votes = VoteCounts{.expected = 4, .highest_expected = 4, .quorum = 3, .total = 3, .device_votes = 1};
     EXPECT_EQ(ids(f), Ids{"device-silent"});
     f.votes->device_casts = true;
     EXPECT_EQ(ids(f), Ids());
@@ -151,6 +152,7 @@ TEST(Findings, ExpectedVotesThatAreNotThoseOfTheNodes) {
 TEST(Findings, AReloadThatTakesTheQuorumFromTheLastMen) {
     Seen f = well(4);
     set(f, "quorum.last_man_standing", "1");
+    set(f, "assent.shrink_after_ms", "5000");
     f.votes = VoteCounts{.expected = 3, .highest_expected = 3, .quorum = 2, .total = 3};
     EXPECT_EQ(ids(f), Ids()) << "three of four are enough as it is";
     f.votes = VoteCounts{.expected = 2, .highest_expected = 2, .quorum = 2, .total = 2};
@@ -184,7 +186,7 @@ TEST(Findings, CommonNameAtQnetd) {
     set(f, "quorum.device.votes", "1");
     f.votes = VoteCounts{3, 3, 2};
     set(f, "totem.cluster_name", "debian");
-    EXPECT_EQ(ids(f), Ids{"qnetd-name"});
+    EXPECT_EQ(ids(f), (Ids{"two-tie-breakers", "qnetd-name"}));
 }
 
 TEST(Findings, AnAddressThatChanged) {
@@ -437,6 +439,236 @@ TEST(Findings, APathThatLosesLargePackets) {
     EXPECT_NE(find_problems(f)[0].why.find("node 2 at 10.0.0.2:5407"), std::string::npos);
 }
 
+// ---- Splits in which corosync and assent choose different sides
+
+const Section kArbiter = {{"assent.arbiter_1", "third"}};
+const Section kLastMan = {{"assent.arbiter_1", "third"}, {"assent.arbiter_votes", "last_man"}};
+const Section kTwoNode = {{"quorum.two_node", "1"}};
+const Section kTieBreaker = {{"quorum.auto_tie_breaker", "1"}};
+const Section kWaitForAll = {{"quorum.wait_for_all", "1"}};
+const Section kLastManStanding = {{"quorum.last_man_standing", "1"}};
+const Section kFfsplit = {{"quorum.device.model", "net"}, {"quorum.device.votes", "1"}};
+const Section kLms = {{"quorum.device.model", "net"}};
+const Section kOwnDevice = {{"quorum.device.model", "assent"}};
+
+Section expecting(uint32_t votes) { return {{"quorum.expected_votes", std::to_string(votes)}}; }
+Section device_with(uint32_t votes) { return {{"quorum.device.votes", std::to_string(votes)}}; }
+Section first_node_with(uint32_t votes) { return {{"nodelist.node.0.quorum_votes", std::to_string(votes)}}; }
+
+// Returns the facts of a healthy cluster with these additional settings.
+Seen cluster_with(uint32_t nodes, const std::vector<Section>& settings) {
+    Seen f = well(nodes);
+    f.votes.reset();
+    for (const Section& section : settings) {
+        for (const auto& [key, value] : section) set(f, key, value);
+    }
+    f.status["arbiters"] = f.file->contains("assent.arbiter_1") ? Json::array({arbiter("third")}) : Json::array();
+    return f;
+}
+
+// Returns the facts after an operator has applied the configuration that a finding shows.
+Seen with_configuration(Seen f, const std::string& configuration) {
+    const Section shown = parse_corosync_conf(configuration);
+    for (Section* keys : {&*f.file, &*f.running}) {
+        if (shown.contains("quorum.provider"))
+            std::erase_if(*keys, [](const auto& entry) { return entry.first.starts_with("quorum."); });
+    }
+    for (const auto& [key, value] : shown) set(f, key, value == "ARBITER_HOST" ? "third" : value);
+    if (shown.contains("assent.arbiter_1")) f.status["arbiters"] = Json::array({arbiter("third")});
+    return f;
+}
+
+struct SplitCase {
+    const char* name;
+    uint32_t nodes;
+    std::vector<Section> settings;
+};
+
+void expect_outage(const char* id, const std::vector<SplitCase>& cases) {
+    for (const SplitCase& c : cases) {
+        SCOPED_TRACE(c.name);
+        const Seen f = cluster_with(c.nodes, c.settings);
+        ASSERT_EQ(ids(f), Ids{id});
+        const Finding finding = find_problems(f)[0];
+        EXPECT_EQ(finding.severity, Severity::outage);
+        EXPECT_EQ(ids(with_configuration(f, finding.configuration)), Ids()) << finding.configuration;
+    }
+}
+
+TEST(SplitFindings, ReportsTieBreakersThatCanChooseOppositeSides) {
+    expect_outage(
+        "two-tie-breakers",
+        {{"ffsplit and an arbiter", 2, {kFfsplit, kArbiter}},
+         {"lms and an arbiter", 2, {kLms, kArbiter}},
+         {"two_node and an arbiter", 2, {kTwoNode, kArbiter}},
+         {"auto_tie_breaker and an arbiter", 2, {kTieBreaker, kArbiter}},
+         {"ffsplit and an arbiter on four nodes", 4, {kFfsplit, kArbiter}},
+         {"auto_tie_breaker and an arbiter on four nodes", 4, {kTieBreaker, kArbiter}},
+         {"lms can prefer a minority", 3, {kLms}},
+         {"last_man without a device", 3, {kLastMan}},
+         {"last_man with ffsplit", 3, {kFfsplit, expecting(4), kLastMan}},
+         {"last_man with a device that the majority does not need", 5, {kOwnDevice, device_with(0), kLastMan}},
+         {"two_node overrides unequal votes", 2, {kTwoNode, first_node_with(2), kArbiter}},
+         {"unequal votes that can tie", 3, {kFfsplit, first_node_with(2), kArbiter}},
+         {"allow_downscale with low expected votes", 5, {{{"quorum.allow_downscale", "1"}}, expecting(3)}}});
+}
+
+TEST(SplitFindings, ReportsQuorumOnSideWithoutMajority) {
+    expect_outage(
+        "quorum-without-store",
+        {{"ffsplit", 2, {kFfsplit}},
+         {"lms", 2, {kLms}},
+         {"two_node", 2, {kTwoNode}},
+         {"auto_tie_breaker", 2, {kTieBreaker}},
+         {"ffsplit on four nodes", 4, {kFfsplit}},
+         {"auto_tie_breaker on four nodes", 4, {kTieBreaker}},
+         {"auto_tie_breaker after two failures", 3, {kTieBreaker, kWaitForAll}},
+         {"last_man_standing", 4, {kLastManStanding}},
+         {"voters shrink too late", 5, {kLastManStanding, {{"assent.shrink_after_ms", "60000"}}}},
+         {"arbiters disable shrinking", 5, {kLastManStanding, kArbiter, {{"assent.shrink_after_ms", "1000"}}}}});
+}
+
+TEST(SplitFindings, ReportsOwnDeviceThatCannotGiveQuorumToTheMajority) {
+    expect_outage("store-without-quorum",
+                  {{"no arbiters", 3, {kOwnDevice}},
+                   {"too few votes for last_man", 3, {kOwnDevice, device_with(1), expecting(4), kLastMan}}});
+}
+
+TEST(SplitFindings, AcceptsSafeConfigurations) {
+    const std::vector<SplitCase> cases = {
+        {"own device", 2, {kOwnDevice, kArbiter}},
+        {"own device with explicit votes", 2, {kOwnDevice, device_with(1), expecting(3), kArbiter}},
+        {"own device with two_node switched off", 2, {kOwnDevice, kArbiter, {{"quorum.two_node", "0"}}}},
+        {"own device on three nodes", 3, {kOwnDevice, kArbiter}},
+        {"own device on four nodes", 4, {kOwnDevice, kArbiter}},
+        {"own device with last_man", 5, {kOwnDevice, kLastMan}},
+        {"an arbiter and no tie-breaker in corosync", 2, {kArbiter}},
+        {"an even cluster without tie-breakers", 4, {}},
+        {"an arbiter without a tie to break", 3, {kArbiter}},
+        {"unequal votes", 3, {first_node_with(3)}},
+        {"ffsplit without a tie to break", 3, {kFfsplit, expecting(4)}},
+        {"auto_tie_breaker that corosync disables", 3, {kTieBreaker}},
+        {"last_man_standing on three nodes", 3, {kLastManStanding}},
+        {"last_man_standing with shrinking voters", 5, {kLastManStanding, {{"assent.shrink_after_ms", "5000"}}}},
+        {"a large cluster", 64, {}}};
+    for (const SplitCase& c : cases) EXPECT_EQ(ids(cluster_with(c.nodes, c.settings)), Ids()) << c.name;
+}
+
+// Covers the advice to add an arbiter as well, which used to lead into two tie-breakers.
+TEST(SplitFindings, EveryPrintedConfigurationIsFreeOfOutages) {
+    for (uint32_t nodes = 2; nodes <= 6; nodes++) {
+        for (const Section& quorum : {Section(), kTieBreaker, kLastManStanding, kFfsplit, kLms, kOwnDevice, kTwoNode}) {
+            for (const Section& arbiters : {Section(), kArbiter, kLastMan}) {
+                for (const Section& votes : {Section(), first_node_with(2), first_node_with(0)}) {
+                    const Seen before = cluster_with(nodes, {quorum, arbiters, votes});
+                    for (const Finding& finding : find_problems(before)) {
+                        if (finding.configuration.empty()) continue;
+                        for (const Finding& left : find_problems(with_configuration(before, finding.configuration)))
+                            EXPECT_EQ(left.severity, Severity::advice) << finding.why << "\n"
+                                                                       << finding.configuration << left.why;
+                    }
+                }
+            }
+        }
+    }
+}
+
+TEST(SplitFindings, AdvisesArbiterTogetherWithOwnDevice) {
+    const Seen f = cluster_with(2, {});
+    ASSERT_EQ(ids(f), Ids{"no-arbiters"});
+    EXPECT_NE(find_problems(f)[0].configuration.find("model: assent"), std::string::npos);
+}
+
+TEST(SplitFindings, DoesNotAdviseStartingConflictingQdevice) {
+    Seen f = cluster_with(2, {kFfsplit, kArbiter});
+    f.votes = VoteCounts{.expected = 3, .highest_expected = 3, .quorum = 2, .total = 2, .device_votes = 1};
+    ASSERT_EQ(ids(f), (Ids{"two-tie-breakers", "device-silent"}));
+    EXPECT_EQ(find_problems(f)[1].remedy.find("start"), std::string::npos);
+}
+
+TEST(SplitFindings, WarnsBeforeReloadOfConflictingFile) {
+    Seen f = cluster_with(2, {kArbiter});
+    (*f.file)["quorum.two_node"] = "1";
+    ASSERT_EQ(ids(f), (Ids{"two-tie-breakers", "not-reloaded"}));
+    EXPECT_TRUE(find_problems(f)[0].why.starts_with("once corosync has read"));
+    f.running.reset();
+    EXPECT_EQ(ids(f), Ids{"two-tie-breakers"});
+}
+
+TEST(SplitFindings, ReportsOldTieBreakerThatSurvivedReload) {
+    Seen f = cluster_with(2, {kOwnDevice, kArbiter});
+    f.votes = VoteCounts{.expected = 3, .highest_expected = 3, .quorum = 2, .total = 3, .device = "Qdevice"};
+    EXPECT_EQ(ids(f), Ids{"two-tie-breakers"});
+    f.votes->device = "";
+    (*f.running)["runtime.votequorum.qdevice_can_operate"] = "0";
+    EXPECT_EQ(ids(f), Ids{"store-without-quorum"});
+    (*f.running)["runtime.votequorum.atb_type"] = "1";
+    ASSERT_EQ(ids(f), Ids{"two-tie-breakers"});
+    EXPECT_NE(find_problems(f)[0].remedy.find("restart corosync"), std::string::npos);
+}
+
+TEST(SplitFindings, ReportsPacemakerThatFencesWithoutQuorum) {
+    const std::string ignore = R"(<nvpair id="a" value="Ignore" name="no-quorum-policy"/>)";
+    Seen f = cluster_with(2, {kOwnDevice, kArbiter});
+    f.pacemaker = parse_pacemaker_policy(ignore);
+    EXPECT_EQ(ids(f), Ids{"fencing-ignores-quorum"});
+    f.pacemaker = parse_pacemaker_policy(ignore + R"(<nvpair id="b" name="stonith-enabled" value="false"/>)");
+    EXPECT_EQ(ids(f), Ids());
+    f.pacemaker = parse_pacemaker_policy(R"(<nvpair name="no-quorum-policy" value="stop"/><nvpair value="ignore"/>)");
+    EXPECT_EQ(ids(f), Ids());
+    for (size_t size = 0; size < ignore.size(); size++) {
+        EXPECT_FALSE(parse_pacemaker_policy(ignore.substr(0, size)).has_resources);
+        EXPECT_FALSE(parse_pacemaker_policy(ignore.substr(size + 1)).fences_without_quorum);
+    }
+}
+
+TEST(SplitFindings, AdvisesOwnDeviceOnlyIfPacemakerHasResources) {
+    Seen f = cluster_with(2, {kArbiter});
+    f.pacemaker = parse_pacemaker_policy(R"(<resources><primitive id="address"/></resources>)");
+    ASSERT_EQ(ids(f), Ids{"store-without-quorum"});
+    EXPECT_EQ(find_problems(f)[0].severity, Severity::advice);
+}
+
+// Returns the status of a group on node 1. `votes` has the votes of nodes 1, 2, and so on.
+Json group_status(const char* name, uint32_t master, const std::vector<uint32_t>& votes) {
+    Json status = {{"group", name}, {"master", master}, {"state", master == 1 ? "master" : "follower"}};
+    status["in_sync"] = master == 1 ? Json::array({1}) : Json::array();
+    for (size_t i = 0; i < votes.size(); i++) status["voters"].push_back({{"node", i + 1}, {"votes", votes[i]}});
+    return status;
+}
+
+Ids group_ids(const Seen& f, const std::vector<Json>& groups) {
+    Ids all;
+    for (const Finding& finding : find_problems(f, f.status, groups)) all.push_back(finding.id);
+    return all;
+}
+
+TEST(SplitFindings, ReportsMastersThatSplitCanSeparate) {
+    const Seen two = cluster_with(2, {kOwnDevice, kArbiter});
+    const Json kv = group_status("kv", 1, {1, 1});
+    EXPECT_EQ(group_ids(two, {kv, group_status("etcd", 1, {1, 1})}), Ids());
+    EXPECT_EQ(group_ids(two, {kv, group_status("etcd", 2, {1, 1})}), Ids{"masters-apart"});
+    EXPECT_EQ(group_ids(cluster_with(2, {kArbiter}), {kv, group_status("etcd", 2, {1, 1})}), Ids())
+        << "no side has quorum, so no side is fenced";
+
+    const std::vector<Json> three = {group_status("kv", 1, {1, 1, 1}), group_status("etcd", 2, {1, 1, 1})};
+    EXPECT_EQ(group_ids(cluster_with(3, {kOwnDevice, kArbiter}), three), Ids()) << "all groups follow the majority";
+    EXPECT_EQ(group_ids(cluster_with(3, {kOwnDevice, kLastMan}), three), Ids{"masters-apart"});
+}
+
+TEST(SplitFindings, ReportsGroupThatCountsOtherVotesThanCorosync) {
+    EXPECT_EQ(group_ids(cluster_with(3, {}), {group_status("kv", 1, {1, 1, 1})}), Ids());
+    EXPECT_EQ(group_ids(cluster_with(3, {}), {group_status("kv", 1, {1, 1})}), Ids{"group-votes-differ"});
+    EXPECT_EQ(group_ids(cluster_with(3, {}), {group_status("kv", 1, {3, 1, 1})}), Ids{"group-votes-differ"});
+    EXPECT_EQ(group_ids(cluster_with(4, {}), {group_status("kv", 1, {1, 1, 1})}), Ids())
+        << "any three of the four nodes include two of the three voters";
+
+    Json without_arbiters = group_status("etcd", 1, {1, 1});
+    without_arbiters["in_sync"] = Json::array();
+    EXPECT_EQ(group_ids(cluster_with(2, {kOwnDevice, kArbiter}), {group_status("kv", 1, {1, 1}), without_arbiters}),
+              Ids{"group-votes-differ"});
+}
+
 struct Check : ::testing::Test {
     FakeDaemon daemon;
     Printed run(std::vector<std::string> arguments, Facts facts) {
@@ -494,6 +726,16 @@ TEST_F(Check, WorstFirstAndExitCodes) {
     EXPECT_EQ(json["findings"][0]["id"], "two-node");
     EXPECT_EQ(json["findings"][0]["severity"], "danger");
     EXPECT_EQ(json["findings"][1]["id"], "slow-token");
+}
+
+TEST_F(Check, PrintsSafeConfigurationBelowFinding) {
+    Facts f = cluster_with(2, {kTwoNode, kArbiter});
+    f.hosts.clear();
+    will_be_well();
+    const Printed p = run({"check"}, f);
+    EXPECT_EQ(p.code, Exit::error);
+    EXPECT_TRUE(p.out.starts_with("outage: two-tie-breakers: ")) << p.out;
+    EXPECT_NE(p.out.find("\n    quorum {\n        provider: corosync_votequorum\n"), std::string::npos) << p.out;
 }
 
 TEST_F(Check, ADaemonThatIsAwayIsAFindingAndOneThatRefusesIsNot) {

@@ -55,6 +55,8 @@ class Operator:
     def __init__(self, cluster):
         self.cluster = cluster
         self.names = dict(zip(NODES, cluster))
+        # (node, unit name) → Process, for other programs that `systemctl` may stop.
+        self.other_units = {}
         self._own_etc = False
         self._own_backups = False
 
@@ -128,6 +130,9 @@ class Operator:
             assert units[0] == "--now", units
             verb, units = "start" if verb == "enable" else "stop", units[1:]
         assert verb in ("start", "stop", "restart") and units, (verb, units)
+        if verb == "stop" and len(units) == 1 and (host.node, units[0]) in self.other_units:
+            assert self.other_units[host.node, units[0]].stop(30) == 0, f"{units[0]} did not exit cleanly"
+            return
         assert set(units) <= ({"corosync", "assentd"} if hasattr(host, "corosync") else {"assent-arbiterd"}), units
         in_order = sorted(units, key=lambda unit: unit != "corosync")  # After=corosync.service
         for unit in reversed(in_order) if verb != "start" else ():

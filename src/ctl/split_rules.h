@@ -1,0 +1,86 @@
+// Predicts which side of a network split can get corosync's quorum and which side can write to a
+// group. Pure. The rules for corosync are those of votequorum(5); those for a group are rule R12.
+#pragma once
+
+#include <cstdint>
+#include <map>
+#include <vector>
+
+#include "core/types.h"
+
+namespace assent::ctl {
+
+// The votes of each node. A node that is missing has none.
+using NodeVotes = std::map<NodeId, uint64_t>;
+
+uint64_t sum_of_votes(const NodeVotes& votes);
+
+// How a group of assent elects a master and confirms writes.
+struct GroupRules {
+    NodeVotes voters;
+    // A group with arbiters ignores corosync's quorum, even if the arbiters have no votes.
+    bool has_arbiters = false;
+    bool last_man = false;
+    // True if absent nodes stop being voters before last_man_standing lowers corosync's quorum.
+    bool shrinks_in_time = false;
+
+    uint64_t arbiter_votes() const;
+    // Returns true if voters with `votes` can write, provided that the arbiters choose them.
+    bool can_write(uint64_t votes) const;
+};
+
+enum class DeviceOwner : uint8_t { none, assent, foreign };
+
+// How corosync grants quorum.
+struct QuorumRules {
+    NodeVotes nodes;
+    // corosync raises the expected votes when nodes join, and a reload or restart lowers them again.
+    uint64_t min_expected_votes = 0;
+    uint64_t max_expected_votes = 0;
+    DeviceOwner device = DeviceOwner::none;
+    uint64_t device_votes = 0;
+    bool two_node = false;
+    bool auto_tie_breaker = false;
+    bool last_man_standing = false;
+    // The group whose master gets the votes of assent's device.
+    GroupRules quorum_group;
+};
+
+// The mechanism that gives one side the quorum.
+enum class QuorumSource : uint8_t {
+    none,
+    node_votes,
+    two_node,
+    auto_tie_breaker,
+    last_man_standing,
+    foreign_device,
+    assent_device,
+};
+
+enum class SplitOutcome : uint8_t {
+    agreed,
+    // A side can write to the group, but cannot get quorum.
+    store_without_quorum,
+    // A side can get quorum, but neither side can write to the group.
+    quorum_without_store,
+    // One side can get quorum while the other side has the group's majority.
+    opposite_sides,
+};
+
+struct SplitRisk {
+    SplitOutcome outcome = SplitOutcome::agreed;
+    QuorumSource source = QuorumSource::none;
+    // The corosync votes of the nodes on the side that `outcome` names first.
+    uint64_t side_votes = 0;
+};
+
+// Returns the worst outcome for `group` over all splits into two sides. Assumes that the masters of
+// `group` and of the quorum group are on the same node; see can_separate_masters().
+SplitRisk find_worst_split(const QuorumRules& quorum, const GroupRules& group);
+
+// Returns true if assent's device can give quorum to the side of `quorum_master` while `group`
+// continues on the other side with `group_master`.
+bool can_separate_masters(const QuorumRules& quorum, NodeId quorum_master, const GroupRules& group,
+                          NodeId group_master);
+
+}  // namespace assent::ctl

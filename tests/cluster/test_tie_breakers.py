@@ -1,0 +1,202 @@
+"""corosync's tie-breakers next to assent's arbiters: what `assentctl check` reports, and the runbook's
+procedure for replacing them. corosync, corosync-qdevice and corosync-qnetd use their default timers."""
+
+import os
+import re
+from contextlib import ExitStack, contextmanager
+
+from assentcluster import Cluster, runbook, wait_for
+from assentcluster.arbiters import FIRST, Arbiters
+from assentcluster.corosync_conf import address
+from assentcluster.pacemaker import Pacemaker
+from assentcluster.process import Process
+from assentcluster.runbook import Operator
+from assentcluster.testing import limit
+from test_quorum import DEFAULT_TOKEN_MS, QUORUM, all_votes, changes, rings
+
+QDEVICE = f"""\
+device {{
+    model: net
+    votes: 1
+    net {{
+        algorithm: ffsplit
+        host: {address(FIRST)}
+        tls: off
+    }}
+}}"""
+
+
+def outages(host):
+    """Returns the findings of `assentctl check` that are worse than advice, by their IDs."""
+    findings = host.ctl("check", timeout=20).json["findings"]
+    return {finding["id"]: finding for finding in findings if finding["severity"] != "advice"}
+
+
+def wait_outages(host, *ids):
+    """Waits until `assentctl check` reports exactly these outage risks, and returns the findings."""
+    def reported():
+        found = outages(host)
+        if set(found) != set(ids):
+            raise ValueError(found)
+        return [found]
+    return wait_for(reported, 30, f"node {host.node} to report {list(ids)}", interval=0.3)[0]
+
+
+def move_master(cluster, node, group="kv"):
+    def moved():
+        cluster[node].ctl("master", "move", node, group=group)
+        return all(host.ctl("status", group=group).json["master"] == node for host in cluster)
+    wait_for(moved, 30, f"node {node} to be the master of {group}", interval=0.2)
+
+
+def wait_quorum_only_on(cluster, node, cut):
+    """Calls cut(), and waits until corosync has decided the split in favor of `node`."""
+    [other] = cluster.others(node)
+    rings_before = rings(cluster[node])
+    cut()
+    wait_for(lambda: rings(cluster[node]) > rings_before and changes(other)[-1] is False, 60,
+             f"node {other.node} to lose quorum", interval=0.1)
+    assert cluster[node].corosync_view() == (True, [node]), f"node {node} has no quorum"
+
+
+@contextmanager
+def qdevices(cluster, third):
+    """Runs qnetd on the host `third` and corosync-qdevice on each node. Yields node → process."""
+    third.namespaces.run(["mkdir", "-p", "/run/corosync-qnetd"])
+    qnetd = Process("qnetd", third.namespaces, ["corosync-qnetd", "-f", "-s", "off"],
+                    os.path.join(cluster.folder, "qnetd.log"))
+    devices = {host.node: Process(f"qdevice of node {host.node}", host.namespaces, ["corosync-qdevice", "-f"],
+                                  os.path.join(host.folder, "log/qdevice.log")) for host in cluster}
+    with ExitStack() as stack:
+        for host in cluster:
+            host.run("mkdir", "-p", "/run/corosync-qdevice")
+        for process in (qnetd, *devices.values()):
+            process.start()
+            stack.callback(process.kill)
+        for host in cluster:
+            wait_for(lambda host=host: "Total votes:      3" in host.run("corosync-quorumtool", "-s", check=False).stdout,
+                     60, f"qdevice to vote on node {host.node}", interval=0.2)
+        yield devices
+
+
+def documented_configuration():
+    """Returns the block of the runbook's procedure that goes into corosync.conf."""
+    with open(runbook.PATH, encoding="utf-8") as file:
+        section = file.read().split("## Replace qdevice or two_node\n")[1]
+    return re.search(r"^```\n(quorum \{.*?)^```$", section, flags=re.M | re.S)[1]
+
+
+def settings(text):
+    """Returns the lines of a configuration, except those that only crmsh needs."""
+    return [line.strip() for line in text.splitlines() if line.strip() != "two_node: 0"]
+
+
+def migrate_and_split(cluster, arbiters, devices):
+    """Follows the runbook while Pacemaker runs a resource on node 1, and then cuts the link. The master is
+    on node 2, whereas qdevice would give quorum to node 1 and two_node to both."""
+    one, two = cluster
+    operator = Operator(cluster)
+    operator.names["third"] = arbiters[0]
+    operator.other_units = {(node, "corosync-qdevice"): process for node, process in devices.items()}
+    give_key, stop_qdevice, reload, verify = operator.steps("Replace qdevice or two_node", 4)
+
+    with Pacemaker(one, fencing=True) as first, Pacemaker(two, fencing=True) as second:
+        shown = wait_outages(one, "quorum-without-store")["quorum-without-store"]["configuration"]
+        assert settings(shown.replace("ARBITER_HOST", "third")) == settings(documented_configuration()), shown
+        move_master(cluster, 2)
+        wait_for(lambda: first.runs_since() or second.runs_since(), 90, "the resource to start", interval=0.1)
+        one.run("crm_resource", "--move", "--resource", "alone", "--node", "node1", check=False)
+        one.run("crm_resource", "--wait", timeout=60)
+        started = wait_for(first.runs_since, 30, "the resource to run on node 1")
+        quorum_before = [changes(host) for host in cluster]
+
+        operator.systemctl(arbiters[0], "start", "assent-arbiterd")
+        give_key(one)
+        for node in devices:
+            stop_qdevice(cluster[node])
+        for host in cluster:
+            rest = re.sub(r"^quorum \{\n.*?^\}\n", "", host.read_conf(), flags=re.M | re.S)
+            host.write_conf(rest + documented_configuration().replace("third", arbiters[0].address))
+        reload(one)
+        for host in cluster:
+            verify(host)
+        one.run("crm_resource", "--wait", timeout=60)
+        assert [changes(host) for host in cluster] == quorum_before, "a node lost quorum during the procedure"
+        assert (first.runs_since(), second.runs_since()) == (started, None), "the resource was stopped or moved"
+        assert not first.wants_off(two) and not second.wants_off(one), "a node was fenced during the procedure"
+
+        move_master(cluster, 2)
+        all_votes(cluster)
+        wait_quorum_only_on(cluster, 2, lambda: cluster.switch.cut(1, peer=2))
+        wait_for(lambda: two.put("side", "2").rc == 0, 30, "the side with quorum to write")
+        assert one.put("side", "1", timeout=1).rc != 0, "the side without quorum can write"
+        wait_for(lambda: second.wants_off(one), 60, "node 2 to fence node 1")
+        assert not first.wants_off(two), "the side without quorum also fences"
+        second.power_off(first)
+        wait_for(second.runs_since, 60, "the resource to start on node 2")
+        locked = two.ctl("lock", "--no-wait", "job", "--", "true", as_json=False, timeout=20)
+        assert locked.rc == 0, str(locked)
+        assert changes(two) == quorum_before[1], "node 2 lost quorum"
+
+
+@limit(240)
+def test_replace_qdevice():
+    with Cluster(2, token=DEFAULT_TOKEN_MS, quorum=QDEVICE) as cluster, Arbiters(cluster, 1) as arbiters:
+        cluster.start()
+        with qdevices(cluster, arbiters[0]) as devices:
+            migrate_and_split(cluster, arbiters, devices)
+
+
+@limit(240)
+def test_replace_two_node():
+    with Cluster(2, token=DEFAULT_TOKEN_MS, quorum="two_node: 1") as cluster, Arbiters(cluster, 1) as arbiters:
+        cluster.start()
+        migrate_and_split(cluster, arbiters, {})
+
+
+@limit(180)
+def test_qdevice_and_arbiter_choose_different_sides():
+    """`check` reports the combination, and a split shows that the report is right."""
+    with Cluster(2, assent=Arbiters.conf(1), token=DEFAULT_TOKEN_MS, quorum=QDEVICE) as cluster, \
+            Arbiters(cluster, 1) as arbiters:
+        arbiters.start(cluster.start())
+        with qdevices(cluster, arbiters[0]):
+            move_master(cluster, 2)
+            arbiters.wait_agreed(60)
+            for host in cluster:
+                wait_outages(host, "two-tie-breakers")
+            wait_quorum_only_on(cluster, 1, lambda: cluster.switch.cut(1, peer=2))
+            assert cluster[2].put("side", "2").rc == 0
+            assert cluster[1].put("side", "1", timeout=1).rc != 0
+
+
+@limit(180)
+def test_masters_apart():
+    """`check` reports groups whose masters are on different nodes. After the move that it advises,
+    all groups continue on the side that has quorum."""
+    assent = "groups: kv,jobs\n" + Arbiters.conf(1)
+    with Cluster(2, assent=assent, token=DEFAULT_TOKEN_MS, quorum=QUORUM) as cluster, Arbiters(cluster, 1) as arbiters:
+        one, two = cluster
+        arbiters.start(cluster.start())
+        all_votes(cluster)
+        move_master(cluster, 2)
+        move_master(cluster, 1, "jobs")
+        wait_outages(two, "masters-apart")
+        remedy = wait_outages(one, "masters-apart")["masters-apart"]["remedy"]
+
+        command = re.search(r"'(assentctl .*?)'", remedy)[1]
+        assert command == "assentctl -g jobs master move 2", remedy
+        move_master(cluster, 2, "jobs")
+
+        def is_in_sync():
+            status = two.ctl("status", group="jobs").json
+            return status["in_sync"] == [1, 2] and status["arbiters"][0]["agrees"]
+        wait_for(is_in_sync, 30, "the arbiter to record both nodes of jobs", interval=0.2)
+        all_votes(cluster)
+        for host in cluster:
+            wait_outages(host)
+
+        wait_quorum_only_on(cluster, 2, lambda: cluster.switch.cut(1, peer=2))
+        for group in ("kv", "jobs"):
+            wait_for(lambda group=group: two.ctl("put", "side", "2", group=group).rc == 0, 30,
+                     f"{group} to write on the side with quorum")
