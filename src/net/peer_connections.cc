@@ -169,32 +169,45 @@ void PeerConnections::set_peers(const std::map<NodeId, NodeAddresses>& peers) {
     strangers_.clear();
 }
 
-// Null: it takes no such payload now.
+// Returns the stream to a peer, or null if it is down or moving, or if the payload is too large.
 Stream* PeerConnections::open(NodeId to, size_t payload) const {
     const auto it = peers_.find(to);
-    const bool takes = it != peers_.end() && it->second->up && payload < options_.max_frame;
+    const bool takes = it != peers_.end() && it->second->up && !it->second->is_moving() && payload < options_.max_frame;
     return takes ? it->second->stream.get() : nullptr;
 }
 
 bool PeerConnections::send(NodeId to, FrameKind kind, std::string payload) {
-    Stream* stream = open(to, payload.size());
-    if (!stream) return false;
-    const std::string sum = kind == FrameKind::forward ? checksum_of(payload) : "";  // a message has its own
-    const Lane lane = kind == FrameKind::forward ? Lane::requests : Lane::replication;
-    return stream->push(lane, head(kind) + sum, std::move(payload));
+    const size_t bytes = payload.size();
+    auto push = [kind, payload = std::move(payload)](Stream& stream) mutable {
+        const std::string sum = kind == FrameKind::forward ? checksum_of(payload) : "";  // a message has its own
+        const Lane lane = kind == FrameKind::forward ? Lane::requests : Lane::replication;
+        return stream.push(lane, head(kind) + sum, std::move(payload));
+    };
+    if (Stream* stream = open(to, bytes)) return push(*stream);
+    return peers_.contains(to) && peers_.at(to)->hold(bytes, options_, std::move(push));
 }
 
 bool PeerConnections::forward_urgent(NodeId to, std::string payload) {
-    Stream* stream = open(to, payload.size());
-    if (!stream) return false;
-    const std::string sum = checksum_of(payload);
-    return stream->push(head(FrameKind::forward) + sum, std::move(payload));
+    const size_t bytes = payload.size();
+    auto push = [payload = std::move(payload)](Stream& stream) mutable {
+        const std::string sum = checksum_of(payload);
+        return stream.push(head(FrameKind::forward) + sum, std::move(payload));
+    };
+    if (Stream* stream = open(to, bytes)) return push(*stream);
+    return peers_.contains(to) && peers_.at(to)->hold(bytes, options_, std::move(push));
 }
 
 void PeerConnections::send(const std::vector<NodeId>& to, std::string message) {
     const auto shared = std::make_shared<const std::string>(std::move(message));
+    const auto push = [shared](Stream& stream) {
+        return stream.push(Lane::replication, head(FrameKind::message), shared);
+    };
     for (NodeId n : to) {
-        if (Stream* stream = open(n, shared->size())) stream->push(Lane::replication, head(FrameKind::message), shared);
+        if (Stream* stream = open(n, shared->size())) {
+            push(*stream);
+        } else if (peers_.contains(n)) {
+            peers_.at(n)->hold(shared->size(), options_, push);
+        }
     }
 }
 
@@ -208,7 +221,7 @@ void PeerConnections::flush() {
 std::vector<NodeId> PeerConnections::up() const {
     std::vector<NodeId> nodes;
     for (const auto& [node, peer] : peers_) {
-        if (peer->up) nodes.push_back(node);
+        if (peer->is_reported_up()) nodes.push_back(node);
     }
     return nodes;
 }
@@ -216,9 +229,11 @@ std::vector<NodeId> PeerConnections::up() const {
 std::vector<PeerConnectionState> PeerConnections::states() const {
     const std::string keys = !options_.tls ? "none" : options_.keys.empty() ? "corosync" : "file";
     std::vector<PeerConnectionState> all;
-    for (const auto& [node, peer] : peers_)
-        all.push_back({node, peer->up, peer->up ? peer->address().text() : "", peer->up ? "" : peer->trouble, keys,
+    for (const auto& [node, peer] : peers_) {
+        const bool is_up = peer->is_reported_up();
+        all.push_back({node, is_up, is_up ? peer->address().text() : "", is_up ? "" : peer->trouble, keys,
                        peer->small_segments()});
+    }
     return all;
 }
 
@@ -254,6 +269,7 @@ Fd PeerConnections::start_connecting(const Peer& peer, size_t at) {
 void PeerConnections::dial(Peer& peer) {
     peer.redial = 0;
     if (!keys_.knows(peer.node)) {  // hear_key() goes on
+        if (peer.is_moving()) drop(peer);
         peer.trouble = "corosync has not brought its key yet: is assentd running there?";
         return;
     }
@@ -304,7 +320,8 @@ void PeerConnections::drop(Peer& peer) {
     if (peer.stream) peer.stream->close();
     peer.stream.reset();
     peer.failback.reset_probes();
-    if (peer.up) changed();
+    if (peer.is_reported_up()) changed();
+    peer.end_move();
     peer.up = false;
 }
 
@@ -314,7 +331,14 @@ void PeerConnections::answered(Peer& peer, std::string_view frame) {
     if (kind == FrameKind::proof && !peer.up) return welcomed(peer, payload);
     if (kind == FrameKind::pong && peer.up) {
         peer.ping_out = false;
-        return;
+        if (peer.failback.phase != Peer::Failback::Phase::draining) return;
+        peer.stream->close();
+        peer.stream.reset();
+        peer.up = false;
+        peer.at = peer.failback.candidate;
+        peer.failback.reset_probes();
+        peer.failback.phase = Peer::Failback::Phase::connecting;
+        return dial(peer);
     }
     redial(peer, "it sent a frame that does not belong there");
 }
@@ -346,7 +370,10 @@ void PeerConnections::welcomed(Peer& peer, std::string_view payload) {
     peer.up = true;
     peer.failures = 0;
     ASSENT_INFO("connection to node %u at %s is up", peer.node.value, peer.address().text().c_str());
-    changed();
+    if (!peer.is_moving()) changed();
+    for (auto& push : peer.end_move()) {
+        if (!push(*peer.stream)) return redial(peer, "the send queue is full");
+    }
     ping(peer, raw_now_us());  // tells the other side, too
 }
 
@@ -417,8 +444,8 @@ void PeerConnections::tick() {
         peer->dialled_us += late;
         peer->progress_us += late;
         if (peer->ping_sent_us) peer->ping_sent_us += late;
-        check(*peer, now);
         probe_preferred_address(*peer, now);
+        check(*peer, now);
     }
     std::erase_if(accepted_, [&](auto& item) {
         Accepted& connection = *item.second;

@@ -1,6 +1,9 @@
 // Moves a connection back to a preferred address once that address is reachable again, as knet
 // does. Otherwise the connection would stay on the spare link, and the loss of that link would
 // interrupt it although corosync is not affected.
+//
+// The move loses no frames and is not reported to the owner, because a master hands over as soon as
+// its connections do not reach a majority.
 #include <algorithm>
 
 #include "base/clock.h"
@@ -19,12 +22,27 @@ constexpr int64_t kStableProbeIntervals = 60;
 
 }  // namespace
 
+bool PeerConnections::Peer::hold(size_t bytes, const PeerConnectionOptions& limits, Failback::HeldFrame frame) {
+    constexpr size_t kFrameOverhead = 128;
+    const size_t total = failback.held_bytes + bytes + kFrameOverhead;
+    if (!is_moving() || bytes >= limits.max_frame || total > limits.queue_bytes) return false;
+    failback.held_bytes = total;
+    failback.held.push_back(std::move(frame));
+    return true;
+}
+
+std::vector<PeerConnections::Peer::Failback::HeldFrame> PeerConnections::Peer::end_move() {
+    failback.phase = Failback::Phase::idle;
+    failback.held_bytes = 0;
+    return std::exchange(failback.held, {});
+}
+
 // Opens one TCP connection per interval to an address that is preferred over the current one, and
-// reconnects to that address after enough consecutive successes. A probe sends no data, so that the
-// peer keeps the established connection.
+// starts to move the connection after enough consecutive successes. A probe sends no data, so that
+// the peer keeps the established connection. answered() and welcomed() complete the move.
 void PeerConnections::probe_preferred_address(Peer& peer, int64_t now) {
     Peer::Failback& failback = peer.failback;
-    if (!peer.up || peer.at == 0) return;
+    if (!peer.up || peer.at == 0 || peer.is_moving()) return;
     if (failback.probe && is_connected(failback.probe.get())) {
         failback.probe = Fd();
         failback.is_pending = false;
@@ -32,13 +50,14 @@ void PeerConnections::probe_preferred_address(Peer& peer, int64_t now) {
     }
     // Every failed failback doubles the number of probes, because it interrupts the connection.
     if (failback.successes >= kRequiredProbes << std::min(failback.failures, kMaxProbeDoublings)) {
+        // Without a backlog, the PING is the last frame and heartbeats are held back only briefly.
+        if (peer.ping_out || !peer.stream->out().empty()) return;
         const size_t preferred = failback.candidate;
         ASSENT_NOTICE("moving the connection to node %u from %s to the preferred address %s", peer.node.value,
                       peer.address().text().c_str(), peer.addresses[preferred].text().c_str());
-        drop(peer);
-        peer.at = preferred;
+        failback.phase = Peer::Failback::Phase::draining;
         failback.moved_us = now;
-        return dial(peer);
+        return ping(peer, now);
     }
     if (now - failback.probed_us < options_.probe_us) return;
     if (failback.is_pending) {

@@ -33,6 +33,14 @@ pb::ConnectionTerms own_terms(const std::string& refusal);
 // A node of the nodelist, and the connection dialled to it.
 struct PeerConnections::Peer {
     struct Failback {
+        // While the connection moves, the owner sees it as up, and new frames are held back.
+        enum class Phase : uint8_t {
+            idle,
+            draining,    // waiting for the PONG that confirms delivery of all earlier frames
+            connecting,  // the old connection is closed, and the new one is in its handshake
+        };
+        using HeldFrame = std::function<bool(Stream&)>;
+
         // Discards the probes made so far. Required whenever `addresses` or `at` changes.
         void reset_probes() {
             probe = Fd();
@@ -40,6 +48,9 @@ struct PeerConnections::Peer {
             candidate = successes = 0;
         }
 
+        Phase phase = Phase::idle;
+        std::vector<HeldFrame> held;
+        size_t held_bytes = 0;
         Fd probe;
         bool is_pending = false;  // the last probe has not connected
         size_t candidate = 0;     // index of the address that is probed
@@ -51,6 +62,14 @@ struct PeerConnections::Peer {
 
     explicit Peer(NodeId n) : node(n) {}
     const Address& address() const { return addresses[at]; }
+    bool is_moving() const { return failback.phase != Failback::Phase::idle; }
+    bool is_reported_up() const { return up || is_moving(); }
+
+    // Keeps a frame for the new connection. Returns false if the connection is not moving, or if the
+    // frame exceeds the limits.
+    bool hold(size_t bytes, const PeerConnectionOptions& limits, Failback::HeldFrame frame);
+    // Ends a move and returns the frames that were held back.
+    std::vector<Failback::HeldFrame> end_move();
 
     const NodeId node;
     std::vector<Address> addresses;

@@ -108,7 +108,12 @@ def check_changed_names(cluster):
 def check_refused_reload(cluster):
     """A refused reload removes the generated node IDs from cmap."""
     cluster.write_hosts_file("")
-    cluster[1].run("corosync-cfgtool", "-R", check=False, timeout=60)
+
+    def is_refused():
+        answer = cluster[1].run("corosync-cfgtool", "-R", check=False, timeout=60)
+        return answer.returncode != 0 and "CS_ERR_TRY_AGAIN" not in answer.stdout + answer.stderr
+
+    wait_for(is_refused, 20, "corosync to refuse the reload", interval=0.2)
     wait_for(lambda: "nodeid" not in cluster[2].run("corosync-cmapctl", "nodelist.").stdout, 20,
              "the refused reload to remove the node IDs")
     restart_daemon(cluster)

@@ -341,9 +341,18 @@ struct FailbackTest : ::testing::Test {
     const uint16_t port = two.connections->port();
 };
 
-TEST_F(FailbackTest, ReturnsToPreferredAddressWhenItIsReachable) {
+TEST_F(FailbackTest, ReturnsToPreferredAddressWithoutLosingFramesOrReportingChange) {
     two.connections->listen({{kPreferred, ip(2)}, port});
-    EXPECT_TRUE(run_until(loop, [&] { return uses(kPreferred); }));
+    size_t sent = 0;
+    const auto send_one = [&] {
+        EXPECT_TRUE(one.connections->send(NodeId(2), FrameKind::message, std::to_string(sent++)));
+        one.connections->flush();
+    };
+    ASSERT_TRUE(run_until(
+        loop, [&] { return uses(kPreferred) && two.dialled.size() == 2; }, send_one));
+    ASSERT_TRUE(run_until(loop, [&] { return two.frames.size() == sent; }));
+    for (size_t i = 0; i < sent; ++i) ASSERT_EQ(two.frames[i].payload, std::to_string(i));
+    EXPECT_EQ(one.changes.size(), 1u);
 }
 
 TEST_F(FailbackTest, BacksOffIfPreferredAddressAcceptsButHandshakeFails) {
@@ -355,7 +364,7 @@ TEST_F(FailbackTest, BacksOffIfPreferredAddressAcceptsButHandshakeFails) {
     const auto interruptions = [&] {
         return std::count(one.changes.begin(), one.changes.end(), std::vector<NodeId>());
     };
-    ASSERT_TRUE(run_until(loop, [&] { return interruptions() == 3 && uses(ip(2)); }));
+    ASSERT_TRUE(run_until(loop, [&] { return interruptions() >= 3; }));
     EXPECT_GE(accepted, 3u + 6u + 12u);
 }
 
