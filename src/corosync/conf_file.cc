@@ -21,10 +21,6 @@ constexpr size_t kMaxDepth = 64;
 constexpr std::string_view kOurs = "assent";
 constexpr std::string_view kSection = "assent.";
 
-[[noreturn]] void fail(size_t line, const std::string& what) {
-    throw Failure("corosync.conf, line " + std::to_string(line) + ": " + what, kExitConfig);
-}
-
 std::string_view trimmed(std::string_view text) {
     const size_t first = text.find_first_not_of(" \t\r\n");
     if (first == std::string_view::npos) return {};
@@ -38,7 +34,10 @@ bool key_letter(unsigned char c) {
 
 class ConfFile {
   public:
+    explicit ConfFile(std::string file_name) : file_name_(std::move(file_name)) {}
+
     Section parse(std::string_view text) {
+        if (text.size() > kMaxFile) fail(1, "the file is larger than 4 MiB");
         while (!text.empty()) {
             const size_t end = text.find('\n');
             ++line_;
@@ -50,6 +49,10 @@ class ConfFile {
     }
 
   private:
+    [[noreturn]] void fail(size_t line, const std::string& what) const {
+        throw Failure(file_name_ + ", line " + std::to_string(line) + ": " + what, kExitConfig);
+    }
+
     void take(std::string_view raw) {
         if (raw.size() > kMaxLine) fail(line_, "longer than 510 characters");
         const std::string_view line = trimmed(raw);
@@ -102,6 +105,7 @@ class ConfFile {
         keys_[key] = trimmed(line.substr(colon + 1));
     }
 
+    const std::string file_name_;
     size_t line_ = 0;
     std::string path_;          // of the section at hand, with dots
     std::vector<size_t> open_;  // how long the path was outside each open section
@@ -135,9 +139,8 @@ size_t distance(std::string_view a, std::string_view b) {
     return row[b.size()];
 }
 
-Section parse_corosync_conf(const std::string& text) {
-    if (text.size() > kMaxFile) fail(1, "the file is larger than 4 MiB");
-    return ConfFile().parse(text);
+Section parse_corosync_conf(const std::string& text, const std::string& file_name) {
+    return ConfFile(file_name).parse(text);
 }
 
 Section section_of(const Section& keys, const std::string& name) {

@@ -245,7 +245,7 @@ const Keys<GroupConfig>& group_keys() {
 
 class Parser {
   public:
-    explicit Parser(const Section& section) : section_(section) {}
+    Parser(const Section& section, const std::string& file_name) : section_(section), file_name_(file_name) {}
 
     DaemonConfig parse() {
         // The names first: they say which subsections are groups.
@@ -356,16 +356,19 @@ class Parser {
     [[noreturn]] void fail() const {
         std::string all;
         for (const std::string& p : problems_) all += (all.empty() ? "" : "; ") + p;
-        throw Failure("bad configuration in corosync.conf: " + all, kExitConfig);
+        throw Failure("bad configuration in " + file_name_ + ": " + all, kExitConfig);
     }
 
     const Section& section_;
+    const std::string& file_name_;
     DaemonConfig config_;
     std::vector<std::string> problems_;
 };
 
 }  // namespace
 
-DaemonConfig parse_config(const Section& section) { return Parser(section).parse(); }
+DaemonConfig parse_config(const Section& section, const std::string& file_name) {
+    return Parser(section, file_name).parse();
+}
 
 }  // namespace assent

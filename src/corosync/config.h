@@ -59,7 +59,8 @@ struct DaemonConfig {
 
 // `section`: the keys below "assent." without that prefix; empty gives the defaults, with one group, kv.
 // Throws Failure with exit code 78 and every problem found: an unknown key, a value out of range, values that
-// contradict each other.
-DaemonConfig parse_config(const std::map<std::string, std::string>& section);
+// contradict each other. The message names `file_name` as the source of the settings.
+DaemonConfig parse_config(const std::map<std::string, std::string>& section,
+                          const std::string& file_name = "corosync.conf");
 
 }  // namespace assent

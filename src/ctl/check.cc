@@ -1,6 +1,7 @@
 #include "ctl/check.h"
 
 #include <fmt/format.h>
+#include <unistd.h>
 
 #include <cerrno>
 #include <cstring>
@@ -14,6 +15,7 @@
 #include "base/failure.h"
 #include "corosync/addresses.h"
 #include "corosync/conf_file.h"
+#include "corosync/settings.h"
 #include "ctl/split_findings.h"
 
 namespace assent::ctl {
@@ -46,6 +48,20 @@ void read_pacemaker_policy(Facts& facts) {
     text << file.rdbuf();
     facts.pacemaker = parse_pacemaker_policy(text.str());
     facts.looked_at.push_back(path);
+}
+
+void read_settings(const std::string& path, Facts& facts) {
+    facts.assent_conf_path = path;
+    if (::access(path.c_str(), R_OK) != 0) {
+        if (errno != ENOENT) facts.not_seen.push_back(path + ": " + std::strerror(errno));
+        return;
+    }
+    facts.looked_at.push_back(path);
+    try {
+        facts.assent_conf = read_assent_conf(path);
+    } catch (const Failure& failure) {
+        facts.assent_conf_problem = failure.what();
+    }
 }
 
 void read_corosync(TimePoint deadline, Facts& facts) {
@@ -194,11 +210,12 @@ std::string json_of(const std::vector<Finding>& findings, bool hurts, const Fact
 
 }  // namespace
 
-Facts look_at_host(const std::string& conf, TimePoint deadline) {
+Facts look_at_host(const std::string& conf, const std::string& assent_conf, TimePoint deadline) {
     Facts facts;
     read_file(conf, facts);
     // Pacemaker belongs to the host's own cluster, and not to one that --conf selects.
     if (conf == CommandLine().conf) read_pacemaker_policy(facts);
+    read_settings(assent_conf, facts);
     read_corosync(deadline, facts);
     resolve_addresses(deadline, facts);
     return facts;

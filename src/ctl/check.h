@@ -8,7 +8,7 @@ namespace assent::ctl {
 
 // What can be seen on this host without assentd. Corosync's calls have no time limit of their own: past `deadline` it counts
 // as not seen.
-Facts look_at_host(const std::string& conf, TimePoint deadline);
+Facts look_at_host(const std::string& conf, const std::string& assent_conf, TimePoint deadline);
 
 // For an assentd on another host, whose corosync cannot be seen; this one's has nothing to do with it.
 Facts look_from_afar(const std::string& host);

@@ -13,6 +13,7 @@
 #include "corosync/cmap_adapter.h"
 #include "corosync/conf_file.h"
 #include "corosync/config.h"
+#include "corosync/settings.h"
 #include "ctl/split_findings.h"
 #include "ctl/status_text.h"
 
@@ -67,11 +68,20 @@ bool is_generated_id(const std::string& key, const Section& file, const Section&
     return !generated || generated->value == number(running, key);
 }
 
+// Returns the configuration in effect: corosync's keys, with the section "assent" taken from
+// assent.conf if that file is in use.
+Section effective_conf(const Facts& facts) {
+    Section conf = facts.running ? *facts.running : facts.file.value_or(Section());
+    if (conf.empty() || facts.assent_conf.empty()) return conf;
+    std::erase_if(conf, [](const auto& item) { return item.first.starts_with("assent."); });
+    for (const auto& [key, text] : facts.assent_conf) conf["assent." + key] = text;
+    return conf;
+}
+
 class Search {
   public:
     Search(const Facts& facts, const Json& status)
-        : facts_(facts), status_(status), conf_(facts.running ? *facts.running : facts.file.value_or(Section())),
-          nodes_(all_nodes(conf_)) {}
+        : facts_(facts), status_(status), conf_(effective_conf(facts)), nodes_(all_nodes(conf_)) {}
 
     std::vector<Finding> run(const std::vector<Json>& other_groups) {
         if (!conf_.empty()) {
@@ -89,6 +99,8 @@ class Search {
         }
         file();
         name_resolution();
+        check_assent_conf();
+        if (facts_.file) check_portability(section_of(*facts_.file, "assent"));
         if (facts_.running) reloads(*facts_.running);
         if (facts_.running && facts_.file) file_and_running(*facts_.file, *facts_.running);
         hosts();
@@ -315,6 +327,42 @@ class Search {
             "fix the file, and test it with corosync -t and assentd -t, before anything makes corosync read it");
     }
 
+    bool uses_assent_conf() const { return !facts_.assent_conf.empty() || !facts_.assent_conf_problem.empty(); }
+
+    void check_assent_conf() {
+        std::string problem = facts_.assent_conf_problem;
+        try {
+            parse_config(facts_.assent_conf, facts_.assent_conf_path);
+            if (facts_.file)
+                require_no_conflict(facts_.assent_conf, facts_.assent_conf_path, section_of(*facts_.file, "assent"));
+        } catch (const Failure& failure) {
+            problem = failure.what();
+        }
+        if (problem.empty()) return;
+        add("assent-conf-broken", Severity::outage, "assentd will not start again on this host", problem,
+            "fix the file, test it with assentd -t, then run: systemctl reload assentd");
+    }
+
+    // Reports settings in corosync.conf that corosync accepts, but that other tools cannot parse.
+    void check_portability(const Section& settings) {
+        std::vector<std::string> values;
+        std::set<std::string> groups;
+        for (const auto& [key, text] : settings) {
+            if (text.find_first_of(" \t#") != std::string::npos) values.push_back("assent." + key);
+            const size_t dot = key.find('.');
+            if (dot != std::string::npos && key.find('-') < dot) groups.insert(key.substr(0, dot));
+        }
+        if (!values.empty())
+            add("conf-not-portable", Severity::advice, "Proxmox VE cannot read this corosync.conf correctly",
+                "these values contain a blank or #: " + listed(values),
+                "once no node runs version 0.9.0, separate list items with commas alone, or move the settings to "
+                "/etc/assent/assent.conf");
+        if (!groups.empty())
+            add("conf-not-portable", Severity::advice, "crmsh 4.4 cannot read this corosync.conf",
+                "the names of these sections contain a hyphen: " + listed({groups.begin(), groups.end()}),
+                "once no node runs version 0.9.0, move the settings to /etc/assent/assent.conf");
+    }
+
     void reloads(const Section& running) {
         const uint32_t status = number(running, "config.reload_status");
         if (facts_.file) addresses(*facts_.file, running);
@@ -396,19 +444,24 @@ class Search {
     }
 
     void file_and_running(const Section& file, const Section& running) {
-        stale_keys(file, running);
+        if (!uses_assent_conf()) stale_keys(file, running);
         for (const char* first :
              {"conf-broken", "address-changed", "name-resolution", "reload-refused", "reload-stuck"}) {
             if (found(first)) return;
         }
         std::vector<std::string> differing;
         for (const auto& [key, wanted] : file) {
+            if (key.starts_with("assent.") && uses_assent_conf()) continue;
             const auto now = running.find(key);
             const bool whole = key.starts_with("nodelist.") || key.starts_with("quorum.") || key.starts_with("assent.");
             // Interfaces get other names, and not all of totem is kept as it was written.
             if (!whole && (!key.starts_with("totem.") || key.starts_with("totem.interface"))) continue;
             if (is_generated_id(key, file, running)) continue;
-            if (now == running.end() ? whole : now->second != wanted) differing.push_back(key);
+            const std::string_view setting =
+                key.starts_with("assent.") ? std::string_view(key).substr(key.find('.') + 1) : "";
+            if (now == running.end() ? whole
+                                     : normalized_value(setting, now->second) != normalized_value(setting, wanted))
+                differing.push_back(key);
         }
         for (const auto& [key, now] : running) {
             const bool kept =
@@ -428,10 +481,17 @@ class Search {
             if (key.starts_with("assent.") && !file.contains(key)) stale.push_back(key);
         }
         if (stale.empty()) return;
+        if (section_of(file, "assent").empty() && overrides_defaults(section_of(running, "assent")))
+            return add("settings-lost", Severity::outage, "assentd will refuse to start after corosync's next restart",
+                       "corosync.conf no longer has the section assent, and there is no assent.conf. Missing: " +
+                           listed(stale),
+                       "run on each node: install -m 644 /var/lib/assent/last-settings.conf /etc/assent/assent.conf && "
+                       "systemctl reload assentd. See \"Lost settings\" in assent.conf(5)");
         add("stale-keys", Severity::outage,
             "assentd goes by keys that are not in corosync.conf any more, or refuses to start",
             "corosync keeps removed keys until it restarts: " + listed(stale),
-            "on each node run: corosync-cmapctl -d KEY, for each of them");
+            "if another tool removed them, put them back. Otherwise run on each node, for each of them: "
+            "corosync-cmapctl -d KEY");
     }
 
     void hosts() {
@@ -453,8 +513,11 @@ class Search {
         if (!others.empty())
             add("files-differ", Severity::outage,
                 "votes, members or settings change with whichever node restarts or reloads next",
-                fmt::format("corosync.conf is not the same as on node {}; {}", own.node(), listed(others)),
-                kEverywhere);
+                fmt::format("{} is not the same as on node {}; {}",
+                            uses_assent_conf() ? "corosync.conf or assent.conf" : "corosync.conf", own.node(),
+                            listed(others)),
+                std::string(kEverywhere) +
+                    ". If the nodes have an assent.conf, copy that too, then run on each: systemctl reload assentd");
         if (versions.size() > 1)
             add("versions-differ", Severity::advice, "what only the newer version can do stays off",
                 "assentd is not of one version: " + listed(said), "bring all nodes to the newest, one after the other");
@@ -713,11 +776,11 @@ class Search {
     void config_problem() {
         const Json problem = status_.value("config_problem", Json());
         if (!problem.is_string() || problem.get<std::string>().empty() || found("stale-keys") || found("conf-broken") ||
-            found("two-clusters"))
+            found("two-clusters") || found("assent-conf-broken") || found("settings-lost"))
             return;
-        add("not-taken-over", Severity::outage, "assentd does not do what corosync.conf says",
+        add("not-taken-over", Severity::outage, "assentd does not run with the configuration that is in the files",
             one_line(problem.get<std::string>()),
-            "test the file with assentd -t, then restart assentd on one node after the other");
+            "test the files with assentd -t, then reload or restart assentd, one node at a time");
     }
 
     // All are there, and still one more is too many: applications or links that are not well, or votes that are not alike.

@@ -35,6 +35,12 @@ struct Facts {
     std::vector<pb::Host> hosts;  // what daemons tell of their hosts, this one first
     PacemakerPolicy pacemaker;
 
+    // The settings in assent.conf, without the prefix "assent.". Empty if that file is not in use.
+    Section assent_conf;
+    std::string assent_conf_path;
+    // Why assent.conf cannot be parsed.
+    std::string assent_conf_problem;
+
     std::vector<std::string> looked_at;  // for the report alone, as the next one
     std::vector<std::string> not_seen;   // and why
 };

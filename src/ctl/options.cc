@@ -166,7 +166,15 @@ void Tree::add_cluster() {
     CLI::App* report = verb(Verb::report, "report",
                             "one archive for those who help: status of all nodes, logs, configuration; no secrets");
     report->add_option("FILE", options.file, "a .tar.gz; \"-\": print it as one text")->required()->type_name("");
-    report->add_option("--conf", options.conf, "this host's corosync.conf")->capture_default_str()->type_name("FILE");
+    const auto add_conf_options = [&](CLI::App* command) {
+        command->add_option("--conf", options.conf, "this host's corosync.conf")
+            ->capture_default_str()
+            ->type_name("FILE");
+        command->add_option("--assent-conf", options.assent_conf, "this host's assent.conf")
+            ->capture_default_str()
+            ->type_name("FILE");
+    };
+    add_conf_options(report);
 
     verb(Verb::bootstrap, "bootstrap", "the first start: what it waits for, or found the cluster without the rest")
         ->add_flag("--force", options.force, "found it with the nodes that are here; on one of them alone");
@@ -185,10 +193,8 @@ void Tree::add_cluster() {
     verb(arbiter, Verb::arbiter_key, "key",
          "print the line, a secret, for 'assent-arbiterctl add -' on an arbiter's host");
 
-    verb(Verb::check, "check", "what will hurt: looks at corosync, its file on all nodes and assent together")
-        ->add_option("--conf", options.conf, "this host's corosync.conf")
-        ->capture_default_str()
-        ->type_name("FILE");
+    add_conf_options(
+        verb(Verb::check, "check", "what will hurt: looks at corosync, its file on all nodes and assent together"));
 
     CLI::App* outcome = verb(Verb::outcome, "outcome", "what became of a write");
     outcome->add_option("CLIENT", options.client, "as printed with exit code 112")->required()->type_name("");

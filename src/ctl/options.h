@@ -73,10 +73,11 @@ struct CommandLine {
     std::string client;      // of outcome, as text
     uint64_t sequence = 0;
     std::string conf = "/etc/corosync/corosync.conf";  // for check and report
-    uint32_t node = 0;                                 // to move the master to; 0: the best node
-    bool force = false;                                // bootstrap, recover apply, snapshot restore, release
-    std::string lease;                                 // its secret as text; of put also a ttl in seconds
-    std::string ends_with;                             // of a claim or a lease
+    std::string assent_conf = "/etc/assent/assent.conf";
+    uint32_t node = 0;      // to move the master to; 0: the best node
+    bool force = false;     // bootstrap, recover apply, snapshot restore, release
+    std::string lease;      // its secret as text; of put also a ttl in seconds
+    std::string ends_with;  // of a claim or a lease
     double ttl_s = 10;
     std::string holder;
     bool no_wait = false;

@@ -131,7 +131,7 @@ Printed run_verb(const CommandLine& options, TimePoint began, const char* libexe
             // Half of the time for corosync: what assentd says is worth having too.
             return run_check(options, context,
                              assent::is_path(options.socket)
-                                 ? look_at_host(options.conf, began + (deadline - began) / 2)
+                                 ? look_at_host(options.conf, options.assent_conf, began + (deadline - began) / 2)
                                  : look_from_afar(options.socket));
         default: return run(options, context);
     }

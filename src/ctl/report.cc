@@ -164,7 +164,7 @@ void ask_this_node(const CommandLine& options, const std::vector<std::string>& g
         ask(name + ".status", {"-g", group, "status"});
         ask(name + ".members", {"-g", group, "members"});
         ask(name + ".ledger", {"-g", group, "ledger", "status"});
-        ask(name + ".check", {"-g", group, "check", "--conf", options.conf});
+        ask(name + ".check", {"-g", group, "check", "--conf", options.conf, "--assent-conf", options.assent_conf});
     }
 }
 
@@ -209,6 +209,8 @@ Printed run_report(const CommandLine& options, Context& context) {
     ask_this_node(options, covered.groups.empty() ? std::vector{options.group} : covered.groups, outputs);
     outputs.finish(files);
     files["corosync.conf"] = without_secrets(text_of_file(options.conf));
+    files["assent.conf"] = without_secrets(text_of_file(options.assent_conf));
+    files["last-settings.conf"] = without_secrets(text_of_file("/var/lib/assent/last-settings.conf"));
     files["corosync-cmap.txt"] = without_secrets(files["corosync-cmap.txt"]);
     if (options.file == "-") return {Exit::done, as_one_text(files), ""};
 

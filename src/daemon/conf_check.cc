@@ -1,15 +1,19 @@
 #include "daemon/conf_check.h"
 
+#include <sys/stat.h>
+
 #include <algorithm>
 #include <cerrno>
 #include <cstring>
 #include <fstream>
 #include <iterator>
 #include <sstream>
+#include <utility>
 
 #include "base/failure.h"
 #include "base/users.h"
 #include "corosync/conf_file.h"
+#include "corosync/settings.h"
 
 namespace assent {
 
@@ -53,6 +57,27 @@ std::map<std::string, std::string> read_corosync_conf(const std::string& path, c
     return section_of(parse_corosync_conf(text.str()), section);
 }
 
+std::optional<Section> read_settings_of_corosync_conf(const std::string& path) {
+    std::ifstream file(path);
+    std::stringstream text;
+    if (file) text << file.rdbuf();
+    try {
+        const Section keys = parse_corosync_conf(text.str());
+        if (section_of(keys, "totem").empty()) return std::nullopt;
+        return section_of(keys, "assent");
+    } catch (const Failure&) {
+        return std::nullopt;
+    }
+}
+
+bool FileWatch::take_change() {
+    struct stat status {};
+    ::stat(path_.c_str(), &status);  // All fields stay zero if the file is missing.
+    const std::array<int64_t, 4> now{int64_t(status.st_ino), status.st_size, status.st_ctim.tv_sec,
+                                     status.st_ctim.tv_nsec};
+    return std::exchange(last_seen_, now) != now;
+}
+
 std::vector<std::string> stale_keys(const std::map<std::string, std::string>& file,
                                     std::map<std::string, std::string>& running) {
     std::vector<std::string> all;
@@ -63,7 +88,7 @@ std::vector<std::string> stale_keys(const std::map<std::string, std::string>& fi
         all.push_back("corosync.conf has no assent." + key +
                       " any more, but corosync keeps a removed key until it restarts" +
                       (good.contains(key) ? "" : ": assentd passes it over") +
-                      "; to remove it now, on each node: corosync-cmapctl -d assent." + key);
+                      ". If it was removed on purpose, run on each node: corosync-cmapctl -d assent." + key);
     }
     running = std::move(good);
     return all;
@@ -72,7 +97,8 @@ std::vector<std::string> stale_keys(const std::map<std::string, std::string>& fi
 bool has_news(const std::map<std::string, std::string>& file, const std::map<std::string, std::string>& running) {
     return std::any_of(file.begin(), file.end(), [&](const auto& item) {
         const auto it = running.find(item.first);
-        return it == running.end() || it->second != item.second;
+        return it == running.end() ||
+               normalized_value(it->first, it->second) != normalized_value(item.first, item.second);
     });
 }
 

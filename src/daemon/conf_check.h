@@ -2,7 +2,10 @@
 // file alone, and a host may lack what the file names.
 #pragma once
 
+#include <array>
+#include <cstdint>
 #include <map>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -13,6 +16,22 @@ namespace assent {
 
 // The section of this name in the file. Throws Failure with exit code 78 if it cannot be read or has faults of syntax.
 std::map<std::string, std::string> read_corosync_conf(const std::string& path, const std::string& section = "assent");
+
+// Returns the section "assent" of a corosync.conf. Returns nothing if the file is missing, invalid
+// or still being written, because its settings are unknown then.
+std::optional<Section> read_settings_of_corosync_conf(const std::string& path);
+
+// Detects changes of a file by its metadata.
+class FileWatch {
+  public:
+    explicit FileWatch(std::string path) : path_(std::move(path)) {}
+    // Returns true if the file was created, changed or removed since the last call.
+    bool take_change();
+
+  private:
+    std::string path_;
+    std::array<int64_t, 4> last_seen_{};
+};
 
 // corosync keeps a key that was removed from the file until it restarts. One sentence on each, with the command that removes it
 // there; at most eight. Those for which a start would refuse `running`, as a typo, are taken out of it. Both are sections

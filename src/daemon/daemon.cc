@@ -82,6 +82,7 @@ template <typename Fn> void Daemon::guarded(const Fn& fn) {
 void Daemon::run() {
     loop_.on_signal(SIGTERM, [this] { shut_down(); });
     loop_.on_signal(SIGINT, [this] { shut_down(); });
+    loop_.on_signal(SIGHUP, [this] { guarded([this] { reload_assent_conf(); }); });
     corosync_->start();
     beat();
     loop_.run();
@@ -103,6 +104,7 @@ HostedGroup* Daemon::find(const std::string& group) {
 
 void Daemon::open_groups() {
     guard_.pause();  // ledgers are read
+    record_first_settings();
     net::PeerConnectionOptions connection;
     connection.node = cluster_->local;
     connection.listen = own_addresses();
@@ -127,7 +129,7 @@ void Daemon::open_groups() {
             for (auto& [name, group] : groups_) (*group)->on_event(event::ConnectionClosed{by});
         });
     exchange_keys();
-    host_reports_ = std::make_unique<HostReports>(cluster_->local, options_.conf,
+    host_reports_ = std::make_unique<HostReports>(cluster_->local, options_.conf, options_.assent_conf,
                                                   [this](NodeId to, const pb::Host& own) { tell_host(to, own); });
     server_->ask_for_keys(config_->client_port ? config_->client_keys : "");
     server_->let_everybody_in(rights_.has_others());
@@ -328,6 +330,8 @@ void Daemon::report_groups() {
 
 void Daemon::publish() {
     report_groups();
+    check_config_files();
+    recorder_->update(stored_);
     follow_rights();
     set_peers();           // a lookup of legacy addresses may have finished
     listen_for_clients();  // its address may have changed

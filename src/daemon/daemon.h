@@ -12,11 +12,14 @@
 #include "base/loop.h"
 #include "corosync/corosync.h"
 #include "corosync/config.h"
+#include "corosync/settings.h"
 #include "daemon/arbiter_connections.h"
+#include "daemon/conf_check.h"
 #include "daemon/guard.h"
 #include "daemon/hosted_group.h"
 #include "daemon/host_reports.h"
 #include "daemon/legacy_addresses.h"
+#include "daemon/lost_settings.h"
 #include "daemon/rights_lookup.h"
 #include "ledger/env.h"
 #include "net/client_server.h"
@@ -28,8 +31,12 @@ struct DaemonOptions {
     std::string state_dir = "/var/lib/assent";
     std::string run_dir = "/run/assent";
     std::string conf = "/etc/corosync/corosync.conf";  // compared with what corosync goes by
-    bool founds = true;                                // clusters, by itself
+    std::string assent_conf = kAssentConfPath;
+    bool founds = true;  // clusters, by itself
 };
+
+// Logs an error in several lines if necessary, because a log line is cut at 480 bytes.
+void log_long_error(const std::string& text);
 
 class Daemon : private ports::Clients, private ports::Peers {
   public:
@@ -42,6 +49,13 @@ class Daemon : private ports::Clients, private ports::Peers {
 
   private:
     void on_config(Section section);
+    void reload_assent_conf();
+    void apply_settings(bool reads_assent_conf);
+    Section select_settings(const Section& in_assent_conf, std::vector<std::string>& remarks) const;
+    void update_running_config(DaemonConfig now, std::vector<std::string>& remarks);
+    void record_first_settings();
+    void check_config_files();
+    std::vector<std::string> describe_config_files() const;
     void take_config(DaemonConfig config);
     void use_log_level(int level);  // -1: that of the options
     void follow_rights();
@@ -126,7 +140,19 @@ class Daemon : private ports::Clients, private ports::Peers {
     std::optional<DaemonConfig> config_;
     bool waits_ = false;  // for a first nodelist, and a configuration to go with it
     std::optional<Cluster> cluster_;
-    std::vector<std::string> config_remarks_, cluster_remarks_;
+    std::vector<std::string> config_remarks_, cluster_remarks_, file_remarks_;
+    // The section "assent" in cmap. Not set until corosync is connected.
+    std::optional<Section> in_cmap_;
+    // The settings of assent.conf when they were last accepted. Empty if that file is not in use.
+    Section in_assent_conf_;
+    // The settings that were last accepted, from either source.
+    Section settings_;
+    // The nodelist that arrived while there were no valid settings to open the groups with.
+    std::optional<Cluster> pending_cluster_;
+    StoredState stored_;
+    std::optional<SettingsRecorder> recorder_;
+    FileWatch conf_watch_{options_.conf};
+    FileWatch assent_conf_watch_{options_.assent_conf};
     std::unique_ptr<net::ClientServer> server_;
     std::unique_ptr<net::PeerConnections> connections_;
     // The addresses that `connections_` was last given, including this node's.

@@ -35,7 +35,7 @@ std::string Daemon::no_group(const std::string& name) const {
     std::string there;
     for (const auto& [group, unused] : groups_) there += (there.empty() ? "" : ", ") + group;
     return "there is no group '" + name + "' on this node, but: " + there +
-           "; name one with -g, or see 'groups' in corosync.conf";
+           "; name one with -g, or see 'groups' in assent.conf(5)";
 }
 
 std::string Daemon::not_open() const {

@@ -35,11 +35,6 @@ Section shared(Section section) {
     return normalized_settings(std::move(section));
 }
 
-bool same_file(const struct stat& a, const struct stat& b) {
-    return a.st_ino == b.st_ino && a.st_size == b.st_size && a.st_mtim.tv_sec == b.st_mtim.tv_sec &&
-           a.st_mtim.tv_nsec == b.st_mtim.tv_nsec;
-}
-
 // Returns false only if the file certainly lacks `node`. The ID that corosync generates from a host
 // name is not known here, so such an entry may be any node.
 bool may_list(const Section& keys, NodeId node) {
@@ -58,7 +53,8 @@ void keep_statuses(pb::Host& before, pb::Host& now) {
 
 }  // namespace
 
-HostReports::HostReports(NodeId self, std::string conf, SendFn send) : conf_(std::move(conf)), send_(std::move(send)) {
+HostReports::HostReports(NodeId self, std::string conf, std::string assent_conf, SendFn send)
+    : conf_(std::move(conf)), assent_conf_(std::move(assent_conf)), send_(std::move(send)) {
     own_.set_node(self.value);
     own_.set_version(software_version());
 }
@@ -75,10 +71,8 @@ void HostReports::refresh(std::vector<pb::GroupReport> groups) {
 
 // False: it is as it was.
 bool HostReports::read_conf() {
-    struct stat now {};
-    ::stat(conf_.c_str(), &now);  // all zero if there is none
-    if (same_file(now, seen_)) return false;
-    seen_ = now;
+    const bool conf_changed = conf_watch_.take_change();
+    if (!assent_conf_watch_.take_change() && !conf_changed) return false;
     own_.clear_conf();
     in_file_ = true;
     std::ifstream file(conf_);
@@ -87,8 +81,11 @@ bool HostReports::read_conf() {
     try {
         if (file) {
             const Section keys = parse_corosync_conf(text.str());
-            for (const char* name : kSections) own_.add_conf(digest(shared(section_of(keys, name))));
             in_file_ = may_list(keys, NodeId(own_.node()));
+            const Section settings = read_assent_conf(assent_conf_);
+            for (const std::string name : kSections)
+                own_.add_conf(
+                    digest(shared(name == "assent" && !settings.empty() ? settings : section_of(keys, name))));
         }
     } catch (const Failure&) {
         // `assentctl check` on that host says what is wrong with it.

@@ -1,14 +1,13 @@
 // What the hosts of the cluster tell each other of themselves, for `assentctl status`, `check` and `report`. Belongs to no group.
 #pragma once
 
-#include <sys/stat.h>
-
 #include <functional>
 #include <map>
 #include <string>
 #include <vector>
 
 #include "core/types.h"
+#include "daemon/conf_check.h"
 #include "proto/host.pb.h"
 
 namespace assent {
@@ -18,10 +17,10 @@ class HostReports {
     // Over the peer connection; may fail without a word, since a connection that comes up again is told anew.
     using SendFn = std::function<void(NodeId to, const pb::Host& own)>;
 
-    // `conf`: the path of this host's corosync.conf.
-    HostReports(NodeId self, std::string conf, SendFn send);
+    // `conf` and `assent_conf` are the paths of this host's corosync.conf and assent.conf.
+    HostReports(NodeId self, std::string conf, std::string assent_conf, SendFn send);
 
-    // Looks whether corosync.conf has changed, and tells all. Call it every second.
+    // Checks whether either file has changed, and notifies all nodes. Call it every second.
     void refresh(std::vector<pb::GroupReport> groups = {});
     void on_connections(const std::vector<NodeId>& up);
     void on_told(NodeId from, const std::string& host);
@@ -35,8 +34,10 @@ class HostReports {
     bool read_conf();
 
     const std::string conf_;
+    const std::string assent_conf_;
     const SendFn send_;
-    struct stat seen_ {};  // the file that was read last
+    FileWatch conf_watch_{conf_};
+    FileWatch assent_conf_watch_{assent_conf_};
     bool in_file_ = true;
     pb::Host own_;
     std::vector<NodeId> connected_;

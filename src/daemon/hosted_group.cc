@@ -328,9 +328,9 @@ std::string HostedGroup::not_permitted(uid_t uid) const {
     const std::string key = "assent." + options_.name + ".user";
     if (options_.user.empty())
         return must + "uid " + std::to_string(::geteuid()) + ", like assentd, or as the user named in " + key +
-               " of corosync.conf";
+               " in the settings";
     return must + "the user " + options_.user + (wanted ? "" : ", which does not exist on this host") + " (" + key +
-           " in corosync.conf), not as uid " + std::to_string(uid);
+           " in the settings), not as uid " + std::to_string(uid);
 }
 
 }  // namespace assent

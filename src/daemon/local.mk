@@ -10,6 +10,7 @@ daemon_sources = \
 	src/daemon/hosted_group.cc src/daemon/hosted_group.h \
 	src/daemon/host_reports.cc src/daemon/host_reports.h \
 	src/daemon/legacy_addresses.cc src/daemon/legacy_addresses.h \
+	src/daemon/lost_settings.cc src/daemon/lost_settings.h \
 	src/daemon/processes.cc src/daemon/processes.h \
 	src/daemon/program.cc src/daemon/program.h \
 	src/daemon/rights.cc src/daemon/rights.h \

@@ -38,14 +38,14 @@ struct Arguments {
 
 constexpr unsigned kCorosyncSeconds = 5;
 constexpr int kMaxWatchdogSeconds = 3600;
-constexpr size_t kLinePiece = 470;
 
 constexpr const char* kUsage =
     "usage: assentd [-f] [--state-dir DIR] [--run-dir DIR] [--log-level LEVEL]\n"
-    "       assentd -t [-c FILE]\n"
+    "       assentd -t [-c FILE] [--assent-conf FILE]\n"
     "  -f, --foreground     stay in the foreground, log to standard error too\n"
-    "  -t, --test           test the section assent of the configuration, and what corosync made of it, and end\n"
+    "  -t, --test           test the settings against corosync and the state directory, and exit\n"
     "  -c, --conf FILE      corosync.conf for -t (/etc/corosync/corosync.conf)\n"
+    "      --assent-conf F  the file with assent's own settings (/etc/assent/assent.conf)\n"
     "      --watchdog S     end a daemon that did nothing for S seconds (15; 0: never)\n"
     "      --remove-keys    remove from cmap what an assentd that is gone left there, and end\n"
     "      --no-founding    found no cluster: one is to be restored from a snapshot\n"
@@ -67,10 +67,11 @@ int seconds(const std::string& text) {
 
 Arguments parse_arguments(int argc, char** argv) {
     Arguments a;
-    enum { state_dir = 256, run_dir, log_level, watchdog, remove_keys, no_founding };
+    enum { state_dir = 256, run_dir, log_level, watchdog, remove_keys, no_founding, assent_conf };
     static const option longs[] = {{"foreground", no_argument, nullptr, 'f'},
                                    {"test", no_argument, nullptr, 't'},
                                    {"conf", required_argument, nullptr, 'c'},
+                                   {"assent-conf", required_argument, nullptr, assent_conf},
                                    {"state-dir", required_argument, nullptr, state_dir},
                                    {"run-dir", required_argument, nullptr, run_dir},
                                    {"log-level", required_argument, nullptr, log_level},
@@ -89,6 +90,7 @@ Arguments parse_arguments(int argc, char** argv) {
                 a.daemon.conf = optarg;
                 a.other_conf = true;
                 break;
+            case assent_conf: a.daemon.assent_conf = optarg; break;
             case state_dir: a.daemon.state_dir = optarg; break;
             case run_dir: a.daemon.run_dir = optarg; break;
             case watchdog: a.watchdog_seconds = seconds(optarg); break;
@@ -132,8 +134,15 @@ void test_running(const std::string& path, const Section& file) {
 
 int test_configuration(const Arguments& a) {
     const std::string& path = a.daemon.conf;
-    const Section file = read_corosync_conf(path);
-    const DaemonConfig config = parse_config(file);
+    const Section in_corosync_conf = read_corosync_conf(path);
+    const Section in_assent_conf = read_assent_conf(a.daemon.assent_conf);
+    const bool uses_assent_conf = !in_assent_conf.empty();
+    const Section& file = uses_assent_conf ? in_assent_conf : in_corosync_conf;
+    const std::string& source = uses_assent_conf ? a.daemon.assent_conf : path;
+    const DaemonConfig config = parse_config(file, source);
+    require_no_conflict(in_assent_conf, a.daemon.assent_conf, in_corosync_conf);
+    if (const std::string lost = describe_lost_settings(file, read_stored_state(a.daemon.state_dir)); !lost.empty())
+        throw Failure(lost, kExitConfig);
     for (const std::string& w : config.warnings) std::fprintf(stderr, "assentd: warning: %s\n", w.c_str());
     std::vector<std::string> warnings = FoundRights(config.groups).unknown;
     const auto unreadable = [](const std::string& keys) {
@@ -148,16 +157,11 @@ int test_configuration(const Arguments& a) {
     if (!config.tls_keys.empty()) trouble = unreadable(config.tls_keys);
     if (!trouble.empty() && !is_unconfigured(parse_nodelist(read_corosync_conf(path, "nodelist")).nodes))
         throw Failure(trouble, kExitConfig);
-    if (!a.other_conf) test_running(path, file);
+    if (!a.other_conf && !uses_assent_conf) test_running(path, file);
     std::string groups;
     for (const GroupConfig& g : config.groups) groups += (groups.empty() ? " " : ",") + g.name;
-    std::printf("%s: the section assent is fine; groups:%s\n", path.c_str(), groups.c_str());
+    std::printf("%s: the section assent is fine; groups:%s\n", source.c_str(), groups.c_str());
     return 0;
-}
-
-// A line of the log is cut at 480 bytes, and a configuration may have more wrong with it.
-void log_whole(const std::string& text) {
-    for (size_t at = 0; at < text.size(); at += kLinePiece) ASSENT_ERROR("%s", text.substr(at, kLinePiece).c_str());
 }
 
 // Where there is none left, the libraries below end the process in the middle of something, and without a word.
@@ -181,8 +185,8 @@ int run(int argc, char** argv) {
     umask(0027);
     prctl(PR_SET_DUMPABLE, 0);  // keys are in its memory: no core dump has them, and no process of the same user
     signal(SIGPIPE, SIG_IGN);
-    signal(SIGHUP, SIG_IGN);  // a terminal that was closed, or somebody who takes it for a reload
-    for (std::string* folder : {&a.daemon.state_dir, &a.daemon.run_dir})
+    signal(SIGHUP, SIG_IGN);  // until Daemon::run() installs the handler that reloads
+    for (std::string* folder : {&a.daemon.state_dir, &a.daemon.run_dir, &a.daemon.assent_conf})
         *folder = std::filesystem::absolute(*folder);  // in the background it runs in another one
     if (!a.foreground && daemon(0, 0) != 0) {
         throw Failure(std::string("cannot go to the background: ") + std::strerror(errno));
@@ -196,7 +200,7 @@ int run(int argc, char** argv) {
     try {
         Daemon(a.daemon, guard).run();
     } catch (const Failure& failure) {
-        log_whole(failure.what());
+        log_long_error(failure.what());
         log_close();
         return failure.exit_code();
     }

@@ -39,7 +39,7 @@ def check_typo(cluster):
         wait_problem(host, "no_such_key")
     check_alive(cluster)
     assert "no_such_key" in cluster[1].ctl("status", as_json=False).out
-    assert log_count(cluster[1], "goes on with what it had") == 1
+    assert log_count(cluster[1], "keeps its previous settings") == 1
 
     tested = cluster[3].run(cluster.build.program("assentd"), "-t", check=False)
     assert tested.returncode == 78 and "no_such_key" in tested.stderr, tested

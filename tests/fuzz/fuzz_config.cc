@@ -1,4 +1,5 @@
-// Any text as a corosync.conf, and what it gives as a configuration: refused with a Failure or accepted, within bounds.
+// Parses any text as a corosync.conf and as an assent.conf. Each must be accepted or rejected with a
+// Failure, in bounded memory. Accepted settings must keep their meaning when they are recorded.
 #include <cstddef>
 #include <cstdint>
 
@@ -6,6 +7,7 @@
 #include "base/failure.h"
 #include "corosync/conf_file.h"
 #include "corosync/config.h"
+#include "corosync/settings.h"
 #include "fuzz/heap_bound.h"
 
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
@@ -18,5 +20,14 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
     } catch (const Failure& failure) {
         ASSENT_ASSERT(failure.exit_code() == 78 && std::string(failure.what()).size() <= 8192);
     }
+    Section settings;
+    try {
+        settings = parse_assent_conf(text, "assent.conf");
+        parse_config(settings);
+    } catch (const Failure& failure) {
+        ASSENT_ASSERT(failure.exit_code() == 78 && std::string(failure.what()).size() <= 8192);
+        return 0;
+    }
+    ASSENT_ASSERT(is_equivalent(settings, parse_assent_conf(format_assent_conf(settings), "record")));
     return 0;
 }

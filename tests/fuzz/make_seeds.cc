@@ -289,7 +289,8 @@ constexpr const char* kConf =
 
 void config_seeds(Seeds& seeds) {
     seeds["fuzz_config"] = {kConf, "assent {\n lease_ms: 0\n heartbeat_ms: 50\n master_timeout_ms: 1000\n}\n",
-                            "assent {\n client_port: 5407\n leese_ms: 1\n}\n"};
+                            "assent {\n client_port: 5407\n leese_ms: 1\n}\n",
+                            "assent {\n groups: kv,etcd\n arbiter_1: a\n etcd {\n read: a,@b, key:c\n }\n}\n"};
     seeds["fuzz_cmap"] = {
         pieces({"node.0.nodeid", "1", "node.0.ring0_addr", "10.0.0.1", "node.0.name", "a", "node.1.nodeid", "2",
                 "node.1.quorum_votes", "3", "node.1.ring1_addr", "::1", "local_node_pos", "1"}),

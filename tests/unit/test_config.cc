@@ -6,6 +6,7 @@
 
 #include "base/failure.h"
 #include "corosync/conf_file.h"
+#include "corosync/settings.h"
 #include "corosync/config.h"
 #include "daemon/conf_check.h"
 
@@ -283,6 +284,37 @@ TEST(ConfFile, DepthAndLengthsAreBounded) {
     for (int i = 0; i < 10; ++i) long_path += std::string(60, 'a') + " {\n";
     EXPECT_TRUE(has(failure([&] { parse_corosync_conf(long_path); }), "too long"));
     EXPECT_TRUE(has(failure([&] { parse_corosync_conf(std::string(5u << 20, '\n')); }), "larger than"));
+}
+
+TEST(AssentConf, RejectsAnythingButTheSectionAssent) {
+    const auto error = [](const std::string& text) { return failure([&] { parse_assent_conf(text, "a.conf"); }); };
+    EXPECT_TRUE(parse_assent_conf("# nothing\n", "a.conf").empty());
+    EXPECT_TRUE(has(error("groups: kv\n"), "a.conf: the key \"groups\" is outside"));
+    EXPECT_TRUE(has(error("quorum {\ntwo_node: 1\n}\n"), "\"quorum.two_node\" is outside"));
+    EXPECT_TRUE(has(error("assent {\nport: 1\n"), "a.conf, line 2"));
+    EXPECT_TRUE(has(error(std::string(1, '\0')), "null byte"));
+    EXPECT_TRUE(has(error(std::string(kMaxAssentConfBytes + 1, '\n')), "larger than"));
+}
+
+TEST(AssentConf, OnlyAMissingFileCountsAsEmpty) {
+    EXPECT_TRUE(read_assent_conf("/no/such/assent.conf").empty());
+    for (const char* path : {"/", "/dev/zero"})
+        EXPECT_TRUE(has(failure([&] { read_assent_conf(path); }), "regular file")) << path;
+}
+
+TEST(AssentConf, IsFormattedWithCommasAndNestedSections) {
+    EXPECT_EQ(format_assent_conf({{"groups", "kv  jobs"}, {"kv.read", "a, b"}, {"kv.user", "c"}, {"port", "1"}}),
+              "assent {\n    groups: kv,jobs\n    port: 1\n    kv {\n        read: a,b\n        user: c\n    }\n}\n");
+}
+
+TEST(AssentConf, ConflictsWithCorosyncConfOnlyIfTheSettingsDiffer) {
+    const Section settings = {{"groups", "kv,jobs"}, {"max_write_bytes", "2M"}};
+    const auto error = [&](const Section& other) {
+        return failure([&] { require_no_conflict(settings, "a.conf", other); });
+    };
+    EXPECT_EQ(error({}), "");
+    EXPECT_EQ(error({{"groups", "kv jobs"}, {"max_write_bytes", "2048k"}, {"arbiter_1", "off"}}), "");
+    EXPECT_TRUE(has(error({{"groups", "kv jobs"}, {"port", "1"}}), "differ in max_write_bytes, port."));
 }
 
 TEST(ConfCheck, AKeyThatOnlyCorosyncStillHasIsNamedWithTheWayOut) {

@@ -288,6 +288,37 @@ TEST(Findings, AFileThatIsNotWhatRuns) {
     EXPECT_EQ(ids(f), Ids{"conf-broken"});
 }
 
+TEST(Findings, UsesTheSettingsOfAssentConf) {
+    Seen f = well();
+    f.assent_conf = {{"port", "5407"}};
+    EXPECT_EQ(ids(f), Ids());
+    f.assent_conf["port"] = "5500";
+    EXPECT_EQ(ids(f), Ids{"assent-conf-broken"});
+    f.file->erase("assent.port");
+    EXPECT_EQ(ids(f), Ids()) << "keys that only cmap has are ignored";
+    f.assent_conf["arbiter_1"] = "10.0.0.2";
+    EXPECT_EQ(ids(f), Ids{"arbiter-on-node"});
+    f.assent_conf["port"] = "none";
+    EXPECT_EQ(ids(f), Ids{"assent-conf-broken"});
+}
+
+TEST(Findings, ReportsLostSectionInsteadOfStaleKeys) {
+    Seen f = well();
+    f.file->erase("assent.port");
+    (*f.running)["assent.groups"] = "kv,jobs";
+    EXPECT_EQ(ids(f), Ids{"settings-lost"});
+}
+
+TEST(Findings, ReportsSettingsThatOtherToolsCannotParse) {
+    Seen f = well();
+    set(f, "assent.groups", "kv my-jobs");
+    EXPECT_EQ(ids(f), Ids{"conf-not-portable"});
+    (*f.file)["assent.groups"] = "kv,my-jobs";
+    EXPECT_EQ(ids(f), Ids()) << "other separators need no reload";
+    set(f, "assent.my-jobs.priority", "1");
+    EXPECT_EQ(ids(f), Ids{"conf-not-portable"});
+}
+
 TEST(Findings, WhatARunningDaemonCouldNotTakeOver) {
     Seen f = well();
     f.status["config_problem"] = "";

@@ -12,8 +12,10 @@ namespace {
 
 struct HostsTest : ::testing::Test {
     std::string conf = ::testing::TempDir() + "hosts." + std::to_string(::getpid()) + ".conf";
+    std::string assent_conf = conf + ".assent";
     std::vector<std::pair<uint32_t, pb::Host>> sent;
-    HostReports hosts{NodeId(1), conf, [this](NodeId to, const pb::Host& own) { sent.emplace_back(to.value, own); }};
+    HostReports hosts{NodeId(1), conf, assent_conf,
+                      [this](NodeId to, const pb::Host& own) { sent.emplace_back(to.value, own); }};
 
     void write(const std::string& text) {
         std::remove(conf.c_str());  // the next one is another file, whatever the clock says
@@ -23,7 +25,10 @@ struct HostsTest : ::testing::Test {
         hosts.refresh();
     }
     pb::Host own() const { return hosts.all().hosts(0); }
-    ~HostsTest() override { std::remove(conf.c_str()); }
+    ~HostsTest() override {
+        std::remove(conf.c_str());
+        std::remove(assent_conf.c_str());
+    }
 };
 
 TEST_F(HostsTest, OnlyWhatMattersChangesTheDigests) {
@@ -52,10 +57,20 @@ TEST_F(HostsTest, ListSeparatorsDoNotChangeTheDigest) {
         write("assent {\ngroups: " + groups + "\nkv {\nread: " + readers + "\n}\n}\n");
         return own().conf(3);
     };
-    const uint32_t sent_by_0_9_0 = crc32c("kv.read:a b\n", crc32c("groups:kv etcd\n", 0));
+    const uint32_t sent_by_0_9_0 = crc32c(std::string_view("groups:kv etcd\nkv.read:a b\n"));
     EXPECT_EQ(digest_of("kv,etcd", "a,b"), sent_by_0_9_0);
     EXPECT_EQ(digest_of("kv,  etcd", "a b"), sent_by_0_9_0);
     EXPECT_NE(digest_of("etcd,kv", "a,b"), sent_by_0_9_0) << "the first group is the default quorum_group";
+}
+
+TEST_F(HostsTest, DigestIsTheSameForEitherFile) {
+    write("totem {\n}\nassent {\ngroups: kv etcd\n}\n");
+    const uint32_t in_corosync_conf = own().conf(3);
+    write("totem {\n}\n");
+    EXPECT_NE(own().conf(3), in_corosync_conf);
+    std::ofstream(assent_conf) << "assent {\ngroups: kv,etcd\nlisten: 10.0.0.1\n}\n";
+    hosts.refresh();
+    EXPECT_EQ(own().conf(3), in_corosync_conf);
 }
 
 TEST_F(HostsTest, TellsNewConnectionsAndAllWhenTheFileChanges) {

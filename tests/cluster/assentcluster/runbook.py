@@ -126,6 +126,13 @@ class Operator:
         return False
 
     def systemctl(self, host, verb, *units):
+        if verb in ("reload", "reload-or-restart"):
+            assert units == ("assentd", ), units
+            if verb == "reload" or host.daemon.alive:
+                host.run(host.build.program("assentd"), "-t")
+                host.daemon.signal(signal.SIGHUP)
+                return
+            verb = "start"
         if verb in ("enable", "disable"):
             assert units[0] == "--now", units
             verb, units = "start" if verb == "enable" else "stop", units[1:]

@@ -1,0 +1,59 @@
+// Detects that settings were lost, for example because another tool regenerated corosync.conf
+// without the section "assent". See "Lost settings" in assent.conf(5).
+#pragma once
+
+#include <future>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "corosync/cluster.h"
+#include "ledger/env.h"
+
+namespace assent {
+
+// What earlier runs of assentd left in the state directory.
+struct StoredState {
+    std::string directory;
+    // The groups that have a ledger, sorted by name.
+    std::vector<std::string> groups;
+    // The settings that assentd accepted last. Version 0.9.0 does not record them.
+    std::optional<Section> last_settings;
+
+    // The name contains a dot, so that it cannot be the name of a group.
+    std::string record_path() const { return directory + "/last-settings.conf"; }
+};
+
+// Returns an empty state if the directory cannot be read. A damaged record counts as missing.
+StoredState read_stored_state(const std::string& directory);
+
+// Returns a message that names what `settings` have lost compared with `stored`, and what to do.
+// Returns an empty string if nothing is lost, or if the settings are invalid.
+std::string describe_lost_settings(const Section& settings, const StoredState& stored);
+
+// Returns the directories of the groups that have a ledger but are not named in `settings`, which
+// must be valid.
+std::vector<std::string> unlisted_group_directories(const Section& settings, const StoredState& stored);
+
+// Keeps the record up to date without blocking the event loop.
+class SettingsRecorder {
+  public:
+    // `recorded`: the settings that the record has now.
+    SettingsRecorder(ledger::Env& env, std::optional<Section> recorded) : env_(env), recorded_(std::move(recorded)) {}
+
+    // Starts a write in the background if the record is out of date and no write is in progress.
+    // Call it periodically, so that a failed write is retried.
+    void update(const StoredState& stored);
+
+    // Blocks until the write in progress, if any, has succeeded or failed.
+    void wait();
+
+  private:
+    ledger::Env& env_;
+    std::optional<Section> recorded_;
+    std::optional<Section> in_flight_;
+    std::future<std::string> result_;
+    bool has_logged_failure_ = false;
+};
+
+}  // namespace assent

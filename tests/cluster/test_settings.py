@@ -1,0 +1,199 @@
+"""Settings in /etc/assent/assent.conf, and settings that another tool removes."""
+
+import os
+import signal
+
+from assentcluster import Cluster, wait_for
+from assentcluster.arbiters import Arbiters
+from assentcluster.runbook import Operator
+from assentcluster.testing import limit
+from test_reload import log_count, wait_problem
+
+ASSENT_CONF = "/etc/assent/assent.conf"
+EXIT_CONFIG = 78
+
+
+def write_assent_conf(host, lines):
+    path = host.namespaces.path(ASSENT_CONF)
+    with open(path + ".new", "w", encoding="utf-8") as file:
+        file.write(f"assent {{\n{lines}\n}}\n")
+    os.replace(path + ".new", path)
+
+
+def findings(host):
+    """Returns the IDs of the findings about the configuration."""
+    relevant = {"assent-conf-broken", "conf-broken", "conf-not-portable", "files-differ",
+                "not-reloaded", "not-taken-over", "settings-lost", "stale-keys"}
+    return {finding["id"] for finding in host.ctl("check").json["findings"]} & relevant
+
+
+def wait_findings(host, *ids):
+    wait_for(lambda: findings(host) == set(ids), 20, f"node {host.node} to find {ids}", interval=0.2)
+
+
+def wait_group(host, group):
+    wait_for(lambda: host.ctl("status", group=group).json["can_write"], 30,
+             f"group {group} to accept writes on node {host.node}", interval=0.1)
+
+
+def restart_corosync(host):
+    """Restarts corosync, which then forgets the keys that were removed from its file."""
+    host.corosync.kill()
+    host.corosync.start()
+
+
+def check_start_is_refused(host, *parts):
+    tested = host.run(host.build.program("assentd"), "-t", check=False)
+    assert tested.returncode == EXIT_CONFIG and all(part in tested.stderr for part in parts), tested
+    before = [log_count(host, part) for part in parts]
+    host.daemon.start()
+    assert host.daemon.wait_exit(30) == EXIT_CONFIG
+    assert all(log_count(host, part) > count for part, count in zip(parts, before)), host.daemon.log_tail(5)
+
+
+@limit(150)
+def test_migration_to_assent_conf_needs_no_restart():
+    with Cluster(2, assent="groups: kv,jobs\nkv {\n    read: nobody,games\n}") as cluster:
+        one, two = cluster
+        operator = Operator(cluster)
+        create_file, reload_corosync = operator.steps("Move the settings to assent.conf", 2)
+        two.write_conf(two.read_conf().replace(",", " "))
+        cluster.start()
+        wait_group(one, "jobs")
+        assert one.ctl("put", "k", "v", group="jobs").rc == 0
+        wait_findings(one)
+        wait_findings(two, "conf-not-portable")
+
+        # A node without the section agrees with a node that has no assent.conf yet.
+        create_file(one)
+        with_section = one.read_conf()
+        one.write_conf(with_section[:with_section.index("assent {")])
+        wait_findings(one)
+        wait_findings(two, "conf-not-portable")
+        create_file(two)
+        cluster.write_conf(assent="")
+        reload_corosync(one)
+        for host in cluster:
+            wait_problem(host)
+            wait_findings(host)
+            assert log_count(host, "group jobs is open") == 1
+        assert "groups: kv,jobs" in one.ctl("report", "-", as_json=False, timeout=20).out.split("==== assent.conf")[1][:200]
+
+        write_assent_conf(two, "groups: kv,jobs")
+        wait_findings(one, "files-differ")
+        operator.systemctl(two, "reload", "assentd")
+        write_assent_conf(one, "groups: kv,jobs")
+        operator.systemctl(one, "reload", "assentd")
+        wait_findings(one)
+
+        assert two.daemon.stop(30) == 0
+        restart_corosync(two)
+        two.daemon.start()
+        wait_group(two, "jobs")
+        assert two.ctl("get", "k", group="jobs").json["value"] == "v"
+
+
+@limit(120)
+def test_reload_applies_valid_settings_and_rejects_others():
+    with Cluster(1) as cluster:
+        host = cluster[1]
+        Operator(cluster).own_etc()
+        write_assent_conf(host, "groups: kv,jobs")
+        cluster.start()
+        wait_group(host, "jobs")
+
+        write_assent_conf(host, "groups: kv,jobs\nlog_level: debug")
+        wait_problem(host, "systemctl reload assentd")
+        assert log_count(host, "log level: debug") == 0
+        host.daemon.signal(signal.SIGHUP)
+        wait_problem(host)
+        assert log_count(host, "log level: debug") == 1
+
+        for lines, error in (("groups: kv,jobs\nlease_ms: soon", "lease_ms"), ("groups", "line 2"),
+                             ("groups: kv", "/var/lib/assent/jobs")):
+            write_assent_conf(host, lines)
+            tested = host.run(host.build.program("assentd"), "-t", check=False)
+            assert tested.returncode == EXIT_CONFIG and error in tested.stderr, tested
+            host.daemon.signal(signal.SIGHUP)
+            wait_problem(host, "keeps its previous settings", error)
+        assert log_count(host, "log level: ") == 1
+        assert host.ctl("put", "k", "v", group="jobs").rc == 0
+
+        write_assent_conf(host, "groups: kv,jobs")
+        host.daemon.signal(signal.SIGHUP)
+        wait_problem(host)
+        cluster.write_conf(assent="groups: kv,jobs\nlease_ms: 200")
+        wait_problem(host, "differ in lease_ms")
+        wait_findings(host, "assent-conf-broken")
+        assert host.daemon.stop(30) == 0
+        check_start_is_refused(host, "differ in lease_ms")
+
+
+@limit(120)
+def test_start_is_refused_if_groups_are_missing():
+    with Cluster(1, assent="groups: etcd,jobs") as cluster:
+        host = cluster[1]
+        operator = Operator(cluster)
+        restore, = operator.steps("The settings are lost", 1)
+        remove_group, = operator.steps("Remove a group", 1)
+        cluster.start_corosync()
+        host.daemon.start()
+        wait_group(host, "etcd")
+        assert host.ctl("put", "k", "v", group="etcd").rc == 0
+        assert host.daemon.stop(30) == 0
+
+        cluster.write_conf(assent="")
+        restart_corosync(host)
+        check_start_is_refused(host, "/var/lib/assent/etcd, /var/lib/assent/jobs")
+        record = f"{host.state_folder}/last-settings.conf"
+        os.rename(record, record + ".hidden")  # Version 0.9.0 wrote no record.
+        check_start_is_refused(host, "/var/lib/assent/etcd, /var/lib/assent/jobs")
+        os.rename(record + ".hidden", record)
+        assert not os.path.exists(f"{host.state_folder}/kv")
+
+        restore(host)
+        wait_group(host, "etcd")
+        write_assent_conf(host, "groups: etcd")
+        assert host.daemon.stop(30) == 0
+        check_start_is_refused(host, "settings: /var/lib/assent/jobs.")
+        remove_group(host)
+        wait_group(host, "etcd")
+        assert host.ctl("get", "k", group="etcd").json["value"] == "v"
+
+
+@limit(180)
+def test_arbiters_survive_the_loss_of_the_section():
+    with Cluster(2, assent=Arbiters.conf(1)) as cluster, Arbiters(cluster, count=1) as arbiters:
+        one, two = cluster
+        arbiters.start(cluster.start())
+        arbiters.wait_agreed()
+
+        cluster.write_conf(assent="")
+        wait_problem(one, "the settings are missing (arbiter_1)")
+        one.reload_corosync()
+        wait_findings(one, "settings-lost")
+        assert "corosync-cmapctl -d" not in one.status()["config_problem"]
+
+        # corosync forgets the section, but the running daemons keep the arbiter.
+        for host in cluster:
+            restart_corosync(host)
+        for host in cluster:
+            wait_problem(host, "keeps its previous settings", "the settings are missing")
+        cluster.wait_corosync()
+        arbiters.wait_agreed(deadline=60)
+        assert len(one.status()["arbiters"]) == 1
+        assert two.daemon.stop(30) == 0
+        wait_for(lambda: one.put("k", "v").rc == 0, 30, "a write with one node and the arbiter")
+        check_start_is_refused(two, "the settings are missing (arbiter_1)")
+
+        cluster.write_conf(assent="lease_ms: 300")
+        one.reload_corosync()
+        wait_problem(one, "the arbiters are missing")
+        check_start_is_refused(two, "the arbiters are missing")
+
+        cluster.write_conf(assent="lease_ms: 300\narbiter_1: off")
+        one.reload_corosync()
+        wait_for(lambda: "off" in two.run("corosync-cmapctl", "assent.").stdout, 20, "node 2's corosync to reload")
+        two.daemon.start()
+        wait_for(lambda: not any(host.status()["arbiters"] for host in cluster), 60, "the arbiter to be removed", interval=0.1)
+        wait_problem(one)
