@@ -52,7 +52,7 @@ class Daemon : private ports::Clients, private ports::Peers {
     void reload_assent_conf();
     void apply_settings(bool reads_assent_conf);
     Section select_settings(const Section& in_assent_conf, std::vector<std::string>& remarks) const;
-    void update_running_config(DaemonConfig now, std::vector<std::string>& remarks);
+    void update_running_config(const DaemonConfig& now, std::vector<std::string>& remarks);
     void record_first_settings();
     void check_config_files();
     std::vector<std::string> describe_config_files() const;

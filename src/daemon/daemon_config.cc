@@ -100,7 +100,7 @@ Section Daemon::select_settings(const Section& in_assent_conf, std::vector<std::
 }
 
 // Applies the settings that need no restart: arbiters, log level and permissions.
-void Daemon::update_running_config(DaemonConfig now, std::vector<std::string>& remarks) {
+void Daemon::update_running_config(const DaemonConfig& now, std::vector<std::string>& remarks) {
     const bool arbiters_changed = now.arbiters != config_->arbiters || now.last_man != config_->last_man;
     config_->arbiters = now.arbiters;
     config_->last_man = now.last_man;
