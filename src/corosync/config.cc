@@ -98,6 +98,11 @@ bool take_ack_path(DaemonConfig& c, const std::string& text) {
     return text == "cpg" || text == "auto";
 }
 
+bool take_replication(DaemonConfig& c, const std::string& text) {
+    c.replication = text == "cpg" ? ReplicationMode::cpg : ReplicationMode::automatic;
+    return text == "cpg" || text == "auto";
+}
+
 // A name or an address, in brackets if it has colons of its own.
 bool is_host(std::string_view text) {
     std::string_view host = text;
@@ -180,6 +185,7 @@ const Keys<DaemonConfig>& keys() {
               return c.tls || text == "off" || text == "no";
           }}},
         {"ack_path", {"auto or cpg", take_ack_path}},
+        {"replication", {"auto or cpg", take_replication}},
         {"log_level", {"error, warning, notice, info or debug", take_log_level}},
         {"arbiter_1", arbiter()},
         {"arbiter_2", arbiter()},

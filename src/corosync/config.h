@@ -15,6 +15,9 @@ enum class ApplicationKind : uint8_t { kv, attached };
 // Who sends acks over what: TCP with CPG where there is no link, or always CPG.
 enum class AckPath : uint8_t { automatic, cpg };
 
+// The preferred path of proposals and acks: peer connections, or CPG.
+enum class ReplicationMode : uint8_t { automatic, cpg };
+
 struct GroupConfig {
     std::string name;
     ApplicationKind application = ApplicationKind::kv;
@@ -44,6 +47,7 @@ struct DaemonConfig {
     bool tls = true;       // between nodes
     std::string tls_keys;  // a file of keys for that; empty: corosync's encryption is relied on
     AckPath ack_path = AckPath::automatic;
+    ReplicationMode replication = ReplicationMode::automatic;
     int log_level = -1;                 // of syslog; -1: what the host's own options say
     std::vector<std::string> arbiters;  // HOST[:PORT], each once; sorted by their keys
     bool last_man = false;              // the arbiters have enough votes for the last node

@@ -240,6 +240,17 @@ std::string links_line(const Json& status) {
     return text.empty() ? "" : "connections: " + text + "\n";
 }
 
+std::string replication_line(const Json& status) {
+    const Json& r = at(status, {"replication"});
+    if (at(r, {"mode"}) != "cpg") return "";
+    return fmt::format(
+        "replication: cpg; sent {} proposals and {} acks over CPG, {} and {} over TCP\n"
+        "fallbacks:   {} too large, {} CPG silent, {} CPG backlogged, {} following the master\n",
+        cell(r, {"proposals", "cpg"}), cell(r, {"acks", "cpg"}), cell(r, {"proposals", "tcp"}),
+        cell(r, {"acks", "tcp"}), cell(r, {"fallbacks", "too_large"}), cell(r, {"fallbacks", "silent"}),
+        cell(r, {"fallbacks", "backlogged"}), cell(r, {"fallbacks", "follows_master"}));
+}
+
 // That one rejects is its affair, as long as the others make a majority.
 std::string rejecting_line(const Json& status) {
     Json nodes = Json::array();
@@ -316,6 +327,7 @@ std::string status_text(const Json& s, bool colors) {
     text += arbiters_line(s);
     text += network_line(s);
     text += links_line(s);
+    text += replication_line(s);
     text += fmt::format("master:      {}, epoch {}\n", master_cell(s), cell(s, {"epoch"}));
     const std::string version = text_field(s, "version");
     text += fmt::format("this node:   {}, {}, {}, group {}{}\n", cell(s, {"node"}), cell(s, {"state"}),

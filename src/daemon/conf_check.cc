@@ -103,6 +103,11 @@ bool has_news(const std::map<std::string, std::string>& file, const std::map<std
 }
 
 std::string no_secret(const DaemonConfig& config, bool encrypted) {
+    if (config.replication == ReplicationMode::cpg && !config.tls_keys.empty() && !encrypted) {
+        return "'replication: cpg' would send writes unencrypted, because corosync does not encrypt and 'tls: FILE' "
+               "protects only the TCP connections. Set crypto_cipher and crypto_hash in the section totem of "
+               "corosync.conf and restart corosync, or use 'replication: auto'";
+    }
     if (!config.tls || !config.tls_keys.empty() || encrypted) return {};
     return "corosync does not encrypt what it sends, and the keys of the connections between nodes are among it: run "
            "corosync-keygen, copy /etc/corosync/authkey to all nodes, set crypto_cipher: aes256 and crypto_hash: "

@@ -42,8 +42,8 @@ std::vector<std::string> stale_keys(const std::map<std::string, std::string>& fi
 // Does the file say anything that corosync has not read yet?
 bool has_news(const std::map<std::string, std::string>& file, const std::map<std::string, std::string>& running);
 
-// Why the connections between nodes would only seem to be encrypted; empty: they are, or are not meant to be.
-// `encrypted`: what corosync sends.
+// Returns why the traffic between nodes would be unprotected although the configuration asks for
+// TLS, or an empty string if there is no such problem. `encrypted`: corosync encrypts its traffic.
 std::string no_secret(const DaemonConfig& config, bool encrypted);
 
 // As corosync's package configures it, before a person does. A ledger that began there could not go on in the real cluster.

@@ -160,6 +160,7 @@ void Daemon::open_groups() {
         o.core.master_timeout_us = config_->master_timeout_ms * 1000;
         o.core.shrink_after_us = config_->shrink_after_ms * 1000;
         o.ack_by_cpg = config_->ack_path == AckPath::cpg;
+        o.replicate_by_cpg = config_->replication == ReplicationMode::cpg;
         o.attached = g.application == ApplicationKind::attached;
         o.user = g.user;
         o.digest_every = g.digest_every;

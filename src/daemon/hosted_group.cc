@@ -183,6 +183,7 @@ HostedGroup::HostedGroup(Loop& loop, Corosync& corosync, ledger::Env& env, const
     const Transport transport({.node = core.node,
                                .incarnation = core.incarnation,
                                .ack_by_cpg = options_.ack_by_cpg,
+                               .replicate_by_cpg = options_.replicate_by_cpg,
                                .connection_bytes = core.fetch_bytes});
     group_ =
         std::make_unique<Group>(o, std::make_unique<Replica>(core, std::move(recovered)), transport,

@@ -22,6 +22,7 @@ struct HostedGroupOptions {
     std::string state_dir;  // of this group; exists
     bool attached = false;  // the application is a process of its own
     bool ack_by_cpg = false;
+    bool replicate_by_cpg = false;
     std::string user;  // whose it is; empty: the daemon's
     uint64_t digest_every = 0;
     NodeId node;

@@ -154,7 +154,7 @@ int test_configuration(const Arguments& a) {
         if (!w.empty()) std::fprintf(stderr, "assentd: warning: %s\n", w.c_str());
     const Section totem = read_corosync_conf(path, "totem");
     std::string trouble = totem.empty() ? "" : no_secret(config, encrypts(totem));  // empty: part of a file
-    if (!config.tls_keys.empty()) trouble = unreadable(config.tls_keys);
+    if (trouble.empty() && !config.tls_keys.empty()) trouble = unreadable(config.tls_keys);
     if (!trouble.empty() && !is_unconfigured(parse_nodelist(read_corosync_conf(path, "nodelist")).nodes))
         throw Failure(trouble, kExitConfig);
     if (!a.other_conf && !uses_assent_conf) test_running(path, file);

@@ -236,6 +236,25 @@ void put_arbiters(Exposition& out, const char* key, const char* help) {
     });
 }
 
+void put_replication_counters(Exposition& out, const char* key, const char* help, const char* by,
+                              std::initializer_list<const char*> values) {
+    out.declare(std::string("replication_") + key + "_total", help);
+    out.groups([&](const Value& s) {
+        for (const char* value : values) out.put(s["replication"][key][value].number(), label(by, value));
+    });
+}
+
+void put_replication(Exposition& out) {
+    out.declare("replication_info", "The replication mode of this node: auto or cpg.");
+    out.groups([&](const Value& s) {
+        if (const Value mode = s["replication"]["mode"]) out.put(1, label("mode", mode.text()));
+    });
+    put_replication_counters(out, "proposals", "Proposals that this node sent as master.", "path", {"cpg", "tcp"});
+    put_replication_counters(out, "acks", "Acknowledgements that this node sent.", "path", {"cpg", "tcp"});
+    put_replication_counters(out, "fallbacks", "Proposals and acknowledgements that used TCP in cpg mode.", "reason",
+                             {"too_large", "silent", "backlogged", "follows_master"});
+}
+
 void put_network(Exposition& out) {
     out.declare("connection_up", "1 if the TCP connection from this node to that one is up.");
     out.groups([&](const Value& s) {
@@ -260,6 +279,7 @@ std::string metrics_text(const Sample& sample, const std::string& version, Forma
     put_leases(out);
     put_members(out);
     put_network(out);
+    put_replication(out);
     return out.finish();
 }
 

@@ -546,6 +546,7 @@ GroupStatus Group::status() const {
     s.mismatch = digests_.mismatch();
     s.view = replica_->status();
     s.requests = requests_->counters();
+    s.replication = transport_.replication();
     s.cluster = cluster_;
     s.connections = ports_.peers.connections();
     for (const ArbiterStatus& arbiter : s.view.arbiters) {

@@ -144,6 +144,17 @@ Json connections(const GroupStatus& s) {
     return list;
 }
 
+Json replication(const ReplicationStatus& r) {
+    return {{"mode", r.is_cpg_mode ? "cpg" : "auto"},
+            {"proposals", {{"cpg", r.proposals.cpg}, {"tcp", r.proposals.tcp}}},
+            {"acks", {{"cpg", r.acks.cpg}, {"tcp", r.acks.tcp}}},
+            {"fallbacks",
+             {{"too_large", r.fallbacks.too_large},
+              {"silent", r.fallbacks.silent},
+              {"backlogged", r.fallbacks.backlogged},
+              {"follows_master", r.fallbacks.follows_master}}}};
+}
+
 // Names and reasons may be anything; what is not UTF-8 is shown as U+FFFD.
 std::string printed(const Json& j) { return j.dump(-1, ' ', false, Json::error_handler_t::replace); }
 
@@ -293,6 +304,7 @@ std::string status_json(const GroupStatus& s) {
     j["steps"] = steps(s);
     j["holds_up"] = holds_up(s.reports);
     j["links"] = connections(s);
+    j["replication"] = replication(s.replication);
     j["application"] = {{"kind", s.application_kind},
                         {"state", application_state(s, s.node, word(s.application.state))},
                         {"reason", application_reason(s)},

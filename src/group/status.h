@@ -14,6 +14,7 @@
 #include "group/reports.h"
 #include "group/requests.h"
 #include "net/peer_connection_state.h"
+#include "transport/transport.h"
 
 namespace assent {
 
@@ -60,6 +61,7 @@ struct GroupStatus {
     std::optional<Mismatch> mismatch;
     ReplicaStatus view;
     RequestCounters requests;
+    ReplicationStatus replication;
     Cluster cluster;
     std::vector<net::PeerConnectionState> connections;
     std::map<std::string, ports::ArbiterConflict> arbiter_conflicts;  // by address

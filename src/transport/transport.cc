@@ -20,7 +20,9 @@ uint64_t bytes_of(const std::vector<EntryPtr>& entries) {
 // ---- coming in
 
 bool Transport::hear(const Event& event, int64_t now_us) {
-    if (const auto* received = std::get_if<event::Received>(&event)) return receive(*received, now_us);
+    const auto* received = std::get_if<event::Received>(&event);
+    is_answering_heartbeat_ = received && std::holds_alternative<Heartbeat>(received->message);
+    if (received) return receive(*received, now_us);
     if (const auto* view = std::get_if<event::View>(&event)) {
         set_members(view->members, now_us);
     } else if (const auto* connections = std::get_if<event::Connections>(&event)) {
@@ -29,6 +31,7 @@ bool Transport::hear(const Event& event, int64_t now_us) {
     } else if (std::holds_alternative<event::CpgLost>(event)) {
         members_.clear();
         delivered_ = sent_;
+        timed_.reset();
         silent_ = false;
     }
     return true;
@@ -41,9 +44,12 @@ bool Transport::receive(const event::Received& received, int64_t now_us) {
             delivered_ = h.sequence;
             moved_us_ = now_us;
             silent_ = false;
+            update_backlog_deadline(now_us);
+            if (timed_ && delivered_ >= timed_->sequence) timed_.reset();
         }
         return false;
     }
+    if (std::holds_alternative<Propose>(received.message)) last_proposal_came_by_tcp_ = !received.by_cpg;
     const auto member = members_.find(h.from);
     if (member == members_.end()) return true;
     if (const auto* answer = std::get_if<HeartbeatAnswer>(&received.message)) {
@@ -67,18 +73,23 @@ void Transport::set_members(const std::vector<NodeId>& members, int64_t now_us) 
 
 Route Transport::route(Outgoing& out, const Deciders& deciders, int64_t now_us) {
     auto* propose = std::get_if<Propose>(&out.message);
+    const bool had_entries = propose && !propose->entries.empty();
     Route route = out.header.to ? to_one(out) : propose ? to_followers(*propose, deciders, now_us) : to_all();
     if (members_.empty()) route.cpg = false;
+    if (had_entries) count_proposal(route, propose->entries.empty());
+    if (std::holds_alternative<Ack>(out.message) && !is_answering_heartbeat_) count_ack(route, out.header.to);
     if (!route.cpg) return route;
     if (sent_ == delivered_) moved_us_ = now_us;
     out.header.sequence = ++sent_;
+    if (!timed_) timed_ = {sent_, now_us};
     return route;
 }
 
 // CPG brings it to all, and only its addressee takes it.
 Route Transport::to_one(const Outgoing& out) const {
     const Message& m = out.message;
-    const bool rather_cpg = std::holds_alternative<Vote>(m) || (options_.ack_by_cpg && std::holds_alternative<Ack>(m));
+    const bool rather_cpg =
+        std::holds_alternative<Vote>(m) || (std::holds_alternative<Ack>(m) && prefers_cpg_for_ack(out.header.to));
     if (connected(out.header.to) && (!rather_cpg || silent_)) return {false, {out.header.to}};
     const auto* entries = std::get_if<Entries>(&m);
     return {!entries || entries->entries.empty() || entries->entries.front()->data.size() <= options_.cpg_most_bytes};
@@ -130,6 +141,7 @@ bool Transport::hangs(NodeId node, int64_t now_us) const {
 
 // Connections are quicker than CPG, and cost corosync nothing. They carry proposals if they reach all who answer; a majority is enough
 // where CPG is silent, or would keep too much for a member that does not read.
+// With `replication: cpg` they carry proposals only while CPG is silent or backlogged.
 bool Transport::proposes_directly(const Deciders& deciders, int64_t now_us) const {
     const auto reached = [&](NodeId n) { return n == options_.node || (connected(n) && !hangs(n, now_us)); };
     bool all = true;
@@ -141,7 +153,9 @@ bool Transport::proposes_directly(const Deciders& deciders, int64_t now_us) cons
             all &= reached(node);
         }
     }
-    return all || ((full || silent_) && decides(deciders, [&](const Voter& v) { return reached(v.node); }));
+    const bool cpg_is_unusable = full || silent_ || backlogged_;
+    if (options_.replicate_by_cpg && !cpg_is_unusable) return false;
+    return all || (cpg_is_unusable && decides(deciders, [&](const Voter& v) { return reached(v.node); }));
 }
 
 // The others ask for what CPG did not bring, and are answered: both need a connection.
@@ -152,10 +166,64 @@ bool Transport::connected_both_ways(const Deciders& deciders) const {
     });
 }
 
+// ---- replication: cpg
+
+void Transport::update_backlog_deadline(int64_t now_us) {
+    if (timed_ && now_us - timed_->sent_us >= kCpgSilentUs) backlogged_until_us_ = now_us + kBacklogHoldUs;
+}
+
+// The ack that accompanies a heartbeat answer stays on the connection because it must arrive first:
+// a master that was rolled back has to learn that before the answer lets it serve a read.
+bool Transport::prefers_cpg_for_ack(NodeId master) const {
+    if (options_.ack_by_cpg) return true;
+    return options_.replicate_by_cpg && !is_answering_heartbeat_ && ack_fallback(master) == CpgFallback::none;
+}
+
+// Acks follow the master's proposals to TCP because CPG delivers each ack to all members, and only
+// the master knows that one of them has stopped reading.
+CpgFallback Transport::ack_fallback(NodeId master) const {
+    if (silent_ || !members_.contains(master)) return CpgFallback::silent;
+    if (backlogged_) return CpgFallback::backlogged;
+    return last_proposal_came_by_tcp_ ? CpgFallback::follows_master : CpgFallback::none;
+}
+
+void Transport::count_proposal(const Route& route, bool is_only_announced) {
+    if (is_only_announced) {
+        ++replication_.proposals.tcp;
+        if (options_.replicate_by_cpg) ++replication_.fallbacks.too_large;
+    } else if (!route.connections.empty()) {
+        ++replication_.proposals.tcp;
+        count_fallback(silent_ ? CpgFallback::silent : CpgFallback::backlogged);
+    } else if (route.cpg) {
+        ++replication_.proposals.cpg;
+    }
+}
+
+void Transport::count_ack(const Route& route, NodeId master) {
+    if (!route.connections.empty()) {
+        ++replication_.acks.tcp;
+        count_fallback(ack_fallback(master));
+    } else if (route.cpg) {
+        ++replication_.acks.cpg;
+    }
+}
+
+void Transport::count_fallback(CpgFallback reason) {
+    if (!options_.replicate_by_cpg) return;
+    switch (reason) {
+        case CpgFallback::none: break;
+        case CpgFallback::silent: ++replication_.fallbacks.silent; break;
+        case CpgFallback::backlogged: ++replication_.fallbacks.backlogged; break;
+        case CpgFallback::follows_master: ++replication_.fallbacks.follows_master; break;
+    }
+}
+
 // ---- for the core
 
 std::optional<event::TransportReport> Transport::report(const Deciders& deciders, int64_t now_us) {
     if (now_us >= deadline_us()) silent_ = true;
+    update_backlog_deadline(now_us);
+    backlogged_ = options_.replicate_by_cpg && now_us < backlogged_until_us_;
     event::TransportReport now;
     now.cpg_silent = silent_;
     now.direct = proposes_directly(deciders, now_us);

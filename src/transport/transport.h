@@ -18,6 +18,7 @@ struct TransportOptions {
     NodeId node;
     Incarnation incarnation;
     bool ack_by_cpg = false;               // ack_path: cpg
+    bool replicate_by_cpg = false;         // replication: cpg
     uint64_t connection_bytes = 1 << 20;   // most bytes of entries in one message over a connection
     uint64_t cpg_batch_bytes = 48 << 10;   // likewise on CPG
     uint64_t cpg_entry_bytes = 128 << 10;  // larger entries are only announced there, if connections reach a majority
@@ -32,13 +33,50 @@ struct Route {
     std::vector<NodeId> connections{};
 };
 
+// The reason why a node with `replication: cpg` sends over peer connections instead of CPG.
+enum class CpgFallback : uint8_t {
+    none,
+    // CPG delivers nothing, or this node or the addressee is not in the CPG group.
+    silent,
+    // CPG delivers late, or corosync has queued too much for a member that does not read.
+    backlogged,
+    // The master's latest proposal arrived over a peer connection. Applies only to acks.
+    follows_master,
+};
+
+// The paths that this node's proposals and acks have taken since the start. Proposals without
+// entries, and the acks that accompany heartbeat answers, are not counted. A message that takes both
+// paths counts as TCP.
+struct ReplicationStatus {
+    struct Paths {
+        uint64_t cpg = 0;
+        uint64_t tcp = 0;
+    };
+    // The number of messages that used TCP despite `replication: cpg`, by reason.
+    struct Fallbacks {
+        uint64_t too_large = 0;
+        uint64_t silent = 0;
+        uint64_t backlogged = 0;
+        uint64_t follows_master = 0;
+    };
+    bool is_cpg_mode = false;
+    Paths proposals;
+    Paths acks;
+    Fallbacks fallbacks;
+};
+
 class Transport {
   public:
     // CPG is silent when an own message has not come back for so long. With its default timeouts corosync takes 8 seconds to see
     // that a host is gone, and carries nothing meanwhile.
     static constexpr int64_t kCpgSilentUs = 150'000;
+    // With `replication: cpg`, CPG is backlogged if it needs longer than kCpgSilentUs for one of this
+    // node's messages. The state lasts this long after the delivery, so that the path does not flap.
+    static constexpr int64_t kBacklogHoldUs = 1'000'000;
 
-    explicit Transport(const TransportOptions& options) : options_(options) {}
+    explicit Transport(const TransportOptions& options) : options_(options) {
+        replication_.is_cpg_mode = options.replicate_by_cpg;
+    }
 
     // Sees each event before the core does. False: it is not for the core, as an own message that CPG has brought back.
     bool hear(const Event& event, int64_t now_us);
@@ -52,12 +90,20 @@ class Transport {
     std::optional<event::TransportReport> report(const Deciders& deciders, int64_t now_us);
     int64_t deadline_us() const;
 
+    const ReplicationStatus& replication() const { return replication_; }
+
   private:
     // A member of the view, as a master knows it.
     struct Reader {
         int64_t answered_us;              // its last heartbeat
         uint64_t cpg_bytes;               // proposed there until then
         bool declines_proposals = false;  // see HeartbeatAnswer
+    };
+
+    // The message on CPG whose delivery time is being measured.
+    struct TimedMessage {
+        uint64_t sequence;
+        int64_t sent_us;
     };
 
     bool receive(const event::Received& received, int64_t now_us);
@@ -69,6 +115,12 @@ class Transport {
     bool hangs(NodeId node, int64_t now_us) const;
     bool proposes_directly(const Deciders& deciders, int64_t now_us) const;
     bool connected_both_ways(const Deciders& deciders) const;
+    void update_backlog_deadline(int64_t now_us);
+    bool prefers_cpg_for_ack(NodeId master) const;
+    CpgFallback ack_fallback(NodeId master) const;
+    void count_proposal(const Route& route, bool is_only_announced);
+    void count_ack(const Route& route, NodeId master);
+    void count_fallback(CpgFallback reason);
 
     TransportOptions options_;
     std::map<NodeId, Reader> members_;
@@ -82,6 +134,15 @@ class Transport {
     int64_t moved_us_ = 0;    // when it last delivered one, or had none to deliver
     bool silent_ = false;
     std::optional<event::TransportReport> reported_;
+
+    std::optional<TimedMessage> timed_;
+    int64_t backlogged_until_us_ = 0;
+    // Changes only in report(), so that the core always sizes its batches for the path they take.
+    bool backlogged_ = false;
+    bool last_proposal_came_by_tcp_ = false;
+    // Whether the core's current step handles a heartbeat.
+    bool is_answering_heartbeat_ = false;
+    ReplicationStatus replication_;
 };
 
 }  // namespace assent

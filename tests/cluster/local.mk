@@ -60,6 +60,7 @@ EXTRA_DIST += tests/cluster/ageing tests/cluster/bench tests/cluster/bench-snaps
 	tests/cluster/test_nemesis.py tests/cluster/test_quorum.py \
 	tests/cluster/test_reload.py \
 	tests/cluster/test_settings.py \
+	tests/cluster/test_replication.py tests/cluster/test_cpg_losses.py \
 	tests/cluster/test_restored.py \
 	tests/cluster/test_runbook.py tests/cluster/day \
 	tests/cluster/test_security.py \

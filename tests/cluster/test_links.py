@@ -170,7 +170,7 @@ def test_two_networks():
 def test_encrypted():
     """With TLS nobody in between reads what is written; two nodes that are not of one mind say so."""
     for tls in ("off", "on"):
-        with Cluster(assent=f"tls: {tls}") as cluster:
+        with Cluster(assent=f"tls: {tls}", replication="auto") as cluster:
             master = cluster.start()
             with Capture(master, 5407, "a-secret-value") as capture:
                 for number in range(20):

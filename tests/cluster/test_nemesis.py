@@ -1,5 +1,5 @@
-"""Short episodes of the nemesis: two whose faults are always the same, and one whose faults the commit decides. Longer
-ones: make nemesis HOURS=n."""
+"""Short episodes of the nemesis: those with fixed seeds always have the same faults, and the commit
+decides the faults of one. Longer ones: make nemesis HOURS=n."""
 
 import os
 import subprocess
@@ -16,8 +16,8 @@ def seed_of_this_commit():
     return os.environ.get("ASSENT_NEMESIS_SEED") or done.stdout.strip() or "0"
 
 
-def run(seed, size, seconds):
-    figures = Episode(seed, size, seconds).run()
+def run(seed, size, seconds, replication=None):
+    figures = Episode(seed, size, seconds, replication=replication).run()
     print(f"# {sum(figures['faults'].values())} faults; {sum(figures['operations'].values())} operations are linearizable; "
           f"{figures['confirmed']} confirmed writes are on all nodes")
 
@@ -35,6 +35,11 @@ def test_five_hosts():
 @limit(400)
 def test_seed_of_this_commit():
     run(seed_of_this_commit(), 3, 25)
+
+
+@limit(400)
+def test_replication_over_cpg():
+    run("cpg", 3, 20, replication="cpg")
 
 
 @limit(400)

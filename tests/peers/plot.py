@@ -7,7 +7,7 @@ from xml.sax.saxutils import escape
 from report import CPU, OUTAGE, P50, RATE
 
 COLOURS = {"assent": "#c0392b", "etcd": "#2e86c1", "zookeeper": "#229954", "redis": "#7d6608", "floor": "#7f8c8d",
-           "storing-floor": "#b2babb"}
+           "storing-floor": "#b2babb", "assent-cpg": "#e67e22"}
 OTHERS = ("#c0392b", "#2e86c1", "#229954", "#7d6608", "#884ea0", "#566573")
 WIDTH, HEIGHT, LEFT, BOTTOM, TOP = 720, 420, 70, 50, 46
 WRITES = ("lone write", "writes, 16 outstanding", "writes, 256 outstanding", "writes, 1000 outstanding")

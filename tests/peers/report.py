@@ -158,6 +158,10 @@ class Results:
                 errors = sum(sum(run["errors"].values()) for run in runs)
                 if errors and load != FAILOVER:
                     notes.append(f"{system}: {errors} requests failed.")
+                cpg, tcp = (sum(run.get("proposals", {}).get(path, 0) for run in runs)
+                            for path in ("cpg", "tcp"))
+                if cpg or tcp:
+                    notes.append(f"{system}: {cpg:,} of {cpg + tcp:,} proposals went over CPG.")
             else:
                 notes.append(f"{system} {DID_NOT_FINISH}: {self.failures[load, system]}")
             rows.append(row)

@@ -69,12 +69,15 @@ class System:
     timeout_s = 300
     # The highest write rate that was measured on this cluster.
     peak = 0
+    # assent's replication mode. None selects $ASSENT_REPLICATION or the default.
+    replication = None
 
     def __init__(self, tls=False):
         self.tls = tls and self.supports_tls
         security = (f"client_keys: {SECRETS}/client.key\ntls: on" if self.tls
                     else "client_keys: off\ntls: off")
         self.cluster = Cluster(size=4, realtime=False, assent=f"client_port: 5408\n{security}",
+                               replication=self.replication,
                                make_switch=self.switch if self.delay_ms or self.loss else None)
         self.processes = {}
 
@@ -275,6 +278,26 @@ class Assent(System):
         return super().pids() | {self.cluster[node].corosync.pid: "corosync" for node in SERVERS}
 
 
+class AssentCpg(Assent):
+    name = "assent-cpg"
+    replication = "cpg"
+    tuning = f"replication: cpg; {Assent.tuning}"
+
+    def measure(self, *arguments, **options):
+        """Adds the number of this run's proposals by path, so that a fallback is visible."""
+        def count_proposals():
+            statuses = filter(None, (self.cluster[node].status() for node in SERVERS))
+            return {status["node"]: status["replication"]["proposals"] for status in statuses}
+
+        before = count_proposals()
+        report = super().measure(*arguments, **options)
+        after = count_proposals()
+        report["proposals"] = {path: sum(after[node][path] - before[node][path]
+                                         for node in before.keys() & after.keys())
+                               for path in ("cpg", "tcp")}
+        return report
+
+
 class Etcd(System):
     name = "etcd"
     port = 2379
@@ -443,4 +466,5 @@ class Redis(System):
         return super().measure(*words, "-c", min(int(number), 1000), **more)
 
 
-SYSTEMS = {system.name: system for system in (Assent, Etcd, ZooKeeper, Redis, Floor, StoringFloor)}
+SYSTEMS = {system.name: system for system in (Assent, AssentCpg, Etcd, ZooKeeper, Redis, Floor,
+                                              StoringFloor)}

@@ -120,6 +120,11 @@ class StatisticsTest(ResultsTestCase):
         self.add_rounds("etcd", make_report(p50_us=2000))
         self.assertEqual(self.cell(READS, "etcd", P50), "2.00 (4.0×)")
 
+    def test_table_states_how_many_proposals_went_over_cpg(self):
+        report = {**make_report(), "proposals": {"cpg": 900, "tcp": 100}}
+        self.add_rounds("assent", report, report)
+        self.assertIn("assent: 1,800 of 2,000 proposals went over CPG.", self.results.format_all())
+
     def test_incomplete_round_has_no_ratio(self):
         self.add_rounds("assent", make_report(1000), make_report(9000))
         self.add_rounds("etcd", make_report(500))

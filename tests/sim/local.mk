@@ -7,9 +7,11 @@ JOBS = $(shell nproc 2>/dev/null || echo 1)
 ARBITERS =
 # Not empty: every application is asked before it accepts.
 ATTACHED =
+# The replication mode: auto, cpg or mixed.
+REPLICATION = auto
 # Not empty: claims are taken by clocks that are 30 % off, and nodes want the master.
 CLAIMS =
-SIM_FLAGS = $(if $(CLAIMS),--claims) $(if $(ARBITERS),--arbiters) $(if $(ATTACHED),--attached) $(if $(SEED),--seed $(SEED) --trace,--seeds $(SEEDS) --start $(START) --jobs $(JOBS))
+SIM_FLAGS = --replication $(REPLICATION) $(if $(CLAIMS),--claims) $(if $(ARBITERS),--arbiters) $(if $(ATTACHED),--attached) $(if $(SEED),--seed $(SEED) --trace,--seeds $(SEEDS) --start $(START) --jobs $(JOBS))
 sim_program = tests/sim/sim
 
 check_LIBRARIES += planted/libcore.a planted/libgroup.a planted/libledger.a tests/sim/libsim.a

@@ -153,6 +153,7 @@ void Node::open_group(const Disk::Opening& found) {
     const Index applied = app_.durable_applied();
     memory_ = remembers_ ? std::make_shared<Memory>(Memory{{}, options_, found, applied, {}, {}}) : nullptr;
     accepts_.restarted(accepted_index);
+    if (world_.setup().mixes_replication) transport_.replicate_by_cpg = world_.random().one_in(2);
     transport_.node = id_;
     transport_.incarnation = options_.incarnation;
     run(recovered(found, applied), Transport(transport_));

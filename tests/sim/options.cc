@@ -72,6 +72,10 @@ bool take_switch(Command& c, const std::string& arg) {
 bool take_option(Command& c, const std::string& arg, const std::string& word) {
     uint64_t value = 0;
     if (arg == "--mutant") return c.mutant = word, !word.empty();
+    if (arg == "--replication") {
+        c.run.replication = word;
+        return word == "auto" || word == "cpg" || word == "mixed";
+    }
     if (arg == "--faults") return c.run.all_faults = false, numbers(word, c.run.faults);
     if (arg == "--seconds") return seconds(word, c.run.faults_us);
     if (!number(word, value)) return false;
@@ -101,7 +105,7 @@ const char* const kUsageText =
     "           [--nodes N] [--clients N] [--seconds N] [--faults N,N… | none] [--salt N] [--attached] [--arbiters] "
     "[--claims] [--aim=NAME] "
     "[--mutant "
-    "NAME]\n       sim --list-mutants\n";
+    "NAME]\n           [--replication auto|cpg|mixed]\n       sim --list-mutants\n";
 
 std::optional<Command> parse_command(int argc, char** argv) {
     Command c;
@@ -121,6 +125,7 @@ std::string replay_command(const Command& command, const RunOptions& run) {
     if (run.attached) out << " --attached";
     if (run.arbiters) out << " --arbiters";
     if (run.claims) out << " --claims";
+    if (run.replication != "auto") out << " --replication " << run.replication;
     if (!run.aim.empty()) out << " --aim=" << run.aim;
     if (!command.mutant.empty()) out << " --mutant " << command.mutant;
     if (run.faults_us) {

@@ -39,6 +39,8 @@ Setup random_setup(const RunOptions& options, Random& random) {
     }
     s.quorate_lies = random.one_in(4);
     choose_options(s.options, s.transport, random);
+    s.transport.replicate_by_cpg = options.replication == "cpg";
+    s.mixes_replication = options.replication == "mixed";
     s.options.accept_at_once = options.claims || (!options.attached && !random.one_in(3));
     // One run in eight keeps the store format of version 0.9.0.
     if (options.claims) s.options.application_version = options.seed % 8 ? kv::kFormat : kv::kLeaseFormat;

@@ -21,7 +21,9 @@ struct RunOptions {
     bool attached = false;  // applications that are asked
     bool arbiters = false;  // few nodes, and arbiters for them
     bool claims = false;    // are taken by clocks that are 30 % off; and nodes want the master
-    std::string aim{};      // most faults make this moment: see aimed.cc
+    // The value of `replication` on all nodes, or "mixed": each node chooses at each start.
+    std::string replication = "auto";
+    std::string aim{};  // most faults make this moment: see aimed.cc
 };
 
 // Sums, over one run or many. Plain numbers: it goes through a pipe as it is.

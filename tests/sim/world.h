@@ -26,6 +26,8 @@ struct Setup {
     bool quorate_lies = false;
     Options options;
     TransportOptions transport;
+    // Each node chooses its replication mode at each start.
+    bool mixes_replication = false;
     std::vector<int64_t> leases_us;  // not empty: each start takes one of these
     int64_t clock_ppm = 22'500;      // raw clocks differ from true time by at most this
     bool clocks_at_bounds = false;

@@ -62,6 +62,7 @@ TEST(DaemonConfig, WithoutASectionThereIsOneGroupWithTheDefaults) {
     EXPECT_EQ(c.max_write_bytes, 1u << 20);
     EXPECT_EQ(c.ledger_segment_bytes, 64u << 20);
     EXPECT_EQ(c.ack_path, AckPath::automatic);
+    EXPECT_EQ(c.replication, ReplicationMode::automatic);
     EXPECT_TRUE(c.warnings.empty());
 }
 
@@ -86,6 +87,7 @@ TEST(DaemonConfig, EveryKeyIsTaken) {
                                          {"kv.write", "*"},
                                          {"jobs-2.admin", "key:ops"},
                                          {"ack_path", "cpg"},
+                                         {"replication", "cpg"},
                                          {"kv.priority", "3"},
                                          {"jobs-2.application", "kv"},
                                          {"jobs-2.user", "jobsd"}});
@@ -113,6 +115,7 @@ TEST(DaemonConfig, EveryKeyIsTaken) {
     EXPECT_EQ(c.ledger_retain_bytes, 32u << 20);
     EXPECT_EQ(c.ledger_quota_bytes, 1u << 30);
     EXPECT_EQ(c.ack_path, AckPath::cpg);
+    EXPECT_EQ(c.replication, ReplicationMode::cpg);
 }
 
 TEST(DaemonConfig, AnUnknownKeyIsNamedWithTheNearestKnownOne) {
@@ -148,6 +151,7 @@ TEST(DaemonConfig, ValuesOutsideTheirRangeAreNamedWithIt) {
         {"listen", "ring0"},
         {"listen", ""},
         {"ack_path", "tcp"},
+        {"replication", "tcp"},
         {"groups", ""},
         {"groups", "kv kv"},
         {"groups", "KV"},

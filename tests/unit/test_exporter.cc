@@ -77,6 +77,15 @@ TEST(ExporterMetrics, TheFormatsNameCountersInTheirOwnWay) {
         EXPECT_HAS(text, "\nassent_writes_total{group=\"kv\",outcome=\"confirmed\"} 1000\n");
 }
 
+TEST(ExporterMetrics, ReportsReplicationModeOnlyIfTheDaemonDoes) {
+    EXPECT_LACKS(metrics_of(well()), "assent_replication_info{");
+    const std::string text =
+        metrics_of(with(R"({"/replication": {"mode": "cpg", "proposals": {"cpg": 7}, "fallbacks": {"silent": 2}}})"));
+    EXPECT_HAS(text, R"(assent_replication_info{group="kv",mode="cpg"} 1)");
+    EXPECT_HAS(text, R"(assent_replication_proposals_total{group="kv",path="cpg"} 7)");
+    EXPECT_HAS(text, R"(assent_replication_fallbacks_total{group="kv",reason="silent"} 2)");
+}
+
 TEST(ExporterMetrics, WhatIsNotKnownHasNoValue) {
     const std::string text = metrics_of(with(R"({"/voters/1/lag": null, "/voters/2/present": false})"));
     EXPECT_EQ(times_in(text, "\nassent_member_lag_entries{"), 1u);

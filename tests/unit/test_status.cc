@@ -89,8 +89,8 @@ TEST(Status, JsonHasWhatIsPromised) {
                                         "holds_up",       "in_sync",    "index",          "latency",   "ledger",
                                         "links",          "master",     "master_changes", "mismatch",  "needed",
                                         "node",           "observers",  "quorate",        "reads",     "reason",
-                                        "schema",         "sessions",   "set_aside",      "state",     "steps",
-                                        "survives",       "view",       "voters",         "writes"}));
+                                        "replication",    "schema",     "sessions",       "set_aside", "state",
+                                        "steps",          "survives",   "view",           "voters",    "writes"}));
     EXPECT_EQ(j["schema"], 1);
     EXPECT_EQ(j["group"], "kv");
     EXPECT_EQ(j["cluster_id"], "00000000000000010000000000abcdef");
@@ -129,6 +129,15 @@ TEST(Status, JsonHasWhatIsPromised) {
     ASSERT_EQ(j["observers"].size(), 1u);
     EXPECT_EQ(j["observers"][0]["node"], 4);
     EXPECT_EQ(j["observers"][0]["application"], "no link");
+}
+
+TEST(Status, ReportsReplicationModeAndPaths) {
+    GroupStatus s = sample();
+    EXPECT_EQ(Json::parse(status_json(s))["replication"]["mode"], "auto");
+    s.replication = {true, {1, 2}, {3, 4}, {5, 6, 7, 8}};
+    EXPECT_EQ(Json::parse(status_json(s))["replication"], Json::parse(R"({"mode":"cpg",
+        "proposals":{"cpg":1,"tcp":2},"acks":{"cpg":3,"tcp":4},
+        "fallbacks":{"too_large":5,"silent":6,"backlogged":7,"follows_master":8}})"));
 }
 
 TEST(Status, HowLongItTakesToCatchUp) {

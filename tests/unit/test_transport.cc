@@ -12,7 +12,11 @@ class TransportTest : public testing::Test {
     using Nodes = std::vector<NodeId>;
     static constexpr NodeId kOne{1}, kTwo{2}, kThree{3};
 
-    TransportTest() {
+    explicit TransportTest(bool replicate_by_cpg = false, bool ack_by_cpg = false)
+        : options_{.node = kOne,
+                   .incarnation = Incarnation(7),
+                   .ack_by_cpg = ack_by_cpg,
+                   .replicate_by_cpg = replicate_by_cpg} {
         for (NodeId n : {kOne, kTwo, kThree}) config_.voters.push_back({n, LedgerId(n.value)});
         transport_.hear(event::View{{}, {kOne, kTwo, kThree}}, now_us_);
         connect({kTwo, kThree});
@@ -26,10 +30,10 @@ class TransportTest : public testing::Test {
         return transport_.route(last_, {config_, in_sync_}, now_us_);
     }
     bool deliver_own() { return transport_.hear(event::Received{last_.header, last_.message, true}, now_us_); }
-    void hear(NodeId from, Message message) {
+    void hear(NodeId from, Message message, bool by_cpg = false) {
         Header header;
         header.from = from;
-        EXPECT_TRUE(transport_.hear(event::Received{header, std::move(message), false}, now_us_));
+        EXPECT_TRUE(transport_.hear(event::Received{header, std::move(message), by_cpg}, now_us_));
     }
     const event::TransportReport& report() {
         reported_ = transport_.report({config_, in_sync_}, now_us_).value_or(reported_);
@@ -42,7 +46,7 @@ class TransportTest : public testing::Test {
     }
     static Propose proposal_of(size_t bytes) { return {Epoch(1), {}, {entry_of(bytes)}, Index(2), {}}; }
 
-    const TransportOptions options_{.node = kOne, .incarnation = Incarnation(7)};
+    const TransportOptions options_;
     Transport transport_{options_};
     Config config_;
     std::vector<Member> in_sync_;
@@ -132,6 +136,146 @@ TEST_F(TransportTest, EntriesForANodeWithoutAConnectionFitCpg) {
     EXPECT_TRUE(send(entries, kThree).cpg);
     entries.entries = {entry_of(options_.cpg_most_bytes + 1)};
     EXPECT_FALSE(send(entries, kThree).cpg);
+}
+
+TEST_F(TransportTest, AutoModeIgnoresLateDeliveries) {
+    connect({kTwo});
+    send(proposal_of(10));
+    now_us_ += Transport::kCpgSilentUs;
+    deliver_own();
+    EXPECT_FALSE(report().direct);
+}
+
+TEST_F(TransportTest, AutoModeCountsPathsButNoFallbacks) {
+    send(proposal_of(10));
+    send(Ack{}, kTwo);
+    const ReplicationStatus& status = transport_.replication();
+    EXPECT_EQ(status.proposals.tcp, 1u);
+    EXPECT_EQ(status.acks.tcp, 1u);
+    EXPECT_EQ(status.fallbacks.backlogged, 0u);
+}
+
+class CpgModeTest : public TransportTest {
+  protected:
+    explicit CpgModeTest(bool ack_by_cpg = false) : TransportTest(true, ack_by_cpg) {}
+
+    bool uses_only_cpg(Message message, NodeId to = {}) {
+        const Route route = send(std::move(message), to);
+        return route.cpg && route.connections.empty();
+    }
+    bool uses_only_tcp(Message message, NodeId to = {}) {
+        const Route route = send(std::move(message), to);
+        return !route.cpg && !route.connections.empty();
+    }
+    void deliver_one_message_late() {
+        send(Status{});
+        now_us_ += Transport::kCpgSilentUs;
+        deliver_own();
+        report();
+    }
+    const ReplicationStatus& counters() const { return transport_.replication(); }
+};
+
+TEST_F(CpgModeTest, OnlyProposalsAndAcksMoveToCpg) {
+    EXPECT_EQ(report().batch_bytes, options_.cpg_batch_bytes);
+    EXPECT_TRUE(uses_only_cpg(proposal_of(options_.cpg_entry_bytes)));
+    EXPECT_TRUE(uses_only_cpg(Ack{}, kTwo));
+    EXPECT_TRUE(uses_only_tcp(Heartbeat{}, kTwo));
+    EXPECT_TRUE(uses_only_tcp(Fetch{}, kTwo));
+    EXPECT_EQ(counters().proposals.cpg, 1u);
+    EXPECT_EQ(counters().acks.cpg, 1u);
+}
+
+TEST_F(CpgModeTest, HeartbeatAnswerCannotOvertakeItsAck) {
+    hear(kTwo, Heartbeat{});
+    EXPECT_TRUE(uses_only_tcp(Ack{}, kTwo));
+    EXPECT_TRUE(uses_only_tcp(HeartbeatAnswer{}, kTwo));
+    EXPECT_EQ(counters().acks.tcp, 0u);
+    transport_.hear(event::Tick{}, now_us_);
+    EXPECT_TRUE(uses_only_cpg(Ack{}, kTwo));
+}
+
+TEST_F(CpgModeTest, FullWindowDelaysProposalsInsteadOfFallingBack) {
+    for (uint64_t n = 0; n < options_.cpg_in_flight; ++n) send(proposal_of(10));
+    EXPECT_TRUE(report().congested);
+    EXPECT_FALSE(report().direct);
+}
+
+TEST_F(CpgModeTest, LargeEntryIsOnlyAnnounced) {
+    send(proposal_of(options_.cpg_entry_bytes + 1));
+    EXPECT_TRUE(std::get<Propose>(last_.message).entries.empty());
+    EXPECT_EQ(counters().proposals.tcp, 1u);
+    EXPECT_EQ(counters().fallbacks.too_large, 1u);
+}
+
+TEST_F(CpgModeTest, FallsBackWhileCpgIsSilent) {
+    send(proposal_of(10));
+    now_us_ += Transport::kCpgSilentUs;
+    EXPECT_TRUE(report().direct);
+    EXPECT_TRUE(uses_only_tcp(proposal_of(10)));
+    EXPECT_TRUE(uses_only_tcp(Ack{}, kTwo));
+    EXPECT_EQ(counters().fallbacks.silent, 2u);
+}
+
+TEST_F(CpgModeTest, FallsBackAfterLateDeliveryAndReturnsAfterHoldTime) {
+    deliver_one_message_late();
+    now_us_ += Transport::kBacklogHoldUs - 1;
+    EXPECT_FALSE(report().cpg_silent);
+    EXPECT_TRUE(uses_only_tcp(proposal_of(10)));
+    EXPECT_TRUE(uses_only_tcp(Ack{}, kTwo));
+    EXPECT_EQ(counters().fallbacks.backlogged, 2u);
+    ++now_us_;
+    EXPECT_TRUE(uses_only_tcp(proposal_of(10))) << "the core still makes batches for TCP";
+    EXPECT_EQ(report().batch_bytes, options_.cpg_batch_bytes);
+    EXPECT_TRUE(uses_only_cpg(proposal_of(10)));
+    EXPECT_TRUE(uses_only_cpg(Ack{}, kTwo));
+}
+
+TEST_F(CpgModeTest, StaysOnBackloggedCpgWithoutConnections) {
+    connect({});
+    deliver_one_message_late();
+    EXPECT_TRUE(uses_only_cpg(proposal_of(10)));
+    EXPECT_TRUE(uses_only_cpg(Ack{}, kTwo));
+}
+
+TEST_F(CpgModeTest, FallsBackWhenHungMemberHasTooMuchUnread) {
+    send(proposal_of(10));
+    deliver_own();
+    now_us_ += kSilentUs + 1;
+    hear(kTwo, HeartbeatAnswer{Epoch(1)});
+    for (uint64_t bytes = 0; bytes < options_.unread_bytes; bytes += options_.cpg_entry_bytes) {
+        ASSERT_TRUE(uses_only_cpg(proposal_of(options_.cpg_entry_bytes)));
+        deliver_own();
+    }
+    EXPECT_EQ(send(proposal_of(10)).connections, Nodes{kTwo});
+    EXPECT_EQ(counters().fallbacks.backlogged, 1u);
+}
+
+TEST_F(CpgModeTest, AcksFollowThePathOfTheLatestProposal) {
+    hear(kTwo, proposal_of(10), false);
+    EXPECT_TRUE(uses_only_tcp(Ack{}, kTwo));
+    EXPECT_EQ(counters().fallbacks.follows_master, 1u);
+    hear(kTwo, proposal_of(10), true);
+    EXPECT_TRUE(uses_only_cpg(Ack{}, kTwo));
+}
+
+TEST_F(CpgModeTest, AcksUseTcpIfCpgDoesNotReachTheMaster) {
+    transport_.hear(event::View{{}, {kOne, kThree}}, now_us_);
+    EXPECT_TRUE(uses_only_tcp(Ack{}, kTwo));
+    transport_.hear(event::CpgLost{}, now_us_);
+    EXPECT_TRUE(uses_only_tcp(Ack{}, kThree));
+}
+
+class CpgModeWithAckPathTest : public CpgModeTest {
+  protected:
+    CpgModeWithAckPathTest() : CpgModeTest(true) {}
+};
+
+TEST_F(CpgModeWithAckPathTest, AcksStayOnCpgWhileProposalsFallBack) {
+    deliver_one_message_late();
+    hear(kTwo, proposal_of(10), false);
+    EXPECT_TRUE(uses_only_tcp(proposal_of(10)));
+    EXPECT_TRUE(uses_only_cpg(Ack{}, kTwo));
 }
 
 }  // namespace

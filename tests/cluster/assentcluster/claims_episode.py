@@ -37,7 +37,8 @@ class ClaimsEpisode(Episode):
         self.contenders = None
 
     def command(self):
-        return f"tests/cluster/claims-nemesis --seconds {self.seconds} --seed {self.seed}"
+        mode = f"ASSENT_REPLICATION={self.replication} " if self.replication else ""
+        return f"{mode}tests/cluster/claims-nemesis --seconds {self.seconds} --seed {self.seed}"
 
     def _plan(self):
         """For each round, [(kind, Fault)] in order of time."""

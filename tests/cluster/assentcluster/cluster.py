@@ -79,7 +79,7 @@ class Cluster:
     def write_conf(self, nodes=None, **changes):
         """corosync.conf on all hosts, with `nodes` (default: all of them) in its nodelist; keyword arguments go to
         corosync_conf()."""
-        text = corosync_conf(nodes or list(self.hosts), **dict({"assent": self.assent, "token": self.token}, **self.conf, **changes))
+        text = corosync_conf(nodes or list(self.hosts), **{"assent": self.assent, "token": self.token, **self.conf, **changes})
         for host in self:
             host.write_conf(text)
 

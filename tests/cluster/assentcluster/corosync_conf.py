@@ -1,14 +1,14 @@
 """The corosync.conf of a test cluster."""
 
+import os
+
 TEMPLATE = """\
 totem {{
     version: 2
     cluster_name: {name}
     transport: {transport}
     ip_version: ipv4
-{crypto}    token: {token}
-    token_coefficient: 0
-}}
+{crypto}{timers}}}
 nodelist {{
 {nodes}}}
 quorum {{
@@ -35,10 +35,16 @@ def address(node, network=0):
 
 
 def corosync_conf(nodes, assent="", name="assent-test", token=1000, transport="knet", realtime=True, networks=1, quorum="",
-                  votes=None, votequorum=True, moved=None):
+                  votes=None, votequorum=True, moved=None, replication=None):
     """`assent`: the text inside the assent section; none: the file has no such section. `quorum`: more lines of that section.
     `votes`: node → votes, of those that have not one. `moved`: node → another address than its own.
-    `realtime`: corosync's own default, by which it goes before everything else on the machine."""
+    `realtime`: corosync's own default, by which it goes before everything else on the machine.
+    `token`: None leaves all of corosync's timers at their defaults.
+    `replication`: the value of that key, unless `assent` has one; by default $ASSENT_REPLICATION."""
+    replication = replication or os.environ.get("ASSENT_REPLICATION")
+    if replication and "replication:" not in assent:
+        assent = f"replication: {replication}\n{assent}"
+    timers = f"    token: {token}\n    token_coefficient: 0\n" if token else ""
     crypto = "    crypto_cipher: aes256\n    crypto_hash: sha256\n" if transport == "knet" else ""
     def addresses(node):
         if node in (moved or {}):
@@ -51,7 +57,7 @@ def corosync_conf(nodes, assent="", name="assent-test", token=1000, transport="k
     nodelist = "".join(NODE.format(id=node, votes=more_votes(node), addresses=addresses(node)) for node in nodes)
     provider = "provider: corosync_votequorum\n" if votequorum else ""
     more = "".join(f"    {line}\n" for line in (provider + quorum).splitlines())
-    text = TEMPLATE.format(name=name, token=token, nodes=nodelist, transport=transport, crypto=crypto, quorum=more,
+    text = TEMPLATE.format(name=name, timers=timers, nodes=nodelist, transport=transport, crypto=crypto, quorum=more,
                            realtime="yes" if realtime else "no")
     if assent:
         body = "".join(f"    {line}\n" for line in assent.strip().splitlines())

@@ -13,6 +13,7 @@ from .arbiters import Arbiters
 from .cluster import Cluster
 from .history import Clients
 from .faults import schedule
+from .replication import wait_until_write_uses_cpg
 from .shim import Shim
 from .site import Site
 from .tapswitch import TapSwitch
@@ -33,11 +34,13 @@ DISK_MEGABYTES = 192
 
 
 class Episode:
-    def __init__(self, seed, size, seconds, build=None, kinds=None, keep=False, say=print, arbiters=False):
+    def __init__(self, seed, size, seconds, build=None, kinds=None, keep=False, say=print, arbiters=False,
+                 replication=None):
         """Two hosts always have arbiters; more have them for the last man."""
         self.seed, self.size, self.seconds = seed, size, seconds
         self.with_arbiters = arbiters or size == 2
         self.kinds = kinds
+        self.replication = replication or os.environ.get("ASSENT_REPLICATION")
         self.build = build
         self.keep = keep
         self.say = say
@@ -73,14 +76,15 @@ class Episode:
     def command(self):
         only = f" --faults {','.join(self.kinds)}" if self.kinds else ""
         arbiters = " --arbiters" if self.with_arbiters else ""
-        return f"tests/cluster/nemesis --hosts {self.size}{arbiters} --seconds {self.seconds} --seed {self.seed}{only}"
+        mode = f" --replication {self.replication}" if self.replication else ""
+        return f"tests/cluster/nemesis --hosts {self.size}{arbiters}{mode} --seconds {self.seconds} --seed {self.seed}{only}"
 
     def _plan(self):
         return schedule(self.seed, self.size, self.seconds, self.kinds, self.with_arbiters)
 
     def _cluster(self, stack):
         # corosync runs at normal priority because up to five hosts and the switch share two cores.
-        more = {}
+        more = {"replication": self.replication}
         if self.with_arbiters:
             more["quorum"] = "two_node: 0"
         conf = [ASSENT] + ([Arbiters.conf(arbiter_faults.COUNT, "1" if self.size == 2 else "last_man")] if self.with_arbiters else [])
@@ -115,6 +119,8 @@ class Episode:
         clients.stop()
         self.log("lincheck: " + clients.check())
         confirmed = self.load.check()
+        if self.replication == "cpg":
+            self._check_cpg_is_used()
         self._compare_ledgers()
         self._check_logs()
         counts = clients.counts()
@@ -226,6 +232,11 @@ class Episode:
             assert process.alive, f"{process.name} has ended: {''.join(process.log_tail(5))}"
 
     # Afterwards -----------------------------------------------------------------------------------------------------
+    def _check_cpg_is_used(self):
+        """Checks that writes return to CPG after the faults, whatever path they took meanwhile."""
+        wait_until_write_uses_cpg(self.cluster, RECOVERY)
+        self.cluster.wait_same()
+
     def _compare_ledgers(self):
         """What is confirmed on all nodes is the same in all ledgers, as far back as each goes."""
         last = min(host.indexes()["confirmed"] for host in self.cluster)
