@@ -180,6 +180,12 @@ check-upgrade:
 check-readme:
 	$(top_srcdir)/tests/package/readme $(TO)
 .PHONY: check-readme check-upgrade
+
+# doc/PCS.md with the real pcs and crmsh: make check-cluster-tools [TO=HEAD] [WORDS="pcs existing crmsh"]
+check-cluster-tools:
+	$(top_srcdir)/tests/package/cluster-tools $(TO:%=--packages %) $(WORDS)
+.PHONY: check-cluster-tools
+EXTRA_DIST += doc/PCS.md tests/package/cluster-tools tests/package/datacenter.py
 EXTRA_DIST += tests/package/hosts.py tests/package/load tests/package/prepare tests/package/readme tests/package/upgrade \
 	tests/package/versions debian/assent-arbiter.lintian-overrides debian/assent-arbiter.postrm debian/assent.lintian-overrides \
 	debian/libassent1.lintian-overrides
@@ -223,7 +229,7 @@ init_templates = init/assent-arbiterd.service.in init/assent-exporter.service.in
 	init/assentd.service.in init/assentd.sysv.in
 EXTRA_DIST += $(init_templates) init/assentd.default init/assent.sysusers init/assent.tmpfiles init/assent.uidgid \
 	init/assent-arbiterd.default init/assent-arbiter.sysusers init/assent-arbiter.tmpfiles \
-	init/assent-exporter.default init/assent-exporter.sysusers
+	init/assent-exporter.default init/assent-exporter.sysusers init/corosync-qdevice.conf
 CLEANFILES += init/assent-arbiterd.service init/assent-exporter.service init/assent-report.service init/assentd.service init/assentd.sysv
 
 init/%.service: $(top_srcdir)/init/%.service.in Makefile
@@ -235,6 +241,7 @@ if WITH_SYSTEMD
 nodist_systemdsystemunit_DATA = init/assent-arbiterd.service init/assent-etcd.service init/assent-exporter.service init/assentd.service \
 	init/assent-report.service
 dist_systemdsystemunit_DATA = init/assent-report.timer
+qdevice_dropin_dir = $(systemdsystemunitdir)/corosync-qdevice.service.d
 endif
 if WITH_SYSV
 all-local: init/assentd.sysv
@@ -274,6 +281,8 @@ if WITH_SYSTEMD
 	    $(INSTALL_DATA) $(top_srcdir)/init/$$name.tmpfiles '$(DESTDIR)$(prefix)/lib/tmpfiles.d/'$$name.conf || exit; \
 	done
 	$(INSTALL_DATA) $(top_srcdir)/init/assent-exporter.sysusers '$(DESTDIR)$(prefix)/lib/sysusers.d/assent-exporter.conf'
+	$(MKDIR_P) '$(DESTDIR)$(qdevice_dropin_dir)'
+	$(INSTALL_DATA) $(top_srcdir)/init/corosync-qdevice.conf '$(DESTDIR)$(qdevice_dropin_dir)/assent.conf'
 endif
 if WITH_SYSV
 	$(MKDIR_P) '$(DESTDIR)$(sysvinitdir)'
@@ -288,6 +297,9 @@ uninstall-local: uninstall-etcd uninstall-python uninstall-try
 	rm -f '$(DESTDIR)$(prefix)/lib/sysusers.d/assent.conf' '$(DESTDIR)$(prefix)/lib/tmpfiles.d/assent.conf'
 	rm -f '$(DESTDIR)$(prefix)/lib/sysusers.d/assent-arbiter.conf' '$(DESTDIR)$(prefix)/lib/tmpfiles.d/assent-arbiter.conf'
 	test '$(sysvinitdir)' = no || rm -f '$(DESTDIR)$(sysvinitdir)/assentd'
+if WITH_SYSTEMD
+	rm -f '$(DESTDIR)$(qdevice_dropin_dir)/assent.conf'
+endif
 
 # ---- Manual
 dist_man_MANS = \

@@ -42,13 +42,13 @@ std::string refusal_of(int cs_error, const VoteCounts& counts) {
 std::string device_trouble(const VoteCounts& counts, bool given, uint32_t node_votes) {
     const uint32_t all = node_votes + counts.device_votes;
     if (given && (!counts.device_casts || counts.device_votes == 0))
-        return "corosync took the vote of the quorum device and does not count it: set quorum.device.votes "
-               "in corosync.conf on all nodes, and reload it while all are up";
+        return "corosync accepted the vote of the quorum device but does not count it. Remove quorum.device.votes "
+               "and quorum.expected_votes from corosync.conf on all nodes, and reload it while all nodes are online";
     if (counts.quorum >= all / 2 + 1) return "";
     const std::string votes = std::to_string(all);
     return "two parts may both have quorum after a split: corosync asks for " + std::to_string(counts.quorum) +
-           " votes, of " + votes + " that nodes and quorum device have. Set expected_votes: " + votes +
-           " in the section quorum of corosync.conf on all nodes, then run: corosync-cfgtool -R";
+           " votes, of " + votes + " that nodes and quorum device have. If corosync.conf sets quorum.device.votes, " +
+           "set expected_votes: " + votes + " in its quorum section on all nodes. Then run: corosync-cfgtool -R";
 }
 
 QuorumDevice::QuorumDevice(Loop& loop, OnChange on_change, std::function<void()> on_dead, std::weak_ptr<void> alive)

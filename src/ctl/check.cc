@@ -218,6 +218,7 @@ Facts look_at_host(const std::string& conf, const std::string& assent_conf, Time
     read_settings(assent_conf, facts);
     read_corosync(deadline, facts);
     resolve_addresses(deadline, facts);
+    facts.tools = detect_cluster_tools("/");
     return facts;
 }
 

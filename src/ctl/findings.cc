@@ -89,6 +89,9 @@ class Search {
             provider();
             check_splits(other_groups);
             device_votes();
+            check_device_conflicts();
+            check_fixed_device_votes();
+            check_device_with_pcs();
             silent_device();
             expected_votes();
             last_man();
@@ -190,6 +193,83 @@ class Search {
             fmt::format(
                 "write \"expected_votes: {}\" into the section quorum on all nodes, then run: corosync-cfgtool -R",
                 all + device));
+    }
+
+    // Reports settings that corosync rejects together with a quorum device. Checks the file, because
+    // a running corosync only logs them and then fails at its next start.
+    void check_device_conflicts() {
+        if (!facts_.file || value(*facts_.file, "quorum.device.model") != "assent") return;
+        const Section& file = *facts_.file;
+        const auto report = [this](const std::string& conflict, const std::string& change) {
+            add("device-conflict", Severity::outage, "corosync will not start again on this host",
+                "corosync.conf combines a quorum device with " + conflict,
+                change + " on all nodes, then run: corosync-cfgtool -R");
+        };
+        if (number(file, "quorum.two_node"))
+            report("two_node",
+                   "add \"two_node: 0\" as the last line of the quorum section (crmsh overwrites only the first "
+                   "two_node line)");
+        for (const std::string option : {"auto_tie_breaker", "last_man_standing", "allow_downscale"}) {
+            if (number(file, "quorum." + option)) report(option, "remove " + option + " from the quorum section");
+        }
+
+        constexpr uint64_t kMinNodeVotes = 2;
+        const uint32_t expected = number(file, "quorum.expected_votes");
+        const uint32_t device = number(file, "quorum.device.votes");
+        const bool has_device_votes = file.contains("quorum.device.votes");
+        const bool is_too_low = device > 0 && expected < device + kMinNodeVotes;
+        const std::vector<Node> nodes = parse_nodelist(section_of(file, "nodelist")).nodes;
+        if (!has_device_votes && votes_of(nodes) != nodes.size())
+            report("quorum_votes other than 1, but does not set the device's votes",
+                   "set votes and expected_votes as described in assent.conf(5)");
+        else if (expected > 0 && (!has_device_votes || is_too_low))
+            report(fmt::format("\"expected_votes: {}\", which does not match the device's votes", expected),
+                   "remove expected_votes and the device's votes from the quorum section");
+    }
+
+    // If every node has one vote, corosync derives both numbers from the nodelist at each reload.
+    void check_fixed_device_votes() {
+        if (value(conf_, "quorum.device.model") != "assent" || found("device-votes") || found("device-conflict"))
+            return;
+        const bool has_equal_votes =
+            std::all_of(nodes_.begin(), nodes_.end(), [](const Node& node) { return node.votes == 1; });
+        if (nodes_.empty() || !has_equal_votes || !conf_.contains("quorum.device.votes")) return;
+        const uint32_t expected = number(conf_, "quorum.expected_votes");
+        const uint32_t available = votes_of(nodes_) + number(conf_, "quorum.device.votes");
+        const char* const remedy =
+            "remove expected_votes and the device's votes from the quorum section on all nodes, so that corosync "
+            "calculates them, then run: corosync-cfgtool -R";
+        if (expected > available) {
+            add("device-fixed-votes", Severity::outage, "the cluster may lose quorum when one node fails",
+                fmt::format("expected_votes is {}, but the nodes and the quorum device have {} votes", expected,
+                            available),
+                remedy);
+        } else if (facts_.tools.has_pcs || facts_.tools.has_crmsh) {
+            add("device-fixed-votes", Severity::advice, "the quorum will be wrong after a node is added or removed",
+                "corosync.conf sets the votes of the quorum device, which pcs and crmsh do not adjust", remedy);
+        }
+    }
+
+    void check_device_with_pcs() {
+        const Section& conf = facts_.file ? *facts_.file : conf_;
+        if (!facts_.tools.has_pcs || value(conf, "quorum.device.model") != "assent") return;
+        const auto report = [this](const std::string& problem, const char* remedy) {
+            add("device-pcs", Severity::outage, "'pcs cluster start' will fail on this host before it starts Pacemaker",
+                "pcs starts corosync-qdevice.service for every quorum device, and " + problem, remedy);
+        };
+        switch (facts_.tools.qdevice_unit) {
+            case QdeviceUnit::skipped: break;
+            case QdeviceUnit::missing:
+                report("that unit does not exist",
+                       "install the package corosync-qdevice on all nodes; its daemon does not run with model assent");
+                break;
+            case QdeviceUnit::masked: report("that unit is masked", "run: systemctl unmask corosync-qdevice"); break;
+            case QdeviceUnit::unguarded:
+                report("that unit fails with model assent",
+                       "reinstall assent to restore corosync-qdevice.service.d/assent.conf, then run: systemctl "
+                       "daemon-reload");
+                break;
+        }
     }
 
     // assentd tells of itself as the device.

@@ -9,6 +9,7 @@
 
 #include "corosync/cluster.h"
 #include "corosync/look.h"
+#include "ctl/cluster_tools.h"
 #include "ctl/encoding.h"
 #include "proto/host.pb.h"
 
@@ -31,6 +32,7 @@ struct Facts {
     std::vector<Node> running_nodes;
     // What corosync would now make of each address in the file: a numeric address, or a failure.
     std::map<std::string, std::optional<std::string>> resolved;
+    ClusterTools tools;
     std::string assentd_problem;  // why this host's assentd gives no answer
     std::vector<pb::Host> hosts;  // what daemons tell of their hosts, this one first
     PacemakerPolicy pacemaker;

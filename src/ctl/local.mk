@@ -4,6 +4,7 @@ ctl_sources = \
 	src/ctl/argv.h \
 	src/ctl/check.cc src/ctl/check.h \
 	src/ctl/claims.cc src/ctl/claims.h \
+	src/ctl/cluster_tools.cc src/ctl/cluster_tools.h \
 	src/ctl/command_guard.cc src/ctl/command_guard.h \
 	src/ctl/commands.cc src/ctl/commands.h \
 	src/ctl/encoding.cc src/ctl/encoding.h \

@@ -1,6 +1,7 @@
 """corosync's quorum follows the ledger: after a split it is where assent's master is, and nowhere else. So does what Pacemaker runs."""
 
 import os
+import re
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -8,16 +9,15 @@ from contextlib import contextmanager
 
 from assentcluster import Cluster, Load, wait_for
 from assentcluster.arbiters import Arbiters
+from assentcluster.build import TOP
 from assentcluster.pacemaker import Pacemaker
 from assentcluster.testing import limit
 
 ROUNDS = int(os.environ.get("ASSENT_ROUNDS", "1"))
 DEFAULT_TOKEN_MS = 3000  # corosync's own, with two nodes
 QUORUM = """\
-expected_votes: 3
 device {
     model: assent
-    votes: 1
     timeout: 3000
     sync_timeout: 3000
 }"""
@@ -82,6 +82,46 @@ def test_follows_the_master():
             split(cluster, load, cluster.others(cluster.wait_master().node)[0])
             split(cluster, load, cluster.wait_master())
         print(f"# outcomes {load.counts()}; {load.check()} confirmed writes are on both nodes")
+
+
+@limit(120)
+def test_crmsh_changes_nodelist():
+    """With the quorum section of doc/PCS.md, corosync counts the right votes after crmsh has removed
+    a node, and after a reload while a node is down. crmsh does not prevent the next start."""
+    with open(os.path.join(TOP, "doc/PCS.md"), encoding="utf-8") as page:
+        quorum = re.search(r"^quorum \{\n *provider: .*?\n(.*?)^\}", page.read(), flags=re.M | re.S)[1]
+
+    def wait_votes(host, expected, total):
+        def matches():
+            shown = host.run("corosync-quorumtool", "-s", check=False).stdout
+            counts = [int(count) for count in re.findall(r"(?:Expected votes|Total votes|Quorum): +(\d+)", shown)]
+            if counts != [expected, total, expected // 2 + 1]:
+                raise ValueError(shown)
+            return True
+        wait_for(matches, 30, f"{total} of {expected} votes on node {host.node}", interval=0.1)
+
+    with Cluster(3, token=DEFAULT_TOKEN_MS, quorum=quorum) as cluster:
+        cluster.start()
+        first, second, third = cluster
+        wait_votes(first, expected=5, total=5)
+        third.daemon.stop()
+        third.corosync.stop()
+        wait_votes(first, expected=5, total=4)
+        first.reload_corosync()
+        wait_votes(first, expected=5, total=4)
+
+        # "crm cluster remove" edits the file with this function. The rest of it needs systemd and ssh.
+        first.run("/usr/bin/python3", "-c", f"import crmsh.corosync; crmsh.corosync.del_node('{third.address}')", timeout=60)
+        assert re.findall(r"two_node: *(\d)", first.read_conf()) == ["1", "0"], first.read_conf()
+        second.write_conf(first.read_conf())
+        first.reload_corosync()
+        for host in (first, second):
+            wait_votes(host, expected=3, total=3)
+        assert "device-conflict" not in first.ctl("check").out
+        second.corosync.stop()
+        second.corosync.start()
+        cluster.wait_corosync([1, 2])
+        wait_votes(second, expected=3, total=3)
 
 
 def both_online(host):

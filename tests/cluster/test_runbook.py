@@ -108,8 +108,9 @@ def test_restarts_keep_quorum_of_two():
 
 @limit(180)
 def test_restarts_keep_quorum_of_three():
-    """With last_man two nodes have no quorum without the device's votes."""
-    restarts_with_the_device(3, QUORUM.replace("expected_votes: 3", "expected_votes: 5").replace("votes: 1", "votes: 2"), "last_man")
+    """With last_man two nodes have no quorum without the device's votes. The votes are set
+    explicitly, as version 0.9.0 recommended."""
+    restarts_with_the_device(3, "expected_votes: 5\n" + QUORUM.replace("device {", "device {\n    votes: 2"), "last_man")
 
 
 # ---- The cluster is slow

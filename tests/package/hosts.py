@@ -71,6 +71,7 @@ class Host:
     def __init__(self, name, address, root, folder, switch):
         self.name = name
         self.address = address
+        self.switch = switch
         for part in ("upper", "work", "root"):
             os.makedirs(f"{folder}/{name}/{part}")
         with open("/proc/self/cgroup") as groups:
@@ -93,13 +94,30 @@ class Host:
         with open(self.path(inside), "w") as file:
             file.write(text)
 
+    @property
+    def is_powered(self):
+        return self._container.alive
+
+    def power_on(self):
+        """Starts the host, which stays on only as long as the calling thread exists."""
+        self._container.start()
+
+    def power_off(self):
+        """Kills all processes, and resets the network state that would not survive a power cut."""
+        self._container.kill()
+        self._remove_cgroup("-mindepth", "1")
+        self.namespaces.run(["sh", "-ec", "ip addr flush dev eth0 secondary; nft flush ruleset"])
+
     def boot(self):
+        self.power_on()
+        self.wait_booted()
+
+    def wait_booted(self):
         def running():
             assert self._container.alive, f"{self.name} does not boot: {''.join(self._container.log_tail(5))}"
             with open(self.namespaces.path(f"{self._cgroup}/payload/init.scope/cgroup.procs")) as procs:
                 self._init = procs.read().split()[0]
             return self.run("systemctl is-system-running --wait", check=False).stdout.strip() in ("running", "degraded")
-        self._container.start()
         wait_for(running, 120, f"{self.name} to boot", interval=0.2)
 
     def reboot(self):

@@ -1,4 +1,6 @@
 // What `assentctl check` finds, each thing on its own in a cluster that is well otherwise.
+#include <filesystem>
+#include <fstream>
 #include <nlohmann/json.hpp>
 
 #include "corosync/conf_file.h"
@@ -124,6 +126,106 @@ TEST(Findings, VotesOfAQuorumDeviceWrittenOut) {
     Seen said = with_device(3, 1);
     set(said, "quorum.expected_votes", "4");
     EXPECT_EQ(ids(said), Ids());
+}
+
+Seen with_assent_device(uint32_t nodes = 2) {
+    Seen f = well(nodes);
+    set(f, "quorum.device.model", "assent");
+    f.votes = VoteCounts{2 * nodes - 1, 2 * nodes - 1, nodes};
+    return f;
+}
+
+TEST(Findings, ReportsQdeviceUnitThatBreaksPcs) {
+    Seen f = with_assent_device();
+    EXPECT_EQ(ids(f), Ids());
+    f.tools.has_pcs = true;
+    for (QdeviceUnit unit : {QdeviceUnit::missing, QdeviceUnit::masked, QdeviceUnit::unguarded}) {
+        f.tools.qdevice_unit = unit;
+        EXPECT_EQ(ids(f), Ids{"device-pcs"});
+    }
+    f.tools.qdevice_unit = QdeviceUnit::skipped;
+    EXPECT_EQ(ids(f), Ids());
+    Seen without_device = well();
+    without_device.tools.has_pcs = true;
+    EXPECT_EQ(ids(without_device), Ids());
+}
+
+// Leaves out the findings about splits, which a wrong device configuration causes as well.
+std::vector<Finding> device_findings(const Seen& facts) {
+    std::vector<Finding> findings = find_problems(facts);
+    std::erase_if(findings, [](const Finding& finding) { return !finding.id.starts_with("device-"); });
+    return findings;
+}
+
+Ids device_ids(const Seen& facts) {
+    Ids all;
+    for (const Finding& finding : device_findings(facts)) all.push_back(finding.id);
+    return all;
+}
+
+TEST(Findings, ReportsOptionsThatCorosyncRejectsWithDevice) {
+    for (const char* option :
+         {"two_node", "auto_tie_breaker", "last_man_standing", "allow_downscale", "expected_votes"}) {
+        Seen f = with_assent_device();
+        set(f, std::string("quorum.") + option, "1");
+        EXPECT_EQ(device_ids(f), Ids{"device-conflict"}) << option;
+        set(f, std::string("quorum.") + option, "0");
+        EXPECT_EQ(device_ids(f), Ids()) << option;
+    }
+    Seen uneven = with_assent_device();
+    set(uneven, "nodelist.node.0.quorum_votes", "2");
+    EXPECT_EQ(device_ids(uneven), Ids{"device-conflict"});
+    Seen too_low = with_assent_device();
+    set(too_low, "quorum.device.votes", "1");
+    set(too_low, "quorum.expected_votes", "2");
+    EXPECT_EQ(device_ids(too_low), Ids{"device-conflict"});
+}
+
+TEST(Findings, ReportsFixedDeviceVotesIfOutdatedOrManagedByTools) {
+    Seen f = with_assent_device();
+    set(f, "quorum.device.votes", "1");
+    set(f, "quorum.expected_votes", "3");
+    EXPECT_EQ(device_ids(f), Ids());
+    f.tools.has_crmsh = true;
+    ASSERT_EQ(device_ids(f), Ids{"device-fixed-votes"});
+    EXPECT_EQ(device_findings(f).at(0).severity, Severity::advice);
+    f.tools.has_crmsh = false;
+    set(f, "quorum.expected_votes", "4");
+    ASSERT_EQ(device_ids(f), Ids{"device-fixed-votes"});
+    EXPECT_EQ(device_findings(f).at(0).severity, Severity::outage);
+
+    // corosync requires fixed numbers if a node has several votes.
+    set(f, "nodelist.node.0.quorum_votes", "2");
+    f.tools.has_crmsh = true;
+    EXPECT_EQ(device_ids(f), Ids());
+}
+
+TEST(ClusterTools, DetectsToolsAndStateOfQdeviceUnit) {
+    namespace fs = std::filesystem;
+    std::string name = testing::TempDir() + "assent-tools-XXXXXX";
+    ASSERT_NE(::mkdtemp(name.data()), nullptr);
+    const fs::path root = name;
+    const auto create = [&](const char* file) {
+        fs::create_directories((root / file).parent_path());
+        std::ofstream(root / file) << "content\n";
+    };
+    create("usr/sbin/pcs");
+    EXPECT_FALSE(detect_cluster_tools(root).has_pcs) << "systemd is not running";
+    fs::create_directories(root / "run/systemd/system");
+    EXPECT_TRUE(detect_cluster_tools(root).has_pcs);
+    EXPECT_FALSE(detect_cluster_tools(root).has_crmsh);
+    create("usr/sbin/crm");
+    EXPECT_TRUE(detect_cluster_tools(root).has_crmsh);
+
+    EXPECT_EQ(detect_cluster_tools(root).qdevice_unit, QdeviceUnit::missing);
+    create("lib/systemd/system/corosync-qdevice.service");
+    EXPECT_EQ(detect_cluster_tools(root).qdevice_unit, QdeviceUnit::unguarded);
+    create("usr/local/lib/systemd/system/corosync-qdevice.service.d/assent.conf");
+    EXPECT_EQ(detect_cluster_tools(root).qdevice_unit, QdeviceUnit::skipped);
+    fs::create_directories(root / "etc/systemd/system");
+    fs::create_symlink("/dev/null", root / "etc/systemd/system/corosync-qdevice.service");
+    EXPECT_EQ(detect_cluster_tools(root).qdevice_unit, QdeviceUnit::masked);
+    fs::remove_all(root);
 }
 
 TEST(Findings, AQuorumDeviceThatIsDown) {
