@@ -175,8 +175,8 @@ void Transport::update_backlog_deadline(int64_t now_us) {
 // The ack that accompanies a heartbeat answer stays on the connection because it must arrive first:
 // a master that was rolled back has to learn that before the answer lets it serve a read.
 bool Transport::prefers_cpg_for_ack(NodeId master) const {
-    if (options_.ack_by_cpg) return true;
-    return options_.replicate_by_cpg && !is_answering_heartbeat_ && ack_fallback(master) == CpgFallback::none;
+    if (is_answering_heartbeat_) return false;
+    return options_.ack_by_cpg || (options_.replicate_by_cpg && ack_fallback(master) == CpgFallback::none);
 }
 
 // Acks follow the master's proposals to TCP because CPG delivers each ack to all members, and only

@@ -271,6 +271,12 @@ class CpgModeWithAckPathTest : public CpgModeTest {
     CpgModeWithAckPathTest() : CpgModeTest(true) {}
 };
 
+TEST_F(CpgModeWithAckPathTest, HeartbeatAnswerCannotOvertakeItsAck) {
+    hear(kTwo, Heartbeat{});
+    EXPECT_TRUE(uses_only_tcp(Ack{}, kTwo));
+    EXPECT_TRUE(uses_only_tcp(HeartbeatAnswer{}, kTwo));
+}
+
 TEST_F(CpgModeWithAckPathTest, AcksStayOnCpgWhileProposalsFallBack) {
     deliver_one_message_late();
     hear(kTwo, proposal_of(10), false);
