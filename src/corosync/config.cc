@@ -259,8 +259,9 @@ class Parser {
             take("groups", keys(), "groups", section_.at("groups"), config_);
         else
             config_.groups.emplace_back().name = "kv";
+        // Version 0.9.0 has no key "replication", so an existing group can have that name.
         for (const GroupConfig& g : config_.groups)
-            if (keys().contains(g.name))
+            if (keys().contains(g.name) && g.name != "replication")
                 problem("assent.groups: " + quoted(g.name) + " is a key of its own: name it otherwise");
         for (const auto& [key, value] : section_) {
             if (key != "groups") take_key(key, value);

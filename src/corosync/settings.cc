@@ -31,8 +31,10 @@ std::string format_line(const std::string& indent, const std::string& key, const
 }
 
 [[noreturn]] void fail_to_read(const std::string& path, const std::string& cause) {
-    throw Failure("cannot read " + path + ": " + cause + ". It must be a regular file that the user assent can read",
-                  kExitConfig);
+    throw Failure(
+        "cannot read " + path + ": " + cause +
+            ". The user assent must be able to search its directory, and to read it as a regular file if it exists",
+        kExitConfig);
 }
 
 }  // namespace

@@ -177,7 +177,11 @@ void Daemon::open_groups() {
 
 // ---- arbiters, and corosync's quorum
 
+// A group keeps the arbiters in its ledger until it is told otherwise. Settings without any arbiter
+// key tell it nothing, because a new node that lacks the settings must not remove the arbiters.
 void Daemon::tell_arbiters() {
+    has_told_arbiters_ = mentions_arbiters(settings_);
+    if (!has_told_arbiters_) return;
     for (auto& [name, group] : groups_) (*group)->on_event(event::ArbitersNamed{config_->arbiters, config_->last_man});
 }
 

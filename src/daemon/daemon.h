@@ -147,6 +147,7 @@ class Daemon : private ports::Clients, private ports::Peers {
     Section in_assent_conf_;
     // The settings that were last accepted, from either source.
     Section settings_;
+    bool has_told_arbiters_ = false;
     // The nodelist that arrived while there were no valid settings to open the groups with.
     std::optional<Cluster> pending_cluster_;
     StoredState stored_;

@@ -26,6 +26,17 @@ std::vector<std::string> compare_with_file(const std::string& path, Section& run
     }
 }
 
+// Erases the keys that only cmap still has. Such a key was removed while assent.conf was in use, and
+// must not restore an old permission or arbiter. log_level can be set with corosync-cmapctl.
+void erase_outdated_keys(Section& in_cmap, const Section& in_corosync_conf, const Section& last_accepted) {
+    std::erase_if(in_cmap, [&](const auto& item) {
+        const auto& [key, value] = item;
+        if (key == "log_level" || in_corosync_conf.contains(key)) return false;
+        const auto last = last_accepted.find(key);
+        return last == last_accepted.end() || normalized_value(key, last->second) != normalized_value(key, value);
+    });
+}
+
 }  // namespace
 
 void Daemon::on_config(Section section) {
@@ -88,6 +99,8 @@ Section Daemon::select_settings(const Section& in_assent_conf, std::vector<std::
         const bool is_outdated = stored_.last_settings && !is_equivalent(settings, *stored_.last_settings);
         if (!lost_in_file.empty() && in_corosync_conf == Section() && is_outdated)
             throw Failure(lost_in_file, kExitConfig);
+        if (lost_in_file.empty() && in_corosync_conf && stored_.last_settings)
+            erase_outdated_keys(settings, *in_corosync_conf, *stored_.last_settings);
         parse_config(settings);
     } else {
         parse_config(settings, options_.assent_conf);
@@ -105,7 +118,7 @@ void Daemon::update_running_config(const DaemonConfig& now, std::vector<std::str
     config_->arbiters = now.arbiters;
     config_->last_man = now.last_man;
     use_log_level(config_->log_level = now.log_level);
-    if (arbiters_changed) tell_arbiters();
+    if (arbiters_changed || !has_told_arbiters_) tell_arbiters();
     if (take_rights(config_->groups, now.groups)) {
         ASSENT_NOTICE("the permissions in the settings have changed");
         new_rights_ = true;

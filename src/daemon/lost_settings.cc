@@ -87,6 +87,12 @@ StoredState read_stored_state(const std::string& directory) {
     return stored;
 }
 
+bool mentions_arbiters(const Section& settings) {
+    return std::any_of(settings.begin(), settings.end(), [](const auto& item) {
+        return item.first.starts_with("arbiter_") && item.first != "arbiter_votes";
+    });
+}
+
 std::string describe_lost_settings(const Section& settings, const StoredState& stored) {
     if (stored.groups.empty()) return {};
     DaemonConfig config;
@@ -104,10 +110,7 @@ std::string describe_lost_settings(const Section& settings, const StoredState& s
     if (settings.empty() && overrides_defaults(last))
         return "the settings are missing (" + differing_keys(last, settings) + "). " + advice_to_restore(stored) +
                "To use the defaults on purpose, write a section assent with the line 'groups: kv'";
-    const bool mentions_arbiters = std::any_of(settings.begin(), settings.end(), [](const auto& item) {
-        return item.first.starts_with("arbiter_") && item.first != "arbiter_votes";
-    });
-    if (!mentions_arbiters && !parse_config(last).arbiters.empty())
+    if (!mentions_arbiters(settings) && !parse_config(last).arbiters.empty())
         return "the arbiters are missing from the settings. " + advice_to_restore(stored) +
                "To remove all arbiters on purpose, set each of their keys to off, as in 'arbiter_1: off'";
     return {};

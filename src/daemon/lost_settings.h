@@ -27,6 +27,9 @@ struct StoredState {
 // Returns an empty state if the directory cannot be read. A damaged record counts as missing.
 StoredState read_stored_state(const std::string& directory);
 
+// Returns true if the settings have one of the keys arbiter_1 to arbiter_5, even if it is "off".
+bool mentions_arbiters(const Section& settings);
+
 // Returns a message that names what `settings` have lost compared with `stored`, and what to do.
 // Returns an empty string if nothing is lost, or if the settings are invalid.
 std::string describe_lost_settings(const Section& settings, const StoredState& stored);

@@ -1,6 +1,7 @@
 """Settings in /etc/assent/assent.conf, and settings that another tool removes."""
 
 import os
+import pathlib
 import signal
 
 from assentcluster import Cluster, wait_for
@@ -197,3 +198,52 @@ def test_arbiters_survive_the_loss_of_the_section():
         two.daemon.start()
         wait_for(lambda: not any(host.status()["arbiters"] for host in cluster), 60, "the arbiter to be removed", interval=0.1)
         wait_problem(one)
+
+
+@limit(120)
+def test_new_node_without_settings_keeps_the_arbiters():
+    with Cluster(3) as cluster, Arbiters(cluster, count=1) as arbiters:
+        one, two, three = cluster
+        Operator(cluster).own_etc()
+        for host in one, two:
+            write_assent_conf(host, Arbiters.conf(1))
+        cluster.start()
+
+        def move_master(host):
+            wait_for(lambda: host.ctl("master", "move", str(host.node)).rc == 0
+                     and host.status()["state"] == "master", 30, f"node {host.node} to be master")
+
+        move_master(one)
+        arbiters.start(one)
+        wait_for(lambda: one.status()["in_sync"], 30, "the arbiter to count")
+        move_master(three)
+        # A master proposes a change of the arbiters as soon as its epoch is confirmed.
+        for number in range(10):
+            assert three.put("k", str(number)).rc == 0
+        assert [len(host.status()["arbiters"]) for host in cluster] == [1, 1, 1]
+
+
+@limit(120)
+def test_moving_back_to_corosync_conf_restores_no_old_permission():
+    granted = "groups: kv\nkv {\n    write: nobody\n}"
+    with Cluster(1, assent=granted) as cluster:
+        host = cluster[1]
+        Operator(cluster).own_etc()
+        write_assent_conf(host, granted)
+        cluster.start()
+
+        def wait_recorded(text):
+            path = os.path.join(host.state_folder, "last-settings.conf")
+            wait_for(lambda: text in pathlib.Path(path).read_text("utf-8"), 20, f"{text} in {path}")
+            return pathlib.Path(path).read_text("utf-8")
+
+        cluster.write_conf(assent="")
+        write_assent_conf(host, "groups: kv\nlog_level: info")
+        host.daemon.signal(signal.SIGHUP)
+        assert "nobody" not in wait_recorded("log_level: info")
+
+        os.unlink(host.namespaces.path(ASSENT_CONF))
+        cluster.write_conf(assent="groups: kv\nlog_level: notice")
+        host.reload_corosync()
+        host.daemon.signal(signal.SIGHUP)
+        assert "nobody" not in wait_recorded("log_level: notice")

@@ -174,6 +174,7 @@ TEST(DaemonConfig, ValuesOutsideTheirRangeAreNamedWithIt) {
     EXPECT_TRUE(has(problem({{"port", "5407 # the port"}}), "a comment needs a line of its own"));
     EXPECT_TRUE(has(problem({{"groups", "a b c d e f g h i j k l m n o p q"}}), "1 to 16"));
     EXPECT_TRUE(has(problem({{"groups", "port"}}), "key of its own"));
+    EXPECT_NO_THROW(parse_config({{"groups", "replication"}, {"replication", "cpg"}, {"replication.priority", "1"}}));
 }
 
 TEST(DaemonConfig, WhatThisBuildHasNotIsSaidSo) {
