@@ -132,7 +132,12 @@ class Search {
     }
 
     ClusterSetup current_setup() const {
-        ClusterSetup setup{conf_, nodes_, readable_config(), facts_.votes ? &*facts_.votes : nullptr};
+        ClusterSetup setup{conf_,
+                           nodes_,
+                           readable_config(),
+                           facts_.votes ? &*facts_.votes : nullptr,
+                           uses_assent_conf(),
+                           facts_.tools.has_crmsh};
         if (!setup.assent.arbiters.empty() || !status_.is_object()) return setup;
         // Arbiters that were removed from the configuration count until the group has dropped them.
         for (const Json& arbiter : status_.value("arbiters", Json::array())) {
@@ -144,7 +149,8 @@ class Search {
 
     // Returns the setup that results from a reload of `file`.
     ClusterSetup pending_setup(const Section& file) const {
-        ClusterSetup setup{file, all_nodes(file), readable_config()};
+        ClusterSetup setup{file,    all_nodes(file),    readable_config(),
+                           nullptr, uses_assent_conf(), facts_.tools.has_crmsh};
         try {
             if (const Section assent = section_of(file, "assent"); !assent.empty()) setup.assent = parse_config(assent);
         } catch (const Failure&) {
@@ -244,7 +250,8 @@ class Search {
                 fmt::format("expected_votes is {}, but the nodes and the quorum device have {} votes", expected,
                             available),
                 remedy);
-        } else if (facts_.tools.has_pcs || facts_.tools.has_crmsh) {
+        } else if (available == 2 * nodes_.size() - 1 && (facts_.tools.has_pcs || facts_.tools.has_crmsh)) {
+            // Only the numbers that corosync would calculate can be removed without an effect.
             add("device-fixed-votes", Severity::advice, "the quorum will be wrong after a node is added or removed",
                 "corosync.conf sets the votes of the quorum device, which pcs and crmsh do not adjust", remedy);
         }
@@ -608,8 +615,9 @@ class Search {
             add("no-corosync", Severity::outage, "this host takes no part in the cluster", "corosync does not run here",
                 "run: systemctl start corosync; its log says why it ended");
         if (!facts_.assentd_problem.empty())
-            add("no-assentd", Severity::outage, "this host holds no copy of what is written, and serves no client",
-                facts_.assentd_problem, "run: systemctl status assentd");
+            add("no-assentd", Severity::outage,
+                "this host replicates no writes, serves no clients and casts no vote as a quorum device",
+                facts_.assentd_problem, "run: systemctl start assentd. If that fails, run: systemctl status assentd");
         if (!status_.is_object()) return;
         two_clusters();
         divergence();
@@ -651,12 +659,16 @@ class Search {
         if (unreachable.empty() && absent.empty()) return false;
         if (found("no-writes")) return true;
         const char* const what = "one more failure may stop all writes";
+        // Starting only corosync would leave the node without Pacemaker, so it could not take over.
+        const std::string start = facts_.tools.has_pcs     ? "pcs cluster start; systemctl start assentd"
+                                  : facts_.tools.has_crmsh ? "crm cluster start; systemctl start assentd"
+                                                           : "systemctl start corosync assentd";
         if (!unreachable.empty())
             add("voter-missing", Severity::outage, what, "corosync here does not reach " + listed(unreachable),
-                "see that the host is on, and its network; then, there: systemctl start corosync assentd");
+                "check that the host and its network are up, then run there: " + start);
         if (!absent.empty())
             add("voter-missing", Severity::outage, what, "assentd does not take part on " + listed(absent),
-                "start it there: systemctl start corosync assentd");
+                "start it there: " + start);
         return true;
     }
 

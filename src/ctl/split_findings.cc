@@ -147,9 +147,10 @@ std::string describe_migration(const ClusterSetup& setup, const QuorumRules& rul
     const bool needs_restart = rules.auto_tie_breaker || rules.last_man_standing || is_device_disabled(setup) ||
                                is_enabled(setup.keys, "quorum.allow_downscale");
     return fmt::format(
-        "while all nodes are up, {}replace the section quorum and set the keys of the section assent as shown on all "
+        "while all nodes are up, {}replace the section quorum and set the keys of the section assent{} as shown on all "
         "nodes, and {}. For the steps, see {}",
         rules.device == DeviceOwner::foreign ? "stop corosync-qdevice on all of them, " : "",
+        setup.uses_assent_conf ? " (in assent.conf, followed by 'systemctl reload assentd')" : "",
         needs_restart ? "restart corosync on all of them, because a reload does not remove the old options"
                       : "run 'corosync-cfgtool -R'",
         kProcedure);
@@ -351,8 +352,12 @@ std::string safe_configuration(const ClusterSetup& setup, bool wants_arbiter) {
 
     std::string text = "quorum {\n    provider: corosync_votequorum\n";
     if (arbiter_votes == 0) return text + "}\n";
-    // corosync derives both numbers itself if every node has one vote.
-    const bool needs_votes = std::ranges::any_of(setup.nodes, [](const Node& node) { return node.votes != 1; });
+    // crmsh overwrites the first of these lines with 1, and corosync uses the last. See PCS.md.
+    if (setup.has_crmsh) text += "    two_node: 0\n    two_node: 0\n";
+    // corosync derives both numbers itself if every node has one vote, but it then gives the device
+    // one vote less than the nodes. Needless votes make the quorum depend on assentd more often.
+    const bool needs_votes = arbiter_votes != node_votes - 1 ||
+                             std::ranges::any_of(setup.nodes, [](const Node& node) { return node.votes != 1; });
     if (needs_votes) text += fmt::format("    expected_votes: {}\n", node_votes + arbiter_votes);
     text += "    device {\n        model: assent\n";
     if (needs_votes) text += fmt::format("        votes: {}\n", arbiter_votes);

@@ -20,6 +20,8 @@ struct ClusterSetup {
     DaemonConfig assent;
     // Null unless corosync runs with `keys`.
     const VoteCounts* counts = nullptr;
+    bool uses_assent_conf = false;
+    bool has_crmsh = false;
 };
 
 // Extracts the settings that `check` needs from the XML text of Pacemaker's CIB.

@@ -611,6 +611,21 @@ Seen with_configuration(Seen f, const std::string& configuration) {
     return f;
 }
 
+TEST(SplitFindings, ConfigurationGivesTheDeviceOnlyTheVotesOfTheArbiters) {
+    const Section qdevice = {{"quorum.device.model", "net"}, {"quorum.device.votes", "1"}};
+    EXPECT_EQ(find_problems(cluster_with(2, {qdevice}))[0].configuration.find(" votes:"), std::string::npos);
+    EXPECT_NE(find_problems(cluster_with(4, {qdevice}))[0].configuration.find(" votes: 1"), std::string::npos);
+}
+
+TEST(SplitFindings, RemedyTakesAssentConfAndCrmshIntoAccount) {
+    Seen f = cluster_with(2, {{{"quorum.two_node", "1"}}});
+    f.assent_conf = {{"groups", "kv"}};
+    f.tools.has_crmsh = true;
+    const Finding finding = find_problems(f)[0];
+    EXPECT_NE(finding.remedy.find("systemctl reload assentd"), std::string::npos);
+    EXPECT_NE(finding.configuration.find("two_node: 0\n    two_node: 0\n"), std::string::npos);
+}
+
 struct SplitCase {
     const char* name;
     uint32_t nodes;
