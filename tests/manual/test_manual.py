@@ -262,8 +262,8 @@ class TestManual(unittest.TestCase):
                             self.assertEqual((code, len(arguments)), (64, 2))
                             self.assertRegex(text, rf"\b{arguments[0]} [A-Z]+\b")
                         else:
-                            self.assertIn(program, ("adduser", "assent-etcd", "chown", "corosync-cmapctl", "echo", "jq", "psktool", "ssh",
-                                                    "systemctl", "test"))
+                            self.assertIn(program, ("adduser", "assent-etcd", "chown", "corosync-cmapctl", "echo", "jq", "pcs", "psktool",
+                                                    "ssh", "systemctl", "test"))
                         tested += 1
         self.assertGreater(tested, 10)
 

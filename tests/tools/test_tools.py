@@ -114,7 +114,7 @@ class RestrictedPrograms(unittest.TestCase):
 
 class Statements(unittest.TestCase):
     def test_documented_number_of_simulated_clusters_is_what_check_runs(self):
-        simulations = re.search(r"^simulations=(.*)", read("check"), flags=re.M)[1]
+        simulations = re.search(r"^simulations=\(([^)]*)", read("check"), flags=re.M)[1]
         total = sum(int(count) for count in re.findall(r'"(\d+)', simulations))
         for path in ("README.md", "check"):
             stated = re.findall(r"([\d,]+)\s+simulated clusters", read(path))
@@ -129,10 +129,12 @@ class Statements(unittest.TestCase):
 
     def test_package_brings_every_program_that_the_runbook_calls(self):
         # Pacemaker's tools are only suggested, because their sections assume an existing Pacemaker.
-        packages = {"corosync-cfgtool": "corosync", "corosync-keygen": "corosync",
+        packages = {"corosync-cfgtool": "corosync", "corosync-cmapctl": "corosync",
+                    "corosync-keygen": "corosync",
                     "psktool": "gnutls-bin", "ssh": "openssh-client", "systemctl": "systemd"}
         always_available = {"assent-arbiterctl", "assentctl", "cat", "chown", "cp", "date", "df",
-                            "du", "grep", "hostname", "mv", "rm", "sed", "sleep", "tar", "test"}
+                            "du", "grep", "hostname", "install", "mv", "rm", "sed", "sleep", "tar",
+                            "test"}
         commands = "".join(re.findall(r"(?ms)^```sh\n(.*?)^```$", read("doc/RUNBOOK.md")))
         commands = re.sub(r"'[^']*'|\bfor .*?;|\b(until|while|do|done)\b", ";", commands)
         called = set(re.findall(r"(?m)(?:^|[|;]|\$\(|root@\S+ ) *([a-z][\w-]*)", commands))
