@@ -122,6 +122,34 @@ TEST_F(FullDisk, GoesOnInMemoryAndThenWaits) {
     EXPECT_EQ(decode_scan(*page)->entries[0].first, last);
 }
 
+TEST_F(FullDisk, FrequentSmallFlushesStartNoCompactionThatCannotFit) {
+    ASSERT_EQ(apply(100), 100);
+    open();
+    fill();
+    fs::resize_file(filler(), fs::file_size(filler()) - (4 << 20));
+    const uint64_t first = next_;
+    for (int n = 0; n < 30; ++n) {
+        auto entry = std::make_shared<Entry>();
+        entry->index = Index(next_++);
+        entry->epoch = Epoch(1);
+        entry->data =
+            n % 2 ? encode_put("key" + std::to_string(first + n), "v") : encode_del("key" + std::to_string(n + 1));
+        std::vector<AppliedResult> results;
+        kv_->apply({entry}, results);
+        const auto deadline = std::chrono::steady_clock::now() + std::chrono::seconds(20);
+        while (kv_->durable_applied() < entry->index) {
+            ASSERT_LT(std::chrono::steady_clock::now(), deadline) << "flush " << n;
+            kv_->settle();
+            std::this_thread::sleep_for(std::chrono::milliseconds(1));
+        }
+    }
+    EXPECT_GT(fs::space(small_disk()).available, 3u << 20);
+    open();
+    EXPECT_EQ(next_, first + 30);
+    for (int n = 0; n < 30; ++n) EXPECT_EQ(has(n + 1), n % 2 == 1) << n;
+    for (int n = 1; n < 30; n += 2) EXPECT_TRUE(has(first + n)) << n;
+}
+
 TEST_F(FullDisk, ReportsNoProgressWhileWaitingForSpace) {
     fill();
     ASSERT_LT(apply(2000), 2000);

@@ -126,7 +126,8 @@ rocksdb::Options store_options(const RocksOptions& options, rocksdb::Env* env) {
     out.max_open_files = 512;      // of 64 MB, above which questions to a large store cost several times as much
     out.bytes_per_sync = 1 << 20;  // a large file is not synced in one go: the ledger's syncs share the disk
     out.avoid_flush_during_shutdown = true;  // ~RocksStore keeps what there is if it shall
-    out.skip_stats_update_on_db_open = true;
+    // RocksDB would otherwise never count the keys of existing files, and in_files() needs them.
+    out.skip_stats_update_on_db_open = false;
     out.stats_dump_period_sec = 0;
     out.stats_persist_period_sec = 0;
     out.env = env;
@@ -605,7 +606,31 @@ void RocksStore::keep(const Recent& recent, Index applied) {
     const std::vector<Recent::Change> changes = write_changes_file(recent);
     if (!changes.empty()) check(take_over({changes_file(options_)}, *db_), "writing");
     durable_ = applied.value;
-    if (!changes.empty()) clear_up(changes);
+    if (changes.empty()) return;
+    if (!has_ample_space()) merge_small_files();
+    clear_up(changes);
+}
+
+// Merges the newest level-0 files if they are small. On a nearly full disk the store is flushed up
+// to once a second. RocksDB would answer that many files with a compaction of the whole level,
+// which may not fit and would then occupy all remaining space until an operator frees some.
+void RocksStore::merge_small_files() {
+    constexpr uint64_t kSmallFileBytes = 1 << 20;
+    rocksdb::ColumnFamilyMetaData store;
+    db_->GetColumnFamilyMetaData(&store);
+    std::vector<std::string> names;
+    uint64_t bytes = 0;
+    for (const rocksdb::SstFileMetaData& file : store.levels.front().files) {  // newest first
+        if (file.being_compacted || file.size > kSmallFileBytes) break;
+        names.push_back(file.name);
+        bytes += file.size;
+    }
+    if (names.size() < 2 || closing_ || !has_space(2 * bytes)) return;
+    rocksdb::CompactionOptions options;
+    options.compression = rocksdb::kNoCompression;
+    // RocksDB refuses if it has begun to compact these files itself, and it reports an I/O error
+    // again at the next write.
+    (void)db_->CompactFiles(options, names, 0);
 }
 
 // ---- another state

@@ -110,6 +110,7 @@ class RocksStore : public KvStore {
     bool deletes_free_space();
     bool has_space_to_merge(uint64_t left) const;
     void clear_up(const std::vector<Recent::Change>& changes);
+    void merge_small_files();
     void note_background_progress();
     std::vector<Recent::Change> write_changes_file(const Recent& recent);
     void keep(const Recent& recent, Index applied);
