@@ -46,8 +46,8 @@ class RedfishHandler(http.server.BaseHTTPRequestHandler):
             return
         host = self.server.host
         if reset_type == "ForceOff":
-            self.server.fencings.append((self.client_address[0], host.address))
             host.power_off()
+            self.server.fencings.append((self.client_address[0], host.address))
         elif reset_type == "On" and not host.is_powered:
             host.power_on()
         self._reply(200, {})
