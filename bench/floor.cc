@@ -18,6 +18,8 @@
 #ifdef ASSENT_WITH_ROCKSDB
 #include <rocksdb/db.h>
 #include <rocksdb/write_batch.h>
+
+#include "base/rocksdb_pointer.h"
 #endif
 
 #include "connection.h"
@@ -53,10 +55,10 @@ class Store {
         options.create_if_missing = true;
         options.compression = rocksdb::kNoCompression;
         options.max_background_jobs = 2;
-        rocksdb::DB* db = nullptr;
+        RocksdbPointer db = nullptr;
         if (const rocksdb::Status s = rocksdb::DB::Open(options, directory, &db); !s.ok())
             throw Failure("cannot open a store: " + s.ToString());
-        db_.reset(db);
+        db_ = std::unique_ptr<rocksdb::DB>(std::move(db));
         // The server's own log file already makes the writes durable.
         write_.disableWAL = true;
     }

@@ -49,6 +49,12 @@ from typing import (
     Union,
 )
 
+if sys.version_info < (3, 11):
+    raise ImportError(
+        f"assent needs Python 3.11 or later, but this is Python {sys.version.split()[0]}. "
+        "Run the program with a newer interpreter."
+    )
+
 OK, TRY_AGAIN, NOT_EXIST = 1, 6, 12
 _FAIL_FAST = 1
 _LATE_DIGESTS = 2

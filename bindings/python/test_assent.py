@@ -6,6 +6,7 @@ from __future__ import annotations
 import asyncio
 import ctypes
 import os
+import subprocess
 import sys
 import unittest
 import warnings
@@ -562,6 +563,20 @@ class TestAsyncCallbacks(unittest.TestCase):
                 asyncio.IncompleteReadError
             ):  # no Detach is sent, as after a crash
                 await peer.receive()
+
+
+class TestImport(unittest.TestCase):
+    def test_old_python_is_told_the_required_version(self) -> None:
+        for module in ("assent", "assent_kv", "assent_machine", "assent_machine.testing"):
+            program = f"import sys; sys.version_info = (3, 9); import {module}"
+            result = subprocess.run(
+                [sys.executable, "-B", "-c", program],
+                cwd=os.path.dirname(os.path.abspath(__file__)),
+                capture_output=True,
+                text=True,
+                check=False,
+            )
+            self.assertRegex(result.stderr, "ImportError: .* needs Python 3.11 or later")
 
 
 class TestLayout(unittest.TestCase):

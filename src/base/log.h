@@ -6,7 +6,7 @@
 // client cannot forge a log line.
 #pragma once
 
-#include <fmt/core.h>
+#include <fmt/format.h>
 #include <syslog.h>
 
 #include <string>

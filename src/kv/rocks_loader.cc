@@ -8,6 +8,7 @@
 #include <filesystem>
 #include <utility>
 
+#include "base/rocksdb_pointer.h"
 #include "kv/retrying_files.h"
 
 namespace assent::kv {
@@ -61,10 +62,10 @@ rocksdb::Status RocksLoader::finish() {
     if (file_) {
         if (rocksdb::Status ended = end_file(); !ended.ok()) return ended;
     }
-    rocksdb::DB* raw_db = nullptr;
-    if (rocksdb::Status status = rocksdb::DB::Open(options_, directory_, &raw_db); !status.ok())
+    RocksdbPointer opened = nullptr;
+    if (rocksdb::Status status = rocksdb::DB::Open(options_, directory_, &opened); !status.ok())
         return status;
-    const std::unique_ptr<rocksdb::DB> db(raw_db);
+    const std::unique_ptr<rocksdb::DB> db(std::move(opened));
     const rocksdb::Status ingest_status = ingest_sst_files(paths_, *db);
     return ingest_status.ok() ? db->Close() : ingest_status;
 }

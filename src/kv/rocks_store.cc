@@ -31,6 +31,7 @@
 #include "base/clock.h"
 #include "base/fd.h"
 #include "base/log.h"
+#include "base/rocksdb_pointer.h"
 #include "base/spare_fds.h"
 
 namespace assent::kv {
@@ -256,7 +257,7 @@ void RocksStore::open() {
     std::filesystem::remove(changes_file(options_), ignored_error);
     // RocksDB would also create the directory, but it would log an error first.
     std::filesystem::create_directory(options_.dir, ignored_error);
-    rocksdb::DB* db = nullptr;
+    RocksdbPointer db = nullptr;
     rocksdb::Options options = store_options(options_, env_.get());
     if (!has_space(kMinFreeBytesToOpen) && ::unlink((options_.dir + ".reserve").c_str()) == 0) {
         ASSENT_WARNING("{}: the disk is full, so the reserve file was deleted to open the store",
@@ -277,7 +278,7 @@ void RocksStore::open() {
                                        ? rocksdb::DB::OpenForReadOnly(options, options_.dir, &db)
                                        : rocksdb::DB::Open(options, options_.dir, &db);
     if (status.ok()) {
-        db_.reset(db);
+        db_ = std::unique_ptr<rocksdb::DB>(std::move(db));
         if (!read_only_) ensure_nonzero_sequence_number();
         // The directory may be new, and it must be durable before the ledger drops applied entries.
         sync_directory(options_.dir + "/..");

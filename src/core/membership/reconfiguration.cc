@@ -5,7 +5,7 @@
 #include <string>
 #include <utility>
 
-#include <fmt/core.h>
+#include <fmt/format.h>
 
 #include "core/arbiters/arbiter_client.h"
 #include "core/arbiters/in_sync_tracker.h"

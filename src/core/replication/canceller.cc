@@ -6,7 +6,7 @@
 #include <utility>
 #include <vector>
 
-#include <fmt/core.h>
+#include <fmt/format.h>
 
 #include "core/arbiters/arbiter_record.h"
 #include "core/arbiters/in_sync_tracker.h"

@@ -2,6 +2,7 @@
 #include "programs/arbiterctl/status_text.h"
 
 #include <fmt/format.h>
+#include <fmt/ranges.h>
 
 #include <algorithm>
 #include <functional>

@@ -2,6 +2,7 @@
 #include "programs/assentctl/call.h"
 
 #include <fmt/format.h>
+#include <fmt/ranges.h>
 #include <sys/random.h>
 
 #include <algorithm>

@@ -2,6 +2,7 @@
 #include "programs/assentctl/options.h"
 
 #include <fmt/format.h>
+#include <fmt/ranges.h>
 
 #include <CLI/CLI.hpp>
 #include <algorithm>

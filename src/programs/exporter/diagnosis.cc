@@ -1,7 +1,7 @@
 // Turns the status of a group into the findings that the status page shows.
 #include "programs/exporter/diagnosis.h"
 
-#include <fmt/core.h>
+#include <fmt/format.h>
 
 #include <algorithm>
 

@@ -2,7 +2,7 @@
 // string, so that a caller cannot forget to escape text.
 #pragma once
 
-#include <fmt/core.h>
+#include <fmt/format.h>
 
 #include <string>
 #include <string_view>

@@ -1,7 +1,7 @@
 // Maps the status JSON of assentd to Prometheus metrics.
 #include "programs/exporter/metrics.h"
 
-#include <fmt/core.h>
+#include <fmt/format.h>
 
 namespace assent::exporter {
 namespace {

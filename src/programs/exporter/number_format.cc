@@ -1,7 +1,7 @@
 // Implements the number formats of the status page.
 #include "programs/exporter/number_format.h"
 
-#include <fmt/core.h>
+#include <fmt/format.h>
 
 namespace assent::exporter {
 
