@@ -103,7 +103,7 @@ include src/programs/arbiterctl/local.mk
 include src/programs/bench/local.mk
 include src/programs/exporter/local.mk
 include src/programs/try/local.mk
-if WITH_ROCKSDB
+if WITH_ETCD
 include src/etcd/local.mk
 include src/programs/etcd/local.mk
 endif
@@ -111,40 +111,7 @@ include include/local.mk
 include cmake/local.mk
 include examples/local.mk
 
-# Test code is compiled with -O1, which takes a third less time than -O2 and runs as fast. Tests
-# that run for only a second or two are not optimized, which halves their compile time.
-tests/%.$(OBJEXT) planted/%.$(OBJEXT): CXXFLAGS := $(CXXFLAGS:-O2=-O1)
-unoptimized_objects = tests/unit/test_%.$(OBJEXT) tests/regress/%.$(OBJEXT) \
-	tests/scenario/%.$(OBJEXT) tests/cluster/%_probe.$(OBJEXT) \
-	tests/cluster/assent_test_history-%.$(OBJEXT) tests/cluster/claims.$(OBJEXT) \
-	tests/cluster/allocator.$(OBJEXT) tests/cluster/machine.$(OBJEXT) \
-	tests/cluster/ledger_dump.$(OBJEXT) tests/cluster/switch/test_fabric.$(OBJEXT)
-# The --param options are removed because clang++ does not support those of g++. _FORTIFY_SOURCE,
-# which distributions define, is removed because it causes a warning without optimization.
-test_cxxflags := $(filter-out --param=%,$(CXXFLAGS)) -U_FORTIFY_SOURCE
-# The sanitizers slow the tests down so much that they keep the configured optimization.
-unoptimized_cxxflags := $(if $(findstring -fsanitize,$(ASSENT_CXXFLAGS)),$(test_cxxflags), \
-	$(patsubst -O%,-O0,$(test_cxxflags)))
-$(unoptimized_objects): CXXFLAGS := $(unoptimized_cxxflags) $(test_headers:%=-include-pch %)
-$(unoptimized_objects): CXX := $(TEST_CXX)
-# The C++ examples keep the configured compiler, so that both compilers check the public headers.
-examples/%.$(OBJEXT): CXXFLAGS := $(unoptimized_cxxflags)
-tests/unit/test_ledger.%: CXXFLAGS := $(test_cxxflags:-O2=-O1)
-# The precompiled header defines VERSION, which these tests must undefine; see src/etcd/local.mk.
-tests/unit/test_etcd_%.$(OBJEXT): CXXFLAGS := $(unoptimized_cxxflags)
-# This precompiled header saves about one second per test file. ccache can cache it only if
-# CCACHE_SLOPPINESS is set (see ./check) and the output is identical in every source tree. The
-# compiler therefore runs in / and reads the header from standard input.
-tests/common.pch: tests/support/common.h
-	$(AM_V_GEN)$(MKDIR_P) tests && (cd / && $(TEST_CXX) $(DEFS) $(ASSENT_CPPFLAGS) \
-	    $(PROTOBUF_CFLAGS) $(CPPFLAGS) $(AM_CXXFLAGS) $(unoptimized_cxxflags) \
-	    -fpch-instantiate-templates -Xclang -fno-pch-timestamp -x c++-header -o - -) <$< \
-	    >$@.new && mv $@.new $@
-CLEANFILES += tests/common.pch
-
 if WITH_TESTS
-test_headers = $(if $(findstring clang,$(TEST_CXX)),tests/common.pch)
-$(filter tests/%,$(all_objects)): | $(test_headers)
 include tests/support/local.mk
 include tests/unit/local.mk
 include tests/lincheck/local.mk
@@ -160,21 +127,32 @@ include tests/tools/local.mk
 endif
 include bindings/python/local.mk
 include doc/local.mk
+include tools/compile-time.mk
 
 # `make check`: the unit and scenario tests.
 TESTS = $(check_PROGRAMS) $(script_tests)
-AM_TESTS_ENVIRONMENT = ASSENT_SOURCE='$(abs_top_srcdir)'; export ASSENT_SOURCE;
+sanitizer_options = ASAN_OPTIONS=detect_stack_use_after_return=1 UBSAN_OPTIONS=print_stacktrace=1 \
+	TSAN_OPTIONS=halt_on_error=1
+AM_TESTS_ENVIRONMENT = export ASSENT_SOURCE='$(abs_top_srcdir)' $(sanitizer_options);
 TEST_SECONDS = 600
 LOG_COMPILER = $(top_srcdir)/tests/within
 AM_LOG_FLAGS = $(TEST_SECONDS)
 EXTRA_DIST += tests/within
 
-# `make everything` builds all programs and tests. `make unit-tests [unit_programs=PROGRAMS]` builds
-# and runs only the unit tests, and writes the results to .trs and .log files.
-unit_programs = $(check_PROGRAMS) $(script_tests)
+# `make everything` builds all programs and tests. `make unit-tests [UNIT="core ledger"]` builds and
+# runs only the unit tests whose paths contain one of the words, and writes the results to .trs and
+# .log files.
+UNIT = /
+unit_programs = $(foreach program,$(check_PROGRAMS) $(script_tests), \
+	$(if $(strip $(foreach word,$(UNIT),$(findstring $(word),$(program)))),$(program)))
 # The slowest targets come first, so that all cores stay busy until the end of the build.
 everything: $(slowest_targets) all $(unit_programs)
 unit-tests: $(unit_programs:=.log)
+
+# The programs that ./demo runs.
+demo-programs: src/programs/assentctl/assentctl src/programs/assentd/assentd \
+	examples/allocator/allocator src/programs/try/assent-try src/programs/try/try-loopback.la
+.PHONY: demo-programs
 
 include tests/stages.mk
 
@@ -264,39 +242,46 @@ check-sim: $(sim_program)
 	ASSENT_COMMIT=`git -C $(top_srcdir) describe --always --dirty 2>/dev/null` $(sim_program) \
 	    $(SIM_FLAGS)
 
-# Checks that the simulator detects every mutant, and writes the results to mutants.md in the build
-# directory:
-#   make check-mutants [MUTANTS="a b"] [MUTANT_SEEDS=N] [MUTANT_MINUTES=N]
+# Checks that the recorded seed of each mutant catches it, and writes the results to mutants.md in
+# the build directory. record-mutants searches for a new seed where necessary.
+#   make check-mutants [MUTANTS="a b"]
+#   make record-mutants [MUTANTS="a b"] [MUTANT_SEEDS=N]
 MUTANTS =
 MUTANT_SEEDS = 10000
-MUTANT_MINUTES =
 CLEANFILES += mutants.md
+run_mutants = $(top_srcdir)/tools/mutants --sim $(sim_program) --jobs $(JOBS) --write mutants.md
 check-mutants: $(sim_program)
-	$(top_srcdir)/tools/mutants --sim $(sim_program) --seeds $(MUTANT_SEEDS) --jobs $(JOBS) \
-	    $(if $(MUTANT_MINUTES),--minutes $(MUTANT_MINUTES)) --write mutants.md $(MUTANTS)
+	$(run_mutants) $(MUTANTS)
+record-mutants: $(sim_program)
+	$(run_mutants) --record --seeds $(MUTANT_SEEDS) $(MUTANTS)
 
-# Runs each fuzz target for FUZZ_SECONDS, with FUZZ_JOBS targets in parallel:
+# Runs each fuzz target for FUZZ_SECONDS, with JOBS targets in parallel:
 #   make fuzz [fuzz_targets="message kv"] [FUZZ_SECONDS=600]
 # This requires `configure --enable-fuzz CXX=clang++`. `make fuzz-merge` adds the newly found inputs
-# to the corpus in the source tree.
+# to the corpus in the source tree. `make check-corpus` only replays that corpus, for which
+# `--enable-asan CXX=clang++` is sufficient.
 FUZZ_SECONDS = 60
-FUZZ_JOBS = 2
 fuzz_targets = $(fuzz_programs:tests/fuzz/fuzz_%=%)
-fuzz_run = FUZZ_JOBS=$(FUZZ_JOBS) $(top_srcdir)/tests/fuzz/run
+fuzz_run = $(sanitizer_options) FUZZ_JOBS=$(JOBS) $(top_srcdir)/tests/fuzz/run
+fuzz-programs: $(fuzz_seeds) $(fuzz_targets:%=tests/fuzz/fuzz_%)
+check-corpus: fuzz-programs
+	$(fuzz_run) replay $(fuzz_targets)
+if WITH_FUZZ
 fuzz: fuzz-programs
 	$(fuzz_run) fuzz $(FUZZ_SECONDS) $(fuzz_targets)
 fuzz-merge: fuzz-programs
 	$(fuzz_run) merge $(fuzz_targets)
-fuzz-programs: $(if $(FUZZ_LDFLAGS),$(fuzz_seeds) $(fuzz_targets:%=tests/fuzz/fuzz_%))
-	@test -n '$(FUZZ_LDFLAGS)' || { echo \
-	    'fuzz targets need: configure --enable-fuzz CXX=clang++' >&2; exit 1; }
+else
+fuzz fuzz-merge:
+	@echo 'This build is not instrumented for fuzzing. Run: tools/make-in fuzz $@' >&2; exit 1
+endif
 
 clean-local:
 	rm -rf fuzz-work html planted site-sources
 
 .PHONY: bench-etcd bench-machine
 .PHONY: bench-arbiter bench-locks bench-peers bench-programs everything unit-tests check-mutants \
-	nemesis check-sim fuzz fuzz-merge fuzz-programs
+	record-mutants nemesis check-sim check-corpus fuzz fuzz-merge fuzz-programs
 
 # ---- Service units, configuration files and other system integration
 init_substitute = $(AM_V_GEN)$(MKDIR_P) init && $(SED) -e 's,[@]sbindir[@],$(sbindir),g' -e \
@@ -319,7 +304,7 @@ if WITH_SYSTEMD
 nodist_systemdsystemunit_DATA = init/assent-arbiterd.service init/assent-exporter.service \
 	init/assentd.service init/assent-report.service
 dist_systemdsystemunit_DATA = init/assent-report.timer
-if WITH_ROCKSDB
+if WITH_ETCD
 nodist_systemdsystemunit_DATA += init/assent-etcd.service
 dist_systemdsystemunit_DATA += init/assent-etcd.socket
 endif

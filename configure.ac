@@ -3,7 +3,9 @@ AC_INIT([assent], [0.9.1])
 AC_CONFIG_SRCDIR([src/core/replica.h])
 AC_CONFIG_AUX_DIR([build-aux])
 AC_CONFIG_MACRO_DIR([m4])
-AM_INIT_AUTOMAKE([1.16 foreign subdir-objects tar-pax dist-xz no-dist-gzip nostdinc -Wall -Wno-portability])
+# no-define omits the macro VERSION, which is also the name of an enumerator of etcd.
+AM_INIT_AUTOMAKE([1.16 foreign subdir-objects tar-pax dist-xz no-dist-gzip nostdinc no-define
+    -Wall -Wno-portability])
 AM_SILENT_RULES([yes])
 m4_ifndef([PKG_PROG_PKG_CONFIG], [m4_fatal([pkg.m4 not found: install the package pkg-config])])
 
@@ -31,6 +33,8 @@ AC_ARG_ENABLE([single-files],
 AC_ARG_ENABLE([tests],
     [AS_HELP_STRING([--disable-tests], [do not build the tests or require their dependencies])],
     [], [enable_tests=yes])
+AC_ARG_ENABLE([etcd],
+    [AS_HELP_STRING([--disable-etcd], [do not build assent-etcd or require its dependencies])])
 AC_ARG_WITH([jemalloc],
     [AS_HELP_STRING([--without-jemalloc],
         [use the C library's malloc instead of jemalloc, which costs more CPU time])],
@@ -39,6 +43,9 @@ AC_ARG_WITH([rocksdb],
     [AS_HELP_STRING([--without-rocksdb], [build without the kv application and assent-etcd])],
     [], [with_rocksdb=yes])
 
+AS_IF([test "x$with_rocksdb" != xno], [: ${enable_etcd=yes}],
+    [test "x$enable_etcd" != xyes], [enable_etcd=no],
+    [AC_MSG_ERROR([assent-etcd needs RocksDB. Omit either --enable-etcd or --without-rocksdb.])])
 AS_IF([test "x$enable_fuzz" = xyes], [enable_asan=yes])
 AS_IF([test "x$enable_asan" = xyes && test "x$enable_tsan" = xyes],
     [AC_MSG_ERROR([--enable-tsan cannot be combined with --enable-asan or --enable-fuzz.
@@ -69,14 +76,9 @@ template <typename T> concept Small = sizeof(T) <= 8;
 template <Small T> int size(std::span<T> s) { return static_cast<int>(s.size()); }
 int f(A a, A b) { int x[] = {1, 2}; return a < b ? size(std::span<int>(x)) : 0; }
 ]])], [AC_MSG_RESULT([yes])], [AC_MSG_RESULT([no])
-    AC_MSG_ERROR([$CXX does not support C++20. Use g++ 12 (package g++) or clang++ 14
+    AC_MSG_ERROR([$CXX does not support C++20. Use g++ 11 (package g++) or clang++ 14
 (package clang) or later, for example: ./configure CXX=g++-12])])
 CXXFLAGS="$assent_save"
-
-# The unit tests can use a different compiler, because clang++ compiles unoptimized code twice as
-# fast as g++.
-AC_ARG_VAR([TEST_CXX], [C++ compiler for the unit tests (default: CXX; clang++ is fastest)])
-: ${TEST_CXX="$CXX"}
 
 # ---- Dependencies. All checks run first, so that one error lists every missing package.
 AS_IF([test -z "$PKG_CONFIG"],
@@ -102,7 +104,9 @@ AS_IF([test "x$with_rocksdb" != xno || test "x$enable_tests" = xyes],
     [ASSENT_PKG([SQLITE], [sqlite3], [libsqlite3-dev])])
 AS_IF([test "x$with_rocksdb" != xno], [
     ASSENT_PKG([ROCKSDB], [rocksdb >= 6.11], [librocksdb-dev])
-    # The remaining dependencies of assent-etcd.
+    AC_DEFINE([ASSENT_WITH_ROCKSDB], [1], [The kv application is built in.])
+])
+AS_IF([test "x$enable_etcd" != xno], [
     ASSENT_PKG([FULL_PROTOBUF], [protobuf >= 3.12], [libprotobuf-dev])
     ASSENT_PKG([NGHTTP2], [libnghttp2 >= 1.43], [libnghttp2-dev])
     ASSENT_PKG([SODIUM], [libsodium], [libsodium-dev])
@@ -113,7 +117,6 @@ AS_IF([test "x$with_rocksdb" != xno], [
         ["$FULL_PROTOBUF_CFLAGS $NGHTTP2_CFLAGS $SODIUM_CFLAGS $B2_CFLAGS $PUGIXML_CFLAGS"])
     AC_SUBST([ETCD_LIBS],
         ["$FULL_PROTOBUF_LIBS $NGHTTP2_LIBS $SODIUM_LIBS $B2_LIBS $PUGIXML_LIBS $SQLITE_LIBS"])
-    AC_DEFINE([ASSENT_WITH_ROCKSDB], [1], [The kv application is built in.])
 ])
 # The sanitizers provide their own allocator.
 AS_IF([test "x$enable_asan$enable_tsan" != xnono], [with_jemalloc=no])
@@ -131,17 +134,20 @@ ASSENT_REPORT_MISSING
 CPPFLAGS="$CPPFLAGS $FMT_CFLAGS"
 LIBS="$FMT_LIBS $LIBS"
 AM_CONDITIONAL([WITH_ROCKSDB], [test "x$with_rocksdb" != xno])
+AM_CONDITIONAL([WITH_ETCD], [test "x$enable_etcd" != xno])
 AM_CONDITIONAL([WITH_TESTS], [test "x$enable_tests" = xyes])
 AM_CONDITIONAL([HAVE_BENCHMARK], [test "x$have_benchmark" = xyes])
 AM_CONDITIONAL([HAVE_PEERS], [test "x$have_peers" = xyes])
 AM_CONDITIONAL([DEBUG], [test "x$enable_debug" = xyes])
 AM_CONDITIONAL([SINGLE_FILES], [test "x$enable_single_files" = xyes])
+AC_CHECK_DECL([__clang__], [is_clang=yes], [is_clang=no], [[// No header is needed.]])
+AM_CONDITIONAL([WITH_PRECOMPILED_HEADER],
+    [test "x$is_clang,$enable_tests,$enable_single_files" = xyes,yes,no])
 AM_CONDITIONAL([WITH_FUZZ], [test "x$enable_fuzz" = xyes])
 
 # ---- Compiler and linker flags
 ASSENT_LDFLAGS=-pthread
 ASSENT_CPPFLAGS=
-FUZZ_LDFLAGS=
 AS_IF([test "x$enable_asan" = xyes], [
     # The checks on every pointer dereference are disabled because they increase the compile time by
     # a third, and ASan detects most of the same errors.
@@ -161,7 +167,6 @@ AS_IF([test "x$enable_tsan" = xyes], [
 AS_IF([test "x$enable_fuzz" = xyes], [
     ASSENT_SANITIZE([-fsanitize=fuzzer-no-link])
     ASSENT_CXXFLAGS="$ASSENT_CXXFLAGS -fsanitize=fuzzer-no-link"
-    FUZZ_LDFLAGS=-fsanitize=fuzzer
 ])
 ASSENT_CFLAGS=
 AS_IF([test "x$enable_werror" = xyes], [
@@ -174,7 +179,6 @@ AC_SUBST([ASSENT_CPPFLAGS])
 AC_SUBST([ASSENT_CXXFLAGS])
 AC_SUBST([ASSENT_CFLAGS])
 AC_SUBST([ASSENT_LDFLAGS])
-AC_SUBST([FUZZ_LDFLAGS])
 
 # ---- Installation directories. With a standard prefix, sysconfdir defaults to /etc, so that the
 # configuration is next to /etc/corosync.
@@ -231,6 +235,7 @@ AC_MSG_NOTICE([
     compiler:         $CXX $ASSENT_CXXFLAGS $CXXFLAGS
     prefix:           $prefix
     kv application:   $with_rocksdb
+    assent-etcd:      $enable_etcd
     jemalloc:         $with_jemalloc
     invariants:       $assent_invariants
     tests:            $enable_tests

@@ -3,17 +3,22 @@
 # A target that runs test cases prints "N passed, N failed", which ./check adds up, and reports each
 # failure with a line that begins with "again: " and gives the command that repeats it.
 
-EXTRA_DIST += tools/check-debian13 tools/check-scripts tools/report-stage tools/report-unit-tests
+EXTRA_DIST += tools/check-debian tools/check-scripts tools/make-in tools/report-stage \
+	tools/report-unit-tests tools/run-in-root tools/run-linter tools/search \
+	tests/cluster/regression-seeds tests/sim/regression-seeds
 
-# $(call with_deadline,SECONDS) is the prefix for a command that must finish in time.
-with_deadline = timeout --foreground --kill-after=20 $1
+# `make print-NAME` prints a variable, for scripts.
+print-%:
+	@echo '$($*)'
 
 # ---- Static checks
+
+run_linter = $(abs_top_srcdir)/tools/run-linter
 
 check-format:
 	cd $(top_srcdir) && find src include tests bench examples \
 	    -regex '.*\.\(cc\|h\|hpp\)' -print0 | \
-	    xargs -0 -P $(JOBS) -n 10 clang-format --dry-run -Werror || \
+	    $(run_linter) clang-format xargs -0 -P $(JOBS) -n 10 clang-format --dry-run -Werror || \
 	    { echo 'To fix the formatting, run: clang-format -i FILE...'; exit 1; }
 
 check-scripts:
@@ -21,15 +26,15 @@ check-scripts:
 
 # Pages that consist of a ".so" request are links to other pages.
 check-man:
-	grep -LZ '^\.so ' $(top_srcdir)/man/*.[1-8] | xargs -0 mandoc -T lint -W warning
+	grep -LZ '^\.so ' $(top_srcdir)/man/*.[1-8] | \
+	    $(run_linter) mandoc xargs -0 mandoc -T lint -W warning
 
-# Checks files of the core and the ledger in random order, until TIDY_SECONDS have passed.
-TIDY_SECONDS = 60
-check-tidy: $(generated)
-	cd $(top_srcdir) && find src/core src/ledger -name '*.cc' | shuf | \
-	    $(call with_deadline,$(TIDY_SECONDS)) xargs -P $(JOBS) -I '{}' \
-	    clang-tidy --quiet '{}' -- -std=c++20 -Isrc -isystem $(abs_top_builddir) || test $$? \
-	    -eq 124
+# Checks every file of the core and the ledger. Each library is checked as one translation unit,
+# because clang-tidy spends most of its time on headers.
+check-tidy: src/core/libassent_core_a.parts.cc src/ledger/libassent_ledger_a.parts.cc \
+		src/core/invariants.cc | $(generated)
+	printf '%s\n' $^ | $(run_linter) clang-tidy xargs -P $(JOBS) -I '{}' clang-tidy --quiet \
+	    --config-file=$(top_srcdir)/.clang-tidy '{}' -- -std=c++20 $(AM_CPPFLAGS)
 
 # Without jemalloc, a write costs a third more CPU time.
 check-allocator: all
@@ -40,43 +45,64 @@ check-allocator: all
 
 # ---- Unit tests and the simulator
 
-# Runs the programs in $(unit_programs) and reports their cases.
-check-unit:
-	status=0; $(MAKE) $(AM_MAKEFLAGS) unit-tests || status=1; \
+# Builds and runs unit tests, and reports their cases: make check-unit [UNIT="core ledger"]
+check-unit: $(unit_programs)
+	@test -n '$(strip $(unit_programs))' || { echo 'No test program matches UNIT="$(UNIT)".' \
+	    'Run "make print-TESTS" for their names.' >&2; exit 1; }
+	@rm -f $(unit_programs:=.log) $(unit_programs:=.trs)
+	@status=0; $(MAKE) $(AM_MAKEFLAGS) unit-tests || status=1; \
 	    $(top_srcdir)/tools/report-unit-tests $(unit_programs) && exit $$status
+
+# These targets are meant for builds with the sanitizers. tests/unit/local.mk lists the exceptions.
+check-asan:
+	$(MAKE) $(AM_MAKEFLAGS) check-unit TEST_SECONDS=1800 unit_programs='$(asan_tests)'
+check-tsan:
+	GTEST_FILTER='-$(tsan_excluded_cases)' \
+	    $(MAKE) $(AM_MAKEFLAGS) check-unit TEST_SECONDS=1800 unit_programs='$(tsan_tests)'
 
 # Each kind of simulated cluster: the number of seeds, and the variables for "make check-sim".
 simulations = 400 450,ARBITERS=1 350,ATTACHED=1 150,STAMPS=1 200,CLAIMS=1 \
 	100,CLAIMS=1,ARBITERS=1 100,REPLICATION=cpg 100,REPLICATION=mixed,ARBITERS=1 \
 	100,DELEGATED=1 50,DELEGATED=1,ARBITERS=1
-SEED_FACTOR = 1
 check-simulations: $(sim_program)
+	grep '^[^#]' $(top_srcdir)/tests/sim/regression-seeds | xargs -r -L 1 $(sim_program)
 	for simulation in $(simulations); do \
-	    set -- $$(echo $$simulation | tr , ' '); seeds=$$(($$1 * $(SEED_FACTOR))); shift; \
-	    $(call with_deadline,600) $(MAKE) $(AM_MAKEFLAGS) check-sim SEEDS=$$seeds "$$@" || \
-	    exit; \
+	    set -- $$(echo $$simulation | tr , ' '); seeds=$$1; shift; \
+	    $(MAKE) $(AM_MAKEFLAGS) check-sim SEEDS=$$seeds "$$@" || exit; \
 	    echo "$$seeds passed, 0 failed"; \
 	done
 
 # ---- Tests on real clusters, which need root. tests/cluster/pytest.ini describes the markers.
 
-pytest = ASSENT_BUILD='$(abs_top_builddir)' $(PYTHON) -B -m pytest $(top_srcdir)/tests/cluster
+pytest = ASSENT_BUILD='$(abs_top_builddir)' $(PYTHON) -B -m pytest \
+	'$(top_srcdir)/tests/cluster/$(CLUSTER_TEST)'
 # The tests mostly wait, so two of them run at the same time.
-parallel_pytest = $(pytest) --numprocesses 2 --durations 10
+parallel_pytest = $(pytest) --numprocesses 2 --durations 0
 
-# make check-cluster [PYTEST_FLAGS="-k 'kill or hang'"]
+# make check-cluster [CLUSTER_TEST=test_kill.py] [PYTEST_FLAGS="-k 'master or follower'"]
+CLUSTER_TEST =
 check-cluster: all
 	$(pytest) $(PYTEST_FLAGS)
 
 check-cluster-quick: all
 	$(parallel_pytest) -m quick
 
-check-cluster-long: all
+check-cluster-ci: all
 	ASSENT_REPLICATION=cpg $(parallel_pytest) -m cpg
-	$(parallel_pytest) -m 'not quick and not nemesis and not manual'
+	$(parallel_pytest) -m 'ci and not nemesis'
 
-check-cluster-nemesis: all
-	$(pytest) -m 'nemesis and not manual'
+check-cluster-long: all
+	$(parallel_pytest) -m 'not ci and not nemesis and not manual'
+
+check-nemesis-ci: all
+	$(pytest) -m 'nemesis and ci'
+
+check-nemesis-long: all
+	$(pytest) -m 'nemesis and not ci and not manual'
+	grep '^[^#]' $(top_srcdir)/tests/cluster/regression-seeds | while read -r seed test; do \
+	    $(MAKE) $(AM_MAKEFLAGS) check-cluster ASSENT_TEST_SEED="$$seed" CLUSTER_TEST="$$test" \
+	        </dev/null || exit; \
+	done
 
 # ---- The build system and the distribution
 
@@ -86,8 +112,7 @@ check-parallel-make:
 # The other stages run the tests, so two of them suffice to show that the tarball's build works.
 check-dist:
 	$(MAKE) $(AM_MAKEFLAGS) distcheck TESTS='tests/unit/test_core tests/unit/test_wire' \
-	    DISTCHECK_CONFIGURE_FLAGS="--enable-werror CXX='$(CXX)' TEST_CXX='$(TEST_CXX)' \
-	    CXXFLAGS='$(CXXFLAGS)'"
+	    DISTCHECK_CONFIGURE_FLAGS="CXX='$(CXX)' CXXFLAGS='$(CXXFLAGS)' LDFLAGS='$(LDFLAGS)'"
 
 # Builds the Debian packages in the source directory and tests them. This target regenerates
 # configure, so run it through ./check, which works on a copy of the tree.
@@ -96,6 +121,7 @@ check-package:
 	CXX='$(CXX)' DEB_CXXFLAGS_SET='$(CXXFLAGS)' JOBS=$(JOBS) \
 	    $(top_srcdir)/tests/package/build-and-test
 
-.PHONY: check-allocator check-cluster check-cluster-long check-cluster-nemesis check-cluster-quick \
-	check-dist check-format check-man check-package check-parallel-make check-scripts \
-	check-simulations check-tidy check-unit
+.PHONY: check-allocator check-asan check-cluster check-cluster-ci check-cluster-long \
+	check-cluster-quick check-dist check-format check-man check-nemesis-ci check-nemesis-long \
+	check-package check-parallel-make check-scripts check-simulations check-tidy check-tsan \
+	check-unit

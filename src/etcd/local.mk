@@ -1,7 +1,5 @@
 # The libraries of assent-etcd, lowest first. doc/internals/etcd.md describes them.
-# VERSION is undefined because automake defines a macro with the name of an enumerator of etcd.
-etcd_cppflags = $(AM_CPPFLAGS) -UVERSION $(ETCD_CFLAGS) $(GNUTLS_CFLAGS) $(ROCKSDB_CFLAGS) \
-	$(QB_CFLAGS)
+etcd_cppflags = $(AM_CPPFLAGS) $(ETCD_CFLAGS) $(GNUTLS_CFLAGS) $(ROCKSDB_CFLAGS) $(QB_CFLAGS)
 
 # These messages need the full protobuf runtime, because the JSON gateway uses reflection.
 noinst_LIBRARIES += proto/libetcd.a

@@ -9,6 +9,7 @@ create network namespaces, and are skipped otherwise. These environment variable
   ASSENT_BUILD        the build directory (default: build/ in the checkout)
   ASSENT_TEST_DIR     the directory for the clusters' data (default: /var/tmp); choose a real disk
   ASSENT_REPLICATION  "cpg" runs the clusters with "replication: cpg"
+  ASSENT_TEST_SEED    any text, which replaces the fixed seeds of random faults and requests
   CI                  if not empty, a skipped test counts as a failure
 """
 
@@ -17,6 +18,7 @@ import functools
 import json
 import multiprocessing
 import os
+import random
 import signal
 import subprocess
 import sys
@@ -76,6 +78,7 @@ def run_in_child(test, result_file):
     # A shell ignores SIGINT in background jobs, and the programs under test would inherit that.
     signal.signal(signal.SIGINT, signal.default_int_handler)
     ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, signal.SIGTERM)
+    random.seed(os.environ.get("ASSENT_TEST_SEED", ""))
     try:
         test()
         result = ("passed", "")
@@ -149,7 +152,8 @@ def pytest_terminal_summary(terminalreporter, config):
     for report in skipped:
         write(f"skip {report.head_line}: {report.longrepr[2].removeprefix('Skipped: ')}")
     settings = "".join(f"{name}={os.environ[name]} "
-                       for name in ("ASSENT_BUILD", "ASSENT_REPLICATION") if name in os.environ)
+                       for name in ("ASSENT_BUILD", "ASSENT_REPLICATION", "ASSENT_TEST_SEED")
+                       if name in os.environ)
     for report in failed + errors:
         write(f"again: {settings}{sys.executable} -m pytest '{TEST_DIRECTORY}/{report.nodeid}'")
     write(f"{len(passed)} passed, {len(failed + errors)} failed, {len(skipped)} skipped")

@@ -72,6 +72,7 @@ def fail_each_role(cluster, load, wait_settled, faults=FAULTS):
 
 
 @pytest.mark.time_limit(100 + 60 * ROUNDS)
+@pytest.mark.ci
 def test_cluster_survives_failure_of_either_node():
     """Fails each node while 16 clients write and other clients read and write a few shared keys.
     The first pass has all arbiters, and the second pass has one arbiter down.
@@ -164,6 +165,7 @@ def test_lone_node_continues_after_arbiters_fail():
 
 
 @pytest.mark.time_limit(120)
+@pytest.mark.ci
 def test_cluster_recovers_after_nodes_and_arbiters_lose_power():
     """All nodes and arbiters are killed at once, as can happen when clusters host each other's
     arbiters. The cluster must recover without an operator.

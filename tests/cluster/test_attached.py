@@ -103,6 +103,7 @@ def write(host, data: str, timeout: float = 8):
 
 
 @pytest.mark.time_limit(120)
+@pytest.mark.ci
 def test_nothing_is_confirmed_while_majority_of_applications_hangs():
     """Two of three applications hang while their daemons keep running. One of them is killed with
     pending writes and restarted. It must receive every missed write once and in order.
@@ -154,6 +155,7 @@ def test_nothing_is_confirmed_while_majority_of_applications_hangs():
 
 
 @pytest.mark.time_limit(120)
+@pytest.mark.ci
 def test_write_is_cancelled_only_if_majority_rejects_it():
     """A write that a minority rejects is confirmed on all nodes. A write that a majority rejects is
     cancelled, and the client receives the reason.
@@ -483,6 +485,7 @@ def test_results_and_query_replies_reach_clients_on_all_nodes():
 
 
 @pytest.mark.time_limit(120)
+@pytest.mark.ci
 def test_each_write_is_applied_once_across_restarts():
     """Restarts the daemon and then the application of each node while writes continue."""
     with attached_cluster() as cluster, Applications(cluster) as applications:
@@ -649,6 +652,7 @@ def test_application_with_different_results_is_reported():
 
 
 @pytest.mark.time_limit(150)
+@pytest.mark.ci
 def test_snapshot_repairs_diverged_application():
     """The store of a follower's application diverges while writes continue. After a snapshot from
     another node is restored, the application also receives all later writes.

@@ -134,6 +134,7 @@ def test_claim_passes_to_waiters_in_order():
 
 
 @pytest.mark.time_limit(120)
+@pytest.mark.ci
 def test_lock_kills_command_before_next_holder_starts():
     """The command ignores SIGTERM and has a child in another session. After every fault, both must
     have exited before the next holder's command starts.
@@ -440,6 +441,7 @@ def test_transactions_and_leased_keys_work_on_follower():
 
 
 @pytest.mark.time_limit(120)
+@pytest.mark.ci
 def test_fencing_numbers_grow_after_restore():
     """All nodes are restored from backups, one from before the first claim and one from after."""
     with Cluster() as cluster:
@@ -536,6 +538,7 @@ def test_holder_renews_claim_on_full_disks():
 
 
 @pytest.mark.time_limit(90)
+@pytest.mark.ci
 def test_claims_work_from_cpp_and_python():
     with Cluster() as cluster, ProcessGroup() as processes:
         cluster.start()

@@ -117,6 +117,7 @@ def test_idle_client_can_write_after_many_other_clients():
 
 
 @pytest.mark.time_limit(150)
+@pytest.mark.ci
 def test_writes_keep_sender_order_across_master_changes():
     """The writer's own daemon is restarted too, whenever it is the master."""
     with Cluster() as cluster:

@@ -433,6 +433,7 @@ def test_orderly_shutdown_ends_leases_of_exited_users():
 
 
 @pytest.mark.time_limit(200)
+@pytest.mark.ci
 def test_other_daemons_serve_requests_while_assentd_is_down():
     def config(host):
         host.write_secret("clients.keys", b"etcd:" + b"5a" * 32 + b"\n")
@@ -535,6 +536,7 @@ def check_passwords(pair, host, remote):
 
 
 @pytest.mark.time_limit(200)
+@pytest.mark.ci
 def test_permissions_and_tls_are_enforced():
     local = LONG_TIMEOUT + "listen = 127.0.0.1:2379 [::1]:2379\nlocal_users = root 4711\n"
     with Pair(lambda host: local) as pair:

@@ -138,6 +138,7 @@ def record_fragments(client):
 
 
 @pytest.mark.time_limit(400)
+@pytest.mark.ci
 def test_both_transports_match_real_etcd():
     """ASSENT_ETCD_SEEDS is the number of random sequences for each transport. It also determines
     their seeds, so every run with the same number sends the same requests.

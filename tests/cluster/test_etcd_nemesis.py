@@ -159,6 +159,7 @@ def make_faults(pair, workload):
 
 @pytest.mark.nemesis
 @pytest.mark.time_limit(400 * ROUNDS)
+@pytest.mark.ci
 def test_history_is_linearizable_and_watches_have_no_gaps():
     workload = Workload()
     with Pair() as pair, ThreadPoolExecutor(8) as pool:

@@ -62,6 +62,7 @@ def check_socket_activation(pair, host):
 
 
 @pytest.mark.time_limit(300)
+@pytest.mark.ci
 def test_state_survives_restarts_and_the_loss_of_a_database():
     with Pair(lambda host: LONG_TIMEOUT, assent=SMALL_LEDGER) as pair:
         client = Client(pair.cluster[1])
@@ -155,6 +156,7 @@ def check_restore(pair):
 
 
 @pytest.mark.time_limit(300)
+@pytest.mark.ci
 def test_import_and_restore_raise_the_revision():
     with Pair(lambda host: LONG_TIMEOUT) as pair:
         check_import(pair, pair.cluster[1])

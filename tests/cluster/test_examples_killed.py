@@ -244,6 +244,7 @@ def test_jobqueue_survives_kills():
 
 
 @pytest.mark.time_limit(TIME_LIMIT_S)
+@pytest.mark.ci
 def test_accounts_survive_kills():
     """Makes deposits and withdrawals of 1 on accounts with low balances."""
     with example.attached_cluster() as cluster, example.accounts(cluster) as accounts:
@@ -312,6 +313,7 @@ def name_of(sql: str) -> str:
 
 
 @pytest.mark.time_limit(TIME_LIMIT_S)
+@pytest.mark.ci
 def test_sqlite_survives_kills():
     with example.attached_cluster() as cluster, example.sqlite(cluster) as sqlite:
 

@@ -79,6 +79,7 @@ def test_write_is_not_confirmed_while_two_daemons_hang():
 
 
 @pytest.mark.time_limit(90)
+@pytest.mark.ci
 def test_no_confirmed_write_is_lost_when_processes_hang():
     """The master hangs under load and is replaced. Then corosync hangs on two nodes."""
     with Cluster() as cluster:

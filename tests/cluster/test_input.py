@@ -243,6 +243,7 @@ def check_start_is_refused(cluster, victim, *fragments):
         assert cluster[node].get("key3") == f"{MARKER}-3-"
 
 
+@pytest.mark.ci
 def test_corrupt_ledger_is_refused_with_file_and_offset():
     """One bit in the middle of the ledger is flipped. assentd refuses to start and does not
     truncate the file. It starts normally once the bit is restored.

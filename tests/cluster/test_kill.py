@@ -58,6 +58,7 @@ def test_writes_continue_when_master_is_killed():
 
 
 @pytest.mark.time_limit(90)
+@pytest.mark.ci
 def test_no_write_is_lost_when_all_daemons_are_killed():
     with Cluster() as cluster:
         cluster.start()
@@ -115,6 +116,7 @@ def test_daemon_survives_kill_of_corosync():
 
 
 @pytest.mark.time_limit(90)
+@pytest.mark.ci
 def test_cut_off_node_confirms_nothing_and_rejoins():
     """Disconnects and reconnects a follower, and then the master."""
     with Cluster() as cluster:
@@ -230,6 +232,7 @@ def has_detected_rollback(host):
 
 
 @pytest.mark.time_limit(90)
+@pytest.mark.ci
 def test_rolled_back_node_does_not_help_elect_stale_master():
     """One node's state directory is restored from an older copy. That must not lead to a master
     that lacks the writes that were confirmed after the copy was made.

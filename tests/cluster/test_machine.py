@@ -169,6 +169,7 @@ def hold_for(seconds, condition):
 
 
 @pytest.mark.time_limit(120)
+@pytest.mark.ci
 def test_calls_events_and_timers():
     def install_keys(cluster):
         for host in cluster:
@@ -435,6 +436,7 @@ def check_task_ends_with_stopped_daemon(service):
 
 
 @pytest.mark.time_limit(180)
+@pytest.mark.ci
 def test_upgrade_checkpoints_and_snapshots():
     with start_service(SMALL_LEDGER) as service:
         service.call(service.cluster[1], "schedule", "pending", 3_600_000)

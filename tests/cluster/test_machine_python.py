@@ -153,6 +153,7 @@ def test_service_survives_restart_lost_checkpoint_and_failover():
 
 
 @pytest.mark.time_limit(120)
+@pytest.mark.ci
 def test_allocators_in_both_languages_call_each_other():
     with Cluster(assent=TWO_GROUPS) as cluster:
         for host in cluster:

@@ -1,33 +1,26 @@
 """Runs short episodes of the nemesis, which injects random faults.
-An episode with a fixed seed always has the same faults. One episode takes its seed from the current
-commit. For longer runs, use `make nemesis HOURS=n`.
+
+Each episode has a fixed seed, and therefore always the same faults, unless ASSENT_TEST_SEED is set.
+For longer runs, use `make nemesis HOURS=n`.
 """
 
 import os
-import subprocess
 
 import pytest
 
 from assentcluster.allocator_episode import AllocatorEpisode
-from assentcluster.build import TOP
 from assentcluster.claims_episode import ClaimsEpisode
 from assentcluster.episode import Episode
 
 pytestmark = pytest.mark.nemesis
 
 
-def seed_of_this_commit():
-    """
-    Returns $ASSENT_NEMESIS_SEED (any text) if set, otherwise the current commit, otherwise "0".
-    """
-    result = subprocess.run(
-        ["git", "-C", TOP, "rev-parse", "HEAD"], capture_output=True, text=True, check=False
-    )
-    return os.environ.get("ASSENT_NEMESIS_SEED") or result.stdout.strip() or "0"
+def choose_seed(fixed_seed):
+    return os.environ.get("ASSENT_TEST_SEED", fixed_seed)
 
 
 def run_episode(seed, size, seconds, replication=None):
-    statistics = Episode(seed, size, seconds, replication=replication).run()
+    statistics = Episode(choose_seed(seed), size, seconds, replication=replication).run()
     print(
         f"# {sum(statistics['faults'].values())} faults; "
         f"{sum(statistics['operations'].values())} operations are linearizable; "
@@ -36,6 +29,7 @@ def run_episode(seed, size, seconds, replication=None):
 
 
 @pytest.mark.time_limit(400)
+@pytest.mark.ci
 def test_two_hosts_with_arbiters_survive_random_faults():
     run_episode("two", 2, 25)
 
@@ -46,8 +40,9 @@ def test_five_hosts_survive_random_faults():
 
 
 @pytest.mark.time_limit(400)
-def test_three_hosts_survive_faults_seeded_by_commit():
-    run_episode(seed_of_this_commit(), 3, 25)
+@pytest.mark.ci
+def test_three_hosts_survive_random_faults():
+    run_episode("three", 3, 25)
 
 
 @pytest.mark.time_limit(400)
@@ -58,7 +53,7 @@ def test_replication_over_cpg_survives_random_faults():
 @pytest.mark.time_limit(400)
 def test_claims_survive_random_faults():
     """For longer runs, use `make nemesis-claims HOURS=n`."""
-    statistics = ClaimsEpisode("claims", 20).run()
+    statistics = ClaimsEpisode(choose_seed("claims"), 20).run()
     print(f"# {sum(statistics['faults'].values())} faults; {statistics['claims']}")
 
 
@@ -66,4 +61,4 @@ def test_claims_survive_random_faults():
 @pytest.mark.parametrize("language", ["c++", pytest.param("python", marks=pytest.mark.manual)])
 def test_allocator_survives_faults_and_rolling_upgrade(language):
     """For longer runs, use tests/cluster/allocator-nemesis."""
-    print(f"# {AllocatorEpisode('allocator', 12, language).run()}")
+    print(f"# {AllocatorEpisode(choose_seed('allocator'), 12, language).run()}")

@@ -103,6 +103,7 @@ def check_partition(cluster, load, lost):
 
 
 @pytest.mark.time_limit(180)
+@pytest.mark.ci
 def test_quorum_follows_master_in_partition():
     """Cuts off the follower and then the master while 16 clients write."""
     with Cluster(

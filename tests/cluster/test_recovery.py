@@ -83,6 +83,7 @@ def test_one_node_recovers_after_majority_is_lost():
 
 
 @pytest.mark.time_limit(60)
+@pytest.mark.ci
 def test_restore_in_running_cluster_undoes_no_write():
     """Restoring a snapshot on one node of a running cluster undoes no write. A cluster that was
     bootstrapped later refuses the snapshot.
@@ -151,6 +152,7 @@ def interrupt_restore(host, restore, file):
 
 
 @pytest.mark.time_limit(120)
+@pytest.mark.ci
 def test_cluster_is_bootstrapped_from_snapshot():
     """Restores a snapshot that was saved under load. One host bootstraps a new cluster from it at
     the second attempt, and the other hosts join.

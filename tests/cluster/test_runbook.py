@@ -24,6 +24,7 @@ from test_quorum import QUORUM, quorum_changes
 DEFAULT_TOKEN_MS = 3000
 
 
+@pytest.mark.ci
 def test_every_runbook_procedure_has_a_test():
     """
     Every runbook section with commands is run by a test, and every internal link has a target.

@@ -350,6 +350,7 @@ def hides_memory(daemon):
 
 
 @pytest.mark.time_limit(120)
+@pytest.mark.ci
 def test_secrets_appear_in_no_output():
     """No log, cmap key or reply contains a client key, a link key or an arbiter key, or the first
     half of one.
@@ -406,6 +407,7 @@ def test_secrets_appear_in_no_output():
 
 
 @pytest.mark.time_limit(90)
+@pytest.mark.ci
 def test_daemon_runs_without_privileges():
     """assentd runs as under systemd, as a dedicated user whose only privilege is access to
     corosync. It must also reconnect after corosync restarts.

@@ -360,15 +360,15 @@ def test_root_leaves_the_machine_unchanged():
 
 def prepare_demo(installation):
     """Returns a command that runs ./demo with the installed programs, which any user can read."""
-    os.makedirs(f"{installation.home}/build/src/programs/try")
+    os.makedirs(f"{installation.home}/_build/demo/src/programs/try")
     os.symlink(
         f"{installation.prefix}/bin/assent-try",
-        f"{installation.home}/build/src/programs/try/assent-try",
+        f"{installation.home}/_build/demo/src/programs/try/assent-try",
     )
     # The allocator is not installed. This script runs a copy with the installed library.
     built = f"{Build().directory}/examples/allocator/.libs/allocator"
     program = shutil.copy(built, installation.home)
-    script = pathlib.Path(installation.home, "build/examples/allocator/allocator")
+    script = pathlib.Path(installation.home, "_build/demo/examples/allocator/allocator")
     script.parent.mkdir(parents=True)
     script.write_text(f'#!/bin/sh\nLD_LIBRARY_PATH={installation.prefix}/lib exec {program} "$@"\n')
     script.chmod(0o755)

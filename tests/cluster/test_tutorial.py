@@ -108,6 +108,7 @@ def create_reader():
         reader.stop_cluster()
 
 
+@pytest.mark.ci
 def test_tutorial_in_cpp():
     with create_reader() as reader:
         reader.follow(read_tutorial("2.", "The same service in Python"))

@@ -45,6 +45,7 @@ def test_node_with_wiped_disk_becomes_voter_again():
 
 
 @pytest.mark.time_limit(90)
+@pytest.mark.ci
 def test_replacement_host_becomes_voter():
     """A new machine takes over the node ID of a lost one. Its corosync has no previous state
     either.

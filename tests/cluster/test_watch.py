@@ -89,6 +89,7 @@ def library_watch(host, program: str = LIBRARY_WATCH, where: str = SOCKET) -> Wa
 
 
 @pytest.mark.time_limit(150)
+@pytest.mark.ci
 def test_watch_misses_no_write_when_daemon_is_killed():
     """assentctl and the library each watch the master, whose daemon is killed while clients write.
     Both must see every confirmed write once and in order. So must a later watch on another node,

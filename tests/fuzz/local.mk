@@ -1,5 +1,5 @@
-# The fuzz targets are built only by `make fuzz`, which requires `configure --enable-fuzz
-# CXX=clang++`. Each target is one file that defines LLVMFuzzerTestOneInput.
+# The fuzz targets are built only by `make fuzz` and `make check-corpus`, which require clang++.
+# Each target is one file that defines LLVMFuzzerTestOneInput.
 fuzz_programs = \
 	tests/fuzz/fuzz_arbiter \
 	tests/fuzz/fuzz_attached \
@@ -20,8 +20,10 @@ fuzz_programs = \
 	tests/fuzz/fuzz_records \
 	tests/fuzz/fuzz_requests \
 	tests/fuzz/fuzz_snapshot
-if WITH_ROCKSDB
+if WITH_ETCD
 fuzz_programs += tests/fuzz/fuzz_etcd_http tests/fuzz/fuzz_etcd_store
+endif
+if WITH_ROCKSDB
 fuzz_programs += tests/fuzz/fuzz_kv tests/fuzz/fuzz_kv_store
 endif
 fuzz_seeds = tests/fuzz/make_seeds
@@ -29,7 +31,7 @@ EXTRA_PROGRAMS += $(fuzz_programs) $(fuzz_seeds)
 EXTRA_DIST += tests/fuzz/run tests/fuzz/corpus
 
 fuzz_cppflags = $(AM_CPPFLAGS) -I$(top_srcdir)/tests $(PROTOBUF_CFLAGS) $(QB_CFLAGS)
-fuzz_ldflags = $(AM_LDFLAGS) $(FUZZ_LDFLAGS)
+fuzz_ldflags = $(AM_LDFLAGS) -fsanitize=fuzzer
 fuzz_libs = src/wire/libassent_wire.a src/core/libassent_core.a src/base/libassent_base.a \
 	$(proto_libs) $(QB_LIBS) $(GNUTLS_LIBS)
 fuzz_headers = tests/fuzz/heap_bound.h tests/fuzz/input.h tests/fuzz/ledger_contract.h \

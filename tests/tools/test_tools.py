@@ -115,6 +115,7 @@ class ClusterTestRunner(unittest.TestCase):
         self.assertIn("\n2 passed, 2 failed, 0 skipped\n", result.stdout)
 
 
+@unittest.skipUnless(run("sh", "-c", "dpkg-query -W dpkg").returncode == 0, "requires dpkg")
 class RestrictedPrograms(unittest.TestCase):
     def test_only_programs_of_the_check_packages_are_found(self):
         with tempfile.TemporaryDirectory() as directory:
@@ -127,6 +128,50 @@ class RestrictedPrograms(unittest.TestCase):
                          env=dict(os.environ, ASSENT_PROGRAM_LINKS=f"{directory}/links"))
         self.assertEqual(result.returncode, 127, result.stdout)
         self.assertIn("make: not found", result.stdout)
+
+
+class OtherMachines(unittest.TestCase):
+    """Differences from Debian 12 are failures only in CI."""
+
+    def setUp(self):
+        self.directory = tempfile.mkdtemp()
+        self.addCleanup(shutil.rmtree, self.directory)
+
+    def add_program(self, name, script):
+        with open(f"{self.directory}/{name}", "w", encoding="utf-8") as program:
+            program.write(f"#!/bin/sh\n{script}\n")
+        os.chmod(program.name, 0o755)
+
+    def run_tool(self, name, *arguments, ci=""):
+        return run(f"{TOP}/tools/{name}", *arguments,
+                   env=dict(os.environ, CI=ci, PATH=f"{self.directory}:{os.environ['PATH']}"))
+
+    def test_only_the_reference_formatter_can_fail_for_a_user(self):
+        command = ("run-linter", "clang-format", "false")
+        self.add_program("clang-format", "echo clang-format version 19.1.7")
+        self.assertEqual(self.run_tool(*command).returncode, 0)
+        self.assertIn("skip clang-format: clang-format 19.1.7", self.run_tool(*command).stdout)
+        self.assertEqual(self.run_tool(*command, ci="true").returncode, 1)
+        self.add_program("clang-format", "echo clang-format version 14.0.6")
+        self.assertEqual(self.run_tool(*command).returncode, 1)
+
+    def test_machine_without_dpkg_runs_the_checks(self):
+        self.add_program("dpkg-query", "exit 127")
+        self.add_program("local-program", "exit 0")
+        self.assertEqual(self.run_tool("install-deps", "check").returncode, 0)
+        self.assertEqual(self.run_tool("install-deps", "check", ci="true").returncode, 1)
+        self.assertEqual(self.run_tool("restrict-programs", "local-program").returncode, 0)
+
+    def test_compiler_warning_fails_only_in_ci_and_is_in_the_last_lines(self):
+        warning = "a.cc:1:1: warning: unused variable [-Wunused-variable]"
+        with open(f"{self.directory}/build.log", "w", encoding="utf-8") as log:
+            log.write(f"{NOISE}{warning}\n{NOISE}")
+        for ci, exit_code in (("", 0), ("true", 1)):
+            stage = self.run_tool("report-stage", self.directory, "build", "0", "1", ci=ci)
+            self.assertIn(warning, stage.stdout)
+            totals = self.run_tool("report-stage", self.directory, ci=ci)
+            self.assertEqual(totals.returncode, exit_code)
+        self.assertIn(warning, totals.stdout)
 
 
 class Statements(unittest.TestCase):
@@ -160,6 +205,7 @@ class Statements(unittest.TestCase):
             self.assertIn(program, packages, "add its package to debian/control and to this test")
             self.assertRegex(control, rf"(?m)^(Depends|Recommends):.* {packages[program]}\b")
 
+    @unittest.skipUnless(os.path.exists("/etc/debian_version"), "requires Debian's search path")
     def test_default_prefixes_install_modules_into_the_search_path(self):
         searched = run(sys.executable, "-c", "import site; print(*site.getsitepackages())").stdout
         for prefix in ("/usr", "/usr/local"):

@@ -14,7 +14,7 @@ include tests/unit/exporter.mk
 include tests/unit/sim.mk
 include tests/unit/lib.mk
 include tests/unit/machine_cpp.mk
-if WITH_ROCKSDB
+if WITH_ETCD
 include tests/unit/etcd_store.mk
 include tests/unit/etcd_legacy.mk
 include tests/unit/etcd_replica.mk
@@ -24,16 +24,14 @@ include tests/unit/etcd_watch.mk
 include tests/unit/etcd_program.mk
 endif
 
-# Multithreaded tests, which also run under ThreadSanitizer.
-threaded_tests = tests/unit/test_arbiter tests/unit/test_log tests/unit/test_loop \
-	tests/unit/test_ledger_thread tests/unit/test_runner tests/unit/test_corosync \
-	tests/unit/test_libassent_application tests/unit/test_libassent_client
-
-# Tests that also run under AddressSanitizer, because they parse external input or share buffers
-# between threads. The scenarios cover the core and the group.
-sanitized_tests = tests/unit/test_arbiter tests/unit/test_ledger tests/unit/test_ledger_thread \
-	tests/unit/test_frames tests/unit/test_peer_connections tests/unit/test_client_server \
-	tests/unit/test_client tests/unit/test_runner tests/unit/test_attached \
-	tests/unit/test_keys tests/unit/test_libassent_application \
-	tests/unit/test_libassent_client tests/unit/test_lib_session tests/unit/test_core \
-	tests/scenario/scenario_test tests/sim/test_disk tests/unit/test_machine_encoding
+# Every test program runs under AddressSanitizer and under ThreadSanitizer, with the following
+# exceptions.
+#
+# The model checkers contain no code of the product.
+unsanitized_tests = tests/model/arbitration tests/model/histories
+asan_tests = $(filter-out $(unsanitized_tests),$(check_PROGRAMS))
+# The simulator and the scenarios run in one thread, because they must be deterministic.
+single_threaded_tests = $(sim_program) tests/unit/test_sim tests/scenario/scenario_test
+tsan_tests = $(filter-out $(single_threaded_tests),$(asan_tests))
+# These cases start no threads, and would take minutes under ThreadSanitizer.
+tsan_excluded_cases = ArbiterRecords.*

@@ -1,6 +1,8 @@
-// The headers that nearly every unit test includes. clang++ precompiles this file; see Makefile.am.
-#pragma once
+// The headers that most translation units include. In a build with the tests, clang++ precompiles
+// this file (see tools/compile-time.mk). No source file may rely on it.
 
+#include <fmt/format.h>
+#include <fmt/ranges.h>
 #include <google/protobuf/extension_set.h>
 #include <google/protobuf/generated_enum_util.h>
 #include <google/protobuf/generated_message_util.h>

@@ -1,0 +1,46 @@
+# Adjusts the compiler's options for single objects, to shorten the time until a test has its result.
+
+# $(call with_optimization,OPTION) is CXXFLAGS with another level of optimization. _FORTIFY_SOURCE,
+# which distributions define, is removed because it causes a warning without optimization.
+configured_cxxflags := $(CXXFLAGS)
+with_optimization = $(filter-out -O%,$(configured_cxxflags)) $1 -U_FORTIFY_SOURCE
+is_unoptimized = $(filter -O0,$(lastword $(filter -O%,$(configured_cxxflags))))
+
+if WITH_TESTS
+# These tests run for longer than they compile, so they always use -O1.
+busy_tests = planted/% %.planted.$(OBJEXT) tests/sim/lib% tests/sim/main.% tests/lincheck/lib% \
+	tests/model/% tests/support/%
+# The simulator also spends much of its time in these libraries.
+busy_libraries = src/base/libassent_base% src/wire/% proto/libothers% proto/libclient%
+endif
+optimized_objects = $(filter $(busy_tests) $(if $(is_unoptimized),$(busy_libraries)),$(all_objects))
+
+# All other tests are not optimized, which halves their compile time. The load generators and the
+# fuzz targets keep the configured level.
+brief_tests = tests/unit/test_% tests/regress/% tests/scenario/% tests/sim/test_% examples/% \
+	tests/cluster/%_probe.$(OBJEXT) tests/cluster/assent_test_history-% tests/cluster/claims.% \
+	tests/cluster/allocator.% tests/cluster/machine.% tests/cluster/ledger_dump.% \
+	tests/cluster/switch/test_fabric.%
+unoptimized_objects = $(filter-out $(optimized_objects), \
+	$(filter $(if $(is_unoptimized),%,$(brief_tests)),$(all_objects)))
+
+$(optimized_objects): CXXFLAGS := $(call with_optimization,-O1)
+$(unoptimized_objects): CXXFLAGS := $(call with_optimization,-O0)
+
+# A precompiled header saves more than a second per file. It does not fit position-independent code.
+# The examples do not use it, because it would hide missing includes in the public headers.
+EXTRA_DIST += tests/support/precompiled.h
+CLEANFILES += tests/support/precompiled.pch
+if WITH_PRECOMPILED_HEADER
+precompiled_objects = $(filter-out %.lo examples/% tests/cluster/shim/%,$(unoptimized_objects))
+$(precompiled_objects): CXXFLAGS += -include-pch tests/support/precompiled.pch
+$(precompiled_objects): tests/support/precompiled.pch
+endif
+
+# ccache finds the objects only if this file is identical in every source tree. The compiler
+# therefore runs in / and reads the header from standard input.
+tests/support/precompiled.pch: tests/support/precompiled.h config.status
+	$(AM_V_GEN)$(MKDIR_P) $(@D) && (cd / && $(CXX) $(DEFS) $(ASSENT_CPPFLAGS) \
+	    $(PROTOBUF_CFLAGS) $(CPPFLAGS) $(AM_CXXFLAGS) $(call with_optimization,-O0) \
+	    -fpch-instantiate-templates -Xclang -fno-pch-timestamp -x c++-header -o - -) <$< \
+	    >$@.new && mv $@.new $@
