@@ -67,7 +67,8 @@ bool Nemesis::inject_network_fault(const Fault& fault, Random& random) {
         case FaultKind::hidden_view: {
             split(random);
             bool heals = random.one_in(2);
-            schedule(random.between(100, 400'000), [this, heals, seed = random.next()] {
+            const uint64_t seed = random.next();
+            schedule(random.between(100, 400'000), [this, heals, seed] {
                 Random second_random(seed);
                 heals ? world_.heal() : split(second_random);
             });
