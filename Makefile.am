@@ -177,12 +177,11 @@ check-postgresql-pacemaker: all
 .PHONY: check-postgresql-pacemaker
 
 # Tests failover with real Patroni and PostgreSQL. This target requires root:
-#   make check-patroni [ROUNDS=5] [ASYNC=1] [ETCD=1 | UPGRADE=1] [WORDS="event names"]
+#   make check-patroni [ROUNDS=5] [ASYNC=1] [ETCD=1] [WORDS="event names"]
 EXTRA_DIST += tests/cluster/patroni
 check-patroni: all
 	ASSENT_BUILD='$(abs_top_builddir)' $(top_srcdir)/tests/cluster/patroni \
-	    $(ROUNDS:%=--rounds %) $(if $(ASYNC),--async) $(if $(ETCD),--etcd) \
-	    $(if $(UPGRADE),--upgrade) $(WORDS)
+	    $(ROUNDS:%=--rounds %) $(if $(ASYNC),--async) $(if $(ETCD),--etcd) $(WORDS)
 .PHONY: check-patroni
 
 # Tests failover with a real Kubernetes control plane, and then runs Kubernetes' own storage tests

@@ -100,7 +100,7 @@ ASSENT_HEADER([CLI/CLI.hpp], [libcli11-dev])
 ASSENT_HEADER([nlohmann/json.hpp], [nlohmann-json3-dev])
 ASSENT_HEADER([msgpack/version_master.hpp], [libmsgpack-cxx-dev])
 ASSENT_HEADER([xxhash.h], [libxxhash-dev])
-AS_IF([test "x$with_rocksdb" != xno || test "x$enable_tests" = xyes],
+AS_IF([test "x$enable_tests" = xyes],
     [ASSENT_PKG([SQLITE], [sqlite3], [libsqlite3-dev])])
 AS_IF([test "x$with_rocksdb" != xno], [
     ASSENT_PKG([ROCKSDB], [rocksdb >= 6.11], [librocksdb-dev])
@@ -110,13 +110,12 @@ AS_IF([test "x$enable_etcd" != xno], [
     ASSENT_PKG([FULL_PROTOBUF], [protobuf >= 3.12], [libprotobuf-dev])
     ASSENT_PKG([NGHTTP2], [libnghttp2 >= 1.43], [libnghttp2-dev])
     ASSENT_PKG([SODIUM], [libsodium], [libsodium-dev])
-    ASSENT_PKG([B2], [libb2], [libb2-dev])
     ASSENT_PKG([PUGIXML], [pugixml], [libpugixml-dev])
     ASSENT_HEADER([boost/beast/version.hpp], [libboost-dev])
     AC_SUBST([ETCD_CFLAGS],
-        ["$FULL_PROTOBUF_CFLAGS $NGHTTP2_CFLAGS $SODIUM_CFLAGS $B2_CFLAGS $PUGIXML_CFLAGS"])
+        ["$FULL_PROTOBUF_CFLAGS $NGHTTP2_CFLAGS $SODIUM_CFLAGS $PUGIXML_CFLAGS"])
     AC_SUBST([ETCD_LIBS],
-        ["$FULL_PROTOBUF_LIBS $NGHTTP2_LIBS $SODIUM_LIBS $B2_LIBS $PUGIXML_LIBS $SQLITE_LIBS"])
+        ["$FULL_PROTOBUF_LIBS $NGHTTP2_LIBS $SODIUM_LIBS $PUGIXML_LIBS"])
 ])
 # The sanitizers provide their own allocator.
 AS_IF([test "x$enable_asan$enable_tsan" != xnono], [with_jemalloc=no])

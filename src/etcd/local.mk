@@ -8,7 +8,6 @@ proto_libetcd_a_CPPFLAGS = $(etcd_cppflags)
 proto_libetcd_a_CXXFLAGS = $(AM_CXXFLAGS) -w
 
 include src/etcd/store/local.mk
-include src/etcd/legacy/local.mk
 include src/etcd/disk/local.mk
 include src/etcd/rpc/local.mk
 include src/etcd/http/local.mk

@@ -46,10 +46,11 @@ EXTRA_DIST += tests/cluster/ageing tests/cluster/bench tests/cluster/bench-snaps
 	tests/cluster/test_device.py tests/cluster/test_ocf_postgresql.py \
 	tests/cluster/test_disk.py tests/cluster/test_tutorial.py \
 	tests/cluster/test_etcd.py tests/cluster/test_etcd_clients.py \
+	tests/cluster/test_etcd_formats.py tools/convert-etcd-snapshot \
+	tests/cluster/etcd-snapshots \
 	tests/cluster/test_etcd_isolation.py \
 	tests/cluster/test_etcd_differential.py \
 	tests/cluster/test_etcd_operations.py \
-	tests/cluster/test_etcd_upgrade.py \
 	tests/cluster/test_exporter.py \
 	tests/cluster/test_etcd_nemesis.py tests/cluster/test_failover.py \
 	tests/cluster/test_first_start.py \

@@ -4,6 +4,5 @@ tests_unit_test_etcd_replica_SOURCES = tests/unit/test_etcd_replica.cc
 tests_unit_test_etcd_replica_LDADD = \
 	src/etcd/replica/libetcd_replica.a \
 	src/etcd/disk/libetcd_disk.a \
-	src/etcd/legacy/libetcd_legacy.a \
 	src/etcd/store/libetcd_store.a \
 	$(etcd_base_libs) src/libassent/libassent.la $(GTEST_LIBS)

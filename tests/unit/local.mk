@@ -16,10 +16,10 @@ include tests/unit/lib.mk
 include tests/unit/machine_cpp.mk
 if WITH_ETCD
 include tests/unit/etcd_store.mk
-include tests/unit/etcd_legacy.mk
 include tests/unit/etcd_replica.mk
 include tests/unit/etcd_http.mk
 include tests/unit/etcd_api.mk
+include tests/unit/etcd_disk.mk
 include tests/unit/etcd_watch.mk
 include tests/unit/etcd_program.mk
 endif

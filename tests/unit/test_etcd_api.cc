@@ -14,7 +14,7 @@
 namespace assent::etcd {
 namespace {
 
-// Version 0.9.0 wrote this line and issued this token for the password "correct horse".
+// A line of an existing users file, and its token, for the password "correct horse".
 constexpr const char* kOldLine =
     "patroni:write:e2d8470665189d39e5bb71da986d6ac3:"
     "4d63d7d49e24cb8adfde270011a193d5d7fb1ccd862846a638585cc8d99cae53:/service/a:b/\n";

@@ -1,7 +1,7 @@
 // Tests the server of assent-etcd over loopback. The loop runs on its own thread with a fake
 // service, and the tests are blocking clients.
 #include <arpa/inet.h>
-#include <fmt/core.h>
+#include <fmt/format.h>
 #include <gnutls/gnutls.h>
 #include <gnutls/x509.h>
 #include <gtest/gtest.h>

@@ -112,10 +112,13 @@ TEST(EtcdConfig, AcceptsTheSyntaxOfConfigparser) {
               (decltype(FenceConfig::parameters){{"password", "a=b:c"}, {"action", "off"}}));
 }
 
-TEST(EtcdConfig, DatabaseIsNextToTheOldStoreByDefault) {
+TEST(EtcdConfig, DirectoryHasADefault) {
     EXPECT_EQ(parse_config("").directory, "/var/lib/assent-etcd/db");
-    EXPECT_EQ(parse_config("[assent-etcd]\nstore = /a/b.sqlite").directory, "/a/db");
-    EXPECT_EQ(parse_config("[assent-etcd]\nstore = /a/b.sqlite\ndirectory = /c").directory, "/c");
+    EXPECT_EQ(parse_config("[assent-etcd]\ndirectory = /c").directory, "/c");
+}
+
+TEST(EtcdConfig, ObsoleteStoreKeyIsRefused) {
+    EXPECT_THROW(parse_config("[assent-etcd]\nstore = /a/b.sqlite"), Failure);
 }
 
 TEST(EtcdConfig, QuotaAcceptsUnits) {

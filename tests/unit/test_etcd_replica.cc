@@ -1,6 +1,8 @@
 // Tests the parts of the replica that need no daemon.
 #include <gtest/gtest.h>
 
+#include "base/failure.h"
+#include "etcd/replica/entries.h"
 #include "etcd/replica/lease_deadlines.h"
 #include "etcd/replica/read_barrier.h"
 #include "etcd/replica/state_machine.h"
@@ -110,7 +112,7 @@ struct WriteBatcherTest : testing::Test {
         batcher.add(std::move(command), kSecondUs,
                     [this](const Status& status, auto&) { statuses.push_back(status); });
     }
-    WriteBatcher::Proposal take_proposal() { return batcher.take_proposal(false).value(); }
+    WriteBatcher::Proposal take_proposal() { return batcher.take_proposal().value(); }
 
     WriteBatcher batcher{7};
     Statuses statuses;
@@ -134,7 +136,7 @@ TEST_F(WriteBatcherTest, OtherWritesDoNotDelayRenewals) {
         take_proposal();
     }
     add(make_put());
-    EXPECT_FALSE(batcher.take_proposal(false));
+    EXPECT_FALSE(batcher.take_proposal());
     pb::Command renewal;
     renewal.mutable_keep_alive()->set_id(1);
     add(renewal);
@@ -159,36 +161,70 @@ TEST_F(WriteBatcherTest, ExpiredCallIsAnsweredOnceAndNeverSent) {
     batcher.expire_calls(kSecondUs);
     batcher.fail_call(1, kTooLarge);
     EXPECT_EQ(statuses, Statuses{kTimedOut});
-    EXPECT_FALSE(batcher.take_proposal(false));
+    EXPECT_FALSE(batcher.take_proposal());
 }
 
-TEST_F(WriteBatcherTest, NewCommandWaitsForTheUpgrade) {
-    pb::Command command;
-    command.mutable_compact()->set_revision(1);
-    add(command);
-    EXPECT_FALSE(batcher.take_proposal(true));
-    EXPECT_EQ(take_proposal().serials, Serials{1});
+TEST(Entries, ObsoleteAndMalformedEntriesAreRefused) {
+    pb::Entry entry;
+    EXPECT_PRED_FORMAT2(testing::IsSubstring, "0.9.0",
+                        parse_entry(R"(["keepalive",{},"",0,0])", entry).message);
+    EXPECT_FALSE(parse_entry(encode_forwarded_entry({}), entry).is_ok());
+    ASSERT_TRUE(parse_entry(encode_no_op_entry(), entry).is_ok());
+    entry.set_wants_result(true);
+    EXPECT_FALSE(parse_entry(entry.SerializeAsString(), entry).is_ok());
 }
 
-std::string apply_no_op(StateMachine& machine, uint32_t version, uint64_t time_us) {
+TEST(Entries, MalformedResultIsAnError) {
+    pb::CommandResult result;
+    for (const char* data : {"", "{}", "\x08\x7f"})
+        EXPECT_EQ(decode_forwarded_result(data, result).code, Code::internal);
+}
+
+void apply_no_op(StateMachine& machine, uint32_t version, uint64_t time_us) {
     assent_entry_t entry{};
     entry.index = machine.position().applied + 1;
-    entry.data = legacy::kNoOpEntry.data();
-    entry.length = legacy::kNoOpEntry.size();
     entry.version = version;
     entry.time_us = time_us;
-    return machine.apply_legacy_entry(entry);
+    machine.apply_entry(entry, {}, {});
+}
+
+Status apply_forwarded(StateMachine& machine, const pb::Command& command,
+                       pb::CommandResult& result) {
+    pb::Entry parsed;
+    EXPECT_EQ(parse_entry(encode_forwarded_entry(command), parsed), Status{});
+    assent_entry_t entry{};
+    entry.index = machine.position().applied + 1;
+    return decode_forwarded_result(machine.apply_forwarded_entry(entry, parsed), result);
+}
+
+TEST(StateMachine, NewStoreDoesNotWaitForAllVoters) {
+    StateMachine machine(Store().make_image(), {0, 1, 2});
+    EXPECT_FALSE(machine.is_awaiting_bump());
+    apply_no_op(machine, 0, kSecondUs);
+    EXPECT_FALSE(machine.needs_stamp());
+    EXPECT_EQ(machine.store().metadata().version(), kStoreVersion);
+    EXPECT_EQ(machine.store().revision(), 1);
 }
 
 TEST(StateMachine, UpgradeNeedsAllVotersAndIsPermanent) {
+    constexpr uint32_t kNextVersion = kStoreVersion + 1;
+    StateMachine machine(Store().make_image(), {0, 1, 2}, kNextVersion);
+    for (const uint32_t lowest : {kStoreVersion, 0u}) {
+        apply_no_op(machine, lowest, kSecondUs);
+        EXPECT_EQ(machine.store().metadata().version(), kStoreVersion);
+        EXPECT_TRUE(machine.needs_stamp());
+    }
+    for (const uint32_t lowest : {kNextVersion, kStoreVersion, 0u}) {
+        apply_no_op(machine, lowest, kSecondUs);
+        EXPECT_EQ(machine.store().metadata().version(), kNextVersion);
+        EXPECT_FALSE(machine.needs_stamp());
+    }
+}
+
+TEST(StateMachine, EntryThatEnablesALaterVersionIsFatal) {
     StateMachine machine(Store().make_image(), {0, 1, 2});
-    apply_no_op(machine, 0, kSecondUs);
-    EXPECT_TRUE(machine.is_legacy());
-    apply_no_op(machine, kStoreVersion, kSecondUs);
-    apply_no_op(machine, 0, kSecondUs);
-    EXPECT_FALSE(machine.is_legacy());
-    EXPECT_FALSE(machine.is_awaiting_bump());
-    EXPECT_EQ(machine.store().revision(), 1);
+    EXPECT_THROW(apply_no_op(machine, kStoreVersion + 1, kSecondUs), Failure);
+    EXPECT_EQ(machine.position().applied, 0u);
 }
 
 TEST(StateMachine, RestoreInAnotherClusterRaisesTheRevisionOnce) {
@@ -207,19 +243,32 @@ TEST(StateMachine, ForwardedRequestFailsUntilTheRestoredRevisionIsRaised) {
     StateMachine original(Store().make_image(), {0, 1, 2});
     apply_no_op(original, kStoreVersion, kSecondUs);
     StateMachine restored(original.store().make_image(), {1, 3, 4});
-    EXPECT_PRED_FORMAT2(testing::IsSubstring, kNoLeader.message, apply_no_op(restored, 0, 0));
+    pb::CommandResult result;
+    EXPECT_EQ(apply_forwarded(restored, make_put(), result), kNoLeader);
+    EXPECT_EQ(restored.store().key_count(), 0u);
     apply_no_op(restored, kStoreVersion, 5 * kSecondUs);
-    EXPECT_PRED_FORMAT2(testing::IsSubstring, "5000000", apply_no_op(restored, 0, 0));
+    EXPECT_EQ(apply_forwarded(restored, make_put(), result), Status{});
+    EXPECT_EQ(result.put().header().revision(), 5 * kSecondUs + 1);
+}
+
+TEST(StateMachine, ForwardedGrantStartsTheDeadlineOfItsLease) {
+    StateMachine machine(Store().make_image(), {0, 1, 2});
+    pb::Command command;
+    command.mutable_grant()->set_id(7);
+    pb::CommandResult result;
+    ASSERT_EQ(apply_forwarded(machine, command, result), Status{});
+    EXPECT_EQ(machine.lease_deadlines().take_expired(INT64_MAX / 2, kNoLimit), Ids{7});
 }
 
 TEST(StateMachine, ForwardedRequestWithAnOversizedResultChangesNothing) {
-    Store store;
-    ASSERT_TRUE(store.apply(make_put(1'400'000), {}, nullptr).is_ok());
+    StateMachine machine(Store().make_image(), {0, 1, 2});
+    pb::CommandResult result;
+    ASSERT_EQ(apply_forwarded(machine, make_put(1'400'000), result), Status{});
     pb::Command command = make_put();
     command.mutable_put()->set_prev_kv(true);
     EXPECT_PRED_FORMAT2(testing::IsSubstring, "request fewer keys",
-                        legacy::apply_late_entry(store, *legacy::encode_command(command), 1).json);
-    EXPECT_EQ(store.revision(), 2);
+                        apply_forwarded(machine, command, result).message);
+    EXPECT_EQ(machine.store().revision(), 2);
 }
 
 }  // namespace

@@ -298,20 +298,14 @@ TEST_F(EtcdStore, RefusesGrowthWhileTheAlarmIsActive) {
     EXPECT_EQ(store->metadata().no_space_member(), 5u);
 }
 
-TEST_F(EtcdStore, ShowsUncommittedChangesToTheCheck) {
+TEST_F(EtcdStore, RollsBackATransactionWhoseResultIsTooLarge) {
     apply("grant { ID: 7 }");
     put("a");
     const auto command = parse<pb::Command>(R"(txn {
         success { request_put { key: 'b' lease: 7 } }
         success { request_range { key: 'a' range_end: 'z' limit: 1 } } })");
-    const auto check = [&](const Store::Effects& effects) {
-        EXPECT_EQ(effects.events.size(), 1u);
-        EXPECT_EQ(effects.keys_in_ranges, 2u);
-        EXPECT_EQ(store->key_count(), 2u);
-        EXPECT_EQ(store->leases().at(7).keys.size(), 1u);
-        return kTooLarge;
-    };
-    EXPECT_EQ(store->apply(command, {}, &result, check), kTooLarge);
+    EXPECT_EQ(store->apply(command, {.max_result_bytes = 1}, &result).code,
+              Code::resource_exhausted);
     EXPECT_EQ(store->key_count(), 1u);
     EXPECT_TRUE(store->leases().at(7).keys.empty());
 }
@@ -546,8 +540,12 @@ TEST_P(EtcdStoreModel, AgreesWithTheModel) {
         if (!validate_command(command).is_ok()) continue;
         pb::CommandResult result;
         if (command.has_txn() && pick(5) == 0) {
-            const auto reject = [](const Store::Effects&) { return kTooLarge; };
-            ASSERT_FALSE(store->apply(command, {index, 0}, &result, reject).is_ok());
+            // A final read at a future revision makes the store roll the transaction back.
+            pb::Command failing = command;
+            const auto read = parse<pb::RequestOp>("request_range { key: 'a' revision: 1000000 }");
+            *failing.mutable_txn()->add_success() = read;
+            *failing.mutable_txn()->add_failure() = read;
+            ASSERT_FALSE(store->apply(failing, {index, 0}, &result).is_ok());
         } else {
             const Status status = store->apply(command, {index, 0}, &result);
             ASSERT_EQ(status.is_ok(), model.apply(command)) << command.DebugString();

@@ -18,6 +18,8 @@
 #include <google/protobuf/util/delimited_message_util.h>
 #include <rocksdb/db.h>
 #include <rocksdb/table.h>
+#include <rocksdb/version.h>
+#include <unistd.h>
 
 #include <algorithm>
 #include <span>
@@ -103,6 +105,20 @@ rocksdb::Options make_options() {
     return options;
 }
 
+// Throws Failure if the store of version 0.9.0 is next to `directory`, because a new database would
+// appear to have lost that data.
+void refuse_obsolete_store(const std::string& directory) {
+    const size_t parent_length = directory.rfind('/', directory.find_last_not_of('/')) + 1;
+    const std::string path = directory.substr(0, parent_length) + "store.sqlite";
+    if (::access(path.c_str(), F_OK) != 0) return;
+    throw Failure(fmt::format("cannot read {}: it has the format of assent-etcd 0.9.0, which is no "
+                              "longer supported. See OLD DATA in assent-etcd(8)",
+                              path),
+                  kExitConfig);
+}
+
+enum class OpenMode { read_only, read_write };
+
 }  // namespace
 
 struct Database::Files {
@@ -129,6 +145,34 @@ struct Database::Files {
     void parse(const rocksdb::Slice& value, google::protobuf::MessageLite& message) const {
         if (!message.ParseFromArray(value.data(), int(value.size())))
             check(rocksdb::Status::Corruption("a value is malformed"), "read");
+    }
+
+    rocksdb::Status open(OpenMode mode) {
+        db.reset();
+#if ROCKSDB_MAJOR >= 10
+        std::unique_ptr<rocksdb::DB> opened;
+#else
+        rocksdb::DB* opened = nullptr;
+#endif
+        const rocksdb::Status status =
+            mode == OpenMode::read_only
+                ? rocksdb::DB::OpenForReadOnly(make_options(), directory, &opened)
+                : rocksdb::DB::Open(make_options(), directory, &opened);
+        db = std::unique_ptr<rocksdb::DB>(std::move(opened));
+        return status;
+    }
+
+    // Sets `header` and `generation`, unless the database is new.
+    void load_header() {
+        for (const char candidate : {'A', 'B'}) {
+            std::string value;
+            const rocksdb::Status status = db->Get({}, make_header_key(candidate), &value);
+            if (status.IsNotFound()) continue;
+            check(status, "read");
+            parse(value, header);
+            check_format(header, "the database in " + directory);
+            generation = candidate;
+        }
     }
 
     void put(const std::string& key, const google::protobuf::MessageLite& message) {
@@ -221,19 +265,15 @@ struct Database::Files {
 Database::Database(const std::string& directory) : files_(std::make_unique<Files>()) {
     Files& files = *files_;
     files.directory = directory;
-    rocksdb::DB* db = nullptr;
-    files.check(rocksdb::DB::Open(make_options(), directory, &db), "open");
-    files.db.reset(db);
     *files.header.mutable_metadata() = Store().metadata();
-    for (const char generation : {'A', 'B'}) {
-        std::string value;
-        const rocksdb::Status status = db->Get({}, make_header_key(generation), &value);
-        if (status.IsNotFound()) continue;
-        files.check(status, "read");
-        files.parse(value, files.header);
-        check_format(files.header);
-        files.generation = generation;
-    }
+    // The format is first checked read-only, because opening for writing rewrites files. If RocksDB
+    // cannot open the database, the second attempt reports the error.
+    if (::access((directory + "/CURRENT").c_str(), F_OK) != 0)
+        refuse_obsolete_store(directory);
+    else if (files.open(OpenMode::read_only).ok())
+        files.load_header();
+    files.check(files.open(OpenMode::read_write), "open");
+    files.load_header();
 }
 
 Database::~Database() = default;

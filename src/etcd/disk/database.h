@@ -12,7 +12,8 @@ namespace assent::etcd {
 // All methods block on the disk and throw Failure on errors. One thread at a time may call them.
 class Database {
   public:
-    // Opens or creates the database in `directory`, and locks it against other processes.
+    // Opens or creates the database in `directory`, and locks it against other processes. Data in
+    // an unsupported format is refused before any file is changed.
     explicit Database(const std::string& directory);
     ~Database();
 

@@ -8,7 +8,6 @@
 #include <cstring>
 
 #include "etcd/disk/encoding.h"
-#include "etcd/legacy/sqlite_store.h"
 
 namespace assent::etcd {
 
@@ -16,11 +15,17 @@ namespace {
 
 constexpr int kSnapshotBufferBytes = 256 << 10;
 
+bool is_sqlite_file(int fd) {
+    constexpr char kMagic[] = "SQLite format 3";
+    char start[sizeof kMagic];
+    return ::pread(fd, start, sizeof start, 0) == ssize_t(sizeof start) &&
+           std::memcmp(start, kMagic, sizeof start) == 0;
+}
+
 }  // namespace
 
 // The file has no checksum of its own, because assentd adds one to every snapshot.
 void write_snapshot(int fd, const StoreImage& image) {
-    if (image.metadata.version() < kStoreVersion) return legacy::write_snapshot(fd, image);
     google::protobuf::io::FileOutputStream file(fd, kSnapshotBufferBytes);
     const auto check = [&file](bool is_written) {
         if (!is_written)
@@ -46,7 +51,11 @@ void write_snapshot(int fd, const StoreImage& image) {
 }
 
 StoreImage read_snapshot(int fd, uint64_t length) {
-    if (legacy::is_snapshot(fd)) return legacy::read_snapshot(fd, length);
+    if (is_sqlite_file(fd)) {
+        throw Failure(
+            "the snapshot has the format of assent-etcd 0.9.0, which is no longer "
+            "supported. See OLD DATA in assent-etcd(8)");
+    }
     if (::lseek(fd, 0, SEEK_SET) != 0)
         throw Failure(fmt::format("cannot read the snapshot: {}", std::strerror(errno)));
     google::protobuf::io::FileInputStream file(fd, kSnapshotBufferBytes);
@@ -59,7 +68,7 @@ StoreImage read_snapshot(int fd, uint64_t length) {
     };
     pb::StoreHeader header;
     read(header);
-    check_format(header);
+    check_format(header, "the snapshot");
     StoreImage image{header.metadata(), {}, {}};
     while (image.leases.size() < header.lease_count()) read(image.leases.emplace_back());
     pb::StoredRecord stored;

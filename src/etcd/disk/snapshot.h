@@ -9,10 +9,9 @@ namespace assent::etcd {
 
 // These functions block, throw Failure on errors, and do not close the descriptor.
 
-// Writes the image to an empty file. While the image's version is below kStoreVersion, the file has
-// the format of version 0.9.0, because the receiver may run that version.
+// Writes the image to an empty file.
 void write_snapshot(int fd, const StoreImage& image);
-// Reads a snapshot of either format from the first `length` bytes of a file.
+// Reads a snapshot from the first `length` bytes of a file.
 StoreImage read_snapshot(int fd, uint64_t length);
 
 }  // namespace assent::etcd

@@ -1,8 +1,9 @@
 // HTTP/1.1. A connection handles one request at a time; pipelined requests wait in its input.
-#include <fmt/core.h>
+#include <fmt/format.h>
 
 #include <algorithm>
 #include <boost/beast/http/basic_parser.hpp>
+#include <boost/version.hpp>
 #include <cctype>
 #include <limits>
 
@@ -55,6 +56,9 @@ class RequestParser final : public beast::http::basic_parser<true> {
         for (char& c : lowercase) c = static_cast<char>(std::tolower(static_cast<uint8_t>(c)));
         head.add_header(lowercase, {value.data(), value.size()});
     }
+#if BOOST_VERSION >= 109000
+    void on_trailer_field_impl(beast::http::field, Text, Text, ErrorCode&) override {}
+#endif
     size_t on_body_impl(Text data, ErrorCode&) override {
         body.append(data.data(), data.size());
         return data.size();

@@ -1,5 +1,5 @@
 // HTTP/2 on nghttp2, including the framing and the trailers of gRPC responses.
-#include <fmt/core.h>
+#include <fmt/format.h>
 #include <nghttp2/nghttp2.h>
 
 #include <algorithm>

@@ -1,6 +1,6 @@
 #include "etcd/http/json.h"
 
-#include <fmt/core.h>
+#include <fmt/format.h>
 #include <google/protobuf/util/json_util.h>
 #include <google/protobuf/util/type_resolver.h>
 #include <google/protobuf/util/type_resolver_util.h>
@@ -81,11 +81,11 @@ void remove_unknown_fields(nlohmann::json& value, const google::protobuf::Descri
     nlohmann::json known = nlohmann::json::object();
     for (int i = 0; i < type.field_count(); ++i) {
         const google::protobuf::FieldDescriptor& field = *type.field(i);
-        auto member = value.find(field.json_name());
-        if (member == value.end()) member = value.find(field.name());
+        auto member = value.find(std::string(field.json_name()));
+        if (member == value.end()) member = value.find(std::string(field.name()));
         if (member == value.end()) continue;
         if (field.message_type()) remove_unknown_fields(*member, *field.message_type());
-        known[field.name()] = std::move(*member);
+        known[std::string(field.name())] = std::move(*member);
     }
     value = std::move(known);
 }

@@ -1,7 +1,7 @@
 #include "etcd/http/tls.h"
 
 #include <fcntl.h>
-#include <fmt/core.h>
+#include <fmt/format.h>
 #include <gnutls/x509.h>
 
 #include <cerrno>

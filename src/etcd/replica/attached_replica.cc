@@ -7,6 +7,7 @@
 #include "base/clock.h"
 #include "base/log.h"
 #include "etcd/replica/daemon_status.h"
+#include "etcd/replica/entries.h"
 #include "etcd/replica/handle.h"
 #include "etcd/replica/maintenance.h"
 #include "etcd/replica/read_barrier.h"
@@ -40,16 +41,13 @@ uint64_t generate_origin() {
 
 // An entry that is parsed once for both `prepare` and `confirm`.
 struct ParsedEntry {
-    explicit ParsedEntry(const assent_entry_t& entry) : epoch(entry.epoch) {
-        is_valid = message->ParseFromArray(entry.data, int(entry.length));
-        for (const pb::Command& command : message->commands())
-            is_valid = is_valid && command.kind_case() != pb::Command::KIND_NOT_SET;
-    }
+    explicit ParsedEntry(const assent_entry_t& entry)
+        : epoch(entry.epoch), status(parse_entry(view_bytes(entry.data, entry.length), *message)) {}
 
     google::protobuf::Arena arena;
-    pb::Entry* const message = google::protobuf::Arena::CreateMessage<pb::Entry>(&arena);
+    pb::Entry* const message = pb::Entry::default_instance().New(&arena);
     const uint64_t epoch;
-    bool is_valid = false;
+    const Status status;
 };
 
 bool is_refused_for_size(const assent_reply_t& reply) {
@@ -128,7 +126,6 @@ class LedgerReplica final : public AttachedReplica {
     void schedule_requests();
     void send_requests();
     void finish_proposal(const WriteBatcher::Proposal& proposal, const assent_reply_t& reply);
-    void finish_legacy_call(const WriteBatcher::Proposal& proposal, const assent_reply_t& reply);
     void request_master_index();
 
     void run_tick();
@@ -148,7 +145,7 @@ class LedgerReplica final : public AttachedReplica {
 
     // The application's handle, whose writes are stamped.
     Handle application_;
-    // Handles without stamps, which assentd 0.9.0 accepts too.
+    // Handles without stamps, whose requests do not queue behind the application's writes.
     Handle local_client_;
     std::optional<Handle> any_daemon_client_;
     // Declared after the handles, because its threads use the descriptors of their snapshots.
@@ -187,7 +184,7 @@ LedgerReplica::LedgerReplica(Loop& loop, const ReplicaOptions& options, FatalFn 
     : loop_(loop), options_(options), on_fatal_(std::move(on_fatal)),
       application_(loop, make_application_model(), this, make_dispatch_handler()),
       local_client_(loop, make_client_model(), nullptr, make_dispatch_handler()),
-      storage_(loop, options.directory), machine_(storage_.read_machine(options.legacy_store)) {
+      storage_(loop, options.directory), machine_(storage_.read_machine()) {
     if (!options_.other_daemons.empty()) {
         std::string addresses = options_.socket;
         for (const std::string& address : options_.other_daemons) addresses += "," + address;
@@ -286,16 +283,9 @@ Handle::DispatchedFn LedgerReplica::make_dispatch_handler() {
 // The results of most responses are ignored, because they fail only if the request was withdrawn.
 
 void LedgerReplica::handle_prepare(const assent_entry_t* entry) {
-    const std::string_view data = view_bytes(entry->data, entry->length);
-    Status status;
-    if (legacy::is_legacy_entry(data)) {
-        status = legacy::check_entry(data);
-    } else {
-        parsed_entries_.erase(entry->index);
-        if (!parsed_entries_.try_emplace(entry->index, *entry).first->second.is_valid)
-            status = {Code::invalid_argument, "assent-etcd: this version does not know the write"};
-        if (parsed_entries_.size() > kMaxParsedEntries) parsed_entries_.erase(entry->index);
-    }
+    parsed_entries_.erase(entry->index);
+    const Status status = parsed_entries_.try_emplace(entry->index, *entry).first->second.status;
+    if (parsed_entries_.size() > kMaxParsedEntries) parsed_entries_.erase(entry->index);
     if (!status.is_ok())
         (void)assent_reject(application_.get(), entry->ask, status.message.c_str());
     else if (unsaved_bytes_ > kMaxUnsavedBytes)
@@ -310,21 +300,18 @@ void LedgerReplica::handle_confirm(const assent_entry_t* entry) {
     unsaved_bytes_ += entry->length;
     has_changed_ = true;
     state_.applied = entry->index;
-    if (legacy::is_legacy_entry(view_bytes(entry->data, entry->length))) {
-        report_applied(machine_->apply_legacy_entry(*entry));
-        // The entry may have enabled commands that are waiting.
-        schedule_requests();
+    const auto found = parsed_entries_.find(entry->index);
+    if (found != parsed_entries_.end() && found->second.epoch != entry->epoch)
+        parsed_entries_.erase(found);
+    const ParsedEntry& parsed = parsed_entries_.try_emplace(entry->index, *entry).first->second;
+    if (!parsed.status.is_ok()) {
+        throw Failure(fmt::format("cannot apply the ledger entry at index {}: {}", entry->index,
+                                  parsed.status.message),
+                      kExitConfig);
+    }
+    if (parsed.message->wants_result()) {
+        report_applied(machine_->apply_forwarded_entry(*entry, *parsed.message));
     } else {
-        const auto found = parsed_entries_.find(entry->index);
-        if (found != parsed_entries_.end() && found->second.epoch != entry->epoch)
-            parsed_entries_.erase(found);
-        const ParsedEntry& parsed = parsed_entries_.try_emplace(entry->index, *entry).first->second;
-        if (!parsed.is_valid) {
-            throw Failure(fmt::format("cannot apply the write at index {}, because this version "
-                                      "does not know it. Upgrade assent-etcd on this node",
-                                      entry->index),
-                          kExitConfig);
-        }
         StateMachine::ResultFn on_result;
         if (parsed.message->origin() == batcher_.origin()) {
             on_result = [this](uint64_t serial, const Status& status, pb::CommandResult& result) {
@@ -355,8 +342,8 @@ void LedgerReplica::handle_query(uint64_t query, std::string_view data) {
     const char* error = nullptr;
     if (data == kIndexQuery)
         answer = std::to_string(machine_->position().applied);
-    else if (machine_->is_legacy())
-        answer = machine_->answer_legacy_query(data);
+    else if (has_obsolete_format(data))
+        error = "queries of assent-etcd 0.9.0 are no longer supported. Upgrade it on all nodes";
     else
         error = "assent-etcd does not know this query. Use an etcd client to read the store";
     (void)assent_answer(application_.get(), query, error, answer.data(), answer.size());
@@ -446,21 +433,18 @@ void LedgerReplica::write(pb::Command command, int64_t timeout_us, WriteDone don
     schedule_requests();
 }
 
-// The entry has the format of version 0.9.0, because only that format has its result in the reply.
 void LedgerReplica::forward(pb::Command command, int64_t timeout_us, WriteDone done) {
-    const std::optional<std::string> data = legacy::encode_command(command);
-    if (!any_daemon_client_ || !data || !legacy::check_entry(*data).is_ok())
+    if (!any_daemon_client_ || !can_forward(command))
         return write(std::move(command), timeout_us, std::move(done));
     any_daemon_client_->write(
-        *data, timeout_us,
-        [command = std::move(command), done = std::move(done)](const assent_reply_t& reply) {
+        encode_forwarded_entry(std::move(command)), timeout_us,
+        [done = std::move(done)](const assent_reply_t& reply) {
             pb::CommandResult result;
             Status status = is_refused_for_size(reply) ? kTooLarge : to_write_status(reply);
             // The write is confirmed, but its result is not known.
             if (status.is_ok() && reply.error != CS_OK) status = kTimedOut;
             if (status.is_ok())
-                status =
-                    legacy::decode_result(command, view_bytes(reply.data, reply.length), result);
+                status = decode_forwarded_result(view_bytes(reply.data, reply.length), result);
             done(status, result);
         });
 }
@@ -484,13 +468,12 @@ void LedgerReplica::schedule_requests() {
 
 void LedgerReplica::send_requests() {
     if (barrier_.start_request()) request_master_index();
-    while (auto next = batcher_.take_proposal(machine_->is_legacy())) {
+    while (auto next = batcher_.take_proposal()) {
         const auto proposal = std::make_shared<WriteBatcher::Proposal>(std::move(*next));
-        Handle& handle = proposal->legacy_command ? local_client_ : application_;
-        handle.write(proposal->data, proposal->deadline_us - raw_now_us(),
-                     [this, proposal](const assent_reply_t& reply) {
-                         finish_proposal(*proposal, reply);
-                     });
+        application_.write(proposal->data, proposal->deadline_us - raw_now_us(),
+                           [this, proposal](const assent_reply_t& reply) {
+                               finish_proposal(*proposal, reply);
+                           });
     }
 }
 
@@ -501,31 +484,13 @@ void LedgerReplica::finish_proposal(const WriteBatcher::Proposal& proposal,
     if (is_refused_for_size(reply)) return batcher_.split_proposal(proposal);
     if (const Status status = to_write_status(reply); !status.is_ok()) {
         for (const uint64_t serial : proposal.serials) batcher_.fail_call(serial, status);
-    } else if (proposal.legacy_command) {
-        finish_legacy_call(proposal, reply);
     }
-}
-
-void LedgerReplica::finish_legacy_call(const WriteBatcher::Proposal& proposal,
-                                       const assent_reply_t& reply) {
-    const uint64_t serial = proposal.serials.front();
-    // The write is confirmed, but its result is not known.
-    if (reply.error != CS_OK) return batcher_.fail_call(serial, kTimedOut);
-    pb::CommandResult result;
-    const Status status = legacy::decode_result(*proposal.legacy_command,
-                                                view_bytes(reply.data, reply.length), result);
-    barrier_.wait_for_index(
-        reply.index, proposal.deadline_us,
-        [this, serial, status, result = std::move(result)](const Status& wait_status) mutable {
-            batcher_.complete_call(serial, wait_status.is_ok() ? status : kTimedOut, result);
-        });
 }
 
 // After a failure, the next tick repeats the request.
 void LedgerReplica::request_master_index() {
     const auto finish = [this](const assent_reply_t& reply) {
         std::optional<uint64_t> index;
-        if (reply.outcome == ASSENT_CONFIRMED) index = reply.index;
         if (reply.outcome == ASSENT_ANSWERED) {
             const std::string answer(view_bytes(reply.data, reply.length));
             char* end = nullptr;
@@ -535,11 +500,7 @@ void LedgerReplica::request_master_index() {
         barrier_.finish_request(index);
         if (index) schedule_requests();
     };
-    // Version 0.9.0 has no query for its index.
-    if (machine_->is_legacy())
-        local_client_.write(legacy::kNoOpEntry, kDaemonTimeoutUs, finish);
-    else
-        application_.query_master(kIndexQuery, kDaemonTimeoutUs, finish);
+    application_.query_master(kIndexQuery, kDaemonTimeoutUs, finish);
 }
 
 void LedgerReplica::expire_lease(const pb::Lease& lease, int64_t timeout_us, ReadDone done) {
@@ -547,16 +508,15 @@ void LedgerReplica::expire_lease(const pb::Lease& lease, int64_t timeout_us, Rea
     pb::Command& command = *entry.add_commands();
     command.mutable_expire()->set_id(lease.id());
     command.mutable_expire()->set_renewed(lease.renewed());
-    const std::string data =
-        machine_->is_legacy() ? legacy::encode_command(command).value() : entry.SerializeAsString();
     Handle& handle = any_daemon_client_ ? *any_daemon_client_ : local_client_;
-    handle.write(data, timeout_us, [done = std::move(done)](const assent_reply_t& reply) {
-        done(to_write_status(reply));
-    });
+    handle.write(entry.SerializeAsString(), timeout_us,
+                 [done = std::move(done)](const assent_reply_t& reply) {
+                     done(to_write_status(reply));
+                 });
 }
 
 void LedgerReplica::write_no_op(int64_t timeout_us, ReadDone done) {
-    local_client_.write(legacy::kNoOpEntry, timeout_us,
+    local_client_.write(encode_no_op_entry(), timeout_us,
                         [done = std::move(done)](const assent_reply_t& reply) {
                             done(to_write_status(reply));
                         });

@@ -21,8 +21,6 @@ struct ReplicaOptions {
     std::string other_daemons_key;
     // The directory of the database.
     std::string directory;
-    // The store of version 0.9.0. If it exists and the database is empty, it is converted.
-    std::string legacy_store;
     // The master replicates its own value of the quota.
     uint64_t quota_bytes = kDefaultQuotaBytes;
     // The master compacts history that is older than this. With 0, only clients compact.

@@ -5,6 +5,8 @@ etcd_replica_sources = \
 	src/etcd/replica/attached_replica.h \
 	src/etcd/replica/daemon_status.cc \
 	src/etcd/replica/daemon_status.h \
+	src/etcd/replica/entries.cc \
+	src/etcd/replica/entries.h \
 	src/etcd/replica/handle.h \
 	src/etcd/replica/lease_deadlines.h \
 	src/etcd/replica/maintenance.cc \

@@ -1,6 +1,7 @@
 #include "etcd/replica/maintenance.h"
 
 #include "base/log.h"
+#include "etcd/replica/entries.h"
 
 namespace assent::etcd {
 
@@ -12,15 +13,12 @@ constexpr int64_t kMinStampDelayUs = 50'000;
 constexpr int64_t kMaxStampDelayUs = 2'000'000;
 constexpr size_t kMaxExpiriesInFlight = 256;
 constexpr int64_t kSamplesPerRetention = 20;
-// Clients cannot compact while a replica of version 0.9.0 may exist, so there is always a limit.
-constexpr int64_t kLegacyRetentionS = 3600;
 
 }  // namespace
 
 void Maintenance::run_due_tasks(StateMachine& machine, int64_t now_us) {
     const bool is_master = replica_.state().is_master;
-    const bool needs_stamp = machine.is_legacy() || machine.is_awaiting_bump();
-    if (is_master && needs_stamp)
+    if (is_master && machine.needs_stamp())
         propose_stamp(now_us);
     else
         next_stamp_us_ = stamp_delay_us_ = 0;
@@ -28,7 +26,7 @@ void Maintenance::run_due_tasks(StateMachine& machine, int64_t now_us) {
     log_alarm_change(machine.store());
 
     // A new master checks immediately, so that its quota applies to the first writes of clients.
-    const bool can_change_settings = is_master && !needs_stamp;
+    const bool can_change_settings = is_master && !machine.is_awaiting_bump();
     if (!std::exchange(could_change_settings_, can_change_settings) && can_change_settings)
         next_settings_check_us_ = 0;
     if (now_us < next_settings_check_us_) return;
@@ -81,25 +79,12 @@ void Maintenance::propose_stamp(int64_t now_us) {
     stamp_delay_us_ = std::clamp(stamp_delay_us_ * 2, kMinStampDelayUs, kMaxStampDelayUs);
     next_stamp_us_ = now_us + stamp_delay_us_;
     is_stamp_in_flight_ = true;
-    stamped_handle_.write(
-        legacy::kNoOpEntry, kMaintenanceTimeoutUs, [this](const assent_reply_t& reply) {
-            is_stamp_in_flight_ = false;
-            if (stamp_delay_us_ < kMaxStampDelayUs || has_explained_legacy_mode_ ||
-                replica_.store().metadata().version() >= kStoreVersion)
-                return;
-            has_explained_legacy_mode_ = true;
-            ASSENT_NOTICE(
-                "only the calls of version 0.9.0 are enabled until the new assentd and "
-                "assent-etcd run on every node: {}",
-                reply.outcome == ASSENT_CONFIRMED
-                    ? "assent-etcd is older or is not running on a node"
-                    : reply.reason);
-        });
+    stamped_handle_.write(encode_no_op_entry(), kMaintenanceTimeoutUs,
+                          [this](const assent_reply_t&) { is_stamp_in_flight_ = false; });
 }
 
 void Maintenance::limit_history(StateMachine& machine, int64_t now_us) {
-    int64_t retention_s = options_.history_retention_s;
-    if (!retention_s && machine.is_legacy()) retention_s = kLegacyRetentionS;
+    const int64_t retention_s = options_.history_retention_s;
     if (!retention_s) return;
     const int64_t retention_us = retention_s * 1'000'000;
     if (sampled_generation_ != replica_.state().generation) samples_.clear();
@@ -113,7 +98,6 @@ void Maintenance::limit_history(StateMachine& machine, int64_t now_us) {
     if (oldest.time_us > cutoff_us ||
         oldest.revision <= std::max<int64_t>(machine.store().compact_revision(), 1))
         return;
-    if (machine.is_legacy()) return machine.compact_locally(oldest.revision);
     if (!replica_.state().is_master) return;
     pb::Command command;
     command.mutable_compact()->set_revision(oldest.revision);

@@ -44,7 +44,6 @@ class Maintenance {
     int64_t next_settings_check_us_ = 0;
 
     bool is_stamp_in_flight_ = false;
-    bool has_explained_legacy_mode_ = false;
     int64_t next_stamp_us_ = 0;
     int64_t stamp_delay_us_ = 0;
 

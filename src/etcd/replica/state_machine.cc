@@ -1,9 +1,9 @@
 #include "etcd/replica/state_machine.h"
 
 #include "base/clock.h"
+#include "base/failure.h"
 #include "base/log.h"
-#include "etcd/legacy/codec.h"
-#include "etcd/replica/handle.h"
+#include "etcd/replica/entries.h"
 
 namespace assent::etcd {
 
@@ -19,9 +19,8 @@ int64_t get_affected_lease(const pb::Command& command, const pb::CommandResult& 
 
 }  // namespace
 
-StateMachine::StateMachine(StoreImage image, const Position& position)
-    : store_(std::move(image)), position_(position) {
-    if (store_.metadata().version() < kStoreVersion) legacy_.emplace(store_);
+StateMachine::StateMachine(StoreImage image, const Position& position, uint32_t program_version)
+    : store_(std::move(image)), position_(position), program_version_(program_version) {
     const int64_t now_us = raw_now_us();
     for (const auto& [id, state] : store_.leases())
         lease_deadlines_.renew(id, state.lease.ttl_s(), now_us);
@@ -32,22 +31,38 @@ void StateMachine::set_cluster(const assent_cluster_id_t& cluster) {
     position_.cluster_low = cluster.low;
 }
 
+bool StateMachine::is_new() const {
+    return !store_.metadata().cluster_high() && !store_.metadata().cluster_low();
+}
+
 bool StateMachine::is_awaiting_bump() const {
     const pb::StoreMetadata& metadata = store_.metadata();
-    return !legacy_ && (metadata.cluster_high() != position_.cluster_high ||
-                        metadata.cluster_low() != position_.cluster_low);
+    return !is_new() && (metadata.cluster_high() != position_.cluster_high ||
+                         metadata.cluster_low() != position_.cluster_low);
+}
+
+bool StateMachine::needs_stamp() const {
+    return is_new() || is_awaiting_bump() || store_.metadata().version() < program_version_;
+}
+
+void StateMachine::enable_version(const assent_entry_t& entry) {
+    if (entry.version > program_version_) {
+        throw Failure(
+            fmt::format("cannot apply the write at index {}: it enables store version {}, "
+                        "but this program supports only version {}. Upgrade assent-etcd "
+                        "on this node",
+                        entry.index, entry.version, program_version_),
+            kExitConfig);
+    }
+    store_.set_version(entry.version);
+    ASSENT_INFO("enabled store version {}, because all voters support it", entry.version);
 }
 
 void StateMachine::apply_stamp(const assent_entry_t& entry) {
+    if (entry.version > store_.metadata().version()) enable_version(entry);
     position_.applied = entry.index;
-    if (legacy_ && entry.version >= kStoreVersion) {
-        // Until now, each replica has kept a different amount of history.
-        if (store_.revision() > 1) compact_locally(store_.revision());
-        legacy_.reset();
-        store_.set_version(kStoreVersion);
+    if (is_new()) {
         store_.set_cluster(position_.cluster_high, position_.cluster_low);
-        ASSENT_INFO("all nodes support version {} of the store, so all calls are enabled",
-                    kStoreVersion);
     } else if (entry.time_us && is_awaiting_bump()) {
         pb::Command command;
         command.mutable_bump_revision()->set_minimum(store_.revision() + 1);
@@ -60,24 +75,23 @@ void StateMachine::apply_stamp(const assent_entry_t& entry) {
     }
 }
 
-std::string StateMachine::apply_legacy_entry(const assent_entry_t& entry) {
+std::string StateMachine::apply_forwarded_entry(const assent_entry_t& entry,
+                                                const pb::Entry& parsed) {
     apply_stamp(entry);
     // A forwarded request has no time stamp with which to raise the revision after a restore. Its
     // result would contain revisions that clients may have seen with different contents.
-    if (is_awaiting_bump()) return legacy::encode_error(kNoLeader);
-    const std::string_view data = view_bytes(entry.data, entry.length);
-    legacy::Machine::Applied applied = legacy_
-                                           ? legacy_->apply(data, entry.index)
-                                           : legacy::apply_late_entry(store_, data, entry.index);
-    update_lease_deadline(applied.lease, entry.index);
-    return std::move(applied.json);
+    if (is_awaiting_bump()) return encode_forwarded_result(kNoLeader, {});
+    const pb::Command& command = parsed.commands(0);
+    pb::CommandResult result;
+    const Status status =
+        store_.apply(command, {entry.index, entry.time_us, kMaxForwardedResultBytes}, &result);
+    if (status.is_ok()) update_lease_deadline(get_affected_lease(command, result), entry.index);
+    return encode_forwarded_result(status, std::move(result));
 }
 
 void StateMachine::apply_entry(const assent_entry_t& entry, const pb::Entry& parsed,
                                const ResultFn& on_result) {
     apply_stamp(entry);
-    // The entry was proposed before an older snapshot was restored. Version 0.9.0 ignores it too.
-    if (legacy_) return;
     pb::CommandResult result;
     for (const pb::Command& command : parsed.commands()) {
         const bool needs_result = on_result || command.has_grant();
@@ -96,19 +110,6 @@ void StateMachine::update_lease_deadline(int64_t id, uint64_t index) {
         lease_deadlines_.remove(id);
     else if (found->second.lease.renewed() == index)
         lease_deadlines_.renew(id, found->second.lease.ttl_s(), raw_now_us());
-}
-
-std::string StateMachine::answer_legacy_query(std::string_view data) {
-    return legacy_->answer_query(data, [this](int64_t id) {
-        return lease_deadlines_.time_to_live_s(id, raw_now_us());
-    });
-}
-
-void StateMachine::compact_locally(int64_t revision) {
-    pb::Command command;
-    command.mutable_compact()->set_revision(revision);
-    // This fails only if the revision has already been compacted.
-    (void)store_.apply(command, {position_.applied, 0}, nullptr);
 }
 
 }  // namespace assent::etcd

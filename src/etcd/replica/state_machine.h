@@ -3,9 +3,9 @@
 
 #include <assent/assent.h>
 
-#include <optional>
+#include <functional>
+#include <string>
 
-#include "etcd/legacy/machine.h"
 #include "etcd/replica/lease_deadlines.h"
 #include "etcd/store/position.h"
 #include "etcd/store/store.h"
@@ -20,7 +20,9 @@ class StateMachine {
     using ResultFn = std::function<void(uint64_t serial, const Status&, pb::CommandResult&)>;
 
     // Every lease starts with its full TTL. Throws Failure if the image is inconsistent.
-    StateMachine(StoreImage image, const Position& position);
+    // Tests pass `program_version` to act as a later release.
+    StateMachine(StoreImage image, const Position& position,
+                 uint32_t program_version = kStoreVersion);
 
     Store& store() { return store_; }
     LeaseDeadlines& lease_deadlines() { return lease_deadlines_; }
@@ -28,30 +30,31 @@ class StateMachine {
     bool is_cluster_known() const { return position_.cluster_high || position_.cluster_low; }
     void set_cluster(const assent_cluster_id_t& cluster);
 
-    // Returns whether a replica of version 0.9.0 may still exist.
-    bool is_legacy() const { return legacy_.has_value(); }
     // Returns whether the store comes from another cluster and its revision has not been raised.
     // Clients may have seen higher revisions, so nothing may be read from it.
     bool is_awaiting_bump() const;
+    // Returns whether the master should propose a stamped entry even if no client writes, in order
+    // to record the cluster ID, raise the revision or enable this program's version.
+    bool needs_stamp() const;
 
-    // Applies an entry in the format of version 0.9.0, and returns its result.
-    std::string apply_legacy_entry(const assent_entry_t& entry);
-    // Applies an entry whose content is `parsed`. `on_result` may be empty.
+    // Applies an entry whose content is `parsed`. `on_result` may be empty. Throws Failure if the
+    // voters have enabled a later version than this program's.
     void apply_entry(const assent_entry_t& entry, const pb::Entry& parsed,
                      const ResultFn& on_result);
-    // Answers a query of version 0.9.0. Requires is_legacy().
-    std::string answer_legacy_query(std::string_view data);
-    // Discards history on this node only. Requires is_legacy(), in which history is not compared.
-    void compact_locally(int64_t revision);
-    uint64_t digest() const { return legacy_ ? legacy_->digest() : store_.digest(); }
+    // Like apply_entry(), but for an entry with `wants_result`. Returns the encoded result.
+    std::string apply_forwarded_entry(const assent_entry_t& entry, const pb::Entry& parsed);
+    uint64_t digest() const { return store_.digest(); }
 
   private:
+    // Returns whether no entry has ever been applied to the store.
+    bool is_new() const;
+    void enable_version(const assent_entry_t& entry);
     void apply_stamp(const assent_entry_t& entry);
     void update_lease_deadline(int64_t id, uint64_t index);
 
     Store store_;
     Position position_;
-    std::optional<legacy::Machine> legacy_;
+    const uint32_t program_version_;
     LeaseDeadlines lease_deadlines_;
 };
 

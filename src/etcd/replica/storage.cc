@@ -1,15 +1,6 @@
 #include "etcd/replica/storage.h"
 
-#include <unistd.h>
-
-#include <cerrno>
-#include <cstdio>
-#include <cstring>
-
-#include "base/failure.h"
-#include "base/log.h"
 #include "etcd/disk/snapshot.h"
-#include "etcd/legacy/sqlite_store.h"
 
 namespace assent::etcd {
 
@@ -30,25 +21,9 @@ std::string capture_error(const std::function<void()>& job) {
 Storage::Storage(Loop& loop, const std::string& directory)
     : database_(directory), database_worker_(std::in_place, loop), snapshot_worker_(loop) {}
 
-std::unique_ptr<StateMachine> Storage::read_machine(const std::string& legacy_store) {
-    if (database_.position() == Position{} && ::access(legacy_store.c_str(), F_OK) == 0)
-        convert_legacy_store(legacy_store);
+std::unique_ptr<StateMachine> Storage::read_machine() {
     saved_position_ = database_.position();
     return std::make_unique<StateMachine>(database_.read(), saved_position_);
-}
-
-void Storage::convert_legacy_store(const std::string& path) {
-    const auto [image, position] = legacy::read_store(path);
-    database_.replace(image, position);
-    const std::string new_path = path + ".converted";
-    if (std::rename(path.c_str(), new_path.c_str()) != 0) {
-        ASSENT_WARNING("converted {}, but cannot rename it: {}. Remove it manually", path,
-                       std::strerror(errno));
-        return;
-    }
-    // The write-ahead log is part of the store, but it does not always exist.
-    (void)std::rename((path + "-wal").c_str(), (new_path + "-wal").c_str());
-    ASSENT_NOTICE("converted the store of version 0.9.0, and renamed it to {}", new_path);
 }
 
 void Storage::save_changes(StateMachine& machine, DoneFn done) {

@@ -22,9 +22,8 @@ class Storage {
     // Opens the database. Throws Failure.
     Storage(Loop& loop, const std::string& directory);
 
-    // Reads the database, after converting `legacy_store` if the database is empty. Blocks and
-    // throws Failure.
-    std::unique_ptr<StateMachine> read_machine(const std::string& legacy_store);
+    // Reads the database. Blocks and throws Failure.
+    std::unique_ptr<StateMachine> read_machine();
 
     // Returns the position that is durable.
     const Position& saved_position() const { return saved_position_; }
@@ -50,8 +49,6 @@ class Storage {
         bool is_written = false;
         std::string error;
     };
-
-    void convert_legacy_store(const std::string& path);
 
     // While the worker exists and is busy, only its thread uses these two members.
     Database database_;

@@ -3,21 +3,13 @@
 #include <algorithm>
 #include <utility>
 
-#include "etcd/legacy/machine.h"
-
 namespace assent::etcd {
 
 namespace {
 
-// An entry of version 0.9.0 contains only one command, so more of them must be in flight.
-constexpr size_t kMaxLegacyEntriesInFlight = 256;
 constexpr size_t kMaxBytesInFlight = 4 << 20;
 // The maximum size of the tag and the length that precede a command.
 constexpr size_t kCommandPrefixBytes = 6;
-
-const Status kNeedsUpgrade{Code::failed_precondition,
-                           "assent-etcd: this call is not enabled yet, because a node may still "
-                           "run version 0.9.0. Start the new assent-etcd on every node"};
 
 // Appends an encoded command to an encoded pb::Entry.
 void append_command(std::string& entry, const std::string& command) {
@@ -48,25 +40,15 @@ void WriteBatcher::add(pb::Command command, int64_t deadline_us, Replica::WriteD
     lane.call_bytes += call.command.size();
 }
 
-std::optional<WriteBatcher::Proposal> WriteBatcher::take_proposal(bool is_legacy) {
-    for (; !is_legacy && !awaiting_upgrade_.empty(); awaiting_upgrade_.pop_back()) {
-        const auto found = calls_.find(awaiting_upgrade_.back());
-        if (found == calls_.end()) continue;
-        found->second.needs_upgrade = false;
-        lanes_[found->second.lane].queue.push_front(found->first);
-    }
-    const size_t max_entries = is_legacy ? kMaxLegacyEntriesInFlight : kMaxEntriesInFlight;
+std::optional<WriteBatcher::Proposal> WriteBatcher::take_proposal() {
     for (size_t index = 0; index < lanes_.size(); ++index) {
         Lane& lane = lanes_[index];
-        if (lane.queue.empty() || lane.entries_in_flight >= max_entries ||
+        if (lane.queue.empty() || lane.entries_in_flight >= kMaxEntriesInFlight ||
             lane.bytes_in_flight >= kMaxBytesInFlight)
             continue;
         Proposal proposal;
         proposal.lane = index;
-        if (is_legacy)
-            pack_legacy_entry(lane, proposal);
-        else
-            pack_entry(lane, proposal);
+        pack_entry(lane, proposal);
         if (proposal.serials.empty()) continue;
         ++lane.entries_in_flight;
         lane.bytes_in_flight += proposal.data.size();
@@ -89,24 +71,6 @@ void WriteBatcher::pack_entry(Lane& lane, Proposal& proposal) {
         proposal.serials.push_back(found->first);
         proposal.deadline_us = std::max(proposal.deadline_us, call.deadline_us);
         is_closed = call.needs_own_entry;
-    }
-}
-
-void WriteBatcher::pack_legacy_entry(Lane& lane, Proposal& proposal) {
-    for (; proposal.serials.empty() && !lane.queue.empty(); lane.queue.pop_front()) {
-        const auto found = calls_.find(lane.queue.front());
-        if (found == calls_.end()) continue;
-        Call& call = found->second;
-        pb::Command& command = proposal.legacy_command.emplace();
-        command.ParseFromString(call.command);
-        if (std::optional<std::string> data = legacy::encode_command(command)) {
-            proposal.data = std::move(*data);
-            proposal.deadline_us = call.deadline_us;
-            proposal.serials.push_back(found->first);
-        } else {
-            call.needs_upgrade = true;
-            awaiting_upgrade_.push_back(found->first);
-        }
     }
 }
 
@@ -140,16 +104,14 @@ void WriteBatcher::fail_call(uint64_t serial, const Status& status) {
 }
 
 void WriteBatcher::expire_calls(int64_t now_us) {
-    std::vector<std::pair<uint64_t, bool>> expired;
+    std::vector<uint64_t> expired;
     for (const auto& [serial, call] : calls_) {
-        if (call.deadline_us <= now_us) expired.emplace_back(serial, call.needs_upgrade);
+        if (call.deadline_us <= now_us) expired.push_back(serial);
     }
     if (expired.empty()) return;
-    for (const auto& [serial, needs_upgrade] : expired)
-        fail_call(serial, needs_upgrade ? kNeedsUpgrade : kTimedOut);
+    for (const uint64_t serial : expired) fail_call(serial, kTimedOut);
     const auto is_answered = [this](uint64_t serial) { return !calls_.contains(serial); };
     for (Lane& lane : lanes_) std::erase_if(lane.queue, is_answered);
-    std::erase_if(awaiting_upgrade_, is_answered);
 }
 
 }  // namespace assent::etcd

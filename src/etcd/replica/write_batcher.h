@@ -28,8 +28,6 @@ class WriteBatcher {
         // The latest deadline of the commands.
         int64_t deadline_us = 0;
         std::vector<uint64_t> serials;
-        // The only command of an entry in the format of version 0.9.0.
-        std::optional<pb::Command> legacy_command;
         size_t lane = 0;
     };
 
@@ -39,7 +37,7 @@ class WriteBatcher {
 
     void add(pb::Command command, int64_t deadline_us, Replica::WriteDone done);
     // Returns the next entry, if there is one and the limits allow it.
-    std::optional<Proposal> take_proposal(bool is_legacy);
+    std::optional<Proposal> take_proposal();
     // Records that the entry is no longer in flight. Its calls continue to wait.
     void finish_proposal(const Proposal& proposal);
     // Handles an entry that assentd refused for its size, by proposing its commands separately.
@@ -58,7 +56,6 @@ class WriteBatcher {
         Replica::WriteDone done;
         size_t lane = 0;
         bool needs_own_entry = false;
-        bool needs_upgrade = false;
     };
     struct Lane {
         // The serials of the unsent commands. Some of the calls may have expired.
@@ -70,15 +67,12 @@ class WriteBatcher {
     };
 
     void pack_entry(Lane& lane, Proposal& proposal);
-    void pack_legacy_entry(Lane& lane, Proposal& proposal);
 
     const uint64_t origin_;
     uint64_t last_serial_ = 0;
     std::unordered_map<uint64_t, Call> calls_;
     // The lane for leases comes first.
     std::array<Lane, 2> lanes_;
-    // The commands that version 0.9.0 does not have.
-    std::vector<uint64_t> awaiting_upgrade_;
 };
 
 }  // namespace assent::etcd

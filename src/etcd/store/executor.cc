@@ -1,6 +1,6 @@
 #include "etcd/store/executor.h"
 
-#include <fmt/core.h>
+#include <fmt/format.h>
 
 #include <algorithm>
 

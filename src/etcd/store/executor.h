@@ -28,8 +28,6 @@ class Executor {
     Status run(const pb::TxnRequest& request, pb::TxnResponse* response);
 
     bool has_put() const { return has_put_; }
-    // See Store::Effects.
-    uint64_t keys_in_ranges() const { return keys_in_ranges_; }
 
   private:
     Status check_key(const pb::PutRequest& request) const;

@@ -18,10 +18,11 @@ constexpr uint64_t kUnknownAlarmMember = 1;
 StoreImage make_empty_image() {
     StoreImage image;
     image.metadata.set_revision(1);
+    image.metadata.set_version(kInitialStoreVersion);
     return image;
 }
 
-// Rolls back any uncommitted changes when a command finishes, even if a CommitCheck throws.
+// Rolls back any uncommitted changes when a command finishes.
 class RollbackGuard {
   public:
     explicit RollbackGuard(StoreData& data) : data_(data) {}
@@ -40,12 +41,12 @@ class Store::State {
   public:
     explicit State(StoreImage image) : data(std::move(image)) {}
 
-    Status apply(const pb::Command& command, const EntryContext& context, pb::CommandResult* result,
-                 const CommitCheck& check) {
+    Status apply(const pb::Command& command, const EntryContext& context,
+                 pb::CommandResult* result) {
         switch (command.kind_case()) {
             case pb::Command::kPut:
             case pb::Command::kDeleteRange:
-            case pb::Command::kTxn: return change_keys(command, context, result, check);
+            case pb::Command::kTxn: return change_keys(command, context, result);
             case pb::Command::kGrant:
                 return grant_lease(command.grant(), command.caller(), context.index, result);
             case pb::Command::kKeepAlive:
@@ -94,7 +95,7 @@ class Store::State {
     }
 
     Status change_keys(const pb::Command& command, const EntryContext& context,
-                       pb::CommandResult* result, const CommitCheck& check) {
+                       pb::CommandResult* result) {
         if (has_alarm() && (command.has_put() || contains_put(command.txn()))) return kNoSpace;
         const RollbackGuard guard(data);
         Executor executor(data, command.caller(), context.max_result_bytes);
@@ -108,11 +109,6 @@ class Store::State {
                                   result ? result->mutable_delete_range() : nullptr);
         }
         if (status.is_ok() && executor.has_put()) status = check_quota(data.size_bytes());
-        if (status.is_ok() && check) {
-            const auto end = data.log().events().end();
-            const std::vector<Event> events(end - static_cast<ptrdiff_t>(data.staged_count()), end);
-            status = check({*result, events, executor.keys_in_ranges()});
-        }
         if (status.is_ok()) data.commit();
         return status;
     }
@@ -257,10 +253,10 @@ Store::Store(StoreImage image) : state_(std::make_unique<State>(std::move(image)
 Store::~Store() = default;
 
 Status Store::apply(const pb::Command& command, const EntryContext& context,
-                    pb::CommandResult* result, const CommitCheck& check) {
+                    pb::CommandResult* result) {
     if (result) result->Clear();
     Status status = validate_contents(command);
-    if (status.is_ok()) status = state_->apply(command, context, result, check);
+    if (status.is_ok()) status = state_->apply(command, context, result);
     if (result && !status.is_ok()) result->Clear();
     return status;
 }

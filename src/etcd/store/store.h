@@ -10,7 +10,6 @@
 #include <map>
 #include <memory>
 #include <set>
-#include <span>
 #include <vector>
 
 #include "etcd/store/record.h"
@@ -19,9 +18,11 @@
 
 namespace assent::etcd {
 
-// The application version that this program announces. While StoreMetadata.version is lower, a
-// replica of version 0.9.0 may exist, and only the entries of etcd/legacy may be written.
+// The application version that this program announces. A feature of a new version may be used only
+// when StoreMetadata.version has reached that version.
 inline constexpr uint32_t kStoreVersion = 2;
+// The version of a new store. It must be the same in all programs that can share a group.
+inline constexpr uint32_t kInitialStoreVersion = 2;
 inline constexpr uint64_t kDefaultQuotaBytes = uint64_t{2} << 30;
 // The maximum size of the keys and values in the result of a transaction or a delete.
 inline constexpr uint64_t kMaxResultBytes = uint64_t{256} << 20;
@@ -82,17 +83,6 @@ struct RangeResult {
 
 class Store {
   public:
-    // The work of a command that has run but can still be rolled back.
-    struct Effects {
-        const pb::CommandResult& result;
-        std::span<const Event> events;
-        // The total number of keys in the ranges that the evaluated comparisons, reads and deletes
-        // named with a `range_end`.
-        uint64_t keys_in_ranges;
-    };
-    // Decides whether a successful put, delete or transaction is kept. An error rolls it back.
-    using CommitCheck = std::function<Status(const Effects&)>;
-
     // Creates an empty store at revision 1 with the default quota.
     Store();
     // Creates a store from an image. Throws Failure if the image is inconsistent.
@@ -103,9 +93,9 @@ class Store {
 
     // Validates and runs a command. If it fails, nothing changes, except that exceeding the quota
     // activates the NOSPACE alarm. In `result`, each header contains only the revision. `result`
-    // may be null if no client waits for it on this node, but not if there is a `check`.
-    Status apply(const pb::Command& command, const EntryContext& context, pb::CommandResult* result,
-                 const CommitCheck& check = {});
+    // may be null if no client waits for it on this node.
+    Status apply(const pb::Command& command, const EntryContext& context,
+                 pb::CommandResult* result);
     // These methods set the corresponding fields of the metadata.
     void set_version(uint32_t version);
     void set_cluster(uint64_t high, uint64_t low);

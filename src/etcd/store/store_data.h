@@ -44,7 +44,6 @@ class StoreData {
     const KeyIndex& keys() const { return keys_; }
     const EventLog& log() const { return log_; }
 
-    size_t staged_count() const { return staged_count_; }
     // Returns the revision that commit() would leave.
     int64_t staged_revision() const { return metadata_.revision() + (staged_count_ > 0 ? 1 : 0); }
     uint64_t size_bytes() const {

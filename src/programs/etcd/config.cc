@@ -1,7 +1,7 @@
 #include "programs/etcd/config.h"
 
 #include <fcntl.h>
-#include <fmt/core.h>
+#include <fmt/format.h>
 #include <sys/stat.h>
 
 #include <algorithm>
@@ -161,7 +161,10 @@ void read_main_section(Section& section, Config& config) {
     section.take("socket", config.socket);
     section.take("other_daemons", config.other_daemons);
     section.take("other_daemons_key", config.other_daemons_key);
-    section.take("store", config.store);
+    if (std::string path; section.take("store", path))
+        reject(
+            "the key \"store\" is no longer supported, because it names the data file of version "
+            "0.9.0. See OLD DATA in assent-etcd(8)");
     section.take("directory", config.directory);
     section.take("timeout_ms", config.timeout_ms, 1, 65535);
     section.take("grpc_timeout_ms", config.grpc_timeout_ms, 1, 65535);
@@ -312,8 +315,6 @@ Config parse_config(std::string_view text) {
             reject("there is no section [{}], only [assent-etcd] and [node ID]", section.name());
         }
     }
-    if (config.directory.empty())
-        config.directory = config.store.substr(0, config.store.rfind('/') + 1) + "db";
     validate_config(config);
     return config;
 }

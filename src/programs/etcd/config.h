@@ -32,10 +32,7 @@ struct Config {
     std::string socket = "/run/assent/assentd.sock";
     std::vector<std::string> other_daemons;
     std::string other_daemons_key;
-    // The SQLite file of version 0.9.0.
-    std::string store = "/var/lib/assent-etcd/store.sqlite";
-    // The default is the subdirectory "db" of the directory that contains `store`.
-    std::string directory;
+    std::string directory = "/var/lib/assent-etcd/db";
     // The timeout of JSON calls. Patroni waits for only a third of its retry_timeout.
     int64_t timeout_ms = 1200;
     int64_t grpc_timeout_ms = 7000;

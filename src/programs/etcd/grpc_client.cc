@@ -1,6 +1,6 @@
 #include "programs/etcd/grpc_client.h"
 
-#include <fmt/core.h>
+#include <fmt/format.h>
 #include <gnutls/gnutls.h>
 #include <netdb.h>
 #include <netinet/tcp.h>

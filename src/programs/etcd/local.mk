@@ -33,7 +33,6 @@ src_programs_etcd_assent_etcd_LDADD = \
 	src/etcd/replica/libetcd_replica.a \
 	src/etcd/http/libetcd_http.a \
 	src/etcd/disk/libetcd_disk.a \
-	src/etcd/legacy/libetcd_legacy.a \
 	src/etcd/store/libetcd_store.a \
 	$(etcd_base_libs) src/libassent/libassent.la $(MALLOC_LIBS)
 

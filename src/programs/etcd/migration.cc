@@ -1,6 +1,6 @@
 #include "programs/etcd/migration.h"
 
-#include <fmt/core.h>
+#include <fmt/format.h>
 
 #include <algorithm>
 #include <cstdio>

@@ -127,7 +127,6 @@ std::unique_ptr<AttachedReplica> load_replica(Loop& loop, const Config& config,
     options.other_daemons = config.other_daemons;
     options.other_daemons_key = config.other_daemons_key;
     options.directory = config.directory;
-    options.legacy_store = config.store;
     options.quota_bytes = uint64_t(config.quota_bytes);
     options.history_retention_s = config.history_retention_s;
     const StartTimeoutExtension extension;

@@ -9,12 +9,9 @@ import json
 import os
 import signal
 import socket
-import subprocess
-import tempfile
 from contextlib import ExitStack, closing, contextmanager
 
 from .arbiters import Arbiters
-from .build import TOP
 from .cluster import Cluster
 from .process import Process
 from .wait import wait_for
@@ -22,7 +19,6 @@ from .wait import wait_for
 CONFIG = "/etc/corosync/assent-etcd.conf"
 # The group is named kv because Host.ctl() uses that group by default.
 GROUP = "\nkv {\napplication: attached\ndigest_every: 50\nwrite: key:*\n}\n"
-OUT_OF_RANGE = 11
 EVERYTHING = {"key": "AA==", "range_end": "AA=="}
 # A fake fence agent. It saves its input in a file and waits until the test supplies an exit code.
 AGENT = """#!/bin/sh
@@ -146,10 +142,6 @@ class Client:
             response = connection.getresponse()
             return response.status, response.read().decode()
 
-    def has_full_api(self):
-        """Returns whether the calls that release 0.9.0 lacks are enabled. Changes no state."""
-        return self.request("kv/compaction", {"revision": 2**62})[1].get("code") == OUT_OF_RANGE
-
     def wait_ready(self):
         wait_for(
             lambda: self.call("maintenance/status"),
@@ -158,23 +150,6 @@ class Client:
             interval=0.05,
         )
         return self
-
-
-@contextmanager
-def old_program():
-    """Yields the path of the Python program of release 0.9.0, which needs python3-h11.
-
-    The program is extracted from git, unless $ASSENT_OLD_ETCD names that release's directory etcd/.
-    """
-    if "ASSENT_OLD_ETCD" in os.environ:
-        yield os.path.join(os.environ["ASSENT_OLD_ETCD"], "assent-etcd")
-        return
-    with open(os.path.join(TOP, "tools/releases"), encoding="ascii") as releases:
-        commit = next(line.split()[1] for line in releases if line.startswith("0.9.0 "))
-    archive = subprocess.check_output(["git", "-C", TOP, "archive", commit, "etcd"])
-    with tempfile.TemporaryDirectory() as directory:
-        subprocess.run(["tar", "-xC", directory], input=archive, check=True)
-        yield os.path.join(directory, "etcd/assent-etcd")
 
 
 def logged(process):
@@ -189,17 +164,7 @@ class Server(Process):
         log = f"{host.directory}/log/assent-etcd.log"
         argv = [host.build.program("assent-etcd"), *options]
         super().__init__(f"assent-etcd of node {host.node}", host.namespaces, argv, log)
-        self._build, self._fatal_signal, self.is_old = host.build, None, False
-
-    def use_old_program(self, program):
-        """Selects the result of old_program() for the next start."""
-        self.argv[0], self.env, self.is_old = program, self._build.python_environment(), True
-
-    def upgrade(self):
-        """Stops the old program and starts the current one."""
-        assert self.stop() == 0
-        self.argv[0], self.is_old = self._build.program("assent-etcd"), False
-        self.start()
+        self._fatal_signal = None
 
     def start(self):
         self._record_fatal_signal()
@@ -234,12 +199,10 @@ def install_agent(host):
 class Pair:
     """Two nodes with assent-etcd and one arbiter. Use it as a context manager.
 
-    `config(host)` returns additional lines for a host's assent-etcd.conf. If `old` is the result
-    of old_program(), the nodes start with that program.
+    `config(host)` returns additional lines for a host's assent-etcd.conf.
     """
 
-    def __init__(self, config=lambda host: "", assent="", old=None, group=GROUP, **options):
-        self._old = old
+    def __init__(self, config=lambda host: "", assent="", group=GROUP, **options):
         self._config, self._options = config, dict(
             options, assent=Arbiters.conf(1) + group + assent
         )
@@ -254,8 +217,6 @@ class Pair:
             for host in self.cluster:
                 self.configure(host, self._config(host))
                 self.servers[host.node] = Server(host)
-                if self._old:
-                    self.servers[host.node].use_old_program(self._old)
                 self.servers[host.node].start()
             self.arbiters.start(self.cluster.start())
             self.wait_healthy()
@@ -278,7 +239,7 @@ class Pair:
         host.write_secret(
             "assent-etcd.conf",
             (
-                "[assent-etcd]\ngroup = kv\nstore = /var/lib/store.sqlite\n"
+                "[assent-etcd]\ngroup = kv\ndirectory = /var/lib/db\n"
                 "users = /etc/corosync/users\n" + lines
             ).encode(),
         )
@@ -289,9 +250,7 @@ class Pair:
         return host.namespaces.run(argv, timeout=30, **options)
 
     def wait_healthy(self):
-        """Waits until both replicas are healthy and, unless one runs release 0.9.0, until
-        they serve the full API.
-        """
+        """Waits until both replicas are healthy and answer linearizable reads."""
         self.arbiters.wait_agreed(60)
         for host in self.cluster:
             wait_for(
@@ -299,9 +258,13 @@ class Pair:
                 60,
                 f"assent-etcd of node {host.node}",
             )
-        if not any(server.is_old for server in self.servers.values()):
-            for host in self.cluster:
-                wait_for(Client(host).has_full_api, 60, f"the full API on node {host.node}", 0.1)
+        for host in self.cluster:
+            wait_for(
+                lambda host=host: Client(host).call("kv/range", key=text("ready")),
+                60,
+                f"a read on node {host.node}",
+                0.1,
+            )
 
     def wait_master_is(self, node):
         wait_for(

@@ -1,0 +1,65 @@
+#include "etcd/replica/entries.h"
+
+#include <utility>
+
+namespace assent::etcd {
+
+Status parse_entry(std::string_view data, pb::Entry& entry) {
+    if (has_obsolete_format(data)) {
+        return {Code::invalid_argument,
+                "the write has the format of assent-etcd 0.9.0, which is no longer supported. "
+                "See OLD DATA in assent-etcd(8)"};
+    }
+    bool is_valid = entry.ParseFromArray(data.data(), int(data.size())) &&
+                    (!entry.wants_result() || entry.commands_size() == 1);
+    for (const pb::Command& command : entry.commands())
+        is_valid = is_valid && command.kind_case() != pb::Command::KIND_NOT_SET;
+    if (is_valid) return {};
+    return {Code::invalid_argument,
+            "this version does not know the write. Run the same assent-etcd on all nodes"};
+}
+
+std::string encode_no_op_entry() {
+    pb::Entry entry;
+    // The origin is arbitrary. It only keeps the encoded entry from being empty.
+    entry.set_origin(1);
+    return entry.SerializeAsString();
+}
+
+bool can_forward(const pb::Command& command) {
+    return command.has_put() || command.has_delete_range() || command.has_txn() ||
+           command.has_grant() || command.has_revoke() || command.has_keep_alive();
+}
+
+std::string encode_forwarded_entry(pb::Command command) {
+    // A later version might interpret a field that this version ignores.
+    command.DiscardUnknownFields();
+    pb::Entry entry;
+    entry.set_wants_result(true);
+    *entry.add_commands() = std::move(command);
+    return entry.SerializeAsString();
+}
+
+std::string encode_forwarded_result(const Status& status, pb::CommandResult result) {
+    pb::ForwardedResult forwarded;
+    forwarded.set_code(uint32_t(status.code));
+    forwarded.set_message(status.message);
+    if (status.is_ok()) *forwarded.mutable_result() = std::move(result);
+    return forwarded.SerializeAsString();
+}
+
+Status decode_forwarded_result(std::string_view data, pb::CommandResult& result) {
+    pb::ForwardedResult forwarded;
+    const bool is_valid = forwarded.ParseFromArray(data.data(), int(data.size())) &&
+                          forwarded.code() <= uint32_t(Code::unauthenticated) &&
+                          forwarded.has_result() == (forwarded.code() == uint32_t(Code::ok));
+    if (!is_valid) {
+        return {Code::internal,
+                "assent-etcd: the forwarded request may have been applied, but its result is "
+                "malformed. Run the same assent-etcd on all nodes"};
+    }
+    result = std::move(*forwarded.mutable_result());
+    return {Code(forwarded.code()), forwarded.message()};
+}
+
+}  // namespace assent::etcd

@@ -1,0 +1,31 @@
+// The ledger entries that do not pass through the WriteBatcher, and the checks for all entries.
+#pragma once
+
+#include <string>
+#include <string_view>
+
+#include "etcd/store/status.h"
+#include "proto/etcd_store.pb.h"
+
+namespace assent::etcd {
+
+// The maximum size of the keys and values in the result of a forwarded command. assentd passes on
+// at most 1 MiB, which must also hold the headers of a transaction's responses.
+inline constexpr uint64_t kMaxForwardedResultBytes = 1000 << 10;
+
+// Returns whether an entry or a query has the JSON format of version 0.9.0, which is refused.
+inline bool has_obsolete_format(std::string_view data) { return data.starts_with('['); }
+// Parses an entry. If this version cannot apply it, the error has the reason and the remedy.
+Status parse_entry(std::string_view data, pb::Entry& entry);
+// Returns an entry without commands.
+std::string encode_no_op_entry();
+
+// Returns whether a command may be sent through another node's daemon.
+bool can_forward(const pb::Command& command);
+// Returns an entry whose result is returned in the reply to the write.
+std::string encode_forwarded_entry(pb::Command command);
+std::string encode_forwarded_result(const Status& status, pb::CommandResult result);
+// Returns the status of the forwarded command, and sets `result` if that is ok.
+Status decode_forwarded_result(std::string_view data, pb::CommandResult& result);
+
+}  // namespace assent::etcd

@@ -1,0 +1,236 @@
+// Tests the database and the snapshots of assent-etcd.
+
+#include <fcntl.h>
+#include <fmt/format.h>
+#include <gtest/gtest.h>
+
+#include <filesystem>
+#include <fstream>
+#include <random>
+#include <sstream>
+
+#include "base/failure.h"
+#include "base/fd.h"
+#include "etcd/disk/database.h"
+#include "etcd/disk/snapshot.h"
+
+namespace assent::etcd {
+namespace {
+
+pb::Command make_put(const std::string& key, const std::string& value, int64_t lease = 0) {
+    pb::Command command;
+    command.mutable_put()->set_key(key);
+    command.mutable_put()->set_value(value);
+    command.mutable_put()->set_lease(lease);
+    return command;
+}
+
+pb::Command make_delete(const std::string& key, const std::string& end = "") {
+    pb::Command command;
+    command.mutable_delete_range()->set_key(key);
+    command.mutable_delete_range()->set_range_end(end);
+    return command;
+}
+
+pb::Command make_grant(int64_t id) {
+    pb::Command command;
+    command.mutable_grant()->set_id(id);
+    command.mutable_grant()->set_ttl(30);
+    command.mutable_caller()->set_user("alice");
+    command.mutable_caller()->set_node(2);
+    command.mutable_caller()->set_uid(UINT32_MAX);
+    return command;
+}
+
+pb::Command make_compaction(int64_t revision) {
+    pb::Command command;
+    command.mutable_compact()->set_revision(revision);
+    return command;
+}
+
+std::string describe(const StoreImage& image) {
+    std::string text = image.metadata.DebugString();
+    for (const RecordPtr& record : image.records)
+        text += fmt::format("{}={} {} {}.{} {} {}\n", record->key, record->value,
+                            record->create_revision, record->mod_revision, record->sub_revision,
+                            record->version, record->lease);
+    std::map<int64_t, std::string> leases;
+    for (const pb::Lease& lease : image.leases) leases[lease.id()] = lease.DebugString();
+    for (const auto& [id, lease] : leases) text += lease;
+    return text;
+}
+
+// Returns the message of the Failure that `action` throws, or an empty string.
+std::string capture_failure(const std::function<void()>& action) {
+    try {
+        action();
+        return {};
+    } catch (const Failure& failure) {
+        return failure.what();
+    }
+}
+
+// Returns the contents of all files below a directory, by path.
+std::map<std::string, std::string> read_files(const std::string& directory) {
+    std::map<std::string, std::string> files;
+    for (const auto& entry : std::filesystem::recursive_directory_iterator(directory)) {
+        std::ostringstream contents;
+        if (entry.is_regular_file()) contents << std::ifstream(entry.path()).rdbuf();
+        files[entry.path()] = contents.str();
+    }
+    return files;
+}
+
+class EtcdFiles : public testing::Test {
+  protected:
+    void SetUp() override {
+        ASSERT_NE(::mkdtemp(directory_.data()), nullptr);
+        // These commands create the revisions 2 to 6.
+        for (const pb::Command& command :
+             {make_grant(7), make_grant(-1), make_put("a", "1"), make_put("b", "", 7),
+              make_put("a", "2"), make_put("c", std::string("\0\xff", 2)), make_delete("c")})
+            run(command);
+    }
+    void TearDown() override { std::filesystem::remove_all(directory_); }
+
+    void run(const pb::Command& command) {
+        ASSERT_EQ(store_.apply(command, {++index_, 0}, nullptr), Status{});
+    }
+
+    std::string path(const char* name) const { return directory_ + "/" + name; }
+
+    // Writes the store to the file "snapshot", and returns its length.
+    uint64_t save() {
+        file_ = Fd(::open(path("snapshot").c_str(), O_RDWR | O_CREAT | O_TRUNC | O_CLOEXEC, 0600));
+        write_snapshot(file_.get(), store_.make_image());
+        return std::filesystem::file_size(path("snapshot"));
+    }
+
+    StoreImage save_and_load() {
+        const uint64_t length = save();
+        return read_snapshot(file_.get(), length);
+    }
+
+    std::string directory_ = testing::TempDir() + "assent-etcd-XXXXXX";
+    Store store_;
+    uint64_t index_ = 0;
+    Fd file_;
+};
+
+TEST_F(EtcdFiles, NewDatabaseContainsAnEmptyStore) {
+    const Database database(path("db"));
+    EXPECT_EQ(database.position(), Position{});
+    EXPECT_EQ(describe(database.read()), describe(Store().make_image()));
+}
+
+TEST_F(EtcdFiles, DatabaseKeepsChangesWhenReopened) {
+    const Position position{9, UINT64_MAX, 3};
+    {
+        Database database(path("db"));
+        database.write(store_.take_changes(), {7, 0, 0});
+        pb::Command revoke;
+        revoke.mutable_revoke()->set_id(7);
+        run(revoke);
+        run(make_compaction(5));
+        EXPECT_FALSE(store_.collect_garbage(100));
+        database.write(store_.take_changes(), position);
+    }
+    const Database database(path("db"));
+    EXPECT_EQ(database.position(), position);
+    EXPECT_EQ(describe(database.read()), describe(store_.make_image()));
+}
+
+// Compactions remove records from the middle of blocks, and imports insert records there.
+TEST_F(EtcdFiles, DatabaseFollowsRandomChangesAcrossBlocks) {
+    Database database(path("db"));
+    std::mt19937 random(1);
+    for (int step = 1; step <= 3000; ++step) {
+        const std::string key = std::to_string(random() % 80);
+        const std::string value(random() % 20 == 0 ? 40'000 : random() % 3000,
+                                char('a' + step % 26));
+        const int64_t history = store_.revision() - store_.compact_revision();
+        const auto choice = random() % 100;
+        pb::Command command = choice < 80 ? make_put(key, value) : make_delete(key, key + "3");
+        if (choice >= 98 && history > 0) {
+            command = make_compaction(store_.revision() - int64_t(random()) % history);
+        } else if (choice == 97) {
+            pb::KeyValue& kv = *command.mutable_import_keys()->add_kvs();
+            Record{key, value, 1, std::max<int64_t>(store_.revision() - int64_t(random() % 200), 1),
+                   1}
+                .copy_to(kv);
+        }
+        run(command);
+        store_.collect_garbage(random() % 6);
+        if (random() % 40 != 0) continue;
+        database.write(store_.take_changes(), {uint64_t(step), 1, 2});
+        ASSERT_TRUE(describe(database.read()) == describe(store_.make_image())) << "step " << step;
+        if (random() % 10 == 0) database.replace(store_.make_image(), database.position());
+    }
+}
+
+TEST_F(EtcdFiles, ReplacementLeavesNothingOfTheOldState) {
+    Database(path("db")).write(store_.take_changes(), {7, 1, 2});
+    for (const uint64_t round : {1, 2, 3}) {
+        Store other;
+        ASSERT_TRUE(other.apply(make_grant(int64_t(round)), {1, 0}, nullptr).is_ok());
+        {
+            Database database(path("db"));
+            database.replace(other.make_image(), {1, 3, 4});
+            other.take_changes();
+            ASSERT_TRUE(other.apply(make_put("x", std::to_string(round)), {2, 0}, nullptr).is_ok());
+            database.write(other.take_changes(), {round, 3, 4});
+        }
+        const Database database(path("db"));
+        EXPECT_EQ(database.position(), (Position{round, 3, 4}));
+        EXPECT_EQ(describe(database.read()), describe(other.make_image()));
+    }
+}
+
+TEST_F(EtcdFiles, DatabaseIsLocked) {
+    const Database database(path("db"));
+    EXPECT_THROW(Database{path("db")}, Failure);
+}
+
+TEST_F(EtcdFiles, SnapshotContainsTheCompleteState) {
+    EXPECT_EQ(describe(save_and_load()), describe(store_.make_image()));
+}
+
+TEST_F(EtcdFiles, TruncatedSnapshotsAreRejected) {
+    const uint64_t length = save();
+    for (const uint64_t part : {uint64_t{0}, uint64_t{20}, length / 2, length - 1})
+        EXPECT_THROW(read_snapshot(file_.get(), part), Failure) << part;
+    ASSERT_EQ(::ftruncate(file_.get(), off_t(length - 1)), 0);
+    EXPECT_THROW(read_snapshot(file_.get(), length), Failure);
+}
+
+TEST_F(EtcdFiles, UnsupportedVersionsAreRefusedAndLeftUntouched) {
+    for (const uint32_t version : {0u, kStoreVersion + 1}) {
+        const char* advice = version == 0 ? "See OLD DATA" : "Upgrade assent-etcd";
+        store_.set_version(version);
+        EXPECT_PRED_FORMAT2(testing::IsSubstring, advice,
+                            capture_failure([&] { save_and_load(); }));
+
+        std::filesystem::remove_all(path("db"));
+        Database(path("db")).replace(store_.make_image(), {7, 1, 2});
+        const auto files = read_files(directory_);
+        EXPECT_PRED_FORMAT2(testing::IsSubstring, advice,
+                            capture_failure([&] { const Database database(path("db")); }));
+        EXPECT_TRUE(read_files(directory_) == files);
+    }
+}
+
+TEST_F(EtcdFiles, SqliteFilesAreRefusedAndLeftUntouched) {
+    std::ofstream(path("store.sqlite")) << "SQLite format 3" << '\0';
+    const auto files = read_files(directory_);
+    for (const char* name : {"db", "db/"}) {
+        EXPECT_PRED_FORMAT2(testing::IsSubstring, "store.sqlite: it has the format of",
+                            capture_failure([&] { const Database database(path(name)); }));
+    }
+    const Fd file(::open(path("store.sqlite").c_str(), O_RDONLY | O_CLOEXEC));
+    EXPECT_PRED_FORMAT2(testing::IsSubstring, "See OLD DATA",
+                        capture_failure([&] { read_snapshot(file.get(), 16); }));
+    EXPECT_EQ(read_files(directory_), files);
+}
+
+}  // namespace
+}  // namespace assent::etcd
