@@ -215,7 +215,7 @@ nemesis-claims: all
 # These targets test the Debian packages on hosts that boot systemd, and require root. FROM, TO and
 # DEBIAN13 each name a commit or a directory of .deb files. LIMIT is the maximum time that a request
 # may take.
-#   make check-upgrade [FROM=v0.9.0] [TO=HEAD] [DEBIAN13=HEAD|no] [LIMIT=SECONDS]
+#   make check-upgrade [FROM=COMMIT] [TO=HEAD] [DEBIAN13=HEAD|no] [LIMIT=SECONDS]
 #   make check-readme [TO=HEAD]
 check-upgrade:
 	$(top_srcdir)/tests/package/upgrade $(FROM:%=--from %) $(TO:%=--to %) \
@@ -393,7 +393,7 @@ EXTRA_DIST += debian/assent-exporter.install debian/assent-exporter.lintian-over
 	debian/assent-exporter.postinst
 EXTRA_DIST += README.md CONTRIBUTING.md COPYING autogen.sh check demo .ci/run tools/install-deps \
 	tools/layers tools/mutants tests/sim/mutant-seeds tools/version NEWS tools/python-site-dir \
-	tools/releases tools/check-fresh tools/restrict-programs tools/summarize-failure \
+	tools/check-fresh tools/restrict-programs tools/summarize-failure \
 	tools/debian-mirror .clang-format .clang-tidy .shellcheckrc tests/cluster/conftest.py \
 	tests/cluster/pytest.ini tests/cluster/assentcluster
 dist-hook:

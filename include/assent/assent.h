@@ -347,7 +347,7 @@ cs_error_t assent_initialize(assent_handle_t* handle, const char* address, const
  * - `ASSENT_LATE_DIGESTS`: the application queues its callbacks and executes them later, in order.
  *   See assent_digest().
  * - `ASSENT_STAMP_WRITES`: the master adds its time, the sender's node and the version of the
- *   applications to each write of this handle. All nodes need assentd 0.9.1 or later.
+ *   applications to each write of this handle.
  * - `ASSENT_DELEGATE_LEASE`: the application may answer linearizable reads itself while its node is
  *   master, at the price of a slower failover. See assent_read_index().
  *
@@ -609,10 +609,6 @@ const char* assent_version(void);
  *
  * The ordering guarantee also covers assent_txn() and assent_release(). It does not cover reads,
  * assent_write_as(), or the writes that the library uses to acquire and renew claims.
- *
- * The guarantee requires version 0.9.1 or later of the library, and of assentd(8) on all nodes.
- * While a cluster is being upgraded from 0.9.0, a write can still be overtaken by a later one. The
- * earlier write then either takes effect out of order or is reported as `ASSENT_CANCELLED`.
  *
  * @par Outcomes
  * `reply->outcome` is one of the following. `reply->code` is the corresponding assentctl(8) exit
@@ -1059,8 +1055,7 @@ typedef struct {
     const char* reason;
     /**
      * Pass this string to assent_watch_from() to resume after this event. It is empty for
-     * ASSENT_WATCH_ENDED events and for watches started with assent_watch(). Available since
-     * version 0.9.1.
+     * ASSENT_WATCH_ENDED events and for watches started with assent_watch().
      */
     const char* position;
 } assent_watched_t;
@@ -1106,7 +1101,7 @@ typedef void (*assent_watch_fn_t)(assent_handle_t handle, const assent_watched_t
  * writes can then be lost, and their indexes are reused. The library remembers the ledger's digest
  * at the current position of the watch, and the daemon checks that digest whenever the watch
  * reconnects. If it does not match, the watch ends with a reason that begins with "the history
- * changed". This requires version 0.9.1 or later of both the library and the daemon.
+ * changed".
  *
  * The index that you pass as `from` does not include a digest. If your program stores an index and
  * starts a new watch from it later, a restore in the meantime is not detected. Use
@@ -1148,7 +1143,7 @@ enum assent_watch_flag { ASSENT_WATCH_DELETED_KEYS = 1 };
  * @brief Start or resume a watch at a saved position.
  *
  * Works like assent_watch(), but also detects whether the history changed between two runs of your
- * program. It is available since version 0.9.1. `position` is one of the following:
+ * program. `position` is one of the following:
  *
  * - NULL, to start with the next write.
  * - The first index to report, in decimal.
@@ -1180,7 +1175,6 @@ enum assent_watch_flag { ASSENT_WATCH_DELETED_KEYS = 1 };
  *   that the node installed.
  * - A single write deleted keys whose names total more than 16 MiB.
  * - Writes are pending, but the node's store has not applied any for 10 seconds.
- * - The daemon is running version 0.9.0.
  *
  * @retval CS_OK Success.
  * @retval CS_ERR_INVALID_PARAM `watched` or `watch` is NULL, or `position` or `flags` is invalid.
@@ -1993,8 +1987,8 @@ cs_error_t assent_prefer_master(assent_handle_t handle, uint32_t weight);
  * assentd crashes, the other nodes wait for up to `lease_ms` (300 ms by default) before they elect
  * a new master. Without the flag, they elect one immediately. A planned handover is not delayed.
  *
- * There is no lease if `lease_ms` is 0 in assent.conf(5), while the application's store is being
- * replaced, or unless this node and a majority of the voters run assentd 0.9.1 or later.
+ * There is no lease if `lease_ms` is 0 in assent.conf(5), or while the application's store is
+ * being replaced.
  *
  * @retval CS_OK Success.
  * @retval CS_ERR_TRY_AGAIN The application does not hold the lease. Use assent_read() instead.

@@ -133,19 +133,8 @@ class Application {
     using DigestJob = std::function<std::optional<uint64_t>(const std::atomic<bool>& cancelled)>;
     virtual DigestJob prepare_digest() { return {}; }
 
-    // ---- Versions. These methods are thread-safe.
-
-    // Returns the oldest application version that can apply this write, or 0 if every version can.
-    virtual uint32_t required_version([[maybe_unused]] std::string_view request) const { return 0; }
-    // Returns the format of the applied state, which is the oldest version that can read it.
+    // Returns the format of the store, or 0 if it has none. Thread-safe.
     virtual uint32_t format() const { return 0; }
-    // Returns the newer format to which the store should be upgraded before this write is applied,
-    // or 0 if no upgrade is needed. If all voters support that format, the master first proposes
-    // the write that encode_upgrade_write() returns.
-    virtual uint32_t wanted_format([[maybe_unused]] std::string_view request) const { return 0; }
-    // Returns the write that switches to the newest format. Applying it repeatedly must be
-    // harmless.
-    virtual std::string encode_upgrade_write([[maybe_unused]] int64_t wall_ms) const { return {}; }
 
     // ---- Client leases.
 

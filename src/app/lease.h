@@ -48,7 +48,6 @@ struct LeaseUsage {
     uint64_t lease_quota_bytes = 0;
     uint64_t claims_held = 0;
     uint64_t claims_waiting = 0;
-    // Both fields are 0 in the older store format, in which claims count against the lease quota.
     uint64_t claim_bytes = 0;
     uint64_t claim_quota_bytes = 0;
 };

@@ -1,7 +1,6 @@
 // Formats and parses the data of an EPOCH entry. The data starts with a random decimal number,
 // which gives two histories different digests. It may be followed by a space and the master's
-// wall-clock time in milliseconds since 1970. Version 0.9.0 does not write the time and never
-// interprets the data.
+// wall-clock time in milliseconds since 1970.
 #pragma once
 
 #include <charconv>

@@ -216,7 +216,7 @@ struct HeartbeatResponse {
     int64_t cpu_wait_us = 0;
     // The sender is fetching entries, and is so far behind that it would discard any proposals.
     bool declines_proposals = false;
-    // Echoes Heartbeat::lease_delegated. Nodes of version 0.9.0 never set it.
+    // Echoes Heartbeat::lease_delegated.
     bool lease_delegated = false;
 };
 
@@ -237,8 +237,7 @@ struct Fetch {
     // The maximum size of one response, or 0 for the server's default.
     uint64_t max_bytes = 0;
     // If not 0, the server may send consecutive ENTRIES until this many bytes are unacknowledged.
-    // A further FETCH with the same id acknowledges the entries up to `matched`. A 0.9.0 server
-    // ignores this field and responds to each FETCH with one ENTRIES message.
+    // A further FETCH with the same id acknowledges the entries up to `matched`.
     uint64_t window_bytes = 0;
 };
 

@@ -64,9 +64,7 @@ uint32_t Outbox::common_protocol_version() const {
 
 void Outbox::emit(NodeId to, Message&& message) {
     OutgoingMessage outgoing;
-    // Version 3 did not change the messages, so they keep version 2 in their headers. A node that
-    // has been downgraded can therefore read them before its own STATUS has arrived.
-    if (options_.protocol_max > kStampProtocol) outgoing.header.version = common_protocol_version();
+    if (options_.protocol_max > kProtocolMin) outgoing.header.version = common_protocol_version();
     outgoing.header.cluster = hard_state_.cluster();
     outgoing.header.from = options_.node;
     outgoing.header.to = to;

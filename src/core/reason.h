@@ -85,8 +85,6 @@ enum class ReasonCode : uint8_t {
     all_writes_rejected = 36,
     // problems: the state of the master's application.
     master_application_unavailable = 37,
-    // The response to a stamped write, which is never sent to other nodes.
-    stamps_unsupported = 38,  // node
     // Changes of the voters, and what they are waiting for.
     adding_voter = 50,
     replacing_ledger = 51,

@@ -505,10 +505,6 @@ bool Replica::is_in_ring(NodeId node) const {
 }
 
 bool Replica::is_application_healthy() const { return impl_->application.is_responsive(); }
-NodeId Replica::find_node_with_older_application(uint32_t version) const {
-    return impl_->peers.find_node_with_older_application(version);
-}
-bool Replica::lacks_stamps(NodeId node) const { return impl_->peers.lacks_stamps(node); }
 bool Replica::all_voters_support(uint32_t version) const {
     return impl_->peers.is_supported_by_all_voters(version);
 }

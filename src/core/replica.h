@@ -55,14 +55,10 @@ class Replica {
     RingId ring() const;
     // Returns whether corosync runs on `node`, with or without assentd.
     bool is_in_ring(NodeId node) const;
-    // Returns a node of the nodelist that last reported an application version below both `version`
-    // and this node's own, or 0 if there is none.
-    NodeId find_node_with_older_application(uint32_t version) const;
     // Returns whether every voter has reported at least this application version since this process
-    // started, and no other node of the nodelist has reported a lower one.
+    // started, and no other node of the nodelist has reported a lower one. A future change of the
+    // store format must wait for this.
     bool all_voters_support(uint32_t version) const;
-    // Returns whether `node` has reported a protocol version without entry stamps.
-    bool lacks_stamps(NodeId node) const;
     // Returns whether there is a master to which a quorum has responded in the current ring.
     bool has_established_master() const;
     ClusterId cluster() const;

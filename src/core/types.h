@@ -13,11 +13,8 @@
 namespace assent {
 
 // The lowest and highest protocol versions that this build supports.
-constexpr uint32_t kProtocolMin = 2;
-constexpr uint32_t kProtocolMax = 3;
-// The first protocol version that can decode an entry with a stamp. Its messages are otherwise
-// identical to those of version 2.
-constexpr uint32_t kStampProtocol = 3;
+constexpr uint32_t kProtocolMin = 4;
+constexpr uint32_t kProtocolMax = 4;
 
 // A strongly typed integer. It converts to false if it is 0, which usually means "none".
 template <typename Tag, typename Rep> struct Number {

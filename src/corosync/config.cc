@@ -288,9 +288,8 @@ class ConfigParser {
             parse_value("groups", daemon_key_rules(), "groups", section_.at("groups"), config_);
         else
             config_.groups.emplace_back().name = "kv";
-        // Version 0.9.0 has no 'replication' key, so an existing group might have that name.
         for (const GroupConfig& group : config_.groups)
-            if (daemon_key_rules().contains(group.name) && group.name != "replication")
+            if (daemon_key_rules().contains(group.name))
                 add_problem(
                     fmt::format("assent.groups: the name {} is reserved for a configuration key. "
                                 "Choose another name",

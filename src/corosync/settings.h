@@ -17,8 +17,7 @@ inline constexpr size_t kMaxAssentConfBytes = 256u << 10;
 std::vector<std::string> split_list(std::string_view text);
 
 // Returns `value` in the form that is used for comparisons. The items of a list are joined by
-// single spaces, and any other value is unchanged. Spaces are used because nodes running version
-// 0.9.0 do not accept commas and compare digests of the raw text.
+// single spaces, and any other value is unchanged.
 std::string normalized_value(std::string_view key, const std::string& value);
 
 // Applies normalized_value() to every key.

@@ -87,15 +87,6 @@ class BuiltInHost final : public ApplicationHost {
     bool has_empty_result(std::string_view request) const override {
         return thread_.application().has_empty_result(request);
     }
-    uint32_t required_version(std::string_view request) const override {
-        return thread_.application().required_version(request);
-    }
-    uint32_t wanted_format(std::string_view request) const override {
-        return thread_.application().wanted_format(request);
-    }
-    std::string upgrade_write(int64_t wall_ms) const override {
-        return thread_.application().encode_upgrade_write(wall_ms);
-    }
     void withdraw(Index) override {}
     void prepare(std::vector<EntryPtr>) override {}
     void on_decided(Index) override { deliver_entries_if_due(); }

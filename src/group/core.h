@@ -18,13 +18,6 @@ class Core {
     virtual NodeId master() const = 0;
     virtual const WriteAvailability& availability() const = 0;
     virtual bool is_application_healthy() const = 0;
-    // See Replica::find_node_with_older_application() and Replica::all_voters_support().
-    virtual NodeId node_with_older_application([[maybe_unused]] uint32_t version) const {
-        return {};
-    }
-    virtual bool all_voters_support([[maybe_unused]] uint32_t version) const { return false; }
-    // See Replica::lacks_stamps().
-    virtual bool lacks_stamps([[maybe_unused]] NodeId node) const { return false; }
     virtual Index applied() const = 0;
     // See Replica::delegated_lease().
     virtual DelegatedLease delegated_lease() const { return {}; }

@@ -181,11 +181,6 @@ std::string describe_master_reason(const Reason& reason) {
                 "accepts it, or until an offline application that previously accepted it "
                 "reconnects",
                 reason.number);
-        case ReasonCode::stamps_unsupported:
-            return fmt::format(
-                "assentd on node {} does not support stamped writes, which this application "
-                "needs: upgrade it to version 0.9.1 or later",
-                reason.node);
         case ReasonCode::epoch_not_confirmed:
             return "this master's EPOCH entry is not confirmed yet: a majority must store it first";
         case ReasonCode::handover_in_progress: return "mastership is being handed over";

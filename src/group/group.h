@@ -153,13 +153,6 @@ class Group : private Core, private HostListener {
     NodeId master() const override { return replica_->master(); }
     const WriteAvailability& availability() const override { return replica_->availability(); }
     bool is_application_healthy() const override { return replica_->is_application_healthy(); }
-    NodeId node_with_older_application(uint32_t version) const override {
-        return replica_->find_node_with_older_application(version);
-    }
-    bool all_voters_support(uint32_t version) const override {
-        return replica_->all_voters_support(version);
-    }
-    bool lacks_stamps(NodeId node) const override { return replica_->lacks_stamps(node); }
     Index applied() const override { return replica_->applied(); }
     DelegatedLease delegated_lease() const override { return replica_->delegated_lease(); }
     const std::vector<NodeId>& members() const override { return replica_->members(); }

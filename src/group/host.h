@@ -66,11 +66,6 @@ class Host {
     // it is applied.
     virtual bool has_empty_result([[maybe_unused]] std::string_view request) const { return false; }
 
-    // See Application::required_version(), wanted_format() and encode_upgrade_write().
-    virtual uint32_t required_version([[maybe_unused]] std::string_view request) const { return 0; }
-    virtual uint32_t wanted_format([[maybe_unused]] std::string_view request) const { return 0; }
-    virtual std::string upgrade_write([[maybe_unused]] int64_t wall_ms) const { return {}; }
-
     // Withdraws the prepare requests for index `from` and above. For each Update, the group calls
     // withdraw(), prepare() and on_decided() in this order.
     virtual void withdraw(Index from) = 0;

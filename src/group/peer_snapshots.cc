@@ -64,12 +64,10 @@ void PeerSnapshots::handle_incoming(NodeId from, const pb::Forwarded& forwarded,
                     .try_emplace(from, *this, from, forwarded.key(), forwarded.incarnation(),
                                  ++last_transfer_id_, clock_.raw_us())
                     .first;
-        if (forwarded.snapshot_window()) {
-            // Respond before the first chunk, so that the receiver can measure the round-trip time.
-            pb::ServerFrame response;
-            response.mutable_snapshot_taken();
-            send_to_receiver(found->second, response);
-        }
+        // Respond before the first chunk, so that the receiver can measure the round-trip time.
+        pb::ServerFrame response;
+        response.mutable_snapshot_taken();
+        send_to_receiver(found->second, response);
         return host_->save_snapshot({0, forwarded.key(), kNever, &found->second});
     }
     if (!is_known) return;

@@ -86,13 +86,6 @@ std::string Requests::validate(const pb::Request& request) const {
             return "a write's 'predecessor' must be lower than its sequence number";
         Result<bool> validation = host_.check_write(request.write().data());
         if (!validation) return validation.error();
-        const uint32_t version = host_.required_version(request.write().data());
-        if (const NodeId outdated_node =
-                version ? core_.node_with_older_application(version) : NodeId())
-            return fmt::format(
-                "assentd on node {} does not support claims, leases or transactions: upgrade it "
-                "first",
-                outdated_node);
     } else if (request.has_outcome()) {
         if (request.outcome().client().random() == 0 || request.outcome().sequence() == 0)
             return "an outcome request requires a non-zero client ID and sequence number";
@@ -200,11 +193,6 @@ void Requests::route(uint64_t key, PendingRequest& pending) {
     const bool from_peer = pending.origin.kind == Origin::Kind::peer;
     const bool may_forward =
         !from_peer || (pending.origin.relay && pending.masters_tried == 0 && is_renewal(pending));
-    // An older master would ignore the flag and confirm the write without a stamp.
-    if (may_forward && wants_stamp(pending.request) && core_.lacks_stamps(master))
-        return finish(key, pb::OTHER_ERROR,
-                      "nothing was done: " +
-                          describe(Reason{ReasonCode::stamps_unsupported, master}));
     if (may_forward && master && master != options_.self && forward_to_peer(key, pending, master))
         return record_master_attempt(pending, master);
     if (from_peer) return reply_not_master(key, false);
@@ -394,22 +382,6 @@ void Requests::release_work(uint64_t key, PendingRequest& pending) {
     }
 }
 
-// Submits an upgrade of the store format if the write `data` benefits from it and all voters
-// support it. The caller submits `data` immediately afterwards.
-//
-// The core never accepts `data` after refusing the upgrade, because the upgrade is shorter and may
-// use the disk reserve. The result of the upgrade is ignored. Instead, the upgrade is submitted
-// again before each such write until the local application has applied it.
-void Requests::submit_format_upgrade(const std::string& data) {
-    const uint32_t format = host_.wanted_format(data);
-    if (!format || !core_.all_voters_support(format)) return;
-    event::Submit upgrade{};
-    upgrade.token = Token(++last_key_);
-    upgrade.data = host_.upgrade_write(ports_.clock.wall_ms());
-    upgrade.frees_space = true;
-    core_.post(std::move(upgrade));
-}
-
 // The built-in application does not use stamps.
 bool Requests::wants_stamp(const pb::Request& request) const {
     return request.stamp() && request.has_write() && !options_.application;
@@ -429,7 +401,6 @@ void Requests::submit_to_core(uint64_t key, PendingRequest& pending) {
     Token token(key);
     if (pending.request.has_write()) {
         const std::string& data = pending.request.write().data();
-        submit_format_upgrade(data);
         const bool frees_space =
             !core_.availability().can_write && host_.may_use_disk_reserve(data);
         core_.post(event::Submit{token, client_of(pending.request.client()),

@@ -153,7 +153,6 @@ class Requests {
     bool can_admit_work() const;
     void admit_throttled();
     void release_work(uint64_t key, PendingRequest& pending);
-    void submit_format_upgrade(const std::string& data);
     bool wants_stamp(const pb::Request& request) const;
     std::optional<Stamp> make_stamp(const PendingRequest& pending) const;
     void submit_to_core(uint64_t key, PendingRequest& pending);

@@ -384,11 +384,10 @@ std::string status_json(const GroupStatus& status) {
                           {"keys", usage->keys},
                           {"bytes", usage->lease_bytes},
                           {"quota_bytes", usage->lease_quota_bytes}};
-        json["claims"] = {{"held", usage->claims_held}, {"waiting", usage->claims_waiting}};
-        if (usage->claim_quota_bytes) {
-            json["claims"]["bytes"] = usage->claim_bytes;
-            json["claims"]["quota_bytes"] = usage->claim_quota_bytes;
-        }
+        json["claims"] = {{"held", usage->claims_held},
+                          {"waiting", usage->claims_waiting},
+                          {"bytes", usage->claim_bytes},
+                          {"quota_bytes", usage->claim_quota_bytes}};
     }
     json["writes"] = {{"confirmed", view.writes_confirmed},
                       {"cancelled", view.writes_cancelled},

@@ -19,18 +19,10 @@ constexpr std::string_view kClusterKey = "m:cluster";
 constexpr std::string_view kDiscardedResultsKey = "m:forgotten";
 constexpr std::string_view kDefaultVersionKey = "m:versions";
 constexpr std::string_view kFencingBaseKey = "m:numbers";
-// A store keeps the oldest format that can hold its state, so that older versions can still read
-// it. The format is replicated state: it changes at the same index on every node.
-constexpr uint64_t kFirstFormat = 1;
-// The store is upgraded to this format by its first txn or lease.
-constexpr uint64_t kLeaseFormat = 2;
-// The store is upgraded to this format by its first KvUpgrade. This is the newest format, and it is
-// also the application version that the node reports.
-constexpr uint64_t kLatestFormat = 3;
-
-inline bool is_known_format(uint64_t format) {
-    return format >= kFirstFormat && format <= kLatestFormat;
-}
+// The format of the store, which is also the application version that the node reports.
+constexpr uint64_t kFormat = 3;
+// The oldest format of a snapshot that can be restored. Its records are also valid in kFormat.
+constexpr uint64_t kMinSnapshotFormat = 1;
 
 // Appends a number as 8 big-endian bytes, so that keys sort in numeric order.
 inline void put_number(uint64_t value, std::string& out) {

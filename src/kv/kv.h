@@ -18,7 +18,6 @@ class Kv : public KvApplicationBase {
     }
 
     ClusterId cluster() const override { return machine_.cluster(); }
-    uint32_t format() const override { return machine_.format(); }
     Index durable_applied() const override { return store_.durable(); }
     Result<bool> check_write(std::string_view request) const override {
         return machine_.check_write(request);

@@ -47,19 +47,7 @@ pb::KvResult make_lease_result(const pb::KvLease& lease) {
 
 }  // namespace
 
-// Recomputes all quota charges, because they differ between formats.
-void Leases::set_format(uint32_t format) {
-    format_ = format;
-    lease_bytes_ = claim_bytes_ = 0;
-    for (const auto& [key, secret] : keys_) lease_bytes_ += charge_for(key);
-    for (auto& [secret, state] : leases_by_secret_) {
-        state.charged_bytes = 0;
-        update_charge(state);
-    }
-}
-
-void Leases::load(uint32_t format) {
-    format_ = format;
+void Leases::load() {
     if (!leases_by_secret_.empty()) changes_.push_back({LeaseChange::Kind::reset});
     leases_by_secret_.clear();
     queue_.clear();
@@ -115,27 +103,20 @@ void Leases::remove(uint64_t secret) {
     leases_by_secret_.erase(secret);
 }
 
-// Returns the number of bytes that a lease counts against the quota. Format 3 charges for the
+// Returns the number of bytes that a lease counts against the quota. The charge is the
 // lease's memory usage, which exceeds its size on disk. That covers its terms, a second copy of the
 // claim name, and the container nodes in this class and in LeaseKeeper.
 uint64_t Leases::charge_for(const pb::KvOpen& terms) const {
-    if (format_ < kLatestFormat) return 512 + terms.claim().size() + terms.holder().size();
     return 896 + terms.ByteSizeLong() + terms.claim().size();
 }
 
 // The name of an attached key is charged twice, because it is stored in two containers. The key's
 // value is ordinary data and does not count against the quota.
-uint64_t Leases::charge_for(std::string_view key) const {
-    return (format_ < kLatestFormat ? 128 : 208) + 2 * key.size();
-}
-
-uint64_t Leases::quota_bytes() const {
-    return format_ < kLatestFormat ? kSharedQuotaBytes : kLeaseQuotaBytes;
-}
+uint64_t Leases::charge_for(std::string_view key) const { return 208 + 2 * key.size(); }
 
 // Returns the counter that a lease with these terms is charged to.
 uint64_t& Leases::used_bytes(const pb::KvOpen& terms) {
-    return format_ < kLatestFormat || terms.claim().empty() ? lease_bytes_ : claim_bytes_;
+    return terms.claim().empty() ? lease_bytes_ : claim_bytes_;
 }
 
 void Leases::update_charge(LeaseState& state) {
@@ -145,14 +126,8 @@ void Leases::update_charge(LeaseState& state) {
     used += state.charged_bytes;
 }
 
-// Format 3 counts only the net growth, so that a key can be rewritten even when the quota is
-// exhausted.
+// Counts only the net growth, so that a key can be rewritten even when the quota is exhausted.
 bool Leases::has_room_for(const pb::KvTxn& txn) const {
-    if (format_ < kLatestFormat) {
-        uint64_t bytes = txn.has_open() ? charge_for(txn.open()) : 0;
-        for (const pb::KvOp& op : txn.ops()) bytes += op.lease() ? charge_for(op.key()) : 0;
-        return lease_bytes_ + bytes <= quota_bytes();
-    }
     std::map<std::string_view, uint64_t> final_leases;
     for (const pb::KvOp& op : txn.ops()) {
         if (op.kind() == pb::KvOp::PUT || op.kind() == pb::KvOp::DELETE)
@@ -177,18 +152,19 @@ bool Leases::has_room_for(const pb::KvTxn& txn) const {
         if (ends_with_last_key(state.lease) && size_t(lost) == state.keys.size())
             freed_bytes += state.charged_bytes;
     }
-    return added_bytes <= freed_bytes || lease_bytes_ + added_bytes - freed_bytes <= quota_bytes();
+    return added_bytes <= freed_bytes ||
+           lease_bytes_ + added_bytes - freed_bytes <= kLeaseQuotaBytes;
 }
 
 LeaseUsage Leases::usage() const {
     return {.leases = leases_by_secret_.size() - leases_with_claim_,
             .keys = keys_.size(),
             .lease_bytes = lease_bytes_,
-            .lease_quota_bytes = quota_bytes(),
+            .lease_quota_bytes = kLeaseQuotaBytes,
             .claims_held = claims_held_,
             .claims_waiting = leases_with_claim_ - claims_held_,
             .claim_bytes = claim_bytes_,
-            .claim_quota_bytes = format_ < kLatestFormat ? 0 : quota_bytes()};
+            .claim_quota_bytes = kLeaseQuotaBytes};
 }
 
 Leases::LeaseState* Leases::find_first_in_queue(const std::string& claim) const {
@@ -225,15 +201,14 @@ pb::KvResult Leases::open(const pb::KvOpen& terms, Index index, Opener opener) {
         conflict.set_holder(holder->lease.terms().holder());
         return conflict;
     }
-    if (opener == Opener::client && used_bytes(terms) + charge_for(terms) > quota_bytes())
+    if (opener == Opener::client && used_bytes(terms) + charge_for(terms) > kLeaseQuotaBytes)
         return make_result(pb::KV_TOO_LARGE);
     pb::KvLease lease;
     *lease.mutable_terms() = terms;
     lease.set_id(index.value);
     lease.set_renewed(index.value);
-    lease.set_opened_by_txn(opener == Opener::txn && format_ >= kLatestFormat);
-    if (!holder && !terms.claim().empty())
-        lease.set_number(assign_fencing_number(index, terms.now_ms()));
+    lease.set_opened_by_txn(opener == Opener::txn);
+    if (!holder && !terms.claim().empty()) lease.set_number(fencing_base_ + index.value);
     LeaseState& state = add(std::move(lease));
     save(state);
     return make_lease_result(state.lease);
@@ -282,25 +257,13 @@ std::vector<std::string> Leases::end(const pb::KvEnd& end, Index index) {
         LeaseState* next = find_first_in_queue(claim);
         if (!next) continue;
         ++claims_held_;
-        next->lease.set_number(assign_fencing_number(index, end.now_ms()));
+        next->lease.set_number(fencing_base_ + index.value);
         next->lease.mutable_terms()->set_now_ms(end.now_ms());
         save(*next);
     }
     if (!keys.empty())
         changes_.push_back({LeaseChange::Kind::keys_deleted, {}, index, PackedKeys::pack(keys)});
     return keys;
-}
-
-// Returns the fencing number for a claim that is granted at `index`. In format 2, the first grant
-// in a cluster initializes the fencing base from the client's clock.
-uint64_t Leases::assign_fencing_number(Index index, uint64_t client_wall_ms) {
-    if (format_ < kLatestFormat && !std::exchange(fencing_base_is_set_, true)) {
-        fencing_base_ =
-            std::max(fencing_base_ + index.value, fencing_number_from_time(client_wall_ms)) -
-            index.value;
-        save_fencing_base();
-    }
-    return fencing_base_ + index.value;
 }
 
 // A state that was restored from a backup has no record of the fencing numbers that were granted
@@ -322,7 +285,6 @@ void Leases::raise_fencing_base(Index index, uint64_t wall_ms) {
 }
 
 void Leases::record_new_cluster() {
-    if (format_ < kLatestFormat) fencing_base_ += kRecoveryFencingIncrement;
     fencing_base_is_set_ = false;
     save_fencing_base();
 }

@@ -15,20 +15,16 @@
 
 namespace assent::kv {
 
-// These quotas determine which writes are refused, so changing one requires a new store format.
-// Format 2 has a single quota for all leases and the names of their keys.
-constexpr uint64_t kSharedQuotaBytes = 64 << 20;
-// Format 3 has two separate quotas of this size: one for leases with a claim, and one for all other
-// leases and all keys.
+// There are two separate quotas of this size: one for leases with a claim, and one for all other
+// leases and all keys. They determine which writes are refused, so they are part of the format.
 constexpr uint64_t kLeaseQuotaBytes = 128 << 20;
 
 class Leases {
   public:
     explicit Leases(KvStore& store) : store_(store) {}
 
-    // Discards the state in memory and reads it from the store, which has the given format.
-    void load(uint32_t format);
-    void set_format(uint32_t format);
+    // Discards the state in memory and reads it from the store.
+    void load();
     // What opens a lease. For a txn, the caller has already checked the quota with has_room_for().
     enum class Opener { client, txn };
     // Opens a lease, or renews it if its secret is already known. `index` is the index of the
@@ -85,17 +81,14 @@ class Leases {
     void remove(uint64_t secret);
     uint64_t charge_for(const pb::KvOpen& terms) const;
     uint64_t charge_for(std::string_view key) const;
-    uint64_t quota_bytes() const;
     uint64_t& used_bytes(const pb::KvOpen& terms);
     void update_charge(LeaseState& state);
     LeaseState* find_first_in_queue(const std::string& claim) const;
-    uint64_t assign_fencing_number(Index index, uint64_t client_wall_ms);
     void save_fencing_base();
     void save(LeaseState& state);
     void report_change(const pb::KvLease& lease);
 
     KvStore& store_;
-    uint32_t format_ = 0;
     std::unordered_map<uint64_t, LeaseState> leases_by_secret_;
     Queue queue_;
     // Maps each attached key to the secret of its lease.

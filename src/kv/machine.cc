@@ -45,7 +45,7 @@ void Machine::load_state() {
     default_version_ = load_number(kDefaultVersionKey);
     load_cluster();
     load_results();
-    leases_.load(format_);
+    leases_.load();
     publish_lease_usage();
 }
 
@@ -64,28 +64,21 @@ void Machine::check_format() {
     if (store_.get(kFormatKey, value)) {
         const auto format = read_number(value);
         if (!format) store_.throw_damaged("the format key is not a number");
-        format_ = uint32_t(*format);
-        if (is_known_format(*format)) return;
-        throw Failure(
-            fmt::format("{} has format {}, but this assentd supports only formats up to {}. "
-                        "Reinstall the newer version of assentd",
-                        store_.name(), *format, kLatestFormat));
+        if (*format == kFormat) return;
+        throw Failure(fmt::format("{} has format {}, but this assentd supports only format {}. {}",
+                                  store_.name(), *format, kFormat,
+                                  *format > kFormat
+                                      ? "Reinstall the newer version of assentd"
+                                      : "Reinstall the older version of assentd, or see 'Data from "
+                                        "older versions' in the runbook"));
     }
     store_.scan("", "\xff", [this](std::string_view, std::string_view) -> bool {
         store_.throw_damaged(
             "it contains data but no format key, so it was not created by assentd");
     });
-    format_ = kFirstFormat;
     // Do not commit here, because the disk may be full. The key is committed with the first
     // entries.
-    store_.put(kFormatKey, encode_number(format_));
-}
-
-void Machine::raise_format(uint32_t format) {
-    if (format_ >= format) return;
-    format_ = format;
-    store_.put(kFormatKey, encode_number(format));
-    leases_.set_format(format);
+    store_.put(kFormatKey, encode_number(kFormat));
 }
 
 Index Machine::load_number(std::string_view key) {
@@ -119,8 +112,6 @@ void Machine::load_results() {
 Result<bool> Machine::check_write(std::string_view request) const {
     const auto write = decode_write(request);
     if (!write) return Error{write.error()};
-    if (write->kind == WriteKind::upgrade)
-        return Error{"write rejected: only the master may change the format of the store"};
     if (write->parsed) {
         const pb::KvOpen& terms =
             write->parsed->has_open() ? write->parsed->open() : write->parsed->txn().open();
@@ -178,7 +169,7 @@ size_t Machine::apply(const std::vector<EntryPtr>& entries, std::vector<AppliedR
         current_index_ = entry->index;
         if (entry->kind == EntryKind::config && entry->config)
             apply_config(*entry->config, entry->index);
-        if (entry->kind == EntryKind::epoch && format_ >= kLatestFormat)
+        if (entry->kind == EntryKind::epoch)
             leases_.raise_fencing_base(current_index_, epoch_wall_ms(entry->data));
         if (entry->kind != EntryKind::write) continue;
         std::string result = apply_write(writes_[next_write++]);
@@ -257,12 +248,6 @@ std::string Machine::apply_write(const Write& write) {
 }
 
 std::string Machine::apply_extended_write(const pb::KvWrite& write) {
-    if (write.has_upgrade()) {
-        raise_format(write.upgrade().format());
-        leases_.raise_fencing_base(current_index_, write.upgrade().now_ms());
-        return {};
-    }
-    raise_format(kLeaseFormat);
     if (write.has_txn()) return apply_txn(write.txn()).SerializeAsString();
     if (write.has_open())
         return leases_.open(write.open(), current_index_, Leases::Opener::client)
@@ -301,7 +286,7 @@ void Machine::apply_config(const Config& config, Index index) {
     if (cluster_ && cluster_ != config.ancestor.cluster)
         store_.throw_damaged(
             fmt::format("it belongs to a different cluster than ledger entry {}", index));
-    if (cluster_ && format_ >= kLeaseFormat) leases_.record_new_cluster();
+    if (cluster_) leases_.record_new_cluster();
     cluster_ = cluster;
     store_.put(kClusterKey, encode_number(cluster.high) + encode_number(cluster.low));
 }

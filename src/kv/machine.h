@@ -3,7 +3,6 @@
 // KvStore.
 #pragma once
 
-#include <atomic>
 #include <deque>
 #include <mutex>
 
@@ -40,7 +39,6 @@ class Machine {
 
     ClusterId cluster() const { return cluster_; }
     Index applied() const { return applied_index_; }
-    uint32_t format() const { return format_; }
     Result<bool> check_write(std::string_view request) const;
     bool has_empty_result(std::string_view request) const;
     bool may_use_disk_reserve(std::string_view request) const;
@@ -69,7 +67,6 @@ class Machine {
 
     void load_state();
     void check_format();
-    void raise_format(uint32_t format);
     Index load_number(std::string_view key);
     void publish_lease_usage();
     void load_cluster();
@@ -101,7 +98,6 @@ class Machine {
     Index current_index_;
     // The number of keys that were deleted with their leases in the current batch.
     size_t expired_key_count_ = 0;
-    std::atomic<uint32_t> format_ = 0;
     // The version of keys that have no stored version, or 0 if versions are not tracked.
     Index default_version_;
     Leases leases_;
@@ -130,19 +126,7 @@ class Machine {
 class KvApplicationBase : public Application {
   public:
     const char* kind() const final { return "kv"; }
-    uint32_t required_version(std::string_view request) const final {
-        return is_extended_kind(kind_of(request)) ? kLeaseFormat : 0;
-    }
-    // The newest format affects only leases and key versions. A store that uses neither keeps its
-    // old format, so that the daemon can still be downgraded.
-    uint32_t wanted_format(std::string_view request) const final {
-        return format() < kLatestFormat && (uses_leases(request) || uses_versions(request))
-                   ? kLatestFormat
-                   : 0;
-    }
-    std::string encode_upgrade_write(int64_t wall_ms) const final {
-        return encode_upgrade(wall_ms);
-    }
+    uint32_t format() const final { return kFormat; }
     std::string encode_lease_end(const std::vector<Lease>& leases, int64_t wall_ms) const final {
         return Leases::encode_lease_end(leases, wall_ms);
     }

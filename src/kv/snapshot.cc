@@ -99,15 +99,22 @@ Result<bool> SnapshotLoader::load_record(std::string_view key, std::string_view 
     if ((is_number && !read_number(value)) ||
         (is_result && !read_number(key.substr(kResultPrefix.size()))))
         return invalid_snapshot("a numeric field has the wrong size");
-    if (key == kFormatKey && !is_known_format(*read_number(value)))
-        return Error{fmt::format(
-            "the kv snapshot has format {}, but this assentd supports only formats up to {}",
-            *read_number(value), kLatestFormat)};
+    if (key == kFormatKey) return load_format(*read_number(value));
     if (!track_lease(key, value)) return invalid_snapshot("a lease record is damaged");
-    has_format_ |= key == kFormatKey;
     if (key == kAppliedKey) applied_ = value;
     if (key == kClusterKey) cluster_ = value;
     return store_.load(key, value);
+}
+
+// Checks the format of the snapshot, and gives the loaded store the current format.
+Result<bool> SnapshotLoader::load_format(uint64_t format) {
+    if (format < kMinSnapshotFormat || format > kFormat)
+        return Error{
+            fmt::format("the kv snapshot has format {}, but this assentd supports only formats {} "
+                        "to {}. Restore it with the version that saved it",
+                        format, kMinSnapshotFormat, kFormat)};
+    has_format_ = true;
+    return store_.load(kFormatKey, encode_number(kFormat));
 }
 
 // Records the leases and the references to them, so that check_complete() can detect a missing

@@ -41,6 +41,7 @@ class SnapshotLoader {
 
   private:
     Result<bool> load_record(std::string_view key, std::string_view value);
+    Result<bool> load_format(uint64_t format);
     bool track_lease(std::string_view key, std::string_view value);
 
     KvStore& store_;

@@ -75,10 +75,8 @@ bool Machine::is_condition_met(const pb::KvOp& op) {
 }
 
 // Returns the version that a write at `index` assigns to its keys. Indexes can repeat after a
-// restore from backup, so format 3 adds the fencing base, which increases with every election.
-Index Machine::version_at(Index index) const {
-    return format_ < kLatestFormat ? index : Index(leases_.fencing_base() + index.value);
-}
+// restore from backup, so this adds the fencing base, which increases with every election.
+Index Machine::version_at(Index index) const { return Index(leases_.fencing_base() + index.value); }
 
 // Returns the version of the key's last write, or 0 if the key does not exist. All keys that were
 // written before the store began to track versions have the same default version.

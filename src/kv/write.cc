@@ -2,10 +2,8 @@
 
 #include <fmt/format.h>
 
-#include <algorithm>
 #include <array>
 
-#include "kv/format.h"
 #include "proto/kv.pb.h"
 #include "wire/scan.h"
 
@@ -59,14 +57,13 @@ struct MessageSchema {
     // The schemas of nested messages, indexed by field number minus 1.
     std::array<const MessageSchema*, 8> nested{};
 };
-constexpr MessageSchema kOwnerSchema{4}, kOpSchema{5}, kRenewSchema{4}, kEndedLeaseSchema{2},
-    kUpgradeSchema{2};
+constexpr MessageSchema kOwnerSchema{4}, kOpSchema{5}, kRenewSchema{4}, kEndedLeaseSchema{2};
 constexpr MessageSchema kOpenSchema{8, {nullptr, nullptr, nullptr, &kOwnerSchema}};
 constexpr MessageSchema kTxnSchema{2, {&kOpSchema, &kOpenSchema}};
 constexpr MessageSchema kEndSchema{2, {&kEndedLeaseSchema}};
-constexpr MessageSchema kWriteSchema{8,
+constexpr MessageSchema kWriteSchema{7,
                                      {nullptr, nullptr, nullptr, &kTxnSchema, &kOpenSchema,
-                                      &kRenewSchema, &kEndSchema, &kUpgradeSchema}};
+                                      &kRenewSchema, &kEndSchema}};
 
 // Returns an error message if `bytes` does not match `schema`, and null otherwise. The number of
 // fields is limited because the parser may allocate an object for each one.
@@ -113,10 +110,6 @@ std::string validate(const pb::KvTxn& txn) {
 std::string validate(const pb::KvWrite& write) {
     if (write.has_txn()) return validate(write.txn());
     if (write.has_open()) return validate(write.open());
-    if (write.has_upgrade())
-        return write.upgrade().format() == kLatestFormat
-                   ? ""
-                   : "this version does not support the requested store format";
     if (write.has_end()) {
         const int leases = write.end().leases_size();
         return leases < 1 || leases > kMaxOperations ? "a KvEnd message must list 1 to 128 leases"
@@ -164,34 +157,8 @@ Result<Write> decode_write(std::string_view request) {
     return write;
 }
 
-bool uses_leases(std::string_view request) {
-    const WriteKind kind = kind_of(request);
-    if (kind != WriteKind::txn)
-        return kind == WriteKind::open || kind == WriteKind::renew || kind == WriteKind::end;
-    const auto write = decode_write(request);
-    if (!write) return false;
-    const pb::KvTxn& txn = write->parsed->txn();
-    const auto has_lease = [](const pb::KvOp& op) { return op.lease() != 0; };
-    return txn.has_open() || std::any_of(txn.ops().begin(), txn.ops().end(), has_lease);
-}
-
 bool refers_to_version(const pb::KvOp& op) {
     return op.kind() == pb::KvOp::IF_VERSION || op.kind() == pb::KvOp::GET_VERSION;
-}
-
-bool uses_versions(std::string_view request) {
-    if (kind_of(request) != WriteKind::txn) return false;
-    const auto write = decode_write(request);
-    if (!write) return false;
-    const auto& ops = write->parsed->txn().ops();
-    return std::any_of(ops.begin(), ops.end(), refers_to_version);
-}
-
-std::string encode_upgrade(int64_t wall_ms) {
-    pb::KvWrite write;
-    write.mutable_upgrade()->set_format(kLatestFormat);
-    write.mutable_upgrade()->set_now_ms(uint64_t(std::max<int64_t>(wall_ms, 0)));
-    return write.SerializeAsString();
 }
 
 std::optional<std::string> redact_secrets(std::string_view request,
@@ -200,8 +167,6 @@ std::optional<std::string> redact_secrets(std::string_view request,
     if (!is_extended_kind(kind_of(request)) ||
         !write.ParseFromArray(request.data(), int(request.size())))
         return {};
-    // Watchers that use version 0.9.0 cannot decode an upgrade, so it is shown as an empty renewal.
-    if (write.has_upgrade()) write.mutable_renew();
     const auto redact = [&hash_secret](auto& message) {
         message.set_secret(hash_secret(message.secret()));
     };

@@ -29,7 +29,7 @@ constexpr uint32_t kMinTtlMs = 1'000;
 constexpr uint32_t kMaxTtlMs = 7 * 86'400'000;
 
 // The enumerators are in the same order as the fields of KvWrite.
-enum class WriteKind : uint8_t { put, del, cas, txn, open, renew, end, upgrade };
+enum class WriteKind : uint8_t { put, del, cas, txn, open, renew, end };
 
 // A decoded write. The string views point into the encoded request.
 struct Write {
@@ -49,9 +49,9 @@ struct Write {
 inline WriteKind kind_of(std::string_view request) {
     return request.empty() ? WriteKind::put : WriteKind((uint8_t(request[0]) >> 3 & 15) - 1);
 }
-// Returns whether this kind of write was added after store format 1.
+// Returns whether this kind of write is a txn or an operation on leases.
 inline bool is_extended_kind(WriteKind kind) {
-    return kind >= WriteKind::txn && kind <= WriteKind::upgrade;
+    return kind >= WriteKind::txn && kind <= WriteKind::end;
 }
 
 // Decodes a write, or returns an error message for the client. Unlike protobuf, this rejects
@@ -59,14 +59,8 @@ inline bool is_extended_kind(WriteKind kind) {
 // differently. Thread-safe.
 Result<Write> decode_write(std::string_view request);
 
-// Returns whether the write opens, renews or ends a lease, or attaches a key to a lease.
-bool uses_leases(std::string_view request);
 // Returns whether the operation reads or compares the version of a key.
 bool refers_to_version(const pb::KvOp& op);
-// Returns whether the write is a txn that reads or compares the version of a key.
-bool uses_versions(std::string_view request);
-// Returns the write that switches the store to kLatestFormat.
-std::string encode_upgrade(int64_t wall_ms);
 
 // See Application::redact_secrets().
 std::optional<std::string> redact_secrets(std::string_view request,

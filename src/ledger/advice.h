@@ -14,8 +14,8 @@ constexpr const char* kNewerVersionMessage =
 
 constexpr const char* kOlderVersionMessage =
     " was written by an older version of assent, in a format that this version cannot read. "
-    "Nothing was changed. What to do: save a snapshot with the older version ('assentctl snapshot "
-    "save'), then restore it with this version into empty state directories.";
+    "Nothing was changed. What to do: reinstall the older version, or see 'Data from older "
+    "versions' in the runbook.";
 
 // Returns the instructions for a damaged ledger in `dir`. The precondition comes first, because
 // moving the directory away costs this node its vote, and doing so on a majority of the nodes loses

@@ -2,8 +2,6 @@
 
 #include <algorithm>
 
-#include "proto/kv.pb.h"
-
 namespace assent::lib {
 
 namespace {
@@ -20,12 +18,6 @@ assent_watched_t make_watch_event(assent_watch_event_t event) {
     notification.reason = "";
     notification.position = "";
     return notification;
-}
-
-bool is_lease_end_write(const std::string& data) {
-    pb::KvWrite write;
-    const bool has_tag = !data.empty() && uint8_t(data[0]) >> 3 == pb::KvWrite::kEndFieldNumber;
-    return has_tag && write.ParseFromString(data) && write.end().leases_size() > 0;
 }
 
 }  // namespace
@@ -123,21 +115,11 @@ void Subscriptions::on_watched(const pb::Watched& batch) {
         position.cluster = batch.point().cluster();
     }
     if (batch.point_only()) return;
-    // A daemon of version 0.9.0 sends neither history points nor deleted keys.
-    const bool is_old_daemon = !batch.has_point();
-    if (is_old_daemon) {
-        position.seen_from = 0;
-    } else if (!position.seen_from) {
-        position.seen_from = position.from;
-    }
+    if (!position.seen_from) position.seen_from = position.from;
     if (watch.reports_deleted_keys && batch.has_deleted_keys())
         report_deleted_keys(it->first, watch, batch.deleted_keys());
     for (const pb::WatchedWrite& write : batch.writes()) {
         if (write.index() < position.from) continue;
-        if (is_old_daemon && watch.reports_deleted_keys && is_lease_end_write(write.data())) {
-            position.advance_past(write.index() - 1);
-            report_deletion(it->first, watch, ASSENT_WATCH_DELETED_UNKNOWN, {});
-        }
         position.advance_past(write.index());
         report_write(it->first, watch, write);
     }

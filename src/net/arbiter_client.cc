@@ -173,10 +173,11 @@ void ArbiterClient::handle_welcome(std::string_view frame) {
         return handle_failure(
             fmt::format("the arbiter refused the connection: {}", welcome.refused()));
     if (welcome.arbiter() == 0) return handle_failure("the arbiter did not send its ID");
-    if (welcome.version() == 0 || welcome.version() > options_.version)
-        return handle_failure(fmt::format(
-            "the arbiter selected protocol version {}, which this node does not support",
-            welcome.version()));
+    if (welcome.version() < wire::kMinArbiterVersion || welcome.version() > options_.version)
+        return handle_failure(
+            fmt::format("the arbiter selected protocol version {}, which this node does not "
+                        "support. Install the same version of assent on the arbiter and the nodes",
+                        welcome.version()));
     arbiter_ = ArbiterId(welcome.arbiter());
     is_refused_as_clone_ = false;
     failure_count_ = 0;

@@ -289,11 +289,12 @@ void ClientServer::handle_attach(Session& session, const pb::Attach& request) {
 }
 
 void ClientServer::handle_hello(Session& session, const pb::Hello& hello) {
-    if (hello.protocol() != kClientProtocol)
+    if (hello.protocol() < kMinClientProtocol || hello.protocol() > kClientProtocol)
         return refuse(
             session, pb::BAD_REQUEST,
-            fmt::format("unsupported client protocol {}: this daemon requires protocol {}",
-                        hello.protocol(), kClientProtocol));
+            fmt::format("unsupported client protocol {}: this daemon supports protocols {} to {}. "
+                        "Install the same version of assent for the client and the daemon",
+                        hello.protocol(), kMinClientProtocol, kClientProtocol));
     session.info.program = hello.program().substr(0, kMaxProgramNameBytes);
     session.info.identity = session.stream->identity();
     if (!session.info.local && keys_)
@@ -309,7 +310,7 @@ void ClientServer::handle_hello(Session& session, const pb::Hello& hello) {
                               {session.info.accepted_at_us, session.info.address});
     }
     pb::HelloReply reply;
-    reply.set_protocol(kClientProtocol);
+    reply.set_protocol(hello.protocol());
     handlers_.on_hello(session.info, hello, reply);
     if (reply.code() != pb::DONE) return refuse(session, reply.code(), reply.reason());
     session.is_established = true;

@@ -30,7 +30,6 @@ void random_bytes(gnutls_rnd_level_t level, void* buffer, size_t size) {
 
 struct Keyring::Slot {
     KeyId id;
-    bool has_legacy_addresses;
     uint8_t secret[kSecretBytes];
 };
 
@@ -69,16 +68,10 @@ Keyring::Slot* Keyring::find(const KeyId& id) const {
 
 bool Keyring::knows(const KeyId& id) const { return find(id) != nullptr; }
 
-bool Keyring::has_legacy_addresses(NodeId node) const {
-    const Slot* slot = find(node);
-    return slot && slot->has_legacy_addresses;
-}
-
 std::string Keyring::announcement() const {
     pb::ConnectionKey key;
     key.set_incarnation(slots_->id.incarnation.value);
     key.set_secret(slots_->secret, kSecretBytes);
-    key.set_uses_corosync_addresses(true);
     return key.SerializeAsString();
 }
 
@@ -98,7 +91,6 @@ Keyring::AddResult Keyring::add_announcement(NodeId from, std::string_view annou
         oldest_slot_ = oldest_slot_ + 1 < kMaxNodes ? oldest_slot_ + 1 : 1;
     }
     slot->id = id;
-    slot->has_legacy_addresses = !key.uses_corosync_addresses();
     std::memcpy(slot->secret, key.secret().data(), kSecretBytes);
     gnutls_memset(key.mutable_secret()->data(), 0, kSecretBytes);
     return AddResult::added;

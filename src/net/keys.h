@@ -43,9 +43,6 @@ class Keyring {
 
     bool knows(NodeId node) const { return find(node) != nullptr; }
     bool knows(const KeyId& id) const;
-    // Returns whether the node's last announcement came from an older version, which resolves host
-    // names itself instead of using corosync's addresses.
-    bool has_legacy_addresses(NodeId node) const;
 
     const std::vector<TlsKey>& file_keys() const { return file_keys_; }
 

@@ -109,8 +109,6 @@ class PeerConnections {
     // Stores the secret that another node announced. Returns true if the secret is new, in which
     // case that node might not know this node's secret yet.
     bool add_peer_key(NodeId from, std::string_view key);
-    // See Keyring::has_legacy_addresses().
-    bool has_legacy_addresses(NodeId node) const { return keys_.has_legacy_addresses(node); }
 
     // Replaces the addresses on which this node listens. Does nothing if none of them is numeric.
     // An address that cannot be bound is retried periodically.

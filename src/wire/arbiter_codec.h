@@ -15,9 +15,9 @@ class Member;
 
 namespace assent::wire {
 
+// The lowest and highest versions of the arbiter protocol that this build supports.
+constexpr uint32_t kMinArbiterVersion = 2;
 constexpr uint32_t kArbiterVersion = 2;
-// The first protocol version in which nodes accept an ArbiterNotice.
-constexpr uint32_t kArbiterNoticeVersion = 2;
 constexpr size_t kMaxArbiterAddressBytes = 255;
 constexpr size_t kMaxArbiterMembers = 64;
 constexpr size_t kMaxArbiterFrameBytes = 8u << 10;

@@ -158,9 +158,10 @@ Result<Envelope> decode_message(std::string_view bytes) {
         return malformed_message("truncated or corrupt data");
     const uint32_t version = envelope.header().version();
     if (version < kProtocolMin || version > kProtocolMax)
-        return Error{fmt::format(
-            "the message uses protocol version {}, but this daemon supports only versions {} to {}",
-            version, kProtocolMin, kProtocolMax)};
+        return Error{
+            fmt::format("the message uses protocol version {}, but this daemon supports only "
+                        "versions {} to {}. Install the same version of assent on all nodes",
+                        version, kProtocolMin, kProtocolMax)};
     if (envelope.group().size() > kMaxGroupBytes)
         return malformed_message("the group name is longer than 64 bytes");
     Result<Message> message = message_of(envelope);

@@ -79,8 +79,8 @@ EXTRA_DIST += tests/cluster/ageing tests/cluster/bench tests/cluster/bench-snaps
 	tests/cluster/test_watch.py \
 	tests/cluster/nemesis tests/cluster/claims-nemesis
 
-EXTRA_DIST += tests/cluster/test_addresses.py tests/cluster/test_old_release.py \
-	tests/cluster/corosync-conf
+EXTRA_DIST += tests/cluster/test_addresses.py tests/cluster/test_old_data.py \
+	tests/cluster/corosync-conf tests/cluster/old-data
 
 # An attached application of the cluster tests.
 noinst_PROGRAMS += tests/cluster/assent-test-application

@@ -486,13 +486,9 @@ def test_fencing_numbers_grow_after_restore():
             restart_all(replace_state)
 
         assert master.ctl("txn", "-", input="put a 1").rc == 0
-        assert (
-            master.status()["application"]["format"] == 2
-        ), "version 0.9.0 can still read the store"
         back_up("unused")
         numbers = [acquire_fencing_number()]
         cluster.wait_converged()
-        assert [host.status()["application"]["format"] for host in cluster] == [3, 3, 3]
         back_up("used")
         for name in ("used", "unused"):
             numbers += [acquire_fencing_number() for _ in range(5)]

@@ -159,7 +159,7 @@ def test_restarts_keep_quorum_with_two_nodes():
 @pytest.mark.time_limit(180)
 def test_restarts_keep_quorum_with_three_nodes():
     """With last_man two nodes have no quorum without the device's votes. The votes are set
-    explicitly, as version 0.9.0 recommended."""
+    explicitly."""
     check_restarts_with_device(
         3, "expected_votes: 5\n" + QUORUM.replace("device {", "device {\n    votes: 2"), "last_man"
     )

@@ -172,7 +172,7 @@ def test_start_is_refused_if_groups_are_missing():
         restart_corosync(host)
         check_start_is_refused(host, "/var/lib/assent/etcd, /var/lib/assent/jobs")
         record = f"{host.state_directory}/last-settings.conf"
-        os.rename(record, record + ".hidden")  # Version 0.9.0 wrote no record.
+        os.rename(record, record + ".hidden")
         check_start_is_refused(host, "/var/lib/assent/etcd, /var/lib/assent/jobs")
         os.rename(record + ".hidden", record)
         assert not os.path.exists(f"{host.state_directory}/kv")

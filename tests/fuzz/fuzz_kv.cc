@@ -34,8 +34,7 @@ std::string encoded(const kv::Write& write) {
     switch (write.kind) {
         case kv::WriteKind::put: return kv::encode_put(write.key, *write.value);
         case kv::WriteKind::del: return kv::encode_del(write.key);
-        case kv::WriteKind::cas: break;
-        case kv::WriteKind::upgrade: return write.parsed->SerializeAsString();
+        case kv::WriteKind::cas: break; return write.parsed->SerializeAsString();
         default:
             return kv::redact_secrets(write.parsed->SerializeAsString(),
                                       [](uint64_t secret) { return secret; })

@@ -40,9 +40,7 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
     kv::Machine machine(store, {}), copy(other_store, {});
     for (bool copied = false; !input.empty();) {
         const std::string write(input.piece());
-        // The check refuses an upgrade because only the master may write it.
-        const auto decoded = kv::decode_write(write);
-        if (machine.check_write(write) || (decoded && decoded->kind == kv::WriteKind::upgrade)) {
+        if (machine.check_write(write)) {
             const std::string result = result_of(machine, write);
             ASSENT_ASSERT(!copied || (result_of(copy, write) == result &&
                                       claims_of(copy) == claims_of(machine)));

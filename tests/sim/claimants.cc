@@ -213,9 +213,7 @@ void Claimants::check(Claimant& claimant) {
     const std::string& name = claimant.holder->terms().claim();
     const uint64_t number = claimant.holder->number(), secret = claimant.holder->terms().secret();
     const std::string subject = fmt::format("the claim {} with number {}", name, number);
-    // Claimants send no time, so a number below the wall clock comes from a store in format 2,
-    // which makes no promise across restores.
-    if (number >= uint64_t(kWallClockStartUs) && number <= claimant.number_before_restore)
+    if (number <= claimant.number_before_restore)
         world_.fail_divergence(
             fmt::format("I10: {} is granted after a restore, although {} was granted before it",
                         subject, claimant.number_before_restore));

@@ -48,9 +48,7 @@ Setup random_setup(const RunOptions& options, Random& random) {
     setup.options.auto_accept =
         options.claims || (!options.attached && !options.stamps && !random.one_in(3));
     setup.stamps = options.stamps && !setup.options.auto_accept;
-    // One run in eight keeps the store format of version 0.9.0.
-    if (options.claims)
-        setup.options.application_version = options.seed % 8 ? kv::kLatestFormat : kv::kLeaseFormat;
+    if (options.claims) setup.options.application_version = kv::kFormat;
     if (!setup.options.auto_accept) {
         setup.behaviour.has_rules = random.one_in(2);
         setup.behaviour.random_reject_permille = choose<uint32_t>(random, {0, 0, 30, 300});

@@ -181,13 +181,6 @@ class Statements(unittest.TestCase):
         stated = re.findall(r"([\d,]+)\s+simulated clusters", read("check"))
         self.assertEqual(stated, [f"{total:,}"])
 
-    def test_every_release_in_the_news_has_its_commit_recorded(self):
-        released = re.findall(r"^(\d+\.\d+\.\d+), \d{4}-", read("NEWS"), flags=re.M)
-        recorded = re.findall(r"^(\S+) [0-9a-f]{40}$", read("tools/releases"), flags=re.M)
-        # A release commit cannot record its own hash, so the commit after it does.
-        current = re.search(r"AC_INIT\(\[assent\], \[(.*)\]\)", read("configure.ac"))[1]
-        self.assertEqual(recorded, [name for name in reversed(released) if name != current])
-
     def test_package_brings_every_program_that_the_runbook_calls(self):
         # Pacemaker's tools are only suggested, because their sections assume an existing Pacemaker.
         packages = {"corosync-cfgtool": "corosync", "corosync-cmapctl": "corosync",

@@ -253,13 +253,11 @@ TEST_F(ArbiterServer, ReplacesUnresponsiveConnectionEvenAtConnectionLimit) {
     EXPECT_EQ(two.connection.refused_clones(), "");
 }
 
-TEST_F(ArbiterServer, ReplacesConnectionOfVersionOneWithoutProbe) {
-    Connection old(loop_, port_, key('a'), 1,
-                   {.version = 1, .reconnect_min_us = 60'000'000, .reconnect_max_us = 60'000'000});
-    ASSERT_TRUE(until([&] { return old.connection.is_up(); }));
-    Connection upgraded(loop_, port_, key('a'), 1);
-    EXPECT_TRUE(until([&] { return upgraded.connection.is_up() && old.failures > 0; }));
-    EXPECT_EQ(upgraded.failures, 0u);
+TEST_F(ArbiterServer, RefusesNodeWhoseProtocolIsTooOld) {
+    Connection old(loop_, port_, key('a'), 1, {.version = wire::kMinArbiterVersion - 1});
+    ASSERT_TRUE(until([&] { return old.failures > 0; }));
+    EXPECT_NE(old.last_error.find("Upgrade assent on the node"), std::string::npos)
+        << old.last_error;
 }
 
 TEST_F(ArbiterServer, KeepsRespondingOriginalAndReportsCopyToBoth) {

@@ -86,8 +86,8 @@ TEST_F(ClientServerTest, RejectsMalformedFrameAndClosesSession) {
     const std::string junk = frame_length(3) + "\xff\xff\xff";
     const std::string huge("\xff\xff\xff\x7f", 4);
     const std::string http = "GET / HTTP/1.1\r\n\r\n";
-    for (const std::string& bytes :
-         {junk, huge, http, frame_length(0), write_frame(1), hello_frame(2)}) {
+    for (const std::string& bytes : {junk, huge, http, frame_length(0), write_frame(1),
+                                     hello_frame(0), hello_frame(net::kClientProtocol + 1)}) {
         const Fd fd = connect_unix(directory_.socket());
         send(fd, bytes);
         const pb::ServerFrame response = receive(fd);

@@ -190,8 +190,6 @@ TEST(DaemonConfig, InvalidValueErrorNamesKeyAndRange) {
         contains_text(config_error({{"groups", "a b c d e f g h i j k l m n o p q"}}), "1 to 16"));
     EXPECT_TRUE(
         contains_text(config_error({{"groups", "port"}}), "reserved for a configuration key"));
-    EXPECT_NO_THROW(parse_config(
-        {{"groups", "replication"}, {"replication", "cpg"}, {"replication.priority", "1"}}));
 }
 
 TEST(DaemonConfig, InvalidChoiceErrorListsValidValues) {

@@ -102,7 +102,7 @@ TEST(MasterReadLease, IsDelegatedOnlyWithGrantsThatEchoTheRequest) {
     Bench bench(3, Bench::member_state(), Bench::bootstrapped_ledger(3));
     bench.become_master_of_three();
     bench.deliver(event::LeaseDelegation{true});
-    // Node 2 responds as version 0.9.0 does.
+    // Node 2 grants only an ordinary lease.
     bench.run_as_master(200'000, {2});
     EXPECT_TRUE(bench.view().has_read_lease);
     EXPECT_EQ(bench.replica().delegated_lease().expires_us, 0);

@@ -68,19 +68,6 @@ TEST(Preference, ElectionIsDelayedSoThatPreferredNodeReachesArbitersFirst) {
     EXPECT_LT(election_delay_us(1), 900'000);
 }
 
-TEST(ApplicationVersion, NodeWithOlderVersionIsReportedUntilUpgraded) {
-    Options options = Bench::default_options();
-    options.application_version = 2;
-    Bench bench(2, Bench::empty_state(), {}, options);
-    bench.connect_all_nodes();
-    Status other = bench.peer_status();
-    bench.receive(2, other);
-    EXPECT_EQ(bench.replica().find_node_with_older_application(2), NodeId(2));
-    other.application_version = 2;
-    bench.receive(2, other);
-    EXPECT_EQ(bench.replica().find_node_with_older_application(2), NodeId());
-}
-
 TEST(ApplicationVersion, NewFormatNeedsAReportFromEveryVoter) {
     Options options = Bench::default_options();
     options.application_version = 3;
@@ -93,8 +80,6 @@ TEST(ApplicationVersion, NewFormatNeedsAReportFromEveryVoter) {
     other.application_version = 2;
     bench.receive(3, other);
     EXPECT_FALSE(bench.replica().all_voters_support(3));
-    EXPECT_EQ(bench.replica().find_node_with_older_application(2), NodeId())
-        << "leases stay available in a mixed cluster";
     other.application_version = 3;
     bench.receive(3, other);
     EXPECT_TRUE(bench.replica().all_voters_support(3));

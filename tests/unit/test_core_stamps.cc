@@ -20,10 +20,9 @@ struct StampTest : testing::Test {
         bench.run_as_master(200'000, {2, 3});
         bench.deliver(event::ApplicationVersion{5});
     }
-    void announce(uint32_t node, uint32_t version, uint32_t protocol = kProtocolMax) {
+    void announce(uint32_t node, uint32_t version) {
         Status status = bench.peer_status();
         status.application_version = version;
-        status.protocol_max = protocol;
         bench.receive(node, status);
     }
     // Submits a write and returns its entry, or null if none was appended.
@@ -49,33 +48,17 @@ TEST_F(StampTest, ContainsLowestVersionOfAllVoters) {
     EXPECT_EQ(stamp_of(write(3)).version, 5u);
     const EntryPtr unstamped = write(4, std::nullopt);
     EXPECT_TRUE(unstamped && !unstamped->stamp);
-    EXPECT_FALSE(bench.replica().find_node_with_older_application(9))
-        << "the check of the built-in store must ignore attached applications";
 }
 
 TEST_F(StampTest, RetryWithAnotherStampIsADuplicate) {
     ASSERT_TRUE(write(1));
     bench.take_responses();
     EXPECT_FALSE(write(1, Stamp{2'000, NodeId(3)}));
-    announce(3, 0, kProtocolMin);
     EXPECT_FALSE(write(1));
     EXPECT_TRUE(bench.take_responses().empty()) << "the retries wait for the original's outcome";
 }
 
-TEST_F(StampTest, StampedWriteIsRefusedWhileAPeerIsTooOld) {
-    announce(3, 0, kProtocolMin);
-    bench.take_responses();
-    EXPECT_FALSE(write(1));
-    const std::vector<Response> responses = bench.take_responses();
-    ASSERT_EQ(responses.size(), 1u);
-    EXPECT_EQ(responses[0].kind, ResponseKind::refused);
-    EXPECT_NE(reason_of(responses[0]).find("node 3 does not support stamped"), std::string::npos);
-    EXPECT_TRUE(write(2, std::nullopt));
-    announce(3, 0);
-    EXPECT_TRUE(write(3));
-}
-
-TEST_F(StampTest, NewVersionIsAnnouncedPromptlyInAMessageThatOldNodesCanRead) {
+TEST_F(StampTest, NewVersionIsAnnouncedPromptly) {
     bench.run_as_master(500'000, {2, 3});
     bench.take_all_sent();
     bench.deliver(event::ApplicationVersion{6});
@@ -83,14 +66,12 @@ TEST_F(StampTest, NewVersionIsAnnouncedPromptlyInAMessageThatOldNodesCanRead) {
     const std::vector<RoutedMessage> sent = bench.take_sent<Status>();
     ASSERT_FALSE(sent.empty());
     EXPECT_EQ(std::get<Status>(sent.back().message).application_version, 6u);
-    EXPECT_EQ(sent.back().header.version, kProtocolMin);
 }
 
 TEST(StampDigest, CoversEveryFieldAndLeavesUnstampedEntriesUnchanged) {
     Entry entry = *steady_state_write(3);
     std::set<uint64_t> digests{compute_digest(1, entry)};
-    EXPECT_EQ(*digests.begin(), 13099717978833371048u)
-        << "this is the digest that version 0.9.0 computes";
+    EXPECT_EQ(*digests.begin(), 13099717978833371048u) << "the digest is part of the ledger format";
     for (const Stamp stamp :
          {Stamp{}, Stamp{1, NodeId(), 0}, Stamp{0, NodeId(1), 0}, Stamp{0, NodeId(), 1}}) {
         entry.stamp = stamp;

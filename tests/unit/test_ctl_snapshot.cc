@@ -60,13 +60,13 @@ TEST_F(SnapshotFile, ReadsBackWrittenSnapshot) {
     EXPECT_EQ(*reader.read(4, 2), "tw");
 }
 
-TEST_F(SnapshotFile, ReadsVersion1WithoutHistory) {
-    const std::string file = encode_snapshot_header({1, 2, 42, 0, 0, "jobs", {}, 1});
-    EXPECT_EQ(file.size(), 64u);
-    ASSERT_EQ(error_of(file), "");
-    const auto header = SnapshotReader().open(path_);
-    EXPECT_EQ(header->index, 42u);
-    EXPECT_EQ(header->history, SnapshotHistory());
+TEST_F(SnapshotFile, RefusesOtherFormatVersions) {
+    write();
+    std::string file = contents();
+    file[8] = char(kSnapshotVersion - 1);
+    EXPECT_NE(error_of(file).find("with the older version"), std::string::npos);
+    file[8] = char(kSnapshotVersion + 1);
+    EXPECT_NE(error_of(file).find("with the newer version"), std::string::npos);
 }
 
 TEST_F(SnapshotFile, DetectsEveryCorruptionAndTruncation) {

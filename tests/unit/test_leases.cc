@@ -78,11 +78,6 @@ class LeasesTest : public ::testing::Test {
         entry.config = config;
         apply(std::move(entry));
     }
-    void upgrade(int64_t wall_ms = 1) {
-        Entry entry;
-        entry.data = encode_upgrade(wall_ms);
-        apply(std::move(entry));
-    }
     void begin_epoch(int64_t wall_ms) {
         Entry entry;
         entry.kind = EntryKind::epoch;
@@ -248,11 +243,32 @@ TEST_F(LeasesTest, EachWriteAssignsNewVersion) {
     EXPECT_TRUE(if_version(0));
 }
 
-TEST_F(LeasesTest, OlderVersionsCanReadTheStoreUntilTheFirstLease) {
+TEST_F(LeasesTest, NewStoreHasTheCurrentFormat) {
     write(encode_put("a", "1"));
-    EXPECT_EQ(format(), kFirstFormat);
-    open(1);
-    EXPECT_EQ(format(), kLeaseFormat);
+    EXPECT_EQ(format(), kFormat);
+}
+
+TEST_F(LeasesTest, StoreOfAnotherFormatIsRefused) {
+    for (const uint64_t other : {kFormat - 1, kFormat + 1}) {
+        store_->put(kFormatKey, encode_number(other));
+        write(encode_put("a", "1"));
+        EXPECT_THROW(Machine(*store_, Limits()), Failure);
+        EXPECT_EQ(format(), other);
+    }
+}
+
+TEST_F(LeasesTest, SnapshotOfAnOlderFormatIsLoadedInTheCurrentFormat) {
+    store_->put(kFormatKey, encode_number(kFormat - 1));
+    open(7, "a");
+    reload_from_snapshot();
+    EXPECT_EQ(format(), kFormat);
+    EXPECT_EQ(list_leases(), (LeaseList{{7, 1}}));
+}
+
+TEST_F(LeasesTest, SnapshotOfANewerFormatIsRefused) {
+    store_->put(kFormatKey, encode_number(kFormat + 1));
+    write(encode_put("a", "1"));
+    EXPECT_FALSE(machine_->load_snapshot_chunk(machine_->save_snapshot_chunk(1'000)->bytes));
 }
 
 TEST_F(LeasesTest, FencingNumbersSkipRangeLostInRecovery) {
@@ -260,37 +276,12 @@ TEST_F(LeasesTest, FencingNumbersSkipRangeLostInRecovery) {
     open(1, "a");
     apply_config({2, 2}, {1, 1});
     reload_from_snapshot();
+    begin_epoch(0);
     EXPECT_GT(open(2, "b").number(), 100'000'000u);
 }
 
-TEST_F(LeasesTest, FirstFencingNumberOfClusterComesFromClock) {
-    const auto number_at = [this](uint64_t secret, uint64_t now_ms) {
-        pb::KvOpen terms = make_terms(secret, std::to_string(secret));
-        terms.set_now_ms(now_ms);
-        return write(encode_open(terms)).number();
-    };
-    apply_config({1, 1});
-    EXPECT_EQ(number_at(1, 5'000'000), 5'000'000'000u);
-    reload_from_snapshot();
-    EXPECT_EQ(number_at(2, 9'000'000), 5'000'000'001u) << "later client clocks must be ignored";
-    apply_config({2, 2}, {1, 1});
-    reload_from_snapshot();
-    EXPECT_EQ(number_at(3, 8'000'000), 8'000'000'000u);
-    apply_config({3, 3}, {2, 2});
-    EXPECT_GT(number_at(4, 0), 8'100'000'000u);
-    apply_config({4, 4}, {3, 3});
-    EXPECT_LT(number_at(5, UINT64_MAX), uint64_t(1) << 53);
-}
-
-TEST_F(LeasesTest, EpochTimeIsIgnoredBeforeTheUpgrade) {
-    EXPECT_EQ(open(1, "a").number(), 1u);
-    begin_epoch(5'000'000);
-    EXPECT_EQ(open(2, "b").number(), 3u) << "version 0.9.0 computes this number";
-    EXPECT_EQ(format(), kLeaseFormat);
-}
-
 TEST_F(LeasesTest, NumbersGrowAfterARestoreFromBackup) {
-    upgrade(5'000'000);
+    begin_epoch(5'000'000);
     EXPECT_EQ(open(1, "a").number(), 5'000'000'001u);
     open(2, "a");
     const auto restore = back_up();
@@ -304,7 +295,7 @@ TEST_F(LeasesTest, NumbersGrowAfterARestoreFromBackup) {
 }
 
 TEST_F(LeasesTest, VersionsDoNotRepeatAfterARestoreFromBackup) {
-    upgrade(5'000'000);
+    begin_epoch(5'000'000);
     const auto restore = back_up();
     uint64_t now_ms = 5'000'000;
     std::set<uint64_t> lost;
@@ -323,37 +314,21 @@ TEST_F(LeasesTest, VersionsDoNotRepeatAfterARestoreFromBackup) {
     }
 }
 
-TEST_F(LeasesTest, VersionsAreIndexesBeforeTheUpgradeAndSurviveIt) {
-    const std::string get_version = encode_txn({op(Op::GET_VERSION, "a")});
-    EXPECT_TRUE(uses_versions(get_version));
-    EXPECT_FALSE(uses_versions(encode_txn({op(Op::GET, "a")})));
-    pb::KvOpen terms = make_terms(1, "claim");
-    terms.set_now_ms(4'000'000);
-    const uint64_t index = write(encode_open(terms)).id();
-    write(get_version);
-    write(encode_put("a", "1"));
-    EXPECT_EQ(write(get_version).items(0).version(), index + 2);
-    upgrade(5'000'000);
-    EXPECT_EQ(write(get_version).items(0).version(), index + 2);
-}
-
 TEST_F(LeasesTest, ClientClocksAndSlowMasterClocksDoNotMoveNumbers) {
     apply_config({1, 1});
-    upgrade(5'000'000);
+    begin_epoch(5'000'000);
     reload_from_snapshot();
-    EXPECT_EQ(format(), kLatestFormat);
     begin_epoch(4'000'000);
     begin_epoch(0);
-    upgrade(3'000'000);
+    begin_epoch(3'000'000);
     pb::KvOpen terms = make_terms(1, "a");
     terms.set_now_ms(9'000'000);
     EXPECT_EQ(write(encode_open(terms)).number(), 5'000'000'004u);
-    EXPECT_EQ(format(), kLatestFormat);
 }
 
 TEST_F(LeasesTest, NewClusterJumpsOnlyIfItsClockIsBehind) {
     apply_config({1, 1});
-    upgrade(5'000'000);
+    begin_epoch(5'000'000);
     const auto restore = back_up();
     const auto first_number = [&](int64_t wall_ms) {
         restore();
@@ -367,30 +342,6 @@ TEST_F(LeasesTest, NewClusterJumpsOnlyIfItsClockIsBehind) {
     EXPECT_LT(first_number(INT64_MAX), uint64_t(1) << 53);
 }
 
-TEST_F(LeasesTest, UpgradeIsRefusedFromClientsAndForUnknownFormats) {
-    EXPECT_FALSE(machine_->check_write(encode_upgrade(1)));
-    pb::KvWrite newer;
-    newer.mutable_upgrade()->set_format(kLatestFormat + 1);
-    EXPECT_FALSE(decode_write(newer.SerializeAsString()));
-    EXPECT_EQ(kind_of(*redact_secrets(encode_upgrade(1), std::bit_not<uint64_t>())),
-              WriteKind::renew);
-}
-
-// Requests::submit_format_upgrade() relies on this.
-TEST_F(LeasesTest, UpgradeIsShorterThanAnyWriteThatGrantsAClaim) {
-    const size_t bytes = encode_upgrade(7'000'000'000'000).size();
-    EXPECT_LE(bytes, encode_open(make_terms(1, "a")).size());
-    EXPECT_LE(bytes, lib::Holder::make_release_write(1, 0).size());
-}
-
-TEST_F(LeasesTest, OnlyWritesWithLeasesRequestUpgrade) {
-    EXPECT_FALSE(uses_leases(encode_put("a", "1")));
-    EXPECT_FALSE(uses_leases(encode_txn({op(Op::PUT, "a", "1")})));
-    EXPECT_TRUE(uses_leases(encode_txn({op(Op::PUT, "a", "1", 7)})));
-    EXPECT_TRUE(uses_leases(encode_open(make_terms(1, "a"))));
-    EXPECT_TRUE(uses_leases(lib::Holder::make_release_write(1, 0)));
-}
-
 TEST_F(LeasesTest, RenewalsAndExpiriesMayUseTheDiskReserve) {
     pb::KvWrite renew;
     renew.mutable_renew()->set_secret(1);
@@ -401,11 +352,6 @@ TEST_F(LeasesTest, RenewalsAndExpiriesMayUseTheDiskReserve) {
 }
 
 TEST_F(LeasesTest, RefreshingAKeyLeavesNoEmptyLease) {
-    write(leased_put("a", 1));
-    write(leased_put("a", 2));
-    EXPECT_EQ(list_leases().size(), 2u) << "version 0.9.0 keeps the empty lease";
-    end({1, 2});
-    upgrade();
     for (const uint64_t secret : {3, 4, 5}) {
         write(leased_put("a", secret));
         reload_from_snapshot();
@@ -423,7 +369,6 @@ TEST_F(LeasesTest, RefreshingAKeyLeavesNoEmptyLease) {
 }
 
 TEST_F(LeasesTest, GrantedOrRenewedLeaseOutlivesItsKeys) {
-    upgrade();
     open(1);
     write(encode_txn({op(Op::PUT, "a", "v", 1)}));
     write(leased_put("b", 2));
@@ -433,7 +378,6 @@ TEST_F(LeasesTest, GrantedOrRenewedLeaseOutlivesItsKeys) {
 }
 
 TEST_F(LeasesTest, FullLeaseQuotaBlocksNeitherClaimsNorRefreshes) {
-    upgrade();
     const auto key = [](uint64_t n) { return std::string(4'000, 'k') + std::to_string(n); };
     uint64_t secret = 1;
     while (write(leased_put(key(secret), secret)).status() == pb::KV_OK)
@@ -454,7 +398,6 @@ TEST_F(LeasesTest, UsageIsTheSameAfterARestart) {
     };
     for (const uint64_t secret : {1, 2, 3}) open(secret, "a");
     write(leased_put("key", 4));
-    upgrade();
     write(lib::Holder::make_release_write(1, 1'800'000'000'000));
     const std::vector<uint64_t> live = usage();
     EXPECT_EQ(std::vector(live.begin(), live.begin() + 4), (std::vector<uint64_t>{1, 1, 1, 1}));
@@ -464,25 +407,22 @@ TEST_F(LeasesTest, UsageIsTheSameAfterARestart) {
     EXPECT_EQ(usage(), std::vector<uint64_t>(6, 0));
 }
 
-TEST_F(LeasesTest, FieldWithWrongWireTypeIsRefusedAndCharged) {
+TEST_F(LeasesTest, FieldWithWrongWireTypeIsRefused) {
     const auto field = [](int number, const std::string& bytes) {
         return std::string{char(number << 3 | 2), char(bytes.size() | 0x80),
                            char(bytes.size() >> 7)} +
                bytes;
     };
-    Entry entry;
-    entry.data = field(5, make_terms(1).SerializeAsString() + field(8, std::string(10'000, 'x')));
-    EXPECT_FALSE(machine_->check_write(entry.data));
-    apply(entry);  // a master of version 0.9.0 accepts it
-    upgrade();
-    EXPECT_GT(machine_->lease_usage().lease_bytes, 10'000u);
+    const std::string data =
+        field(5, make_terms(1).SerializeAsString() + field(8, std::string(10'000, 'x')));
+    EXPECT_FALSE(machine_->check_write(data));
 }
 
 TEST_F(LeasesTest, EnforcesLeaseQuota) {
     open(1);
     std::vector<Op> ops(128);
     pb::KvStatus status = pb::KV_OK;
-    for (int n = 0; n < 100 && status == pb::KV_OK; ++n) {
+    for (int n = 0; n < 200 && status == pb::KV_OK; ++n) {
         for (size_t i = 0; i < ops.size(); ++i)
             ops[i] = op(Op::PUT, std::string(4'000, 'k') + std::to_string(n * 128 + i), "", 1);
         status = write(encode_txn(ops)).status();

@@ -73,7 +73,7 @@ TEST_F(LibSession, PingsSilentDaemonAndDisconnectsWithoutReply) {
     const pb::Request ping = peer.request();
     EXPECT_TRUE(ping.has_ping());
     EXPECT_EQ(ping.group(), "kv");
-    peer.reply(ping.id(), pb::BAD_REQUEST, "an older daemon: the kind is not known");
+    peer.reply(ping.id(), pb::BAD_REQUEST, "any error");
     pump(seconds(12));
     EXPECT_TRUE(lost.empty()) << "any reply to the ping must keep the session open";
     EXPECT_TRUE(peer.request().has_ping());

@@ -81,7 +81,7 @@ TEST_F(LibassentClient, WatchEndsWhenClusterIsBootstrappedAgain) {
     EXPECT_EQ(seen.code, pb::NO_SUCH_KEY);
 }
 
-TEST_F(LibassentClient, WatchReportsUnknownKeysWhenDaemonIsOld) {
+TEST_F(LibassentClient, WatchReportsUnknownKeysBeforeTheirWrite) {
     std::vector<assent_watch_event_t> events;
     const auto note = [](assent_handle_t, const assent_watched_t* w, void* user) {
         static_cast<std::vector<assent_watch_event_t>*>(user)->push_back(w->event);
@@ -90,17 +90,15 @@ TEST_F(LibassentClient, WatchReportsUnknownKeysWhenDaemonIsOld) {
     uint64_t watch = 0;
     EXPECT_EQ(assent_watch_from(handle, "3-", 0, note, &events, &watch), CS_ERR_INVALID_PARAM);
     EXPECT_EQ(assent_watch_from(handle, "3", 2, note, &events, &watch), CS_ERR_INVALID_PARAM);
-    ASSERT_EQ(assent_watch_from(handle, "3", ASSENT_WATCH_DELETED_KEYS, note, &events, &watch),
+    ASSERT_EQ(assent_watch_from(handle, "4", ASSENT_WATCH_DELETED_KEYS, note, &events, &watch),
               CS_OK);
     Peer peer = daemon.client(handle, 11);
     pb::ServerFrame frame;
     frame.mutable_watched()->set_id(peer.request(handle).id());
     frame.mutable_watched()->set_upto(4);
-    pb::WatchedWrite& write = *frame.mutable_watched()->add_writes();
-    write.set_index(4);
-    write.set_data(
-        "\x3a\x0b\x0a\x09\x09"
-        "a secret");  // a KvEnd of one lease
+    frame.mutable_watched()->mutable_deleted_keys()->set_index(4);
+    frame.mutable_watched()->mutable_deleted_keys()->set_unknown(true);
+    frame.mutable_watched()->add_writes()->set_index(4);
     peer.send(frame);
     EXPECT_TRUE(dispatch_until(handle, [&] { return events.size() == 3; }));
     EXPECT_EQ(events,

@@ -24,8 +24,8 @@ TEST(LostSettings, NamesTheDirectoriesOfMissingGroups) {
     EXPECT_EQ(describe_lost_settings({{"groups", "jobs,etcd,kv,new"}}, stored), "");
 }
 
-TEST(LostSettings, AcceptsLeftoversOf090OnlyIfGroupsAreExplicitAndExist) {
-    EXPECT_FALSE(is_lost({{"groups", "etcd"}}, {"etcd", "kv"}, std::nullopt));
+TEST(LostSettings, ReportsEveryUnlistedGroupIfTheRecordIsMissing) {
+    EXPECT_TRUE(is_lost({{"groups", "etcd"}}, {"etcd", "kv"}, std::nullopt));
     EXPECT_TRUE(is_lost({}, {"etcd", "kv"}, std::nullopt));
     EXPECT_TRUE(is_lost({{"groups", "jobs"}}, {"etcd"}, std::nullopt));
     EXPECT_FALSE(is_lost({}, {"kv"}, std::nullopt));

@@ -400,17 +400,6 @@ TEST_F(FailbackTest, BacksOffIfPreferredAddressAcceptsButHandshakeFails) {
     EXPECT_GE(accepted, 3u + 6u + 12u);
 }
 
-TEST(PeerConnections, RecognizeKeyOfVersionThatResolvesNamesItself) {
-    Loop loop;
-    Node one(loop, fast_options(1)), two(loop, fast_options(2));
-    pb::ConnectionKey legacy;
-    legacy.set_secret(std::string(kSecretBytes, 'x'));
-    one.connections->add_peer_key(NodeId(2), legacy.SerializeAsString());
-    EXPECT_TRUE(one.connections->has_legacy_addresses(NodeId(2)));
-    exchange_keys(one, two);
-    EXPECT_FALSE(one.connections->has_legacy_addresses(NodeId(2)));
-}
-
 TEST(PeerConnections, AddressAcceptsNumericZoneOnly) {
     EXPECT_EQ(Address::parse("fe80::1%2", 5407)->text(), "[fe80::1]:5407");
     for (const char* text : {"fe80::1%", "fe80::1%eth0", "fe80::1%2x", "10.0.0.1%2"})
@@ -458,10 +447,13 @@ TEST(PeerConnections, RefuseUnlistedNodeOrIncompatibleProtocolWithReason) {
     one.connections->set_peers(peer(2, 1));
     Keyring two(NodeId(2)), four(NodeId(4));
     const pb::ConnectionTerms good = this_protocol();
-    pb::ConnectionTerms newer;
+    pb::ConnectionTerms older, newer;
+    older.set_protocol_min(kProtocolMin - 1);
+    older.set_protocol_max(kProtocolMin - 1);
     newer.set_protocol_min(kProtocolMax + 1);
     newer.set_protocol_max(kProtocolMax + 1);
     for (const auto& [keys, terms, expected] : {std::tuple(&two, good, ""),
+                                                {&two, older, "install the same version"},
                                                 {&two, newer, "protocol"},
                                                 {&four, good, "not in the nodelist"}}) {
         keys->add_announcement(NodeId(1), one.connections->key_announcement());
@@ -501,7 +493,7 @@ TEST(PeerConnections, PartialFrameResetsIdleTimeout) {
     EXPECT_EQ(one.frames[0].payload, payload);
 }
 
-// An older version, or an attacker who alters the HELLO, would continue in plaintext.
+// An attacker who alters the HELLO would continue in plaintext.
 TEST(PeerConnections, RejectPlaintextPeerWhenTlsIsEnabled) {
     Loop loop;
     PeerConnectionOptions options = fast_options(1);

@@ -7,7 +7,6 @@ namespace {
 class RequestStampsTest : public RequestsTest {
   protected:
     int64_t wall_us() const override { return 123; }
-    bool lacks_stamps(NodeId node) const override { return node == NodeId(7); }
     static pb::Request stamped_write() {
         pb::Request request = write();
         request.set_stamp(true);
@@ -28,16 +27,6 @@ TEST_F(RequestStampsTest, StampNamesTheNodeThatReceivedTheWrite) {
 TEST_F(RequestStampsTest, BuiltInApplicationIgnoresTheFlag) {
     request(stamped_write());
     EXPECT_FALSE(last_event<event::Submit>().stamp);
-    master_ = NodeId(7);
-    request(stamped_write());
-    EXPECT_EQ(sent_.size(), 1u);
-}
-
-TEST_F(RequestStampsTest, WriteIsNotForwardedToAMasterThatWouldOmitTheStamp) {
-    master_ = NodeId(7);
-    attached_.submit({Origin::Kind::client, kSession}, stamped_write());
-    EXPECT_TRUE(sent_.empty());
-    EXPECT_TRUE(reason_contains(only_reply(), "node 7 does not support stamped writes"));
 }
 
 }  // namespace

@@ -32,10 +32,6 @@ class TransferNode : public FakeEnvironment, public NullHost {
     bool forward(NodeId, std::string bytes) override {
         pb::Forwarded message;
         EXPECT_TRUE(message.ParseFromString(bytes));
-        if (is_version_090) {
-            message.clear_snapshot_window();
-            message.clear_snapshot_received();
-        }
         link_bytes += bytes.size();
         link_free_us_ =
             std::max(link_free_us_, now_us) + int64_t(bytes.size() * 1'000'000 / link_rate);
@@ -77,7 +73,6 @@ class TransferNode : public FakeEnvironment, public NullHost {
     uint64_t link_rate = 1;                                   // bytes per second
     int64_t delay_us = 0;
     uint64_t chunk_bytes = Snapshots::kChunkBytes;
-    bool is_version_090 = false;
     uint64_t link_bytes = 0;
     int64_t max_queue_us = 0;
     uint64_t saved = 0;
@@ -155,14 +150,6 @@ TEST_F(SnapshotTransfer, FillsHighLatencyPathWhileClientsWrite) {
 
 TEST_F(SnapshotTransfer, KeepsMinimumWindowOnSlowLink) {
     set_path(1 * kMiB, 150'000);
-    run(10 * kMiB, 20'000'000);
-    EXPECT_EQ(receiver_.installed_bytes, 10 * kMiB);
-    EXPECT_EQ(max_unconsumed_, SnapshotWindow::kMinBytes);
-}
-
-TEST_F(SnapshotTransfer, KeepsMinimumWindowForOldReceiver) {
-    set_path(25 * kMiB, 150'000);
-    receiver_.is_version_090 = true;
     run(10 * kMiB, 20'000'000);
     EXPECT_EQ(receiver_.installed_bytes, 10 * kMiB);
     EXPECT_EQ(max_unconsumed_, SnapshotWindow::kMinBytes);

@@ -626,7 +626,7 @@ TEST_F(DeletedKeysTest, ReplayFromLedgerIncludesKeys) {
     EXPECT_EQ(reported(), (Events{"1", "a", "2", "3"}));
 }
 
-TEST_F(DeletedKeysTest, OldClientNeitherWaitsNorReceivesKeys) {
+TEST_F(DeletedKeysTest, WatchWithoutTheFlagNeitherWaitsNorReceivesKeys) {
     start();
     apply(2, {deletion(2, {"a"})});
     watch(1);

@@ -405,7 +405,7 @@ TEST(MessageCodec, RefusesOtherVersions) {
     EXPECT_NE(decoded.error().find("version " + std::to_string(kProtocolMax + 1)),
               std::string::npos)
         << decoded.error();
-    h.version = 0;
+    h.version = kProtocolMin - 1;
     EXPECT_FALSE(wire::decode_message(wire::encode_message("kv", h, StepDown{Epoch(1)})));
 }
 

@@ -155,18 +155,12 @@ NodeId PeerTable::find_foreign_node() const {
     return {};
 }
 
-NodeId PeerTable::find_node_with_older_application(uint32_t version) const {
-    const uint32_t required = std::min(version, options_.application_version);
-    for (const auto& [node, status] : latest_statuses_) {
-        if (status.application_version < required && find_by_node(view_.nodelist(), node))
-            return node;
-    }
-    return {};
-}
-
 bool PeerTable::is_supported_by_all_voters(uint32_t version) const {
-    if (options_.application_version < version || find_node_with_older_application(version))
-        return false;
+    if (options_.application_version < version) return false;
+    for (const auto& [node, status] : latest_statuses_) {
+        if (status.application_version < version && find_by_node(view_.nodelist(), node))
+            return false;
+    }
     return holds_for_all_voters(log_.config(), [&](const Voter& voter) {
         const Status* status = latest_status(voter.node);
         return voter.node == options_.node || (status && status->application_version >= version);
@@ -186,18 +180,6 @@ uint32_t PeerTable::lowest_application_version() const {
             lowest = std::min(lowest, application_version(voter.node));
     }
     return lowest;
-}
-
-bool PeerTable::lacks_stamps(NodeId node) const {
-    const Status* status = latest_status(node);
-    return status && status->protocol_max < kStampProtocol;
-}
-
-NodeId PeerTable::find_node_without_stamps() const {
-    for (const ListedNode& listed : view_.nodelist()) {
-        if (lacks_stamps(listed.node)) return listed.node;
-    }
-    return {};
 }
 
 std::vector<PeerObservation> PeerTable::summarize_reports() const {

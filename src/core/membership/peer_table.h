@@ -44,9 +44,6 @@ class PeerTable {
     bool are_connected(NodeId first, NodeId second) const;
     // Returns a node in the view that belongs to another cluster, or 0 if there is none.
     NodeId find_foreign_node() const;
-    // Returns a node in the nodelist whose application version is below both `version` and this
-    // node's own, or 0 if there is none.
-    NodeId find_node_with_older_application(uint32_t version) const;
     // Returns whether every voter has reported at least the application version `version`, and no
     // other node in the nodelist has reported a lower one.
     bool is_supported_by_all_voters(uint32_t version) const;
@@ -54,10 +51,6 @@ class PeerTable {
     uint32_t application_version(NodeId node) const;
     // Returns the lowest application_version() of all voters, including the outgoing ones.
     uint32_t lowest_application_version() const;
-    // Returns whether `node` has reported a protocol version without entry stamps.
-    bool lacks_stamps(NodeId node) const;
-    // Returns a node in the nodelist for which lacks_stamps() is true, or 0 if there is none.
-    NodeId find_node_without_stamps() const;
     // Returns what each node in the view has reported about its ledger, for inclusion in a STATUS.
     std::vector<PeerObservation> summarize_reports() const;
     // Returns the highest compaction index reported by any follower that needs a snapshot.

@@ -97,7 +97,7 @@ void FetchPacer::adjust_piece_size(int64_t response_us, uint64_t bytes, int64_t 
 // heartbeats wait behind the pieces.
 void FetchPacer::record_pipelined_piece(int64_t now_us, uint64_t bytes, int64_t master_timeout_us) {
     constexpr int64_t kProcessingTimeUs = 100'000;  // allows for reading and appending a piece
-    // The piece size matters only to a 0.9.0 server, which ignores the window.
+    // The piece size applies whenever a request is served without a pipeline.
     adjust_piece_size(now_us - outstanding_request_->sent_us, bytes, master_timeout_us);
     outstanding_request_->deadline_us = now_us + timeout_us_;
     sample_bytes_ += bytes;

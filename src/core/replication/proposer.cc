@@ -51,11 +51,6 @@ void Proposer::handle_submit(event::Submit& write) {
         update_.reply(write.token, ResponseKind::no_majority);
         return;
     }
-    if (const NodeId outdated = write.stamp ? peers_.find_node_without_stamps() : NodeId()) {
-        update_.reply_with_reason(write.token, ResponseKind::refused,
-                                  {ReasonCode::stamps_unsupported, outdated});
-        return;
-    }
     Reason no_space = voter_health_.explain_lack_of_space();
     if (no_space && !(write.frees_space && voter_health_.has_space_for_deletes())) {
         update_.reply_with_reason(write.token, ResponseKind::busy, std::move(no_space));

@@ -63,9 +63,7 @@ bool RecordFile::load(const std::function<void(std::string_view)>& on_batch) {
     switch (ledger::decode_segment(value_or_throw(reader.read(0, kBlockBytes)), block)) {
         case ledger::BlockError::none: break;
         case ledger::BlockError::newer: throw Failure(path_ + ledger::kNewerVersionMessage);
-        case ledger::BlockError::older:
-            throw Failure(fmt::format("{} was written by an older version of assent-arbiterd.{}",
-                                      path_, kAdvice));
+        case ledger::BlockError::older: throw Failure(path_ + ledger::kOlderVersionMessage);
         case ledger::BlockError::damaged: throw make_damage_error(0);
     }
     if (block.number != kSegmentNumber || block.capacity != file_.bytes) throw make_damage_error(0);

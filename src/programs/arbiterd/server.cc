@@ -2,6 +2,8 @@
 // requests.
 #include "programs/arbiterd/server.h"
 
+#include <fmt/format.h>
+
 #include <algorithm>
 
 #include "base/clock.h"
@@ -209,6 +211,14 @@ void Server::handle_hello(Id id, Connection& connection, std::string_view frame)
         log_refused(connection.remote_address, "the peer sent an invalid hello message");
         return close_connection(id, "the peer sent an invalid hello message");
     }
+    if (hello.version() < wire::kMinArbiterVersion) {
+        const std::string reason = fmt::format(
+            "the node supports only arbiter protocol version {}, but the arbiter requires at least "
+            "version {}. Upgrade assent on the node",
+            hello.version(), wire::kMinArbiterVersion);
+        log_refused(connection.remote_address, reason);
+        return refuse(connection, reason);
+    }
     connection.hello = hello;
     admit(id);
 }
@@ -231,11 +241,6 @@ void Server::admit(Id id) {
     for (const Id other_id : connections_of(*cluster)) {
         Connection& other = *connections_.at(other_id);
         if (other.hello.node() != hello.node()) continue;
-        if (other.hello.version() <
-            wire::kArbiterNoticeVersion) {  // Version 0.9.0 cannot be probed.
-            close_connection(other_id, "the node opened a new connection");
-            continue;
-        }
         // The node has configured this arbiter under two addresses. The node detects this from the
         // arbiter's ID, and counts the arbiter only once.
         if (other.hello.process() == hello.process() &&
@@ -344,7 +349,6 @@ void Server::refuse_clone(Connection& connection, const ClusterRecord& cluster) 
 // Sends the current list of refused clones. The notice also acts as a probe unless `probe` is 0.
 void Server::send_notice(Id id, uint64_t probe) {
     const Connection& connection = *connections_.at(id);
-    if (connection.hello.version() < wire::kArbiterNoticeVersion) return;
     wire::ArbiterNotice notice{probe, {}};
     for (const std::string& ip : refused_clone_addresses(*connection.cluster))
         notice.refused_copies += (notice.refused_copies.empty() ? "" : ", ") + ip;

@@ -93,14 +93,13 @@ void ProblemFinder::check_portability(const Section& settings) {
         add("conf-not-portable", Severity::advice,
             "Proxmox VE cannot read this corosync.conf correctly",
             "these values contain whitespace or '#': " + join_list(values),
-            "after upgrading all nodes from version 0.9.0, separate list items with commas and no "
-            "spaces, or move the settings to /etc/assent/assent.conf");
+            "separate list items with commas and no spaces, or move the settings to "
+            "/etc/assent/assent.conf");
     if (!groups.empty())
         add("conf-not-portable", Severity::advice, "crmsh 4.4 cannot read this corosync.conf",
             "the names of these sections contain a hyphen: " +
                 join_list({groups.begin(), groups.end()}),
-            "after upgrading all nodes from version 0.9.0, move the settings to "
-            "/etc/assent/assent.conf");
+            "move the settings to /etc/assent/assent.conf");
 }
 
 void ProblemFinder::check_reloads(const Section& running) {

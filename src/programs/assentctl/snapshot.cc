@@ -222,10 +222,9 @@ CommandOutput restore_snapshot(const CommandLine& options, lib::Client& client,
     CommandOutput output = format_snapshot_header(*header, "restored", options);
     if (!bootstrapped && header->history == SnapshotHistory()) {
         output.err =
-            "assentctl: warning: the file does not record its history, because it was saved by "
-            "version 0.9.0. If the cluster was restored from a backup older than this file, this "
-            "node's data is now incorrect. In that case, save a new snapshot on another node and "
-            "restore it on this one\n";
+            "assentctl: warning: the file does not record its history. If the cluster was restored "
+            "from a backup older than this file, this node's data is now incorrect. In that case, "
+            "save a new snapshot on another node and restore it on this one\n";
     }
     if (options.format == OutputFormat::json) return output;
     output.out += bootstrapped ? fmt::format(

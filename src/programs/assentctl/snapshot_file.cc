@@ -19,11 +19,9 @@ namespace {
 constexpr std::string_view kMagic = "ASNTSNAP";
 // The size of the header fields that precede the group name.
 constexpr size_t kFixedHeaderBytes = 56;
-// The size of the history fields, which follow the group name in format version 2 and later.
+// The size of the history fields, which follow the group name.
 constexpr size_t kHistoryBytes = 24;
 constexpr size_t kReadBlockBytes = 1 << 20;
-
-size_t history_bytes(uint32_t version) { return version >= 2 ? kHistoryBytes : 0; }
 
 void append_little_endian(std::string& out, uint64_t value, int bytes) {
     for (int i = 0; i < bytes; ++i) out.push_back(char(value >> (8 * i)));
@@ -72,11 +70,13 @@ Result<SnapshotHeader> decode_snapshot_header(std::string_view bytes) {
     if (bytes.size() < kFixedHeaderBytes + 4 || bytes.substr(0, kMagic.size()) != kMagic)
         return Error{"not an assent snapshot file"};
     const auto version = uint32_t(read_little_endian(bytes, 8, 4));
-    if (version < 1 || version > kSnapshotVersion)
+    if (version != kSnapshotVersion)
         return Error{
-            fmt::format("unsupported snapshot format version {}. Use a newer assentctl", version)};
+            fmt::format("the snapshot has format version {}, but this assentctl supports only "
+                        "version {}. Restore it with the {} version of assent that saved it",
+                        version, kSnapshotVersion, version < kSnapshotVersion ? "older" : "newer")};
     const uint64_t name_size = read_little_endian(bytes, 52, 4);
-    const uint64_t checksummed_size = kFixedHeaderBytes + name_size + history_bytes(version);
+    const uint64_t checksummed_size = kFixedHeaderBytes + name_size + kHistoryBytes;
     if (name_size > kMaxGroupNameBytes ||
         read_little_endian(bytes, 12, 4) != checksummed_size + 4 ||
         bytes.size() < checksummed_size + 4)
@@ -90,25 +90,22 @@ Result<SnapshotHeader> decode_snapshot_header(std::string_view bytes) {
     header.bytes = read_little_endian(bytes, 40, 8);
     header.checksum = uint32_t(read_little_endian(bytes, 48, 4));
     header.group = bytes.substr(kFixedHeaderBytes, name_size);
-    header.version = version;
-    if (history_bytes(version)) {
-        const size_t offset = kFixedHeaderBytes + name_size;
-        header.history = {read_little_endian(bytes, offset, 8),
-                          read_little_endian(bytes, offset + 8, 8),
-                          read_little_endian(bytes, offset + 16, 8)};
-    }
+    const size_t offset = kFixedHeaderBytes + name_size;
+    header.history = {read_little_endian(bytes, offset, 8),
+                      read_little_endian(bytes, offset + 8, 8),
+                      read_little_endian(bytes, offset + 16, 8)};
     return header;
 }
 
 }  // namespace
 
 size_t encoded_header_size(const SnapshotHeader& header) {
-    return kFixedHeaderBytes + header.group.size() + history_bytes(header.version) + 4;
+    return kFixedHeaderBytes + header.group.size() + kHistoryBytes + 4;
 }
 
 std::string encode_snapshot_header(const SnapshotHeader& header) {
     std::string bytes(kMagic);
-    append_little_endian(bytes, header.version, 4);
+    append_little_endian(bytes, kSnapshotVersion, 4);
     append_little_endian(bytes, encoded_header_size(header), 4);
     append_little_endian(bytes, header.cluster_high, 8);
     append_little_endian(bytes, header.cluster_low, 8);
@@ -117,11 +114,9 @@ std::string encode_snapshot_header(const SnapshotHeader& header) {
     append_little_endian(bytes, header.checksum, 4);
     append_little_endian(bytes, header.group.size(), 4);
     bytes += header.group;
-    if (history_bytes(header.version)) {
-        append_little_endian(bytes, header.history.epoch, 8);
-        append_little_endian(bytes, header.history.digest, 8);
-        append_little_endian(bytes, header.history.epoch_digest, 8);
-    }
+    append_little_endian(bytes, header.history.epoch, 8);
+    append_little_endian(bytes, header.history.digest, 8);
+    append_little_endian(bytes, header.history.epoch_digest, 8);
     append_little_endian(bytes, crc32c(bytes), 4);
     return bytes;
 }

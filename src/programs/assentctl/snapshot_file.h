@@ -11,7 +11,7 @@
 namespace assent::ctl {
 
 // Identifies the history that a snapshot was saved from; see HistoryPoint in client.proto. All
-// fields are 0 if the file was written by version 0.9.0 of assentctl or assentd.
+// fields are 0 if the daemon did not report the history.
 struct SnapshotHistory {
     uint64_t epoch = 0;
     uint64_t digest = 0;
@@ -32,7 +32,6 @@ struct SnapshotHeader {
     uint32_t checksum = 0;
     std::string group;
     SnapshotHistory history = {};
-    uint32_t version = kSnapshotVersion;
 };
 
 constexpr size_t kMaxGroupNameBytes = 255;

@@ -304,22 +304,9 @@ net::NodeAddresses Daemon::peer_addresses(const Node& peer) const {
 
 // Passes the current addresses to `connections_` if they have changed.
 void Daemon::set_peers() {
-    const auto add_legacy_addresses = [this](const Node& node, net::NodeAddresses& addresses) {
-        for (std::string& ip : legacy_addresses_.look_up(node))
-            addresses.ips.push_back(std::move(ip));
-    };
     std::map<NodeId, net::NodeAddresses> addresses_by_node;
-    bool has_legacy_peer = false;
-    for (const Node& node : cluster_->nodes) {
-        addresses_by_node[node.id] = peer_addresses(node);
-        if (!connections_->has_legacy_addresses(node.id)) continue;
-        has_legacy_peer = true;
-        add_legacy_addresses(node, addresses_by_node[node.id]);
-    }
-    net::NodeAddresses& own = addresses_by_node[cluster_->local] = own_addresses();
-    const Node* local = cluster_->find(cluster_->local);
-    if (has_legacy_peer && local && config_->listen.empty()) add_legacy_addresses(*local, own);
-    if (!has_legacy_peer) legacy_addresses_.clear();
+    for (const Node& node : cluster_->nodes) addresses_by_node[node.id] = peer_addresses(node);
+    const net::NodeAddresses& own = addresses_by_node[cluster_->local] = own_addresses();
     if (addresses_by_node == peer_addresses_) return;
     connections_->listen(own);
     connections_->set_peers(addresses_by_node);
@@ -382,7 +369,7 @@ void Daemon::run_periodic_tasks() {
     check_config_files();
     recorder_->update(stored_state_);
     refresh_permissions();
-    // A lookup of legacy addresses may have finished, and the local address may have changed.
+    // The local address may have changed.
     set_peers();
     listen_for_clients();
     update_arbiter_key();

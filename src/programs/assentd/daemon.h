@@ -18,7 +18,6 @@
 #include "programs/assentd/guard.h"
 #include "programs/assentd/hosted_group.h"
 #include "programs/assentd/host_reports.h"
-#include "programs/assentd/legacy_addresses.h"
 #include "programs/assentd/lost_settings.h"
 #include "programs/assentd/permission_lookup.h"
 #include "ledger/env.h"
@@ -181,7 +180,6 @@ class Daemon : private ports::Clients, private ports::Peers {
     std::unique_ptr<net::PeerConnections> connections_;
     // The addresses that were last passed to `connections_`, including this node's own.
     std::map<NodeId, net::NodeAddresses> peer_addresses_;
-    LegacyAddresses legacy_addresses_;
     std::unique_ptr<ArbiterConnections> arbiters_;
     std::unique_ptr<HostReports> host_reports_;
     // True if this node is in the nodelist of the running corosync.

@@ -165,7 +165,7 @@ HostedGroup::HostedGroup(Loop& loop, Corosync& corosync, ledger::Env& env,
     }
     core.random_seed = random_u64();
     core.auto_accept = !options_.attached;
-    core.application_version = options_.attached ? 0 : uint32_t(kv::kLatestFormat);
+    core.application_version = options_.attached ? 0 : uint32_t(kv::kFormat);
     core.quarantined = !quarantine_directories_.empty();
     // Write one compaction point per segment, because the ledger drops only complete segments.
     core.compaction_point_bytes = options_.ledger_segment_bytes;
@@ -235,10 +235,15 @@ void HostedGroup::join_cpg_group(Corosync& corosync) {
         group_->on_event(event::View{view.ring, view.members, view.ring_nodes});
     };
     cpg.on_process_left = [this](NodeId node) { group_->on_event(event::ProcessLeft{node}); };
-    cpg.on_message = [this](NodeId, std::string_view bytes) {
+    cpg.on_message = [this](NodeId from, std::string_view bytes) {
         Result<wire::Envelope> envelope = wire::decode_message(bytes);
         if (!envelope) {
-            ASSENT_WARNING("group {}: dropped a CPG message: {}", options_.name, envelope.error());
+            // Limit the rate, because every message of an incompatible node is dropped.
+            constexpr int64_t kDropWarningIntervalUs = 10'000'000;
+            if (raw_now_us() < next_drop_warning_us_) return;
+            next_drop_warning_us_ = raw_now_us() + kDropWarningIntervalUs;
+            ASSENT_WARNING("group {}: dropped a CPG message from node {}: {}", options_.name,
+                           from.value, envelope.error());
         } else if (envelope->group == options_.name) {
             group_->on_message(std::move(*envelope), true);
         }

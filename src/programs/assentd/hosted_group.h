@@ -102,6 +102,8 @@ class HostedGroup : private ports::Ledger, private ports::Multicast, private por
     Processes processes_{loop_, [this](uint32_t pid) { group_->on_process_exited(pid); }};
     std::unique_ptr<Group> group_;
     Cpg* cpg_ = nullptr;
+    // The earliest time at which another undecodable CPG message is logged.
+    int64_t next_drop_warning_us_ = 0;
     DiskSpace disk_space_ = DiskSpace::sufficient;
     // The directories with quarantined data. New ones are created only at startup.
     mutable std::vector<std::string> quarantine_directories_;

@@ -9,7 +9,6 @@ daemon_sources = \
 	src/programs/assentd/guard.cc src/programs/assentd/guard.h \
 	src/programs/assentd/hosted_group.cc src/programs/assentd/hosted_group.h \
 	src/programs/assentd/host_reports.cc src/programs/assentd/host_reports.h \
-	src/programs/assentd/legacy_addresses.cc src/programs/assentd/legacy_addresses.h \
 	src/programs/assentd/lost_settings.cc src/programs/assentd/lost_settings.h \
 	src/programs/assentd/memfd_lease_page.cc src/programs/assentd/memfd_lease_page.h \
 	src/programs/assentd/processes.cc src/programs/assentd/processes.h \

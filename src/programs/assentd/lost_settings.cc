@@ -27,7 +27,7 @@ bool has_group(const DaemonConfig& config, const std::string& name) {
 }
 
 // Returns the directories of the groups that `settings` would abandon. Groups that were already
-// unused during the last run are excluded, because version 0.9.0 allowed such leftovers.
+// unused during the last run are excluded, because their settings cannot have been lost since.
 std::string abandoned_directories(const Section& settings, const DaemonConfig& config,
                                   const StoredState& stored) {
     const bool is_explicit = settings.contains("groups");
@@ -39,9 +39,8 @@ std::string abandoned_directories(const Section& settings, const DaemonConfig& c
     std::string text;
     size_t shown = 0;
     for (const std::string& group : stored.groups) {
-        const bool is_leftover = stored.last_settings
-                                     ? !has_group(last, group) && (is_explicit || has_all_ledgers)
-                                     : is_explicit && has_all_ledgers;
+        const bool is_leftover =
+            stored.last_settings && !has_group(last, group) && (is_explicit || has_all_ledgers);
         if (has_group(config, group) || is_leftover) continue;
         if (shown++ == kMaxShownDirectories) return text + " and others";
         text += (text.empty() ? "" : ", ") + stored.directory + "/" + group;

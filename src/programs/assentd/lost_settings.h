@@ -17,7 +17,7 @@ struct StoredState {
     std::string directory;
     // The groups that have a ledger, sorted by name.
     std::vector<std::string> groups;
-    // The settings that assentd last accepted. Version 0.9.0 does not record them.
+    // The settings that assentd last accepted, unless their record is missing or damaged.
     std::optional<Section> last_settings;
 
     // The name contains a dot, so that it cannot be the name of a group.

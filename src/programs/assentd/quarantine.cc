@@ -12,6 +12,8 @@
 #include "base/crc32c.h"
 #include "base/failure.h"
 #include "base/log.h"
+#include "ledger/advice.h"
+#include "ledger/state_file.h"
 
 namespace assent {
 
@@ -59,6 +61,18 @@ std::string encode_write_gap(LedgerId ledger_id, const ports::WriteGap& gap) {
     return fmt::format("{} {}\n", text, crc32c(text.data(), text.size()));
 }
 
+// Throws Failure if the ledger in `dir` has an older format, whose files must be left in place.
+void refuse_older_ledger(const std::string& dir) {
+    for (const char* name : ledger::StateFile::kNames) {
+        const std::string path = dir + "/" + name;
+        std::string bytes(ledger::kBlockBytes, '\0');
+        std::ifstream(path, std::ios::binary).read(bytes.data(), ledger::kBlockBytes);
+        ledger::StateBlock block;
+        if (ledger::decode_state(bytes, block) == ledger::BlockError::older)
+            throw Failure(path + ledger::kOlderVersionMessage);
+    }
+}
+
 }  // namespace
 
 void request_quarantine(ledger::Env& env, const std::string& dir, const std::string& reason) {
@@ -76,6 +90,7 @@ void quarantine_if_requested(ledger::Env& env, const std::string& dir, bool atta
     const std::string quarantine_dir = dir + "/" + name;
     const auto lock = env.lock(dir);
     if (!lock) throw Failure(lock.error(), 75);
+    refuse_older_ledger(dir);
     const auto files = env.list(dir);
     if (!files) throw Failure(fmt::format("cannot quarantine the group's data: {}", files.error()));
     try {

@@ -22,13 +22,6 @@ DIRECTORIES = (
     "examples",
     "examples/allocator",
     "examples/port-from-cpg",
-    # The layout of release 0.9.0, for tests that upgrade from an older build.
-    "src/daemon",
-    "src/ctl",
-    "src/bench",
-    "src/arbiter",
-    "src/arbiterctl",
-    "src/exporter",
 )
 
 

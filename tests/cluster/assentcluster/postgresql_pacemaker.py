@@ -18,7 +18,6 @@ BLOCKS = {
     "Every day": 2,
     "Bring a machine back": 2,
     "Force a promotion": 1,
-    "Convert from pgsqlms": 2,
 }
 RECORD_KEY = "postgresql/postgres"
 # A fake fence agent. It delegates the metadata action to the real agent. Instead of using IPMI, it

@@ -138,11 +138,7 @@ class DistantFollower : public testing::Test {
         follower_->take_decided_entries();
         follower_->deliver(event::Applied{follower_->replica().delivered().confirm});
         for (RoutedMessage& out : follower_->take_all_sent()) {
-            auto* fetch = std::get_if<Fetch>(&out.message);
-            auto* response = std::get_if<HeartbeatResponse>(&out.message);
-            if (fetch) last_fetch_us_ = now_us_;
-            if (fetch && is_master_version_090_) fetch->window_bytes = 0;
-            if (response && is_master_version_090_) response->declines_proposals = false;
+            if (std::holds_alternative<Fetch>(out.message)) last_fetch_us_ = now_us_;
             if (!out.route.connections.empty())
                 to_master_.push_back({now_us_ + kOneWayUs, std::move(out.message)});
         }
@@ -154,7 +150,6 @@ class DistantFollower : public testing::Test {
     uint64_t write_rate_ = 9 * kMB;
     // Bytes per second.
     uint64_t link_rate_ = 20 * kMB;
-    bool is_master_version_090_ = false;
 
     // The decided entries of the master's ledger.
     std::map<Index, EntryPtr> ledger_;
@@ -198,12 +193,6 @@ TEST_F(DistantFollower, StopsReceivingEntriesWhileDiskHangs) {
     EXPECT_LT(link_bytes_ - bytes_before, kValueBytes);
     follower_->set_disk_hung(false);
     EXPECT_LT(run_until_caught_up(10 * kSecondUs), 6 * kSecondUs);
-}
-
-TEST_F(DistantFollower, CatchesUpFromVersion090Master) {
-    is_master_version_090_ = true;
-    write_rate_ = 2 * kMB;
-    EXPECT_LT(run_until_caught_up(15 * kSecondUs), 10 * kSecondUs);
 }
 
 }  // namespace
