@@ -18,7 +18,6 @@
 #include <google/protobuf/util/delimited_message_util.h>
 #include <rocksdb/db.h>
 #include <rocksdb/table.h>
-#include <rocksdb/version.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -26,6 +25,7 @@
 
 #include "base/clock.h"
 #include "base/log.h"
+#include "base/rocksdb_pointer.h"
 #include "etcd/disk/encoding.h"
 
 namespace assent::etcd {
@@ -149,11 +149,7 @@ struct Database::Files {
 
     rocksdb::Status open(OpenMode mode) {
         db.reset();
-#if ROCKSDB_MAJOR >= 10
-        std::unique_ptr<rocksdb::DB> opened;
-#else
-        rocksdb::DB* opened = nullptr;
-#endif
+        RocksdbPointer opened = nullptr;
         const rocksdb::Status status =
             mode == OpenMode::read_only
                 ? rocksdb::DB::OpenForReadOnly(make_options(), directory, &opened)
