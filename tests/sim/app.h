@@ -46,7 +46,6 @@ class App : public kv::KvApplicationBase {
     App(Random& random, Checks checks);
 
     ClusterId cluster() const override { return machine_->cluster(); }
-    uint32_t format() const override { return machine_->format(); }
     Index durable_applied() const override { return std::max(store_.durable(), loaded_); }
     Result<bool> check_write(std::string_view request) const override {
         return machine_->check_write(request);

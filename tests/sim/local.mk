@@ -113,7 +113,7 @@ sim_world = \
 	tests/sim/attached_app.cc tests/sim/attached_app.h \
 	tests/sim/random.h tests/sim/schedule.h \
 	tests/sim/peer_network.cc tests/sim/peer_network.h \
-	tests/sim/world.cc tests/sim/world.h
+	tests/sim/world.cc tests/sim/world.h tests/sim/failure_kind.h
 check_LIBRARIES += tests/sim/libworld.a
 nodist_tests_sim_libworld_a_SOURCES = tests/sim/libworld_a.parts.cc
 EXTRA_tests_sim_libworld_a_SOURCES = $(sim_world)

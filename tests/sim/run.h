@@ -2,11 +2,13 @@
 // recovery phase.
 #pragma once
 
+#include <deque>
 #include <string>
+#include <vector>
 
 #include "rare_branches.h"
+#include "failure_kind.h"
 #include "fault.h"
-#include "world.h"
 
 namespace assent::sim {
 

@@ -12,6 +12,7 @@
 #include "arbiters.h"
 #include "cluster_invariants.h"
 #include "cpg.h"
+#include "failure_kind.h"
 #include "node.h"
 #include "rollback_tracker.h"
 #include "peer_network.h"
@@ -59,8 +60,6 @@ struct Setup {
     // Compute World::fingerprint(), which encodes every message and entry once more.
     bool fingerprint = false;
 };
-
-enum class FailureKind { none, safety, liveness };
 
 // Receives the data that nodes send to clients. The first parameter is the session ID.
 class ClientSink {

@@ -15,7 +15,8 @@ tests_unit_test_leases_LDADD = src/kv/libassent_kvmachine.a \
 if WITH_ROCKSDB
 check_PROGRAMS += tests/unit/test_kv
 tests_unit_test_kv_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS)
-tests_unit_test_kv_SOURCES = tests/unit/test_kv.cc tests/unit/test_kv_bulk.cc \
+nodist_tests_unit_test_kv_SOURCES = tests/unit/test_kv.parts.cc
+EXTRA_tests_unit_test_kv_SOURCES = tests/unit/test_kv.cc tests/unit/test_kv_bulk.cc \
 	tests/unit/test_kv_empty_ranges.cc tests/unit/test_kv_work.cc
 tests_unit_test_kv_LDADD = $(kv_library) src/kv/libassent_kvrequests.a src/wire/libassent_wire.a \
 	src/base/libassent_base.a $(ROCKSDB_LIBS) $(proto_libs) $(QB_LIBS) $(GTEST_LIBS)

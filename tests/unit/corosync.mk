@@ -1,7 +1,6 @@
 check_PROGRAMS += tests/unit/test_config tests/unit/test_corosync
-tests_unit_test_config_SOURCES = tests/unit/test_config.cc src/programs/assentd/conf_check.cc \
-	src/corosync/conf_file.cc src/corosync/config.cc src/corosync/settings.cc
-tests_unit_test_config_LDADD = src/base/libassent_base.a $(QB_LIBS) $(GTEST_LIBS)
+tests_unit_test_config_SOURCES = tests/unit/test_config.cc src/programs/assentd/conf_check.cc
+tests_unit_test_config_LDADD = $(tests_unit_test_corosync_LDADD)
 tests_unit_test_corosync_SOURCES = tests/unit/test_corosync.cc
 tests_unit_test_corosync_LDADD = src/corosync/libassent_corosync.a src/corosync/libassent_cmap.a \
 	src/base/libassent_base.a $(CPG_LIBS) $(QUORUM_LIBS) $(VOTEQUORUM_LIBS) $(CMAP_LIBS) \
