@@ -1,6 +1,6 @@
 """Measures the behaviour that doc/how-to/ctdb.md describes, with a real CTDB on three nodes.
 
-CTDB has its default timers unless a test sets one. Each test takes minutes, so none runs in CI.
+CTDB has its default timers unless a test sets one. Each test takes minutes, so all are manual.
 Every test also fails if two nodes hold the cluster lock at the same time (see the class Ctdb).
 """
 

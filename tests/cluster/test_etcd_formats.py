@@ -12,6 +12,8 @@ from assentcluster.etcd import EVERYTHING, GROUP, Client, Pair, Server, logged, 
 from test_etcd_operations import LONG_TIMEOUT, assert_compacted
 from test_stamps import recorders
 
+pytestmark = pytest.mark.ci
+
 CONVERTER = Path(TOP, "tools/convert-etcd-snapshot")
 EXIT_CONFIG = 78
 OLD_ENTRY = '["put",{"key":"aw=="},"",0,0]'

@@ -10,6 +10,8 @@ import pytest
 from assentcluster import Cluster, example, wait_for
 from assentcluster.build import TEST_DIRECTORY, TOP
 
+pytestmark = pytest.mark.ci
+
 OLD_DATA = pathlib.Path(TEST_DIRECTORY, "old-data")
 ATTACHED = "groups: kv\nkv {\napplication: attached\n}"
 ALLOCATOR = [sys.executable, "-B", f"{TOP}/examples/allocator/allocator.py"]
