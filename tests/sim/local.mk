@@ -58,7 +58,8 @@ planted_ledger = $(ledger_sources:.cc=.planted.cc)
 planted_cppflags = -Iplanted $(AM_CPPFLAGS) -include $(top_srcdir)/tests/sim/planted.h
 # Each mutation is inserted on one line to preserve line numbers, and each copy has a #line
 # directive. Both cause harmless warnings.
-planted_cxxflags = $(AM_CXXFLAGS) -Wno-misleading-indentation -Wno-subobject-linkage
+planted_cxxflags = $(AM_CXXFLAGS) -Wno-unknown-warning-option -Wno-misleading-indentation \
+	-Wno-subobject-linkage
 planted_libcore_a_CPPFLAGS = $(planted_cppflags)
 planted_libcore_a_CXXFLAGS = $(planted_cxxflags)
 planted_libgroup_a_CPPFLAGS = $(planted_cppflags)
