@@ -72,9 +72,11 @@ def test_old_ledger_is_refused_and_left_untouched():
         group = pathlib.Path(host.state_directory, "kv")
         for name in ("state-a", "state-b"):
             shutil.copyfile(OLD_DATA / "state-a", group / name)
+        (group.parent / "last-settings.conf").unlink()
 
         def list_files():
-            return {path: path.is_file() and hash(path.read_bytes()) for path in group.rglob("*")}
+            paths = group.parent.rglob("*")
+            return {path: path.is_file() and hash(path.read_bytes()) for path in paths}
 
         def check_start_is_refused():
             before = list_files()

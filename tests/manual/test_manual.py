@@ -454,6 +454,7 @@ class TestManual(unittest.TestCase):
                                     "ssh",
                                     "systemctl",
                                     "test",
+                                    "tools/convert-etcd-snapshot",
                                 ),
                             )
                         tested += 1

@@ -11,6 +11,7 @@
 #include "base/version.h"
 #include "corosync/addresses.h"
 #include "programs/assentd/conf_check.h"
+#include "programs/assentd/quarantine.h"
 #include "ledger/directory.h"
 #include "net/address.h"
 #include "net/handshake.h"
@@ -121,6 +122,8 @@ HostedGroup* Daemon::find_group(const std::string& group) {
 void Daemon::open_groups() {
     // Pause the watchdog, because reading large ledgers can take a long time.
     guard_.pause();
+    for (const GroupConfig& group : config_->groups)
+        refuse_older_ledger(stored_state_.directory + "/" + group.name);
     record_first_settings();
     net::PeerConnectionOptions connection;
     connection.node = cluster_->local;

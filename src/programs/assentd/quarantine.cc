@@ -61,7 +61,8 @@ std::string encode_write_gap(LedgerId ledger_id, const ports::WriteGap& gap) {
     return fmt::format("{} {}\n", text, crc32c(text.data(), text.size()));
 }
 
-// Throws Failure if the ledger in `dir` has an older format, whose files must be left in place.
+}  // namespace
+
 void refuse_older_ledger(const std::string& dir) {
     for (const char* name : ledger::StateFile::kNames) {
         const std::string path = dir + "/" + name;
@@ -72,8 +73,6 @@ void refuse_older_ledger(const std::string& dir) {
             throw Failure(path + ledger::kOlderVersionMessage);
     }
 }
-
-}  // namespace
 
 void request_quarantine(ledger::Env& env, const std::string& dir, const std::string& reason) {
     write_synced_file(env, dir + kQuarantineMarkerFile + ".new",

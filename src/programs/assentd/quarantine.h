@@ -11,6 +11,9 @@
 
 namespace assent {
 
+// Throws Failure if the ledger in `dir` has an older format, whose files must be left in place.
+void refuse_older_ledger(const std::string& dir);
+
 // Durably schedules the data in group directory `dir` to be quarantined at the next start. Throws
 // Failure on an I/O error.
 void request_quarantine(ledger::Env& env, const std::string& dir, const std::string& reason);
