@@ -4,7 +4,7 @@
 # failure with a line that begins with "again: " and gives the command that repeats it.
 
 EXTRA_DIST += tools/check-debian tools/check-scripts tools/make-in tools/report-stage \
-	tools/report-unit-tests tools/run-in-root tools/run-linter tools/search \
+	tools/report-unit-tests tools/run-in-root tools/run-linter tools/search tools/create-root \
 	tests/cluster/regression-seeds tests/sim/regression-seeds
 
 # `make print-NAME` prints a variable, for scripts.
@@ -29,12 +29,11 @@ check-man:
 	grep -LZ '^\.so ' $(top_srcdir)/man/*.[1-8] | \
 	    $(run_linter) mandoc xargs -0 mandoc -T lint -W warning
 
-# Checks every file of the core and the ledger. Each library is checked as one translation unit,
-# because clang-tidy spends most of its time on headers.
-check-tidy: src/core/libassent_core_a.parts.cc src/ledger/libassent_ledger_a.parts.cc \
-		src/core/invariants.cc | $(generated)
-	printf '%s\n' $^ | $(run_linter) clang-tidy xargs -P $(JOBS) -I '{}' clang-tidy --quiet \
-	    --config-file=$(top_srcdir)/.clang-tidy '{}' -- -std=c++20 $(AM_CPPFLAGS)
+# Checks every file of the core and the ledger.
+check-tidy: $(generated)
+	cd $(top_srcdir) && find src/core src/ledger -name '*.cc' | sort | \
+	    $(run_linter) clang-tidy xargs -P $(JOBS) -I '{}' \
+	    clang-tidy --quiet '{}' -- -std=c++20 -Isrc -isystem $(abs_top_builddir)
 
 # Without jemalloc, a write costs a third more CPU time.
 check-allocator: all
@@ -92,13 +91,13 @@ check-cluster-ci: all
 	$(parallel_pytest) -m 'ci and not nemesis'
 
 check-cluster-long: all
-	$(parallel_pytest) -m 'not ci and not nemesis and not manual'
+	$(parallel_pytest) -m 'not nemesis and not manual'
 
 check-nemesis-ci: all
 	$(pytest) -m 'nemesis and ci'
 
 check-nemesis-long: all
-	$(pytest) -m 'nemesis and not ci and not manual'
+	$(pytest) -m 'nemesis and not manual'
 	grep '^[^#]' $(top_srcdir)/tests/cluster/regression-seeds | while read -r seed test; do \
 	    $(MAKE) $(AM_MAKEFLAGS) check-cluster ASSENT_TEST_SEED="$$seed" CLUSTER_TEST="$$test" \
 	        </dev/null || exit; \

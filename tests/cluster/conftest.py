@@ -15,6 +15,7 @@ create network namespaces, and are skipped otherwise. These environment variable
 
 import ctypes
 import functools
+import importlib.util
 import json
 import multiprocessing
 import os
@@ -107,6 +108,34 @@ def run_isolated(test, time_limit_s):
         if result := result_file.read():
             return json.loads(result)
         return "failed", f"the test exited with status {child.exitcode} and reported no result"
+
+
+def find_etcd_problem():
+    """Returns the reason why the tests of assent-etcd cannot run here, or None if they can."""
+    from assentcluster.build import Build
+
+    if not importlib.util.find_spec("grpc"):
+        return "the tests of assent-etcd require Python's module grpc"
+    try:
+        Build().program("assent-etcd")
+    except FileNotFoundError:
+        return "assent-etcd has not been built"
+    return None
+
+
+class EtcdModule(pytest.Module):
+    """A file of assent-etcd's tests, which is imported only if its requirements are met."""
+
+    def collect(self):
+        if not os.environ.get("CI") and (problem := find_etcd_problem()):
+            pytest.skip(problem)
+        return super().collect()
+
+
+def pytest_pycollect_makemodule(module_path, parent):
+    if module_path.name.startswith("test_etcd"):
+        return EtcdModule.from_parent(parent, path=module_path)
+    return None
 
 
 def pytest_runtest_setup(item):

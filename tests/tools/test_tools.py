@@ -59,6 +59,12 @@ class FailureSummary(unittest.TestCase):
         lines = summarize(f"{NOISE}a.cc:1:1: error: expected ';'\n{NOISE}")
         self.assertIn("error: expected", lines[0])
 
+    def test_stage_that_never_started_is_a_failure(self):
+        with tempfile.TemporaryDirectory() as logs:
+            result = run(f"{TOP}/tools/report-stage", logs, "unit")
+        self.assertEqual(result.returncode, 1)
+        self.assertIn("ended before the stage unit", result.stdout)
+
 
 class ClusterTestRunner(unittest.TestCase):
     def run_tests(self, source, ci=""):
@@ -169,7 +175,7 @@ class OtherMachines(unittest.TestCase):
         for ci, exit_code in (("", 0), ("true", 1)):
             stage = self.run_tool("report-stage", self.directory, "build", "0", "1", ci=ci)
             self.assertIn(warning, stage.stdout)
-            totals = self.run_tool("report-stage", self.directory, ci=ci)
+            totals = self.run_tool("report-stage", self.directory, "build", ci=ci)
             self.assertEqual(totals.returncode, exit_code)
         self.assertIn(warning, totals.stdout)
 
