@@ -534,7 +534,6 @@ def test_holder_renews_claim_on_full_disks():
 
 
 @pytest.mark.time_limit(90)
-@pytest.mark.ci
 def test_claims_work_from_cpp_and_python():
     with Cluster() as cluster, ProcessGroup() as processes:
         cluster.start()

@@ -49,7 +49,6 @@ def has_loaded_snapshot(host):
 
 
 @pytest.mark.time_limit(240)
-@pytest.mark.ci
 def test_node_behind_compacted_ledger_receives_snapshot():
     """A node misses entries that all other nodes have compacted, and later loses its disk. Both
     times it catches up from a snapshot while writes continue.

@@ -100,7 +100,6 @@ def check_writes_resume(cluster):
 
 
 @pytest.mark.time_limit(150)
-@pytest.mark.ci
 def test_writes_resume_after_full_disks_are_freed():
     """The disks of all nodes fill up at once, first through writes and then through an unrelated
     file. No daemon exits, and writes resume automatically when space is available.

@@ -40,9 +40,11 @@ def test_every_runbook_procedure_has_a_test():
         if blocks and f'steps("{title}"' not in re.sub(r"\(\s+", "(", code) and title != "Upgrade"
     ]
     assert not untested, untested
-    anchors = {re.sub(r"[^\w -]", "", title.lower()).replace(" ", "-") for title in sections}
     with open(runbook.PATH, encoding="utf-8") as file:
-        links = set(re.findall(r"\]\(#([^)]*)\)", file.read()))
+        text = file.read()
+    titles = re.findall(r"^###? (.*)$", text, flags=re.M)
+    anchors = {re.sub(r"[^\w -]", "", title.lower()).replace(" ", "-") for title in titles}
+    links = set(re.findall(r"\]\(#([^)]*)\)", text))
     assert links and links <= anchors, links - anchors
 
 

@@ -62,8 +62,9 @@ void crash_twice_during_io(World& world, NodeId n, Random& random) {
     disk.hang(random.between(50'000, 800'000));
     random.one_in(2) ? disk.lose_a_batch()
                      : disk.crash_at(uint64_t(random.between(1, 4)), Disk::ExitCause::power);
+    const bool loses_power = random.one_in(4);
     disk.crash_again_at(uint64_t(random.between(8, 40)),
-                        random.one_in(4) ? Disk::ExitCause::power : Disk::ExitCause::kill);
+                        loses_power ? Disk::ExitCause::power : Disk::ExitCause::kill);
 }
 
 // Each start first writes both copies of the ballot, so failing its first writes targets the
