@@ -7,13 +7,15 @@ with_optimization = $(filter-out -O%,$(configured_cxxflags)) $1 -U_FORTIFY_SOURC
 is_unoptimized = $(filter -O0,$(lastword $(filter -O%,$(configured_cxxflags))))
 
 if WITH_TESTS
-# These tests run for longer than they compile, so they always use -O1.
+# These tests run for longer than they compile, so they use -O1.
 busy_tests = planted/% %.planted.$(OBJEXT) tests/sim/lib% tests/sim/main.% tests/lincheck/lib% \
 	tests/model/% tests/support/%
 # The simulator also spends much of its time in these libraries.
 busy_libraries = src/base/libassent_base% src/wire/% proto/libothers% proto/libclient%
 endif
-optimized_objects = $(filter $(busy_tests) $(if $(is_unoptimized),$(busy_libraries)),$(all_objects))
+# With a sanitizer, optimizing takes much longer, and these tests run fewer rounds.
+optimized_objects = $(if $(findstring -fsanitize,$(ASSENT_CXXFLAGS)),, \
+	$(filter $(busy_tests) $(if $(is_unoptimized),$(busy_libraries)),$(all_objects)))
 
 # All other tests are not optimized, which halves their compile time. The load generators and the
 # fuzz targets keep the configured level.

@@ -47,7 +47,12 @@ void log_formatted(int level, const char* file, const char* function, unsigned l
 template <typename... Args>
 void log_line(int level, const char* file, const char* function, unsigned line,
               fmt::format_string<Args...> format, Args&&... arguments) {
-    log_formatted(level, file, function, line, format, fmt::make_format_args(arguments...));
+#if FMT_VERSION >= 100000
+    const fmt::string_view text = format.get();
+#else
+    const fmt::string_view text = format;
+#endif
+    log_formatted(level, file, function, line, text, fmt::make_format_args(arguments...));
 }
 
 }  // namespace assent

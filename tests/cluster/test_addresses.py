@@ -111,8 +111,8 @@ def check_refused_reload(cluster):
     cluster.write_hosts_file("")
 
     def is_refused():
-        result = cluster[1].run("corosync-cfgtool", "-R", check=False, timeout=60)
-        return result.returncode != 0 and "CS_ERR_TRY_AGAIN" not in result.stdout + result.stderr
+        error = cluster[1].request_reload()
+        return error and "CS_ERR_TRY_AGAIN" not in error
 
     wait_for(is_refused, 20, "corosync to refuse the reload", interval=0.2)
     wait_for(lambda: "nodeid" not in cluster[2].run("corosync-cmapctl", "nodelist.").stdout, 20,

@@ -28,8 +28,8 @@ def replace_in_conf(hosts, old, new):
 
 
 def reload(host, accepted=True):
-    result = host.run("corosync-cfgtool", "-R", timeout=30, check=False)
-    assert (result.returncode == 0) == accepted, result
+    error = host.request_reload()
+    assert (not error) == accepted, error
 
 
 @pytest.mark.quick

@@ -10,7 +10,7 @@ from assentcluster import Cluster, wait_for
 def reload(cluster, **conf):
     """Writes a new corosync.conf on all hosts, and returns whether corosync accepted the reload."""
     cluster.write_conf(**conf)
-    return cluster[1].run("corosync-cfgtool", "-R", check=False).returncode == 0
+    return not cluster[1].request_reload()
 
 
 def wait_problem(host, *parts):
@@ -84,7 +84,7 @@ def check_refused_reload(cluster):
         text = conf.read()
     for host in cluster:
         host.write_conf(text.replace(good, "10.77.0.99"))
-    assert cluster[1].run("corosync-cfgtool", "-R", check=False).returncode != 0
+    assert cluster[1].request_reload()
     assert (
         "local_node_pos" not in cluster[3].run("corosync-cmapctl", "nodelist.", check=False).stdout
     )

@@ -154,10 +154,7 @@ def bad_reload(rng, size):
         # Reload on every host, because the ring may still be partitioned.
         for host in context.cluster:
             wait_for(
-                lambda host=host: host.run(
-                    "corosync-cfgtool", "-R", timeout=60, check=False
-                ).returncode
-                == 0,
+                lambda host=host: not host.request_reload(),
                 60,
                 f"node {host.node}'s corosync to reload the corrected file",
             )

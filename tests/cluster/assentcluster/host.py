@@ -168,14 +168,21 @@ class Host:
         with open(f"/proc/{self.daemon.pid}/statm", encoding="ascii") as statm:
             return int(statm.read().split()[1]) * resource.getpagesize()
 
+    def request_reload(self):
+        """Asks all nodes once to reload corosync.conf. Returns the error, or "" on success."""
+        result = self.run("corosync-cfgtool", "-R", check=False, timeout=60)
+        output = result.stdout + result.stderr
+        # corosync-cfgtool 3.1.10 can exit with 0 although corosync has refused the reload.
+        has_failed = result.returncode != 0 or "Could not reload" in output
+        return f"exit code {result.returncode}: {output}" if has_failed else ""
+
     def reload_corosync(self):
         """Makes all nodes reload corosync.conf. Retries while corosync is forming a ring."""
 
         def try_reload():
-            result = self.run("corosync-cfgtool", "-R", check=False, timeout=60)
-            output = result.stdout + result.stderr
-            assert result.returncode == 0 or "CS_ERR_TRY_AGAIN" in output, output
-            return result.returncode == 0
+            error = self.request_reload()
+            assert not error or "CS_ERR_TRY_AGAIN" in error, error
+            return not error
 
         wait_for(try_reload, 20, "corosync to accept the reload", interval=0.2)
 
