@@ -43,6 +43,15 @@ TEST_F(CtlCommands, PutSendsKeyAndValue) {
     EXPECT_EQ(last_write().put().value(), "v");
 }
 
+TEST_F(CtlCommands, PutKeepsBracketsInKeyAndValue) {
+    for (const char* text : {"[[]]", "[[11]]", "[a,b]", "[]"}) {
+        daemon.queue_reply(pb::DONE, "", 12);
+        EXPECT_EQ(run({"put", text, text}).code, ExitCode::done);
+        EXPECT_EQ(last_write().put().key(), text);
+        EXPECT_EQ(last_write().put().value(), text);
+    }
+}
+
 // The request names the old cluster, so that a delayed duplicate cannot replace the new cluster.
 TEST_F(CtlCommands, RecoverNamesClusterToReplace) {
     daemon.handlers.push_back([](const pb::Request& request) {

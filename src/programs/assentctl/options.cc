@@ -542,6 +542,30 @@ std::vector<std::string> extract_command(const OptionParser& option_parser,
     return {};
 }
 
+// Makes all options of `app` and of its subcommands remove a null character at the end of a value.
+void remove_trailing_nulls(CLI::App& app) {
+    for (CLI::Option* option : app.get_options()) {
+        option->transform([](std::string value) {
+            if (value.ends_with('\0')) value.pop_back();
+            return value;
+        });
+    }
+    for (CLI::App* subcommand : app.get_subcommands({})) remove_trailing_nulls(*subcommand);
+}
+
+// Keeps CLI11 from changing values such as "[[]]" and "[[11]]", which its later versions treat as
+// escaped forms of "[]" and "[1]" (findings/cli11-halves-nested-array.sh). While they are parsed,
+// such values end with a null character, which no real argument can contain.
+void protect_double_brackets(CLI::App& app, std::vector<std::string>& arguments) {
+    bool has_changed = false;
+    for (std::string& argument : arguments) {
+        if (!argument.ends_with("]]")) continue;
+        argument += '\0';
+        has_changed = true;
+    }
+    if (has_changed) remove_trailing_nulls(app);
+}
+
 // Returns the message for a usage error, followed by the command that shows the relevant help.
 std::string describe_usage_error(const CLI::App& app, const CLI::ParseError& error) {
     auto subcommands = app.get_subcommands();
@@ -568,6 +592,7 @@ ParseResult parse_options(std::vector<std::string> arguments) {
     OptionParser option_parser;
     ParseResult parsed;
     std::vector<std::string> command = extract_command(option_parser, arguments);
+    protect_double_brackets(option_parser.app, arguments);
     // CLI11 expects the arguments in reverse order.
     std::reverse(arguments.begin(), arguments.end());
     try {
