@@ -1,4 +1,4 @@
-# Adjusts the compiler's options for single objects, to shorten the time until a test has its result.
+# Adjusts the compiler's options for single objects, to shorten the time to build and test.
 
 # $(call with_optimization,OPTION) is CXXFLAGS with another level of optimization. _FORTIFY_SOURCE,
 # which distributions define, is removed because it causes a warning without optimization.

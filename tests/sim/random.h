@@ -1,6 +1,6 @@
 // A seeded random number generator. Unlike the standard distributions, it produces the same values
-// on every platform. Never draw numbers in two arguments of one call, because GCC and clang evaluate
-// arguments in different orders, and the recorded seeds must work with both.
+// on every platform. Never draw numbers in two arguments of one call, because GCC and clang
+// evaluate arguments in different orders, and the recorded seeds must work with both.
 #pragma once
 
 #include <cstdint>
