@@ -78,7 +78,13 @@ def test_newer_snapshot_is_refused():
         put_keys(host, "lost", 5)
         cluster.wait_converged()
         assert host.ctl("snapshot", "save", newer, timeout=20).rc == 0
+        lost_epoch = host.status()["epoch"]
         restore_all(cluster)
+        # The backup can cause elections. A node cannot tell a snapshot from a later epoch apart
+        # from one that it has yet to catch up with, so the cluster must reach that epoch again.
+        for _ in range(host.status()["epoch"], lost_epoch):
+            successor = cluster.others(cluster.wait_master().node)[0]
+            assert successor.ctl("master", "move", successor.node, timeout=20).rc == 0
         for count in (1, 8):
             put_keys(host, "new", count)
             refused = host.ctl("snapshot", "restore", newer, timeout=20)
@@ -198,7 +204,11 @@ def test_newer_attached_store_is_refused():
         written = restore_all_but_one_store(cluster, applications)
         applications[3].start()
         assert applications[3].wait_exit(30) == 3
-        assert "belongs to another history" in "".join(cluster[3].daemon.log_tail(100))
+        wait_for(
+            lambda: "belongs to another history" in "".join(cluster[3].daemon.log_tail(100)),
+            10,
+            "the daemon to log the refusal",
+        )
         os.unlink(applications.store(3))
         applications[3].start()
         applications.wait_state(3, "healthy")
