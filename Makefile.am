@@ -132,12 +132,12 @@ include tools/compile-time.mk
 # `make check`: the unit and scenario tests.
 TESTS = $(check_PROGRAMS) $(script_tests)
 sanitizer_options = ASAN_OPTIONS=detect_stack_use_after_return=1 UBSAN_OPTIONS=print_stacktrace=1 \
-	TSAN_OPTIONS=halt_on_error=1
+	TSAN_OPTIONS='halt_on_error=1:suppressions=$(abs_top_srcdir)/tests/tsan-suppressions'
 AM_TESTS_ENVIRONMENT = export ASSENT_SOURCE='$(abs_top_srcdir)' $(sanitizer_options);
 TEST_SECONDS = 600
 LOG_COMPILER = $(top_srcdir)/tests/within
 AM_LOG_FLAGS = $(TEST_SECONDS)
-EXTRA_DIST += tests/within
+EXTRA_DIST += tests/tsan-suppressions tests/within
 
 # `make everything` builds all programs and tests. `make unit-tests [UNIT="core ledger"]` builds and
 # runs only the unit tests whose paths contain one of the words, and writes the results to .trs and

@@ -67,11 +67,11 @@ void Loop::run() {
     stop_requested_ = false;
 }
 
+// stop() and post() signal the descriptor while they hold the mutex, because the loop's thread may
+// destroy the loop as soon as it has seen the request.
 void Loop::stop() {
-    {
-        std::lock_guard lock(mutex_);
-        stop_requested_ = true;
-    }
+    std::lock_guard lock(mutex_);
+    stop_requested_ = true;
     wakeup_.signal();
 }
 
@@ -151,13 +151,9 @@ void Loop::defer(Fn fn) {
 }
 
 void Loop::post(Fn fn) {
-    bool was_empty;
-    {
-        std::lock_guard lock(mutex_);
-        was_empty = posted_calls_.empty();
-        posted_calls_.push_back(std::move(fn));
-    }
-    if (was_empty) wakeup_.signal();
+    std::lock_guard lock(mutex_);
+    posted_calls_.push_back(std::move(fn));
+    if (posted_calls_.size() == 1) wakeup_.signal();
 }
 
 Loop::HookId Loop::on_batch_end(Fn fn) {

@@ -192,7 +192,7 @@ RocksStore::~RocksStore() {
         wait_for_flush();
         if (options_.flush_on_close && is_committed_ && !read_only_ &&
             has_space(kMinFreeBytesToClose + 2 * active_buffer_->bytes())) {
-            flush_buffer(*active_buffer_, applied_);
+            flush_buffer(*active_buffer_, applied_, memtable_is_dirty_);
         }
     } catch (const std::exception& e) {
         ASSENT_WARNING("{}", e.what());
@@ -404,10 +404,12 @@ bool RocksStore::rotate_write_buffer(std::chrono::milliseconds timeout) {
     if (older_buffers_.front()->has_changes() || memtable_is_dirty_) {
         flush_is_urgent_ = false;
         flush_ = std::async(std::launch::async,
-                            [this, recent = older_buffers_.front().get(), applied = applied_] {
+                            [this, recent = older_buffers_.front().get(), applied = applied_,
+                             memtable_is_dirty = memtable_is_dirty_] {
                                 ::pthread_setname_np(::pthread_self(), "kv changes");
-                                flush_buffer(*recent, applied);
+                                flush_buffer(*recent, applied, memtable_is_dirty);
                             });
+        memtable_is_dirty_ = false;
     }
     return true;
 }
@@ -683,9 +685,9 @@ std::vector<WriteBuffer::Change> RocksStore::write_changes_file(const WriteBuffe
 
 // Makes the state at `applied` durable. Flushes the memtable first, because it holds older changes,
 // and then ingests the buffer's changes atomically as one file.
-void RocksStore::flush_buffer(const WriteBuffer& buffer, Index applied) {
+void RocksStore::flush_buffer(const WriteBuffer& buffer, Index applied, bool memtable_is_dirty) {
     create_reserve_file();
-    if (std::exchange(memtable_is_dirty_, false)) {
+    if (memtable_is_dirty) {
         rocksdb::FlushOptions flush_options;
         // A write stall is harmless, because no other thread writes during a flush.
         flush_options.allow_write_stall = true;

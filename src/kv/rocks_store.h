@@ -127,7 +127,7 @@ class RocksStore : public KvStore {
     void merge_small_files();
     void record_background_progress();
     std::vector<WriteBuffer::Change> write_changes_file(const WriteBuffer& buffer);
-    void flush_buffer(const WriteBuffer& buffer, Index applied);
+    void flush_buffer(const WriteBuffer& buffer, Index applied, bool memtable_is_dirty);
     bool write_to_memtable(const WriteBuffer& buffer);
     const WriteBuffer::Value* find(std::string_view key) const;
     bool check_and_record_repeated_read(std::string_view key);
@@ -172,7 +172,7 @@ class RocksStore : public KvStore {
     std::atomic<uint64_t> durable_ = 0;
     mutable EmptyRangeCache empty_ranges_;
     mutable ValueSizes value_sizes_;
-    // True if RocksDB's memtable contains unflushed changes.
+    // True if RocksDB's memtable contains changes for which no flush has been started.
     bool memtable_is_dirty_ = false;
     // The applied index, including the changes in active_buffer_.
     Index applied_;

@@ -9,7 +9,7 @@
 #include <cstdlib>
 #include <cstring>
 #include <new>
-#include <shared_mutex>
+#include <mutex>
 #include <unordered_map>
 
 #include "base/version.h"
@@ -33,7 +33,7 @@ constexpr size_t kMaxAddresses = 64;
 
 // The open handles by number. Numbers are never reused.
 struct HandleTable {
-    std::shared_mutex mutex;
+    std::mutex mutex;
     std::unordered_map<assent_handle_t, std::shared_ptr<Handle>> handles;
     assent_handle_t last_handle = 0;
     // Handles inherited through fork(). They are never destroyed, because their descriptor numbers
@@ -64,8 +64,7 @@ void after_fork_in_child() {
         registry.inherited_handles.push_back(handle);
     }
     registry.handles.clear();
-    // The lock is held by a thread of the parent process, so the child replaces it with a new one.
-    new (&registry.mutex) std::shared_mutex;
+    registry.mutex.unlock();
 }
 
 // Registers the fork handlers when the library is loaded. Any prepare handlers that the program
@@ -121,7 +120,7 @@ cs_error_t open_handle(assent_handle_t* handle, assent_model_v1_data_t model, vo
     if (std::string error = apply_defaults_and_validate(model); !error.empty())
         return set_error(CS_ERR_INVALID_PARAM, std::move(error));
     HandleTable& registry = table();
-    const std::unique_lock<std::shared_mutex> lock(registry.mutex);
+    const std::lock_guard lock(registry.mutex);
     const assent_handle_t number = ++registry.last_handle;
     registry.handles.emplace(number, std::make_shared<Handle>(number, model, context));
     *handle = number;
@@ -217,7 +216,7 @@ pb::Request write_request_with_id(const assent_write_id_t& id, uint64_t first_wa
 
 std::shared_ptr<Handle> assent::lib::calls::find_handle(assent_handle_t handle) {
     HandleTable& registry = table();
-    const std::shared_lock<std::shared_mutex> lock(registry.mutex);
+    const std::lock_guard lock(registry.mutex);
     const auto it = registry.handles.find(handle);
     return it == registry.handles.end() ? nullptr : it->second;
 }
@@ -256,7 +255,7 @@ cs_error_t assent_model_initialize(assent_handle_t* handle, assent_model_t model
 cs_error_t assent_finalize(assent_handle_t handle) {
     return with_handle(handle, [&](Handle& self) {
         {
-            const std::unique_lock<std::shared_mutex> lock(table().mutex);
+            const std::lock_guard lock(table().mutex);
             if (table().handles.erase(handle) == 0) return CS_ERR_BAD_HANDLE;
         }
         self.finalize();
