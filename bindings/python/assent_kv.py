@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 import ctypes
 import enum
-import sys
 import threading
 from ctypes import (
     CFUNCTYPE,
@@ -324,9 +323,7 @@ class _BodySupervisor:
         """Ends the supervision. Returns True if the loss is the only reason for a cancellation."""
         self._finished.set()
         self._watcher.cancel()
-        if self.lost and sys.version_info >= (3, 11):
-            return self._task.uncancel() == 0
-        return self.lost is not None
+        return self.lost is not None and self._task.uncancel() == 0
 
     def _renew(self, name: c_uint64) -> None:
         # Each check performs one step of the library's I/O, and a reconnection takes several.

@@ -3,7 +3,7 @@
 //
 //   assent-test-allocator HISTORY serve DIRECTORY VERSION
 //       Runs a replica, and a client that reads in the replica's process under a delegated lease.
-//   assent-test-allocator HISTORY call WINDOW
+//   assent-test-allocator HISTORY call WINDOW SEED
 //       Makes random calls, WINDOW at a time, until SIGTERM.
 //
 // Each finished call appends one line to HISTORY; see assentcluster/allocator_history.py.
@@ -102,7 +102,7 @@ template <typename T> void serve(const std::string& directory) {
 
 class Caller {
   public:
-    explicit Caller(int window) : window_(window) {}
+    Caller(int window, uint64_t seed) : window_(window), random_(seed) {}
 
     void run() {
         for (; !is_stopping; std::this_thread::sleep_for(1ms * (random_() % 40))) {
@@ -150,7 +150,7 @@ class Caller {
 
     const int window_;
     assent::Client<Pool2> client_{kGroup, {.timeout = kCallTimeout}};
-    std::mt19937_64 random_{client_.id()};
+    std::mt19937_64 random_;
     bool has_unknown_outcome_ = false;
 };
 
@@ -163,7 +163,7 @@ int main(int argc, char** argv) try {
         words.at(3) == "1" ? serve<Pool>(words.at(2)) : serve<Pool2>(words.at(2));
     } else {
         std::signal(SIGTERM, [](int) { is_stopping = 1; });
-        Caller(std::stoi(words.at(2))).run();
+        Caller(std::stoi(words.at(2)), std::stoull(words.at(3))).run();
     }
 } catch (const std::exception& error) {
     std::cerr << "assent-test-allocator: " << error.what() << '\n';

@@ -131,7 +131,9 @@ class AllocatorEpisode(Episode):
             self.replicas[host.node] = self._add_process(host, "replica", "serve", directory, "1")
         cluster.start(deadline=90)
         for host, window in itertools.product(cluster, WINDOWS):
-            self.clients.append(self._add_process(host, f"client{window}", "call", str(window)))
+            seed = random.Random(f"{self.seed}/{host.node}/{window}").getrandbits(64)
+            arguments = ("call", str(window), str(seed))
+            self.clients.append(self._add_process(host, f"client{window}", *arguments))
         wait_for(
             lambda: all(host.indexes()["first"] > 1 for host in cluster),
             RECOVERY_TIMEOUT_S,

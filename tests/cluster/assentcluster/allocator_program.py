@@ -118,4 +118,5 @@ if __name__ == "__main__":
     if sys.argv[2] == "serve":
         serve(History(sys.argv[1]), *sys.argv[3:])
     else:
+        random.seed(int(sys.argv[4]))
         asyncio.run(make_calls(History(sys.argv[1]), int(sys.argv[3])))
