@@ -140,8 +140,11 @@ AM_CONDITIONAL([HAVE_PEERS], [test "x$have_peers" = xyes])
 AM_CONDITIONAL([DEBUG], [test "x$enable_debug" = xyes])
 AM_CONDITIONAL([SINGLE_FILES], [test "x$enable_single_files" = xyes])
 AC_CHECK_DECL([__clang__], [is_clang=yes], [is_clang=no], [[// No header is needed.]])
+# The precompiled header includes GoogleTest even without the tests, so that ./demo and ./check
+# compile identical objects and can share the compiler cache.
+PKG_CHECK_EXISTS([gtest], [have_gtest=yes], [have_gtest=no])
 AM_CONDITIONAL([WITH_PRECOMPILED_HEADER],
-    [test "x$is_clang,$enable_tests,$enable_single_files" = xyes,yes,no])
+    [test "x$is_clang,$have_gtest,$enable_single_files" = xyes,yes,no])
 AM_CONDITIONAL([WITH_FUZZ], [test "x$enable_fuzz" = xyes])
 
 # ---- Compiler and linker flags

@@ -6,6 +6,9 @@ configured_cxxflags := $(CXXFLAGS)
 with_optimization = $(filter-out -O%,$(configured_cxxflags)) $1 -U_FORTIFY_SOURCE
 is_unoptimized = $(filter -O0,$(lastword $(filter -O%,$(configured_cxxflags))))
 
+# The compiler runs faster if glibc grows its heap in large steps and uses transparent huge pages.
+$(all_objects): export GLIBC_TUNABLES ?= glibc.malloc.hugetlb=1:glibc.malloc.top_pad=67108864
+
 if WITH_TESTS
 # These tests run for longer than they compile, so they use -O1.
 busy_tests = planted/% %.planted.$(OBJEXT) tests/sim/lib% tests/sim/main.% tests/lincheck/lib% \
