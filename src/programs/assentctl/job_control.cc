@@ -5,8 +5,8 @@
 
 #include <csignal>
 
-#include "libassent/client.h"
 #include "libassent/addresses.h"
+#include "libassent/client.h"
 
 namespace assent::ctl {
 
@@ -51,7 +51,7 @@ void JobControl::renew_until_ended() {
     pb::KvWrite write;
     write.mutable_renew()->set_secret(permit.secret);
     for (;;) {
-        const auto start_time = Clock::now();
+        const auto start_time = lib::Clock::now();
         const int64_t sent_us = boot_now_us();
         const pb::Reply reply = client.call(lib::make_write_request(write.SerializeAsString()),
                                             start_time + attempt_timeout);

@@ -12,6 +12,8 @@
 #include <filesystem>
 
 #include "base/descriptors.h"
+#include "base/failure.h"
+#include "libassent/addresses.h"
 #include "programs/assentctl/argv.h"
 #include "programs/assentctl/check.h"
 #include "programs/assentctl/claims.h"
@@ -20,7 +22,6 @@
 #include "programs/assentctl/report.h"
 #include "programs/assentctl/snapshot.h"
 #include "programs/assentctl/watch.h"
-#include "libassent/addresses.h"
 
 namespace assent::ctl {
 
