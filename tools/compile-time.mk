@@ -43,8 +43,10 @@ $(precompiled_objects): tests/support/precompiled.pch
 endif
 
 # ccache finds the objects only if this file is identical in every source tree. The compiler
-# therefore runs in / and reads the header from standard input.
-tests/support/precompiled.pch: tests/support/precompiled.h config.status
+# therefore runs in / and reads the header from standard input. The file depends on the package
+# database, because an upgrade invalidates it, and packaged files keep their old timestamps.
+tests/support/precompiled.pch: tests/support/precompiled.h config.status \
+	    $(wildcard /var/lib/dpkg/status /var/lib/rpm/rpmdb.sqlite)
 	$(AM_V_GEN)$(MKDIR_P) $(@D) && (cd / && $(CXX) $(DEFS) $(ASSENT_CPPFLAGS) \
 	    $(PROTOBUF_CFLAGS) $(CPPFLAGS) $(AM_CXXFLAGS) $(call with_optimization,-O0) \
 	    -fpch-instantiate-templates -Xclang -fno-pch-timestamp -x c++-header -o - -) <$< \

@@ -168,6 +168,25 @@ class OtherMachines(unittest.TestCase):
         self.assertEqual(self.run_tool("install-deps", "check", ci="true").returncode, 1)
         self.assertEqual(self.run_tool("restrict-programs", "local-program").returncode, 0)
 
+    @unittest.skipUnless(shutil.which("autoconf") and shutil.which("g++"), "needs autoconf and g++")
+    def test_build_tolerates_broken_clang_unwritable_cache_and_linked_directory(self):
+        self.add_program("clang++", "exit 1")
+        result = run("sh", "-ec", r"""
+            mkdir -p project/tools deeply/nested
+            ln -s deeply/nested link
+            cp "$0" project/tools
+            cd project
+            printf '%s\n' 'AC_INIT(a, 1)' AC_PROG_CXX 'AC_CONFIG_FILES(Makefile)' AC_OUTPUT \
+                >configure.ac
+            echo 'all: ; @CXX@ -c @srcdir@/a.cc' >Makefile.in
+            touch a.cc
+            autoconf
+            tools/make-in -C ../link/build demo
+            """, f"{TOP}/tools/make-in", cwd=self.directory,
+                     env={"HOME": "/proc/absent", "PATH": f"{self.directory}:{os.environ['PATH']}"})
+        self.assertTrue(os.path.exists(f"{self.directory}/link/build/a.o"), result.stdout)
+        self.assertNotIn("error", result.stdout)
+
     def test_compiler_warning_fails_only_in_ci_and_is_in_the_last_lines(self):
         warning = "a.cc:1:1: warning: unused variable [-Wunused-variable]"
         with open(f"{self.directory}/build.log", "w", encoding="utf-8") as log:
