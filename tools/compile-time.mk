@@ -43,8 +43,9 @@ $(precompiled_objects): tests/support/precompiled.pch
 endif
 
 # ccache finds the objects only if this file is identical in every source tree. The compiler
-# therefore runs in / and reads the header from standard input. The file depends on the package
-# database, because an upgrade invalidates it, and packaged files keep their old timestamps.
+# therefore runs in / and reads the header from standard input. An upgrade of the compiler or of a
+# library invalidates this file. The rule detects upgrades through the package database, because
+# packaged files keep their old timestamps.
 tests/support/precompiled.pch: tests/support/precompiled.h config.status \
 	    $(wildcard /var/lib/dpkg/status /var/lib/rpm/rpmdb.sqlite)
 	$(AM_V_GEN)$(MKDIR_P) $(@D) && (cd / && $(CXX) $(DEFS) $(ASSENT_CPPFLAGS) \

@@ -1,4 +1,4 @@
-// The headers that most translation units include. In a build with the tests, clang++ precompiles
+// The headers that most translation units include. If GoogleTest is installed, clang++ precompiles
 // this file (see tools/compile-time.mk). No source file may rely on it.
 
 #include <fmt/format.h>
