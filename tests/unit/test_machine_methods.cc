@@ -321,13 +321,17 @@ TEST(MasterTask, CancellationDoesNotBlockAndRunsDoNotOverlap) {
     const std::shared_future<void> released = release.get_future();
     assent::detail::TaskSupervisor supervisor(
         [&](uint64_t number, const std::stop_token& token) {
+            std::promise<void> cancelling;
             const std::stop_callback slow(token, [&] {
                 trace.add("cancel");
+                cancelling.set_value();
                 released.wait_for(60s);
             });
             trace.add("start " + std::to_string(number));
             while (assent::detail::wait_unless_stopped(token, std::chrono::milliseconds::max()))
                 continue;
+            // The wait can end before the callback starts, and a return would then unregister it.
+            cancelling.get_future().wait_for(60s);
         },
         [&](const char* message, bool) { trace.add(message); }, [&] { trace.add("finished"); });
 
