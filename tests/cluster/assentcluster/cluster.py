@@ -146,12 +146,20 @@ class Cluster:
     def start(self, nodes=None, deadline=30):
         """Starts corosync and assentd on `nodes` (default: all).
 
-        Returns the master's host as soon as the master accepts writes.
+        Returns the master's host as soon as the master accepts writes and no ledger is empty. A
+        node that is cut off before it has received its first entry does not know the voters.
         """
         self.start_corosync(nodes)
-        for node in nodes or self.hosts:
-            self[node].daemon.start()
-        return self.wait_master(deadline=deadline)
+        hosts = [self[node] for node in nodes or self.hosts]
+        for host in hosts:
+            host.daemon.start()
+        master = self.wait_master(deadline=deadline)
+        wait_for(
+            lambda: all(host.indexes()["last"] for host in hosts),
+            deadline,
+            "every node to receive the first entry",
+        )
+        return master
 
     def bootstrap_from_snapshot(self, file, start):
         """Deletes all ledgers, bootstraps node 2 from the snapshot `file`, and lets the others
