@@ -60,6 +60,7 @@ _FAIL_FAST = 1
 _LATE_DIGESTS = 2
 _STAMP_WRITES = 4
 _DELEGATE_LEASE = 8
+_USE_DISK_RESERVE = 16
 _DISPATCH_ALL = 2
 
 _V = TypeVar("_V")
@@ -108,6 +109,7 @@ class Level(enum.IntEnum):
     MASTER = 0
     LOCAL = 1
     APPLIED_AFTER = 2
+    BARRIER = 3
 
 
 class Attachment(enum.IntEnum):
@@ -163,8 +165,8 @@ class Reply:
 
 @dataclass(frozen=True)
 class Entry:
-    """A write. The fields after `data` are equal on all nodes, and are 0 unless the client uses
-    `stamp_writes`. See assent_entry_t in assent.h.
+    """A write. The fields after `data` are equal on all nodes. `history` is set only in `confirm`,
+    and the others are 0 unless the client uses `stamp_writes`. See assent_entry_t in assent.h.
     """
 
     index: int
@@ -174,6 +176,8 @@ class Entry:
     seed: int = 0
     node: int = 0
     version: int = 0
+    elapsed_us: int = 0
+    history: Cluster = Cluster()
 
 
 @dataclass(frozen=True)
@@ -260,6 +264,8 @@ class _Entry(ctypes.Structure):
         ("seed", c_uint64),
         ("node", c_uint32),
         ("version", c_uint32),
+        ("elapsed_us", c_uint64),
+        ("history", _Cluster),
     ]
 
 
@@ -315,6 +321,7 @@ _WATCH_DELETED_KEYS = 1
 _ReplyFn = CFUNCTYPE(None, c_uint64, POINTER(_Reply), c_void_p)
 _WatchFn = CFUNCTYPE(None, c_uint64, POINTER(_Watched), c_void_p)
 _ConnectionFn = CFUNCTYPE(None, c_uint64, c_int, c_char_p, c_void_p)
+_ValidityFn = CFUNCTYPE(None, c_uint64, c_int, c_char_p, c_void_p)
 _PlainFn = CFUNCTYPE(None, c_uint64, c_void_p)
 _EntryFn = CFUNCTYPE(None, c_uint64, POINTER(_Entry), c_void_p)
 _CancelFn = CFUNCTYPE(None, c_uint64, c_uint64, c_char_p, c_void_p)
@@ -358,6 +365,7 @@ class _Model(ctypes.Structure):
         ("checkpoint", _IndexFn),
         ("version", c_uint32),
         ("reserved", c_uint32),
+        ("validity", _ValidityFn),
     ]
 
 
@@ -378,6 +386,7 @@ def _load() -> ctypes.CDLL:
         "status": [h, c_uint32, _ReplyFn, c_void_p],
         "prefer_master": [h, c_uint32],
         "read_index": [h, POINTER(c_uint64)],
+        "lease_clock_get": [h, POINTER(c_uint64)],
         "write": [h, c_char_p, size, c_uint32, _ReplyFn, c_void_p],
         "write_as": [h, POINTER(_WriteId), c_uint64, c_char_p, size, c_uint32, _ReplyFn, c_void_p],
         "identity": [h, c_uint32, _ReplyFn, c_void_p],
@@ -427,7 +436,9 @@ def _id(i: _WriteId) -> WriteId:
 
 def _entry(entry: Any) -> Entry:
     e = entry.contents
-    return Entry(e.index, e.epoch, _bytes(e.data, e.length), e.time_us, e.seed, e.node, e.version)
+    stamp = e.time_us, e.seed, e.node, e.version, e.elapsed_us
+    history = Cluster(e.history.high, e.history.low)
+    return Entry(e.index, e.epoch, _bytes(e.data, e.length), *stamp, history)
 
 
 def _text(text: Optional[bytes]) -> str:
@@ -599,13 +610,16 @@ class Client(_Handle):
         fail_fast: bool = False,
         program: Optional[str] = None,
         stamp_writes: bool = False,
+        use_disk_reserve: bool = False,
     ) -> None:
         """`address` is one or more daemon addresses, separated by commas and tried in order. `key`
         is the key file for TCP addresses. With `fail_fast`, requests fail immediately if there is
         no master, majority or daemon. `program` is the name in the daemon's log and status.
-        With `stamp_writes`, the master adds a stamp to each write; see Entry.
+        With `stamp_writes`, the master adds a stamp to each write; see Entry. With
+        `use_disk_reserve`, the writes are accepted even if the ledgers' disks are nearly full.
         """
         flags = (_FAIL_FAST if fail_fast else 0) | (_STAMP_WRITES if stamp_writes else 0)
+        flags |= _USE_DISK_RESERVE if use_disk_reserve else 0
         super().__init__(group, address, timeout_ms, 0, key, flags, program)
         self._pending: dict[int, asyncio.Future[Reply]] = {}
         self._watches: dict[int, asyncio.Queue[Optional[Watched]]] = {}
@@ -863,6 +877,9 @@ class Application(_Handle):
             guarded(lambda _h, master, epoch, _c: self._notify(self.role, bool(master), epoch))
         )
         m.application = _StateFn(guarded(self._state))
+        m.validity = _ValidityFn(
+            guarded(lambda _h, ok, why, _c: self._notify(self.validity, bool(ok), _text(why)))
+        )
         if type(self).snapshot_save is not Application.snapshot_save:
             m.snapshot_save = _SaveFn(guarded(self._save))
             m.snapshot_load = _LoadFn(guarded(self._restore))
@@ -921,6 +938,11 @@ class Application(_Handle):
     def attached(self, state: Attachment, reason: str, cluster: Cluster) -> None:
         """Reports a change of the attachment. Save `cluster` in the store."""
 
+    def validity(self, valid: bool, reason: str) -> None:
+        """Reports whether the state may be served to clients that do not go through the daemon. It
+        is invalid after `attach` until this method reports otherwise.
+        """
+
     def snapshot_save(self, fd: int) -> Later[int]:
         """Writes the complete state to `fd` and returns its applied index."""
         raise NotImplementedError
@@ -935,7 +957,7 @@ class Application(_Handle):
 
     def checkpoint_requested(self, index: int) -> None:
         """Asks the application to make its state durable up to at least `index`, because the ledger
-        needs the space. Call `synced` afterwards, now or later.
+        needs the space or the write has been unsaved for half a minute. Call `synced` afterwards.
         """
 
     # ---- Methods to call
@@ -975,6 +997,12 @@ class Application(_Handle):
             return None
         _check(error)
         return index.value
+
+    def lease_clock_us(self) -> int:
+        """Returns the clock for leases in microseconds. See assent_lease_clock_get(3)."""
+        time_us = c_uint64(0)
+        _check(_library().assent_lease_clock_get(self._handle, byref(time_us)))
+        return time_us.value
 
     # ---- Deferred responses
 

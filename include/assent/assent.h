@@ -116,8 +116,8 @@ typedef struct {
     /**
      * The master's wall-clock time when it received the write, in microseconds since 1970. This
      * field and the following ones are equal on all nodes. They are 0 unless the client used
-     * ASSENT_STAMP_WRITES. The time can decrease when the master changes or its clock is set, so
-     * keep the highest value in your state.
+     * ASSENT_STAMP_WRITES. The time can jump in either direction when the master changes or its
+     * clock is set, so measure durations with 'elapsed_us' instead.
      */
     uint64_t time_us;
     /** A seed for random numbers. It is not suitable for secrets. */
@@ -130,6 +130,19 @@ typedef struct {
      * that value has reached the feature's version.
      */
     uint32_t version;
+    /**
+     * A lower bound for the time since the last stamped write of an earlier epoch, by the master's
+     * monotonic clock. To count elapsed time, add this value if 'epoch' differs from that of the
+     * previous stamped write, and otherwise add its increase since that write, if there is any.
+     */
+    uint64_t elapsed_us;
+    /**
+     * The ID of the cluster in which the write was created. It is 0 except in the 'confirm'
+     * callback, and is equal on all nodes and in every replay. A value that differs from that of
+     * the previous write means that the group was recovered or restored in between, so clients may
+     * have seen writes that no longer exist.
+     */
+    assent_cluster_id_t history;
 } assent_entry_t;
 
 /** Whether a handle is attached as an application. */
@@ -165,7 +178,8 @@ enum assent_model_flag {
     ASSENT_FAIL_FAST = 1,
     ASSENT_LATE_DIGESTS = 2,
     ASSENT_STAMP_WRITES = 4,
-    ASSENT_DELEGATE_LEASE = 8
+    ASSENT_DELEGATE_LEASE = 8,
+    ASSENT_USE_DISK_RESERVE = 16
 };
 
 /** The options and callbacks of a handle. An option that is NULL or 0 has its default value. */
@@ -280,13 +294,23 @@ typedef struct {
 
     /**
      * Asks the application to make its state durable up to at least 'index', because the ledger
-     * needs the space. Report the new durable index with assent_applied(), now or later.
+     * needs the space or because the write has been unsaved for half a minute. Report the new
+     * durable index with assent_applied(), now or later.
      */
     void (*checkpoint)(assent_handle_t handle, uint64_t index, void* context);
     /** The version of the application, which the daemon announces. See assent_entry_t. */
     uint32_t version;
     /** Must be 0. */
     uint32_t reserved;
+    /**
+     * Reports whether the application may serve its state to clients that do not go through the
+     * daemon. The state is invalid from assent_application_attach() until this callback reports
+     * otherwise, which happens once the application has applied every write that the local ledger
+     * knows to be confirmed. The state becomes invalid again if it must be replaced, and 'reason'
+     * then explains why. Losing the connection to the daemon changes nothing. The daemon itself
+     * sends no query to an invalid state.
+     */
+    void (*validity)(assent_handle_t handle, int valid, const char* reason, void* context);
 } assent_model_v1_data_t;
 
 /* ---- Handles ---- */
@@ -350,6 +374,9 @@ cs_error_t assent_initialize(assent_handle_t* handle, const char* address, const
  *   applications to each write of this handle.
  * - `ASSENT_DELEGATE_LEASE`: the application may answer linearizable reads itself while its node is
  *   master, at the price of a slower failover. See assent_read_index().
+ * - `ASSENT_USE_DISK_RESERVE`: the writes of this handle are accepted even if the ledgers' disks
+ *   are nearly full. Open a second handle with this flag for small writes that renew leases or free
+ *   space. The built-in store ignores the flag, because it recognizes such writes itself.
  *
  * @par Example
  * @code
@@ -840,7 +867,9 @@ typedef enum {
     /** A read of this node's state, which may be stale. */
     ASSENT_READ_LOCAL = 1,
     /** A local read that waits until the given index has been applied. */
-    ASSENT_READ_APPLIED_AFTER = 2
+    ASSENT_READ_APPLIED_AFTER = 2,
+    /** Runs no query, but waits until this node's state is current. */
+    ASSENT_READ_BARRIER = 3
 } assent_read_level_t;
 
 /**
@@ -856,15 +885,24 @@ typedef enum {
  *   the ledger, such as the remaining time of a lease. Another node may be master by the time the
  *   answer arrives.
  * - `ASSENT_READ_LOCAL`: the read sees this node's applied state, no matter how stale it is. It
- *   does not require a majority. It is not answered while the node's built-in store is still empty
- *   or is waiting for a snapshot.
+ *   does not require a majority. After a restart, it waits until the application has applied the
+ *   writes that the local ledger knows to be confirmed. It is not answered while the state is
+ *   invalid, for example until a node that is not a voter has caught up with a master.
  * - `ASSENT_READ_APPLIED_AFTER`: like a local read, but waits until this node has applied `index`.
  *   Pass the index of your last write to read your own writes. If all nodes were restored from a
  *   backup that is older than that write, the write is lost and its index is reused. The read then
  *   either times out or, once the group has reached that index, returns a state that does not
  *   include the write.
+ * - `ASSENT_READ_BARRIER`: the query is ignored, and the answer is empty. The answer arrives once
+ *   the application on this node has applied every write that was confirmed before the read began.
+ *   That application can then answer a linearizable read itself, provided that its `validity`
+ *   callback has reported a valid state.
  *
  * The other levels ignore `index`.
+ *
+ * A query that an attached application has received is not sent to a second application, because
+ * the query may be what makes the first one crash or hang. If the application exits, the read fails
+ * with code 124. A slow answer is delivered even if the master has changed in the meantime.
  *
  * @par Outcomes
  * If `reply->outcome` is `ASSENT_ANSWERED`, `reply->data` is the answer and `reply->index` is the
@@ -1996,6 +2034,24 @@ cs_error_t assent_prefer_master(assent_handle_t handle, uint32_t weight);
  * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
  */
 cs_error_t assent_read_index(assent_handle_t handle, uint64_t* index);
+
+/**
+ * @brief Read the clock against which the application's leases should expire.
+ *
+ * Stores in `*time_us` the number of microseconds for which the group could accept writes while
+ * this handle was attached. The clock stops within about a second if the group loses its master or
+ * its majority, if the disk reserve is exhausted, or if this host or its daemon stops. Leases that
+ * expire by this clock therefore survive an outage in which their holders cannot renew them.
+ *
+ * The clock never runs faster than `CLOCK_MONOTONIC_RAW`. Readings from different handles are not
+ * comparable, so do not store them in the replicated state. Record the reading when you apply a
+ * renewal, and let the master end an expired lease with a write.
+ *
+ * @retval CS_OK Success.
+ * @retval CS_ERR_INVALID_PARAM `time_us` is NULL.
+ * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
+ */
+cs_error_t assent_lease_clock_get(assent_handle_t handle, uint64_t* time_us);
 
 #ifdef __GNUC__
 #pragma GCC visibility pop

@@ -202,6 +202,7 @@ struct Callbacks {
         snapshot_load;
     std::function<void(uint64_t index)> digest;
     std::function<void(uint64_t index)> checkpoint;
+    std::function<void(bool valid, const char* reason)> validity;
 };
 
 class Handle {
@@ -402,6 +403,12 @@ class Handle {
         check(error);
         return index;
     }
+    // Returns the clock for leases in microseconds. See assent_lease_clock_get(3).
+    uint64_t lease_clock_us() {
+        uint64_t time_us = 0;
+        check(assent_lease_clock_get(handle_, &time_us));
+        return time_us;
+    }
 
   private:
     using Reply = std::unique_ptr<assent_reply_t, void (*)(assent_reply_t*)>;
@@ -477,6 +484,7 @@ class Handle {
         model.withdraw = nullptr, model.query = nullptr, model.role = nullptr,
         model.application = nullptr, model.digest = nullptr, model.checkpoint = nullptr;
         model.snapshot_save = nullptr, model.snapshot_load = nullptr, model.promised = nullptr;
+        model.validity = nullptr;
         if (c.connection)
             model.connection = [](assent_handle_t handle, int connected, const char* reason,
                                   void* context) {
@@ -559,6 +567,13 @@ class Handle {
             model.checkpoint = [](assent_handle_t handle, uint64_t index, void* context) {
                 run_callback(handle, shared_state(context),
                              [&] { shared_state(context)->callbacks.checkpoint(index); });
+            };
+        if (c.validity)
+            model.validity = [](assent_handle_t handle, int valid, const char* reason,
+                                void* context) {
+                run_callback(handle, shared_state(context), [&] {
+                    shared_state(context)->callbacks.validity(valid != 0, reason);
+                });
             };
     }
     static SharedState* shared_state(void* context) { return static_cast<SharedState*>(context); }

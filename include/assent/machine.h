@@ -130,8 +130,9 @@ typedef struct {
     /** The highest version that all voters have run at the same time. It never decreases. */
     uint32_t version;
     /**
-     * The master's wall-clock time since 1970. It never decreases, so it stands still while the
-     * master's clock is behind an earlier value. In a query, it is the time of the last write.
+     * The master's wall-clock time since 1970. It stands still while the master's clock is up to a
+     * minute behind an earlier value, and follows a larger correction backwards. In a query, it is
+     * the time of the last write.
      */
     uint64_t time_us;
     /** The index of the write in the ledger. Several commands may share one write. */
@@ -232,9 +233,10 @@ void assent_output_set_error(assent_output_t* output, const char* name, const ch
  * @brief Schedule a command on all replicas.
  *
  * Sets the timer `name`, and replaces any earlier timer of that name. The command `method` runs
- * once, before the commands of the first later write whose time is at least `delay_us` after
- * `context->time_us`. If no client writes at that time, the master does. Timers are part of the
- * replicated state, and those that are due together run in order of their times and names.
+ * once, before the commands of the first later write that the master creates at least `delay_us`
+ * after the current write. If no client writes at that time, the master does. Timers count elapsed
+ * time and ignore the wall clock. They are part of the replicated state, and those that are due
+ * together run in order of their times and names.
  *
  * @retval CS_OK Success.
  * @retval CS_ERR_BAD_OPERATION `context` belongs to a query.

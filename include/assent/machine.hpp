@@ -101,7 +101,8 @@ class Context {
         : values_(values), description_(description), random_(values.seed) {}
     Context(const Context&) = delete;
 
-    // Returns the master's time, which never decreases. A query sees the time of the last write.
+    // Returns the master's time, which decreases only if a clock is corrected by more than a
+    // minute. A query sees the time of the last write.
     Time now() const { return Time(std::chrono::microseconds(values_.time_us)); }
     // Returns the ID of the calling client, or 0 in a timer.
     uint64_t sender() const { return values_.client; }

@@ -214,7 +214,7 @@ struct Submit {
     // The write is small and may overtake queued writes, as a lease renewal does. An urgent write
     // is never `ordered`.
     bool urgent = false;
-    // The stamp to store in the entry, if any. The master fills in its `version`.
+    // The stamp to store in the entry, if any. The master fills in `version` and `elapsed_us`.
     std::optional<Stamp> stamp{};
 };
 

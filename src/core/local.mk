@@ -64,6 +64,7 @@ core_sources = \
 	src/core/storage/durability.cc src/core/storage/durability.h \
 	src/core/storage/hard_state.h \
 	src/core/storage/log.cc src/core/storage/log.h \
+	src/core/storage/stamp_clock.h \
 	src/core/storage/storage.cc src/core/storage/storage.h
 if SINGLE_FILES
 src_core_libassent_core_a_SOURCES = $(core_sources)

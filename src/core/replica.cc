@@ -259,6 +259,7 @@ void Replica::Impl::handle_start(const event::Start& start) {
     ASSENT_ASSERT(!context.is_started());
     context.mark_started();
     application.set_first_ledger_index(start.first);
+    storage.start();
     read_lease_grantor.start();
     rollback.start();
     status_sender.start_round();
@@ -502,6 +503,24 @@ const std::vector<NodeId>& Replica::members() const { return impl_->view.members
 RingId Replica::ring() const { return impl_->view.ring(); }
 bool Replica::is_in_ring(NodeId node) const {
     return impl_->view.contains(node) || impl_->view.is_in_ring(node);
+}
+
+bool Replica::can_accept_renewals() const {
+    switch (availability().reason.code) {
+        case ReasonCode::disks_full:
+        case ReasonCode::master_disk_full: {
+            // A lack of space hides any other outage, which only the master can determine.
+            const core::VoterHealth& health = impl_->voter_health;
+            const auto is_healthy = [&health](const Voter& voter) {
+                return health.diagnose(voter) == ProblemKind::none;
+            };
+            return health.has_space_for_deletes() &&
+                   (!is_master() || health.can_form_quorum(is_healthy));
+        }
+        // Otherwise, a client could keep all leases alive by sending writes that are rejected.
+        case ReasonCode::all_writes_rejected: return true;
+        default: return availability().can_write;
+    }
 }
 
 bool Replica::is_application_healthy() const { return impl_->application.is_responsive(); }

@@ -75,6 +75,9 @@ class Replica {
     EntryPtr entry(Index index) const;
     // Returns the availability that the last step computed. This is cheap.
     const WriteAvailability& availability() const;
+    // Returns whether the group can currently confirm a write that may use the disk reserve, such
+    // as the renewal of a lease.
+    bool can_accept_renewals() const;
     bool is_application_healthy() const;
     const ClientTable& clients() const;
     // On a master, returns the voters whose read lease grants are valid at time `now` (rule R8).

@@ -13,8 +13,8 @@
 namespace assent {
 
 // The lowest and highest protocol versions that this build supports.
-constexpr uint32_t kProtocolMin = 4;
-constexpr uint32_t kProtocolMax = 4;
+constexpr uint32_t kProtocolMin = 5;
+constexpr uint32_t kProtocolMax = 5;
 
 // A strongly typed integer. It converts to false if it is 0, which usually means "none".
 template <typename Tag, typename Rep> struct Number {
@@ -190,6 +190,8 @@ struct Stamp {
     NodeId node;
     // The lowest application version of the voters, or 0 if one was unknown.
     uint32_t version = 0;
+    // A lower bound for the time since the last stamped write of an earlier epoch (rule R18).
+    uint64_t elapsed_us = 0;
     bool operator==(const Stamp&) const = default;
 };
 

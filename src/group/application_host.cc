@@ -14,9 +14,37 @@ ApplicationHost::ApplicationHost(std::string group, const DecidedEntryCache& cac
                                  uint64_t read_bytes)
     : group_(std::move(group)), cache_(cache), ports_(ports), core_(core), listener_(listener),
       feed_(cache, ports.ledger, read_bytes),
-      snapshots_(ports.clients, [this](pb::ToApplication&& message) {
-          if (ApplicationSession* target = session()) target->send(std::move(message));
-      }) {}
+      snapshots_(ports.clients,
+                 [this](pb::ToApplication&& message) {
+                     if (ApplicationSession* target = session()) target->send(std::move(message));
+                 }),
+      replay_end_index_(cache.last()) {}
+
+// ---- The validity of the state
+
+// A local read may be stale. It must not see a state that the group never had, or an empty state
+// from which the client would conclude that existing data is missing.
+std::string ApplicationHost::explain_invalid_state() const {
+    if (std::string divergence = describe_divergence(); !divergence.empty()) return divergence;
+    if (core_.availability().reason.code == ReasonCode::master_diverged)
+        return "this node's ledger has a different history than the master's. Read from another "
+               "node, and see 'assentctl status'";
+    if (snapshots_.is_loading())
+        return "this node's store is loading a snapshot. Try again, or read from another node";
+    if (needs_snapshot()) {
+        return "this node's store is waiting for a snapshot. Read from another node. If 'assentctl "
+               "snapshot restore' was interrupted on this node, run it again";
+    }
+    if (is_catching_up_ || !cache_.last())
+        return "this node's store has not received the group's data yet. Try again, or read from "
+               "another node";
+    return {};
+}
+
+void ApplicationHost::finish_catch_up() {
+    is_catching_up_ = false;
+    replay_end_index_ = cache_.last();
+}
 
 // ---- Delivery of decided entries
 
@@ -42,6 +70,7 @@ void ApplicationHost::deliver_decided_entries() {
 // are reported to the core later, as they are decided.
 void ApplicationHost::report_attached() {
     apply_timer_.timed_index = prepare_timer_.timed_index = Index();
+    replay_end_index_ = cache_.last();
     reported_applied_index_ = std::min(session()->applied(), cache_.last());
     core_.run(event::ApplicationAttached{reported_applied_index_, core_.first()});
     // Requests may be waiting for entries that this application has already applied.

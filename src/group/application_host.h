@@ -23,7 +23,20 @@ class ApplicationHost : public Host {
     void restore_snapshot(const Snapshots::Client& client, const Snapshots::Restore& restore) final;
     Snapshots& snapshots() final { return snapshots_; }
     bool needs_snapshot() const override;
+    std::string explain_invalid_state() const final;
     void tick(int64_t now_us) override;
+    // Marks the application's state as invalid until finish_catch_up(), because the ledger is new
+    // and may lack confirmed writes without knowing it.
+    void begin_catch_up() { is_catching_up_ = true; }
+    void finish_catch_up();
+    // Has the application compute a digest of its state at `index`, which the listener receives.
+    // Does nothing if the state is already beyond `index` or is being replaced.
+    virtual void compare_at(Index index) = 0;
+    // Returns whether a digest is in progress and another one cannot be started.
+    virtual bool is_computing_digest() const { return false; }
+    // Records that the application's state differs from the majority's, as described by `reason`.
+    // The state accepts no writes and serves no reads until it has been replaced.
+    virtual void set_diverged(const std::string& reason) = 0;
     // Returns the apply latencies (from delivering a write until it is applied) or the prepare
     // latencies (from a prepare request until its result), whichever has the higher recent median.
     const Latencies& latencies(int64_t now_us) const;
@@ -70,6 +83,8 @@ class ApplicationHost : public Host {
     // Called after the application has failed to load a snapshot.
     virtual void on_load_failed() {}
     virtual HostStatus status(int64_t now_us) const = 0;
+    // Describes how the state differs from the majority's. Returns an empty string if it does not.
+    virtual std::string describe_divergence() const = 0;
     // Maps the application's state to the state that is reported to the core.
     virtual AppState state_for_core(AppState state) const {
         return can_accept_writes(state) ? AppState::healthy : state;
@@ -107,6 +122,9 @@ class ApplicationHost : public Host {
     Snapshots snapshots_;
     // The applied index that was last reported to the core.
     Index reported_applied_index_;
+    // The last decided index at the time when the application started, its store was replaced, or
+    // the ledger caught up. No query may see a state before this index.
+    Index replay_end_index_;
     Stopwatch apply_timer_;
     Stopwatch prepare_timer_;
 
@@ -116,6 +134,7 @@ class ApplicationHost : public Host {
     std::string handle_snapshot_end(pb::SnapshotEnd end);
     std::string handle_snapshot_loaded(const pb::FromApplication::SnapshotLoaded& message);
 
+    bool is_catching_up_ = false;
     // The application state that was last reported to the core.
     AppState reported_state_ = AppState::healthy;
     // The time at which a failed ledger read was last retried.

@@ -5,6 +5,7 @@
 
 #include "base/log.h"
 #include "core/text.h"
+#include "group/history.h"
 
 namespace assent {
 
@@ -110,21 +111,9 @@ void BuiltInHost::query(Token token, Index after, const std::string& request, ui
     if (!divergence_reason_.empty())
         return;  // the request is passed to the next master, or times out
     if (session_.delivered_index() < cache_.last()) deliver_entries();
+    after = std::max(after, replay_end_index_);
     request_apply(after);
     thread_.query(token, after, request, user_key);
-}
-
-// A local read may be stale, but an empty store would report that existing keys are missing.
-std::string BuiltInHost::local_read_refusal() const {
-    if (!divergence_reason_.empty()) return divergence_reason();
-    if (needs_snapshot()) {
-        return "this node's store is waiting for a snapshot. Read from another node. If 'assentctl "
-               "snapshot restore' was interrupted on this node, run it again";
-    }
-    if (!session_.applied())
-        return "this node's store has not received the group's data yet. Try again, or read from "
-               "another node";
-    return {};
 }
 
 void BuiltInHost::flush() {
@@ -187,10 +176,11 @@ void BuiltInHost::report_digests(const std::vector<AppDigest>& digests) {
 
 void BuiltInHost::set_diverged(const std::string& reason) {
     if (std::exchange(divergence_reason_, reason).empty())
-        ASSENT_ERROR("group {}: {}", group_, divergence_reason());
+        ASSENT_ERROR("group {}: {}", group_, describe_divergence());
 }
 
-std::string BuiltInHost::divergence_reason() const {
+std::string BuiltInHost::describe_divergence() const {
+    if (divergence_reason_.empty()) return {};
     return "this node's store has diverged: " + divergence_reason_ +
            ". Run 'assentctl snapshot save FILE' on a healthy node, and then 'assentctl snapshot "
            "restore FILE' on this node";
@@ -201,13 +191,8 @@ std::string BuiltInHost::divergence_reason() const {
 // After a recovery, the state belongs to the previous cluster until the CONFIG entry of the new
 // cluster has been delivered.
 BuiltInHost::Refusal BuiltInHost::check_save() const {
-    if (!divergence_reason_.empty()) return {pb::OTHER_ERROR, divergence_reason()};
-    const std::vector<EntryPtr>& configs = core_.configs();
-    const auto active_config =
-        std::find_if(configs.rbegin(), configs.rend(),
-                     [this](const EntryPtr& e) { return e->index <= session_.delivered_index(); });
-    if (active_config == configs.rend() || (*active_config)->config->cluster == core_.cluster())
-        return {};
+    if (!divergence_reason_.empty()) return {pb::OTHER_ERROR, describe_divergence()};
+    if (find_history_id(core_, session_.delivered_index()) == core_.cluster()) return {};
     return {pb::BUSY, "this node has not caught up with the others yet; try again later"};
 }
 
@@ -255,7 +240,7 @@ void BuiltInHost::tick(int64_t now_us) {
 // timeout.
 HostStatus BuiltInHost::status(int64_t now_us) const {
     const Index durable = snapshots_.releasable_index(session_.durable());
-    if (!divergence_reason_.empty()) return {AppState::diverged, divergence_reason(), durable};
+    if (!divergence_reason_.empty()) return {AppState::diverged, describe_divergence(), durable};
     const int64_t oldest_pending_us = thread_.oldest_pending_us();
     if (!oldest_pending_us || now_us - oldest_pending_us < hang_timeout_us_)
         return blocked_status().value_or(HostStatus{AppState::healthy, "", durable});

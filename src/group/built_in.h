@@ -70,13 +70,9 @@ class BuiltInHost final : public ApplicationHost {
     // Collects and reports the work that the application's thread has completed.
     void process_completions();
 
-    // Computes the digest of the store at `index` in the background and passes it to the listener.
-    // Skips the comparison if the store is already beyond `index` or is being replaced.
-    void compare_at(Index index);
-    bool is_computing_digest() const { return session_.is_computing_digest(); }
-    // Stops accepting writes and answering reads until the store is replaced.
-    void set_diverged(const std::string& reason);
-
+    void compare_at(Index index) override;
+    bool is_computing_digest() const override { return session_.is_computing_digest(); }
+    void set_diverged(const std::string& reason) override;
     const char* kind() const override { return thread_.application().kind(); }
     Result<bool> check_write(std::string_view request) const override {
         return thread_.application().check_write(request);
@@ -94,7 +90,6 @@ class BuiltInHost final : public ApplicationHost {
     void query(Token token, Index after, const std::string& request, uint64_t user_key) override;
     void look_up_result(Token token, Index index) override;
     void forget(Token token) override { thread_.cancel_request(token); }
-    std::string local_read_refusal() const override;
     void flush() override;
     void tick(int64_t now_us) override;
     using ApplicationHost::status;
@@ -108,6 +103,7 @@ class BuiltInHost final : public ApplicationHost {
     Refusal check_restore(Snapshots::Restore& restore) const override;
     void on_loaded(Index index) override;
     HostStatus status(int64_t now_us) const override;
+    std::string describe_divergence() const override;
     // A failed ledger read does not affect the core, because the built-in application accepts every
     // write that is in the ledger, even if it cannot be delivered yet.
     AppState state_for_core(AppState state) const override {
@@ -117,7 +113,6 @@ class BuiltInHost final : public ApplicationHost {
     void deliver_entries();
     void deliver_entries_if_due();
     void report_digests(const std::vector<AppDigest>& digests);
-    std::string divergence_reason() const;
 
     ApplicationThread& thread_;
     const int64_t hang_timeout_us_;

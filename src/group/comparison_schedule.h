@@ -1,5 +1,5 @@
-// Decides when the master asks all nodes to compare their built-in stores. A comparison reads the
-// whole store, so the pause between two comparisons grows with their duration.
+// Decides when the master asks all nodes to compare their applications. A comparison may read the
+// whole state, so the pause between two comparisons grows with their duration.
 #pragma once
 
 #include <algorithm>
@@ -15,9 +15,12 @@ class ComparisonSchedule {
     // The pause after a comparison is at least this many times as long as the comparison took, so
     // comparisons run for at most about 1 % of the time.
     static constexpr int64_t kPauseFactor = 100;
-    // The maximum interval between two comparisons if the store has changed, and if it is idle.
-    static constexpr int64_t kActiveIntervalUs = 60'000'000;
-    static constexpr int64_t kIdleIntervalUs = 3'600'000'000;
+    // The interval between two comparisons, unless their duration requires a longer pause.
+    static constexpr int64_t kIntervalUs = 60'000'000;
+    // An unchanged state is compared for at most about 0.1 % of the time, but at least once an
+    // hour.
+    static constexpr int64_t kIdlePauseFactor = 1'000;
+    static constexpr int64_t kMaxIdleIntervalUs = 3'600'000'000;
 
     // A comparison becomes due every `entries` entries. A value of 0 disables comparisons.
     explicit ComparisonSchedule(uint64_t entries) : interval_entries_(entries) {}
@@ -25,8 +28,7 @@ class ComparisonSchedule {
     bool is_enabled() const { return interval_entries_ != 0; }
     bool is_due(int64_t now_us, Index last) const {
         if (!is_enabled() || now_us < not_before_us_) return false;
-        const int64_t interval_us =
-            last == last_compared_index_ ? kIdleIntervalUs : kActiveIntervalUs;
+        const int64_t interval_us = last == last_compared_index_ ? idle_interval_us_ : kIntervalUs;
         return is_requested_ || last.value >= last_compared_index_.value + interval_entries_ ||
                now_us - last_start_us_ >= interval_us;
     }
@@ -42,6 +44,8 @@ class ComparisonSchedule {
     // Records how long this node took to compute its own digest.
     void record_duration(int64_t now_us, int64_t duration_us) {
         not_before_us_ = std::max(not_before_us_, now_us + kPauseFactor * duration_us);
+        idle_interval_us_ =
+            std::clamp(kIdlePauseFactor * duration_us, kIntervalUs, kMaxIdleIntervalUs);
     }
 
   private:
@@ -50,6 +54,7 @@ class ComparisonSchedule {
     Index last_compared_index_;
     int64_t last_start_us_ = 0;
     int64_t not_before_us_ = 0;
+    int64_t idle_interval_us_ = kIntervalUs;
 };
 
 }  // namespace assent

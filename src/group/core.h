@@ -17,6 +17,8 @@ class Core {
     // Returns the current master, or 0 if none is known.
     virtual NodeId master() const = 0;
     virtual const WriteAvailability& availability() const = 0;
+    // See Replica::can_accept_renewals().
+    virtual bool can_accept_renewals() const { return availability().can_write; }
     virtual bool is_application_healthy() const = 0;
     virtual Index applied() const = 0;
     // See Replica::delegated_lease().

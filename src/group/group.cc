@@ -16,6 +16,7 @@ constexpr uint64_t kMaxSnapshotTimeoutMs = 86'400'000;
 // use request ID 0.
 constexpr uint64_t kWatchCheckRequestId = UINT64_MAX;
 constexpr uint64_t kStoreCheckRequestId = UINT64_MAX - 1;
+constexpr Index kUnknownCatchUpIndex(UINT64_MAX);
 
 attached::AttachedOptions attached_options(const GroupOptions& options) {
     attached::AttachedOptions result;
@@ -23,7 +24,7 @@ attached::AttachedOptions attached_options(const GroupOptions& options) {
     result.node = options.node;
     result.max_write_bytes = options.max_write_bytes;
     result.hang_timeout_us = options.hang_timeout_us;
-    result.session.digest_every = options.digest_every;
+    result.results_digest_span = options.digest_every;
     result.divergence = options.divergence;
     result.invalid_from = options.invalid_from;
     return result;
@@ -68,6 +69,11 @@ Group::Group(const GroupOptions& options, std::unique_ptr<Replica> replica,
                                                              ports_, core, listener);
         attached_ = host.get();
         host_ = std::move(host);
+    }
+    // A node becomes a voter only after it has caught up (rule R9).
+    if (replica_->view().observer) {
+        catch_up_index_ = kUnknownCatchUpIndex;
+        host_->begin_catch_up();
     }
     peer_snapshots_.set_host(*host_);
     requests_ = std::make_unique<Requests>(
@@ -164,6 +170,18 @@ void Group::execute_update(Update&& update) {
     for (const Response& response : update.responses) requests_->on_core_response(response);
     deadline_us_ = update.deadline_us;
     track_master_change(ballot);
+    if (catch_up_index_) track_catch_up();
+}
+
+// A master has every confirmed entry, so the last index of any master suffices. The lowest one is
+// used, because the undecided entries of an earlier master may have been truncated.
+void Group::track_catch_up() {
+    if (!master()) return;
+    const Index end = is_master() ? replica_->last().index : replica_->view().master_last_index;
+    if (end) catch_up_index_ = std::min(*catch_up_index_, end);
+    if (cache_.last() < *catch_up_index_) return;
+    catch_up_index_.reset();
+    host_->finish_catch_up();
 }
 
 void Group::submit_to_ledger(Persist&& request) {
@@ -493,6 +511,11 @@ void Group::on_query_response(Token token, const Result<std::string>& response, 
     needs_flush_ = true;
 }
 
+void Group::on_query_interrupted(Token token) {
+    requests_->on_query_interrupted(token.value);
+    needs_flush_ = true;
+}
+
 void Group::on_digest(Index index, uint64_t digest) {
     record_divergence(digests_.add_local(index, digest));
 }
@@ -513,15 +536,14 @@ void Group::on_store_replaced() {
 void Group::record_divergence(const std::string& reason) {
     if (reason.empty()) return;
     ports_.ledger.record_divergence(reason);
-    attached_ ? attached_->set_diverged(reason) : built_in_->set_diverged(reason);
+    host_->set_diverged(reason);
     needs_flush_ = true;
 }
 
 // The stores are compared at the last index of the master's ledger, because no node has applied a
 // later entry yet.
 void Group::start_comparison_if_due(int64_t now_us) {
-    if (!built_in_ || !is_master() || connections_.empty() || built_in_->is_computing_digest())
-        return;
+    if (!is_master() || connections_.empty() || host_->is_computing_digest()) return;
     const Index last = replica_->last().index;
     if (!comparison_schedule_.is_due(now_us, last)) return;
     pb::Forwarded forwarded;
@@ -532,9 +554,9 @@ void Group::start_comparison_if_due(int64_t now_us) {
 }
 
 void Group::join_comparison(Index index) {
-    if (!built_in_ || !comparison_schedule_.is_enabled()) return;
+    if (!comparison_schedule_.is_enabled()) return;
     comparison_schedule_.record_start(ports_.clock.raw_us(), index);
-    built_in_->compare_at(index);
+    host_->compare_at(index);
 }
 
 void Group::on_digest_duration(int64_t duration_us) {
@@ -564,7 +586,8 @@ LeaseKeeper::Hooks Group::lease_hooks() {
             [this](NodeId node) { return replica_->is_in_ring(node); },
             [this](const std::vector<Lease>& leases) { end_leases(leases); },
             [this](Index upto) { host_->request_apply(std::max(upto, cache_.last())); },
-            [this] { return host_->status().state == AppState::diverged; }};
+            [this] { return host_->status().state == AppState::diverged; },
+            [this] { return can_accept_renewals(); }};
 }
 
 void Group::end_leases(const std::vector<Lease>& leases) {

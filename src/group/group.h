@@ -48,7 +48,7 @@ struct GroupOptions {
     int64_t hang_timeout_us = 1'000'000;
     // The maximum size of a write to an attached application.
     uint64_t max_write_bytes = 1 << 20;
-    // The number of entries between two digests. 0 disables the comparison of replicas.
+    // The number of entries after which the replicas are compared again. 0 disables comparisons.
     uint64_t digest_every = 0;
     // The value that was last passed to ports::Ledger::record_divergence().
     std::string divergence;
@@ -152,6 +152,7 @@ class Group : private Core, private HostListener {
     bool is_master() const override { return replica_->is_master(); }
     NodeId master() const override { return replica_->master(); }
     const WriteAvailability& availability() const override { return replica_->availability(); }
+    bool can_accept_renewals() const override { return replica_->can_accept_renewals(); }
     bool is_application_healthy() const override { return replica_->is_application_healthy(); }
     Index applied() const override { return replica_->applied(); }
     DelegatedLease delegated_lease() const override { return replica_->delegated_lease(); }
@@ -172,6 +173,7 @@ class Group : private Core, private HostListener {
     void on_applied(Index upto, const std::vector<AppliedResult>& results) override;
     void on_query_response(Token token, const Result<std::string>& response,
                            Index applied) override;
+    void on_query_interrupted(Token token) override;
     void on_digest(Index index, uint64_t digest) override;
     void on_digest_duration(int64_t duration_us) override;
     void on_results_digest(Index index, uint64_t digest) override;
@@ -191,6 +193,7 @@ class Group : private Core, private HostListener {
     void serve_entries(const ReadEntriesRequest& request);
     void release_ledger_entries(int64_t now_us);
     void track_master_change(Epoch ballot);
+    void track_catch_up();
     void record_divergence(const std::string& reason);
     void log_mismatch();
     void start_comparison_if_due(int64_t now_us);
@@ -234,6 +237,9 @@ class Group : private Core, private HostListener {
     Digests result_digests_;
     ComparisonSchedule comparison_schedule_{options_.digest_every};
     bool has_logged_mismatch_ = false;
+    // Set while a ledger that was not a voter at startup catches up. The value is the lowest last
+    // index that a master has reported, or kUnknownCatchUpIndex.
+    std::optional<Index> catch_up_index_;
     // The applied index of the attached store for which a HistoryEndRequest is in flight, or 0 if
     // there is none.
     Index store_check_index_;

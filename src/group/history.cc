@@ -1,5 +1,7 @@
 #include "group/history.h"
 
+#include <algorithm>
+
 #include "core/digest.h"
 
 namespace assent {
@@ -37,6 +39,14 @@ bool ledger_contains(const Core& core, const pb::HistoryPoint& point) {
     if (is_local_unknown || is_point_unknown) return true;
     return local->epoch.value == point.epoch() && digests_agree(local->digest, point.digest()) &&
            digests_agree(core.epoch_digest(local->epoch), point.epoch_digest());
+}
+
+// Compaction keeps the first CONFIG entry of every cluster.
+ClusterId find_history_id(const Core& core, Index index) {
+    const std::vector<EntryPtr>& configs = core.configs();
+    const auto config = std::find_if(configs.rbegin(), configs.rend(),
+                                     [index](const EntryPtr& e) { return e->index <= index; });
+    return config == configs.rend() ? core.cluster() : (*config)->config->cluster;
 }
 
 HistoryMatch match_history(const Core& core, Index decided, const pb::HistoryPoint& point) {

@@ -24,6 +24,10 @@ pb::HistoryPoint history_point(const Core& core, Index index);
 // equal if either of them is unknown.
 bool ledger_contains(const Core& core, const pb::HistoryPoint& point);
 
+// Returns the ID of the cluster in which the entry at `index` was created. The ID changes with each
+// forced recovery and each bootstrap from a snapshot, at the same index on all nodes.
+ClusterId find_history_id(const Core& core, Index index);
+
 // Compares `point` with the entries up to `decided`, which never change.
 HistoryMatch match_history(const Core& core, Index decided, const pb::HistoryPoint& point);
 

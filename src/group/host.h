@@ -25,9 +25,12 @@ class HostListener {
     // the state at index `applied`.
     virtual void on_query_response(Token token, const Result<std::string>& response,
                                    Index applied) = 0;
+    // Reports that the application crashed while it was running the query. The query must not be
+    // sent to another application, because it may have caused the crash.
+    virtual void on_query_interrupted([[maybe_unused]] Token token) {}
     // Reports the digest of the application's state after exactly the entries up to `index`.
     virtual void on_digest(Index index, uint64_t digest) = 0;
-    // Reports how long the built-in application took to compute a digest.
+    // Reports how long the application took to compute a digest.
     virtual void on_digest_duration([[maybe_unused]] int64_t duration_us) {}
     // Reports the digest of an attached application's write results in the interval that ends at
     // `index`.
@@ -77,9 +80,12 @@ class Host {
     // Notifies the host that a request is waiting for the entries up to `upto` to be applied. Other
     // entries may be delayed for batching.
     virtual void request_apply([[maybe_unused]] Index upto) {}
-    // Runs a query once the application has applied index `after`. `user_key` is the same for all
-    // queries of one user, so that slow queries can be scheduled fairly among users.
+    // Runs a query once the application has applied index `after` and has finished its replay.
+    // `user_key` is the same for all queries of one user, so that slow queries can be scheduled
+    // fairly among users.
     virtual void query(Token token, Index after, const std::string& request, uint64_t user_key) = 0;
+    // Returns whether an attached application has received the query and has not responded yet.
+    virtual bool is_running_query([[maybe_unused]] Token token) const { return false; }
     // Looks up the result of the applied write at `index`, and reports it to the listener.
     virtual void look_up_result(Token token, Index index) = 0;
     // Abandons a query or result lookup whose response is no longer needed.
@@ -93,9 +99,8 @@ class Host {
     // Returns whether the application needs a snapshot from another node, for example because the
     // next entry that it needs has been compacted.
     virtual bool needs_snapshot() const = 0;
-    // Returns the reason why the application's store cannot serve local reads at the moment, or an
-    // empty string if it can.
-    virtual std::string local_read_refusal() const { return {}; }
+    // Returns the reason why the application's state must not be served, or an empty string.
+    virtual std::string explain_invalid_state() const { return {}; }
 
     // Sends the application as much work as its window allows, and reports its responses. Called at
     // the end of a batch.

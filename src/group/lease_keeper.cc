@@ -10,6 +10,8 @@ namespace {
 
 constexpr size_t kMaxLeasesPerWrite = 128;
 constexpr int64_t kExpiryRetryUs = 200'000;
+// How long the lease clock runs after a tick. A longer gap means that the daemon was not running.
+constexpr int64_t kLeaseClockRunUs = 500'000;
 constexpr size_t kMaxWaiters = 65'536;
 constexpr uint64_t kMaxWaitMs = 600'000;
 
@@ -20,7 +22,7 @@ constexpr uint64_t kMaxWaitMs = 600'000;
 void LeaseKeeper::on_applied(Index upto, const std::vector<LeaseChange>& changes) {
     const Index before = std::exchange(applied_, upto);
     if (changes.empty() && waiters_.empty()) return;
-    const int64_t now_us = ports_.clock.raw_us();
+    const int64_t now_us = read_lease_clock_us();
     bool is_reset = false;
     for (const LeaseChange& change : changes) {
         if (change.kind == LeaseChange::Kind::set) track_lease(change.lease, now_us);
@@ -90,13 +92,13 @@ void LeaseKeeper::on_process_exited(uint32_t pid) {
         leases_.at(id).is_orphaned = true;
         schedule(leases_.at(id));
     }
-    end_expired_leases(ports_.clock.raw_us());
+    end_expired_leases(read_lease_clock_us());
 }
 
 // ---- Expiry
 
 // Returns the time at which the lease expires. A new master gives holders a quarter of the TTL to
-// renew, because they could not renew while there was no master.
+// renew, because the beginning of the outage was counted before any node noticed it.
 int64_t LeaseKeeper::expiry_time_us(const TrackedLease& tracked) const {
     const Lease& lease = tracked.lease;
     if (tracked.is_orphaned) return tracked.retry_at_us;
@@ -117,7 +119,9 @@ void LeaseKeeper::schedule(TrackedLease& tracked) {
 }
 
 void LeaseKeeper::tick() {
-    const int64_t now_us = ports_.clock.raw_us();
+    const int64_t raw_us = ports_.clock.raw_us();
+    clock_.run_for(hooks_.can_accept_renewals() ? kLeaseClockRunUs : 0, raw_us);
+    const int64_t now_us = clock_.read_us(raw_us);
     if (hooks_.is_master() != (master_since_us_ != kNever)) {
         master_since_us_ = hooks_.is_master() ? now_us : kNever;
         for (auto& [id, tracked] : leases_) schedule(tracked);
@@ -128,8 +132,8 @@ void LeaseKeeper::tick() {
     end_expired_leases(now_us);
     std::vector<Waiter> timed_out;
     std::erase_if(waiters_, [&](const auto& item) {
-        if (now_us >= item.second.deadline_us) timed_out.push_back(item.second);
-        return now_us >= item.second.deadline_us;
+        if (raw_us >= item.second.deadline_us) timed_out.push_back(item.second);
+        return raw_us >= item.second.deadline_us;
     });
     for (const Waiter& waiter : timed_out)
         reply(waiter, pb::TIMED_OUT, 0, "timed out: another client holds the claim");

@@ -1,7 +1,7 @@
 // Ends the client leases of the built-in application when they expire, and notifies waiting clients
 // when their claim is granted.
 //
-// A renewal is a write. After applying it, a node waits for a full TTL on its own clock. It then
+// A renewal is a write. After applying it, a node waits for a full TTL on its lease clock. It then
 // submits a write that ends the lease unless the lease has been renewed in the meantime. The holder
 // relies on the lease for only half a TTL, measured from before it sent the renewal
 // (libassent/holder.h). Safety therefore depends neither on synchronized clocks nor on which node
@@ -13,6 +13,7 @@
 #include <set>
 
 #include "app/application.h"
+#include "base/lease_clock.h"
 #include "group/ports.h"
 
 namespace assent {
@@ -29,6 +30,8 @@ class LeaseKeeper {
         std::function<void(Index)> request_apply;
         // Returns whether the local store is known to differ from the majority's.
         std::function<bool()> is_store_diverged = [] { return false; };
+        // Returns whether the group can accept a renewal. Otherwise, no time counts against leases.
+        std::function<bool()> can_accept_renewals = [] { return true; };
     };
     LeaseKeeper(std::string group, NodeId self, const Ports& ports, Hooks hooks)
         : group_(std::move(group)), self_(self), ports_(ports), hooks_(std::move(hooks)) {}
@@ -48,6 +51,7 @@ class LeaseKeeper {
     bool is_urgent() const { return !waiters_.empty() || is_write_pending_; }
 
   private:
+    // All times are readings of `clock_`, except for the deadlines of waiters.
     struct TrackedLease {
         Lease lease;
         // The time at which this node applied the last renewal.
@@ -72,6 +76,7 @@ class LeaseKeeper {
     // The waiting clients by lease ID.
     using Waiters = std::multimap<Index, Waiter>;
 
+    int64_t read_lease_clock_us() const { return clock_.read_us(ports_.clock.raw_us()); }
     void track_lease(const Lease& lease, int64_t now_us);
     void untrack_lease(Index id);
     bool is_bound_to_local_process(const Lease& lease) const;
@@ -86,6 +91,7 @@ class LeaseKeeper {
     const NodeId self_;
     const Ports ports_;
     const Hooks hooks_;
+    LeaseClock clock_;
     Index applied_;
     std::map<Index, TrackedLease> leases_;
     // The leases that are bound to processes on this host.

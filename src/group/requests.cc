@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "core/text.h"
+#include "group/history.h"
 #include "group/status.h"
 #include "group/descriptions.h"
 
@@ -24,9 +25,15 @@ constexpr size_t kMaxPendingRequests = 65'536;
 // The maximum total payload size of all pending requests.
 constexpr uint64_t kMaxPendingBytes = 256 << 20;
 constexpr size_t kMaxStaleIndexEntries = 1'024;
-// A read is sent to at most this many masters, because the read itself might be making their
-// applications crash or hang.
+// A read is sent to at most this many masters, because the read itself might be making their hosts
+// fail.
 constexpr unsigned kMaxMastersPerRead = 3;
+// The interval at which a node tells the forwarding node that a query is still running, and the
+// time after the last such notice at which the forwarding node may try another master.
+constexpr int64_t kRunningNoticeIntervalUs = 100'000;
+constexpr int64_t kRunningNoticeTimeoutUs = 2'000'000;
+
+bool is_barrier(const pb::Request& request) { return request.read().level() == pb::LEVEL_BARRIER; }
 
 pb::Reply make_reply(const pb::Request& request, pb::Code code, const std::string& reason) {
     pb::Reply message;
@@ -130,7 +137,8 @@ void Requests::submit(const Origin& origin, pb::Request&& request) {
     // The index at which a write was confirmed is trusted only if it comes from another node.
     if (origin.kind == Origin::Kind::client && pending.request.has_outcome())
         pending.request.mutable_outcome()->clear_index();
-    if (pending.request.has_read() && pending.request.read().level() != pb::LEVEL_MASTER) {
+    if (pending.request.has_read() && pending.request.read().level() != pb::LEVEL_MASTER &&
+        !is_barrier(pending.request)) {
         start_local_read(key, pending);
     } else if (origin.kind == Origin::Kind::peer && pending.request.outcome().index() != 0) {
         handle_confirmed(key, pending, Index(pending.request.outcome().index()), Epoch());
@@ -157,22 +165,37 @@ uint64_t Requests::user_key_of(const Origin& origin) {
 }
 
 void Requests::start_local_read(uint64_t key, PendingRequest& pending) {
-    Index required_index(pending.request.read().level() == pb::LEVEL_APPLIED_AFTER
-                             ? pending.request.read().index()
-                             : 0);
-    if (required_index > core_.applied()) {
-        pending.stage = Stage::awaiting_index;
-        pending.index = required_index;
-        host_.request_apply(required_index);
-        by_index_.emplace(required_index, key);
-        return;
-    }
-    run_local_read(key, pending, core_.applied());
+    const pb::ReadRequest& read = pending.request.read();
+    await_index(key, pending, Index(read.level() == pb::LEVEL_APPLIED_AFTER ? read.index() : 0));
+}
+
+// Continues a read barrier with the master's read index. The wait takes place on the client's node.
+void Requests::start_barrier(uint64_t key, PendingRequest& pending, const pb::HistoryPoint& point) {
+    pending.barrier_point = std::make_unique<pb::HistoryPoint>(point);
+    if (pending.origin.kind == Origin::Kind::peer) return finish(key, pb::DONE, "");
+    await_index(key, pending, Index(point.index()));
+}
+
+void Requests::await_index(uint64_t key, PendingRequest& pending, Index index) {
+    if (index <= core_.applied()) return run_local_read(key, pending, core_.applied());
+    pending.stage = Stage::awaiting_index;
+    pending.index = index;
+    host_.request_apply(index);
+    by_index_.emplace(index, key);
 }
 
 void Requests::run_local_read(uint64_t key, PendingRequest& pending, Index after) {
-    if (const std::string reason = host_.local_read_refusal(); !reason.empty())
+    if (const std::string reason = host_.explain_invalid_state(); !reason.empty())
         return finish(key, pb::BUSY, "local read refused: " + reason);
+    if (pending.barrier_point) {
+        // After a restore from backup, this node can have the same index in another history.
+        if (!ledger_contains(core_, *pending.barrier_point))
+            return finish(key, pb::BUSY,
+                          "read refused: this node's ledger has a different history than the "
+                          "master's. Read from another node, and see 'assentctl status'");
+        pending.index = after;
+        return finish(key, pb::DONE, "");
+    }
     ++counters_.reads_local;
     pending.stage = Stage::application;
     query(key, pending, after);
@@ -401,8 +424,9 @@ void Requests::submit_to_core(uint64_t key, PendingRequest& pending) {
     Token token(key);
     if (pending.request.has_write()) {
         const std::string& data = pending.request.write().data();
-        const bool frees_space =
-            !core_.availability().can_write && host_.may_use_disk_reserve(data);
+        const bool frees_space = !core_.availability().can_write &&
+                                 (options_.application ? host_.may_use_disk_reserve(data)
+                                                       : pending.request.may_use_disk_reserve());
         core_.post(event::Submit{token, client_of(pending.request.client()),
                                  pending.request.sequence(), pending.request.first_unanswered(),
                                  data, frees_space, pending.request.ordered(),
@@ -454,6 +478,7 @@ bool Requests::forward_to_peer(uint64_t key, PendingRequest& pending, NodeId nod
     pending.stage = Stage::peer;
     pending.peer = node;
     pending.relayed = relay;
+    pending.running_notice_us = 0;
     return true;
 }
 
@@ -480,15 +505,18 @@ void Requests::on_peer_reply(NodeId from, const pb::Forwarded& forwarded) {
     auto it = pending_requests_.find(key);
     if (it == pending_requests_.end() || it->second.stage != Stage::peer || it->second.peer != from)
         return;
+    PendingRequest& pending = it->second;
+    if (forwarded.at_work()) pending.running_notice_us = ports_.clock.raw_us();
     // An empty reply is ignored, because it would be parsed as DONE.
     if (forwarded.reply().empty() && !forwarded.not_master()) return;
-    PendingRequest& pending = it->second;
     pb::Reply reply;
     bool is_parsed = reply.ParseFromString(forwarded.reply());
     // The peer is not the master and has not acted on the request.
     if (forwarded.reply().empty() && !pending.result_node) return park(key, pending);
     if (forwarded.not_master() || !is_parsed) return handle_lost_reply(key, pending);
     if (!reply_matches(reply, pending.request)) return;
+    if (is_barrier(pending.request) && reply.code() == pb::DONE)
+        return start_barrier(key, pending, reply.point());
     if (reply.no_result()) {
         pending.index = Index(reply.index());
         if (reply.epoch()) pending.epoch = Epoch(reply.epoch());
@@ -540,6 +568,8 @@ void Requests::on_core_response(const Response& response) {
                 return finish(key, pb::DONE, "");
             }
             ++counters_.reads_master;
+            if (is_barrier(pending.request))
+                return start_barrier(key, pending, history_point(core_, response.index));
             pending.stage = Stage::application;
             query(key, pending, response.index);
             return;
@@ -699,6 +729,16 @@ void Requests::on_application_response(uint64_t key, const Result<std::string>& 
     }
 }
 
+void Requests::on_query_interrupted(uint64_t key) {
+    if (!pending_requests_.contains(key)) return;
+    // libassent does not retry a read with this code.
+    finish(key, pb::TIMED_OUT,
+           fmt::format("the application on node {} exited while it was running this query. The "
+                       "query was not sent to another node, because it may have caused the exit. "
+                       "Check the application's log before you retry",
+                       options_.self));
+}
+
 // ---- Replies
 
 // Returns a message for the forwarding node with the fields that identify the request on that node.
@@ -758,6 +798,7 @@ void Requests::finish(uint64_t key, pb::Code code, const std::string& reason,
     message.set_result(result);
     message.set_forgotten(pending.client_id_expired);
     message.set_no_result(pending.is_result_unknown);
+    if (pending.barrier_point) *message.mutable_point() = *pending.barrier_point;
     update_statistics(pending, code);
     deliver(pending.origin, message);
 }
@@ -903,13 +944,25 @@ void Requests::on_session_closed(uint64_t session) {
 
 // Returns whether the request is waiting for the local application and could be served by the
 // master's application instead. This includes the result of a confirmed write.
-bool Requests::can_master_serve(const PendingRequest& pending) const {
+bool Requests::can_master_serve(uint64_t key, const PendingRequest& pending) const {
     if (pending.stage != Stage::applying && pending.stage != Stage::application) return false;
-    return !pending.request.has_read() || pending.request.read().level() == pb::LEVEL_MASTER;
+    if (!pending.request.has_read()) return true;
+    return pending.request.read().level() == pb::LEVEL_MASTER &&
+           !host_.is_running_query(Token(key));
 }
 
-// Limits the retries of a read, because the read itself may crash or hang each master's
-// application.
+// Keeps the forwarding node from sending a slow query to the next master. The result remains
+// linearizable after a change of master, because the read index was fixed before the change.
+void Requests::maybe_send_running_notice(uint64_t key, PendingRequest& pending, int64_t now_us) {
+    if (pending.origin.kind != Origin::Kind::peer || pending.stage != Stage::application) return;
+    const int64_t last_us = std::max(pending.arrival_us, pending.running_notice_us);
+    if (now_us - last_us < kRunningNoticeIntervalUs || !host_.is_running_query(Token(key))) return;
+    pending.running_notice_us = now_us;
+    pb::Forwarded notice = make_reply_envelope(pending.origin);
+    notice.set_at_work(true);
+    send_to_peer(NodeId(uint32_t(pending.origin.id)), notice, true);
+}
+
 bool Requests::has_exhausted_masters(const PendingRequest& pending, NodeId master) {
     return pending.request.has_read() && pending.last_master != master &&
            pending.masters_tried == kMaxMastersPerRead;
@@ -930,6 +983,8 @@ void Requests::fail_exhausted_read(uint64_t key) {
 bool Requests::is_overdue(const PendingRequest& pending, NodeId master, int64_t now_us) const {
     if (pending.result_node) return now_us >= pending.result_deadline_us;
     if (pending.stage != Stage::peer || pending.peer == master) return false;
+    if (pending.running_notice_us)
+        return now_us - pending.running_notice_us >= kRunningNoticeTimeoutUs;
     if (!pending.relayed) return true;
     const bool has_new_master = master && master != pending.master_at_relay_time;
     return has_new_master || now_us - pending.relay_time_us >= kRelayTimeoutUs;
@@ -943,12 +998,13 @@ void Requests::tick() {
     const NodeId master = core_.master();
     const bool should_use_master =
         master && master != options_.self && !core_.is_application_healthy();
-    for (const auto& [key, pending] : pending_requests_) {
+    for (auto& [key, pending] : pending_requests_) {
+        maybe_send_running_notice(key, pending, now_us);
         const bool overdue = is_overdue(pending, master, now_us);
         if (overdue && pending.relayed) unresponsive_relay_ = pending.peer;
         if (now_us >= pending.deadline_us) {
             expired.push_back(key);
-        } else if (overdue || (should_use_master && can_master_serve(pending))) {
+        } else if (overdue || (should_use_master && can_master_serve(key, pending))) {
             unanswered.push_back(key);
         }
     }

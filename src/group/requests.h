@@ -3,10 +3,13 @@
 //
 // A write is retried here only until it has been forwarded or submitted to the core. If its reply
 // is lost after that, the client immediately receives UNKNOWN and must resend the write with the
-// same ID (rule R10), as libassent does. Reads and outcome requests are retried by this class.
+// same ID (rule R10), as libassent does. Reads and outcome requests are retried by this class, but
+// a query is not taken away from an attached application that has received it, because the query
+// may be what makes that application crash or hang.
 #pragma once
 
 #include <map>
+#include <memory>
 #include <set>
 #include <string>
 #include <unordered_map>
@@ -74,6 +77,8 @@ class Requests {
     void on_applied(Index upto, const std::vector<AppliedResult>& results);
     // Handles the application's response to a query or a result lookup.
     void on_application_response(uint64_t key, const Result<std::string>& response, Index applied);
+    // Fails a read whose query was running when the application crashed.
+    void on_query_interrupted(uint64_t key);
     // Retries the requests that are waiting for a master. Called when the master or the connections
     // change.
     void retry_unrouted();
@@ -104,7 +109,7 @@ class Requests {
         peer,            // forwarded to another node
         applying,        // confirmed, and waiting to be applied
         application,     // waiting for the response to a query or a result lookup
-        awaiting_index,  // a local read that is waiting for its index to be applied
+        awaiting_index,  // a local read or barrier that waits for its index to be applied
     };
     struct PendingRequest {
         Origin origin;
@@ -138,6 +143,10 @@ class Requests {
         // The time of the last relay attempt, and the master that was known then.
         int64_t relay_time_us = 0;
         NodeId master_at_relay_time;
+        // When this node last sent or received the notice that the query is still running, or 0.
+        int64_t running_notice_us = 0;
+        // The master's position that a read barrier waits for.
+        std::unique_ptr<pb::HistoryPoint> barrier_point;
     };
     using RequestTable = std::unordered_map<uint64_t, PendingRequest>;
 
@@ -171,8 +180,12 @@ class Requests {
     void refuse(uint64_t key);
     // Returns the prefix for the reason of a refused request.
     static std::string refusal_prefix(const pb::Request& request);
-    bool can_master_serve(const PendingRequest& pending) const;
+    bool can_master_serve(uint64_t key, const PendingRequest& pending) const;
+    void maybe_send_running_notice(uint64_t key, PendingRequest& pending, int64_t now_us);
     void start_local_read(uint64_t key, PendingRequest& pending);
+    // Resumes a local read or a read barrier once this node has applied `index`.
+    void await_index(uint64_t key, PendingRequest& pending, Index index);
+    void start_barrier(uint64_t key, PendingRequest& pending, const pb::HistoryPoint& point);
     void run_local_read(uint64_t key, PendingRequest& pending, Index after);
     void handle_confirmed(uint64_t key, PendingRequest& pending, Index index, Epoch epoch);
     void request_result_from_next_node(uint64_t key, PendingRequest& pending);

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <iterator>
 
+#include "base/fencing_number.h"
 #include "kv/format.h"
 
 namespace assent::kv {
@@ -15,13 +16,6 @@ constexpr int kMaxListedLeases = 2'000;
 // The amount that is added to fencing numbers after a recovery if the clock is unreliable. It
 // exceeds the number of entries that a recovery can lose.
 constexpr uint64_t kRecoveryFencingIncrement = 100'000'000;
-
-// Converts a wall-clock time to microseconds. The time is capped at the year 2191, so that fencing
-// numbers stay below 2^53 and can be represented exactly in JSON.
-uint64_t fencing_number_from_time(uint64_t wall_ms) {
-    constexpr uint64_t kMaxWallMs = 7'000'000'000'000;
-    return std::min(wall_ms, kMaxWallMs) * 1000;
-}
 
 std::string lease_key(uint64_t id) { return std::string(kLeasePrefix) + encode_number(id); }
 

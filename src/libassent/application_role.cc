@@ -41,6 +41,7 @@ assent_entry_t view_entry(const pb::ToApplication::Prepare& message, uint64_t to
     entry.seed = message.stamp().seed();
     entry.node = message.stamp().node();
     entry.version = message.stamp().version();
+    entry.elapsed_us = message.stamp().elapsed_us();
     return entry;
 }
 
@@ -68,6 +69,8 @@ cs_error_t ApplicationRole::attach(const std::string& group, uint64_t applied,
     stage_ = Stage::waiting;
     reported_state_ = ASSENT_DETACHED;
     reported_reason_.clear();
+    is_state_valid_ = false;
+    invalid_reason_.clear();
     group_ = group;
     cluster_ = cluster;
     applied_index_ = durable_index_ = delivered_index_ = applied;
@@ -127,6 +130,7 @@ void ApplicationRole::on_attach(const pb::AttachReply& reply) {
     if (stage_ != Stage::attach_sent)
         return session_.fail(pb::OTHER_ERROR,
                              "protocol error: the daemon replied twice to the Attach request");
+    if (reply.invalidates_state()) report_validity(false, reply.reason());
     if (reply.code() == pb::BUSY) return session_.fail(pb::BUSY, reply.reason(), kBusyPause);
     if (reply.code() != pb::DONE) return handle_refusal(reply.code(), reply.reason());
     stage_ = Stage::attached;
@@ -143,6 +147,7 @@ void ApplicationRole::on_attach(const pb::AttachReply& reply) {
 // the loss of the master role.
 void ApplicationRole::reset_session_state() {
     lease_.close_page();
+    lease_clock_.run_for(0, raw_now_us());
     ++generation_;
     pending_prepares_.clear();
     undecided_writes_.clear();
@@ -181,6 +186,7 @@ void ApplicationRole::handle_refusal(pb::Code code, const std::string& reason) {
     session_.stop();
     reset_session_state();
     stage_ = Stage::refused;
+    report_validity(false, reason);
     report_attachment(ASSENT_REFUSED, code, reason);
 }
 
@@ -207,6 +213,16 @@ void ApplicationRole::report_attachment(assent_attachment_t state, pb::Code code
         s.cluster = cluster;
         s.next = next;
         model_.application(events_.owner.handle, &s, events_.owner.context);
+    });
+}
+
+void ApplicationRole::report_validity(bool is_valid, const std::string& reason) {
+    if (is_valid == is_state_valid_ && reason == invalid_reason_) return;
+    is_state_valid_ = is_valid;
+    invalid_reason_ = reason;
+    if (!model_.validity) return;
+    queue_attachment_event([this, is_valid, reason] {
+        model_.validity(events_.owner.handle, is_valid, reason.c_str(), events_.owner.context);
     });
 }
 
@@ -277,17 +293,9 @@ void ApplicationRole::on_message(pb::ToApplication&& message, size_t bytes) {
                                            model_.checkpoint(events_.owner.handle, index,
                                                              events_.owner.context);
                                        });
-        case pb::ToApplication::kPing:
-            return queue_session_event(
-                [this, id = message.ping().id()] {
-                    pb::FromApplication from;
-                    from.mutable_pong()->set_id(id);
-                    if (model_.flags & ASSENT_DELEGATE_LEASE)
-                        from.mutable_pong()->set_clock_us(LeaseReader::clock_sample_us());
-                    send(std::move(from));
-                    return false;
-                },
-                nullptr);
+        case pb::ToApplication::kPing: return on_ping(message.ping());
+        case pb::ToApplication::kValidity:
+            return report_validity(message.validity().valid(), message.validity().reason());
         case pb::ToApplication::kSnapshotSave:
         case pb::ToApplication::kSnapshotLoad:
         case pb::ToApplication::kSnapshotChunk:
@@ -339,11 +347,21 @@ void ApplicationRole::on_confirm(pb::ToApplication::Confirm&& confirm, size_t by
         received = std::move(write);
     }
     record_received_entry(confirm.index());
+    if (confirm.history_high() || confirm.history_low()) {
+        const assent_cluster_id_t history{confirm.history_high(), confirm.history_low()};
+        queue_session_event(
+            [this, history] {
+                delivered_history_ = history;
+                return false;
+            },
+            nullptr);
+    }
     const auto begin = [this, write = received.get()] {
         return write->generation == generation_ && begin_delivery(write->message.index());
     };
     const auto run = [this, write = received.get()] {
-        const assent_entry_t entry = view_entry(write->message, 0);
+        assent_entry_t entry = view_entry(write->message, 0);
+        entry.history = delivered_history_;
         model_.confirm(events_.owner.handle, &entry, events_.owner.context);
     };
     events_.push({begin, run, bytes, std::move(received)});
@@ -452,6 +470,22 @@ void ApplicationRole::on_digest(uint64_t index) {
             return true;
         },
         [this, index] { model_.digest(events_.owner.handle, index, events_.owner.context); });
+}
+
+// The Pong is sent from the dispatching thread, which proves that the application is not hung.
+void ApplicationRole::on_ping(const pb::ToApplication::Ping& ping) {
+    lease_clock_.run_for(int64_t(std::min<uint64_t>(ping.lease_clock_run_us(), INT64_MAX)),
+                         raw_now_us());
+    queue_session_event(
+        [this, id = ping.id()] {
+            pb::FromApplication from;
+            from.mutable_pong()->set_id(id);
+            if (model_.flags & ASSENT_DELEGATE_LEASE)
+                from.mutable_pong()->set_clock_us(LeaseReader::clock_sample_us());
+            send(std::move(from));
+            return false;
+        },
+        nullptr);
 }
 
 void ApplicationRole::on_snapshot(pb::ToApplication&& message) {

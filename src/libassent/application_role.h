@@ -10,6 +10,8 @@
 #include <set>
 #include <string>
 
+#include "base/clock.h"
+#include "base/lease_clock.h"
 #include "base/sequence_map.h"
 #include "libassent/events.h"
 #include "libassent/daemon_session.h"
@@ -83,6 +85,7 @@ class ApplicationRole {
     assent_attachment_t state() const { return reported_state_; }
     assent_cluster_id_t cluster() const { return cluster_; }
     bool is_master() const { return is_master_; }
+    int64_t read_lease_clock_us() const { return lease_clock_.read_us(raw_now_us()); }
     uint64_t delivered() const { return delivered_index_; }
     uint64_t applied_index() const { return applied_index_; }
 
@@ -113,6 +116,7 @@ class ApplicationRole {
     void on_detach(const pb::Detach& detach);
     void on_snapshot(pb::ToApplication&& message);
     void on_digest(uint64_t index);
+    void on_ping(const pb::ToApplication::Ping& ping);
     void on_withdraw(uint64_t from);
 
     void on_prepare(pb::ToApplication::Prepare&& prepare, size_t bytes);
@@ -125,6 +129,7 @@ class ApplicationRole {
     void handle_refusal(pb::Code code, const std::string& reason);
     void report_attachment(assent_attachment_t state, pb::Code code, const std::string& reason,
                            uint64_t next = 0);
+    void report_validity(bool is_valid, const std::string& reason);
     // Queues a callback that survives the loss of the session, but not a detach.
     void queue_attachment_event(std::function<void()> run);
     // Queues a callback that is dropped if the session is lost before the callback runs.
@@ -141,9 +146,13 @@ class ApplicationRole {
     DaemonSession session_;
     ApplicationSnapshots snapshots_;
     LeaseReader lease_;
+    LeaseClock lease_clock_;
     Stage stage_ = Stage::none;
     std::string group_;
     assent_cluster_id_t cluster_{};
+    // The history of the confirmed write whose callback runs next. Only the dispatching thread uses
+    // this member.
+    assent_cluster_id_t delivered_history_{};
     // Incremented when a session is lost, which invalidates its queued events.
     uint64_t generation_ = 0;
     // Incremented on each detach, which invalidates all queued application events.
@@ -187,6 +196,9 @@ class ApplicationRole {
     // The attachment state that was last reported to the application.
     assent_attachment_t reported_state_ = ASSENT_DETACHED;
     std::string reported_reason_;
+    // The validity that was last reported to the application.
+    bool is_state_valid_ = false;
+    std::string invalid_reason_;
     // The value of session_.out().pushed() when flush() last checked it.
     uint64_t last_pushed_bytes_ = 0;
 };

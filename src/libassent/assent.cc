@@ -87,8 +87,8 @@ const char* spool_directory(const char* configured) {
 // Replaces NULL and 0 with the defaults. Returns an error message, or an empty string if the model
 // is valid.
 std::string apply_defaults_and_validate(assent_model_v1_data_t& model) {
-    constexpr uint32_t kKnownFlags =
-        ASSENT_FAIL_FAST | ASSENT_LATE_DIGESTS | ASSENT_STAMP_WRITES | ASSENT_DELEGATE_LEASE;
+    constexpr uint32_t kKnownFlags = ASSENT_FAIL_FAST | ASSENT_LATE_DIGESTS | ASSENT_STAMP_WRITES |
+                                     ASSENT_DELEGATE_LEASE | ASSENT_USE_DISK_RESERVE;
     if (model.flags & ~kKnownFlags)
         return "'flags' contains a flag that this version of libassent does not support";
     model.address = value_or_default(model.address, "/run/assent/assentd.sock");
@@ -184,7 +184,7 @@ cs_error_t call_simple_request(assent_handle_t handle, pb::Request (*request)(),
 }
 
 bool is_valid_read_level(assent_read_level_t level) {
-    return level >= ASSENT_READ_MASTER && level <= ASSENT_READ_APPLIED_AFTER;
+    return level >= ASSENT_READ_MASTER && level <= ASSENT_READ_BARRIER;
 }
 
 bool is_valid_write_id(const assent_write_id_t* id) {
@@ -552,5 +552,15 @@ cs_error_t assent_read_index(assent_handle_t handle, uint64_t* index) {
         }
         *index = *read_index;
         return CS_OK;
+    });
+}
+
+cs_error_t assent_lease_clock_get(assent_handle_t handle, uint64_t* time_us) {
+    if (!time_us) return invalid_argument("'time_us' is NULL");
+    return with_handle(handle, [&](Handle& self) {
+        return self.with_application([&](ApplicationRole& role) {
+            *time_us = uint64_t(role.read_lease_clock_us());
+            return CS_OK;
+        });
     });
 }

@@ -38,8 +38,9 @@ bool is_unavailable(pb::Code code) {
 
 // Returns whether only a master can answer the request.
 bool requires_master(const pb::Request& request) {
+    const pb::ReadLevel level = request.read().level();
     return request.has_write() || request.has_outcome() ||
-           (request.has_read() && request.read().level() == pb::LEVEL_MASTER);
+           (request.has_read() && (level == pb::LEVEL_MASTER || level == pb::LEVEL_BARRIER));
 }
 
 // Returns whether the attempt definitely had no effect and a retry would fail too.
@@ -417,8 +418,8 @@ bool ClientRequests::should_retry(const Pending& pending, const pb::Reply& reply
         return false;  // No master can know the outcome.
     if (pending.request.has_write() && reply.code() == pb::UNKNOWN) return reply.index() == 0;
     if (pending.repeat == AllowRetry::no) return false;
-    // Do not retry a read that the daemon timed out. Either its deadline has passed, or the daemon
-    // has tried several masters and the query may be what crashes their applications.
+    // Do not retry a read that the daemon timed out. Either its deadline has passed, or the query
+    // may be what crashes the applications.
     if (pending.request.has_read() && reply.code() == pb::TIMED_OUT) return false;
     const bool should_fail_fast = (rules_.fail_if_no_majority && reply.code() == pb::NO_MAJORITY) ||
                                   (rules_.fail_fast && is_unavailable(reply.code()));

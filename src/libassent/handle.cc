@@ -218,10 +218,11 @@ void Handle::finalize() {
 
 // ---- Client role
 
-// Marks a write as ordered, unless the caller chose its ID with assent_write_as(), and asks for a
-// stamp if the handle's `flags` do.
+// Marks a write as ordered, unless the caller chose its ID with assent_write_as(), and applies the
+// handle's `flags`.
 static void set_write_options(pb::Request& request, uint32_t flags) {
     request.set_stamp(request.has_write() && (flags & ASSENT_STAMP_WRITES));
+    request.set_may_use_disk_reserve(request.has_write() && (flags & ASSENT_USE_DISK_RESERVE));
     request.set_ordered(request.has_write() && request.sequence() == 0);
 }
 

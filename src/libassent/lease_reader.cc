@@ -13,7 +13,7 @@ namespace assent::lib {
 
 namespace {
 
-// The lease clock is CLOCK_MONOTONIC_RAW plus the time in suspend, which is CLOCK_BOOTTIME minus
+// The read clock is CLOCK_MONOTONIC_RAW plus the time in suspend, which is CLOCK_BOOTTIME minus
 // CLOCK_MONOTONIC. The clocks cannot be read atomically, so the order of the readings determines
 // the direction of the error.
 
@@ -23,8 +23,8 @@ int64_t monotonic_now_us() {
     return int64_t(now.tv_sec) * 1'000'000 + now.tv_nsec / 1000;
 }
 
-// Returns a reading of the lease clock that is not behind the true time at the start of the call.
-int64_t lease_clock_upper_bound_us() {
+// Returns a reading of the read clock that is not behind the true time at the start of the call.
+int64_t read_clock_upper_bound_us() {
     const int64_t monotonic_us = monotonic_now_us();
     const int64_t boot_us = boot_now_us();
     return raw_now_us() + boot_us - monotonic_us;
@@ -56,7 +56,7 @@ void LeaseReader::replace_page(const SharedLease* page) {
 std::optional<uint64_t> LeaseReader::read_index() const {
     const std::shared_lock lock(mutex_);
     const int64_t expires_us = page_ ? page_->expires_us.load() : 0;
-    if (!expires_us || lease_clock_upper_bound_us() >= expires_us) return std::nullopt;
+    if (!expires_us || read_clock_upper_bound_us() >= expires_us) return std::nullopt;
     return page_->last_write.load();
 }
 

@@ -19,7 +19,7 @@ class LeaseReader {
     LeaseReader(const LeaseReader&) = delete;
     LeaseReader& operator=(const LeaseReader&) = delete;
 
-    // Returns a reading of the lease clock that is not ahead of the true time, for the daemon.
+    // Returns a reading of the read clock that is not ahead of the true time, for the daemon.
     static int64_t clock_sample_us();
 
     // Starts using the page of a new session. If `descriptor` is empty or cannot be mapped, the

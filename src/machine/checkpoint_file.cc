@@ -26,6 +26,7 @@ constexpr size_t kBlockBytes = 128 << 10;
 constexpr const char* kCheckpointName = "checkpoint";
 constexpr const char* kStagedName = "checkpoint.new";
 constexpr const char* kDamagedName = "checkpoint.damaged";
+constexpr const char* kRefusedName = "checkpoint.refused";
 
 [[noreturn]] void throw_file_error(std::string_view action, std::string_view path) {
     throw FatalError(fmt::format("cannot {} {}: {}", action, path, std::strerror(errno)));
@@ -200,6 +201,11 @@ uint64_t CheckpointDirectory::stage(const pb::CheckpointHeader& header,
 }
 
 void CheckpointDirectory::commit() const { rename_durably(kStagedName, kCheckpointName); }
+
+std::string CheckpointDirectory::keep_staged_as_refused() const {
+    rename_durably(kStagedName, kRefusedName);
+    return fmt::format("{}/{}", path_, kRefusedName);
+}
 
 void CheckpointDirectory::discard_staged() const { ::unlinkat(fd_.get(), kStagedName, 0); }
 

@@ -64,6 +64,8 @@ class CheckpointDirectory {
     uint64_t stage(const pb::CheckpointHeader& header, const BodyWriter& write_body) const;
     // Atomically and durably replaces the checkpoint with the one that stage() wrote.
     void commit() const;
+    // Gives the file that stage() wrote a name that is never loaded, and returns its new path.
+    std::string keep_staged_as_refused() const;
     // Removes the temporary file, if it exists.
     void discard_staged() const;
     // Renames the checkpoint so that it is not loaded again, and returns its new path.

@@ -1,9 +1,6 @@
 #include "machine/checkpointer.h"
 
-#include <bit>
-
 #include "machine/fatal_error.h"
-#include "machine/hash.h"
 #include "machine/owned_handle.h"
 
 namespace assent::machine {
@@ -178,17 +175,24 @@ void Checkpointer::finish_checkpoint(const ForkedJob::Outcome& outcome, lib::Tim
     require_ok(assent_applied(handle_, machine_.applied_index(), durable_index_, nullptr, 0));
 }
 
+void Checkpointer::save_refused_state() {
+    const uint64_t index = machine_.applied_index();
+    if (index == durable_index_) return;
+    cancel_jobs();
+    try {
+        directory_.stage(make_header(index, cluster_),
+                         [this](const Sink& sink) { machine_.save(sink); });
+        logger_.write(LOG_NOTICE, "saved the refused state at index {} as {} for inspection", index,
+                      directory_.keep_staged_as_refused());
+    } catch (const FatalError& error) {
+        logger_.write(LOG_ERR, "cannot save the refused state for inspection: {}", error.what());
+    }
+}
+
 // ---- Digests
 
-// Hashing costs time in proportion to the size of the state, so a replica responds to only one in
-// `period` requests. The period is a power of two, so a replica with a shorter period responds to
-// all the requests to which a replica with a longer one responds.
 void Checkpointer::start_digest(uint64_t index) {
-    constexpr uint64_t kBytesPerRequest = 1 << 20;
-    const uint64_t period = std::bit_ceil(state_bytes_ / kBytesPerRequest + 1);
-    uint64_t hash_state = index;
-    const bool is_selected = next_random(hash_state) % period == 0;
-    if (!is_selected || digest_job_.process || !machine_.has_group_version()) return;
+    if (digest_job_.process || !machine_.has_group_version()) return;
     start_job(digest_job_, index, STDERR_FILENO, [this] {
         const StateMachine::Digest digest = machine_.compute_digest();
         return ForkedJob::Summary{digest.bytes, digest.value};

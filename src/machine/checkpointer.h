@@ -40,6 +40,10 @@ class Checkpointer {
     // Stops all jobs. This must precede finalizing the handle.
     void cancel_jobs();
 
+    // Writes the state to a file that is never loaded, so that the operator can inspect a state
+    // that has diverged. Does nothing if the checkpoint has the same state. Failures are logged.
+    void save_refused_state();
+
     // These functions handle the callbacks of assent_model_v1_data_t.
     void request_checkpoint(uint64_t index);
     void start_digest(uint64_t index);

@@ -17,11 +17,9 @@ constexpr milliseconds kMasterKeepaliveInterval{250};
 constexpr milliseconds kRequestRetryDelay{250};
 // A cancelled write occupies the ledger, and the cause is unlikely to disappear soon.
 constexpr milliseconds kCancelledRetryDelay{5'000};
-
-uint64_t read_wall_clock_us() {
-    const auto since_epoch = std::chrono::system_clock::now().time_since_epoch();
-    return uint64_t(std::chrono::duration_cast<microseconds>(since_epoch).count());
-}
+// While a timer is set, the elapsed time is recorded in the ledger at least this often, because a
+// master that has restarted does not know how much time passed before its start.
+constexpr microseconds kMaxUnrecordedTime = std::chrono::seconds(30);
 
 }  // namespace
 
@@ -41,12 +39,12 @@ void Coordinator::set_role(bool is_master, uint64_t epoch) {
     if (is_master) keepalive_.not_before = lead_.not_before = timer_.not_before = last_contact_;
 }
 
-void Coordinator::observe_write(const pb::MachineWrite& write) {
+void Coordinator::observe_write(const pb::MachineWrite& write, uint64_t epoch) {
+    last_write_time_ = lib::Clock::now();
     // A member that was removed and has joined again must get its full timeout.
     if (write.has_join()) last_heard_.erase(write.client());
     const bool has_won = write.has_lead() && write.client() == client_id_ &&
-                         write.lead().epoch() == master_epoch_ &&
-                         machine_.fencing_number() == machine_.applied_index();
+                         write.lead().epoch() == master_epoch_ && epoch == master_epoch_;
     if (has_won) own_fencing_number_ = machine_.fencing_number();
 }
 
@@ -174,23 +172,14 @@ void Coordinator::run_master_duties(lib::Time now) {
 void Coordinator::schedule_timer_write(lib::Time now) {
     const Timer* timer = machine_.first_timer();
     if (!timer) return;
-    const uint64_t wall_us = read_wall_clock_us();
-    if (timer->due_us > wall_us) {
-        // The wait is limited because the wall clock may be set in the meantime.
-        constexpr uint64_t kMaxWaitUs = 1'000'000;
-        const microseconds wait(std::min(timer->due_us - wall_us, kMaxWaitUs));
-        next_tick_ = std::min(next_tick_, now + wait);
+    const uint64_t remaining_us =
+        std::min<uint64_t>(timer->due_us - machine_.timer_clock_us(), kMaxUnrecordedTime.count());
+    const lib::Time due = last_write_time_ + microseconds(remaining_us);
+    if (now < due) {
+        next_tick_ = std::min(next_tick_, due);
     } else if (is_ready(timer_, now)) {
-        submitted_due_us_ = timer->due_us;
         submit_write(timer_, {});
     }
-}
-
-// If the write did not run the timer, the master's clock is behind this process's clock.
-void Coordinator::handle_timer_reply(const assent_reply_t&) {
-    const Timer* timer = machine_.first_timer();
-    if (timer && timer->due_us == submitted_due_us_)
-        timer_.not_before = lib::Clock::now() + kRequestRetryDelay;
 }
 
 // Time counts against the members only while the master's own keepalives succeed. Otherwise, a

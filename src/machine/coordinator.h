@@ -24,8 +24,8 @@ class Coordinator {
 
     void set_attached(bool is_attached) { is_attached_ = is_attached; }
     void set_role(bool is_master, uint64_t epoch);
-    // Notes a write that the state machine has just applied.
-    void observe_write(const pb::MachineWrite& write);
+    // Notes a write of `epoch` that the state machine has just applied.
+    void observe_write(const pb::MachineWrite& write, uint64_t epoch);
     // Records that `client` is alive. Returns whether it is a member.
     bool handle_keepalive(uint64_t client);
 
@@ -59,7 +59,6 @@ class Coordinator {
     void handle_failure(RequestSlot& slot, const assent_reply_t& reply);
     void handle_join_reply(const assent_reply_t& reply);
     void handle_keepalive_reply(const assent_reply_t& reply);
-    void handle_timer_reply(const assent_reply_t& reply);
 
     void run_master_duties(lib::Time now);
     void schedule_timer_write(lib::Time now);
@@ -85,14 +84,14 @@ class Coordinator {
     lib::Clock::duration serving_time_{};
     // For each member, the serving time at which this master last heard from it.
     std::map<uint64_t, lib::Clock::duration> last_heard_;
-    // The time of the first timer when the last write for a timer was submitted.
-    uint64_t submitted_due_us_ = 0;
+    // When the state machine last applied a write, and thereby advanced the clock of its timers.
+    lib::Time last_write_time_;
     std::string logged_failure_;
     lib::Time next_tick_ = lib::kNever;
 
     RequestSlot join_{this, &Coordinator::handle_join_reply};
     RequestSlot keepalive_{this, &Coordinator::handle_keepalive_reply};
-    RequestSlot timer_{this, &Coordinator::handle_timer_reply};
+    RequestSlot timer_{this};
     RequestSlot lead_{this};
     RequestSlot leave_{this};
 };

@@ -124,7 +124,9 @@ pb::MachineResult run_step(assent_machine& machine, const assent_step_t& step) {
         return result;
     }
     const pb::MachineWrite write = make_step_write(step);
-    const WriteStamp stamp{step.index, 1, step.time_us, step.seed, step.node, step.version};
+    // With this elapsed time, the clock of the timers equals the simulated wall clock.
+    const WriteStamp stamp{step.index,   1,           step.time_us, step.seed, step.node,
+                           step.version, step.time_us};
     if (const std::optional<std::string> reason = machine.state.validate(write, stamp)) {
         const CallRejection rejection = parse_rejection(*reason).value();
         set_failure(result, rejection.status, rejection.message);

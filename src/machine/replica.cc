@@ -2,6 +2,7 @@
 
 #include <poll.h>
 
+#include "base/failure.h"
 #include "machine/protocol.h"
 
 namespace assent::machine {
@@ -27,7 +28,8 @@ void wait_readable(int fd, lib::Time until) {
 }
 
 WriteStamp read_stamp(const assent_entry_t& entry) {
-    return {entry.index, entry.epoch, entry.time_us, entry.seed, entry.node, entry.version};
+    return {entry.index, entry.epoch,   entry.time_us,   entry.seed,
+            entry.node,  entry.version, entry.elapsed_us};
 }
 
 // A response fails with CS_ERR_NOT_EXIST if the request has been withdrawn, which is harmless.
@@ -105,6 +107,9 @@ assent_model_v1_data_t Replica::make_model(const assent_replica_options_t& optio
     };
     model.application = [](assent_handle_t, const assent_application_state_t* state, void* self) {
         invoke<&Replica::handle_attachment>(self, state);
+    };
+    model.validity = [](assent_handle_t, int is_valid, const char*, void* self) {
+        invoke<&Replica::handle_validity>(self, is_valid != 0);
     };
     model.role = [](assent_handle_t, int is_master, uint64_t epoch, void* self) {
         static_cast<Replica*>(self)->coordinator_.set_role(is_master != 0, epoch);
@@ -230,7 +235,7 @@ void Replica::apply_write(const WriteStamp& stamp, std::string_view payload) {
     parse_write(payload);
     reply_.Clear();
     machine_.apply(write_, stamp, reply_);
-    coordinator_.observe_write(write_);
+    coordinator_.observe_write(write_, stamp.epoch);
     checkpointer_.record_write(payload.size());
     result_cache_.split_reply(stamp.index, reply_);
     reply_.SerializeToString(&encoded_reply_);
@@ -286,7 +291,7 @@ std::optional<uint64_t> Replica::try_query(const assent_call_t& call, uint64_t c
         return std::nullopt;
     const CallbackScope scope;
     const std::lock_guard lock(state_mutex_);
-    if (error_ || machine_.applied_index() < read_index) return std::nullopt;
+    if (error_ || !is_state_valid_ || machine_.applied_index() < read_index) return std::nullopt;
     machine_.run_query(call.method, view_bytes(call.arguments, call.length), client, result);
     return machine_.applied_index();
 }
@@ -296,6 +301,8 @@ std::optional<uint64_t> Replica::try_query(const assent_call_t& call, uint64_t c
 void Replica::handle_attachment(const assent_application_state_t* state) {
     coordinator_.set_attached(state->state == ASSENT_ATTACHED);
     if (state->state == ASSENT_REFUSED) {
+        // The daemon uses this code if the state has diverged.
+        if (state->code == kExitConfig) checkpointer_.save_refused_state();
         throw FatalError(fmt::format("assentd refused the replica of group '{}' in {}: {}", group_,
                                      checkpointer_.directory(), state->reason),
                          CS_ERR_ACCESS);

@@ -73,6 +73,7 @@ class Replica {
     void handle_confirm(const assent_entry_t* entry);
     void handle_query(uint64_t token, const void* data, size_t length);
     void handle_attachment(const assent_application_state_t* state);
+    void handle_validity(bool is_valid) { is_state_valid_ = is_valid; }
     // Parses `payload` into `write_`, which is left empty if the payload is malformed.
     void parse_write(std::string_view payload);
     void apply_write(const WriteStamp& stamp, std::string_view payload);
@@ -88,9 +89,11 @@ class Replica {
 
     // Held while the replica performs work, but not while it waits for work.
     std::mutex dispatch_mutex_;
-    // Held in addition while `machine_` or `error_` is used, because try_query() uses them too.
+    // Held in addition while the next three members are used, because try_query() uses them too.
     std::mutex state_mutex_;
     StateMachine machine_;
+    // Whether the daemon allows `machine_` to be served.
+    bool is_state_valid_ = false;
     // The reason why the replica has stopped, if it has.
     std::optional<FatalError> error_;
 

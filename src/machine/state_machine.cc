@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "base/fencing_number.h"
 #include "machine/fatal_error.h"
 #include "machine/framing.h"
 #include "machine/hash.h"
@@ -201,7 +202,7 @@ void StateMachine::apply(const pb::MachineWrite& write, const WriteStamp& stamp,
     }
     require_version(stamp.version);
     version_ = std::max(version_, stamp.version);
-    time_us_ = std::max(time_us_, stamp.time_us);
+    advance_clocks(stamp);
     applied_index_ = stamp.index;
     seed_state_ = stamp.seed;
     step_count_ = 0;
@@ -212,7 +213,8 @@ void StateMachine::apply(const pb::MachineWrite& write, const WriteStamp& stamp,
     // The daemon forwards a write to whichever node is master by then. The epoch therefore shows
     // whether the sender's node was still master when the write entered the ledger.
     if (write.has_lead() && write.lead().epoch() == stamp.epoch) {
-        fencing_number_ = stamp.index;
+        fencing_number_ =
+            std::max(fencing_number_ + 1, fencing_number_from_time(stamp.time_us / 1000));
         fencing_epoch_ = stamp.epoch;
     }
 
@@ -293,6 +295,21 @@ void StateMachine::run_command(const pb::MachineCall& call, uint64_t client, uin
 
 // ---- Timers
 
+void StateMachine::advance_clocks(const WriteStamp& stamp) {
+    // The time stands still across the usual differences between hosts. A larger step back is the
+    // correction of a clock that was wrong, which the time must follow.
+    constexpr uint64_t kMaxHiddenStepUs = 60'000'000;
+    if (stamp.time_us > time_us_ || time_us_ - stamp.time_us > kMaxHiddenStepUs)
+        time_us_ = stamp.time_us;
+
+    // A restored group reuses epoch numbers, so the value can also decrease within one epoch.
+    const uint64_t counted_us = stamp.epoch == clock_.epoch() ? clock_.elapsed_us() : 0;
+    if (stamp.elapsed_us > counted_us)
+        clock_.set_timer_us(clock_.timer_us() + stamp.elapsed_us - counted_us);
+    clock_.set_epoch(stamp.epoch);
+    clock_.set_elapsed_us(stamp.elapsed_us);
+}
+
 void StateMachine::set_timer(std::string_view name, uint64_t delay_us, std::string_view command,
                              std::string_view arguments) {
     const std::optional<size_t> method = find_method(command);
@@ -305,12 +322,12 @@ void StateMachine::set_timer(std::string_view name, uint64_t delay_us, std::stri
     }
     // The minimum delay defers the timer to a later write, so that a timer which sets itself again
     // cannot keep run_due_timers() from returning.
-    const uint64_t due_us = time_us_ + std::clamp<uint64_t>(delay_us, 1, INT64_MAX);
+    const uint64_t due_us = clock_.timer_us() + std::clamp<uint64_t>(delay_us, 1, INT64_MAX);
     timers_.set(name, {due_us, *method, std::string(arguments)});
 }
 
 void StateMachine::run_due_timers() {
-    while (const std::optional<Timer> timer = timers_.take_due(time_us_)) {
+    while (const std::optional<Timer> timer = timers_.take_due(clock_.timer_us())) {
         pb::MachineResult result;
         const CallContext context = make_command_context(0, 0);
         const std::string& name = method_name(timer->method);
@@ -423,6 +440,7 @@ void StateMachine::save(const Sink& sink) {
     state.set_format(kFormat);
     state.set_version(version_);
     state.set_time_us(time_us_);
+    *state.mutable_clock() = clock_;
     state.set_fencing_number(fencing_number_);
     state.set_fencing_epoch(fencing_epoch_);
     save_with(state, sink);
@@ -460,6 +478,8 @@ std::string StateMachine::load(std::string_view bytes, uint64_t index) {
     update_member_views();
     version_ = state.version();
     time_us_ = state.time_us();
+    clock_ = state.clock();
+    if (!state.has_clock()) clock_.set_timer_us(time_us_);
     fencing_number_ = state.fencing_number();
     fencing_epoch_ = state.fencing_epoch();
     applied_index_ = index;

@@ -29,6 +29,7 @@ struct WriteStamp {
     uint64_t seed = 0;
     uint32_t node = 0;
     uint32_t version = 0;
+    uint64_t elapsed_us = 0;
 };
 
 class StateMachine;
@@ -97,7 +98,8 @@ class StateMachine {
     bool has_group_version() const { return version_ == type_.version; }
     // Returns the index of the last applied write.
     uint64_t applied_index() const { return applied_index_; }
-    uint64_t time_us() const { return time_us_; }
+    // Returns the reading of the clock to which Timer::due_us refers.
+    uint64_t timer_clock_us() const { return clock_.timer_us(); }
     uint64_t fencing_number() const { return fencing_number_; }
     const Members& members() const { return members_; }
     const Timer* first_timer() const { return timers_.first(); }
@@ -126,6 +128,7 @@ class StateMachine {
                   const Work& work);
     void run_command(const pb::MachineCall& call, uint64_t client, uint32_t node,
                      pb::MachineResult& result);
+    void advance_clocks(const WriteStamp& stamp);
     void run_due_timers();
 
     void add_member(const pb::MachineWrite& write, uint32_t node, pb::MachineResult& result);
@@ -147,6 +150,7 @@ class StateMachine {
     // The replicated state. See MachineState in proto/machine.proto.
     uint32_t version_ = 1;
     uint64_t time_us_ = 0;
+    pb::MachineClock clock_;
     uint64_t fencing_number_ = 0;
     uint64_t fencing_epoch_ = 0;
     Members members_;

@@ -95,6 +95,7 @@ void fill(const Entry& entry, pb::Entry& head) {
         stamp->set_time_us(entry.stamp->time_us);
         stamp->set_node(entry.stamp->node.value);
         stamp->set_version(entry.stamp->version);
+        stamp->set_elapsed_us(entry.stamp->elapsed_us);
     }
     if (entry.cancel != CancelTarget{}) {
         pb::CancelTarget* cancel = head.mutable_cancel();
@@ -120,7 +121,7 @@ bool is_unknown_field(uint32_t field, std::string_view value) {
     if (field == pb::Entry::kCancelFieldNumber)
         return has_field_above(pb::CancelTarget::kSequenceFieldNumber);
     if (field == pb::Entry::kStampFieldNumber)
-        return has_field_above(pb::Stamp::kVersionFieldNumber);
+        return has_field_above(pb::Stamp::kElapsedUsFieldNumber);
     return field > pb::Entry::kStampFieldNumber;
 }
 
@@ -169,7 +170,8 @@ EntryPtr entry_of(const pb::Entry& head, std::string_view data) {
     entry->digest = head.digest();
     if (head.has_stamp()) {
         const pb::Stamp& stamp = head.stamp();
-        entry->stamp = Stamp{stamp.time_us(), NodeId(stamp.node()), stamp.version()};
+        entry->stamp =
+            Stamp{stamp.time_us(), NodeId(stamp.node()), stamp.version(), stamp.elapsed_us()};
     }
     if (head.has_cancel()) {
         const pb::CancelTarget& c = head.cancel();

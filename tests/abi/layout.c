@@ -49,6 +49,8 @@ static void model(void) {
     FIELD(assent_entry_t, seed);
     FIELD(assent_entry_t, node);
     FIELD(assent_entry_t, version);
+    FIELD(assent_entry_t, elapsed_us);
+    FIELD(assent_entry_t, history);
     SIZE(assent_application_state_t);
     FIELD(assent_application_state_t, state);
     FIELD(assent_application_state_t, code);
@@ -71,10 +73,13 @@ static void model(void) {
     FIELD(assent_model_v1_data_t, key);
     FIELD(assent_model_v1_data_t, checkpoint);
     FIELD(assent_model_v1_data_t, version);
+    FIELD(assent_model_v1_data_t, validity);
     NUMBER(ASSENT_FAIL_FAST);
     NUMBER(ASSENT_LATE_DIGESTS);
     NUMBER(ASSENT_STAMP_WRITES);
     NUMBER(ASSENT_DELEGATE_LEASE);
+    NUMBER(ASSENT_USE_DISK_RESERVE);
+    NUMBER(ASSENT_READ_BARRIER);
 }
 
 static void claims(void) {

@@ -48,7 +48,7 @@ EXTRA_DIST += tests/cluster/ageing tests/cluster/bench tests/cluster/bench-snaps
 	tests/cluster/test_etcd.py tests/cluster/test_etcd_clients.py \
 	tests/cluster/test_etcd_formats.py tools/convert-etcd-snapshot \
 	tests/cluster/etcd-snapshots \
-	tests/cluster/test_etcd_isolation.py \
+	tests/cluster/test_etcd_faults.py tests/cluster/test_etcd_isolation.py \
 	tests/cluster/test_etcd_differential.py \
 	tests/cluster/test_etcd_operations.py \
 	tests/cluster/test_exporter.py \
@@ -64,6 +64,7 @@ EXTRA_DIST += tests/cluster/ageing tests/cluster/bench tests/cluster/bench-snaps
 	tests/cluster/test_kill.py \
 	tests/cluster/test_links.py \
 	tests/cluster/test_lock.py \
+	tests/cluster/test_machine_faults.py \
 	tests/cluster/test_machine_python.py \
 	tests/cluster/test_nemesis.py tests/cluster/test_quorum.py \
 	tests/cluster/test_reload.py \

@@ -374,7 +374,7 @@ def check_failover_to_slower_clock(service, shims):
     old_number = service.get_fencing_number(old)
     others = service.cluster.others(old.node)
     for host in others:
-        shims[host.node].wall_clock(-3600)
+        shims[host.node].wall_clock(-55)
     fenced_client = service.open_client(others[0], fencing_number=old_number)
     count = fenced_client.call("append", "with the current number") + 1
     stamp = service.call(old, "stamp")
@@ -395,11 +395,10 @@ def check_failover_to_slower_clock(service, shims):
     later_us = service.call(new, "stamp")["time_us"]
     assert stamp["time_us"] <= later_us == service.call(new, "stamp")["time_us"]
     service.wait_line(new, f"left node {old.node}")
-    assert "timer survivor" not in service.call(new, "lines")
+    service.wait_line(new, "timer survivor")
 
     for host in others:
         shims[host.node].wall_clock(0)
-    service.wait_line(new, "timer survivor")
     old.daemon.start()
     service.restart(old)
     service.wait_settled()

@@ -15,7 +15,6 @@ namespace {
 using namespace assent;
 using namespace assent::attached;
 
-constexpr uint64_t kDigestEvery = 3;
 constexpr int64_t kRequestUs = 60'000'000;
 
 // A model of the group's ledger, including entries that are not decided yet.
@@ -70,8 +69,7 @@ struct SessionModel {
     }
     void digest(const LedgerModel& ledger, uint64_t index) {
         const uint64_t next = ledger.next_write(last_delivered);
-        ASSENT_ASSERT(index >= last_delivered && (!next || next > index) &&
-                      index % kDigestEvery == 0);
+        ASSENT_ASSERT(index >= last_delivered && (!next || next > index));
         digests.insert(index);
     }
     void take(const LedgerModel& ledger, const pb::ToApplication& m) {
@@ -122,7 +120,7 @@ AttachedOptions options() {
     options.group = "jobs";
     options.session.window_entries = 4;
     options.session.max_queries = 2;
-    options.session.digest_every = kDigestEvery;
+    options.results_digest_span = 3;
     options.session.max_digest_requests = 2;
     options.max_results = 2;
     return options;
@@ -146,7 +144,12 @@ class Group : public test::FakeEnvironment, public HostListener {
             case 5: return withdraw(input.byte());
             case 6: return query(input);
             case 7: return forget(input.byte());
-            case 8: now_us += int64_t(input.byte()) * 100'000; return host_->tick(now_us);
+            case 8: {
+                const uint8_t selector = input.byte();
+                now_us += int64_t(selector) * 100'000;
+                host_->compare_at(Index(session_.last_delivered + selector % 3));
+                return host_->tick(now_us);
+            }
             case 9: return attach(input);
             case 10: {
                 pb::Attach attach_;

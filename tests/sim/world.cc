@@ -355,7 +355,8 @@ void World::check_applied(NodeId n, const Entry& entry) {
 void World::check_stamp(NodeId n, Index index, const pb::ToApplication::Stamp& stamp) {
     if (!setup().stamps || data_loss_allowed_ || index > cluster_.decided()) return;
     const Entry& decided = *cluster_.decided(index);
-    const Stamp received{stamp.time_us(), NodeId(stamp.node()), stamp.version()};
+    const Stamp received{stamp.time_us(), NodeId(stamp.node()), stamp.version(),
+                         stamp.elapsed_us()};
     if (received.time_us && received.node && received == decided.stamp &&
         stamp.seed() == derive_seed(decided))
         return;

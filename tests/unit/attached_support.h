@@ -2,6 +2,7 @@
 // and a fake application that the test controls.
 #pragma once
 
+#include <fmt/format.h>
 #include <gtest/gtest.h>
 #include <unistd.h>
 
@@ -18,6 +19,8 @@ using attached::AttachedHost;
 struct FakeApplication {
     uint64_t session = 0;
     std::vector<pb::ToApplication> messages;
+    // The last Validity message, if there was one.
+    std::optional<bool> is_valid;
     size_t queued_bytes = 0;
     // The reason why the host closed the session, or empty if it is open.
     std::string detached;
@@ -115,6 +118,7 @@ class AttachedTest : public testing::Test, public FakeEnvironment, public HostLi
         responses_[token.value] = response ? *response : "error: " + response.error();
         response_indexes_[token.value] = applied;
     }
+    void on_query_interrupted(Token token) override { responses_[token.value] = "interrupted"; }
     void on_digest(Index index, uint64_t value) override { digests_[index.value] = value; }
     void on_results_digest(Index index, uint64_t value) override {
         results_digests_[index.value] = value;
@@ -124,6 +128,7 @@ class AttachedTest : public testing::Test, public FakeEnvironment, public HostLi
     void reply(uint64_t, const pb::Reply& r) override { replies_.push_back(r); }
     void send(uint64_t, uint64_t, const pb::ServerFrame& f) override { to_client_.push_back(f); }
     void send(uint64_t session, pb::ToApplication&& m) override {
+        if (m.has_validity()) return void(apps_[session].is_valid = m.validity().valid());
         apps_[session].messages.push_back(std::move(m));
     }
     size_t queued_bytes(uint64_t session) const override { return apps_.at(session).queued_bytes; }

@@ -221,8 +221,12 @@ TEST_F(AttachedTest, ReplaysMissedEntriesFromDurableIndex) {
     FakeApplication& after = attach(2, 101);
     EXPECT_TRUE(healthy_);
     EXPECT_EQ(numbers(attached_), (std::vector<uint64_t>{0, 2}));
-    EXPECT_EQ(after.take_messages(), (Strings{"confirm 3 write 3", "confirm 4 write 4",
-                                              "cancel 5 no", "confirm 6 write 6"}));
+    // The write that was in progress during the crash is delivered alone.
+    for (const uint64_t index : {3, 4}) {
+        EXPECT_EQ(after.take_messages(), Strings{fmt::format("confirm {0} write {0}", index)});
+        send_applied(after, index, 2);
+    }
+    EXPECT_EQ(after.take_messages(), (Strings{"cancel 5 no", "confirm 6 write 6"}));
     send_applied(after, 6, 6);
     EXPECT_EQ(applied_.value, 7u);
 }
@@ -349,63 +353,18 @@ TEST_F(AttachedTest, QueryWaitsUntilItsIndexIsApplied) {
     EXPECT_EQ(responses_[5], "three");
 }
 
-TEST_F(AttachedTest, QueryIsResentInNextSession) {
+TEST_F(AttachedTest, QueryIsResentAfterAnOrderlyDetach) {
     FakeApplication& app = attach(0);
     host_->query(Token(5), Index(), "q", 0);
     host_->flush();
     EXPECT_EQ(app.take_messages(), (Strings{"query 1 q"}));
-    crash(app);
+    pb::FromApplication detach;
+    detach.mutable_detach();
+    send_from(app, detach);
     FakeApplication& after = attach(0, 101);
     EXPECT_EQ(after.take_messages(), (Strings{"query 1 q"}));
     send_response(after, 1, "a");
     EXPECT_EQ(responses_[5], "a");
-}
-
-TEST_F(AttachedTest, QueryFailsAfterRepeatedCrashes) {
-    host_->query(Token(5), Index(), "bad", 0);
-    for (int pid = 101; pid <= 103; ++pid) {
-        FakeApplication& app = attach(0, pid);
-        EXPECT_EQ(app.take_messages(), (Strings{"query 1 bad"}));
-        EXPECT_TRUE(responses_.empty());
-        crash(app);
-    }
-    host_->flush();
-    EXPECT_NE(responses_[5].find("crashed 3 times"), std::string::npos) << responses_[5];
-    EXPECT_EQ(attach(0, 104).take_messages(), Strings{});
-}
-
-// The write may have caused the crashes, and it is rejected after the same number of them.
-TEST_F(AttachedTest, QueryGetsExtraAttemptWhenWriteIsAlsoPending) {
-    append(write_at(1));
-    host_->query(Token(5), Index(), "good", 0);
-    for (int pid = 101; pid <= 103; ++pid) {
-        FakeApplication& app = attach(0, pid);
-        prepare({environment_.ledger[0]});
-        EXPECT_EQ(app.take_messages().size(), 2u);
-        crash(app);
-    }
-    host_->flush();
-    EXPECT_TRUE(responses_.empty());
-    FakeApplication& app = attach(0, 104);
-    prepare({environment_.ledger[0]});
-    EXPECT_EQ(rejected_.size(), 1u);
-    EXPECT_EQ(app.take_messages(), (Strings{"query 1 good"}));
-    send_response(app, 1, "a");
-    EXPECT_EQ(responses_[5], "a");
-}
-
-// The application was processing an abandoned query, so the next query did not cause the crash.
-TEST_F(AttachedTest, CrashIsNotAttributedToQueryBehindAbandonedQuery) {
-    host_->query(Token(6), Index(), "good", 0);
-    for (int pid = 101; pid <= 104; ++pid) {
-        host_->query(Token(5), Index(), "bad", 0);
-        FakeApplication& app = attach(0, pid);
-        EXPECT_EQ(app.take_messages(), (Strings{"query 1 bad", "query 2 good"}));
-        host_->forget(Token(5));
-        crash(app);
-    }
-    host_->flush();
-    EXPECT_TRUE(responses_.empty());
 }
 
 TEST_F(AttachedTest, AbandonedQueryGetsNoResponse) {

@@ -47,7 +47,7 @@ class CheckpointTest : public AttachedTest {
                               .exceeds_retention = true};
 };
 
-TEST_F(CheckpointTest, IsRequestedOnceAndOnlyIfItWouldFreeSpace) {
+TEST_F(CheckpointTest, IsRequestedOnceIfItWouldFreeSpace) {
     stats_.exceeds_retention = false;
     EXPECT_EQ(request_after(1), 0u);
     stats_.exceeds_retention = true;
@@ -56,7 +56,30 @@ TEST_F(CheckpointTest, IsRequestedOnceAndOnlyIfItWouldFreeSpace) {
     stats_.is_space_low = true;
     EXPECT_EQ(request_after(kTimeoutUs - 1), 0u);
     send_applied(*app_, 10, 4);
-    for (int i = 0; i < 20; ++i) EXPECT_EQ(request_after(kTimeoutUs), 0u);
+    for (int i = 0; i < 20; ++i) EXPECT_EQ(request_after(1'000'000), 0u);
+}
+
+TEST_F(CheckpointTest, ApplicationThatCannotSaveIsReportedWithoutFurtherWrites) {
+    stats_.exceeds_retention = false;
+    EXPECT_EQ(request_after(1), 0u);
+    EXPECT_EQ(request_after(attached::CheckpointSchedule::kMaxUnsavedUs - 1), 0u);
+    EXPECT_EQ(request_after(1), 10u);
+    EXPECT_EQ(request_after(kTimeoutUs), 10u);
+    EXPECT_TRUE(host_->status().is_checkpoint_overdue);
+    send_applied(*app_, 10, 10);
+    for (int i = 0; i < 200; ++i) EXPECT_EQ(request_after(kTimeoutUs), 0u);
+    EXPECT_FALSE(host_->status().is_checkpoint_overdue);
+}
+
+TEST_F(CheckpointTest, FailedCheckpointDoesNotDelayTheNextRoutineOne) {
+    stats_.exceeds_retention = false;
+    EXPECT_EQ(request_after(1), 0u);
+    EXPECT_EQ(request_after(kTimeoutUs), 10u);
+    send_applied(*app_, 10, 10);
+    EXPECT_EQ(request_after(kTimeoutUs - 1), 0u);
+    append(write_at(11));
+    decide(11);
+    EXPECT_EQ(request_after(attached::CheckpointSchedule::kMaxUnsavedUs), 11u);
 }
 
 TEST_F(CheckpointTest, RequestedIndexIsNeverAboveTheLastWrite) {

@@ -7,7 +7,7 @@ namespace {
 class AttachedDigestTest : public AttachedTest {
   protected:
     void SetUp() override {
-        options_.session.digest_every = 2;
+        options_.results_digest_span = 2;
         AttachedTest::SetUp();
         for (uint64_t i = 1; i <= 4; ++i) append(write_at(i));
     }
@@ -25,9 +25,11 @@ class AttachedDigestTest : public AttachedTest {
 
 TEST_F(AttachedDigestTest, RequestsDigestBetweenTwoEntries) {
     FakeApplication& app = attach(understands(0));
+    host_->compare_at(Index(2));
     decide(4);
+    host_->compare_at(Index(3));
     EXPECT_EQ(app.take_messages(), (Strings{"confirm 1 write 1", "confirm 2 write 2", "digest 2",
-                                            "confirm 3 write 3", "confirm 4 write 4", "digest 4"}));
+                                            "confirm 3 write 3", "confirm 4 write 4"}));
     digest(app, 2, 0xabc);
     EXPECT_EQ(digests_, (std::map<uint64_t, uint64_t>{{2, 0xabc}}));
     // The duplicate is ignored.
@@ -37,8 +39,20 @@ TEST_F(AttachedDigestTest, RequestsDigestBetweenTwoEntries) {
     EXPECT_NE(app.detached, "") << "this digest was not requested";
 }
 
+TEST_F(AttachedDigestTest, IdleApplicationIsComparedRepeatedlyAtTheSameIndex) {
+    decide(4);
+    FakeApplication& app = attach(understands(4));
+    for (const uint64_t value : {1, 2}) {
+        host_->compare_at(Index(4));
+        EXPECT_EQ(app.take_messages(), Strings{"digest 4"});
+        digest(app, 4, value);
+        EXPECT_EQ(digests_.at(4), value);
+    }
+}
+
 TEST_F(AttachedDigestTest, SkipsApplicationWithoutDigestSupport) {
     FakeApplication& app = attach(0);
+    host_->compare_at(Index(2));
     decide(4);
     EXPECT_EQ(app.take_messages().size(), 4u);
 }
@@ -48,7 +62,10 @@ TEST_F(AttachedDigestTest, UnansweredDigestIsNotPendingWork) {
     options_.session.max_digest_requests = 1;
     open();
     FakeApplication& app = attach(understands(0));
-    decide(4);
+    for (const uint64_t index : {2, 4}) {
+        host_->compare_at(Index(index));
+        decide(index);
+    }
     send_applied(app, 4, 4);
     now_us += 2 * kHungUs;
     EXPECT_EQ(host_->status().state, AppState::healthy);
@@ -63,6 +80,7 @@ TEST_F(AttachedDigestTest, UnansweredDigestIsNotPendingWork) {
 // digest and a write was pending.
 TEST_F(AttachedDigestTest, SurvivesCrashRightAfterDivergentDigest) {
     FakeApplication& app = attach(understands(0));
+    host_->compare_at(Index(2));
     decide(3);
     diverges_ = true;
     pb::FromApplication last;
@@ -92,8 +110,7 @@ TEST_F(AttachedDigestTest, DivergedApplicationMayReattachOnlyWithEmptyStore) {
     EXPECT_NE(refused.reason().find("two is not three"), std::string::npos) << refused.reason();
     EXPECT_EQ(replaced_, 1);
     FakeApplication& empty = attach(understands(0), 102);
-    EXPECT_EQ(empty.take_messages(),
-              (Strings{"confirm 1 write 1", "confirm 2 write 2", "digest 2"}));
+    EXPECT_EQ(empty.take_messages(), (Strings{"confirm 1 write 1", "confirm 2 write 2"}));
     EXPECT_EQ(replaced_, 2);
     EXPECT_TRUE(healthy_);
     EXPECT_NE(host_->status().state, AppState::diverged);

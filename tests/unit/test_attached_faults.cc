@@ -259,5 +259,102 @@ TEST_F(AttachedTest, ReportsIdleApplicationAsHungWithoutPong) {
     EXPECT_TRUE(healthy_);
 }
 
+// The application batches its reports, so the first unapplied write is not necessarily the cause.
+TEST_F(AttachedTest, RepeatedCrashesIdentifyTheConfirmedWrite) {
+    for (uint64_t index = 1; index <= 4; ++index) append(write_at(index));
+    decide(4);
+    for (const pid_t pid : {101, 102}) {
+        FakeApplication& app = attach(0, pid);
+        EXPECT_EQ(app.take_messages().size(), 4u);
+        crash(app);
+        EXPECT_PRED_FORMAT2(testing::IsSubstring, "one of the confirmed writes at indexes 1 to 4",
+                            host_->status().reason);
+    }
+    FakeApplication& app = attach(0, 103);
+    for (uint64_t index = 1; index <= 3; ++index) {
+        EXPECT_EQ(app.take_messages(), Strings{fmt::format("confirm {0} write {0}", index)});
+        if (index < 3) send_applied(app, index, 0);
+    }
+    crash(app);
+    EXPECT_PRED_FORMAT2(testing::IsSubstring, "confirmed write at index 3", host_->status().reason);
+
+    FakeApplication& next = attach(0, 104);
+    EXPECT_EQ(next.take_messages(), (Strings{"confirm 1 write 1", "confirm 2 write 2"}));
+    send_applied(next, 2, 0);
+    EXPECT_EQ(next.take_messages(), Strings{"confirm 3 write 3"});
+}
+
+TEST_F(AttachedTest, QueryThatWasRunningDuringACrashIsNotRepeated) {
+    FakeApplication& app = attach(0);
+    host_->query(Token(7), Index(), "running", 0);
+    host_->tick(now_us += kHungUs);
+    host_->flush();
+    now_us += kHungUs / 2;
+    host_->query(Token(8), Index(), "waiting", 0);
+    host_->flush();
+    EXPECT_TRUE(host_->is_running_query(Token(7)));
+    EXPECT_FALSE(host_->is_running_query(Token(8))) << "the application has not answered a Ping";
+    crash(app);
+    EXPECT_EQ(responses_, (std::map<uint64_t, std::string>{{7, "interrupted"}}));
+    EXPECT_EQ(attach(0, 101).take_messages(), Strings{"query 1 waiting"});
+}
+
+TEST_F(AttachedTest, StateIsValidAndQueriedOnlyAfterTheReplay) {
+    for (uint64_t index = 1; index <= 3; ++index) append(write_at(index));
+    decide(2);
+    FakeApplication& app = attach(0);
+    host_->query(Token(7), Index(), "local", 0);
+    decide(3);
+    send_applied(app, 1, 0);
+    EXPECT_EQ(app.take_messages().size(), 3u);
+    EXPECT_EQ(app.is_valid, std::nullopt);
+    send_applied(app, 2, 0);
+    EXPECT_EQ(app.take_messages(), Strings{"query 1 local"});
+    EXPECT_EQ(app.is_valid, true);
+}
+
+TEST_F(AttachedTest, StateIsInvalidUntilANewLedgerHasCaughtUp) {
+    for (uint64_t index = 1; index <= 2; ++index) append(write_at(index));
+    host_->begin_catch_up();
+    FakeApplication& app = attach(0);
+    decide(1);
+    send_applied(app, 1, 1);
+    decide(2);
+    host_->finish_catch_up();
+    host_->flush();
+    EXPECT_EQ(app.is_valid, false);
+    send_applied(app, 2, 2);
+    EXPECT_EQ(app.is_valid, true);
+}
+
+TEST_F(AttachedTest, StoreFromAnAbandonedHistoryIsReportedAsInvalid) {
+    append(write_at(1));
+    decide(1);
+    pb::Attach message = store(1);
+    message.set_snapshots(true);
+    FakeApplication& app = attach(message);
+    EXPECT_EQ(app.is_valid, true);
+    host_->handle_undone_entries(Index(1));
+    EXPECT_EQ(app.is_valid, false);
+    EXPECT_EQ(attach(message).is_valid, false);
+}
+
+TEST_F(AttachedTest, ConfirmNamesItsHistoryWhenThatChanges) {
+    for (const uint64_t index : {1, 4}) {
+        auto config = std::make_shared<Entry>(*other_at(index, EntryKind::config));
+        config->config = std::make_shared<Config>(Config{{index, 2}, {}, {}, {}});
+        all_configs.push_back(config);
+        append(config);
+        append(write_at(index + 1));
+        append(write_at(index + 2));
+    }
+    decide(6);
+    std::vector<uint64_t> histories;
+    for (const pb::ToApplication& message : attach(0).messages) {
+        if (message.has_confirm()) histories.push_back(message.confirm().history_high());
+    }
+    EXPECT_EQ(histories, (std::vector<uint64_t>{1, 0, 4, 0}));
+}
+
 }  // namespace
 }  // namespace assent::test

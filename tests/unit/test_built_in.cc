@@ -334,17 +334,17 @@ TEST_F(BuiltInHostTest, RefusesToSaveStateOfPreviousCluster) {
 
 TEST_F(BuiltInHostTest, RefusesLocalReadsUntilFirstEntryIsApplied) {
     open();
-    EXPECT_NE(host_->local_read_refusal(), "");
+    EXPECT_NE(host_->explain_invalid_state(), "");
     append(other_at(1));
     decide(1);
     run_until_applied(1);
-    EXPECT_EQ(host_->local_read_refusal(), "");
+    EXPECT_EQ(host_->explain_invalid_state(), "");
 }
 
 TEST_F(BuiltInHostTest, RefusesLocalReadsWhileStoreWaitsForSnapshot) {
     first_index = Index(100);
     open(1);
-    EXPECT_NE(host_->local_read_refusal().find("waiting for a snapshot"), std::string::npos);
+    EXPECT_NE(host_->explain_invalid_state().find("waiting for a snapshot"), std::string::npos);
 }
 
 TEST_F(BuiltInHostTest, ComputesDigestAtExactIndexInsideBatch) {
@@ -366,7 +366,7 @@ TEST_F(BuiltInHostTest, DivergedStoreServesNoWritesReadsOrSnapshots) {
     host_->tick(raw_us());
     EXPECT_EQ(host_->status().state, AppState::diverged);
     EXPECT_EQ(health_, std::vector<bool>{false});
-    EXPECT_NE(host_->local_read_refusal().find("one is not two"), std::string::npos);
+    EXPECT_NE(host_->explain_invalid_state().find("one is not two"), std::string::npos);
     host_->save_snapshot({77, 7, INT64_MAX});
     ASSERT_EQ(replies_.size(), 1u);
     EXPECT_EQ(replies_[0].code(), pb::OTHER_ERROR);
@@ -381,12 +381,48 @@ TEST(ComparisonScheduleTest, PausesInProportionToDuration) {
     EXPECT_TRUE(schedule.is_due(10 * kSecond, Index(101)));
     EXPECT_FALSE(schedule.is_due(10 * kSecond, Index(100)));
     EXPECT_TRUE(schedule.is_due(60 * kSecond, Index(2)));
-    EXPECT_FALSE(schedule.is_due(60 * kSecond, Index(1)));
+    EXPECT_TRUE(schedule.is_due(60 * kSecond, Index(1)));
+    schedule.record_duration(kSecond / 10, kSecond / 10);
+    EXPECT_TRUE(schedule.is_due(60 * kSecond, Index(2)));
+    EXPECT_FALSE(schedule.is_due(99 * kSecond, Index(1)));
+    EXPECT_TRUE(schedule.is_due(100 * kSecond, Index(1)));
     schedule.record_duration(2 * kSecond, 2 * kSecond);
     schedule.request();
     EXPECT_FALSE(schedule.is_due(201 * kSecond, Index(500)));
     EXPECT_TRUE(schedule.is_due(202 * kSecond, Index(1)));
     EXPECT_FALSE(ComparisonSchedule(0).is_due(3600 * kSecond, Index(500)));
+}
+
+TEST(LeaseKeeperTest, CountsNoTimeDuringAnOutageOrAPause) {
+    constexpr int64_t kTtlUs = 10'000'000;
+    FakeEnvironment environment;
+    bool is_available = true;
+    size_t expiry_count = 0;
+    LeaseKeeper keeper("kv", NodeId(1), environment.ports(),
+                       {[] { return true; }, [](NodeId) { return true; },
+                        [&](const std::vector<Lease>&) { ++expiry_count; }, [](Index) {},
+                        [] { return false; }, [&] { return is_available; }});
+    const auto run_for = [&](int64_t duration_us) {
+        for (int64_t passed_us = 0; passed_us < duration_us; passed_us += Host::kTickUs) {
+            environment.now_us += Host::kTickUs;
+            keeper.tick();
+        }
+    };
+    keeper.tick();
+    LeaseChange opened{LeaseChange::Kind::set};
+    opened.lease.id = opened.lease.renewal_index = Index(1);
+    opened.lease.scope = LeaseScope::session;
+    opened.lease.ttl_us = kTtlUs;
+    keeper.on_applied(Index(1), {opened});
+    is_available = false;
+    run_for(2 * kTtlUs);
+    is_available = true;
+    run_for(kTtlUs / 2);
+    environment.now_us += 2 * kTtlUs;
+    run_for(kTtlUs / 4);
+    EXPECT_EQ(expiry_count, 0u);
+    run_for(kTtlUs / 4);
+    EXPECT_EQ(expiry_count, 1u);
 }
 
 TEST(ClaimWait, DivergedStoreGrantsNoClaim) {

@@ -2,6 +2,7 @@
 #include <gtest/gtest.h>
 
 #include "core/digest.h"
+#include "core/storage/stamp_clock.h"
 #include "replica_bench.h"
 
 namespace assent {
@@ -41,7 +42,8 @@ struct StampTest : testing::Test {
 
 TEST_F(StampTest, ContainsLowestVersionOfAllVoters) {
     announce(2, 4);
-    EXPECT_EQ(stamp_of(write(1)), (Stamp{1'000, NodeId(2), 0})) << "node 3 has no version yet";
+    const Stamp first = stamp_of(write(1));
+    EXPECT_EQ(first, (Stamp{1'000, NodeId(2), 0, first.elapsed_us})) << "node 3 has no version yet";
     announce(3, 6);
     EXPECT_EQ(stamp_of(write(2)).version, 4u);
     announce(2, 6);
@@ -68,12 +70,34 @@ TEST_F(StampTest, NewVersionIsAnnouncedPromptly) {
     EXPECT_EQ(std::get<Status>(sent.back().message).application_version, 6u);
 }
 
+TEST_F(StampTest, ElapsedTimeIgnoresTheWallClock) {
+    const uint64_t first_us = stamp_of(write(1)).elapsed_us;
+    bench.sync();
+    bench.run_as_master(100'000, {2, 3});
+    const uint64_t second_us = stamp_of(write(2, Stamp{UINT64_MAX, NodeId(2)})).elapsed_us;
+    EXPECT_NEAR(double(second_us - first_us), 100'000, 50'000);
+}
+
+TEST(StampClock, CountsFromTheLastWriteOfAnEarlierEpoch) {
+    core::StampClock clock;
+    clock.restart(100);
+    EXPECT_EQ(clock.measure_elapsed_us(Epoch(1), 150), 50u);
+    clock.record_append(Epoch(1), 200);
+    clock.record_append(Epoch(1), 300);
+    EXPECT_EQ(clock.measure_elapsed_us(Epoch(1), 400), 300u);
+    EXPECT_EQ(clock.measure_elapsed_us(Epoch(2), 400), 100u);
+    clock.record_append(Epoch(2), 400);
+    EXPECT_EQ(clock.measure_elapsed_us(Epoch(2), 500), 200u);
+    clock.restart(600);
+    EXPECT_EQ(clock.measure_elapsed_us(Epoch(3), 610), 10u);
+}
+
 TEST(StampDigest, CoversEveryFieldAndLeavesUnstampedEntriesUnchanged) {
     Entry entry = *steady_state_write(3);
     std::set<uint64_t> digests{compute_digest(1, entry)};
     EXPECT_EQ(*digests.begin(), 13099717978833371048u) << "the digest is part of the ledger format";
-    for (const Stamp stamp :
-         {Stamp{}, Stamp{1, NodeId(), 0}, Stamp{0, NodeId(1), 0}, Stamp{0, NodeId(), 1}}) {
+    for (const Stamp stamp : {Stamp{}, Stamp{1, NodeId(), 0}, Stamp{0, NodeId(1), 0},
+                              Stamp{0, NodeId(), 1}, Stamp{0, NodeId(), 0, 1}}) {
         entry.stamp = stamp;
         EXPECT_TRUE(digests.insert(compute_digest(1, entry)).second);
     }

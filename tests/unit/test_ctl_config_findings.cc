@@ -160,6 +160,11 @@ TEST(Findings, ReportsDifferentFilesAndVersions) {
     observed = healthy_cluster();
     observed.hosts[1].set_version("2.0");
     EXPECT_EQ(finding_ids(observed), Ids{"versions-differ"});
+    observed = healthy_cluster();
+    observed.hosts[1].set_clock_offset_ms(-9'000);
+    EXPECT_EQ(finding_ids(observed), Ids{});
+    observed.hosts[1].set_clock_offset_ms(-10'000);
+    EXPECT_EQ(finding_ids(observed), Ids{"clocks-differ"});
 }
 
 }  // namespace

@@ -3,6 +3,7 @@
 #include <fcntl.h>
 #include <fmt/format.h>
 #include <gtest/gtest.h>
+#include <rocksdb/db.h>
 
 #include <filesystem>
 #include <fstream>
@@ -11,6 +12,7 @@
 
 #include "base/failure.h"
 #include "base/fd.h"
+#include "base/rocksdb_pointer.h"
 #include "etcd/disk/database.h"
 #include "etcd/disk/snapshot.h"
 
@@ -142,7 +144,7 @@ TEST_F(EtcdFiles, DatabaseKeepsChangesWhenReopened) {
 
 // Compactions remove records from the middle of blocks, and imports insert records there.
 TEST_F(EtcdFiles, DatabaseFollowsRandomChangesAcrossBlocks) {
-    Database database(path("db"));
+    std::optional<Database> database(path("db"));
     std::mt19937 random(1);
     for (int step = 1; step <= 3000; ++step) {
         const std::string key = std::to_string(random() % 80);
@@ -162,9 +164,10 @@ TEST_F(EtcdFiles, DatabaseFollowsRandomChangesAcrossBlocks) {
         run(command);
         store_.collect_garbage(random() % 6);
         if (random() % 40 != 0) continue;
-        database.write(store_.take_changes(), {uint64_t(step), 1, 2});
-        ASSERT_TRUE(describe(database.read()) == describe(store_.make_image())) << "step " << step;
-        if (random() % 10 == 0) database.replace(store_.make_image(), database.position());
+        database->write(store_.take_changes(), {uint64_t(step), 1, 2});
+        if (random() % 10 == 0) database.emplace(path("db"));
+        ASSERT_TRUE(describe(database->read()) == describe(store_.make_image())) << "step " << step;
+        if (random() % 10 == 0) database->replace(store_.make_image(), database->position());
     }
 }
 
@@ -183,6 +186,37 @@ TEST_F(EtcdFiles, ReplacementLeavesNothingOfTheOldState) {
         const Database database(path("db"));
         EXPECT_EQ(database.position(), (Position{round, 3, 4}));
         EXPECT_EQ(describe(database.read()), describe(other.make_image()));
+    }
+}
+
+TEST_F(EtcdFiles, DatabaseWithoutItsIndexFileIsKeptButNotLoaded) {
+    Database(path("db")).write(store_.take_changes(), {7, 1, 2});
+    std::filesystem::remove(path("db/CURRENT"));
+    const auto files = read_files(path("db"));
+    EXPECT_EQ(Database(path("db")).position(), Position{});
+    EXPECT_EQ(read_files(path("db/damaged-1")).size(), files.size());
+    for (const auto& [name, contents] : read_files(path("db/damaged-1")))
+        EXPECT_EQ(files.at(path("db/") + std::filesystem::path(name).filename().string()),
+                  contents);
+}
+
+// RocksDB itself finds nothing wrong with a database that lacks a key.
+TEST_F(EtcdFiles, DatabaseThatLacksAnyKeyIsNotLoaded) {
+    const StoreChanges changes = store_.take_changes();
+    int number = 0;
+    for (const char* prefix : {"Ad", "Ah", "Al"}) {
+        Database(path("db")).write(changes, {7, 1, 2});
+        {
+            RocksdbPointer opened = nullptr;
+            ASSERT_TRUE(rocksdb::DB::Open({}, path("db"), &opened).ok());
+            const std::unique_ptr<rocksdb::DB> db(std::move(opened));
+            const std::unique_ptr<rocksdb::Iterator> entry(db->NewIterator({}));
+            entry->Seek(prefix);
+            ASSERT_TRUE(db->Delete({}, entry->key()).ok());
+        }
+        const Database database(path("db"));
+        EXPECT_EQ(describe(database.read()), describe(Store().make_image())) << prefix;
+        EXPECT_TRUE(std::filesystem::exists(path("db/damaged-") + std::to_string(++number)));
     }
 }
 

@@ -78,11 +78,12 @@ TEST_F(ReadBarrierTest, ReaderDoesNotUseAnEarlierRequest) {
     ASSERT_TRUE(barrier.start_request());
     barrier.wait_for_master(kSecondUs, record_status());
     EXPECT_FALSE(barrier.start_request());
-    barrier.finish_request(5);
+    barrier.finish_request(true);
     EXPECT_EQ(statuses, Statuses(1));
 
     ASSERT_TRUE(barrier.start_request());
-    barrier.finish_request(6);
+    barrier.set_readable_index(std::nullopt);
+    barrier.finish_request(true);
     EXPECT_EQ(statuses, Statuses(1));
     barrier.set_readable_index(6);
     EXPECT_EQ(statuses, Statuses(2));
@@ -92,10 +93,10 @@ TEST_F(ReadBarrierTest, FailedRequestIsRepeatedUntilTheDeadline) {
     barrier.set_readable_index(5);
     barrier.wait_for_master(kSecondUs, record_status());
     ASSERT_TRUE(barrier.start_request());
-    barrier.finish_request(std::nullopt);
+    barrier.finish_request(false);
     ASSERT_TRUE(barrier.start_request());
     barrier.expire_readers(kSecondUs);
-    barrier.finish_request(5);
+    barrier.finish_request(true);
     EXPECT_EQ(statuses, Statuses{kTimedOut});
 }
 
@@ -180,9 +181,16 @@ TEST(Entries, MalformedResultIsAnError) {
         EXPECT_EQ(decode_forwarded_result(data, result).code, Code::internal);
 }
 
-void apply_no_op(StateMachine& machine, uint32_t version, uint64_t time_us) {
+// Returns the next entry, which belongs to the machine's current cluster.
+assent_entry_t make_next_entry(const StateMachine& machine) {
     assent_entry_t entry{};
     entry.index = machine.position().applied + 1;
+    entry.history = {machine.position().cluster_high, machine.position().cluster_low};
+    return entry;
+}
+
+void apply_no_op(StateMachine& machine, uint32_t version, uint64_t time_us) {
+    assent_entry_t entry = make_next_entry(machine);
     entry.version = version;
     entry.time_us = time_us;
     machine.apply_entry(entry, {}, {});
@@ -192,8 +200,7 @@ Status apply_forwarded(StateMachine& machine, const pb::Command& command,
                        pb::CommandResult& result) {
     pb::Entry parsed;
     EXPECT_EQ(parse_entry(encode_forwarded_entry(command), parsed), Status{});
-    assent_entry_t entry{};
-    entry.index = machine.position().applied + 1;
+    const assent_entry_t entry = make_next_entry(machine);
     return decode_forwarded_result(machine.apply_forwarded_entry(entry, parsed), result);
 }
 
@@ -239,6 +246,22 @@ TEST(StateMachine, RestoreInAnotherClusterRaisesTheRevisionOnce) {
     EXPECT_EQ(restored.store().revision(), 5 * kSecondUs);
 }
 
+// A node that joins a recovered group replays the writes of both histories.
+TEST(StateMachine, RevisionIsRaisedAtTheFirstWriteOfANewHistory) {
+    StateMachine machine(Store().make_image(), {0, 3, 4});
+    for (const uint64_t time_us : {kSecondUs, 2 * kSecondUs}) {
+        assent_entry_t entry = make_next_entry(machine);
+        entry.history = {1, 2};
+        entry.time_us = time_us;
+        machine.apply_entry(entry, {}, {});
+        EXPECT_EQ(machine.store().revision(), 1);
+        EXPECT_TRUE(machine.is_awaiting_bump());
+    }
+    apply_no_op(machine, kStoreVersion, 5 * kSecondUs);
+    EXPECT_EQ(machine.store().revision(), 5 * kSecondUs);
+    EXPECT_FALSE(machine.is_awaiting_bump());
+}
+
 TEST(StateMachine, ForwardedRequestFailsUntilTheRestoredRevisionIsRaised) {
     StateMachine original(Store().make_image(), {0, 1, 2});
     apply_no_op(original, kStoreVersion, kSecondUs);
@@ -253,6 +276,7 @@ TEST(StateMachine, ForwardedRequestFailsUntilTheRestoredRevisionIsRaised) {
 
 TEST(StateMachine, ForwardedGrantStartsTheDeadlineOfItsLease) {
     StateMachine machine(Store().make_image(), {0, 1, 2});
+    machine.start_lease_deadlines([] { return 0; });
     pb::Command command;
     command.mutable_grant()->set_id(7);
     pb::CommandResult result;

@@ -108,6 +108,68 @@ TEST_F(RequestsTest, ReadIsSentToLimitedNumberOfMasters) {
     EXPECT_NE(only_reply().reason().find("3 masters"), std::string::npos) << only_reply().reason();
 }
 
+TEST_F(RequestsTest, RunningQueryStaysOnItsNodeAndIsAnnounced) {
+    submit_from(NodeId(2), 9, read_request(pb::LEVEL_MASTER));
+    answer(last_event<event::Read>().token, ResponseKind::read_ready, Index(10));
+    is_running_query_ = true;
+    is_application_responsive_ = false;
+    set_master(NodeId(3));
+    wait(1'000'000);
+    ASSERT_EQ(sent_.size(), 1u);
+    EXPECT_TRUE(sent_[0].f.at_work());
+    requests_.on_application_response(queries_.at(0).first, std::string("slow"), Index(10));
+    EXPECT_EQ(sent_.back().reply().result(), "slow");
+}
+
+TEST_F(RequestsTest, ForwardedQueryIsRetriedOnlyAfterItsNoticesEnd) {
+    set_master(NodeId(2));
+    request(read_request(pb::LEVEL_MASTER));
+    pb::Forwarded notice = make_reply_to(sent_.at(0));
+    notice.set_at_work(true);
+    requests_.on_forwarded(NodeId(2), notice);
+    set_master(NodeId(3));
+    for (const int64_t us : {1'000'000, 1}) wait(us);
+    EXPECT_EQ(sent_.size(), 1u);
+    for (const int64_t us : {1'000'000, 1}) wait(us);
+    EXPECT_EQ(sent_.back().to, NodeId(3));
+}
+
+class BarrierTest : public RequestsTest {
+  protected:
+    // Starts a barrier on a follower, for which the master names `index` in `epoch`.
+    void start_barrier(uint64_t index, uint64_t epoch) {
+        for (uint64_t i = 1; i <= 12; ++i) ledger.push_back(write_at(i));
+        set_master(NodeId(2));
+        request(read_request(pb::LEVEL_BARRIER));
+        pb::Reply reply;
+        reply.mutable_point()->set_index(index);
+        reply.mutable_point()->set_epoch(epoch);
+        pb::Forwarded forwarded = make_reply_to(sent_.at(0));
+        reply.SerializeToString(forwarded.mutable_reply());
+        requests_.on_forwarded(NodeId(2), forwarded);
+    }
+};
+
+TEST_F(BarrierTest, WaitsForTheLocalApplicationAndRunsNoQuery) {
+    start_barrier(12, 1);
+    apply(Index(11));
+    EXPECT_TRUE(replies_.empty());
+    apply(Index(12));
+    EXPECT_EQ(only_reply().code(), pb::DONE);
+    EXPECT_TRUE(queries_.empty());
+}
+
+TEST_F(BarrierTest, RefusesTheSameIndexInAnotherHistory) {
+    start_barrier(5, 2);
+    EXPECT_EQ(only_reply().code(), pb::BUSY);
+}
+
+TEST_F(BarrierTest, RefusesAnInvalidState) {
+    invalid_reason_ = "invalid";
+    start_barrier(5, 1);
+    EXPECT_EQ(only_reply().code(), pb::BUSY);
+}
+
 TEST_F(RequestsTest, ReadSurvivesTemporaryLossOfMaster) {
     master_ = NodeId(2);
     request(read_request(pb::LEVEL_MASTER));

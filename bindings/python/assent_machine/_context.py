@@ -56,8 +56,8 @@ class Context:
 
     @property
     def now(self) -> float:
-        """The master's time in seconds since 1970. It never decreases. In a query, it is the time
-        of the last write.
+        """The master's time in seconds since 1970. It decreases only if a clock is corrected by
+        more than a minute. In a query, it is the time of the last write.
         """
         return int(self._get_values().time_us) / 1_000_000
 

@@ -202,7 +202,11 @@ std::shared_ptr<Entry> Proposer::admit_write(event::Submit& write, size_t offset
     entry->first_unanswered = write.first_unanswered;
     entry->data = std::move(write.data);
     entry->stamp = write.stamp;
-    if (entry->stamp) entry->stamp->version = peers_.lowest_application_version();
+    if (entry->stamp) {
+        entry->stamp->version = peers_.lowest_application_version();
+        entry->stamp->elapsed_us =
+            storage_.stamp_clock().measure_elapsed_us(entry->epoch, context_.now_us());
+    }
     return entry;
 }
 

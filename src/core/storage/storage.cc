@@ -49,8 +49,11 @@ bool Storage::has_space_for(const Entry& entry) const {
     return disk_space_ != DiskSpace::exhausted || entry.kind != EntryKind::write;
 }
 
+void Storage::start() { stamp_clock_.restart(context_.now_us()); }
+
 void Storage::append(const EntryPtr& entry) {
     log_.append(entry);
+    if (entry->stamp) stamp_clock_.record_append(entry->epoch, context_.now_us());
     appended_entries_.push_back(entry);
     outcomes_.track_entry(entry);
     if (entry->kind == EntryKind::cancel) report_invalidated_cancel_target(entry->cancel.index);
@@ -124,6 +127,7 @@ void Storage::reset_to(const CompactionPointPtr& point) {
     new_compaction_point_ = point;
     was_ledger_reset_ = true;
     durability_.truncate_from(Index(1));
+    stamp_clock_.restart(context_.now_us());
     log_ = Log();
     log_.restore(point->position, point->runs, point->configs, {}, point->position.index,
                  {point->position.digest});

@@ -12,6 +12,7 @@
 #include "core/components.h"
 #include "core/log_record.h"
 #include "core/event.h"
+#include "core/storage/stamp_clock.h"
 #include "core/types.h"
 
 namespace assent::core {
@@ -36,7 +37,10 @@ class Storage {
     // write may use the reserved space, because a master cannot be established without those
     // entries.
     bool has_space_for(const Entry& entry) const;
+    const StampClock& stamp_clock() const { return stamp_clock_; }
 
+    // Must be called when the replica starts.
+    void start();
     // Appends an entry that was created by another node. It must directly follow the last entry.
     void append(const EntryPtr& entry);
     // Computes the digest of an entry that was created by this node, and appends the entry.
@@ -98,6 +102,7 @@ class Storage {
     // These members are documented at their accessors.
     Epoch highest_truncated_epoch_;
     DiskSpace disk_space_ = DiskSpace::sufficient;
+    StampClock stamp_clock_;
 };
 
 }  // namespace assent::core

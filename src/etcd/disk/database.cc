@@ -12,18 +12,29 @@
 //
 // GENERATION is 'A' or 'B', and exactly one of them has a header. replace() fills the other
 // generation and then moves the header in one batch, which makes a replacement of any size atomic.
+//
+// RocksDB detects damage within a file, but can open a database from which whole files are missing.
+// The header therefore contains a checksum of all other keys of its generation.
 #include "etcd/disk/database.h"
 
 #include <endian.h>
+#include <fcntl.h>
 #include <google/protobuf/util/delimited_message_util.h>
 #include <rocksdb/db.h>
 #include <rocksdb/table.h>
+#include <sys/file.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include <algorithm>
+#include <cstring>
+#include <filesystem>
 #include <span>
+#include <unordered_map>
 
 #include "base/clock.h"
+#include "base/crc32c.h"
+#include "base/fd.h"
 #include "base/log.h"
 #include "base/rocksdb_pointer.h"
 #include "etcd/disk/encoding.h"
@@ -117,15 +128,82 @@ void refuse_obsolete_store(const std::string& directory) {
                   kExitConfig);
 }
 
+// Returns the contribution of a block or a lease to StoreHeader.checksum.
+uint64_t compute_checksum(const rocksdb::Slice& key, const rocksdb::Slice& value) {
+    return crc32c(value.data(), value.size(), crc32c(key.data(), key.size()));
+}
+
+class DamagedDatabase : public Failure {
+    using Failure::Failure;
+};
+
+// Returns the names of the regular files in `directory`, which need not exist.
+std::vector<std::string> list_files(const std::string& directory) {
+    std::vector<std::string> names;
+    std::error_code error;
+    for (const auto& entry : std::filesystem::directory_iterator(directory, error)) {
+        if (entry.is_regular_file()) names.push_back(entry.path().filename());
+    }
+    return names;
+}
+
+bool is_data_file(std::string_view name) {
+    return name.ends_with(".sst") || name.ends_with(".log");
+}
+
+// Creates and locks the directory. RocksDB's own lock does not cover a read-only check, to which
+// the changes of a running process would look like damage.
+Fd lock_directory(const std::string& directory) {
+    Fd fd;
+    if (::mkdir(directory.c_str(), 0755) == 0 || errno == EEXIST)
+        fd = Fd(::open(directory.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
+    if (fd && ::flock(fd.get(), LOCK_EX | LOCK_NB) == 0) return fd;
+    throw Failure(fmt::format("cannot open the database in {}: {}", directory,
+                              errno == EWOULDBLOCK
+                                  ? "another assent-etcd is using it. Stop that process first"
+                                  : std::strerror(errno)));
+}
+
+// Moves all files to a new subdirectory, and returns its path. CURRENT is moved first, so that the
+// next start completes an interrupted move.
+std::string quarantine_files(const std::string& directory) {
+    namespace fs = std::filesystem;
+    try {
+        std::string target;
+        for (int number = 1; target.empty() || !fs::create_directory(target); ++number)
+            target = fmt::format("{}/damaged-{}", directory, number);
+        std::vector<std::string> names = list_files(directory);
+        std::partition(names.begin(), names.end(),
+                       [](const std::string& name) { return name == "CURRENT"; });
+        for (const std::string& name : names)
+            fs::rename(directory + "/" + name, target + "/" + name);
+        for (const std::string& path : {target, directory}) {
+            const Fd fd(::open(path.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
+            if (!fd || ::fsync(fd.get()) != 0)
+                throw std::system_error(errno, std::generic_category(), "cannot sync " + path);
+        }
+        return target;
+    } catch (const std::system_error& error) {
+        throw Failure(
+            fmt::format("cannot move the damaged database out of {}: {}. See FILES in "
+                        "assent-etcd(8)",
+                        directory, error.what()));
+    }
+}
+
 enum class OpenMode { read_only, read_write };
 
 }  // namespace
 
 struct Database::Files {
     std::string directory;
+    Fd lock;
     std::unique_ptr<rocksdb::DB> db;
     char generation = 'A';
     pb::StoreHeader header;
+    // The checksum for the next header, and the contribution of each lease to it, by key.
+    uint64_t checksum = 0;
+    std::unordered_map<std::string, uint64_t> lease_checksums;
     // The changes that the next commit() writes.
     rocksdb::WriteBatch batch;
     // These two buffers are reused to avoid allocations.
@@ -134,12 +212,10 @@ struct Database::Files {
 
     void check(const rocksdb::Status& status, const char* action) const {
         if (status.ok()) return;
-        const char* advice =
-            status.IsCorruption()
-                ? ". If another node has the data, replace this copy; see FILES in assent-etcd(8)"
-                : "";
-        throw Failure(fmt::format("cannot {} the database in {}: {}{}", action, directory,
-                                  status.ToString(), advice));
+        const std::string message =
+            fmt::format("cannot {} the database in {}: {}", action, directory, status.ToString());
+        if (status.IsCorruption() || status.IsPathNotFound()) throw DamagedDatabase(message);
+        throw Failure(message);
     }
 
     void parse(const rocksdb::Slice& value, google::protobuf::MessageLite& message) const {
@@ -171,8 +247,65 @@ struct Database::Files {
         }
     }
 
-    void put(const std::string& key, const google::protobuf::MessageLite& message) {
-        check(batch.Put(key, message.SerializeAsString()), "write");
+    // Checks the current generation against its header, and sets the checksums.
+    void verify_generation() {
+        if (header.applied() && !header.has_checksum()) {
+            throw Failure(fmt::format("cannot read the database in {}: an older version wrote it "
+                                      "without a checksum. See FILES in assent-etcd(8)",
+                                      directory),
+                          kExitConfig);
+        }
+        const std::string prefix(1, generation);
+        const std::unique_ptr<rocksdb::Iterator> entry(db->NewIterator({}));
+        int64_t next_report_us = raw_now_us() + kProgressIntervalUs;
+        uint64_t bytes = 0;
+        for (entry->Seek(prefix); entry->Valid() && entry->key().starts_with(prefix);
+             entry->Next()) {
+            if (entry->key() == make_header_key(generation)) continue;
+            const uint64_t entry_checksum = compute_checksum(entry->key(), entry->value());
+            checksum += entry_checksum;
+            if (entry->key().starts_with(prefix + 'l'))
+                lease_checksums[entry->key().ToString()] = entry_checksum;
+            bytes += entry->value().size();
+            if (raw_now_us() < next_report_us) continue;
+            next_report_us += kProgressIntervalUs;
+            ASSENT_INFO("verifying the database: {} MiB so far", bytes >> 20);
+        }
+        check(entry->status(), "read");
+        if (checksum != header.checksum())
+            check(rocksdb::Status::Corruption("its contents do not match its checksum"), "read");
+    }
+
+    // Opens and verifies the database, or creates it. Throws DamagedDatabase.
+    void open_verified() {
+        generation = 'A';
+        header.Clear();
+        *header.mutable_metadata() = Store().metadata();
+        checksum = 0;
+        lease_checksums.clear();
+        if (::access((directory + "/CURRENT").c_str(), F_OK) != 0 &&
+            std::ranges::any_of(list_files(directory), is_data_file))
+            check(rocksdb::Status::Corruption("the file CURRENT is missing"), "open");
+        // The data is checked read-only if possible, because opening for writing rewrites files.
+        const bool is_read_only = open(OpenMode::read_only).ok();
+        if (!is_read_only) check(open(OpenMode::read_write), "open");
+        load_header();
+        verify_generation();
+        if (is_read_only) check(open(OpenMode::read_write), "open");
+    }
+
+    void put_lease(char target, const pb::Lease& lease) {
+        const std::string key = make_lease_key(target, lease.id());
+        const std::string value = lease.SerializeAsString();
+        const uint64_t lease_checksum = compute_checksum(key, value);
+        checksum += lease_checksum - std::exchange(lease_checksums[key], lease_checksum);
+        check(batch.Put(key, value), "write");
+    }
+
+    void remove_lease(int64_t id) {
+        const std::string key = make_lease_key(generation, id);
+        if (const auto removed = lease_checksums.extract(key)) checksum -= removed.mapped();
+        remove(key);
     }
 
     // Appends the records of a block, of which there is at least one, to `records`.
@@ -198,7 +331,9 @@ struct Database::Files {
                 google::protobuf::util::SerializeDelimitedToCodedStream(stored_record, &output);
             }
         }
-        check(batch.Put(make_record_key(target, *records[count - 1]), encoded_block), "write");
+        const std::string key = make_record_key(target, *records[count - 1]);
+        checksum += compute_checksum(key, encoded_block);
+        check(batch.Put(key, encoded_block), "write");
         records = records.subspan(count);
     }
 
@@ -223,6 +358,7 @@ struct Database::Files {
             const std::string key = make_record_key(generation, *stored.back());
             if (block->key() != key)
                 check(rocksdb::Status::Corruption("a block of records has a wrong key"), "read");
+            checksum -= compute_checksum(key, block->value());
             remove(key);
             put_blocks(merge_records(stored, take_through(added, stored.back()),
                                      take_through(removed, stored.back())));
@@ -251,7 +387,8 @@ struct Database::Files {
         next.set_applied(position.applied);
         next.set_cluster_high(position.cluster_high);
         next.set_cluster_low(position.cluster_low);
-        put(make_header_key(target), next);
+        next.set_checksum(checksum);
+        check(batch.Put(make_header_key(target), next.SerializeAsString()), "write");
         commit();
         header = next;
         generation = target;
@@ -261,15 +398,19 @@ struct Database::Files {
 Database::Database(const std::string& directory) : files_(std::make_unique<Files>()) {
     Files& files = *files_;
     files.directory = directory;
-    *files.header.mutable_metadata() = Store().metadata();
-    // The format is first checked read-only, because opening for writing rewrites files. If RocksDB
-    // cannot open the database, the second attempt reports the error.
-    if (::access((directory + "/CURRENT").c_str(), F_OK) != 0)
-        refuse_obsolete_store(directory);
-    else if (files.open(OpenMode::read_only).ok())
-        files.load_header();
-    files.check(files.open(OpenMode::read_write), "open");
-    files.load_header();
+    if (::access((directory + "/CURRENT").c_str(), F_OK) != 0) refuse_obsolete_store(directory);
+    files.lock = lock_directory(directory);
+    try {
+        files.open_verified();
+    } catch (const DamagedDatabase& damage) {
+        files.db.reset();
+        const std::string path = quarantine_files(directory);
+        ASSENT_ERROR(
+            "{}. The files were moved to {}, and the data will be restored from the ledger "
+            "or from another node. See FILES in assent-etcd(8)",
+            damage.what(), path);
+        files.open_verified();
+    }
 }
 
 Database::~Database() = default;
@@ -307,9 +448,8 @@ void Database::write(const StoreChanges& changes, const Position& position) {
     std::vector<RecordPtr> added_buffer, removed_buffer;
     files.change_records(sort_by_position(changes.added_records, added_buffer),
                          sort_by_position(changes.removed_records, removed_buffer));
-    for (const int64_t id : changes.removed_leases) files.remove(make_lease_key(generation, id));
-    for (const pb::Lease& lease : changes.changed_leases)
-        files.put(make_lease_key(generation, lease.id()), lease);
+    for (const int64_t id : changes.removed_leases) files.remove_lease(id);
+    for (const pb::Lease& lease : changes.changed_leases) files.put_lease(generation, lease);
     files.commit_with_header(generation, changes.metadata, position);
 }
 
@@ -319,14 +459,23 @@ void Database::replace(const StoreImage& image, const Position& position) {
     // An interrupted replacement may have left keys behind.
     files.remove_generation(target);
     files.commit();
-    for (Records records = image.records; !records.empty();) {
-        files.put_block(target, records);
-        if (files.batch.GetDataSize() >= kWriteBufferBytes) files.commit();
+    // After a failure, later changes are written to the current generation again.
+    const uint64_t old_checksum = std::exchange(files.checksum, 0);
+    auto old_lease_checksums = std::exchange(files.lease_checksums, {});
+    try {
+        for (Records records = image.records; !records.empty();) {
+            files.put_block(target, records);
+            if (files.batch.GetDataSize() >= kWriteBufferBytes) files.commit();
+        }
+        for (const pb::Lease& lease : image.leases) files.put_lease(target, lease);
+        files.remove_generation(files.generation);
+        files.commit_with_header(target, image.metadata, position);
+    } catch (...) {
+        files.batch.Clear();
+        files.checksum = old_checksum;
+        files.lease_checksums = std::move(old_lease_checksums);
+        throw;
     }
-    for (const pb::Lease& lease : image.leases)
-        files.put(make_lease_key(target, lease.id()), lease);
-    files.remove_generation(files.generation);
-    files.commit_with_header(target, image.metadata, position);
 }
 
 }  // namespace assent::etcd

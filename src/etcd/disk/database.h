@@ -13,7 +13,8 @@ namespace assent::etcd {
 class Database {
   public:
     // Opens or creates the database in `directory`, and locks it against other processes. Data in
-    // an unsupported format is refused before any file is changed.
+    // an unsupported format is refused before any file is changed. The files of a damaged database
+    // are moved to the subdirectory "damaged-N", and an empty database takes their place.
     explicit Database(const std::string& directory);
     ~Database();
 

@@ -29,9 +29,11 @@ constexpr int64_t kDetachedGraceUs = 1'000'000;
 constexpr size_t kMaxUnsavedBytes = 256 << 20;
 constexpr size_t kGarbageStepRecords = 2'000;
 constexpr size_t kMaxParsedEntries = 64;
-// The query for the master's applied index. The reply's own index field is not used, because it can
-// refer to an entry that is not a write.
-constexpr std::string_view kIndexQuery = "index";
+// A write times out this much earlier in libassent than in the batcher, so that the client learns
+// why assentd has refused the write.
+constexpr int64_t kRefusalMarginUs = 100'000;
+// assentctl(8) documents this code for a write that assentd has refused, as for a full disk.
+constexpr int32_t kBusyCode = 75;
 
 uint64_t generate_origin() {
     uint64_t origin = 0;
@@ -63,6 +65,8 @@ Status to_write_status(const assent_reply_t& reply) {
         return {Code::invalid_argument, fmt::format("assent-etcd: not done: {}", reply.reason)};
     if (reply.error == CS_ERR_ACCESS)
         return {Code::permission_denied, fmt::format("assent-etcd: not done: {}", reply.reason)};
+    if (reply.outcome == ASSENT_NOT_DONE && reply.code == kBusyCode)
+        return {Code::unavailable, fmt::format("assent-etcd: not done: {}", reply.reason)};
     ASSENT_DEBUG("a write was not confirmed: {}", reply.reason);
     return kTimedOut;
 }
@@ -78,7 +82,7 @@ class LedgerReplica final : public AttachedReplica {
     void forward(pb::Command command, int64_t timeout_us, WriteDone done) override;
     void wait_until_current(int64_t timeout_us, ReadDone done) override;
     int64_t lease_time_to_live(int64_t lease) const override {
-        return machine_->lease_deadlines().time_to_live_s(lease, raw_now_us());
+        return machine_->lease_deadlines().time_to_live_s(lease, read_lease_clock_us());
     }
     void observe(std::function<void()> observer) override {
         observers_.push_back(std::move(observer));
@@ -109,7 +113,7 @@ class LedgerReplica final : public AttachedReplica {
     }
     void fail(const Failure& failure);
 
-    assent_model_v1_data_t make_client_model() const;
+    assent_model_v1_data_t make_client_model(uint32_t flags = 0) const;
     assent_model_v1_data_t make_application_model() const;
     Handle::DispatchedFn make_dispatch_handler();
 
@@ -118,15 +122,19 @@ class LedgerReplica final : public AttachedReplica {
     void handle_query(uint64_t query, std::string_view data);
     void handle_role(bool is_master, uint64_t epoch);
     void handle_attachment(const assent_application_state_t* attachment);
+    void handle_validity(bool is_valid, const char* reason);
     void handle_digest(uint64_t index);
     void save_snapshot(uint64_t snapshot, int fd);
     void load_snapshot(uint64_t snapshot, int fd, uint64_t length, Position position);
     void report_applied(std::string_view result = {});
+    int64_t read_lease_clock_us() const;
+    void start_lease_deadlines();
+    void run_maintenance();
 
     void schedule_requests();
     void send_requests();
     void finish_proposal(const WriteBatcher::Proposal& proposal, const assent_reply_t& reply);
-    void request_master_index();
+    void request_barrier();
 
     void run_tick();
     void request_save();
@@ -145,21 +153,26 @@ class LedgerReplica final : public AttachedReplica {
 
     // The application's handle, whose writes are stamped.
     Handle application_;
+    // A handle for the stamped writes that may use the ledger's disk reserve.
+    Handle reserve_client_;
     // Handles without stamps, whose requests do not queue behind the application's writes.
     Handle local_client_;
     std::optional<Handle> any_daemon_client_;
+    std::optional<Handle> any_daemon_reserve_client_;
     // Declared after the handles, because its threads use the descriptors of their snapshots.
     Storage storage_;
     std::unique_ptr<StateMachine> machine_;
     WriteBatcher batcher_{generate_origin()};
     ReadBarrier barrier_;
-    Maintenance maintenance_{options_, *this, application_};
+    Maintenance maintenance_{options_, *this, reserve_client_};
 
     State state_;
     std::deque<std::function<void()>> observers_;
     bool has_changed_ = false;
     bool has_failed_ = false;
     bool is_attached_ = false;
+    // Whether assentd allows the store to be served, or nothing if it has not decided yet.
+    std::optional<bool> is_store_valid_;
     bool is_corosync_member_ = false;
     int64_t grace_deadline_us_ = 0;
 
@@ -183,6 +196,8 @@ class LedgerReplica final : public AttachedReplica {
 LedgerReplica::LedgerReplica(Loop& loop, const ReplicaOptions& options, FatalFn on_fatal)
     : loop_(loop), options_(options), on_fatal_(std::move(on_fatal)),
       application_(loop, make_application_model(), this, make_dispatch_handler()),
+      reserve_client_(loop, make_client_model(ASSENT_STAMP_WRITES | ASSENT_USE_DISK_RESERVE),
+                      nullptr, make_dispatch_handler()),
       local_client_(loop, make_client_model(), nullptr, make_dispatch_handler()),
       storage_(loop, options.directory), machine_(storage_.read_machine()) {
     if (!options_.other_daemons.empty()) {
@@ -192,7 +207,10 @@ LedgerReplica::LedgerReplica(Loop& loop, const ReplicaOptions& options, FatalFn 
         model.address = addresses.c_str();
         if (!options_.other_daemons_key.empty()) model.key = options_.other_daemons_key.c_str();
         any_daemon_client_.emplace(loop, model, nullptr, make_dispatch_handler());
+        model.flags = ASSENT_USE_DISK_RESERVE;
+        any_daemon_reserve_client_.emplace(loop, model, nullptr, make_dispatch_handler());
     }
+    start_lease_deadlines();
     const Position& position = machine_->position();
     const assent_cluster_id_t cluster{position.cluster_high, position.cluster_low};
     if (assent_application_attach(application_.get(), nullptr, position.applied, &cluster) != CS_OK)
@@ -220,16 +238,16 @@ void LedgerReplica::fail(const Failure& failure) {
     if (!std::exchange(has_failed_, true)) on_fatal_(failure);
 }
 
-assent_model_v1_data_t LedgerReplica::make_client_model() const {
+assent_model_v1_data_t LedgerReplica::make_client_model(uint32_t flags) const {
     assent_model_v1_data_t model{};
+    model.flags = flags;
     model.address = options_.socket.c_str();
     model.group = options_.group.c_str();
     return model;
 }
 
 assent_model_v1_data_t LedgerReplica::make_application_model() const {
-    assent_model_v1_data_t model = make_client_model();
-    model.flags = ASSENT_STAMP_WRITES | ASSENT_DELEGATE_LEASE;
+    assent_model_v1_data_t model = make_client_model(ASSENT_STAMP_WRITES | ASSENT_DELEGATE_LEASE);
     model.spool = options_.directory.c_str();
     model.version = kStoreVersion;
     model.prepare = [](assent_handle_t, const assent_entry_t* entry, void* self) {
@@ -250,6 +268,9 @@ assent_model_v1_data_t LedgerReplica::make_application_model() const {
     };
     model.application = [](assent_handle_t, const assent_application_state_t* state, void* self) {
         invoke<&LedgerReplica::handle_attachment>(self, state);
+    };
+    model.validity = [](assent_handle_t, int is_valid, const char* reason, void* self) {
+        invoke<&LedgerReplica::handle_validity>(self, is_valid != 0, reason);
     };
     model.digest = [](assent_handle_t, uint64_t index, void* self) {
         invoke<&LedgerReplica::handle_digest>(self, index);
@@ -337,16 +358,20 @@ void LedgerReplica::report_applied(std::string_view result) {
 }
 
 void LedgerReplica::handle_query(uint64_t query, std::string_view data) {
-    if (has_unreported_writes_) report_applied();
-    std::string answer;
-    const char* error = nullptr;
-    if (data == kIndexQuery)
-        answer = std::to_string(machine_->position().applied);
-    else if (has_obsolete_format(data))
-        error = "queries of assent-etcd 0.9.0 are no longer supported. Upgrade it on all nodes";
+    const char* const error =
+        has_obsolete_format(data)
+            ? "queries of assent-etcd 0.9.0 are no longer supported. Upgrade it on all nodes"
+            : "assent-etcd answers no queries. Use an etcd client to read the store";
+    (void)assent_answer(application_.get(), query, error, nullptr, 0);
+}
+
+void LedgerReplica::handle_validity(bool is_valid, const char* reason) {
+    if (is_valid)
+        ASSENT_INFO("the store is valid at revision {}", store().revision());
     else
-        error = "assent-etcd does not know this query. Use an etcd client to read the store";
-    (void)assent_answer(application_.get(), query, error, answer.data(), answer.size());
+        ASSENT_NOTICE("the store is not being served: {}", reason);
+    is_store_valid_ = is_valid;
+    update_state();
 }
 
 void LedgerReplica::handle_digest(uint64_t index) {
@@ -357,7 +382,7 @@ void LedgerReplica::handle_digest(uint64_t index) {
 void LedgerReplica::handle_role(bool is_master, uint64_t epoch) {
     if (is_master) {
         ASSENT_INFO("this node is the master in epoch {}", epoch);
-        machine_->lease_deadlines().extend_after_election(raw_now_us());
+        machine_->lease_deadlines().extend_after_election(read_lease_clock_us());
         state_.master = state_.node;
     } else if (state_.is_master) {
         ASSENT_INFO("this node is no longer the master");
@@ -366,7 +391,7 @@ void LedgerReplica::handle_role(bool is_master, uint64_t epoch) {
     state_.is_master = is_master;
     has_changed_ = true;
     refresh_node_ids();
-    maintenance_.run_due_tasks(*machine_, raw_now_us());
+    run_maintenance();
 }
 
 void LedgerReplica::handle_attachment(const assent_application_state_t* attachment) {
@@ -385,8 +410,7 @@ void LedgerReplica::handle_attachment(const assent_application_state_t* attachme
         // The cluster ID is known. Before the cluster is bootstrapped, this branch is skipped and
         // another callback follows later.
         ASSENT_INFO("attached to assentd at revision {}", store().revision());
-        // A store with data keeps its ID until a snapshot replaces it.
-        if (!machine_->position().applied) machine_->set_cluster(attachment->cluster);
+        machine_->set_cluster(attachment->cluster);
         is_attached_ = true;
         refresh_node_ids();
     }
@@ -416,6 +440,7 @@ void LedgerReplica::load_snapshot(uint64_t snapshot, int fd, uint64_t length, Po
                 return;
             }
             storage_.discard_machine(std::exchange(machine_, std::move(machine)));
+            start_lease_deadlines();
             parsed_entries_.clear();
             ++state_.generation;
             has_changed_ = true;
@@ -436,17 +461,20 @@ void LedgerReplica::write(pb::Command command, int64_t timeout_us, WriteDone don
 void LedgerReplica::forward(pb::Command command, int64_t timeout_us, WriteDone done) {
     if (!any_daemon_client_ || !can_forward(command))
         return write(std::move(command), timeout_us, std::move(done));
-    any_daemon_client_->write(
-        encode_forwarded_entry(std::move(command)), timeout_us,
-        [done = std::move(done)](const assent_reply_t& reply) {
-            pb::CommandResult result;
-            Status status = is_refused_for_size(reply) ? kTooLarge : to_write_status(reply);
-            // The write is confirmed, but its result is not known.
-            if (status.is_ok() && reply.error != CS_OK) status = kTimedOut;
-            if (status.is_ok())
-                status = decode_forwarded_result(view_bytes(reply.data, reply.length), result);
-            done(status, result);
-        });
+    Handle& handle =
+        may_use_disk_reserve(command) ? *any_daemon_reserve_client_ : *any_daemon_client_;
+    handle.write(encode_forwarded_entry(std::move(command)), timeout_us,
+                 [done = std::move(done)](const assent_reply_t& reply) {
+                     pb::CommandResult result;
+                     Status status =
+                         is_refused_for_size(reply) ? kTooLarge : to_write_status(reply);
+                     // The write is confirmed, but its result is not known.
+                     if (status.is_ok() && reply.error != CS_OK) status = kTimedOut;
+                     if (status.is_ok())
+                         status =
+                             decode_forwarded_result(view_bytes(reply.data, reply.length), result);
+                     done(status, result);
+                 });
 }
 
 void LedgerReplica::wait_until_current(int64_t timeout_us, ReadDone done) {
@@ -467,13 +495,15 @@ void LedgerReplica::schedule_requests() {
 }
 
 void LedgerReplica::send_requests() {
-    if (barrier_.start_request()) request_master_index();
+    if (barrier_.start_request()) request_barrier();
     while (auto next = batcher_.take_proposal()) {
         const auto proposal = std::make_shared<WriteBatcher::Proposal>(std::move(*next));
-        application_.write(proposal->data, proposal->deadline_us - raw_now_us(),
-                           [this, proposal](const assent_reply_t& reply) {
-                               finish_proposal(*proposal, reply);
-                           });
+        const int64_t remaining_us = proposal->deadline_us - raw_now_us();
+        Handle& handle = proposal->may_use_disk_reserve ? reserve_client_ : application_;
+        handle.write(proposal->data, remaining_us - std::min(kRefusalMarginUs, remaining_us / 10),
+                     [this, proposal](const assent_reply_t& reply) {
+                         finish_proposal(*proposal, reply);
+                     });
     }
 }
 
@@ -488,19 +518,12 @@ void LedgerReplica::finish_proposal(const WriteBatcher::Proposal& proposal,
 }
 
 // After a failure, the next tick repeats the request.
-void LedgerReplica::request_master_index() {
-    const auto finish = [this](const assent_reply_t& reply) {
-        std::optional<uint64_t> index;
-        if (reply.outcome == ASSENT_ANSWERED) {
-            const std::string answer(view_bytes(reply.data, reply.length));
-            char* end = nullptr;
-            const uint64_t number = std::strtoull(answer.c_str(), &end, 10);
-            if (!answer.empty() && !*end) index = number;
-        }
-        barrier_.finish_request(index);
-        if (index) schedule_requests();
-    };
-    application_.query_master(kIndexQuery, kDaemonTimeoutUs, finish);
+void LedgerReplica::request_barrier() {
+    application_.request_barrier(kDaemonTimeoutUs, [this](const assent_reply_t& reply) {
+        const bool has_succeeded = reply.outcome == ASSENT_ANSWERED;
+        barrier_.finish_request(has_succeeded);
+        if (has_succeeded) schedule_requests();
+    });
 }
 
 void LedgerReplica::expire_lease(const pb::Lease& lease, int64_t timeout_us, ReadDone done) {
@@ -508,7 +531,7 @@ void LedgerReplica::expire_lease(const pb::Lease& lease, int64_t timeout_us, Rea
     pb::Command& command = *entry.add_commands();
     command.mutable_expire()->set_id(lease.id());
     command.mutable_expire()->set_renewed(lease.renewed());
-    Handle& handle = any_daemon_client_ ? *any_daemon_client_ : local_client_;
+    Handle& handle = any_daemon_reserve_client_ ? *any_daemon_reserve_client_ : reserve_client_;
     handle.write(entry.SerializeAsString(), timeout_us,
                  [done = std::move(done)](const assent_reply_t& reply) {
                      done(to_write_status(reply));
@@ -539,13 +562,28 @@ void LedgerReplica::run_tick() {
         const int64_t now_us = raw_now_us();
         batcher_.expire_calls(now_us);
         barrier_.expire_readers(now_us);
-        maintenance_.run_due_tasks(*machine_, now_us);
+        run_maintenance();
         send_requests();
         if (!garbage_timer_) collect_garbage();
         if (now_us >= next_save_us_) request_save();
         if (now_us >= next_status_us_) refresh_node_ids();
         update_state();
     });
+}
+
+int64_t LedgerReplica::read_lease_clock_us() const {
+    uint64_t time_us = 0;
+    if (assent_lease_clock_get(application_.get(), &time_us) != CS_OK)
+        throw Failure(fmt::format("cannot read the lease clock: {}", assent_error_detail()));
+    return int64_t(time_us);
+}
+
+void LedgerReplica::start_lease_deadlines() {
+    machine_->start_lease_deadlines([this] { return read_lease_clock_us(); });
+}
+
+void LedgerReplica::run_maintenance() {
+    maintenance_.run_due_tasks(*machine_, raw_now_us(), read_lease_clock_us());
 }
 
 void LedgerReplica::request_save() {
@@ -598,12 +636,13 @@ void LedgerReplica::refresh_node_ids() {
 
 void LedgerReplica::update_state() {
     const Position& position = machine_->position();
-    const bool is_readable = !machine_->is_awaiting_bump();
+    const bool is_readable = is_store_valid_ == true && !machine_->is_awaiting_bump();
     const bool is_serving = is_readable && (is_attached_ || raw_now_us() < grace_deadline_us_);
     has_changed_ = has_changed_ || is_serving != state_.is_serving;
     state_.is_serving = is_serving;
-    state_.is_forwarding =
-        any_daemon_client_ && is_readable && !(is_attached_ && is_corosync_member_);
+    // Watches read the local store even while other requests are forwarded.
+    state_.is_forwarding = any_daemon_client_ && is_store_valid_ != false &&
+                           !machine_->is_awaiting_bump() && !(is_attached_ && is_corosync_member_);
     state_.applied = position.applied;
     state_.cluster_id = std::max<uint64_t>(position.cluster_high ^ position.cluster_low, 1);
     barrier_.set_readable_index(is_readable ? std::optional(position.applied) : std::nullopt);

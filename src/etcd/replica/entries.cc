@@ -2,6 +2,8 @@
 
 #include <utility>
 
+#include "etcd/store/validation.h"
+
 namespace assent::etcd {
 
 Status parse_entry(std::string_view data, pb::Entry& entry) {
@@ -24,6 +26,12 @@ std::string encode_no_op_entry() {
     // The origin is arbitrary. It only keeps the encoded entry from being empty.
     entry.set_origin(1);
     return entry.SerializeAsString();
+}
+
+bool may_use_disk_reserve(const pb::Command& command) {
+    return command.has_keep_alive() || command.has_expire() || command.has_revoke() ||
+           command.has_delete_range() || command.has_compact() ||
+           (command.has_txn() && !contains_put(command.txn()));
 }
 
 bool can_forward(const pb::Command& command) {

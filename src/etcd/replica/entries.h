@@ -20,6 +20,9 @@ Status parse_entry(std::string_view data, pb::Entry& entry);
 // Returns an entry without commands.
 std::string encode_no_op_entry();
 
+// Returns whether a command only renews or ends leases or frees space, so that it may use the
+// ledger's disk reserve.
+bool may_use_disk_reserve(const pb::Command& command);
 // Returns whether a command may be sent through another node's daemon.
 bool can_forward(const pb::Command& command);
 // Returns an entry whose result is returned in the reply to the write.

@@ -52,9 +52,9 @@ class Handle {
         check_queued(request, assent_write(handle_, data.data(), data.size(),
                                            to_timeout_ms(timeout_us), deliver_reply, request));
     }
-    void query_master(std::string_view data, int64_t timeout_us, ReplyFn done) {
+    void request_barrier(int64_t timeout_us, ReplyFn done) {
         Request* request = add_request(std::move(done));
-        check_queued(request, assent_read(handle_, ASSENT_READ_MASTER, 0, data.data(), data.size(),
+        check_queued(request, assent_read(handle_, ASSENT_READ_BARRIER, 0, nullptr, 0,
                                           to_timeout_ms(timeout_us), deliver_reply, request));
     }
     void get_status(int64_t timeout_us, ReplyFn done) {

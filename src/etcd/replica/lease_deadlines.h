@@ -10,7 +10,7 @@
 namespace assent::etcd {
 
 // Each node counts a lease's time from when it applied the last renewal, which is never before the
-// holder requested it. All times are microseconds of a monotonic clock.
+// holder requested it. All times are microseconds of assent_lease_clock_get(3).
 class LeaseDeadlines {
   public:
     static constexpr int64_t kRetryUs = 1'000'000;
@@ -29,8 +29,8 @@ class LeaseDeadlines {
         leases_.erase(found);
     }
 
-    // Extends each lease so that at least half of its TTL remains, because clients could not renew
-    // leases while there was no master.
+    // Extends each lease so that at least half of its TTL remains, because clients need time to
+    // find the new master.
     void extend_after_election(int64_t now_us) {
         for (auto& [id, times] : leases_) {
             if (times.deadline_us >= now_us + times.ttl_us / 2) continue;

@@ -16,13 +16,13 @@ constexpr int64_t kSamplesPerRetention = 20;
 
 }  // namespace
 
-void Maintenance::run_due_tasks(StateMachine& machine, int64_t now_us) {
+void Maintenance::run_due_tasks(StateMachine& machine, int64_t now_us, int64_t lease_clock_us) {
     const bool is_master = replica_.state().is_master;
     if (is_master && machine.needs_stamp())
         propose_stamp(now_us);
     else
         next_stamp_us_ = stamp_delay_us_ = 0;
-    if (is_master) expire_leases(machine, now_us);
+    if (is_master) expire_leases(machine, lease_clock_us);
     log_alarm_change(machine.store());
 
     // A new master checks immediately, so that its quota applies to the first writes of clients.
@@ -52,9 +52,9 @@ void Maintenance::log_alarm_change(const Store& store) {
     }
 }
 
-void Maintenance::expire_leases(StateMachine& machine, int64_t now_us) {
+void Maintenance::expire_leases(StateMachine& machine, int64_t lease_clock_us) {
     const size_t limit = kMaxExpiriesInFlight - expiries_in_flight_;
-    for (const int64_t id : machine.lease_deadlines().take_expired(now_us, limit)) {
+    for (const int64_t id : machine.lease_deadlines().take_expired(lease_clock_us, limit)) {
         const auto found = machine.store().leases().find(id);
         if (found == machine.store().leases().end()) {
             machine.lease_deadlines().remove(id);

@@ -17,8 +17,9 @@ class Maintenance {
     Maintenance(const ReplicaOptions& options, Replica& replica, Handle& stamped_handle)
         : options_(options), replica_(replica), stamped_handle_(stamped_handle) {}
 
-    // Starts the work that is due. Call it regularly on every node.
-    void run_due_tasks(StateMachine& machine, int64_t now_us);
+    // Starts the work that is due. Call it regularly on every node, with the monotonic time and
+    // the lease clock.
+    void run_due_tasks(StateMachine& machine, int64_t now_us, int64_t lease_clock_us);
 
   private:
     struct Sample {
@@ -27,7 +28,7 @@ class Maintenance {
     };
 
     void log_alarm_change(const Store& store);
-    void expire_leases(StateMachine& machine, int64_t now_us);
+    void expire_leases(StateMachine& machine, int64_t lease_clock_us);
     void propose_stamp(int64_t now_us);
     void limit_history(StateMachine& machine, int64_t now_us);
     void propose_setting(pb::Command command);

@@ -26,11 +26,12 @@ bool ReadBarrier::start_request() {
     return true;
 }
 
-void ReadBarrier::finish_request(std::optional<uint64_t> index) {
+void ReadBarrier::finish_request(bool has_succeeded) {
     is_requesting_ = false;
     for (Reader& reader : std::exchange(in_request_, {})) {
-        if (index)
-            by_index_.emplace(*index, std::move(reader));
+        // The store has the writes already, but reads may be suspended.
+        if (has_succeeded)
+            by_index_.emplace(0, std::move(reader));
         else
             before_request_.push_back(std::move(reader));
     }

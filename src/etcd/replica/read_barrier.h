@@ -9,22 +9,22 @@
 
 namespace assent::etcd {
 
-// All waiting readers share one request for the master's index. Times are monotonic microseconds.
+// All waiting readers share one ASSENT_READ_BARRIER request. Times are monotonic microseconds.
 class ReadBarrier {
   public:
     static constexpr size_t kMaxReaders = 65'536;
 
-    // Adds a reader that waits for the next request for the master's index. A request that is
-    // already in flight could return an outdated index.
+    // Adds a reader that waits for the next request. A request that is already in flight could miss
+    // writes that were confirmed before the reader arrived.
     void wait_for_master(int64_t deadline_us, Replica::ReadDone done);
     // Adds a reader that needs the write at `index`.
     void wait_for_index(uint64_t index, int64_t deadline_us, Replica::ReadDone done);
 
-    // Returns whether the caller must request the master's index now and then call
-    // finish_request(). Only one request is in progress at a time.
+    // Returns whether the caller must send a request now and then call finish_request().
+    // Only one request is in progress at a time.
     bool start_request();
-    // Without an index, the readers wait for the next request.
-    void finish_request(std::optional<uint64_t> index);
+    // After a failure, the readers wait for the next request.
+    void finish_request(bool has_succeeded);
 
     // Sets the index up to which reads may be served, or suspends reads.
     void set_readable_index(std::optional<uint64_t> index);

@@ -26,7 +26,8 @@ class Replica {
         uint64_t applied = 0;
         // Whether this node is the master and has applied all writes of earlier masters.
         bool is_master = false;
-        // False while assentd is down, and after a restore until the revision has been raised.
+        // False while assentd is down or reports the store as invalid, and after a restore until
+        // the revision has been raised.
         bool is_serving = false;
         // Whether store() cannot be brought up to date, but forward() may reach another node.
         bool is_forwarding = false;

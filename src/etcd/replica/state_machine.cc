@@ -1,6 +1,5 @@
 #include "etcd/replica/state_machine.h"
 
-#include "base/clock.h"
 #include "base/failure.h"
 #include "base/log.h"
 #include "etcd/replica/entries.h"
@@ -20,8 +19,11 @@ int64_t get_affected_lease(const pb::Command& command, const pb::CommandResult& 
 }  // namespace
 
 StateMachine::StateMachine(StoreImage image, const Position& position, uint32_t program_version)
-    : store_(std::move(image)), position_(position), program_version_(program_version) {
-    const int64_t now_us = raw_now_us();
+    : store_(std::move(image)), position_(position), program_version_(program_version) {}
+
+void StateMachine::start_lease_deadlines(LeaseClockFn read_lease_clock) {
+    read_lease_clock_ = std::move(read_lease_clock);
+    const int64_t now_us = read_lease_clock_();
     for (const auto& [id, state] : store_.leases())
         lease_deadlines_.renew(id, state.lease.ttl_s(), now_us);
 }
@@ -35,10 +37,13 @@ bool StateMachine::is_new() const {
     return !store_.metadata().cluster_high() && !store_.metadata().cluster_low();
 }
 
-bool StateMachine::is_awaiting_bump() const {
+bool StateMachine::has_revision_of(const assent_cluster_id_t& cluster) const {
     const pb::StoreMetadata& metadata = store_.metadata();
-    return !is_new() && (metadata.cluster_high() != position_.cluster_high ||
-                         metadata.cluster_low() != position_.cluster_low);
+    return metadata.cluster_high() == cluster.high && metadata.cluster_low() == cluster.low;
+}
+
+bool StateMachine::is_awaiting_bump() const {
+    return !is_new() && !has_revision_of({position_.cluster_high, position_.cluster_low});
 }
 
 bool StateMachine::needs_stamp() const {
@@ -58,20 +63,24 @@ void StateMachine::enable_version(const assent_entry_t& entry) {
     ASSENT_INFO("enabled store version {}, because all voters support it", entry.version);
 }
 
+// The revision is raised at the first stamped write of a new history. That write is the same on all
+// nodes, regardless of when a node attached or from which snapshot it started.
 void StateMachine::apply_stamp(const assent_entry_t& entry) {
     if (entry.version > store_.metadata().version()) enable_version(entry);
     position_.applied = entry.index;
     if (is_new()) {
-        store_.set_cluster(position_.cluster_high, position_.cluster_low);
-    } else if (entry.time_us && is_awaiting_bump()) {
+        store_.set_cluster(entry.history.high, entry.history.low);
+    } else if (entry.time_us && !has_revision_of(entry.history)) {
         pb::Command command;
         command.mutable_bump_revision()->set_minimum(store_.revision() + 1);
         const Status status = store_.apply(command, {entry.index, entry.time_us}, nullptr);
         if (!status.is_ok())
             throw Failure("cannot raise the revision of the restored store: " + status.message);
-        store_.set_cluster(position_.cluster_high, position_.cluster_low);
-        ASSENT_NOTICE("the store was restored from a backup, so its revision was raised to {}",
-                      store_.revision());
+        store_.set_cluster(entry.history.high, entry.history.low);
+        ASSENT_NOTICE(
+            "the group was recovered or restored from a backup, so the revision was "
+            "raised to {}",
+            store_.revision());
     }
 }
 
@@ -80,7 +89,7 @@ std::string StateMachine::apply_forwarded_entry(const assent_entry_t& entry,
     apply_stamp(entry);
     // A forwarded request has no time stamp with which to raise the revision after a restore. Its
     // result would contain revisions that clients may have seen with different contents.
-    if (is_awaiting_bump()) return encode_forwarded_result(kNoLeader, {});
+    if (!has_revision_of(entry.history)) return encode_forwarded_result(kNoLeader, {});
     const pb::Command& command = parsed.commands(0);
     pb::CommandResult result;
     const Status status =
@@ -109,7 +118,7 @@ void StateMachine::update_lease_deadline(int64_t id, uint64_t index) {
     if (found == store_.leases().end())
         lease_deadlines_.remove(id);
     else if (found->second.lease.renewed() == index)
-        lease_deadlines_.renew(id, found->second.lease.ttl_s(), raw_now_us());
+        lease_deadlines_.renew(id, found->second.lease.ttl_s(), read_lease_clock_());
 }
 
 }  // namespace assent::etcd

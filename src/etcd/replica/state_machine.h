@@ -19,15 +19,22 @@ class StateMachine {
     // Receives the outcome of a command that this process proposed.
     using ResultFn = std::function<void(uint64_t serial, const Status&, pb::CommandResult&)>;
 
-    // Every lease starts with its full TTL. Throws Failure if the image is inconsistent.
-    // Tests pass `program_version` to act as a later release.
+    // Returns the time in microseconds against which leases expire.
+    using LeaseClockFn = std::function<int64_t()>;
+
+    // Throws Failure if the image is inconsistent. Tests pass `program_version` to act as a later
+    // release.
     StateMachine(StoreImage image, const Position& position,
                  uint32_t program_version = kStoreVersion);
+
+    // Gives every lease its full TTL on `read_lease_clock`. Call it before applying an entry.
+    void start_lease_deadlines(LeaseClockFn read_lease_clock);
 
     Store& store() { return store_; }
     LeaseDeadlines& lease_deadlines() { return lease_deadlines_; }
     const Position& position() const { return position_; }
     bool is_cluster_known() const { return position_.cluster_high || position_.cluster_low; }
+    // Records the cluster to which assentd has attached this store.
     void set_cluster(const assent_cluster_id_t& cluster);
 
     // Returns whether the store comes from another cluster and its revision has not been raised.
@@ -48,6 +55,7 @@ class StateMachine {
   private:
     // Returns whether no entry has ever been applied to the store.
     bool is_new() const;
+    bool has_revision_of(const assent_cluster_id_t& cluster) const;
     void enable_version(const assent_entry_t& entry);
     void apply_stamp(const assent_entry_t& entry);
     void update_lease_deadline(int64_t id, uint64_t index);
@@ -56,6 +64,7 @@ class StateMachine {
     Position position_;
     const uint32_t program_version_;
     LeaseDeadlines lease_deadlines_;
+    LeaseClockFn read_lease_clock_;
 };
 
 }  // namespace assent::etcd

@@ -12,11 +12,12 @@
 namespace assent::etcd {
 
 // Lease renewals and expiries have their own queue and limits, so that other writes cannot delay
-// them. Times are monotonic microseconds.
+// them. Commands that free space have another queue, because they may use the ledger's disk
+// reserve. Times are monotonic microseconds.
 class WriteBatcher {
   public:
     static constexpr size_t kMaxEntryBytes = 128 << 10;
-    // These limits apply to each of the two queues. Few entries are in flight, so that batches grow
+    // These limits apply to each queue. Few entries are in flight, so that batches grow
     // under load.
     static constexpr size_t kMaxEntriesInFlight = 3;
     static constexpr size_t kMaxCalls = 32'768;
@@ -29,6 +30,8 @@ class WriteBatcher {
         int64_t deadline_us = 0;
         std::vector<uint64_t> serials;
         size_t lane = 0;
+        // Whether the entry only renews leases or frees space.
+        bool may_use_disk_reserve = false;
     };
 
     // `origin` must be random and not 0.
@@ -71,8 +74,8 @@ class WriteBatcher {
     const uint64_t origin_;
     uint64_t last_serial_ = 0;
     std::unordered_map<uint64_t, Call> calls_;
-    // The lane for leases comes first.
-    std::array<Lane, 2> lanes_;
+    // The lanes for leases, for commands that free space, and for all other commands.
+    std::array<Lane, 3> lanes_;
 };
 
 }  // namespace assent::etcd

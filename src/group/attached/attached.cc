@@ -7,6 +7,7 @@
 
 #include "base/log.h"
 #include "core/text.h"
+#include "group/history.h"
 
 namespace assent::attached {
 
@@ -82,6 +83,7 @@ void AttachedHost::attach(const AttachingProcess& process, const pb::Attach& att
         if (refusal.code == pb::BUSY && belongs_to_this_cluster &&
             Index(attach.applied()) > core_.durable())
             store_index_ahead_of_ledger_ = Index(attach.applied());
+        reply.set_invalidates_state(true);
         log_refusal(process, refusal.reason);
         return;
     }
@@ -110,7 +112,9 @@ void AttachedHost::attach(const AttachingProcess& process, const pb::Attach& att
         effective_attach.set_applied(0);
         effective_attach.set_durable(0);
     }
-    session_.emplace(effective_attach, options_.session, ports_.clients, process.session);
+    session_.emplace(effective_attach, options_.session, ports_.clients, process.session,
+                     [this](Index index) { return find_history_id(core_, index); });
+    session_->isolate_confirmed_writes(crash_tracker_.isolated_writes());
     if (!is_store_invalid_) session_->skip_to(skip_gap(session_->delivered_index()));
     process_ = process;
     is_active_ = is_announced_ = false;
@@ -332,13 +336,13 @@ void AttachedHost::handle_session_closed(uint64_t session) {
 }
 
 // Responses that have already arrived remain valid. Unanswered requests are sent again in the next
-// session.
+// session, except for the queries that a crash has interrupted.
 void AttachedHost::end_session(bool has_crashed) {
     process_replies();
     // The session has already ended if its last digest revealed a divergence.
     if (!session_) return;
     if (has_crashed) attribute_crash_to_write();
-    if (has_crashed) attribute_crash_to_query();
+    if (has_crashed) interrupt_running_queries();
     if (session_->ignored_response_count()) {
         ASSENT_NOTICE(
             "group {}: ignored {} late, duplicate or contradictory responses from the application "
@@ -361,30 +365,31 @@ void AttachedHost::end_session(bool has_crashed) {
 void AttachedHost::attribute_crash_to_write() {
     const std::optional<SocketSession::CurrentWrite> current = session_->current_write();
     if (!current) return;
-    crash_tracker_.record_crash(current->entry, current->highest_prepare_index,
-                                ports_.clock.raw_us());
-    last_crash_description_ =
-        fmt::format("the application crashed {} times while processing the {}write at index {}",
-                    crash_tracker_.crash_count(current->entry),
-                    current->confirmed ? "confirmed " : "", current->entry.index);
+    crash_tracker_.record_suspected_prepares(current->highest_prepare_index);
+    const IndexRange& unapplied = current->unapplied;
+    if (!unapplied.is_empty()) crash_tracker_.record_suspected_writes(unapplied);
+    if (unapplied.first != unapplied.last) {
+        last_crash_description_ = fmt::format(
+            "the application crashed while processing one of the confirmed writes at indexes {} "
+            "to {}; further crashes will identify the write",
+            unapplied.first, unapplied.last);
+    } else {
+        crash_tracker_.record_crash(current->entry, ports_.clock.raw_us());
+        last_crash_description_ =
+            fmt::format("the application crashed {} times while processing the {}write at index {}",
+                        crash_tracker_.crash_count(current->entry),
+                        unapplied.is_empty() ? "" : "confirmed ", current->entry.index);
+    }
     ASSENT_LOG(lifecycle_log_level(LOG_WARNING), "group {}: {}", group_, last_crash_description_);
 }
 
-// Fails a query after three crashes, because one bad query would otherwise crash the application
-// after every restart. If a write was also in progress, the write might have caused the crashes. It
-// is rejected after three crashes too, so the query gets one more attempt without it.
-void AttachedHost::attribute_crash_to_query() {
-    const auto found = queries_.find(session_->current_query());
-    if (found == queries_.end()) return;
-    const unsigned max_crashes = CrashTracker::kMaxCrashes + (session_->current_write() ? 1 : 0);
-    if (++found->second.crash_count < max_crashes) return;
-    local_responses_.push_back(
-        {found->first,
-         Error{fmt::format("the application crashed {} times while processing this query; check "
-                           "its log for the cause",
-                           found->second.crash_count)},
-         reported_applied_index_});
-    queries_.erase(found);
+// Any of the queries that the application has received may have caused the crash, because the
+// application batches its responses.
+void AttachedHost::interrupt_running_queries() {
+    std::erase_if(queries_, [this](const auto& item) {
+        if (item.second.is_sent) interrupted_queries_.push_back(item.first);
+        return item.second.is_sent;
+    });
 }
 
 void AttachedHost::handle_message(uint64_t session, const pb::FromApplication& message) {
@@ -420,6 +425,15 @@ void AttachedHost::set_role(bool master, Epoch epoch) {
     is_master_ = master;
     epoch_ = epoch;
     reset_role();
+}
+
+// Nothing is sent during a replay. A new process therefore serves nothing yet, whereas a process
+// that has outlived the daemon continues to serve a state that has not moved backwards.
+void AttachedHost::send_validity_if_known() {
+    if (!session_ || !is_active_) return;
+    const std::string invalid_reason = explain_invalid_state();
+    if (!invalid_reason.empty() || (is_announced_ && session_->applied() >= replay_end_index_))
+        session_->send_validity(invalid_reason);
 }
 
 void AttachedHost::reset_role() {
@@ -567,13 +581,24 @@ void AttachedHost::set_diverged(const std::string& reason) {
 void AttachedHost::disconnect(const std::string& reason, pb::Code code) {
     if (!session_) return;
     const uint64_t session = process_.session;
+    if (is_active_) session_->send_validity(reason);
     end_session(false);
     ports_.clients.close(session, code, reason);
 }
 
-void AttachedHost::disconnect_diverged() {
-    disconnect(fmt::format("the application's state differs from that on the other nodes: {}; {}",
-                           divergence_, kEmptyStoreHint));
+void AttachedHost::disconnect_diverged() { disconnect(describe_divergence()); }
+
+std::string AttachedHost::describe_divergence() const {
+    if (divergence_.empty()) return {};
+    return fmt::format("the application's state differs from that on the other nodes: {}; {}",
+                       divergence_, kEmptyStoreHint);
+}
+
+void AttachedHost::compare_at(Index index) {
+    if (!session_ || !is_announced_ || snapshots_.pending_restore() || snapshots_.is_loading() ||
+        needs_snapshot())
+        return;
+    session_->schedule_digest(index, ports_.clock.raw_us());
 }
 
 void AttachedHost::handle_store_replaced() {
@@ -631,6 +656,12 @@ void AttachedHost::query(Token token, Index after, const std::string& request, u
     queries_[token] = {after, request};
 }
 
+bool AttachedHost::is_running_query(Token token) const {
+    const auto found = queries_.find(token);
+    if (found != queries_.end()) return found->second.is_sent;
+    return std::count(interrupted_queries_.begin(), interrupted_queries_.end(), token) != 0;
+}
+
 void AttachedHost::look_up_result(Token token, Index index) {
     const auto found = results_.find(index);
     if (found != results_.end() && found->second) {
@@ -658,6 +689,7 @@ void AttachedHost::flush() {
     send_pending_work();
     // Sending can produce further results, for example for entries that were already accepted.
     process_replies();
+    send_validity_if_known();
     publish_lease();
 }
 
@@ -701,7 +733,15 @@ void AttachedHost::process_replies() {
     for (const auto& reply : std::exchange(local_responses_, {})) {
         listener_.on_query_response(reply.token, reply.response, reply.applied);
     }
-    for (const auto& [index, digest] : replies.digests) listener_.on_digest(index, digest);
+    for (Token token : std::exchange(interrupted_queries_, {}))
+        listener_.on_query_interrupted(token);
+    for (const Replies::Digest& digest : replies.digests) {
+        // The shorter of two durations counts, because a single one may include a pause of the
+        // application, which would suspend the comparisons for much longer.
+        const int64_t previous_us = std::exchange(last_digest_duration_us_, digest.duration_us);
+        listener_.on_digest_duration(std::min(previous_us, digest.duration_us));
+        listener_.on_digest(digest.index, digest.value);
+    }
     for (const auto& reply : replies.responses) {
         if (queries_.erase(reply.token))
             listener_.on_query_response(reply.token, reply.response, reply.applied);
@@ -720,10 +760,10 @@ void AttachedHost::process_results(const std::vector<AppliedResult>& results) {
     report_results_digest(*before, reported_applied_index_);
 }
 
-// Reports a digest of the write results at the same indexes as the state digests, so that all nodes
-// cover the same writes.
+// Reports a digest of the write results at each multiple of the span, so that all nodes cover the
+// same writes.
 void AttachedHost::report_results_digest(Index before, Index applied) {
-    const uint64_t interval = options_.session.digest_every;
+    const uint64_t interval = options_.results_digest_span;
     if (!interval || applied.value / interval == before.value / interval) return;
     const Index upto(applied.value / interval * interval);
     const Index from(upto.value - interval);
@@ -812,13 +852,14 @@ void AttachedHost::send_prepares() {
 }
 
 void AttachedHost::send_queries() {
+    if (session_->applied() < replay_end_index_) return;
     const int64_t now = ports_.clock.raw_us();
     for (auto& [token, pending_query] : queries_) {
         if (pending_query.is_sent || pending_query.after > session_->applied()) continue;
         // assent_read(3) guarantees that the application is notified of its role before it receives
         // a linearizable read.
         if (is_master_ && !sent_role_->first && is_in_current_epoch(pending_query.after)) continue;
-        if (!session_->can_query()) return;
+        if (!session_->can_query(now)) return;
         pending_query.is_sent = true;
         session_->query(token, pending_query.request, now);
     }
@@ -827,9 +868,12 @@ void AttachedHost::send_queries() {
 // ---- Health
 
 void AttachedHost::tick(int64_t now_us) {
-    if (session_ && is_active_ && now_us - last_ping_us_ >= options_.hang_timeout_us / 4) {
+    const int64_t ping_interval_us = options_.hang_timeout_us / 4;
+    if (session_ && is_active_ && now_us - last_ping_us_ >= ping_interval_us) {
         last_ping_us_ = now_us;
-        session_->ping(now_us);
+        // The margin lets the lease clock keep running if the next Ping is somewhat late.
+        constexpr int64_t kMarginUs = 5 * kTickUs;
+        session_->ping(now_us, core_.can_accept_renewals() ? ping_interval_us + kMarginUs : 0);
     }
     if (!attach_times_us_.empty() && now_us - attach_times_us_.back() > kRestartWindowUs)
         is_in_restart_loop_ = false;
@@ -842,9 +886,7 @@ HostStatus AttachedHost::status(int64_t now_us) const {
     status.reason = last_crash_description_;
     if (!divergence_.empty()) {
         status.state = AppState::diverged;
-        status.reason =
-            fmt::format("the application's state differs from that on the other nodes: {}; {}",
-                        divergence_, kEmptyStoreHint);
+        status.reason = describe_divergence();
         return status;
     }
     if (!session_) {

@@ -29,6 +29,8 @@ struct AttachedOptions {
     // slow if it completes none of its pending work within this time.
     int64_t hang_timeout_us = 1'000'000;
     SessionLimits session;
+    // The number of entries whose write results one digest covers. 0 disables these digests.
+    uint64_t results_digest_span = 0;
     // The size of one ledger read when the application is catching up.
     uint64_t read_bytes = 1 << 20;
     // The description of a divergence that was recorded before the daemon started, or empty if
@@ -70,9 +72,8 @@ class AttachedHost final : public ApplicationHost {
     // Handles the loss of the decided entries from index `from` on. If the application may have
     // applied any of them, marks its store as invalid and disconnects it.
     void handle_undone_entries(Index from);
-    // Records that the application's state differs from the majority's, as described by `reason`,
-    // and disconnects the application. The store cannot be used again until it has been replaced.
-    void set_diverged(const std::string& reason);
+    // Also disconnects the application.
+    void set_diverged(const std::string& reason) override;
     // Records that the application's recent write results differ from the majority's. The
     // application stays attached, because its state may still be correct. An empty `reason` clears
     // the condition.
@@ -99,9 +100,11 @@ class AttachedHost final : public ApplicationHost {
     void prepare(std::vector<EntryPtr> entries) override;
     void on_decided(Index upto) override;
     void query(Token token, Index after, const std::string& request, uint64_t user_key) override;
+    bool is_running_query(Token token) const override;
     void look_up_result(Token token, Index index) override;
     void forget(Token token) override;
     bool needs_snapshot() const override;
+    void compare_at(Index index) override;
     void flush() override;
     void tick(int64_t now_us) override;
     void maybe_request_checkpoint(bool is_ledger_held, int64_t now_us) override;
@@ -113,8 +116,6 @@ class AttachedHost final : public ApplicationHost {
         Index after;
         std::string request;
         bool is_sent = false;
-        // The number of times the application crashed while it was processing this query.
-        unsigned crash_count = 0;
     };
 
     // ---- ApplicationHost
@@ -125,6 +126,7 @@ class AttachedHost final : public ApplicationHost {
     void on_loaded(Index index) override;
     void on_load_failed() override;
     HostStatus status(int64_t now_us) const override;
+    std::string describe_divergence() const override;
     int log_level() const override { return lifecycle_log_level(LOG_NOTICE); }
 
     Refusal check_attach(const AttachingProcess& process, const pb::Attach& attach) const;
@@ -155,7 +157,7 @@ class AttachedHost final : public ApplicationHost {
     void disconnect(const std::string& reason, pb::Code code = pb::BAD_CONFIGURATION);
     void disconnect_diverged();
     void attribute_crash_to_write();
-    void attribute_crash_to_query();
+    void interrupt_running_queries();
     void announce_session();
     void process_replies();
     void record_prepare_latency(const Replies& replies);
@@ -166,6 +168,7 @@ class AttachedHost final : public ApplicationHost {
     void reset_role();
     bool is_in_current_epoch(Index index) const;
     void send_role_if_changed();
+    void send_validity_if_known();
     void send_prepares();
     void send_queries();
 
@@ -196,6 +199,7 @@ class AttachedHost final : public ApplicationHost {
     bool is_master_ = false;
     Epoch epoch_;
     int64_t last_ping_us_ = 0;
+    int64_t last_digest_duration_us_ = 0;
     int64_t next_gap_check_us_ = 0;
     // Whether the current session's application supports CheckpointRequest.
     bool supports_checkpoints_ = false;
@@ -250,6 +254,8 @@ class AttachedHost final : public ApplicationHost {
     std::map<Token, PendingQuery> queries_;
     // Responses that the host produced itself, such as cached results, and has not reported yet.
     std::vector<Replies::QueryResponse> local_responses_;
+    // The queries that a crash has interrupted and that have not been reported yet.
+    std::vector<Token> interrupted_queries_;
 
     // The refusal reasons that were logged since the last successful attach.
     std::set<std::string> logged_refusals_;

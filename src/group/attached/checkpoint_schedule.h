@@ -4,9 +4,13 @@
 // keeps the ledger larger than ledger_retain_bytes. A checkpoint of a large state is expensive, so
 // the next request waits for a multiple of the time that the last one took, unless the ledger has
 // used a significant part of the space that it may grow into.
+//
+// A request is also made when a write has not been durable in the application for a while, so that
+// an application that cannot save is reported even if there are few writes.
 #pragma once
 
 #include <algorithm>
+#include <utility>
 
 #include "group/ports.h"
 
@@ -19,6 +23,10 @@ class CheckpointSchedule {
     static constexpr int64_t kTimeoutUs = 60'000'000;
     // The ratio of the pause after a checkpoint to the duration of that checkpoint.
     static constexpr int64_t kPauseFactor = 10;
+    // A checkpoint that the ledger does not need is requested once a write has been unsaved for
+    // this long, and for at least kRoutinePauseFactor times the typical duration of a checkpoint.
+    static constexpr int64_t kMaxUnsavedUs = 30'000'000;
+    static constexpr int64_t kRoutinePauseFactor = 100;
 
     struct Input {
         ports::LedgerStats ledger;
@@ -37,20 +45,28 @@ class CheckpointSchedule {
             is_overdue_ = false;
             deadline_us_ = now_us + kTimeoutUs;
         }
+        if (input.durable > durable_ || input.durable >= input.last_write || !unsaved_since_us_)
+            unsaved_since_us_ = now_us;
         durable_ = input.durable;
-        if (requested_ && (durable_ >= requested_ || !input.ledger.exceeds_retention)) {
+        // The last write can lie below the requested index after an older snapshot was restored.
+        const bool has_saved_all = durable_ >= input.last_write && !input.should_wait;
+        if (requested_ && (durable_ >= requested_ || has_saved_all)) {
             // The cost of a checkpoint is limited, because most of a long wait is probably a fault.
-            pause_until_us_ = now_us + kPauseFactor * std::min(now_us - sent_us_, kTimeoutUs);
+            const int64_t duration_us = std::min(now_us - sent_us_, kTimeoutUs);
+            pause_until_us_ = now_us + kPauseFactor * duration_us;
+            // A single slow checkpoint may be a fault, and must not suspend the routine ones.
+            typical_duration_us_ =
+                std::min(duration_us, std::exchange(last_duration_us_, duration_us));
             requested_ = Index();
             is_overdue_ = false;
             // The ledger's statistics do not reflect the new durable index yet.
             return {};
         }
-        // Entries above the compaction point cannot be dropped, whatever the durable index is.
-        const Index wanted = std::min(input.ledger.compaction_point, input.last_write);
-        if (!input.ledger.exceeds_retention || durable_ >= wanted || input.should_wait) return {};
+        const Index wanted = select_index(input, now_us);
+        if (durable_ >= wanted || input.should_wait) return {};
         if (!requested_) {
-            if (now_us < pause_until_us_ && !is_urgent(input.ledger)) return {};
+            const bool is_paused = now_us < pause_until_us_ && input.ledger.exceeds_retention;
+            if (is_paused && !is_urgent(input.ledger)) return {};
         } else if (is_sent_) {
             if (now_us < deadline_us_) return {};
             is_overdue_ = true;
@@ -67,6 +83,17 @@ class CheckpointSchedule {
     bool is_overdue() const { return is_overdue_; }
 
   private:
+    // Returns the index that should be durable, or 0 if there is no reason for a checkpoint.
+    Index select_index(const Input& input, int64_t now_us) const {
+        if (requested_) return std::min(requested_, input.last_write);
+        // Entries above the compaction point cannot be dropped, whatever the durable index is.
+        const Index droppable = std::min(input.ledger.compaction_point, input.last_write);
+        if (input.ledger.exceeds_retention && durable_ < droppable) return droppable;
+        const int64_t limit_us =
+            std::max(kMaxUnsavedUs, kRoutinePauseFactor * typical_duration_us_);
+        return now_us - unsaved_since_us_ >= limit_us ? input.last_write : Index();
+    }
+
     // Returns whether the ledger has used a quarter of the space between its retention and its
     // quota or a full disk. The rest is left for the writes that arrive during the checkpoint.
     static bool is_urgent(const ports::LedgerStats& ledger) {
@@ -81,6 +108,11 @@ class CheckpointSchedule {
     bool is_overdue_ = false;
     // The durable index at the last call of advance().
     Index durable_;
+    // When the durable index last advanced or included all writes, or 0 before the first call.
+    int64_t unsaved_since_us_ = 0;
+    int64_t last_duration_us_ = 0;
+    // The shorter of the last two durations.
+    int64_t typical_duration_us_ = 0;
     int64_t sent_us_ = 0;
     int64_t deadline_us_ = 0;
     int64_t pause_until_us_ = 0;

@@ -6,24 +6,47 @@
 
 #include <algorithm>
 #include <map>
-#include <optional>
+#include <utility>
 
 #include "core/types.h"
 
 namespace assent::attached {
 
+// The indexes from `first` to `last`. The range is empty if both are 0.
+struct IndexRange {
+    Index first;
+    Index last;
+
+    bool is_empty() const { return !first; }
+    bool contains(Index index) const { return first <= index && index <= last; }
+    bool overlaps(const IndexRange& other) const {
+        return first <= other.last && other.first <= last;
+    }
+};
+
 class CrashTracker {
   public:
     static constexpr unsigned kMaxCrashes = 3;
 
-    // Records a crash while `entry` was being processed. `highest` is the highest index with an
-    // unanswered prepare request at that time.
-    void record_crash(const Position& entry, Index highest_prepare_index, int64_t now_us) {
+    // Records a crash while `entry` was being processed.
+    void record_crash(const Position& entry, int64_t now_us) {
         CrashRecord& record = crashes_[entry];
         ++record.count;
         record.last_crash_us = now_us;
-        last_isolated_index_ = std::max(last_isolated_index_, highest_prepare_index);
     }
+    // Records a crash while the prepare requests up to `upto` were unanswered.
+    void record_suspected_prepares(Index upto) {
+        last_isolated_index_ = std::max(last_isolated_index_, upto);
+    }
+    // Records a crash while the confirmed writes in `unapplied` were in progress. Delivering writes
+    // one at a time is slow, so a range is isolated only if it has been suspected before.
+    void record_suspected_writes(const IndexRange& unapplied) {
+        const bool is_repeated = unapplied.overlaps(std::exchange(suspected_writes_, unapplied));
+        isolated_writes_ =
+            is_repeated || unapplied.first == unapplied.last ? unapplied : IndexRange();
+    }
+    // Returns the confirmed writes that must be delivered one at a time.
+    const IndexRange& isolated_writes() const { return isolated_writes_; }
     bool is_rejected(const Position& entry, int64_t now_us) const {
         const auto found = crashes_.find(entry);
         return found != crashes_.end() && found->second.count >= kMaxCrashes &&
@@ -39,6 +62,7 @@ class CrashTracker {
     // Discards the crash counts of the entries up to `upto`, which have been applied.
     void forget(Index upto) {
         std::erase_if(crashes_, [upto](const auto& record) { return record.first.index <= upto; });
+        if (suspected_writes_.last <= upto) suspected_writes_ = isolated_writes_ = {};
     }
 
   private:
@@ -55,6 +79,9 @@ class CrashTracker {
 
     std::map<Position, CrashRecord> crashes_;
     Index last_isolated_index_;
+    // The confirmed writes that were in progress at the last crash.
+    IndexRange suspected_writes_;
+    IndexRange isolated_writes_;
 };
 
 }  // namespace assent::attached

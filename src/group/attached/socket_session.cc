@@ -10,6 +10,9 @@ namespace assent::attached {
 namespace {
 
 constexpr size_t kMaxTrackedWrites = 65'536;
+// An application whose Pong is this late receives no further queries. They could otherwise not be
+// sent to another master if the application turns out to be hung.
+constexpr int64_t kMaxPongDelayForQueriesUs = 50'000;
 
 // Copies the stamp of `entry`, if it has one, to a Prepare or Confirm message.
 template <typename Message> void copy_stamp(const Entry& entry, Message& message) {
@@ -18,14 +21,15 @@ template <typename Message> void copy_stamp(const Entry& entry, Message& message
     stamp.set_time_us(entry.stamp->time_us);
     stamp.set_node(entry.stamp->node.value);
     stamp.set_version(entry.stamp->version);
+    stamp.set_elapsed_us(entry.stamp->elapsed_us);
     stamp.set_seed(derive_seed(entry));
 }
 
 }  // namespace
 
 SocketSession::SocketSession(const pb::Attach& attach, const SessionLimits& limits,
-                             ports::Clients& clients, uint64_t id)
-    : limits_(limits), clients_(clients), id_(id),
+                             ports::Clients& clients, uint64_t id, HistoryFn find_history)
+    : limits_(limits), clients_(clients), id_(id), find_history_(std::move(find_history)),
       max_pending_(attach.max_pending() ? std::min<size_t>(attach.max_pending(), limits.max_pending)
                                         : limits.max_pending),
       supports_digests_(attach.digests()), supports_snapshots_(attach.snapshots()),
@@ -37,16 +41,20 @@ SocketSession::SocketSession(const pb::Attach& attach, const SessionLimits& limi
 
 bool SocketSession::can_deliver() const {
     const bool empty = unapplied_writes_.empty();
+    if (is_applying_isolated_write()) return false;
+    if (!empty && isolated_writes_.contains(next(delivered_index_))) return false;
     return (empty || (unapplied_writes_.size() < limits_.window_entries &&
                       unapplied_bytes_ < limits_.window_bytes)) &&
            clients_.queued_bytes(id_) < limits_.max_queued_bytes;
 }
 
 void SocketSession::deliver(const DecidedEntry& decided, int64_t now_us) {
-    const Entry& entry = *decided.entry;
     send_decided_entry(decided, now_us);
-    if (supports_digests_ && limits_.digest_every && entry.index.value % limits_.digest_every == 0)
-        request_digest();
+    if (delivered_index_ == scheduled_digest_index_) request_digest(now_us);
+}
+
+bool SocketSession::is_applying_isolated_write() const {
+    return !unapplied_writes_.empty() && isolated_writes_.contains(unapplied_writes_.back().index);
 }
 
 void SocketSession::send_decided_entry(const DecidedEntry& decided, int64_t now_us) {
@@ -74,6 +82,11 @@ void SocketSession::send_decided_entry(const DecidedEntry& decided, int64_t now_
     } else {
         message.mutable_confirm()->set_index(entry.index.value);
         message.mutable_confirm()->set_epoch(entry.epoch.value);
+        if (const ClusterId history = find_history_(entry.index);
+            history != std::exchange(sent_history_, history)) {
+            message.mutable_confirm()->set_history_high(history.high);
+            message.mutable_confirm()->set_history_low(history.low);
+        }
         if (is_prepared && keeps_prepares_) {
             message.mutable_confirm()->set_prepared(true);
         } else {
@@ -88,10 +101,20 @@ void SocketSession::send_decided_entry(const DecidedEntry& decided, int64_t now_
     send(std::move(message));
 }
 
+void SocketSession::schedule_digest(Index index, int64_t now_us) {
+    if (!supports_digests_ || index < delivered_index_) return;
+    scheduled_digest_index_ = index;
+    if (delivered_index_ == index) request_digest(now_us);
+}
+
 // The application may ignore a digest request, so it does not count as pending work.
-void SocketSession::request_digest() {
+void SocketSession::request_digest(int64_t now_us) {
+    scheduled_digest_index_ = Index();
+    // An idle group is compared at the same index again.
+    std::erase_if(digest_requests_,
+                  [this](const DigestRequest& old) { return old.index == delivered_index_; });
     if (digest_requests_.size() >= limits_.max_digest_requests) digest_requests_.pop_front();
-    digest_requests_.push_back(delivered_index_);
+    digest_requests_.push_back({delivered_index_, now_us});
     last_digest_index_ = std::max(last_digest_index_, delivered_index_);
     pb::ToApplication message;
     message.mutable_digest()->set_index(delivered_index_.value);
@@ -101,6 +124,7 @@ void SocketSession::request_digest() {
 bool SocketSession::can_prepare(Index index, bool is_isolated) const {
     const size_t pending = prepares_.size() - prepares_.count(index) + unapplied_writes_.size();
     if (is_isolated && (unanswered_prepare_count_ || !unapplied_writes_.empty())) return false;
+    if (is_applying_isolated_write()) return false;
     return pending < max_pending_ && unapplied_bytes_ < limits_.window_bytes &&
            clients_.queued_bytes(id_) < limits_.max_queued_bytes;
 }
@@ -141,7 +165,9 @@ void SocketSession::withdraw(Index from) {
     send(std::move(message));
 }
 
-bool SocketSession::can_query() const {
+bool SocketSession::can_query(int64_t now_us) const {
+    if (ping_sent_us_ && now_us - ping_sent_us_ >= kMaxPongDelayForQueriesUs) return false;
+    if (is_applying_isolated_write()) return false;
     return queries_.size() < limits_.max_queries &&
            clients_.queued_bytes(id_) < limits_.max_queued_bytes;
 }
@@ -162,11 +188,21 @@ void SocketSession::forget(Token token) {
     }
 }
 
-void SocketSession::ping(int64_t now_us) {
+void SocketSession::ping(int64_t now_us, int64_t lease_clock_run_us) {
     if (ping_sent_us_) return;
     ping_sent_us_ = now_us;
     pb::ToApplication message;
     message.mutable_ping()->set_id(++last_ping_id_);
+    message.mutable_ping()->set_lease_clock_run_us(uint64_t(lease_clock_run_us));
+    send(std::move(message));
+}
+
+void SocketSession::send_validity(const std::string& invalid_reason) {
+    if (sent_invalid_reason_ == invalid_reason) return;
+    sent_invalid_reason_ = invalid_reason;
+    pb::ToApplication message;
+    message.mutable_validity()->set_valid(invalid_reason.empty());
+    message.mutable_validity()->set_reason(invalid_reason);
     send(std::move(message));
 }
 
@@ -179,7 +215,9 @@ std::string SocketSession::handle_message(const pb::FromApplication& message, in
         case pb::FromApplication::kReject: violation = handle_message(message.reject()); break;
         case pb::FromApplication::kApplied: violation = handle_message(message.applied()); break;
         case pb::FromApplication::kAnswer: violation = handle_message(message.answer()); break;
-        case pb::FromApplication::kDigest: violation = handle_message(message.digest()); break;
+        case pb::FromApplication::kDigest:
+            violation = handle_message(message.digest(), now_us);
+            break;
         case pb::FromApplication::kPong:
             if (message.pong().id() > last_ping_id_)
                 return "the application responded to a Ping that was not sent";
@@ -310,14 +348,15 @@ std::string SocketSession::handle_message(const pb::FromApplication::QueryAnswer
     return {};
 }
 
-std::string SocketSession::handle_message(const pb::FromApplication::Digest& message) {
+std::string SocketSession::handle_message(const pb::FromApplication::Digest& message,
+                                          int64_t now_us) {
     const Index index(message.index());
-    const auto request = std::find(digest_requests_.begin(), digest_requests_.end(), index);
+    const auto request = std::find_if(digest_requests_.begin(), digest_requests_.end(),
+                                      [index](const DigestRequest& r) { return r.index == index; });
     if (request != digest_requests_.end()) {
+        replies_.digests.push_back({index, message.value(), now_us - request->sent_us});
         digest_requests_.erase(request);
-        replies_.digests.emplace_back(index, message.value());
-    } else if (index > last_digest_index_ || limits_.digest_every == 0 ||
-               index.value % limits_.digest_every) {
+    } else if (index > last_digest_index_) {
         return fmt::format("the application sent a digest for index {}, which was not requested",
                            index);
     } else {
@@ -375,7 +414,7 @@ std::optional<SocketSession::CurrentWrite> SocketSession::current_write() const 
         current.entry = {it->second.epoch, it->first};
     }
     if (!unapplied_writes_.empty()) {
-        current.confirmed = true;
+        current.unapplied = {unapplied_writes_.front().index, unapplied_writes_.back().index};
         current.entry = unapplied_writes_.front().entry();
     }
     if (!current.entry.index) return std::nullopt;

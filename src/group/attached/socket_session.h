@@ -4,6 +4,7 @@
 #pragma once
 
 #include <deque>
+#include <functional>
 #include <map>
 #include <optional>
 #include <string>
@@ -12,6 +13,7 @@
 #include "app/application.h"
 #include "base/sequence_map.h"
 #include "group/application_session.h"
+#include "group/attached/crash_tracker.h"
 #include "group/ports.h"
 
 namespace assent::attached {
@@ -28,8 +30,6 @@ struct SessionLimits {
     size_t max_queries = 256;
     // No further work is sent while at least this many bytes are queued on the socket.
     size_t max_queued_bytes = 4 << 20;
-    // A digest is requested at every index that is a multiple of this value. 0 disables digests.
-    uint64_t digest_every = 0;
     // The maximum number of outstanding digest requests. Older requests are abandoned.
     size_t max_digest_requests = 16;
 };
@@ -46,19 +46,34 @@ struct Replies {
         Index applied;
     };
     std::vector<QueryResponse> responses;
-    std::vector<std::pair<Index, uint64_t>> digests;
+    struct Digest {
+        Index index;
+        uint64_t value = 0;
+        // The time from the request until the response.
+        int64_t duration_us = 0;
+    };
+    std::vector<Digest> digests;
 };
 
 class SocketSession final : public ApplicationSession {
   public:
+    // Returns the ID of the cluster in which the entry at an index was created.
+    using HistoryFn = std::function<ClusterId(Index)>;
+
     // `id` identifies the application's session in `clients`, which must outlive this object.
     SocketSession(const pb::Attach& attach, const SessionLimits& limits, ports::Clients& clients,
-                  uint64_t id);
+                  uint64_t id, HistoryFn find_history);
 
     // ---- Messages to the application
 
     bool can_deliver() const override;
     void deliver(const DecidedEntry& decided, int64_t now_us) override;
+    // Gives the application no other work while it applies a confirmed write in `range`, so that a
+    // crash identifies the write.
+    void isolate_confirmed_writes(IndexRange range) { isolated_writes_ = range; }
+    // Requests a digest once exactly the entries up to `index` have been delivered. Does nothing if
+    // that point has passed, or if the application does not support digests.
+    void schedule_digest(Index index, int64_t now_us);
     // Returns whether a prepare request for `index` may be sent now. If `is_isolated` is set, the
     // application must have no other write in progress.
     bool can_prepare(Index index, bool is_isolated) const;
@@ -67,12 +82,15 @@ class SocketSession final : public ApplicationSession {
     void send_prepare(const EntryPtr& entry, bool is_promised, int64_t now_us);
     // Withdraws the prepare requests for index `from` and above, and discards their results.
     void withdraw(Index from);
-    bool can_query() const;
+    bool can_query(int64_t now_us) const;
     void query(Token token, const std::string& request, int64_t now_us);
     // Discards the response to the query with this token when it arrives.
     void forget(Token token);
-    // Sends a Ping, unless one is outstanding.
-    void ping(int64_t now_us);
+    // Sends a Ping, unless one is outstanding. See Ping.lease_clock_run_us.
+    void ping(int64_t now_us, int64_t lease_clock_run_us);
+    // Tells the application why its state is invalid, or that the state is valid if
+    // `invalid_reason` is empty. Does nothing if the application has already been told so.
+    void send_validity(const std::string& invalid_reason);
     void send(pb::ToApplication&& message) override { clients_.send(id_, std::move(message)); }
 
     // ---- Messages from the application
@@ -111,14 +129,13 @@ class SocketSession final : public ApplicationSession {
     // unapplied confirmed write or, if there is none, the first unanswered prepare request.
     struct CurrentWrite {
         Position entry;
-        bool confirmed = false;
+        // The confirmed writes that were delivered but not reported as applied, or an empty range.
+        // The application may have applied some of them, because it batches its reports.
+        IndexRange unapplied;
         // The highest index with an unanswered prepare request.
         Index highest_prepare_index;
     };
     std::optional<CurrentWrite> current_write() const;
-    // Returns the query that the application is processing, assuming that it works in order.
-    // Returns an empty token if there is no query or if the query was abandoned.
-    Token current_query() const { return queries_.empty() ? Token() : queries_.begin()->second; }
     uint64_t ignored_response_count() const { return ignored_response_count_; }
 
   private:
@@ -127,6 +144,10 @@ class SocketSession final : public ApplicationSession {
         uint64_t request_id = 0;
         Epoch epoch;
         PrepareResult result = PrepareResult::none;
+    };
+    struct DigestRequest {
+        Index index;
+        int64_t sent_us = 0;
     };
     struct DeliveredWrite {
         Position entry() const { return {epoch, index}; }
@@ -139,10 +160,11 @@ class SocketSession final : public ApplicationSession {
     std::string handle_message(const pb::FromApplication::Reject& reject);
     std::string handle_message(const pb::FromApplication::Applied& applied);
     std::string handle_message(const pb::FromApplication::QueryAnswer& response);
-    std::string handle_message(const pb::FromApplication::Digest& digest);
+    std::string handle_message(const pb::FromApplication::Digest& digest, int64_t now_us);
     void send_decided_entry(const DecidedEntry& decided, int64_t now_us);
     std::string record_acceptance(uint64_t index, uint64_t request_id);
-    void request_digest();
+    void request_digest(int64_t now_us);
+    bool is_applying_isolated_write() const;
     std::string find_prepare(uint64_t index, uint64_t request_id, PrepareRequest*& found);
     bool has_pending_work() const;
     void mark_busy(int64_t now_us);
@@ -151,6 +173,7 @@ class SocketSession final : public ApplicationSession {
     const SessionLimits limits_;
     ports::Clients& clients_;
     const uint64_t id_;
+    const HistoryFn find_history_;
     const size_t max_pending_;
     // Whether the application supports DigestRequest.
     const bool supports_digests_;
@@ -165,6 +188,11 @@ class SocketSession final : public ApplicationSession {
     Index last_write_index_;
     std::deque<DeliveredWrite> unapplied_writes_;
     uint64_t unapplied_bytes_ = 0;
+    IndexRange isolated_writes_;
+    // The history of the last confirmed write that was delivered.
+    ClusterId sent_history_;
+    // The last argument of send_validity().
+    std::optional<std::string> sent_invalid_reason_;
     // The prepare requests for entries that have not been delivered as decided yet.
     SequenceMap<Index, PrepareRequest> prepares_;
     uint64_t last_prepare_id_ = 0;
@@ -178,8 +206,10 @@ class SocketSession final : public ApplicationSession {
     std::deque<Index> write_indexes_;
     // writes_ is complete up to this index.
     Index last_tracked_index_;
-    // The indexes of the outstanding digest requests.
-    std::deque<Index> digest_requests_;
+    // The index at which the next digest is requested, or 0 if none is scheduled.
+    Index scheduled_digest_index_;
+    std::deque<DigestRequest> digest_requests_;
+    // The highest index for which a digest was requested.
     Index last_digest_index_;
     uint64_t last_ping_id_ = 0;
     int64_t ping_sent_us_ = 0;

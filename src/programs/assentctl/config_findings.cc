@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <cmath>
 #include <nlohmann/json.hpp>
 #include <numeric>
 #include <set>
@@ -260,13 +261,20 @@ void ProblemFinder::check_stale_keys(const Section& file, const Section& running
 void ProblemFinder::check_host_differences() {
     // The section names, in the same order as the digests in Host.conf.
     static constexpr const char* kSections[] = {"totem", "nodelist", "quorum", "assent"};
+    // This is far above both the accuracy of NTP and the usual delay of a report.
+    constexpr double kMaxClockOffsetS = 10;
     if (facts_.hosts.empty()) return;
     const pb::Host& local_host = facts_.hosts.front();
     std::set<std::string> versions;
-    std::vector<std::string> differing_nodes, node_versions;
+    std::vector<std::string> differing_nodes, node_versions, wrong_clocks;
     for (const pb::Host& host : facts_.hosts) {
         versions.insert(host.version());
         node_versions.push_back(fmt::format("node {} has {}", host.node(), host.version()));
+        if (const double offset_s = double(host.clock_offset_ms()) / 1000;
+            std::abs(offset_s) >= kMaxClockOffsetS)
+            wrong_clocks.push_back(fmt::format("node {} is {:.0f} s {}", host.node(),
+                                               std::abs(offset_s),
+                                               offset_s > 0 ? "ahead" : "behind"));
         std::string sections;
         for (int i = 0; i < local_host.conf_size() && i < 4; i++) {
             if (i < host.conf_size() && host.conf(i) != local_host.conf(i))
@@ -286,6 +294,13 @@ void ProblemFinder::check_host_differences() {
             std::string(kCopyAndReload) +
                 ". If the nodes use assent.conf, copy that file as well, then run on each node: "
                 "systemctl reload assentd");
+    if (!wrong_clocks.empty())
+        add("clocks-differ", Severity::outage,
+            "the time that applications see jumps when the master changes, and fencing numbers may "
+            "repeat after a restore",
+            fmt::format("compared with the clock of node {}, {}", local_host.node(),
+                        join_list(wrong_clocks)),
+            "correct the clock that is wrong, and run an NTP client such as chrony on every node");
     if (versions.size() > 1)
         add("versions-differ", Severity::advice, "features of the newer version remain disabled",
             "the nodes run different versions of assentd: " + join_list(node_versions),

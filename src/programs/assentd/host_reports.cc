@@ -5,6 +5,7 @@
 #include <fstream>
 #include <sstream>
 
+#include "base/clock.h"
 #include "base/crc32c.h"
 #include "base/failure.h"
 #include "base/version.h"
@@ -68,8 +69,14 @@ void HostReports::refresh(std::vector<pb::GroupReport> groups) {
     pb::Host previous = local_report_;
     local_report_.clear_groups();
     for (pb::GroupReport& report : groups) *local_report_.add_groups() = std::move(report);
-    for (const NodeId node : connected_) send_(node, local_report_);
+    for (const NodeId node : connected_) send_report(node);
     carry_over_statuses(previous, local_report_);
+}
+
+void HostReports::send_report(NodeId to) {
+    local_report_.set_wall_ms(uint64_t(wall_now_ms()));
+    send_(to, local_report_);
+    local_report_.clear_wall_ms();
 }
 
 // Recomputes the digests if a configuration file has changed. Returns true if it recomputed them.
@@ -99,7 +106,7 @@ bool HostReports::reload_digests() {
 void HostReports::on_connections(const std::vector<NodeId>& up) {
     for (const NodeId node : up) {
         if (std::find(connected_.begin(), connected_.end(), node) == connected_.end())
-            send_(node, local_report_);
+            send_report(node);
     }
     connected_ = up;
 }
@@ -110,6 +117,9 @@ void HostReports::on_report(NodeId from, const std::string& bytes) {
         host.ParseFromString(bytes) && (host.conf_size() == 0 || host.conf_size() == kSectionCount);
     if (!is_valid || host.version().size() > kMaxVersionLength) return;
     host.set_node(from.value);
+    host.set_clock_offset_ms(host.wall_ms() ? int64_t(host.wall_ms() - uint64_t(wall_now_ms()))
+                                            : 0);
+    host.clear_wall_ms();
     carry_over_statuses(peer_reports_[from], host);
     peer_reports_[from] = std::move(host);
 }

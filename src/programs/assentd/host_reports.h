@@ -35,6 +35,7 @@ class HostReports {
 
   private:
     bool reload_digests();
+    void send_report(NodeId to);
 
     const std::string conf_;
     const std::string assent_conf_;

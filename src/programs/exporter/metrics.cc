@@ -180,6 +180,11 @@ void write_availability_metrics(MetricsWriter& out) {
                          "epoch");
     out.add_field_metric("master_changes_total",
                          "Number of master changes that this node has observed.", "master_changes");
+    out.add_group_metric("checkpoint_overdue",
+                         "1 if this node's application has failed to save its state in time.",
+                         [](const StatusValue& status) -> Number {
+                             return bool(status["application"]["checkpoint_overdue"]);
+                         });
     out.add_group_metric("config_problem", "1 if assentctl status reports a configuration problem.",
                          [](const StatusValue& status) -> Number {
                              return !status["config_problem"].as_string().empty();

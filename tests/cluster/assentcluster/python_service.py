@@ -85,7 +85,7 @@ async def serve(replica):
 
 def poll(replica):
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
-    with replica, Client(Store, replica=replica) as client:
+    with replica, Client(Store, replica=replica, timeout=60) as client:
         assert client.call_local(Store.get_process) == os.getpid()
         while replica.dispatch():
             select.select([replica], [], [])

@@ -11,10 +11,10 @@ namespace {
 TEST(CrashTrackerRegression, RejectionExpiresAfterGrowingDelay) {
     const Position write{Epoch(1), Index(5)};
     CrashTracker tracker;
-    for (int64_t s = 1; s <= 3; ++s) tracker.record_crash(write, write.index, s * 1'000'000);
+    for (int64_t s = 1; s <= 3; ++s) tracker.record_crash(write, s * 1'000'000);
     EXPECT_TRUE(tracker.is_rejected(write, 4'000'000));
     EXPECT_FALSE(tracker.is_rejected(write, 13'000'000));
-    tracker.record_crash(write, write.index, 14'000'000);
+    tracker.record_crash(write, 14'000'000);
     EXPECT_TRUE(tracker.is_rejected(write, 33'000'000))
         << "another crash on the same write doubles the delay";
     EXPECT_FALSE(tracker.is_rejected(write, 34'000'000));

@@ -1,0 +1,74 @@
+"""A state machine with methods that misbehave on purpose, for test_machine_faults.py.
+
+Usage: faulty_service.py DIRECTORY
+"""
+
+import logging
+import os
+import sys
+import time
+from dataclasses import dataclass, field
+
+from assent_machine import Context, Replica, command, query
+
+
+@dataclass
+class Faulty:
+    count: int = 0
+    timers: set[str] = field(default_factory=set)
+
+    @command
+    def add(self) -> int:
+        self.count += 1
+        return self.count
+
+    @command
+    def add_slowly(self) -> None:
+        """Makes a replay take long enough for a query to arrive in the middle of it."""
+        time.sleep(0.005)
+        self.count += 1
+
+    @command
+    def add_in_process(self, pid: int) -> None:
+        self.count += os.getpid() == pid
+
+    @command
+    def exit_in_command(self) -> None:
+        os._exit(3)
+
+    @command
+    def start_timer(self, context: Context, name: str, seconds: float) -> float:
+        self.timers.add(name)
+        context.set_timer(name, seconds, Faulty.end_timer, name)
+        return context.now
+
+    @command(internal=True)
+    def end_timer(self, name: str) -> None:
+        self.timers.remove(name)
+
+    @query
+    def get_count(self) -> int:
+        return self.count
+
+    @query
+    def list_timers(self) -> list[str]:
+        return sorted(self.timers)
+
+    @query
+    def exit_in_query(self) -> None:
+        os._exit(3)
+
+    @query
+    def count_slowly(self, seconds: float) -> int:
+        print("running the slow query", flush=True)
+        time.sleep(seconds)
+        return self.count
+
+
+def print_fencing_number(mastership):
+    print("fencing number", mastership.fencing_number, flush=True)
+
+
+if __name__ == "__main__":
+    logging.basicConfig(level=logging.INFO, format="%(levelname)s %(message)s")
+    Replica(Faulty, "kv", sys.argv[1], master_task=print_fencing_number).run()

@@ -1,0 +1,191 @@
+"""Tests that a state machine survives bad requests, wrong clocks, divergence and a restore."""
+
+import importlib
+import os
+import re
+import shutil
+import time
+from contextlib import ExitStack, contextmanager
+
+import pytest
+
+from assentcluster import example, wait_for
+from assentcluster.build import PROGRAMS
+from assentcluster.etcd import logged
+from assentcluster.shim import Shim
+
+YEAR_S = 365 * 86400
+
+
+class Service:
+    """The replicas of faulty_service.py on a running cluster, and a client for each node."""
+
+    def __init__(self, cluster, replicas, stack):
+        self.cluster, self.replicas = cluster, replicas
+        example.python_binding(cluster.build)
+        self.api = importlib.import_module("assent_machine")
+        self.clients = {
+            host.node: stack.enter_context(
+                self.api.Client(object, "kv", address=host.unix_socket, timeout=20)
+            )
+            for host in cluster
+        }
+
+    def find_follower(self):
+        return self.cluster.others(self.cluster.wait_master().node)[0]
+
+    def search_logs(self, pattern):
+        logs = "".join(logged(process) for process in self.replicas.by_node.values())
+        return re.findall(pattern, logs)
+
+    def list_findings(self, host):
+        return [finding["id"] for finding in host.ctl("check", limit=30).json["findings"]]
+
+
+@contextmanager
+def start_service(prepare=lambda cluster: None):
+    with ExitStack() as stack:
+        cluster = stack.enter_context(example.attached_cluster())
+        prepare(cluster)
+        program = os.path.join(PROGRAMS, "faulty_service.py")
+        replicas = example.Example(
+            cluster,
+            "faulty",
+            lambda directory: ["/usr/bin/python3", program, directory],
+            env=cluster.build.python_environment(),
+        )
+        stack.enter_context(replicas)
+        cluster.start()
+        replicas.wait_healthy()
+        yield Service(cluster, replicas, stack)
+
+
+@pytest.mark.ci
+@pytest.mark.time_limit(120)
+def test_query_costs_at_most_one_replica():
+    with start_service() as service:
+        client = service.clients[service.find_follower().node]
+        client.call("add")
+        assert client.call("count_slowly", 3) == 1
+        assert len(service.search_logs("running the slow query")) == 1
+
+        service.replicas.wait_healthy()
+        client = service.clients[service.find_follower().node]
+        with pytest.raises(service.api.Error, match="exited while it was running this query"):
+            client.call("exit_in_query")
+        assert client.call("add") == 2
+        assert [process.alive for process in service.replicas.by_node.values()].count(False) == 1
+
+
+@pytest.mark.time_limit(120)
+def test_status_names_the_command_that_stops_every_replica():
+    with start_service() as service:
+        cluster, replicas = service.cluster, service.replicas.by_node
+        for _ in range(100):
+            service.clients[1].call("add")
+        index = cluster.wait_converged() + 1
+        assert cluster[1].ctl("call", "kv", "exit_in_command", timeout=3).rc != 0
+        for _ in range(3):
+            for process in replicas.values():
+                assert process.wait_exit(30) == 3
+                process.start()
+        for host in cluster:
+            assert replicas[host.node].wait_exit(30) == 3
+            status = wait_for(
+                lambda host=host: (s := host.status()["application"])["state"] == "absent" and s,
+                10,
+                "the crash to be noticed",
+            )
+            assert status["reason"].endswith(f"confirmed write at index {index}"), status
+
+
+@pytest.mark.time_limit(120)
+def test_local_query_sees_no_state_from_the_middle_of_a_replay():
+    with start_service() as service:
+        follower = service.find_follower()
+        client = service.clients[follower.node]
+        for _ in range(200):
+            client.call("add_slowly")
+        # The ledger learns that a write is confirmed only with the next write.
+        client.call("start_timer", "later", 3600)
+        service.cluster.wait_converged()
+        for host in service.cluster:
+            service.replicas.by_node[host.node].kill()
+            host.daemon.kill()
+        follower.daemon.start()
+        service.replicas.by_node[follower.node].start()
+        assert client.call_local("get_count") == 200
+
+
+@pytest.mark.time_limit(180)
+def test_replica_that_diverges_in_a_quiet_group_is_reported_and_keeps_its_state():
+    with start_service() as service:
+        follower = service.find_follower()
+        process = service.replicas.by_node[follower.node]
+        service.clients[1].call("add_in_process", process.pid)
+        assert process.wait_exit(120) != 0
+        assert follower.status()["application"]["state"] == "diverged"
+        assert follower.ctl("check", limit=30).rc == 1
+        assert any(
+            name.startswith("checkpoint")
+            for name in os.listdir(service.replicas.store[follower.node])
+        )
+        assert service.clients[follower.node].call("get_count") == 0
+
+
+@pytest.mark.ci
+@pytest.mark.time_limit(120)
+def test_wrong_clock_is_reported_and_moves_no_timer():
+    clocks = {}
+
+    def install_shims(cluster):
+        clocks.update({host.node: Shim(host) for host in cluster})
+
+    with start_service(install_shims) as service:
+        master, follower = service.cluster.wait_master(), service.find_follower()
+        client = service.clients[follower.node]
+        client.call("start_timer", "hour", 3600)
+        clocks[master.node].wall_clock(YEAR_S)
+        assert client.call("start_timer", "ahead", 1) > time.time() + YEAR_S / 2
+        wait_for(lambda: "clocks-differ" in service.list_findings(follower), 20, "the finding")
+        clocks[master.node].wall_clock(0)
+
+        start = time.monotonic()
+        assert abs(client.call("start_timer", "failover", 4) - time.time()) < 30
+        master.daemon.kill()
+        wait_for(lambda: client.call("list_timers") == ["hour"], 30, "the timers", interval=0.1)
+        assert time.monotonic() - start >= 4
+
+
+@pytest.mark.time_limit(120)
+def test_fencing_number_grows_across_a_restore():
+    with start_service() as service:
+        cluster, replicas = service.cluster, service.replicas
+
+        def wait_for_numbers(count):
+            def list_numbers():
+                numbers = [int(n) for n in service.search_logs(r"fencing number (\d+)")]
+                return len(numbers) >= count and numbers
+
+            return wait_for(list_numbers, 30, "the master task")
+
+        backup = os.path.join(cluster.directory, "backup")
+        service.clients[1].call("add")
+        assert cluster[1].ctl("snapshot", "save", backup, timeout=20).rc == 0
+        for _ in range(100):
+            service.clients[1].call("add")
+        count = len(wait_for_numbers(1))
+        assert cluster[1].ctl("master", "move", service.find_follower().node).rc == 0
+        before = wait_for_numbers(count + 1)
+        for host in cluster:
+            replicas.by_node[host.node].kill()
+            host.daemon.kill()
+            shutil.rmtree(replicas.store[host.node])
+            os.truncate(replicas.by_node[host.node].log, 0)
+
+        def start_node(node):
+            cluster[node].daemon.start()
+            replicas.by_node[node].start()
+
+        cluster.bootstrap_from_snapshot(backup, start_node)
+        assert min(wait_for_numbers(1)) > max(before)
