@@ -199,12 +199,18 @@ def test_time_without_a_majority_does_not_count_against_a_lease():
     with start_three_nodes() as (cluster, servers):
         master = cluster.wait_master()
         followers = [servers[host.node] for host in cluster.others(master.node)]
-        lease = Client(master).hold("held", 6)
+        lease = Client(master).hold("held", 10)
+        end = time.monotonic() + 11
         for server in followers:
             server.kill()
-        renew_through_outage(master, lease, 10)
+        wait_for(
+            lambda: master.ctl("status").json["can_write"] is False and time.monotonic() >= end,
+            30,
+            "an outage that is longer than the TTL",
+            interval=0.5,
+        )
         for server in followers:
             server.start()
         put(master, "available")
-        assert Client(master).get("held") == "held"
+        assert int(Client(master).call("lease/timetolive", ID=lease).get("TTL", 0)) > 0
         wait_for(lambda: Client(master).get("held") is None, 30, "the lease to expire", 0.2)
