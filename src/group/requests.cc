@@ -28,7 +28,7 @@ constexpr size_t kMaxStaleIndexEntries = 1'024;
 // A read is sent to at most this many masters, because the read itself might be making their hosts
 // fail.
 constexpr unsigned kMaxMastersPerRead = 3;
-// The interval at which a node tells the forwarding node that a query is still running, and the
+// The interval at which a node notifies the forwarding node that a query is still running, and the
 // time after the last such notice at which the forwarding node may try another master.
 constexpr int64_t kRunningNoticeIntervalUs = 100'000;
 constexpr int64_t kRunningNoticeTimeoutUs = 2'000'000;

@@ -88,8 +88,8 @@ class SocketSession final : public ApplicationSession {
     void forget(Token token);
     // Sends a Ping, unless one is outstanding. See Ping.lease_clock_run_us.
     void ping(int64_t now_us, int64_t lease_clock_run_us);
-    // Tells the application why its state is invalid, or that the state is valid if
-    // `invalid_reason` is empty. Does nothing if the application has already been told so.
+    // Sends the reason why the application's state is invalid. An empty `invalid_reason` means that
+    // the state is valid. Does nothing if the value has not changed since the last call.
     void send_validity(const std::string& invalid_reason);
     void send(pb::ToApplication&& message) override { clients_.send(id_, std::move(message)); }
 
