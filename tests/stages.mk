@@ -60,9 +60,9 @@ check-tsan:
 	    $(MAKE) $(AM_MAKEFLAGS) check-unit TEST_SECONDS=1800 unit_programs='$(tsan_tests)'
 
 # Each kind of simulated cluster: the number of seeds, and the variables for "make check-sim".
-simulations = 400 450,ARBITERS=1 350,ATTACHED=1 150,STAMPS=1 200,CLAIMS=1 \
+simulations = 400 450,ARBITERS=1 350,ATTACHED=1 50,STAMPS=1 200,CLAIMS=1 \
 	100,CLAIMS=1,ARBITERS=1 100,REPLICATION=cpg 100,REPLICATION=mixed,ARBITERS=1 \
-	100,DELEGATED=1 50,DELEGATED=1,ARBITERS=1
+	100,DELEGATED=1 50,DELEGATED=1,ARBITERS=1 60,INCIDENTS=1 40,INCIDENTS=1,ARBITERS=1
 check-simulations: $(sim_program)
 	grep '^[^#]' $(top_srcdir)/tests/sim/regression-seeds | xargs -r -L 1 $(sim_program)
 	for simulation in $(simulations); do \

@@ -165,8 +165,9 @@ class Reply:
 
 @dataclass(frozen=True)
 class Entry:
-    """A write. The fields after `data` are equal on all nodes. `history` is set only in `confirm`,
-    and the others are 0 unless the client uses `stamp_writes`. See assent_entry_t in assent.h.
+    """A write. The fields after `data` are equal on all nodes. Those from `history` on are set
+    only in `confirm`, and the others are 0 unless the client uses `stamp_writes`. See
+    assent_entry_t in assent.h.
     """
 
     index: int
@@ -178,6 +179,8 @@ class Entry:
     version: int = 0
     elapsed_us: int = 0
     history: Cluster = Cluster()
+    fencing_number: int = 0
+    skipped_steps: tuple[int, ...] = ()
 
 
 @dataclass(frozen=True)
@@ -266,6 +269,9 @@ class _Entry(ctypes.Structure):
         ("version", c_uint32),
         ("elapsed_us", c_uint64),
         ("history", _Cluster),
+        ("fencing_number", c_uint64),
+        ("skipped_steps", POINTER(c_uint32)),
+        ("skipped_step_count", c_size_t),
     ]
 
 
@@ -277,6 +283,7 @@ class _State(ctypes.Structure):
         ("reason", c_char_p),
         ("cluster", _Cluster),
         ("next", c_uint64),
+        ("history", _Cluster),
     ]
 
 
@@ -387,6 +394,7 @@ def _load() -> ctypes.CDLL:
         "prefer_master": [h, c_uint32],
         "read_index": [h, POINTER(c_uint64)],
         "lease_clock_get": [h, POINTER(c_uint64)],
+        "step_begin": [h, c_uint64, c_uint32, c_char_p],
         "write": [h, c_char_p, size, c_uint32, _ReplyFn, c_void_p],
         "write_as": [h, POINTER(_WriteId), c_uint64, c_char_p, size, c_uint32, _ReplyFn, c_void_p],
         "identity": [h, c_uint32, _ReplyFn, c_void_p],
@@ -438,7 +446,9 @@ def _entry(entry: Any) -> Entry:
     e = entry.contents
     stamp = e.time_us, e.seed, e.node, e.version, e.elapsed_us
     history = Cluster(e.history.high, e.history.low)
-    return Entry(e.index, e.epoch, _bytes(e.data, e.length), *stamp, history)
+    skipped = tuple(e.skipped_steps[: e.skipped_step_count])
+    data = _bytes(e.data, e.length)
+    return Entry(e.index, e.epoch, data, *stamp, history, e.fencing_number, skipped)
 
 
 def _text(text: Optional[bytes]) -> str:
@@ -1003,6 +1013,10 @@ class Application(_Handle):
         time_us = c_uint64(0)
         _check(_library().assent_lease_clock_get(self._handle, byref(time_us)))
         return time_us.value
+
+    def begin_step(self, index: int, step: int, name: str = "") -> None:
+        """Names the part of a write that is applied next. See assent_step_begin(3)."""
+        _check(_library().assent_step_begin(self._handle, index, step, name.encode()))
 
     # ---- Deferred responses
 

@@ -376,7 +376,7 @@ class CallTest(unittest.TestCase):
         self.assertEqual(raised.exception.exit_code, 78)
 
     def test_local_errors_stop_the_replica(self) -> None:
-        with self.assertRaisesRegex(am.ReplicaError, "'fail' at index 1.*skip-1.1") as raised:
+        with self.assertRaisesRegex(am.ReplicaError, "'fail' at index 1.*skip 1.1") as raised:
             self.bank.call(Bank.fail, "memory")
         self.assertIsInstance(raised.exception.__cause__, MemoryError)
         with self.assertRaises(KeyboardInterrupt):

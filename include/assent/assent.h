@@ -137,12 +137,22 @@ typedef struct {
      */
     uint64_t elapsed_us;
     /**
-     * The ID of the cluster in which the write was created. It is 0 except in the 'confirm'
-     * callback, and is equal on all nodes and in every replay. A value that differs from that of
-     * the previous write means that the group was recovered or restored in between, so clients may
-     * have seen writes that no longer exist.
+     * The ID of the history in which the write was created. This field and the following ones are
+     * set for every write, but only in the 'confirm' callback, and are equal on all nodes and in
+     * every replay. A history that differs from that of the previous write means that the group was
+     * recovered, restored or rolled back in between, so clients may have seen writes that no longer
+     * exist.
      */
     assent_cluster_id_t history;
+    /**
+     * A number below 2^53 that is greater than that of every earlier write. Unlike 'index', it also
+     * exceeds the numbers of writes that a restore has undone, provided that the clocks were correct
+     * or the operator has set a minimum. Use it for fencing, and for versions that clients keep.
+     */
+    uint64_t fencing_number;
+    /** The steps of this write that the application must omit. See assent_step_begin(). */
+    const uint32_t* skipped_steps;
+    size_t skipped_step_count;
 } assent_entry_t;
 
 /** Whether a handle is attached as an application. */
@@ -169,6 +179,12 @@ typedef struct {
     assent_cluster_id_t cluster;
     /** The first index for which the 'confirm' or 'cancel' callback can be called. */
     uint64_t next;
+    /**
+     * The ID of the history to which the next write will belong. The callback is repeated when this
+     * value changes, so that an idle application learns of a restore. Nodes learn it at different
+     * times, so change the replicated state only in response to the 'history' of a write.
+     */
+    assent_cluster_id_t history;
 } assent_application_state_t;
 
 typedef enum { ASSENT_MODEL_V1 = 1 } assent_model_t;
@@ -2052,6 +2068,29 @@ cs_error_t assent_read_index(assent_handle_t handle, uint64_t* index);
  * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
  */
 cs_error_t assent_lease_clock_get(assent_handle_t handle, uint64_t* time_us);
+
+/**
+ * @brief Name the part of a confirmed write that the application is about to apply.
+ *
+ * If the application crashes or hangs in its `confirm` callback, `assentctl status` names the
+ * write. If every replica fails at that write, an operator can run `assentctl skip`, and all
+ * applications then receive `cancel` for the write instead. That needs no code in the application.
+ *
+ * Call this function if one write contains several independent commands, so that the operator can
+ * skip only the command that fails. Number the steps of the write at `index` from 1, in the same
+ * way on all nodes, and omit those that the entry lists in `skipped_steps`. `name` describes the
+ * step in the status. It may be NULL, and is truncated to 116 bytes.
+ *
+ * The step lasts until the next call, until assent_applied() reports the write, or until the
+ * `confirm` callback returns. Call the function on the thread that calls assent_dispatch(). It
+ * makes no system call.
+ *
+ * @retval CS_OK Success.
+ * @retval CS_ERR_INVALID_PARAM `index` or `step` is 0.
+ * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
+ */
+cs_error_t assent_step_begin(assent_handle_t handle, uint64_t index, uint32_t step,
+                             const char* name);
 
 #ifdef __GNUC__
 #pragma GCC visibility pop

@@ -409,6 +409,10 @@ class Handle {
         check(assent_lease_clock_get(handle_, &time_us));
         return time_us;
     }
+    // Names the part of a write that is applied next. See assent_step_begin(3).
+    void begin_step(uint64_t index, uint32_t step, const char* name = nullptr) {
+        check(assent_step_begin(handle_, index, step, name));
+    }
 
   private:
     using Reply = std::unique_ptr<assent_reply_t, void (*)(assent_reply_t*)>;

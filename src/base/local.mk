@@ -21,11 +21,11 @@ base_sources = \
 	src/base/event_fd.cc src/base/event_fd.h \
 	src/base/failure.h \
 	src/base/fd.h \
-	src/base/fencing_number.h \
 	src/base/rocksdb_pointer.h \
 	src/base/histogram.h \
 	src/base/lease_clock.h \
 	src/base/lease_page.h \
+	src/base/progress_page.h \
 	src/base/log.cc src/base/log.h \
 	src/base/loop.cc src/base/loop.h \
 	src/base/sequence_map.h \

@@ -13,6 +13,9 @@
 
 namespace assent {
 
+// The maximum number of HISTORY entries, and of SKIP entries, that a compaction point keeps.
+constexpr size_t kMaxDirectivesPerKind = 1'024;
+
 struct CompactionPoint {
     // The last entry that the compaction point covers.
     Position position;
@@ -23,6 +26,11 @@ struct CompactionPoint {
     // oldest first.
     std::vector<EntryPtr> configs;
     ClientRecords clients;
+    // The HISTORY and SKIP entries up to `position`, oldest first. An application needs them when
+    // it replays entries that the ledger still retains below the compaction point.
+    std::vector<EntryPtr> directives{};
+    // The fencing number of the entry at `position`.
+    uint64_t fencing_number = 0;
 };
 
 // Compaction points are immutable and can be shared across threads.

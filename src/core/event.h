@@ -253,6 +253,10 @@ struct Bootstrap {
     Ancestor ancestor{};
     // The digest of the ancestor's ledger up to the snapshot's index, or 0 if it is unknown.
     uint64_t ancestor_digest = 0;
+    // The highest fencing number that the snapshot records, or 0 if it is unknown.
+    uint64_t ancestor_fencing_number = 0;
+    // With a snapshot, the operator's minimum for the fencing numbers of the new cluster.
+    uint64_t min_fencing_number = 0;
 };
 
 // Recovers from the permanent loss of a majority by creating a new cluster from this ledger, with
@@ -261,6 +265,24 @@ struct Bootstrap {
 struct Recover {
     Token token;
     bool force = false;
+    // The operator's minimum for the fencing numbers of the new cluster.
+    uint64_t min_fencing_number = 0;
+};
+
+// Appends a HISTORY entry (rule R19). The response is `done` once the entry is stored, `not_master`
+// or `unknown`.
+struct NewHistory {
+    Token token;
+    // The wall clock, in milliseconds since 1970.
+    int64_t wall_ms = 0;
+    uint64_t min_fencing_number = 0;
+};
+
+// Appends a SKIP entry, unless an equal one exists (rule R20). The responses are the same as for
+// NewHistory, and `refused` if the target is not decided.
+struct Skip {
+    Token token;
+    WriteStep target;
 };
 
 // Marks the end of a batch of events. The replica then proposes the writes that it has queued.
@@ -283,6 +305,6 @@ using Event =
                  event::EntriesRead, event::Submit, event::Read, event::QueryOutcome,
                  event::AbandonRequest, event::MoveMaster, event::Bootstrap, event::Recover,
                  event::Flush, event::Tick, event::Preference, event::CpuWait,
-                 event::ApplicationVersion, event::LeaseDelegation>;
+                 event::ApplicationVersion, event::LeaseDelegation, event::NewHistory, event::Skip>;
 
 }  // namespace assent

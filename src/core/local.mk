@@ -9,7 +9,7 @@ core_sources = \
 	src/core/context.h \
 	src/core/log_record.h \
 	src/core/digest.cc src/core/digest.h \
-	src/core/epoch_entry.h \
+	src/core/fencing_number.h \
 	src/core/event.h \
 	src/core/message.h \
 	src/core/options.h \
@@ -45,6 +45,7 @@ core_sources = \
 	src/core/reads/read_lease_promise.h \
 	src/core/reads/read_queue.cc src/core/reads/read_queue.h \
 	src/core/replication/canceller.cc src/core/replication/canceller.h \
+	src/core/replication/directive_proposer.cc src/core/replication/directive_proposer.h \
 	src/core/replication/fetch_pacer.cc src/core/replication/fetch_pacer.h \
 	src/core/replication/fetch_server.cc src/core/replication/fetch_server.h \
 	src/core/replication/follower.cc src/core/replication/follower.h \

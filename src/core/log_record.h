@@ -48,6 +48,10 @@ enum class LogEvent : uint8_t {
     voters_proposed,
     // position: the CONFIG entry; number: the number of voters.
     config_appended,
+    // position; number: the fencing number.
+    history_appended,
+    // position; name: the skipped write or step.
+    skip_appended,
     // Elections.
     election_started,    // cause
     election_abandoned,  // cause

@@ -254,6 +254,8 @@ struct Entries {
     DecidedIndexes announced;
     // Sent instead of entries if compaction has removed the entries after `previous`.
     CompactionPointPtr compaction_point{};
+    // The lowest index that the server's SKIP entries after `previous` name, or 0 (rule R20).
+    Index skip_target{};
 };
 
 constexpr size_t kMaxFetchRuns = 32;

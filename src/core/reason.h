@@ -137,6 +137,14 @@ enum class ReasonCode : uint8_t {
     // number: the index up to which the application needs a snapshot.
     plan_snapshot_missing = 99,
     plan_arbiters = 100,
+
+    // Directives.
+    // number: the first fencing number of the history.
+    history_started = 110,
+    // names: the skipped write or step.
+    skip_stored = 111,
+    // number: the index that the request named.
+    skip_target_undecided = 112,
 };
 
 // A reason code with its parameters. The meaning of each field depends on `code`.

@@ -16,6 +16,8 @@ RecoveredLedger::RecoveredLedger(const Options& options, const NodeState& node_s
     last = compaction_point->position;
     runs = compaction_point->runs;
     configs = compaction_point->configs;
+    directives = compaction_point->directives;
+    decided_fencing_number = compaction_point->fencing_number;
     digests = {last.digest};
     last_cancel_ = compaction_point->last_cancel.index;
     clients.restore(compaction_point->clients);
@@ -27,6 +29,7 @@ void RecoveredLedger::add(const EntryPtr& entry) {
     if (runs.empty() || runs.back().epoch != entry->epoch)
         runs.push_back({entry->epoch, entry->index, entry->digest});
     if (entry->kind == EntryKind::config) configs.push_back(entry);
+    if (is_directive(entry->kind)) directives.push_back(entry);
     reader_.add(entry);
     consume_decided_entries();
 }
@@ -53,6 +56,7 @@ void RecoveredLedger::consume_decided_entries() {
         clients.record_decided(decided_entry);
         if (decided_entry.cancel)
             last_cancel_ = std::max(last_cancel_, decided_entry.cancel->index);
+        decided_fencing_number = decided_entry.entry->fencing_number;
         decided_bytes += accounted_bytes(*decided_entry.entry);
         digests.push_back(decided_entry.entry->digest);
         if (digests.size() > core::Log::kMaxReleasedDigests) digests.pop_front();

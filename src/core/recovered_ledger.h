@@ -42,6 +42,10 @@ class RecoveredLedger {
     std::vector<EntryPtr> configs;  // every CONFIG entry, oldest first
     ClientTable clients;            // the client table at decided().confirm
     CompactionPointPtr compaction_point;
+    // The HISTORY and SKIP entries, oldest first.
+    std::vector<EntryPtr> directives;
+    // The fencing number of the entry at decided().confirm.
+    uint64_t decided_fencing_number = 0;
     // The digests of the most recent decided entries.
     std::deque<uint64_t> digests;
     // The size of the decided entries after the compaction point.

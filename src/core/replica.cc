@@ -25,6 +25,7 @@
 #include "core/reads/read_lease_grantor.h"
 #include "core/reads/read_queue.h"
 #include "core/replication/canceller.h"
+#include "core/replication/directive_proposer.h"
 #include "core/replication/fetch_server.h"
 #include "core/replication/follower.h"
 #include "core/replication/local_application.h"
@@ -117,6 +118,7 @@ class Replica::Impl {
     core::Storage storage;
     core::Compaction compaction;
     core::Proposer proposer{components_};
+    core::DirectiveProposer directive_proposer{components_};
     core::Follower follower{components_};
     core::ProgressTracker progress{components_};
     core::Canceller canceller{components_};
@@ -155,7 +157,8 @@ Replica::Impl::Impl(const Options& replica_options, RecoveredLedger&& recovered)
     ASSENT_ASSERT(hard_state.self().node == options.node);
     log.restore(recovered.last, std::move(recovered.runs), std::move(recovered.configs),
                 recovered.undecided_entries(), outcomes.confirm_index(),
-                std::move(recovered.digests));
+                std::move(recovered.digests), std::move(recovered.directives),
+                recovered.decided_fencing_number);
     outcomes.track_recovered_entries();
 }
 
@@ -190,6 +193,8 @@ void Replica::Impl::dispatch_event(Event& event) {
         [&](event::MoveMaster& request) { handover.handle_move_master(request); },
         [&](event::Bootstrap& request) { bootstrap.handle_bootstrap_request(request); },
         [&](event::Recover& request) { bootstrap.handle_recover_request(request); },
+        [&](event::NewHistory& request) { directive_proposer.handle_new_history(request); },
+        [&](event::Skip& request) { directive_proposer.handle_skip(request); },
 
         // The ledger
         [&](event::Persisted& persisted) { handle_persisted(persisted.seq); },
@@ -301,6 +306,7 @@ void Replica::Impl::handle_persisted(PersistSeq seq) {
 
 void Replica::Impl::handle_abandon_request(Token token) {
     bootstrap.cancel_request(token);
+    directive_proposer.cancel_request(token);
     outcomes.cancel_waiter(token);
     if (!proposer.cancel_queued_write(token)) reads.cancel_read(token);
 }
@@ -394,6 +400,7 @@ void Replica::Impl::finish_step() {
     } else {
         advance_as_follower();
     }
+    directive_proposer.complete_requests();
     divergence.maybe_quarantine_ledger();
     status_sender.check_diverged_nodes();
     availability.refresh();
@@ -495,6 +502,15 @@ uint64_t Replica::epoch_digest(Epoch epoch) const {
     return run ? run->digest : 0;
 }
 const ClientTable& Replica::clients() const { return impl_->outcomes.clients(); }
+
+Index Replica::stored() const { return std::min(impl_->outcomes.stored_index(), durable()); }
+uint64_t Replica::last_fencing_number() const { return impl_->log.last_fencing_number(); }
+const std::vector<EntryPtr>& Replica::directives() const { return impl_->log.directives(); }
+Index Replica::first_withheld_index() const {
+    const Index unstored = impl_->log.find_first_skip_target(stored());
+    const Index unfetched = impl_->follower.unfetched_skip_target();
+    return unstored && unfetched ? std::min(unstored, unfetched) : std::max(unstored, unfetched);
+}
 
 ClusterId Replica::cluster() const { return impl_->hard_state.cluster(); }
 const Config& Replica::config() const { return impl_->log.config(); }

@@ -19,9 +19,9 @@ class Replica {
     Replica(const Replica&) = delete;
     Replica& operator=(const Replica&) = delete;
 
-    // Processes one event and returns the actions that the caller must perform. If the step makes
-    // this node master, `wall_ms` is recorded in the EPOCH entry; that can happen only while
-    // master() is 0. The protocol itself never uses `wall_ms`. Pass 0 to record no time.
+    // Processes one event and returns the actions that the caller must perform. `wall_ms` is the
+    // wall clock in milliseconds since 1970. It only raises fencing numbers (rule R19), and may be
+    // 0 while master() is not 0, except for event::Recover.
     Update step(Now now, Event&& event, int64_t wall_ms = 0);
 
     ReplicaView view() const;
@@ -46,6 +46,14 @@ class Replica {
     Index matched() const;
     // Returns the last index that the local application has accepted, which may not be durable yet.
     Index accepted() const;
+    // Returns the last index that is both durable here and known to be stored on a quorum.
+    Index stored() const;
+    uint64_t last_fencing_number() const;
+    // Returns the known HISTORY and SKIP entries of this ledger, oldest first.
+    const std::vector<EntryPtr>& directives() const;
+    // Returns the first entry that the application must not receive yet, because a SKIP entry for
+    // it is not stored or has not been fetched (rule R20). Returns 0 if there is no such entry.
+    Index first_withheld_index() const;
     const Config& config() const;
     // Returns the known CONFIG entries of this ledger, oldest first.
     const std::vector<EntryPtr>& configs() const;

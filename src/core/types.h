@@ -13,8 +13,8 @@
 namespace assent {
 
 // The lowest and highest protocol versions that this build supports.
-constexpr uint32_t kProtocolMin = 5;
-constexpr uint32_t kProtocolMax = 5;
+constexpr uint32_t kProtocolMin = 6;
+constexpr uint32_t kProtocolMax = 6;
 
 // A strongly typed integer. It converts to false if it is 0, which usually means "none".
 template <typename Tag, typename Rep> struct Number {
@@ -116,6 +116,23 @@ enum class EntryKind : uint8_t {
     config = 3,
     // Cancels a write, which is identified by its index or by its client and sequence number.
     cancel = 4,
+    // Starts a new history within the same cluster (rule R19).
+    history = 5,
+    // Makes all applications omit a confirmed write, or one of its steps (rule R20).
+    skip = 6,
+};
+
+// Returns whether entries of this kind record an operator's decision on how writes are applied.
+constexpr bool is_directive(EntryKind kind) {
+    return kind == EntryKind::history || kind == EntryKind::skip;
+}
+
+// One step of the write at `index`, or the whole write if `step` is 0. The application defines the
+// steps. For a state machine, each command is one.
+struct WriteStep {
+    Index index;
+    uint32_t step = 0;
+    bool operator==(const WriteStep&) const = default;
 };
 
 // A voting node, identified by its node ID and ledger ID. `votes` comes from votequorum.
@@ -206,7 +223,7 @@ struct Entry {
     uint64_t sequence = 0;
     // WRITE: the client no longer needs the outcomes of lower sequence numbers.
     uint64_t first_unanswered = 0;
-    // WRITE: the payload. CANCEL: a human-readable reason. EPOCH: see epoch_entry.h.
+    // WRITE: the payload. CANCEL: a human-readable reason. EPOCH and HISTORY: random digits.
     std::string data;
     std::shared_ptr<const Config> config;  // CONFIG
     CancelTarget cancel;                   // CANCEL
@@ -218,6 +235,9 @@ struct Entry {
     uint64_t digest = 0;
     // WRITE: present if the client asked for it.
     std::optional<Stamp> stamp{};
+    // Greater than the number of every earlier entry (rule R19).
+    uint64_t fencing_number = 0;
+    WriteStep skip{};  // SKIP
 
     Position position() const { return {epoch, index, digest}; }
 };
@@ -304,6 +324,12 @@ struct Now {
     int64_t suspended_us = 0;
     int64_t including_suspend_us() const { return raw_us + suspended_us; }
 };
+
+// Formats a step as "INDEX.STEP" and a whole write as "INDEX", as `assentctl skip` expects them.
+inline std::string to_string(WriteStep target) {
+    const std::string index = std::to_string(target.index.value);
+    return target.step ? index + "." + std::to_string(target.step) : index;
+}
 
 // Formats a position as "(epoch,index)", for example "(4,181)".
 inline std::string to_string(Position p) {

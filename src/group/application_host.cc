@@ -56,9 +56,10 @@ void ApplicationHost::deliver_decided_entries() {
     if (feed_.is_caught_up()) return;
     ApplicationSession& target = *session();
     const int64_t now_us = ports_.clock.raw_us();
+    const Index withheld = core_.first_withheld_index();
     while (target.can_deliver()) {
         const DecidedEntry* decided = feed_.front();
-        if (!decided) return;
+        if (!decided || (withheld && decided->entry->index >= withheld)) return;
         if (decided->entry->kind == EntryKind::write && !decided->cancel)
             apply_timer_.start(decided->entry->index, now_us);
         target.deliver(*decided, now_us);
@@ -140,6 +141,11 @@ ApplicationHost::Refusal ApplicationHost::check_snapshot_history(
                     "cluster to this snapshot, see 'Restoring a snapshot' in assentd(8)",
                     restore.index)};
     }
+    if (may_contain_skipped_write(core_, restore.point)) {
+        return {pb::BAD_CONFIGURATION,
+                "the snapshot may contain a write that was later skipped with 'assentctl skip'. "
+                "Save a new snapshot on another node"};
+    }
     // The entry need not be decided yet, because deciding it may require the restored application.
     if (ledger_contains(core_, restore.point)) return {};
     return {pb::BUSY,
@@ -183,8 +189,8 @@ std::string ApplicationHost::handle_snapshot_end(pb::SnapshotEnd end) {
                         index));
     }
     return snapshots_.handle_save_end(end, session()->delivered_index(),
-                                      history_point(core_,
-                                                    session()->last_equivalent_index(index)));
+                                      make_snapshot_point(core_,
+                                                          session()->last_equivalent_index(index)));
 }
 
 std::string ApplicationHost::handle_snapshot_loaded(

@@ -192,7 +192,7 @@ std::string BuiltInHost::describe_divergence() const {
 // cluster has been delivered.
 BuiltInHost::Refusal BuiltInHost::check_save() const {
     if (!divergence_reason_.empty()) return {pb::OTHER_ERROR, describe_divergence()};
-    if (find_history_id(core_, session_.delivered_index()) == core_.cluster()) return {};
+    if (find_cluster_id(core_, session_.delivered_index()) == core_.cluster()) return {};
     return {pb::BUSY, "this node has not caught up with the others yet; try again later"};
 }
 

@@ -30,6 +30,11 @@ class Core {
     // Returns the known CONFIG entries, oldest first.
     virtual const std::vector<EntryPtr>& configs() const = 0;
     virtual ClusterId cluster() const = 0;
+    // See the functions of Replica that have these names.
+    virtual const std::vector<EntryPtr>& directives() const = 0;
+    virtual Index stored() const = 0;
+    virtual Index first_withheld_index() const = 0;
+    virtual uint64_t last_fencing_number() const = 0;
     // Returns the index of the ledger's first entry, or 0 if the ledger is empty.
     virtual Index first() const = 0;
     // Returns the highest index that is durable here and known to match the current master's

@@ -201,6 +201,14 @@ std::string describe(const LogRecord& record) {
                                fields.name, fields.other_name);
         case LogEvent::config_appended:
             return fmt::format("CONFIG at {}: {} voters", fields.position, fields.number);
+        case LogEvent::history_appended:
+            return fmt::format(
+                "HISTORY at {}: an operator has declared a new history, whose fencing numbers "
+                "start at {}",
+                fields.position, fields.number);
+        case LogEvent::skip_appended:
+            return fmt::format("SKIP at {}: an operator has told all applications to skip {}",
+                               fields.position, fields.name);
 
         case LogEvent::election_started:
             return fmt::format("starting an election for epoch {}: {}", record.ballot, cause);

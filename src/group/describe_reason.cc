@@ -287,6 +287,19 @@ std::string describe_recovery_plan(const Reason& reason) {
 std::string describe_recovery_reason(const Reason& reason) {
     switch (reason.code) {
         case ReasonCode::bootstrap_in_progress: return "the cluster is already being bootstrapped";
+        case ReasonCode::history_started:
+            return fmt::format(
+                "the group has started a new history, whose fencing numbers exceed {}",
+                reason.number);
+        case ReasonCode::skip_stored:
+            return fmt::format(
+                "all replicas will skip {}. Start the applications that have stopped",
+                fmt::join(reason.names, ", "));
+        case ReasonCode::skip_target_undecided:
+            return fmt::format(
+                "there is no confirmed write at index {}. 'assentctl status' names the write at "
+                "which an application has stopped",
+                reason.number);
         case ReasonCode::bootstrapped:
             return "the cluster was bootstrapped with " + describe_voter_count(reason.number);
         case ReasonCode::cluster_recovered:

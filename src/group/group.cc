@@ -6,6 +6,7 @@
 #include "base/failure.h"
 #include "base/log.h"
 #include "group/descriptions.h"
+#include "group/history.h"
 
 namespace assent {
 
@@ -69,6 +70,12 @@ Group::Group(const GroupOptions& options, std::unique_ptr<Replica> replica,
                                                              ports_, core, listener);
         attached_ = host.get();
         host_ = std::move(host);
+        skip_poll_.emplace(
+            attached::SkipPoll::Options{
+                name(), options_.node, options_.incarnation,
+                std::bind_front(&attached::AttachedHost::report_write_progress, attached_),
+                std::bind_front(&Group::submit_client_request, this)},
+            core, ports_);
     }
     // A node becomes a voter only after it has caught up (rule R9).
     if (replica_->view().observer) {
@@ -118,7 +125,9 @@ void Group::step(Event&& event) {
     if (const auto* results = std::get_if<event::PrepareResults>(&event))
         persist_hold_.record_results(*results, last_step_time_us_);
     if (observer_) observer_->before_step(*replica_, event);
-    const int64_t wall_ms = application_ && !replica_->master() ? ports_.clock.wall_ms() : 0;
+    const bool needs_wall_clock =
+        !replica_->master() || std::holds_alternative<event::Recover>(event);
+    const int64_t wall_ms = needs_wall_clock ? ports_.clock.wall_ms() : 0;
     Update update = replica_->step(now, std::move(event), wall_ms);
     is_stopped_ = observer_ && !observer_->after_step(*replica_, update);
     if (!is_stopped_) execute_update(std::move(update));
@@ -138,13 +147,9 @@ void Group::execute_update(Update&& update) {
     timings_.after_step(update, last_step_time_us_);
     const Epoch ballot =
         update.persist && update.persist->state ? update.persist->state->ballot : last_ballot_;
-    // When the ledger is reset, the entries up to the new compaction point are never delivered.
     const bool resets_ledger = update.persist && update.persist->resets_ledger;
-    const Index first_undone_index = resets_ledger
-                                         ? update.persist->compaction_point->position.index
-                                         : update.first_invalidated_index;
-    if (attached_ && first_undone_index) attached_->handle_undone_entries(first_undone_index);
     if (attached_) {
+        invalidate_outdated_store(update);
         persist_hold_.finish_step(std::move(update.persist), replica_->confirmed(),
                                   last_step_time_us_);
     } else if (update.persist) {
@@ -171,6 +176,19 @@ void Group::execute_update(Update&& update) {
     deadline_us_ = update.deadline_us;
     track_master_change(ballot);
     if (catch_up_index_) track_catch_up();
+}
+
+// Notifies the attached application's host of the entries whose effect this update changes.
+void Group::invalidate_outdated_store(const Update& update) {
+    // When the ledger is reset, the entries up to the new compaction point are never delivered.
+    const Index first_undone_index = update.persist && update.persist->resets_ledger
+                                         ? update.persist->compaction_point->position.index
+                                         : update.first_invalidated_index;
+    if (first_undone_index) attached_->handle_undone_entries(first_undone_index);
+    if (!update.persist) return;
+    for (const EntryPtr& entry : update.persist->append) {
+        if (entry->kind == EntryKind::skip) attached_->handle_skip_appended(entry->skip.index);
+    }
 }
 
 // A master has every confirmed entry, so the last index of any master suffices. The lowest one is
@@ -329,6 +347,7 @@ void Group::on_timer() {
         }
         watches_.tick();
         leases_.tick();
+        if (skip_poll_) skip_poll_->tick();
         maybe_finish_leaving();
     }
     peer_snapshots_.send_due_acks();
@@ -381,6 +400,8 @@ void Group::on_forwarded(NodeId from, const pb::Forwarded& forwarded) {
     needs_flush_ = true;
     if (!forwarded.to_server().empty() || !forwarded.to_client().empty())
         return peer_snapshots_.on_forwarded(from, forwarded);
+    if (skip_poll_ && (forwarded.write_progress_at() || forwarded.has_write_progress()))
+        return skip_poll_->handle_forwarded(from, forwarded);
     if (forwarded.compare_at()) {
         if (from == master()) join_comparison(Index(forwarded.compare_at()));
         return;
@@ -403,7 +424,12 @@ void Group::on_request(uint64_t session, pb::Request&& request) {
     if (request.has_claim_wait() && application_) return leases_.wait_for_claim(session, request);
     if (request.has_snapshot_save() || request.has_snapshot_restore())
         return on_snapshot_request(session, request);
-    if (try_reply_immediately(session, request)) return;
+    if (skip_poll_ && request.skip().index()) return skip_poll_->start(session, std::move(request));
+    if (!try_reply_immediately(session, request))
+        submit_client_request(session, std::move(request));
+}
+
+void Group::submit_client_request(uint64_t session, pb::Request&& request) {
     const uint64_t id = request.id();
     requests_->submit({Origin::Kind::client, session, id}, std::move(request));
 }
@@ -473,6 +499,7 @@ void Group::on_session_closed(uint64_t session) {
     watches_.on_session_closed(session);
     leases_.on_session_closed(session);
     if (attached_) attached_->handle_session_closed(session);
+    if (skip_poll_) skip_poll_->handle_session_closed(session);
     host_->snapshots().handle_client_closed(session);
     requests_->on_session_closed(session);
 }
@@ -661,6 +688,8 @@ GroupStatus Group::status() const {
                         stats_of(requests_->read_latencies()), stats_of(timings_.disk()),
                         stats_of(host_->apply_latencies())};
     snapshot.first = first();
+    snapshot.history = find_current_history_id(*this);
+    snapshot.fencing_number = last_fencing_number();
     snapshot.ledger = ports_.ledger.stats();
     snapshot.ledger_held_for = ledger_hold_node_;
     snapshot.loading = peer_snapshots_.progress();

@@ -15,6 +15,7 @@
 #include "corosync/cluster.h"
 #include "group/attached/attached.h"
 #include "group/attached/persist_hold.h"
+#include "group/attached/skip_poll.h"
 #include "group/built_in.h"
 #include "group/comparison_schedule.h"
 #include "group/core.h"
@@ -159,6 +160,10 @@ class Group : private Core, private HostListener {
     const std::vector<NodeId>& members() const override { return replica_->members(); }
     const Config& config() const override { return replica_->config(); }
     const std::vector<EntryPtr>& configs() const override { return replica_->configs(); }
+    const std::vector<EntryPtr>& directives() const override { return replica_->directives(); }
+    Index stored() const override { return replica_->stored(); }
+    Index first_withheld_index() const override { return replica_->first_withheld_index(); }
+    uint64_t last_fencing_number() const override { return replica_->last_fencing_number(); }
     Index first() const override {
         return replica_->last().index ? ports_.ledger.first() : Index();
     }
@@ -187,6 +192,8 @@ class Group : private Core, private HostListener {
     void process_queued_events();
     void step(Event&& event);
     void execute_update(Update&& update);
+    void invalidate_outdated_store(const Update& update);
+    void submit_client_request(uint64_t session, pb::Request&& request);
     void submit_to_ledger(Persist&& request);
     void send(OutgoingMessage&& outgoing);
     void report_transport_state();
@@ -230,6 +237,8 @@ class Group : private Core, private HostListener {
     // Used only with an attached application.
     attached::PersistHold persist_hold_{
         [this](Persist&& request) { submit_to_ledger(std::move(request)); }};
+    // Set only with an attached application.
+    std::optional<attached::SkipPoll> skip_poll_;
     std::unique_ptr<Requests> requests_;
     Watches watches_;
     Digests digests_;

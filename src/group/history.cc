@@ -6,6 +6,14 @@
 
 namespace assent {
 
+// Compaction keeps the first CONFIG entry of every cluster.
+ClusterId find_cluster_id(const Core& core, Index index) {
+    const std::vector<EntryPtr>& configs = core.configs();
+    const auto config = std::find_if(configs.rbegin(), configs.rend(),
+                                     [index](const EntryPtr& e) { return e->index <= index; });
+    return config == configs.rend() ? core.cluster() : (*config)->config->cluster;
+}
+
 pb::HistoryPoint history_point(const Core& core, const Position& position) {
     pb::HistoryPoint point;
     point.set_index(position.index.value);
@@ -41,12 +49,56 @@ bool ledger_contains(const Core& core, const pb::HistoryPoint& point) {
            digests_agree(core.epoch_digest(local->epoch), point.epoch_digest());
 }
 
-// Compaction keeps the first CONFIG entry of every cluster.
+pb::HistoryPoint make_snapshot_point(const Core& core, Index index) {
+    pb::HistoryPoint point = history_point(core, index);
+    point.set_fencing_number(core.last_fencing_number());
+    for (const EntryPtr& entry : core.directives()) {
+        if (entry->kind == EntryKind::skip && entry->index <= core.stored())
+            point.set_last_skip(entry->index.value);
+    }
+    return point;
+}
+
 ClusterId find_history_id(const Core& core, Index index) {
-    const std::vector<EntryPtr>& configs = core.configs();
-    const auto config = std::find_if(configs.rbegin(), configs.rend(),
-                                     [index](const EntryPtr& e) { return e->index <= index; });
-    return config == configs.rend() ? core.cluster() : (*config)->config->cluster;
+    const ClusterId cluster = find_cluster_id(core, index);
+    const std::vector<EntryPtr>& directives = core.directives();
+    const auto found =
+        std::find_if(directives.rbegin(), directives.rend(), [index](const EntryPtr& entry) {
+            return entry->kind == EntryKind::history && entry->index <= index;
+        });
+    if (found == directives.rend() || find_cluster_id(core, (*found)->index) != cluster)
+        return cluster;
+    return {cluster.high, (*found)->digest};
+}
+
+// The ID of a new cluster is known before the ledger has stored that cluster's first entry.
+ClusterId find_current_history_id(const Core& core) {
+    const Index stored = core.stored();
+    return find_cluster_id(core, stored) == core.cluster() ? find_history_id(core, stored)
+                                                           : core.cluster();
+}
+
+std::vector<uint32_t> find_skipped_steps(const Core& core, Index index) {
+    std::vector<uint32_t> steps;
+    const std::vector<EntryPtr>& directives = core.directives();
+    for (auto it = directives.rbegin(); it != directives.rend() && (*it)->index > index; ++it) {
+        const Entry& entry = **it;
+        if (entry.skip.index == index && entry.index <= core.stored())
+            steps.push_back(entry.skip.step);
+    }
+    return steps;
+}
+
+bool is_skipped(const Core& core, WriteStep target) {
+    return std::ranges::count(find_skipped_steps(core, target.index), target.step) != 0;
+}
+
+bool may_contain_skipped_write(const Core& core, const pb::HistoryPoint& point) {
+    const Index last_obeyed(std::max(point.index(), point.last_skip()));
+    return std::ranges::any_of(core.directives(), [&](const EntryPtr& entry) {
+        return entry->kind == EntryKind::skip && entry->index > last_obeyed &&
+               entry->skip.index.value <= point.index();
+    });
 }
 
 HistoryMatch match_history(const Core& core, Index decided, const pb::HistoryPoint& point) {

@@ -24,9 +24,24 @@ pb::HistoryPoint history_point(const Core& core, Index index);
 // equal if either of them is unknown.
 bool ledger_contains(const Core& core, const pb::HistoryPoint& point);
 
-// Returns the ID of the cluster in which the entry at `index` was created. The ID changes with each
-// forced recovery and each bootstrap from a snapshot, at the same index on all nodes.
+// Returns the point of a snapshot that the local application has saved at `index`.
+pb::HistoryPoint make_snapshot_point(const Core& core, Index index);
+
+// Returns the ID of the cluster in which the entry at `index` was created.
+ClusterId find_cluster_id(const Core& core, Index index);
+// Returns the ID of the history in which the entry at `index` was created. The ID changes with each
+// forced recovery, each bootstrap from a snapshot and each HISTORY entry, at the same index on all
+// nodes (rule R19).
 ClusterId find_history_id(const Core& core, Index index);
+// Returns the ID of the history to which the next write will belong, as far as this node knows.
+ClusterId find_current_history_id(const Core& core);
+
+// Returns the steps of the write at `index` that stored SKIP entries name (rule R20). The step 0
+// stands for the whole write.
+std::vector<uint32_t> find_skipped_steps(const Core& core, Index index);
+bool is_skipped(const Core& core, WriteStep target);
+// Returns whether the snapshot at `point` may contain the effects of a skipped write or step.
+bool may_contain_skipped_write(const Core& core, const pb::HistoryPoint& point);
 
 // Compares `point` with the entries up to `decided`, which never change.
 HistoryMatch match_history(const Core& core, Index decided, const pb::HistoryPoint& point);

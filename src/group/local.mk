@@ -7,8 +7,10 @@ group_sources = \
 	src/group/attached/attached.cc src/group/attached/attached.h \
 	src/group/attached/checkpoint_schedule.h \
 	src/group/attached/crash_tracker.h \
+	src/group/attached/failed_writes.cc \
 	src/group/attached/lease_publisher.h \
 	src/group/attached/persist_hold.cc src/group/attached/persist_hold.h \
+	src/group/attached/skip_poll.cc src/group/attached/skip_poll.h \
 	src/group/attached/socket_session.cc src/group/attached/socket_session.h \
 	src/group/built_in_snapshots.cc src/group/built_in_snapshots.h \
 	src/group/built_in.cc src/group/built_in.h \
@@ -27,6 +29,7 @@ group_sources = \
 	src/group/decided_entry_cache.h \
 	src/group/decided_entry_loader.cc src/group/decided_entry_loader.h \
 	src/group/cluster_peers.h \
+	src/group/operator_requests.cc src/group/operator_requests.h \
 	src/group/ports.h \
 	src/group/peer_snapshots.cc src/group/peer_snapshots.h \
 	src/group/reports.cc src/group/reports.h \

@@ -5,6 +5,7 @@
 
 #include "base/log.h"
 #include "core/digest.h"
+#include "group/history.h"
 
 namespace assent {
 
@@ -289,6 +290,7 @@ void PeerSnapshots::handle_incoming(const pb::ServerFrame& frame, const pb::Forw
         return;
     incoming_->end = {Epoch(reply.epoch()), index, from.digest()};
     incoming_->epoch_digest = from.epoch_digest();
+    incoming_->point = reply.point();
     incoming_->last_install_progress_us = clock_.raw_us();
     try_install();
 }
@@ -330,6 +332,8 @@ void PeerSnapshots::deliver_buffered_chunks() {
 void PeerSnapshots::try_install() {
     if (is_from_other_history())
         return fail("the snapshot contains writes from an abandoned history");
+    if (may_contain_skipped_write(core_, incoming_->point))
+        return fail("the snapshot may contain a write that an operator has skipped");
     if (!incoming_->buffered_chunks.empty()) return;  // tick() retries
     const Position& end = incoming_->end;
     const bool ledger_has_last_entry =

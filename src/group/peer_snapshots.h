@@ -130,6 +130,8 @@ class PeerSnapshots {
         Position end;
         // The digest of the epoch of `end`.
         uint64_t epoch_digest = 0;
+        // The point that the sender has reported for the snapshot.
+        pb::HistoryPoint point;
         // The matched index at the last attempt to install the snapshot.
         Index matched_at_last_install_attempt;
         // The last time at which the matched index advanced or no master was known.

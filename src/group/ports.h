@@ -36,6 +36,22 @@ class LeasePage {
     virtual void clear() = 0;
 };
 
+// The write or step that an attached application is applying.
+struct ApplicationStep {
+    // The index is 0 if the application is not applying a write.
+    WriteStep position;
+    // The application's description of the step, in printable ASCII. It may be empty.
+    std::string name{};
+};
+
+// The memory in which an attached application records its current step.
+class ProgressPage {
+  public:
+    virtual ~ProgressPage() = default;
+    // Returns the contents, which remain readable after the application has exited.
+    virtual ApplicationStep read() const = 0;
+};
+
 // The client sessions on this host, identified by number. Sending to a closed session is not an
 // error; the message is dropped.
 class Clients {
@@ -58,6 +74,10 @@ class Clients {
     // Shares a new, empty lease page with a session whose AttachReply has not been queued yet.
     // Returns null if that is not possible.
     virtual std::unique_ptr<LeasePage> share_lease_page(uint64_t /*session*/) { return nullptr; }
+    // Likewise shares a progress page. A lease page must be shared first.
+    virtual std::unique_ptr<ProgressPage> share_progress_page(uint64_t /*session*/) {
+        return nullptr;
+    }
 };
 
 // The connections to the other nodes, one per node.

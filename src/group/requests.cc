@@ -32,6 +32,9 @@ constexpr unsigned kMaxMastersPerRead = 3;
 // time after the last such notice at which the forwarding node may try another master.
 constexpr int64_t kRunningNoticeIntervalUs = 100'000;
 constexpr int64_t kRunningNoticeTimeoutUs = 2'000'000;
+// The time within which a live node sends the first notice or reports a crash. The crash also causes
+// a handover, of which the forwarding node may learn first.
+constexpr int64_t kFirstNoticeTimeoutUs = 500'000;
 
 bool is_barrier(const pb::Request& request) { return request.read().level() == pb::LEVEL_BARRIER; }
 
@@ -96,8 +99,9 @@ std::string Requests::validate(const pb::Request& request) const {
     } else if (request.has_outcome()) {
         if (request.outcome().client().random() == 0 || request.outcome().sequence() == 0)
             return "an outcome request requires a non-zero client ID and sequence number";
-    } else if (!request.has_read() && !request.has_move_master() && !request.has_bootstrap() &&
-               !request.has_recover() && !request.has_history_end()) {
+    } else if (is_operator_request(request)) {
+        return validate_operator_request(request, !options_.application);
+    } else if (!request.has_read() && !request.has_history_end()) {
         return "the request type is not supported by this version, or it cannot be forwarded";
     }
     return {};
@@ -220,16 +224,15 @@ void Requests::route(uint64_t key, PendingRequest& pending) {
         return record_master_attempt(pending, master);
     if (from_peer) return reply_not_master(key, false);
     if (is_renewal(pending) && relay_renewal(key, pending)) return;
-    if (core_.availability().refuses_requests && !may_have_transferred_mastership(pending))
+    if (core_.availability().refuses_requests && !may_have_changed_group(pending))
         return refuse(key);
-    if (pending.request.fail_fast() && !master && !may_have_transferred_mastership(pending))
+    if (pending.request.fail_fast() && !master && !may_have_changed_group(pending))
         return finish(key, pb::NO_MASTER,
                       refusal_prefix(pending.request) + "no master is currently known");
     // Fail early, because corosync takes seconds to restart, and the other nodes may be healthy in
     // the meantime. A client that knows their addresses can then fail over.
     const WriteAvailability& availability = core_.availability();
-    if (availability.reason.code == ReasonCode::no_view &&
-        !may_have_transferred_mastership(pending) &&
+    if (availability.reason.code == ReasonCode::no_view && !may_have_changed_group(pending) &&
         ports_.clock.raw_us() - pending.arrival_us >= kViewWaitUs)
         return finish(key, pb::NO_MASTER,
                       refusal_prefix(pending.request) + describe(availability.reason));
@@ -437,21 +440,13 @@ void Requests::submit_to_core(uint64_t key, PendingRequest& pending) {
     } else if (pending.request.has_outcome()) {
         core_.post(event::QueryOutcome{token, client_of(pending.request.outcome().client()),
                                        pending.request.outcome().sequence()});
-    } else if (pending.request.has_bootstrap()) {
-        const pb::BootstrapRequest& message = pending.request.bootstrap();
-        const Ancestor ancestor{{message.origin_high(), message.origin_low()},
-                                Index(message.origin_index())};
-        core_.post(event::Bootstrap{token, message.force(), ancestor, message.origin_digest()});
-    } else if (pending.request.has_recover()) {
-        const pb::RecoverRequest& message = pending.request.recover();
-        if (!message.cluster_id().empty() &&
-            message.cluster_id() != format_cluster_id(core_.cluster()))
-            return finish(key, pb::OTHER_ERROR,
-                          "nothing was done: this node's cluster ID has changed since the recovery "
-                          "was requested");
-        core_.post(event::Recover{token, message.force()});
+    } else if (const std::string& expected = pending.request.recover().cluster_id();
+               !expected.empty() && expected != format_cluster_id(core_.cluster())) {
+        finish(key, pb::OTHER_ERROR,
+               "nothing was done: this node's cluster ID has changed since the recovery was "
+               "requested");
     } else {
-        core_.post(event::MoveMaster{token, NodeId(pending.request.move_master().node())});
+        core_.post(make_operator_event(pending.request, token, ports_.clock.wall_ms()));
     }
 }
 
@@ -478,7 +473,9 @@ bool Requests::forward_to_peer(uint64_t key, PendingRequest& pending, NodeId nod
     pending.stage = Stage::peer;
     pending.peer = node;
     pending.relayed = relay;
-    pending.running_notice_us = 0;
+    const bool is_attached_query =
+        !options_.application && request.has_read() && !is_barrier(request);
+    pending.retry_after_us = is_attached_query ? ports_.clock.raw_us() + kFirstNoticeTimeoutUs : 0;
     return true;
 }
 
@@ -506,7 +503,8 @@ void Requests::on_peer_reply(NodeId from, const pb::Forwarded& forwarded) {
     if (it == pending_requests_.end() || it->second.stage != Stage::peer || it->second.peer != from)
         return;
     PendingRequest& pending = it->second;
-    if (forwarded.at_work()) pending.running_notice_us = ports_.clock.raw_us();
+    if (forwarded.at_work())
+        pending.retry_after_us = ports_.clock.raw_us() + kRunningNoticeTimeoutUs;
     // An empty reply is ignored, because it would be parsed as DONE.
     if (forwarded.reply().empty() && !forwarded.not_master()) return;
     pb::Reply reply;
@@ -721,6 +719,8 @@ void Requests::on_application_response(uint64_t key, const Result<std::string>& 
         pending.index = applied;
         finish(key, response ? pb::DONE : pb::BAD_REQUEST, response ? "" : response.error(),
                response ? *response : "");
+    } else if (is_skipped(core_, {pending.index})) {
+        finish(key, pb::CANCELLED, "the write was confirmed, but an operator has skipped it");
     } else if (response) {
         finish(key, pb::DONE, "", *response);
         admit_throttled();
@@ -816,9 +816,7 @@ void Requests::expire(uint64_t key, PendingRequest& pending) {
             return;
         case Stage::unrouted:
         case Stage::throttled:
-        case Stage::awaiting_index:
-            fail_expired(key, !may_have_transferred_mastership(pending));
-            return;
+        case Stage::awaiting_index: fail_expired(key, !may_have_changed_group(pending)); return;
         case Stage::application: host_.forget(Token(key)); [[fallthrough]];
         case Stage::peer:
         case Stage::applying: fail_expired(key, false); return;
@@ -858,9 +856,7 @@ void Requests::fail_expired(uint64_t key, bool has_no_effect) {
                        : ""));
         return;
     }
-    if ((pending.request.has_bootstrap() || pending.request.has_recover() ||
-         pending.request.has_move_master()) &&
-        !has_no_effect) {
+    if (is_operator_request(pending.request) && !has_no_effect) {
         finish(key, pb::UNKNOWN,
                "the operation has started but has not finished: check 'assentctl status' before "
                "you try anything else");
@@ -983,9 +979,7 @@ void Requests::fail_exhausted_read(uint64_t key) {
 bool Requests::is_overdue(const PendingRequest& pending, NodeId master, int64_t now_us) const {
     if (pending.result_node) return now_us >= pending.result_deadline_us;
     if (pending.stage != Stage::peer || pending.peer == master) return false;
-    if (pending.running_notice_us)
-        return now_us - pending.running_notice_us >= kRunningNoticeTimeoutUs;
-    if (!pending.relayed) return true;
+    if (!pending.relayed) return now_us >= pending.retry_after_us;
     const bool has_new_master = master && master != pending.master_at_relay_time;
     return has_new_master || now_us - pending.relay_time_us >= kRelayTimeoutUs;
 }

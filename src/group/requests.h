@@ -20,6 +20,7 @@
 #include "group/core.h"
 #include "group/host.h"
 #include "group/latencies.h"
+#include "group/operator_requests.h"
 #include "group/ports.h"
 #include "proto/peer.pb.h"
 
@@ -143,8 +144,10 @@ class Requests {
         // The time of the last relay attempt, and the master that was known then.
         int64_t relay_time_us = 0;
         NodeId master_at_relay_time;
-        // When this node last sent or received the notice that the query is still running, or 0.
+        // When this node last sent the notice that the query is still running, or 0.
         int64_t running_notice_us = 0;
+        // Before this time, a forwarded query stays with `peer` even if the master has changed.
+        int64_t retry_after_us = 0;
         // The master's position that a read barrier waits for.
         std::unique_ptr<pb::HistoryPoint> barrier_point;
     };
@@ -174,8 +177,8 @@ class Requests {
     void park(uint64_t key, PendingRequest& pending);
     void handle_lost_reply(uint64_t key, PendingRequest& pending);
     void reply_not_master(uint64_t key, bool may_have_been_proposed);
-    static bool may_have_transferred_mastership(const PendingRequest& pending) {
-        return pending.request.has_move_master() && pending.masters_tried > 0;
+    static bool may_have_changed_group(const PendingRequest& pending) {
+        return is_operator_request(pending.request) && pending.masters_tried > 0;
     }
     void refuse(uint64_t key);
     // Returns the prefix for the reason of a refused request.

@@ -106,6 +106,8 @@ class Snapshots {
     void finish_restore(pb::Code code, const std::string& reason);
     void handle_application_closed();
 
+    // Ends the current transfer, and sends `code` and `reason` to its client.
+    void abort_transfer(pb::Code code, const std::string& reason);
     void tick(int64_t now_us);
 
   private:
@@ -128,7 +130,6 @@ class Snapshots {
     void handle_client_input(const pb::ClientFrame& frame);
     void handle_client_input(const pb::SnapshotChunk& chunk);
     void detach_client();
-    void abort_transfer(pb::Code code, const std::string& reason);
     void reply(pb::Code code, const std::string& reason, Index index = Index(),
                const pb::HistoryPoint* point = nullptr);
     void send_to_application(pb::ToApplication&& message) {

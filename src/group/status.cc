@@ -327,6 +327,8 @@ std::string status_json(const GroupStatus& status) {
     json["schema"] = 1;
     json["group"] = status.group;
     json["cluster_id"] = format_cluster_id(view.state.cluster);
+    json["history_id"] = format_cluster_id(status.history);
+    json["fencing_number"] = status.fencing_number;
     if (const Ancestor& old = view.config.ancestor; old.cluster)
         json["founded_from"] = {{"cluster_id", format_cluster_id(old.cluster)},
                                 {"index", old.last_index.value}};

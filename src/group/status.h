@@ -85,6 +85,9 @@ struct GroupStatus {
     size_t sessions = 0;
     // The index of the ledger's first entry, or 0 if the ledger is empty.
     Index first;
+    // The ID of the current history, and the fencing number of the ledger's last entry.
+    ClusterId history;
+    uint64_t fencing_number = 0;
     ports::LedgerStats ledger;
     // The node for which the ledger keeps extra entries (see LedgerHolds), or 0 if there is none.
     NodeId ledger_held_for;

@@ -18,6 +18,7 @@ constexpr std::string_view kAppliedKey = "m:applied";
 constexpr std::string_view kClusterKey = "m:cluster";
 constexpr std::string_view kDiscardedResultsKey = "m:forgotten";
 constexpr std::string_view kDefaultVersionKey = "m:versions";
+// Exists only in snapshots whose header has no fencing number, and in stores restored from them.
 constexpr std::string_view kFencingBaseKey = "m:numbers";
 // The format of the store, which is also the application version that the node reports.
 constexpr uint64_t kFormat = 3;

@@ -3,7 +3,6 @@
 #include <algorithm>
 #include <iterator>
 
-#include "base/fencing_number.h"
 #include "kv/format.h"
 
 namespace assent::kv {
@@ -12,10 +11,6 @@ namespace {
 
 // The maximum number of leases in one reply, which keeps the reply below 1 MiB.
 constexpr int kMaxListedLeases = 2'000;
-
-// The amount that is added to fencing numbers after a recovery if the clock is unreliable. It
-// exceeds the number of entries that a recovery can lose.
-constexpr uint64_t kRecoveryFencingIncrement = 100'000'000;
 
 std::string lease_key(uint64_t id) { return std::string(kLeasePrefix) + encode_number(id); }
 
@@ -50,8 +45,7 @@ void Leases::load() {
     std::string encoded_base;
     const uint64_t saved_base =
         store_.get(kFencingBaseKey, encoded_base) ? read_number(encoded_base).value_or(0) : 0;
-    fencing_base_ = saved_base >> 1;
-    fencing_base_is_set_ = saved_base & 1;
+    restored_fencing_base_ = saved_base >> 1;
     const std::string leases(kLeasePrefix), keys(kLeasedKeyPrefix);
     store_.scan(leases, prefix_end(leases), [this](std::string_view, std::string_view value) {
         pb::KvLease lease;
@@ -202,7 +196,7 @@ pb::KvResult Leases::open(const pb::KvOpen& terms, Index index, Opener opener) {
     lease.set_id(index.value);
     lease.set_renewed(index.value);
     lease.set_opened_by_txn(opener == Opener::txn);
-    if (!holder && !terms.claim().empty()) lease.set_number(fencing_base_ + index.value);
+    if (!holder && !terms.claim().empty()) lease.set_number(fencing_number_);
     LeaseState& state = add(std::move(lease));
     save(state);
     return make_lease_result(state.lease);
@@ -251,7 +245,7 @@ std::vector<std::string> Leases::end(const pb::KvEnd& end, Index index) {
         LeaseState* next = find_first_in_queue(claim);
         if (!next) continue;
         ++claims_held_;
-        next->lease.set_number(fencing_base_ + index.value);
+        next->lease.set_number(fencing_number_);
         next->lease.mutable_terms()->set_now_ms(end.now_ms());
         save(*next);
     }
@@ -260,31 +254,8 @@ std::vector<std::string> Leases::end(const pb::KvEnd& end, Index index) {
     return keys;
 }
 
-// A state that was restored from a backup has no record of the fencing numbers that were granted
-// after the backup. The wall-clock time in microseconds grows faster than the index, so it exceeds
-// all of those numbers.
-//
-// A new cluster adds kRecoveryFencingIncrement only if the clock is clearly behind. Adding it
-// unconditionally would move the numbers ahead of the clock, and a second restore soon afterwards
-// would repeat them.
-void Leases::raise_fencing_base(Index index, uint64_t wall_ms) {
-    const uint64_t clock_based_number = fencing_number_from_time(wall_ms);
-    if (clock_based_number > fencing_base_ + index.value) {
-        fencing_base_ = clock_based_number - index.value;
-    } else if (!fencing_base_is_set_) {
-        fencing_base_ += kRecoveryFencingIncrement;
-    }
-    fencing_base_is_set_ = true;
-    save_fencing_base();
-}
-
-void Leases::record_new_cluster() {
-    fencing_base_is_set_ = false;
-    save_fencing_base();
-}
-
-void Leases::save_fencing_base() {
-    store_.put(kFencingBaseKey, encode_number(fencing_base_ << 1 | uint64_t(fencing_base_is_set_)));
+void Leases::begin_write(const Entry& entry) {
+    fencing_number_ = std::max(entry.fencing_number, restored_fencing_base_ + entry.index.value);
 }
 
 void Leases::attach(const std::string& key, uint64_t secret) {

@@ -34,15 +34,10 @@ class Leases {
     // Ends the listed leases and grants their claims to the next waiters. Returns the attached
     // keys, which the caller must delete.
     std::vector<std::string> end(const pb::KvEnd& end, Index index);
-    // Records that a new cluster was bootstrapped from this state, which means that indexes may be
-    // reused.
-    void record_new_cluster();
-    // Raises the base of fencing numbers to a master's wall clock, as recorded in the entry at
-    // `index`. Never lowers the base.
-    void raise_fencing_base(Index index, uint64_t wall_ms);
-
-    // Returns the value that is added to an index to make a fencing number.
-    uint64_t fencing_base() const { return fencing_base_; }
+    // Sets the fencing number of the write that is about to be applied.
+    void begin_write(const Entry& entry);
+    // Returns the number with which the current write grants claims.
+    uint64_t fencing_number() const { return fencing_number_; }
 
     bool contains_secret(uint64_t secret) const { return leases_by_secret_.contains(secret); }
     // Returns whether the leases and keys would still fit into the quota after the txn.
@@ -84,7 +79,6 @@ class Leases {
     uint64_t& used_bytes(const pb::KvOpen& terms);
     void update_charge(LeaseState& state);
     LeaseState* find_first_in_queue(const std::string& claim) const;
-    void save_fencing_base();
     void save(LeaseState& state);
     void report_change(const pb::KvLease& lease);
 
@@ -99,10 +93,9 @@ class Leases {
     uint64_t claims_held_ = 0;
     // The secrets of the leases that lost their last key in the current write.
     std::vector<uint64_t> emptied_leases_;
-    // A fencing number is this base plus the index at which the claim was granted.
-    uint64_t fencing_base_ = 0;
-    // True if the base has been set from a clock since this cluster was bootstrapped.
-    bool fencing_base_is_set_ = false;
+    uint64_t fencing_number_ = 0;
+    // The value of kFencingBaseKey.
+    uint64_t restored_fencing_base_ = 0;
     std::vector<LeaseChange> changes_;
 };
 

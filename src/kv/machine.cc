@@ -3,7 +3,6 @@
 #include <fmt/format.h>
 
 #include "kv/format.h"
-#include "core/epoch_entry.h"
 #include "core/text.h"
 #include "proto/kv.pb.h"
 
@@ -169,9 +168,8 @@ size_t Machine::apply(const std::vector<EntryPtr>& entries, std::vector<AppliedR
         current_index_ = entry->index;
         if (entry->kind == EntryKind::config && entry->config)
             apply_config(*entry->config, entry->index);
-        if (entry->kind == EntryKind::epoch)
-            leases_.raise_fencing_base(current_index_, epoch_wall_ms(entry->data));
         if (entry->kind != EntryKind::write) continue;
+        leases_.begin_write(*entry);
         std::string result = apply_write(writes_[next_write++]);
         leases_.end_unused_leases();
         if (result.empty()) continue;
@@ -270,7 +268,7 @@ void Machine::store_value(std::string_view key, std::optional<std::string_view> 
     value ? store_.put(key_, *value) : store_.erase(key_);
     if (!default_version_) return;
     key_.assign(kVersionPrefix).append(key);
-    value ? store_.put(key_, encode_number(version_at(current_index_).value)) : store_.erase(key_);
+    value ? store_.put(key_, encode_number(current_version().value)) : store_.erase(key_);
 }
 
 // Returns the value of a user key, if it exists. The view is valid until the next call.
@@ -286,7 +284,6 @@ void Machine::apply_config(const Config& config, Index index) {
     if (cluster_ && cluster_ != config.ancestor.cluster)
         store_.throw_damaged(
             fmt::format("it belongs to a different cluster than ledger entry {}", index));
-    if (cluster_) leases_.record_new_cluster();
     cluster_ = cluster;
     store_.put(kClusterKey, encode_number(cluster.high) + encode_number(cluster.low));
 }

@@ -80,7 +80,7 @@ class Machine {
     void check_txn(const pb::KvTxn& txn, pb::KvResult& result);
     bool is_condition_met(const pb::KvOp& op);
     Index version_of(std::string_view key);
-    Index version_at(Index index) const;
+    Index current_version() const;
     void set(std::string_view key, std::optional<std::string_view> value);
     void store_value(std::string_view key, std::optional<std::string_view> value);
     std::optional<std::string_view> read_value(std::string_view key);

@@ -14,7 +14,7 @@ constexpr uint64_t kMaxTxnResultBytes = 2 << 20;
 pb::KvResult Machine::apply_txn(const pb::KvTxn& txn) {
     // Versions cost an additional key for each put, so they are tracked only after their first use.
     if (!default_version_ && std::any_of(txn.ops().begin(), txn.ops().end(), refers_to_version)) {
-        default_version_ = version_at(prior(current_index_));
+        default_version_ = prior(current_version());
         store_.put(kDefaultVersionKey, encode_number(default_version_.value));
     }
     pb::KvResult result;
@@ -74,9 +74,9 @@ bool Machine::is_condition_met(const pb::KvOp& op) {
     }
 }
 
-// Returns the version that a write at `index` assigns to its keys. Indexes can repeat after a
-// restore from backup, so this adds the fencing base, which increases with every election.
-Index Machine::version_at(Index index) const { return Index(leases_.fencing_base() + index.value); }
+// Returns the version that the current write assigns to its keys. The version is the write's
+// fencing number, because indexes can repeat after a restore from backup.
+Index Machine::current_version() const { return Index(leases_.fencing_number()); }
 
 // Returns the version of the key's last write, or 0 if the key does not exist. All keys that were
 // written before the store began to track versions have the same default version.

@@ -119,8 +119,9 @@ void ApplicationRole::on_up() {
     if (model_.flags & ASSENT_DELEGATE_LEASE) {
         attach.set_delegate_lease(true);
         attach.set_clock_us(LeaseReader::clock_sample_us());
-        session_.expect_descriptor();
     }
+    attach.set_progress_page(true);
+    session_.expect_descriptors();
     session_.push(frame);
     stage_ = Stage::attach_sent;
     last_received_index_ = applied_index_;
@@ -135,7 +136,8 @@ void ApplicationRole::on_attach(const pb::AttachReply& reply) {
     if (reply.code() != pb::DONE) return handle_refusal(reply.code(), reply.reason());
     stage_ = Stage::attached;
     max_preceding_accepts_ = reply.max_preceding_accepts();
-    lease_.open_page(session_.take_descriptor());
+    open_pages(reply);
+    current_history_ = {reply.history_high(), reply.history_low()};
     if (reply.cluster_high() || reply.cluster_low())
         cluster_ = {reply.cluster_high(), reply.cluster_low()};
     if (master_preference_) prefer_master(master_preference_);
@@ -143,10 +145,19 @@ void ApplicationRole::on_attach(const pb::AttachReply& reply) {
     report_attachment(ASSENT_ATTACHED, pb::DONE, "", reply.next());
 }
 
+// Descriptors are missing if this process has reached its limit for open files.
+void ApplicationRole::open_pages(const pb::AttachReply& reply) {
+    std::vector<Fd> pages = session_.take_descriptors();
+    if (pages.size() != size_t(reply.lease_page()) + size_t(reply.progress_page())) return;
+    if (reply.lease_page()) lease_.open_page(std::move(pages.front()));
+    if (reply.progress_page()) progress_.open_page(pages.back());
+}
+
 // Discards the requests of a session that has ended, withdraws its prepare requests, and reports
 // the loss of the master role.
 void ApplicationRole::reset_session_state() {
     lease_.close_page();
+    progress_.close_page();
     lease_clock_.run_for(0, raw_now_us());
     ++generation_;
     pending_prepares_.clear();
@@ -204,16 +215,18 @@ void ApplicationRole::report_attachment(assent_attachment_t state, pb::Code code
     reported_state_ = state;
     reported_reason_ = reason;
     if (!model_.application) return;
-    queue_attachment_event([this, state, code, reason, next, cluster = cluster_] {
-        assent_application_state_t s{};
-        s.size = sizeof s;
-        s.state = state;
-        s.code = code;
-        s.reason = reason.c_str();
-        s.cluster = cluster;
-        s.next = next;
-        model_.application(events_.owner.handle, &s, events_.owner.context);
-    });
+    queue_attachment_event(
+        [this, state, code, reason, next, cluster = cluster_, history = current_history_] {
+            assent_application_state_t s{};
+            s.size = sizeof s;
+            s.state = state;
+            s.code = code;
+            s.reason = reason.c_str();
+            s.cluster = cluster;
+            s.next = next;
+            s.history = history;
+            model_.application(events_.owner.handle, &s, events_.owner.context);
+        });
 }
 
 void ApplicationRole::report_validity(bool is_valid, const std::string& reason) {
@@ -263,6 +276,7 @@ void ApplicationRole::on_message(pb::ToApplication&& message, size_t bytes) {
     switch (message.what_case()) {
         case pb::ToApplication::kJoined:
             cluster_ = {message.joined().cluster_high(), message.joined().cluster_low()};
+            current_history_ = {message.joined().history_high(), message.joined().history_low()};
             return report_attachment(ASSENT_ATTACHED, pb::DONE, "", delivered_index_ + 1);
         case pb::ToApplication::kPrepare:
             return on_prepare(std::move(*message.mutable_prepare()), bytes);
@@ -328,7 +342,7 @@ void ApplicationRole::on_prepare(pb::ToApplication::Prepare&& prepare, size_t by
 }
 
 void ApplicationRole::on_confirm(pb::ToApplication::Confirm&& confirm, size_t bytes) {
-    std::shared_ptr<const ReceivedWrite> received;
+    std::shared_ptr<ReceivedWrite> received;
     if (confirm.prepared()) {
         const auto found = undecided_writes_.find(confirm.index());
         if (found == undecided_writes_.end() || found->second->message.epoch() != confirm.epoch())
@@ -347,22 +361,23 @@ void ApplicationRole::on_confirm(pb::ToApplication::Confirm&& confirm, size_t by
         received = std::move(write);
     }
     record_received_entry(confirm.index());
-    if (confirm.history_high() || confirm.history_low()) {
-        const assent_cluster_id_t history{confirm.history_high(), confirm.history_low()};
-        queue_session_event(
-            [this, history] {
-                delivered_history_ = history;
-                return false;
-            },
-            nullptr);
-    }
+    if (confirm.history_high() || confirm.history_low())
+        received_history_ = {confirm.history_high(), confirm.history_low()};
+    received->history = received_history_;
+    received->fencing_number = confirm.fencing_number();
+    received->skipped_steps.assign(confirm.skipped_steps().begin(), confirm.skipped_steps().end());
     const auto begin = [this, write = received.get()] {
         return write->generation == generation_ && begin_delivery(write->message.index());
     };
     const auto run = [this, write = received.get()] {
         assent_entry_t entry = view_entry(write->message, 0);
-        entry.history = delivered_history_;
+        entry.history = write->history;
+        entry.fencing_number = write->fencing_number;
+        entry.skipped_steps = write->skipped_steps.data();
+        entry.skipped_step_count = write->skipped_steps.size();
+        progress_.begin_step(entry.index, 0, "");
         model_.confirm(events_.owner.handle, &entry, events_.owner.context);
+        progress_.finish_write(entry.index);
     };
     events_.push({begin, run, bytes, std::move(received)});
 }
@@ -578,6 +593,7 @@ cs_error_t ApplicationRole::applied(uint64_t index, uint64_t durable, const void
     from.mutable_applied()->set_durable(durable);
     if (length > 0 && !no_result) from.mutable_applied()->set_result(result, length);
     from.mutable_applied()->set_no_result(no_result);
+    progress_.finish_write(index);
     applied_index_ = index;
     durable_index_ = durable;
     cancelled_indexes_.erase_up_to(std::min(applied_index_, last_received_index_));

@@ -9,6 +9,7 @@
 #include <memory>
 #include <set>
 #include <string>
+#include <vector>
 
 #include "base/clock.h"
 #include "base/lease_clock.h"
@@ -17,6 +18,7 @@
 #include "libassent/daemon_session.h"
 #include "libassent/application_snapshots.h"
 #include "libassent/lease_reader.h"
+#include "libassent/progress_writer.h"
 
 namespace assent::lib {
 
@@ -70,8 +72,9 @@ class ApplicationRole {
     cs_error_t prefer_master(uint32_t weight);
 
     DaemonSession& session() { return session_; }
-    // Unlike the other methods, this one and its result may be used without the handle's lock.
+    // Unlike the other methods, these two and their results may be used without the handle's lock.
     const LeaseReader& lease() const { return lease_; }
+    ProgressWriter& progress() { return progress_; }
     // Forgets the descriptors without closing them, because the program has already closed them.
     void abandon() {
         session_.abandon();
@@ -104,12 +107,17 @@ class ApplicationRole {
         uint64_t generation = 0;
         // The token for assent_accept() and assent_reject().
         uint64_t token = 0;
+        // The values of the Confirm message, which only the `confirm` callback reads.
+        assent_cluster_id_t history{};
+        uint64_t fencing_number = 0;
+        std::vector<uint32_t> skipped_steps;
     };
 
     void on_up();
     void on_frame(pb::ServerFrame&& frame, size_t bytes);
     void on_down(bool was_up, pb::Code code, const std::string& reason);
     void on_attach(const pb::AttachReply& reply);
+    void open_pages(const pb::AttachReply& reply);
     void on_message(pb::ToApplication&& message, size_t bytes);
     void on_role(const pb::ToApplication::Role& role);
     void on_query(pb::ToApplication::Query&& query, size_t bytes);
@@ -146,13 +154,14 @@ class ApplicationRole {
     DaemonSession session_;
     ApplicationSnapshots snapshots_;
     LeaseReader lease_;
+    ProgressWriter progress_;
     LeaseClock lease_clock_;
     Stage stage_ = Stage::none;
     std::string group_;
     assent_cluster_id_t cluster_{};
-    // The history of the confirmed write whose callback runs next. Only the dispatching thread uses
-    // this member.
-    assent_cluster_id_t delivered_history_{};
+    // The group's current history, and the history of the last Confirm that was received.
+    assent_cluster_id_t current_history_{};
+    assent_cluster_id_t received_history_{};
     // Incremented when a session is lost, which invalidates its queued events.
     uint64_t generation_ = 0;
     // Incremented on each detach, which invalidates all queued application events.
@@ -175,7 +184,7 @@ class ApplicationRole {
     SequenceMap<uint64_t, uint64_t> prepared_indexes_;
     // The writes for which this session has received a Prepare but no outcome or Withdraw, by
     // index. The daemon's `max_pending` limits their number.
-    SequenceMap<uint64_t, std::shared_ptr<const ReceivedWrite>> undecided_writes_;
+    SequenceMap<uint64_t, std::shared_ptr<ReceivedWrite>> undecided_writes_;
     // The acceptances that have not been sent yet, if `has_queued_accepts_` is set.
     pb::ClientFrame accept_frame_;
     bool has_queued_accepts_ = false;

@@ -564,3 +564,12 @@ cs_error_t assent_lease_clock_get(assent_handle_t handle, uint64_t* time_us) {
         });
     });
 }
+
+cs_error_t assent_step_begin(assent_handle_t handle, uint64_t index, uint32_t step,
+                             const char* name) {
+    if (!index || !step) return invalid_argument("'index' or 'step' is 0");
+    return with_handle(handle, [&](Handle& self) {
+        self.progress().begin_step(index, step, name ? name : "");
+        return CS_OK;
+    });
+}

@@ -77,8 +77,8 @@ class DaemonSession final : public Reactor::Source {
     void fail(pb::Code code, const std::string& reason,
               std::chrono::milliseconds pause = std::chrono::milliseconds(0));
     // See net::Channel. The session must be up.
-    void expect_descriptor() { channel_->expect_descriptor(); }
-    Fd take_descriptor() { return channel_->take_descriptor(); }
+    void expect_descriptors() { channel_->expect_descriptors(); }
+    std::vector<Fd> take_descriptors() { return channel_->take_descriptors(); }
     // Stops or resumes reading from the socket.
     void pause(bool paused);
 

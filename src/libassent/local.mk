@@ -51,6 +51,7 @@ libassent_sources = \
 	src/libassent/application_role.cc src/libassent/application_role.h \
 	src/libassent/handle.cc src/libassent/handle.h \
 	src/libassent/lease_reader.cc src/libassent/lease_reader.h \
+	src/libassent/progress_writer.h \
 	src/libassent/application_snapshots.cc src/libassent/application_snapshots.h
 if SINGLE_FILES
 src_libassent_libassent_la_SOURCES = $(version_sources) $(libassent_sources)

@@ -169,15 +169,6 @@ CheckpointDirectory::CheckpointDirectory(std::string path) : path_(std::move(pat
     if (::fsync(fd_.get()) != 0) throw_file_error("sync the directory", path_);
 }
 
-std::set<std::string> CheckpointDirectory::list_skip_names() const {
-    std::set<std::string> names;
-    for (const auto& entry : std::filesystem::directory_iterator(path_)) {
-        if (std::string name = entry.path().filename(); name.starts_with("skip-"))
-            names.insert(std::move(name));
-    }
-    return names;
-}
-
 Fd CheckpointDirectory::open_checkpoint() const {
     Fd file(::openat(fd_.get(), kCheckpointName, O_RDONLY | O_CLOEXEC));
     if (!file && errno != ENOENT) throw_file_error("open the checkpoint in", path_);

@@ -4,7 +4,6 @@
 
 #include <functional>
 #include <optional>
-#include <set>
 #include <string>
 #include <string_view>
 
@@ -56,8 +55,6 @@ class CheckpointDirectory {
     // open, so that it cannot replace the checkpoint of its parent's successor.
     int fd() const { return fd_.get(); }
 
-    // Returns the names of the files that start with "skip-". See StateMachine::set_skip_names().
-    std::set<std::string> list_skip_names() const;
     // Opens the checkpoint. The descriptor is invalid if there is none.
     Fd open_checkpoint() const;
     // Writes and syncs a new checkpoint under a temporary name, and returns its size in bytes.

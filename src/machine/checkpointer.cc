@@ -28,7 +28,6 @@ Checkpointer::Checkpointer(const assent_replica_options_t& options, assent_handl
     : group_(options.group), checkpoint_bytes_(options.checkpoint_bytes ? options.checkpoint_bytes
                                                                         : kDefaultCheckpointBytes),
       handle_(handle), machine_(machine), logger_(logger), directory_(options.directory) {
-    machine_.set_skip_names(directory_.list_skip_names());
     load_checkpoint();
 }
 

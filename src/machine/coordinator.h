@@ -24,6 +24,8 @@ class Coordinator {
 
     void set_attached(bool is_attached) { is_attached_ = is_attached; }
     void set_role(bool is_master, uint64_t epoch);
+    // Restarts the master task with a new fencing number, because the group's history may be new.
+    void handle_history_change() { own_fencing_number_ = 0; }
     // Notes a write of `epoch` that the state machine has just applied.
     void observe_write(const pb::MachineWrite& write, uint64_t epoch);
     // Records that `client` is alive. Returns whether it is a member.

@@ -28,8 +28,15 @@ void wait_readable(int fd, lib::Time until) {
 }
 
 WriteStamp read_stamp(const assent_entry_t& entry) {
-    return {entry.index, entry.epoch,   entry.time_us,   entry.seed,
-            entry.node,  entry.version, entry.elapsed_us};
+    return {entry.index,
+            entry.epoch,
+            entry.time_us,
+            entry.seed,
+            entry.node,
+            entry.version,
+            entry.elapsed_us,
+            entry.fencing_number,
+            {entry.skipped_steps, entry.skipped_steps + entry.skipped_step_count}};
 }
 
 // A response fails with CS_ERR_NOT_EXIST if the request has been withdrawn, which is harmless.
@@ -58,6 +65,9 @@ Replica::Replica(const assent_replica_options_t& options, const assent_machine_t
       handle_(make_model(options, machine_.type().version), this),
       checkpointer_(options, handle_.get(), machine_, logger_),
       coordinator_(options, handle_.get(), machine_, logger_) {
+    machine_.set_step_listener([this](uint64_t index, uint32_t step, const char* name) {
+        require_ok(assent_step_begin(handle_.get(), index, step, name));
+    });
     reactor_.add_without_source(handle_.fd());
     reactor_.add_without_source(stop_event_.fd());
     require_ok(assent_application_attach(handle_.get(), nullptr, machine_.applied_index(),
@@ -311,6 +321,7 @@ void Replica::handle_attachment(const assent_application_state_t* state) {
         logger_.write(LOG_WARNING, "waiting for assentd: {}", state->reason);
     } else if (state->cluster.high || state->cluster.low) {
         checkpointer_.set_cluster(state->cluster);
+        coordinator_.handle_history_change();
         logger_.write(LOG_INFO,
                       "attached to assentd with version {} at index {}; any later commands are "
                       "replayed from the ledger",

@@ -2,7 +2,6 @@
 
 #include <algorithm>
 
-#include "base/fencing_number.h"
 #include "machine/fatal_error.h"
 #include "machine/framing.h"
 #include "machine/hash.h"
@@ -13,7 +12,6 @@ namespace assent::machine {
 namespace {
 
 constexpr size_t kMaxMembers = 16'384;
-constexpr std::string_view kCommandStep = "command";
 
 // Returns a method name from a client in a form that is safe to show in a message.
 std::string make_printable(std::string_view name) {
@@ -206,6 +204,7 @@ void StateMachine::apply(const pb::MachineWrite& write, const WriteStamp& stamp,
     applied_index_ = stamp.index;
     seed_state_ = stamp.seed;
     step_count_ = 0;
+    skipped_steps_ = stamp.skipped_steps;
     run_due_timers();
 
     if (write.has_join()) add_member(write, stamp.node, *reply.add_results());
@@ -213,8 +212,8 @@ void StateMachine::apply(const pb::MachineWrite& write, const WriteStamp& stamp,
     // The daemon forwards a write to whichever node is master by then. The epoch therefore shows
     // whether the sender's node was still master when the write entered the ledger.
     if (write.has_lead() && write.lead().epoch() == stamp.epoch) {
-        fencing_number_ =
-            std::max(fencing_number_ + 1, fencing_number_from_time(stamp.time_us / 1000));
+        // The state can have a higher number if it comes from a snapshot file that records none.
+        fencing_number_ = std::max(fencing_number_ + 1, stamp.fencing_number);
         fencing_epoch_ = stamp.epoch;
     }
 
@@ -248,30 +247,26 @@ const char* StateMachine::check_fence(const pb::MachineWrite& write, uint64_t ep
 }
 
 template <typename Work>
-bool StateMachine::run_step(std::string_view kind, std::string_view name, pb::MachineResult& result,
+bool StateMachine::run_step(std::string_view kind, const char* name, pb::MachineResult& result,
                             const Work& work) {
     const auto describe_step = [&] {
         return fmt::format("the {} '{}'", kind, make_printable(name));
     };
-    const auto make_skip_name = [&] {
-        return fmt::format("skip-{}.{}", applied_index_, step_count_);
-    };
-    if (!skip_names_.empty() &&
-        (skip_names_.contains(make_skip_name()) ||
-         (kind == kCommandStep && skip_names_.contains(fmt::format("skip-{}", applied_index_))))) {
+    if (std::ranges::count(skipped_steps_, step_count_)) {
         set_failure(result, ASSENT_CALL_FAILED, "it was skipped at the operator's request");
         on_failure_(describe_step(), result);
         return false;
     }
+    if (on_step_) on_step_(applied_index_, step_count_, name);
     try {
         work();
         return true;
     } catch (const FatalError& error) {
         throw FatalError(
             fmt::format("{} at index {} stopped the replica: {}. Restart the replica. If every "
-                        "replica stops here, repair the program, or skip this step by creating the "
-                        "file {} in the directory of every replica",
-                        describe_step(), applied_index_, error.what(), make_skip_name()),
+                        "replica stops here, repair the program, or skip this step with "
+                        "'assentctl -g GROUP skip {}.{}'",
+                        describe_step(), applied_index_, error.what(), applied_index_, step_count_),
             error.error());
     }
 }
@@ -281,7 +276,7 @@ bool StateMachine::run_step(std::string_view kind, std::string_view name, pb::Ma
 void StateMachine::run_command(const pb::MachineCall& call, uint64_t client, uint32_t node,
                                pb::MachineResult& result) {
     const CallContext context = make_command_context(client, node);
-    run_step(kCommandStep, call.method(), result, [&] {
+    run_step("command", call.method().c_str(), result, [&] {
         const auto method = resolve_call(call.method(), ASSENT_METHOD_COMMAND, version_, result);
         if (method) execute(*method, call.arguments(), context, result);
     });
@@ -331,7 +326,7 @@ void StateMachine::run_due_timers() {
         pb::MachineResult result;
         const CallContext context = make_command_context(0, 0);
         const std::string& name = method_name(timer->method);
-        const bool has_run = run_step("timer command", name, result, [&] {
+        const bool has_run = run_step("timer command", name.c_str(), result, [&] {
             execute(timer->method, timer->arguments, context, result);
             // The version that set the timer can run it, so continuing would make replicas differ.
             if (result.status() == ASSENT_CALL_INVALID)

@@ -11,7 +11,6 @@
 #include <functional>
 #include <map>
 #include <optional>
-#include <set>
 #include <string>
 #include <vector>
 
@@ -30,6 +29,8 @@ struct WriteStamp {
     uint32_t node = 0;
     uint32_t version = 0;
     uint64_t elapsed_us = 0;
+    uint64_t fencing_number = 0;
+    std::vector<uint32_t> skipped_steps{};
 };
 
 class StateMachine;
@@ -52,6 +53,8 @@ class StateMachine {
     // is waiting.
     using FailureListener =
         std::function<void(std::string_view source, const pb::MachineResult& result)>;
+    // Receives the arguments for assent_step_begin().
+    using StepListener = std::function<void(uint64_t index, uint32_t step, const char* name)>;
 
     // Copies `type`. Throws FatalError with CS_ERR_INVALID_PARAM if it is invalid. `object` must be
     // in its initial state and must outlive the machine.
@@ -70,9 +73,8 @@ class StateMachine {
     // Appends the methods that clients may call to `reply`.
     void describe(pb::MachineReply& reply) const;
 
-    // Makes apply() omit steps that stop every replica. A step is one timer, event or command.
-    // "skip-7.2" names the second step of the write at index 7, and "skip-7" all of its commands.
-    void set_skip_names(std::set<std::string> names) { skip_names_ = std::move(names); }
+    // Sets the function that apply() calls before each step, which is one timer, event or command.
+    void set_step_listener(StepListener listener) { on_step_ = std::move(listener); }
 
     // Implements assent_timer_set(). Throws FatalError with CS_ERR_INVALID_PARAM, without changing
     // the state, if `method` is not a command of the group's version.
@@ -124,7 +126,7 @@ class StateMachine {
     // Calls `work`, which stores its outcome in `result`, unless the step must be skipped. Returns
     // whether the step ran. `kind` and `name` identify the step in messages.
     template <typename Work>
-    bool run_step(std::string_view kind, std::string_view name, pb::MachineResult& result,
+    bool run_step(std::string_view kind, const char* name, pb::MachineResult& result,
                   const Work& work);
     void run_command(const pb::MachineCall& call, uint64_t client, uint32_t node,
                      pb::MachineResult& result);
@@ -144,6 +146,7 @@ class StateMachine {
     assent_machine_type_t type_;
     void* const object_;
     const FailureListener on_failure_;
+    StepListener on_step_;
     std::vector<pb::MachineMethod> methods_;
     std::map<std::string, size_t, std::less<>> methods_by_name_;
 
@@ -162,8 +165,9 @@ class StateMachine {
     // The state of the generator that derives each call's seed from the seed of the write.
     uint64_t seed_state_ = 0;
     // The number of steps that the current write has started.
-    uint64_t step_count_ = 0;
-    std::set<std::string> skip_names_;
+    uint32_t step_count_ = 0;
+    // The steps of the current write that an operator has skipped.
+    std::vector<uint32_t> skipped_steps_;
 };
 
 }  // namespace assent::machine

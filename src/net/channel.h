@@ -5,6 +5,7 @@
 #include <sys/uio.h>
 
 #include <string>
+#include <vector>
 
 #include "base/fd.h"
 
@@ -32,14 +33,16 @@ class Channel {
     virtual const std::string& identity() const { return kEmptyString; }
 
     // The following functions pass descriptors with SCM_RIGHTS, which requires a Unix socket.
+    static constexpr size_t kMaxDescriptors = 2;
 
-    // Sends a descriptor along with the next bytes, and then closes it.
+    // Sends a descriptor along with the next bytes, and then closes it. At most
+    // kMaxDescriptors may be waiting.
     virtual void send_descriptor(Fd /*descriptor*/) {}
-    // Keeps a descriptor that arrives before take_descriptor() is called. Descriptors that arrive
-    // at any other time are discarded.
-    virtual void expect_descriptor() {}
-    // Returns the expected descriptor, or an empty one if it has not arrived.
-    virtual Fd take_descriptor() { return {}; }
+    // Keeps the descriptors that arrive before take_descriptors() is called. Descriptors that
+    // arrive at any other time are discarded.
+    virtual void expect_descriptors() {}
+    // Returns the expected descriptors that have arrived, in the order in which they were sent.
+    virtual std::vector<Fd> take_descriptors() { return {}; }
 
   private:
     inline static const std::string kEmptyString;
@@ -51,17 +54,19 @@ class PlainSocket : public Channel {
     explicit PlainSocket(int fd) : fd_(fd) {}
     ssize_t receive(char* buffer, size_t size) override;
     ssize_t send(const iovec* buffers, size_t count) override;
-    void send_descriptor(Fd descriptor) override { outgoing_descriptor_ = std::move(descriptor); }
-    void expect_descriptor() override { is_descriptor_expected_ = true; }
-    Fd take_descriptor() override;
+    void send_descriptor(Fd descriptor) override {
+        outgoing_descriptors_.push_back(std::move(descriptor));
+    }
+    void expect_descriptors() override { are_descriptors_expected_ = true; }
+    std::vector<Fd> take_descriptors() override;
 
   private:
-    ssize_t receive_with_descriptor(char* buffer, size_t size);
+    ssize_t receive_with_descriptors(char* buffer, size_t size);
 
     const int fd_;
-    Fd outgoing_descriptor_;
-    Fd received_descriptor_;
-    bool is_descriptor_expected_ = false;
+    std::vector<Fd> outgoing_descriptors_;
+    std::vector<Fd> received_descriptors_;
+    bool are_descriptors_expected_ = false;
 };
 
 }  // namespace assent::net

@@ -51,6 +51,23 @@ Result<ClientRecord> client_of(const pb::ClientRecord& from, const Position& las
     return record;
 }
 
+// Decodes entries that must be in index order, at or below `last`, and of an expected kind.
+Result<std::vector<EntryPtr>> decode_retained_entries(
+    const google::protobuf::RepeatedPtrField<std::string>& encoded, Index last,
+    bool (*is_expected)(EntryKind)) {
+    std::vector<EntryPtr> entries;
+    for (const std::string& bytes : encoded) {
+        Result<EntryPtr> entry = decode_entry(bytes);
+        if (!entry) return Error{entry.error()};
+        const bool is_in_order = entries.empty() || (*entry)->index > entries.back()->index;
+        if (!is_expected((*entry)->kind) || (*entry)->index > last || !is_in_order)
+            return malformed_compaction_point(
+                "a retained entry is invalid, out of order or past the compaction point");
+        entries.push_back(std::move(*entry));
+    }
+    return entries;
+}
+
 }  // namespace
 
 void encode_compaction_point(const CompactionPoint& compaction_point, std::string& out) {
@@ -65,6 +82,9 @@ void encode_compaction_point(const CompactionPoint& compaction_point, std::strin
     }
     for (const EntryPtr& entry : compaction_point.configs)
         encode_entry(*entry, *encoded.add_configs());
+    for (const EntryPtr& entry : compaction_point.directives)
+        encode_entry(*entry, *encoded.add_directives());
+    encoded.set_fencing_number(compaction_point.fencing_number);
     encoded.set_horizon(compaction_point.clients.horizon.value);
     for (const ClientRecord& client : compaction_point.clients.clients) {
         pb::ClientRecord* record = encoded.add_clients();
@@ -87,8 +107,9 @@ Result<CompactionPointPtr> decode_compaction_point(std::string_view bytes) {
     if (!encoded.ParseFromArray(bytes.data(), int(bytes.size())))
         return malformed_compaction_point("truncated or corrupt data");
     if (encoded.runs_size() > kMaxRuns || encoded.configs_size() > kMaxConfigs ||
+        size_t(encoded.directives_size()) > 2 * kMaxDirectivesPerKind ||
         encoded.clients_size() > kMaxClients)
-        return malformed_compaction_point("too many epoch runs, CONFIG entries or clients");
+        return malformed_compaction_point("too many epoch runs, retained entries or clients");
     auto compaction_point = std::make_shared<CompactionPoint>();
     compaction_point->position = position(encoded.at());
     compaction_point->last_cancel =
@@ -105,17 +126,16 @@ Result<CompactionPointPtr> decode_compaction_point(std::string_view bytes) {
         !are_runs_valid(compaction_point->runs, compaction_point->position))
         return malformed_compaction_point(
             "the epoch runs are inconsistent with the position of the compaction point");
-    for (const std::string& config : encoded.configs()) {
-        Result<EntryPtr> entry = decode_entry(config);
-        if (!entry) return Error{entry.error()};
-        const bool is_in_order = compaction_point->configs.empty() ||
-                                 (*entry)->index > compaction_point->configs.back()->index;
-        if ((*entry)->kind != EntryKind::config ||
-            (*entry)->index > compaction_point->position.index || !is_in_order)
-            return malformed_compaction_point(
-                "a CONFIG entry is invalid, out of order or past the compaction point");
-        compaction_point->configs.push_back(std::move(*entry));
-    }
+    const Index last = compaction_point->position.index;
+    auto configs = decode_retained_entries(encoded.configs(), last, [](EntryKind kind) {
+        return kind == EntryKind::config;
+    });
+    if (!configs) return Error{configs.error()};
+    auto directives = decode_retained_entries(encoded.directives(), last, is_directive);
+    if (!directives) return Error{directives.error()};
+    compaction_point->configs = std::move(*configs);
+    compaction_point->directives = std::move(*directives);
+    compaction_point->fencing_number = encoded.fencing_number();
     if (compaction_point->configs.empty()) return malformed_compaction_point("no CONFIG entry");
     compaction_point->clients.horizon = Index(encoded.horizon());
     for (const pb::ClientRecord& record : encoded.clients()) {

@@ -90,6 +90,9 @@ void fill(const Entry& entry, pb::Entry& head) {
     head.set_announced_confirm(entry.announced.confirm.value);
     head.set_announced_stored(entry.announced.stored.value);
     head.set_digest(entry.digest);
+    head.set_fencing_number(entry.fencing_number);
+    head.set_skip_index(entry.skip.index.value);
+    head.set_skip_step(entry.skip.step);
     if (entry.stamp) {
         pb::Stamp* stamp = head.mutable_stamp();
         stamp->set_time_us(entry.stamp->time_us);
@@ -122,18 +125,20 @@ bool is_unknown_field(uint32_t field, std::string_view value) {
         return has_field_above(pb::CancelTarget::kSequenceFieldNumber);
     if (field == pb::Entry::kStampFieldNumber)
         return has_field_above(pb::Stamp::kElapsedUsFieldNumber);
-    return field > pb::Entry::kStampFieldNumber;
+    return field > pb::Entry::kSkipStepFieldNumber;
 }
 
 // Returns the reason why the entry is invalid, or null if it is valid.
 const char* validate(const pb::Entry& head) {
     if (head.index() == 0) return "the entry index is 0";
-    if (head.kind() < pb::ENTRY_WRITE || head.kind() > pb::ENTRY_CANCEL)
-        return "unknown entry kind";
+    if (head.kind() < pb::ENTRY_WRITE || head.kind() > pb::ENTRY_SKIP) return "unknown entry kind";
     if (head.kind() == pb::ENTRY_CONFIG && head.config().voters().empty())
         return "a CONFIG entry has no voters";
     if (head.has_stamp() && head.kind() != pb::ENTRY_WRITE)
         return "an entry other than a WRITE has a stamp";
+    if ((head.kind() == pb::ENTRY_SKIP) != (head.skip_index() != 0) ||
+        head.skip_index() >= head.index())
+        return "the index of the skipped write is invalid";
     if (head.announced_confirm() > head.announced_stored() ||
         head.announced_stored() >= head.index())
         return "the announced indexes are inconsistent";
@@ -168,6 +173,8 @@ EntryPtr entry_of(const pb::Entry& head, std::string_view data) {
     }
     entry->announced = {Index(head.announced_confirm()), Index(head.announced_stored())};
     entry->digest = head.digest();
+    entry->fencing_number = head.fencing_number();
+    entry->skip = {Index(head.skip_index()), head.skip_step()};
     if (head.has_stamp()) {
         const pb::Stamp& stamp = head.stamp();
         entry->stamp =

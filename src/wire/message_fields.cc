@@ -265,6 +265,7 @@ struct BodyEncoder {
         fill(message.previous, body.mutable_previous());
         fill(message.last, body.mutable_last());
         fill(message.announced, body.mutable_verdicts());
+        body.set_skip_target(message.skip_target.value);
     }
 };
 
@@ -429,7 +430,9 @@ Result<Message> message_of(const pb::Envelope& e) {
                                    position(body.previous()),
                                    {},
                                    position(body.last()),
-                                   decided_indexes_of(body.verdicts())});
+                                   decided_indexes_of(body.verdicts()),
+                                   nullptr,
+                                   Index(body.skip_target())});
         }
         case pb::Envelope::BODY_NOT_SET: break;
     }

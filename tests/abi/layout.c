@@ -51,12 +51,16 @@ static void model(void) {
     FIELD(assent_entry_t, version);
     FIELD(assent_entry_t, elapsed_us);
     FIELD(assent_entry_t, history);
+    FIELD(assent_entry_t, fencing_number);
+    FIELD(assent_entry_t, skipped_steps);
+    FIELD(assent_entry_t, skipped_step_count);
     SIZE(assent_application_state_t);
     FIELD(assent_application_state_t, state);
     FIELD(assent_application_state_t, code);
     FIELD(assent_application_state_t, reason);
     FIELD(assent_application_state_t, cluster);
     FIELD(assent_application_state_t, next);
+    FIELD(assent_application_state_t, history);
     SIZE(assent_model_v1_data_t);
     FIELD(assent_model_v1_data_t, flags);
     FIELD(assent_model_v1_data_t, address);

@@ -53,6 +53,7 @@ EXTRA_DIST += tests/cluster/ageing tests/cluster/bench tests/cluster/bench-snaps
 	tests/cluster/test_etcd_operations.py \
 	tests/cluster/test_exporter.py \
 	tests/cluster/test_etcd_nemesis.py tests/cluster/test_failover.py \
+	tests/cluster/test_fencing_numbers.py \
 	tests/cluster/test_first_start.py \
 	tests/cluster/test_greedy.py \
 	tests/cluster/test_guard.py \
@@ -73,6 +74,7 @@ EXTRA_DIST += tests/cluster/ageing tests/cluster/bench tests/cluster/bench-snaps
 	tests/cluster/test_restored.py \
 	tests/cluster/test_runbook.py tests/cluster/day \
 	tests/cluster/test_security.py \
+	tests/cluster/test_skip.py \
 	tests/cluster/test_stamps.py \
 	tests/cluster/test_status.py \
 	tests/cluster/test_try.py \

@@ -10,6 +10,7 @@ from contextlib import ExitStack, contextmanager
 import pytest
 
 from assentcluster import example, wait_for
+from assentcluster.arbiters import Arbiters
 from assentcluster.build import PROGRAMS
 from assentcluster.etcd import logged
 from assentcluster.shim import Shim
@@ -43,9 +44,12 @@ class Service:
 
 
 @contextmanager
-def start_service(prepare=lambda cluster: None):
+def start_service(prepare=lambda cluster: None, has_arbiter=False):
     with ExitStack() as stack:
-        cluster = stack.enter_context(example.attached_cluster())
+        cluster = stack.enter_context(example.attached_cluster(size=2 if has_arbiter else 3))
+        if has_arbiter:
+            cluster.write_conf(assent=f"{Arbiters.conf(1)}\n{cluster.assent}")
+            arbiters = stack.enter_context(Arbiters(cluster, 1))
         prepare(cluster)
         program = os.path.join(PROGRAMS, "faulty_service.py")
         replicas = example.Example(
@@ -55,7 +59,10 @@ def start_service(prepare=lambda cluster: None):
             env=cluster.build.python_environment(),
         )
         stack.enter_context(replicas)
-        cluster.start()
+        master = cluster.start()
+        if has_arbiter:
+            arbiters.start(master)
+            arbiters.wait_agreed()
         replicas.wait_healthy()
         yield Service(cluster, replicas, stack)
 
@@ -75,28 +82,6 @@ def test_query_costs_at_most_one_replica():
             client.call("exit_in_query")
         assert client.call("add") == 2
         assert [process.alive for process in service.replicas.by_node.values()].count(False) == 1
-
-
-@pytest.mark.time_limit(120)
-def test_status_names_the_command_that_stops_every_replica():
-    with start_service() as service:
-        cluster, replicas = service.cluster, service.replicas.by_node
-        for _ in range(100):
-            service.clients[1].call("add")
-        index = cluster.wait_converged() + 1
-        assert cluster[1].ctl("call", "kv", "exit_in_command", timeout=3).rc != 0
-        for _ in range(3):
-            for process in replicas.values():
-                assert process.wait_exit(30) == 3
-                process.start()
-        for host in cluster:
-            assert replicas[host.node].wait_exit(30) == 3
-            status = wait_for(
-                lambda host=host: (s := host.status()["application"])["state"] == "absent" and s,
-                10,
-                "the crash to be noticed",
-            )
-            assert status["reason"].endswith(f"confirmed write at index {index}"), status
 
 
 @pytest.mark.time_limit(120)

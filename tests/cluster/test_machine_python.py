@@ -228,22 +228,12 @@ os._exit(0)"""
                     call.cancel()
 
         asyncio.run(start_commands())
-        (name,) = re.findall(r"'check_json'.* (skip-\d+\.2) ", read_log(service.by_node[1]))
-        for node, directory in service.store.items():
-            open(os.path.join(directory, name), "w").close()
+        (target,) = re.findall(r"'check_json'.* skip (\d+\.2)'", read_log(service.by_node[1]))
+        skipped = cluster[1].ctl("skip", target)
+        assert skipped.rc == 0, str(skipped)
+        for node in service.by_node:
             service.restart(node)
         service.wait_healthy()
         assert client.call(Store.put, "later", b"") == 3
         for process in service.by_node.values():
             wait_for(lambda p=process: "was skipped" in read_log(p), 20, "the warning")
-
-        # A file that names only the index omits all three commands.
-        asyncio.run(start_commands())
-        name = re.findall(r"'check_json'.* (skip-\d+)\.2 ", read_log(service.by_node[1]))[-1]
-        for node, directory in service.store.items():
-            open(os.path.join(directory, name), "w").close()
-            service.restart(node)
-        service.wait_healthy()
-        warning = f"'put' failed at index {name.removeprefix('skip-')}: it was skipped"
-        for process in service.by_node.values():
-            wait_for(lambda p=process: read_log(p).count(warning) == 2, 20, "both puts' warnings")

@@ -77,6 +77,14 @@ class App : public kv::KvApplicationBase {
     AppValue get(const std::string& key) const;
     bool has_claims() const;
 
+    // Records, together with the next entries, that the application has omitted a step. The record
+    // is part of the store and of its snapshots, but not of its digest.
+    void record_skip(WriteStep step) { store_.put("m:skip" + to_string(step), ""); }
+    bool has_skipped(WriteStep step) {
+        std::string value;
+        return store_.get("m:skip" + to_string(step), value);
+    }
+
     // Reverts to the durable state, as after a restart of the process or host.
     void crash();
     // Discards the entire store.

@@ -55,7 +55,7 @@ void AttachedApp::schedule_work() {
             pb::ToApplication message;
             message.ParseFromString(inbox_.front());
             inbox_.pop_front();
-            handle(message);
+            if (hooks_.begin_message(message)) handle(message);
         }
         if (incarnation == incarnation_) schedule_work();
     });
@@ -142,6 +142,7 @@ void AttachedApp::handle(const pb::ToApplication::Confirm& confirm) {
     prepares_.erase(prepares_.begin(), prepares_.upper_bound(confirm.index()));
     entries.push_back(write);
     std::vector<AppliedResult> results;
+    for (uint32_t step : confirm.skipped_steps()) app_.record_skip({write->index, step});
     app_.apply(entries, results);
     hooks_.on_accept(write->position());
     pb::FromApplication response;

@@ -23,6 +23,8 @@ class AttachedApp {
         std::function<void(Position)> on_accept;
         // Called with the stamp of each confirmed write.
         std::function<void(Index, const pb::ToApplication::Stamp&)> on_stamp;
+        // Called before each message. Returns false if the application has crashed instead.
+        std::function<bool(const pb::ToApplication&)> begin_message;
     };
     AttachedApp(App& app, Schedule& schedule, Random& random, Span latency, AppBehaviour behaviour,
                 Hooks hooks)

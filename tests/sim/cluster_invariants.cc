@@ -269,6 +269,8 @@ void ClusterInvariants::record_decisions(NodeId node, Epoch epoch, Index last_in
         }
         const EntryPtr& entry = ledger.entries[i.value - 1];
         record_decision(node, epoch, entry, stored);
+        require(decided_.empty() || entry->fencing_number > decided_.back()->fencing_number, "R19",
+                "the fencing number does not increase at index {}", i);
         decided_.push_back(entry);
         decided_in_.push_back(epoch);
     }

@@ -12,12 +12,15 @@ ATTACHED =
 STAMPS =
 # If set, use attached applications that hold delegated read leases.
 DELEGATED =
+# If set, end each run with the rare events of tests/sim/incidents.h.
+INCIDENTS =
 # The replication mode: auto, cpg or mixed.
 REPLICATION = auto
 # If set, add claimants, clock drift of up to 30 % and changing master preferences.
 CLAIMS =
 SIM_FLAGS = --replication $(REPLICATION) $(if $(CLAIMS),--claims) $(if $(ARBITERS),--arbiters) \
 	$(if $(ATTACHED),--attached) $(if $(STAMPS),--stamps) $(if $(DELEGATED),--delegated) \
+	$(if $(INCIDENTS),--incidents) \
 	$(if $(SEED),--seed $(SEED) --trace,--seeds $(SEEDS) --start $(START) --jobs $(JOBS))
 sim_program = tests/sim/sim
 
@@ -44,6 +47,10 @@ planted_texts = \
 	tests/sim/planted/R15.txt \
 	tests/sim/planted/R16.txt \
 	tests/sim/planted/R17.txt \
+	tests/sim/planted/R18.txt \
+	tests/sim/planted/R19.txt \
+	tests/sim/planted/R20.txt \
+	tests/sim/planted/applications.txt \
 	tests/sim/planted/speed.txt \
 	tests/sim/planted/claims.txt \
 	tests/sim/planted/group.txt \
@@ -131,6 +138,8 @@ sim_runner = \
 	src/libassent/holder.cc src/libassent/holder.h \
 	tests/sim/claimants.cc tests/sim/claimants.h \
 	tests/sim/clients.cc tests/sim/clients.h \
+	tests/sim/delivery_checks.cc tests/sim/delivery_checks.h \
+	tests/sim/incidents.cc tests/sim/incidents.h \
 	tests/sim/forced_recovery.cc tests/sim/forced_recovery.h \
 	tests/sim/aimed.cc tests/sim/nemesis.cc tests/sim/nemesis.h \
 	tests/sim/options.cc tests/sim/options.h \

@@ -70,6 +70,12 @@ Node::Node(World& world, NodeId id, const Options& options, ClockRates rates)
     hooks.on_stamp = [this](Index index, const pb::ToApplication::Stamp& stamp) {
         world_.check_stamp(id_, index, stamp);
     };
+    hooks.begin_message = [this](const pb::ToApplication& message) {
+        if (world_.on_application_input(*this, message)) return true;
+        *progress_ = {Index(message.confirm().index()), 1};
+        set_application_enabled(false);
+        return false;
+    };
     hooks.send = [this](pb::FromApplication&& message) {
         if (message.has_pong() && world_.setup().delegates_lease)
             message.mutable_pong()->set_clock_us(application_clock_us(clock()));
@@ -383,6 +389,8 @@ void Node::attach(Group& group) {
         attach.set_delegate_lease(true);
         attach.set_clock_us(application_clock_us(now()));
     }
+    attach.set_progress_page(true);
+    attach.set_checkpoints(world_.setup().has_incidents);
     pb::AttachReply reply;
     group.on_attach({session, pid_, "the application"}, attach, reply);
     if (reply.code() != pb::DONE) {
@@ -404,6 +412,7 @@ void Node::attach(Group& group) {
 void Node::send(uint64_t session, pb::ToApplication&& message) {
     world_.check_delegated_leases();
     if (session != session_) return;
+    world_.on_send_to_application(*this, message);
     std::string bytes = message.SerializeAsString();
     session_bytes_ += bytes.size();
     const int64_t now = world_.schedule().now();
@@ -413,6 +422,19 @@ void Node::send(uint64_t session, pb::ToApplication&& message) {
         session_bytes_ -= bytes.size();
         process_->receive(bytes);
     });
+}
+
+class Node::ProgressPage final : public ports::ProgressPage {
+  public:
+    explicit ProgressPage(std::shared_ptr<WriteStep> memory) : memory_(std::move(memory)) {}
+    ports::ApplicationStep read() const override { return {*memory_}; }
+
+  private:
+    const std::shared_ptr<WriteStep> memory_;
+};
+
+std::unique_ptr<ports::ProgressPage> Node::share_progress_page(uint64_t) {
+    return std::make_unique<ProgressPage>(progress_ = std::make_shared<WriteStep>());
 }
 
 void Node::request_quarantine(const std::string&) { quarantine_requested_ = true; }

@@ -136,6 +136,7 @@ class Node : private ports::Clients,
     ReplicaView view() const { return replica().view(); }
     ReplicaStatus status() const { return replica().status(); }
     const App& app() const { return app_; }
+    App& app() { return app_; }
     Disk& disk() { return disk_; }
     uint64_t incarnation() const { return incarnation_; }
 
@@ -146,6 +147,7 @@ class Node : private ports::Clients,
     };
     struct LeaseMemory;
     class LeasePage;
+    class ProgressPage;
 
     // ---- ports::Clients
     void reply(uint64_t session, const pb::Reply& reply) override;
@@ -157,6 +159,7 @@ class Node : private ports::Clients,
     ports::User user_of(uint64_t) const override { return {}; }
     void close(uint64_t session, pb::Code code, const std::string& reason) override;
     std::unique_ptr<ports::LeasePage> share_lease_page(uint64_t session) override;
+    std::unique_ptr<ports::ProgressPage> share_progress_page(uint64_t session) override;
     // ---- ports::Peers
     void send(const std::vector<NodeId>& to, std::string message) override;
     bool forward(NodeId to, std::string forwarded) override;
@@ -267,6 +270,8 @@ class Node : private ports::Clients,
     // The lease pages on this host. Those of ended sessions are included, because their process may
     // still be running and may not have noticed the end.
     std::vector<std::shared_ptr<LeaseMemory>> lease_pages_;
+    // The progress page of the attached application's last session.
+    std::shared_ptr<WriteStep> progress_ = std::make_shared<WriteStep>();
     // The PID of the attached application.
     pid_t pid_ = 1;
     // The session of the attached application, or 0 if it is not attached.

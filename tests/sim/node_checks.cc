@@ -103,6 +103,11 @@ void Node::check_cpg_backlog(const Message& multicast) {
 
 void Node::check_step(const ReplicaView& after, const Update& update) {
     check_votes(after);
+    if (update.persist) {
+        const int64_t age_us =
+            2 * (clock().including_suspend_us() - last_clock_.including_suspend_us());
+        for (const EntryPtr& entry : update.persist->append) world_.on_append(*entry, age_us);
+    }
     if (after.state.rolled_back && !world_.rollbacks().was_ever_rolled_back(id_) &&
         !disk_.is_damaged())
         world_.fail(FailureKind::safety,

@@ -93,6 +93,7 @@ Setup random_setup(const RunOptions& options, Random& random) {
     }
     setup.trace = options.trace;
     setup.delegates_lease = options.delegated;
+    setup.has_incidents = options.incidents && setup.stamps;
     setup.fingerprint = options.fingerprint;
     setup.small_writes = RareBranches::small_writes;
     return setup;

@@ -7,8 +7,10 @@
 
 #include "claimants.h"
 #include "clients.h"
+#include "delivery_checks.h"
 #include "group/descriptions.h"
 #include "forced_recovery.h"
+#include "incidents.h"
 #include "nemesis.h"
 #include "random_setup.h"
 #include "restores.h"
@@ -65,6 +67,7 @@ class Run {
             (recovery_random_.one_in(6) || options_.aim == "last-resort"))
             run_forced_recovery();
         if (!world_.is_interrupted()) run_recovery_phase();
+        if (setup_.has_incidents && !world_.is_interrupted()) run_incidents();
         if (world_.is_data_loss_allowed()) {
             check_agreement();
         } else {
@@ -415,7 +418,12 @@ class Run {
     }
 
     void run_recovery_phase() {
-        std::vector<NodeId> off = choose_offline_nodes(choose_removed_nodes());
+        std::vector<NodeId> off;
+        if (setup_.has_incidents) {
+            world_.restore_nodelist();
+        } else {
+            off = choose_offline_nodes(choose_removed_nodes());
+        }
         for (const NodeId n : world_.all_nodes()) {
             if (std::find(off.begin(), off.end(), n) == off.end()) online_.push_back(n);
         }
@@ -471,6 +479,11 @@ class Run {
         for (NodeId n : online_) {
             if (!world_.is_interrupted()) compare(n);
         }
+    }
+
+    void run_incidents() {
+        const std::string stall = incidents_.run();
+        if (!stall.empty()) fail_liveness(stall);
     }
 
     bool wait_until(const std::function<bool()>& condition) {
@@ -605,6 +618,8 @@ class Run {
     Random recovery_random_;
     ForcedRecovery forced_recovery_;
     Nemesis post_recovery_nemesis_;
+    DeliveryChecks delivery_checks_{world_};
+    Incidents incidents_{world_, sessions_};
     bool had_forced_recovery_ = false;
     bool had_data_loss_ = false;
     int64_t faults_from_ = 0;

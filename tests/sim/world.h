@@ -47,6 +47,8 @@ struct Setup {
     bool stamps = false;
     // Attached applications ask for the delegated read lease.
     bool delegates_lease = false;
+    // The run ends with the rare events of incidents.h.
+    bool has_incidents = false;
     Span process{1, 100};
     Span read{1, 1'000};
     uint64_t digest_every = 0;
@@ -165,6 +167,14 @@ class World {
     std::function<void(NodeId)> on_config_proposed = [](NodeId) {};
     // Called when a master appends its EPOCH entry.
     std::function<void(NodeId)> on_epoch_started = [](NodeId) {};
+    // Called when a node appends an entry. The node read its clock at most `age_us` ago.
+    std::function<void(const Entry&, int64_t age_us)> on_append = [](const Entry&, int64_t) {};
+    // Called when a daemon sends a message to its attached application.
+    std::function<void(Node&, const pb::ToApplication&)> on_send_to_application =
+        [](Node&, const pb::ToApplication&) {};
+    // Called before an attached application handles a message. Returns false to make it crash.
+    std::function<bool(Node&, const pb::ToApplication&)> on_application_input =
+        [](Node&, const pb::ToApplication&) { return true; };
     // Called for each log line, such as "node 2: ...".
     std::function<void(const std::string&)> on_log_line;
 

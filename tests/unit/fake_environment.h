@@ -134,6 +134,8 @@ class FakeEnvironment : public Core,
     std::vector<NodeId> member_nodes;
     Config voters{{1, 2}, {}, {}, {}};
     std::vector<EntryPtr> all_configs;
+    std::vector<EntryPtr> all_directives;
+    Index withheld_index;
     ClusterId cluster_id{1, 2};
     Index first_index{1};
     Index released;
@@ -159,6 +161,10 @@ class FakeEnvironment : public Core,
     const Config& config() const override { return voters; }
     const std::vector<EntryPtr>& configs() const override { return all_configs; }
     ClusterId cluster() const override { return cluster_id; }
+    const std::vector<EntryPtr>& directives() const override { return all_directives; }
+    Index stored() const override { return durable_index; }
+    Index first_withheld_index() const override { return withheld_index; }
+    uint64_t last_fencing_number() const override { return 0; }
     Index matched() const override { return matched_index.value_or(durable_index); }
     Index first() const override { return first_index; }
     void release(Index applied) override { released = applied; }

@@ -192,6 +192,7 @@ assent_entry_t make_next_entry(const StateMachine& machine) {
 void apply_no_op(StateMachine& machine, uint32_t version, uint64_t time_us) {
     assent_entry_t entry = make_next_entry(machine);
     entry.version = version;
+    entry.fencing_number = time_us;
     entry.time_us = time_us;
     machine.apply_entry(entry, {}, {});
 }
@@ -238,7 +239,6 @@ TEST(StateMachine, RestoreInAnotherClusterRaisesTheRevisionOnce) {
     StateMachine original(Store().make_image(), {0, 1, 2});
     apply_no_op(original, kStoreVersion, kSecondUs);
     StateMachine restored(original.store().make_image(), {1, 3, 4});
-    apply_no_op(restored, 0, 0);
     EXPECT_TRUE(restored.is_awaiting_bump());
     apply_no_op(restored, kStoreVersion, 5 * kSecondUs);
     EXPECT_FALSE(restored.is_awaiting_bump());
@@ -262,16 +262,38 @@ TEST(StateMachine, RevisionIsRaisedAtTheFirstWriteOfANewHistory) {
     EXPECT_FALSE(machine.is_awaiting_bump());
 }
 
-TEST(StateMachine, ForwardedRequestFailsUntilTheRestoredRevisionIsRaised) {
-    StateMachine original(Store().make_image(), {0, 1, 2});
-    apply_no_op(original, kStoreVersion, kSecondUs);
-    StateMachine restored(original.store().make_image(), {1, 3, 4});
-    pb::CommandResult result;
-    EXPECT_EQ(apply_forwarded(restored, make_put(), result), kNoLeader);
-    EXPECT_EQ(restored.store().key_count(), 0u);
-    apply_no_op(restored, kStoreVersion, 5 * kSecondUs);
-    EXPECT_EQ(apply_forwarded(restored, make_put(), result), Status{});
-    EXPECT_EQ(result.put().header().revision(), 5 * kSecondUs + 1);
+TEST(StateMachine, WriteWithoutAStampRaisesTheRevisionInADeclaredHistory) {
+    StateMachine machine(Store().make_image(), {0, 1, 2});
+    apply_no_op(machine, kStoreVersion, kSecondUs);
+    machine.set_history({1, 9});
+    EXPECT_TRUE(machine.is_awaiting_bump());
+    assent_entry_t entry = make_next_entry(machine);
+    entry.history = {1, 9};
+    entry.fencing_number = 5'000;
+    pb::Entry parsed;
+    *parsed.add_commands() = make_put();
+    machine.apply_forwarded_entry(entry, parsed);
+    EXPECT_FALSE(machine.is_awaiting_bump());
+    EXPECT_EQ(machine.store().revision(), 5'001);
+}
+
+TEST(StateMachine, SkippedCommandFailsAndItsNeighboursRun) {
+    StateMachine machine(Store().make_image(), {0, 1, 2});
+    std::vector<uint32_t> steps;
+    machine.set_step_listener([&](uint64_t, uint32_t step) { steps.push_back(step); });
+    pb::Entry parsed;
+    for (int i = 0; i < 3; ++i) *parsed.add_commands() = make_put();
+    assent_entry_t entry = make_next_entry(machine);
+    const uint32_t skipped = 2;
+    entry.skipped_steps = &skipped;
+    entry.skipped_step_count = 1;
+    std::vector<Code> codes;
+    machine.apply_entry(entry, parsed, [&](uint64_t, const Status& status, pb::CommandResult&) {
+        codes.push_back(status.code);
+    });
+    EXPECT_EQ(steps, (std::vector<uint32_t>{1, 3}));
+    EXPECT_EQ(codes, (std::vector{Code::ok, Code::aborted, Code::ok}));
+    EXPECT_EQ(machine.store().revision(), 3);
 }
 
 TEST(StateMachine, ForwardedGrantStartsTheDeadlineOfItsLease) {

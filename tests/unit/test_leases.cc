@@ -6,7 +6,7 @@
 #include "kv/format.h"
 #include "kv/machine.h"
 #include "kv/requests.h"
-#include "core/epoch_entry.h"
+#include "core/fencing_number.h"
 #include "libassent/holder.h"
 
 namespace assent::kv {
@@ -54,8 +54,12 @@ std::string leased_put(const std::string& key, uint64_t secret) {
 
 class LeasesTest : public ::testing::Test {
   protected:
+    uint64_t fencing_number_ = 0;
+
     std::string apply(Entry entry) {
         entry.index = next(machine_->applied());
+        entry.fencing_number = fencing_number_ =
+            std::max(entry.fencing_number, fencing_number_ + 1);
         std::vector<AppliedResult> results;
         machine_->apply({std::make_shared<Entry>(std::move(entry))}, results);
         return results.empty() ? "" : results[0].result;
@@ -69,19 +73,10 @@ class LeasesTest : public ::testing::Test {
         result.ParseFromString(apply(std::move(entry)));
         return result;
     }
-    void apply_config(ClusterId cluster, ClusterId from = {}) {
-        Entry entry;
-        entry.kind = EntryKind::config;
-        auto config = std::make_shared<Config>();
-        config->cluster = cluster;
-        config->ancestor.cluster = from;
-        entry.config = config;
-        apply(std::move(entry));
-    }
     void begin_epoch(int64_t wall_ms) {
         Entry entry;
         entry.kind = EntryKind::epoch;
-        entry.data = epoch_data(42, wall_ms);
+        entry.fencing_number = fencing_number_from_time(wall_ms);
         apply(std::move(entry));
     }
     // Returns a function that replaces the state with a copy of the current one.
@@ -271,13 +266,11 @@ TEST_F(LeasesTest, SnapshotOfANewerFormatIsRefused) {
     EXPECT_FALSE(machine_->load_snapshot_chunk(machine_->save_snapshot_chunk(1'000)->bytes));
 }
 
-TEST_F(LeasesTest, FencingNumbersSkipRangeLostInRecovery) {
-    apply_config({1, 1});
-    open(1, "a");
-    apply_config({2, 2}, {1, 1});
+TEST_F(LeasesTest, NumbersExceedTheBaseInAnOldSnapshot) {
+    store_->put(kFencingBaseKey, encode_number(7'000 << 1 | 1));
+    write(encode_put("a", "1"));
     reload_from_snapshot();
-    begin_epoch(0);
-    EXPECT_GT(open(2, "b").number(), 100'000'000u);
+    EXPECT_EQ(open(1, "a").number(), 7'002u);
 }
 
 TEST_F(LeasesTest, NumbersGrowAfterARestoreFromBackup) {
@@ -314,32 +307,11 @@ TEST_F(LeasesTest, VersionsDoNotRepeatAfterARestoreFromBackup) {
     }
 }
 
-TEST_F(LeasesTest, ClientClocksAndSlowMasterClocksDoNotMoveNumbers) {
-    apply_config({1, 1});
+TEST_F(LeasesTest, ClientClocksDoNotMoveNumbers) {
     begin_epoch(5'000'000);
-    reload_from_snapshot();
-    begin_epoch(4'000'000);
-    begin_epoch(0);
-    begin_epoch(3'000'000);
     pb::KvOpen terms = make_terms(1, "a");
     terms.set_now_ms(9'000'000);
-    EXPECT_EQ(write(encode_open(terms)).number(), 5'000'000'004u);
-}
-
-TEST_F(LeasesTest, NewClusterJumpsOnlyIfItsClockIsBehind) {
-    apply_config({1, 1});
-    begin_epoch(5'000'000);
-    const auto restore = back_up();
-    const auto first_number = [&](int64_t wall_ms) {
-        restore();
-        apply_config({2, 2}, {1, 1});
-        begin_epoch(wall_ms);
-        return open(1, "a").number();
-    };
-    EXPECT_EQ(first_number(5'000'001), 5'000'001'001u);
-    EXPECT_EQ(first_number(5'000'002), 5'000'002'001u);
-    EXPECT_GT(first_number(1), 5'100'000'000u);
-    EXPECT_LT(first_number(INT64_MAX), uint64_t(1) << 53);
+    EXPECT_EQ(write(encode_open(terms)).number(), 5'000'000'001u);
 }
 
 TEST_F(LeasesTest, RenewalsAndExpiriesMayUseTheDiskReserve) {

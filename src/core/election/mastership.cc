@@ -8,7 +8,7 @@
 #include "core/context.h"
 #include "core/election/election.h"
 #include "core/election/handover.h"
-#include "core/epoch_entry.h"
+#include "core/fencing_number.h"
 #include "core/membership/cluster_view.h"
 #include "core/membership/reconfiguration.h"
 #include "core/options.h"
@@ -73,7 +73,8 @@ void Mastership::begin(std::vector<Member> electors,
     // makes the digests of two ledgers differ if a rollback causes the epoch to be reused
     // (rule R16).
     const auto entry = proposer_.make_entry(EntryKind::epoch);
-    entry->data = epoch_data(context_.draw_random(), context_.wall_ms());
+    entry->data = std::to_string(context_.draw_random());
+    entry->fencing_number = fencing_number_from_time(context_.wall_ms());
     epoch_entry_index_ = entry->index;
     proposer_.propose({entry});
     heartbeats_.send();

@@ -9,6 +9,7 @@
 #include "core/compaction_point.h"
 #include "core/context.h"
 #include "core/election/election.h"
+#include "core/fencing_number.h"
 #include "core/membership/cluster_view.h"
 #include "core/membership/peer_table.h"
 #include "core/membership/voter_sets.h"
@@ -124,7 +125,8 @@ void Bootstrap::bootstrap_from_nodelist(const Cause& cause) {
     storage_.append_config(Epoch(0), std::move(config));
 }
 
-void Bootstrap::bootstrap_from_snapshot(const Ancestor& snapshot, uint64_t snapshot_digest) {
+void Bootstrap::bootstrap_from_snapshot(const event::Bootstrap& request) {
+    const Ancestor& snapshot = request.ancestor;
     Config config;
     config.cluster = options_.new_cluster_id;
     config.arbiter_key = options_.new_arbiter_key;
@@ -143,13 +145,16 @@ void Bootstrap::bootstrap_from_snapshot(const Ancestor& snapshot, uint64_t snaps
     // so that a snapshot with the same index but a different history can be rejected. The digest is
     // set after the call to position() because it belongs to the ancestor's ledger. The compaction
     // point's own digest remains 0 (unknown).
-    config_entry->digest = snapshot_digest;
+    config_entry->digest = request.ancestor_digest;
     // The epochs of the entries in the snapshot are unknown, so all of these entries are
     // represented as a single run of epoch 0 that starts at index 1.
     point->runs = {{Epoch(0), Index(1)}};
     point->configs = {std::move(config_entry)};
     // The snapshot has no client table, so the outcomes of all earlier writes are unknown.
     point->clients.horizon = snapshot.last_index;
+    point->fencing_number =
+        choose_first_fencing_number(request.ancestor_fencing_number, context_.wall_ms(),
+                                    request.min_fencing_number);
 
     update_.log(LogEvent::bootstrapped_from_snapshot, {.index = snapshot.last_index});
     compaction_.install_point(point);
@@ -214,7 +219,7 @@ void Bootstrap::handle_bootstrap_request(const event::Bootstrap& request) {
                                   view_.is_quorate() ? availability_.evaluate().reason
                                                      : Reason{ReasonCode::not_quorate});
     } else if (has_snapshot) {
-        bootstrap_from_snapshot(request.ancestor, request.ancestor_digest);
+        bootstrap_from_snapshot(request);
         pending_request_ = token;
     } else {
         bootstrap_from_nodelist({LogCause::bootstrap_requested});
@@ -250,12 +255,12 @@ void Bootstrap::handle_recover_request(const event::Recover& request) {
     } else if (!view_.is_quorate()) {
         update_.reply_with_reason(token, ResponseKind::refused, {ReasonCode::fix_nodelist});
     } else {
-        force_new_cluster();
+        force_new_cluster(request.min_fencing_number);
         pending_request_ = token;
     }
 }
 
-void Bootstrap::force_new_cluster() {
+void Bootstrap::force_new_cluster(uint64_t min_fencing_number) {
     // The new entries need an epoch of their own, because the master of the current epoch may have
     // created different entries at the same indexes (rule R9).
     election_.raise_ballot(next(hard_state_.ballot()), options_.node,
@@ -286,7 +291,9 @@ void Bootstrap::force_new_cluster() {
         linking_config.ancestor.cluster = ledger_cluster;
         storage_.append_config(hard_state_.ballot(), std::move(linking_config), decided_indexes);
     }
-    storage_.append_config(hard_state_.ballot(), std::move(config), decided_indexes);
+    storage_.append_config(hard_state_.ballot(), std::move(config), decided_indexes,
+                           choose_first_fencing_number(log_.last_fencing_number(),
+                                                       context_.wall_ms(), min_fencing_number));
 }
 
 Reason Bootstrap::explain_recovery_refusal() const {

@@ -186,6 +186,7 @@ std::optional<FetchServer::SentPiece> FetchServer::send_entries(event::EntriesRe
     response.id = result.id;
     response.previous = result.previous;
     response.entries = std::move(result.entries);
+    response.skip_target = log_.find_first_skip_target(result.previous.index);
     response.last = log_.position_at(limit);
     response.announced = mastership_.announced_indexes();
     outbox_.send(result.to, std::move(response), hard_state_.required_persist());

@@ -48,6 +48,11 @@ Index Follower::cluster_confirm_index() const {
     return std::max(outcomes_.confirm_index(), epoch_state_.deferred_indexes.confirm);
 }
 
+Index Follower::unfetched_skip_target() const {
+    const bool is_fetching = epoch_state_.matched_index < epoch_state_.server_last_index;
+    return is_fetching ? epoch_state_.skip_target : Index();
+}
+
 bool Follower::is_master_established_in_ring() const {
     return election_.has_live_master() && epoch_state_.established_ring == view_.ring();
 }
@@ -339,6 +344,10 @@ void Follower::handle_entries(const Header& header, Entries& response) {
 }
 
 bool Follower::append_fetched_entries(const Entries& response) {
+    if (!response.entries.empty()) {
+        epoch_state_.skip_target = response.skip_target;
+        epoch_state_.server_last_index = response.last.index;
+    }
     return divergence_.verify_previous_entry(response.previous, response.entries) &&
            append_entries(response.previous, response.entries);
 }

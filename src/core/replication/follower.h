@@ -34,6 +34,8 @@ class Follower {
     Index cluster_confirm_index() const;
     // Returns the master's last index according to its latest heartbeat.
     Index master_last_index() const { return epoch_state_.master_last_index; }
+    // Returns the lowest index named by a SKIP entry that this node is still fetching, or 0.
+    Index unfetched_skip_target() const;
     // Returns whether the master is alive and has reported that a quorum responded to it in the
     // current corosync ring.
     bool is_master_established_in_ring() const;
@@ -79,6 +81,9 @@ class Follower {
         Index matched_index;
         Index first_announced_stored_index;
         Index master_last_index;
+        // Entries::skip_target and the server's last index, from the latest fetched entries.
+        Index skip_target;
+        Index server_last_index;
         // The highest announced indexes that cannot be used yet because they exceed
         // `matched_index`.
         DecidedIndexes deferred_indexes;

@@ -1,6 +1,7 @@
 #include "core/storage/compaction.h"
 
 #include <algorithm>
+#include <map>
 #include <memory>
 #include <utility>
 #include <vector>
@@ -55,6 +56,17 @@ std::vector<EntryPtr> select_configs(std::vector<EntryPtr> configs, Index upto) 
     return selected;
 }
 
+// Returns the newest directives of each kind up to index `upto`, oldest first.
+std::vector<EntryPtr> select_directives(const std::vector<EntryPtr>& directives, Index upto) {
+    std::vector<EntryPtr> selected;
+    std::map<EntryKind, size_t> counts;
+    for (auto it = directives.rbegin(); it != directives.rend(); ++it) {
+        if ((*it)->index <= upto && ++counts[(*it)->kind] <= kMaxDirectivesPerKind)
+            selected.push_back(*it);
+    }
+    return {selected.rbegin(), selected.rend()};
+}
+
 }  // namespace
 
 Compaction::Compaction(const Components& components, CompactionPointPtr point)
@@ -78,6 +90,8 @@ void Compaction::maybe_create_point() {
     point->runs = select_runs(log_.runs(), delivered);
     point->configs = select_configs(log_.configs(), delivered);
     point->clients = outcomes_.clients().records();
+    point->directives = select_directives(log_.directives(), delivered);
+    point->fencing_number = log_.fencing_number_at(delivered);
     latest_point_ = std::move(point);
     storage_.save_compaction_point(latest_point_);
 }

@@ -9,10 +9,13 @@
 namespace assent::core {
 
 void Log::restore(Position last, std::vector<EpochRun> runs, std::vector<EntryPtr> configs,
-                  std::vector<EntryPtr> tail, Index released, std::deque<uint64_t> digests) {
+                  std::vector<EntryPtr> tail, Index released, std::deque<uint64_t> digests,
+                  std::vector<EntryPtr> directives, uint64_t released_fencing_number) {
     runs_ = std::move(runs);
     released_digests_ = std::move(digests);
     configs_ = std::move(configs);
+    directives_ = std::move(directives);
+    released_fencing_number_ = released_fencing_number;
     first_in_memory_ = next(released);
     last_ = tail.empty() ? last : Position{};
     uint64_t bytes = 0;
@@ -85,12 +88,22 @@ std::vector<EntryPtr> Log::configs_since(Index index) const {
     return {first, configs_.end()};
 }
 
+Index Log::find_first_skip_target(Index after) const {
+    Index first;
+    for (auto it = directives_.rbegin(); it != directives_.rend() && (*it)->index > after; ++it) {
+        const Index target = (*it)->skip.index;
+        if (target && (!first || target < first)) first = target;
+    }
+    return first;
+}
+
 void Log::append(const EntryPtr& entry) {
     ASSENT_ASSERT(entry->index == next(last_.index));
     ASSENT_ASSERT(entry->epoch >= last_.epoch);
     if (runs_.empty() || runs_.back().epoch != entry->epoch)
         runs_.push_back({entry->epoch, entry->index, entry->digest});
     if (entry->kind == EntryKind::config) configs_.push_back(entry);
+    if (is_directive(entry->kind)) directives_.push_back(entry);
     const uint64_t bytes = cumulative_bytes_.empty() ? released_bytes_ : cumulative_bytes_.back();
     cumulative_bytes_.push_back(bytes + accounted_bytes(*entry));
     entries_.push_back(entry);
@@ -105,6 +118,7 @@ void Log::truncate_from(Index from) {
     }
     while (!runs_.empty() && runs_.back().first >= from) runs_.pop_back();
     while (!configs_.empty() && configs_.back()->index >= from) configs_.pop_back();
+    while (!directives_.empty() && directives_.back()->index >= from) directives_.pop_back();
     last_.index = prior(from);
     last_ = {epoch_at(last_.index).value_or(Epoch(0)), last_.index, digest_at(last_.index)};
 }
@@ -112,6 +126,7 @@ void Log::truncate_from(Index from) {
 void Log::release(Index upto) {
     while (!entries_.empty() && first_in_memory_ <= upto) {
         released_bytes_ = cumulative_bytes_.front();
+        released_fencing_number_ = entries_.front()->fencing_number;
         released_digests_.push_back(entries_.front()->digest);
         if (released_digests_.size() > kMaxReleasedDigests) released_digests_.pop_front();
         entries_.pop_front();

@@ -27,8 +27,10 @@ class Log {
     }
     // Initializes an empty log. `tail` holds the entries after index `released`, and `digests`
     // holds the known digests up to and including that index, oldest first.
+    // `released_fencing_number` belongs to the entry at that index.
     void restore(Position last, std::vector<EpochRun> runs, std::vector<EntryPtr> configs,
-                 std::vector<EntryPtr> tail, Index released, std::deque<uint64_t> digests);
+                 std::vector<EntryPtr> tail, Index released, std::deque<uint64_t> digests,
+                 std::vector<EntryPtr> directives = {}, uint64_t released_fencing_number = 0);
 
     // Returns the position of the last entry, or (0,0) if the ledger is empty.
     Position last() const { return last_; }
@@ -85,6 +87,19 @@ class Log {
     // Returns the oldest CONFIG entry, or null if there is none.
     EntryPtr first_config() const { return configs_.empty() ? nullptr : configs_.front(); }
 
+    // Returns the known HISTORY and SKIP entries, oldest first.
+    const std::vector<EntryPtr>& directives() const { return directives_; }
+    // Returns the lowest index that a SKIP entry after index `after` names, or 0 if there is none.
+    Index find_first_skip_target(Index after) const;
+    // Returns the fencing number of the entry at `index`, which must be in memory or be the last
+    // released entry.
+    uint64_t fencing_number_at(Index index) const {
+        return index < first_in_memory_
+                   ? released_fencing_number_
+                   : entries_[index.value - first_in_memory_.value]->fencing_number;
+    }
+    uint64_t last_fencing_number() const { return fencing_number_at(last_.index); }
+
     // Adds `entry`, which must directly follow the last entry.
     void append(const EntryPtr& entry);
     // Removes the entries from index `from` onwards, all of which must still be in memory.
@@ -112,6 +127,10 @@ class Log {
     std::vector<EpochRun> runs_;
     // The CONFIG entries, oldest first.
     std::vector<EntryPtr> configs_;
+    // The HISTORY and SKIP entries, oldest first.
+    std::vector<EntryPtr> directives_;
+    // The fencing number of the entry that directly precedes `entries_`.
+    uint64_t released_fencing_number_ = 0;
 };
 
 // Returns the sum of accounted_bytes() over `entries`.

@@ -63,22 +63,31 @@ void Storage::append(const EntryPtr& entry) {
     if (entry->kind == EntryKind::config) {
         update_.log(LogEvent::config_appended,
                     {.position = entry->position(), .number = entry->config->voters.size()});
+    } else if (entry->kind == EntryKind::history) {
+        update_.log(LogEvent::history_appended,
+                    {.position = entry->position(), .number = entry->fencing_number});
+    } else if (entry->kind == EntryKind::skip) {
+        update_.log(LogEvent::skip_appended,
+                    {.position = entry->position(), .name = to_string(entry->skip)});
     }
     if (!options_.auto_accept && entry->kind == EntryKind::write) update_.add_prepare(entry);
 }
 
 void Storage::append_own_entry(const std::shared_ptr<Entry>& entry) {
+    entry->fencing_number = std::max(entry->fencing_number, log_.last_fencing_number() + 1);
     entry->digest = compute_digest(log_.last().digest, *entry);
     append(entry);
 }
 
-void Storage::append_config(Epoch epoch, Config&& config, DecidedIndexes announced) {
+void Storage::append_config(Epoch epoch, Config&& config, DecidedIndexes announced,
+                            uint64_t fencing_number) {
     auto entry = std::make_shared<Entry>();
     entry->index = next(log_.last_index());
     entry->epoch = epoch;
     entry->kind = EntryKind::config;
     entry->config = std::make_shared<Config>(std::move(config));
     entry->announced = announced;
+    entry->fencing_number = fencing_number;
     append_own_entry(entry);
 }
 
@@ -130,7 +139,7 @@ void Storage::reset_to(const CompactionPointPtr& point) {
     stamp_clock_.restart(context_.now_us());
     log_ = Log();
     log_.restore(point->position, point->runs, point->configs, {}, point->position.index,
-                 {point->position.digest});
+                 {point->position.digest}, point->directives, point->fencing_number);
 }
 
 void Storage::release_entries(Index upto) { log_.release(upto); }

@@ -47,7 +47,9 @@ class Storage {
     void append_own_entry(const std::shared_ptr<Entry>& entry);
     // Creates and appends a CONFIG entry without proposing it, in order to bootstrap a cluster.
     // `announced` holds the confirm index and the stored index to record in the entry.
-    void append_config(Epoch epoch, Config&& config, DecidedIndexes announced = {});
+    // `fencing_number` is the entry's minimum number.
+    void append_config(Epoch epoch, Config&& config, DecidedIndexes announced = {},
+                       uint64_t fencing_number = 0);
     // Removes the entries from index `from` onwards, none of which may be confirmed. Clients that
     // are waiting for them are told that the outcome is unknown. `cause` is logged.
     void truncate_from(Index from, const Cause& cause);

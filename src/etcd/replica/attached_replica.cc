@@ -128,7 +128,7 @@ class LedgerReplica final : public AttachedReplica {
     void load_snapshot(uint64_t snapshot, int fd, uint64_t length, Position position);
     void report_applied(std::string_view result = {});
     int64_t read_lease_clock_us() const;
-    void start_lease_deadlines();
+    void connect_machine();
     void run_maintenance();
 
     void schedule_requests();
@@ -210,7 +210,7 @@ LedgerReplica::LedgerReplica(Loop& loop, const ReplicaOptions& options, FatalFn 
         model.flags = ASSENT_USE_DISK_RESERVE;
         any_daemon_reserve_client_.emplace(loop, model, nullptr, make_dispatch_handler());
     }
-    start_lease_deadlines();
+    connect_machine();
     const Position& position = machine_->position();
     const assent_cluster_id_t cluster{position.cluster_high, position.cluster_low};
     if (assent_application_attach(application_.get(), nullptr, position.applied, &cluster) != CS_OK)
@@ -411,6 +411,7 @@ void LedgerReplica::handle_attachment(const assent_application_state_t* attachme
         // another callback follows later.
         ASSENT_INFO("attached to assentd at revision {}", store().revision());
         machine_->set_cluster(attachment->cluster);
+        machine_->set_history(attachment->history);
         is_attached_ = true;
         refresh_node_ids();
     }
@@ -439,8 +440,9 @@ void LedgerReplica::load_snapshot(uint64_t snapshot, int fd, uint64_t length, Po
                 (void)assent_snapshot_loaded(application_.get(), snapshot, error.c_str());
                 return;
             }
+            machine->set_history(machine_->history());
             storage_.discard_machine(std::exchange(machine_, std::move(machine)));
-            start_lease_deadlines();
+            connect_machine();
             parsed_entries_.clear();
             ++state_.generation;
             has_changed_ = true;
@@ -578,7 +580,10 @@ int64_t LedgerReplica::read_lease_clock_us() const {
     return int64_t(time_us);
 }
 
-void LedgerReplica::start_lease_deadlines() {
+void LedgerReplica::connect_machine() {
+    machine_->set_step_listener([this](uint64_t index, uint32_t step) {
+        (void)assent_step_begin(application_.get(), index, step, nullptr);
+    });
     machine_->start_lease_deadlines([this] { return read_lease_clock_us(); });
 }
 

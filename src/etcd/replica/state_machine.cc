@@ -1,5 +1,7 @@
 #include "etcd/replica/state_machine.h"
 
+#include <algorithm>
+
 #include "base/failure.h"
 #include "base/log.h"
 #include "etcd/replica/entries.h"
@@ -37,14 +39,12 @@ bool StateMachine::is_new() const {
     return !store_.metadata().cluster_high() && !store_.metadata().cluster_low();
 }
 
-bool StateMachine::has_revision_of(const assent_cluster_id_t& cluster) const {
+bool StateMachine::has_revision_of(const assent_cluster_id_t& history) const {
     const pb::StoreMetadata& metadata = store_.metadata();
-    return metadata.cluster_high() == cluster.high && metadata.cluster_low() == cluster.low;
+    return metadata.cluster_high() == history.high && metadata.cluster_low() == history.low;
 }
 
-bool StateMachine::is_awaiting_bump() const {
-    return !is_new() && !has_revision_of({position_.cluster_high, position_.cluster_low});
-}
+bool StateMachine::is_awaiting_bump() const { return !is_new() && !has_revision_of(history_); }
 
 bool StateMachine::needs_stamp() const {
     return is_new() || is_awaiting_bump() || store_.metadata().version() < program_version_;
@@ -63,22 +63,22 @@ void StateMachine::enable_version(const assent_entry_t& entry) {
     ASSENT_INFO("enabled store version {}, because all voters support it", entry.version);
 }
 
-// The revision is raised at the first stamped write of a new history. That write is the same on all
+// The revision is raised at the first write of a new history. That write is the same on all
 // nodes, regardless of when a node attached or from which snapshot it started.
 void StateMachine::apply_stamp(const assent_entry_t& entry) {
     if (entry.version > store_.metadata().version()) enable_version(entry);
     position_.applied = entry.index;
     if (is_new()) {
         store_.set_cluster(entry.history.high, entry.history.low);
-    } else if (entry.time_us && !has_revision_of(entry.history)) {
+    } else if (!has_revision_of(entry.history)) {
         pb::Command command;
-        command.mutable_bump_revision()->set_minimum(store_.revision() + 1);
-        const Status status = store_.apply(command, {entry.index, entry.time_us}, nullptr);
+        command.mutable_bump_revision()->set_minimum(int64_t(entry.fencing_number));
+        const Status status = store_.apply(command, {entry.index, 0}, nullptr);
         if (!status.is_ok())
             throw Failure("cannot raise the revision of the restored store: " + status.message);
         store_.set_cluster(entry.history.high, entry.history.low);
         ASSENT_NOTICE(
-            "the group was recovered or restored from a backup, so the revision was "
+            "the group was recovered, restored or rolled back, so the revision was "
             "raised to {}",
             store_.revision());
     }
@@ -87,13 +87,11 @@ void StateMachine::apply_stamp(const assent_entry_t& entry) {
 std::string StateMachine::apply_forwarded_entry(const assent_entry_t& entry,
                                                 const pb::Entry& parsed) {
     apply_stamp(entry);
-    // A forwarded request has no time stamp with which to raise the revision after a restore. Its
-    // result would contain revisions that clients may have seen with different contents.
-    if (!has_revision_of(entry.history)) return encode_forwarded_result(kNoLeader, {});
     const pb::Command& command = parsed.commands(0);
     pb::CommandResult result;
     const Status status =
-        store_.apply(command, {entry.index, entry.time_us, kMaxForwardedResultBytes}, &result);
+        apply_command(entry, 1, command, {entry.index, entry.time_us, kMaxForwardedResultBytes},
+                      &result);
     if (status.is_ok()) update_lease_deadline(get_affected_lease(command, result), entry.index);
     return encode_forwarded_result(status, std::move(result));
 }
@@ -102,14 +100,27 @@ void StateMachine::apply_entry(const assent_entry_t& entry, const pb::Entry& par
                                const ResultFn& on_result) {
     apply_stamp(entry);
     pb::CommandResult result;
+    uint32_t step = 0;
     for (const pb::Command& command : parsed.commands()) {
         const bool needs_result = on_result || command.has_grant();
         result.Clear();
-        const Status status =
-            store_.apply(command, {entry.index, entry.time_us}, needs_result ? &result : nullptr);
+        const Status status = apply_command(entry, ++step, command, {entry.index, entry.time_us},
+                                            needs_result ? &result : nullptr);
         if (status.is_ok()) update_lease_deadline(get_affected_lease(command, result), entry.index);
         if (on_result) on_result(command.serial(), status, result);
     }
+}
+
+Status StateMachine::apply_command(const assent_entry_t& entry, uint32_t step,
+                                   const pb::Command& command, const EntryContext& context,
+                                   pb::CommandResult* result) {
+    if (std::count(entry.skipped_steps, entry.skipped_steps + entry.skipped_step_count, step)) {
+        ASSENT_WARNING("skipping command {} of the write at index {} at the operator's request",
+                       step, entry.index);
+        return {Code::aborted, "assent-etcd: an operator has skipped this request"};
+    }
+    if (on_step_) on_step_(entry.index, step);
+    return store_.apply(command, context, result);
 }
 
 void StateMachine::update_lease_deadline(int64_t id, uint64_t index) {

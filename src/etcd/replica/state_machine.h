@@ -19,6 +19,8 @@ class StateMachine {
     // Receives the outcome of a command that this process proposed.
     using ResultFn = std::function<void(uint64_t serial, const Status&, pb::CommandResult&)>;
 
+    // Receives the index of an entry and the number of a command within it, starting at 1.
+    using StepFn = std::function<void(uint64_t index, uint32_t step)>;
     // Returns the time in microseconds against which leases expire.
     using LeaseClockFn = std::function<int64_t()>;
 
@@ -36,8 +38,13 @@ class StateMachine {
     bool is_cluster_known() const { return position_.cluster_high || position_.cluster_low; }
     // Records the cluster to which assentd has attached this store.
     void set_cluster(const assent_cluster_id_t& cluster);
+    // Records the group's current history, as assentd has last reported it.
+    void set_history(const assent_cluster_id_t& history) { history_ = history; }
+    const assent_cluster_id_t& history() const { return history_; }
+    // Sets the function that is called before each command of an entry is applied.
+    void set_step_listener(StepFn on_step) { on_step_ = std::move(on_step); }
 
-    // Returns whether the store comes from another cluster and its revision has not been raised.
+    // Returns whether the store comes from another history and its revision has not been raised.
     // Clients may have seen higher revisions, so nothing may be read from it.
     bool is_awaiting_bump() const;
     // Returns whether the master should propose a stamped entry even if no client writes, in order
@@ -55,13 +62,18 @@ class StateMachine {
   private:
     // Returns whether no entry has ever been applied to the store.
     bool is_new() const;
-    bool has_revision_of(const assent_cluster_id_t& cluster) const;
+    bool has_revision_of(const assent_cluster_id_t& history) const;
     void enable_version(const assent_entry_t& entry);
     void apply_stamp(const assent_entry_t& entry);
+    // Applies command number `step` of `entry`, unless an operator has skipped that command.
+    Status apply_command(const assent_entry_t& entry, uint32_t step, const pb::Command& command,
+                         const EntryContext& context, pb::CommandResult* result);
     void update_lease_deadline(int64_t id, uint64_t index);
 
     Store store_;
     Position position_;
+    assent_cluster_id_t history_{position_.cluster_high, position_.cluster_low};
+    StepFn on_step_;
     const uint32_t program_version_;
     LeaseDeadlines lease_deadlines_;
     LeaseClockFn read_lease_clock_;

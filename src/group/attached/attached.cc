@@ -112,16 +112,21 @@ void AttachedHost::attach(const AttachingProcess& process, const pb::Attach& att
         effective_attach.set_applied(0);
         effective_attach.set_durable(0);
     }
-    session_.emplace(effective_attach, options_.session, ports_.clients, process.session,
-                     [this](Index index) { return find_history_id(core_, index); });
+    session_.emplace(effective_attach, options_.session, ports_.clients, process.session, core_);
     session_->isolate_confirmed_writes(crash_tracker_.isolated_writes());
     if (!is_store_invalid_) session_->skip_to(skip_gap(session_->delivered_index()));
     process_ = process;
     is_active_ = is_announced_ = false;
     reset_role();
-    sent_cluster_ = core_.cluster();
+    sent_history_ = find_current_history_id(core_);
     feed_.restart(next(session_->delivered_index()));
     if (attach.delegate_lease()) begin_lease_delegation(attach.clock_us());
+    if (attach.progress_page())
+        progress_page_ = ports_.clients.share_progress_page(process.session);
+    reply.set_lease_page(lease_.has_value());
+    reply.set_progress_page(progress_page_ != nullptr);
+    reply.set_history_high(sent_history_.high);
+    reply.set_history_low(sent_history_.low);
     reply.set_next(attach.applied() + 1);
     reply.set_max_preceding_accepts(kMaxPrecedingAccepts);
     reply.set_cluster_high(core_.cluster().high);
@@ -341,6 +346,7 @@ void AttachedHost::end_session(bool has_crashed) {
     process_replies();
     // The session has already ended if its last digest revealed a divergence.
     if (!session_) return;
+    if (session_->last_write() >= last_stop_.index) last_stop_ = {};
     if (has_crashed) attribute_crash_to_write();
     if (has_crashed) interrupt_running_queries();
     if (session_->ignored_response_count()) {
@@ -350,6 +356,9 @@ void AttachedHost::end_session(bool has_crashed) {
             group_, session_->ignored_response_count(), process_.name);
     }
     end_lease_delegation();
+    max_store_index_ = std::max(max_store_index_, session_->last_write());
+    last_durable_index_ = session_->durable();
+    progress_page_.reset();
     session_.reset();
     max_delivered_index_ = std::max(max_delivered_index_, core_.durable());
     set_preference(0);
@@ -360,27 +369,6 @@ void AttachedHost::end_session(bool has_crashed) {
     local_rejections_.clear();
     for (auto& [token, pending_query] : queries_) pending_query.is_sent = false;
     report_health(ports_.clock.raw_us());
-}
-
-void AttachedHost::attribute_crash_to_write() {
-    const std::optional<SocketSession::CurrentWrite> current = session_->current_write();
-    if (!current) return;
-    crash_tracker_.record_suspected_prepares(current->highest_prepare_index);
-    const IndexRange& unapplied = current->unapplied;
-    if (!unapplied.is_empty()) crash_tracker_.record_suspected_writes(unapplied);
-    if (unapplied.first != unapplied.last) {
-        last_crash_description_ = fmt::format(
-            "the application crashed while processing one of the confirmed writes at indexes {} "
-            "to {}; further crashes will identify the write",
-            unapplied.first, unapplied.last);
-    } else {
-        crash_tracker_.record_crash(current->entry, ports_.clock.raw_us());
-        last_crash_description_ =
-            fmt::format("the application crashed {} times while processing the {}write at index {}",
-                        crash_tracker_.crash_count(current->entry),
-                        unapplied.is_empty() ? "" : "confirmed ", current->entry.index);
-    }
-    ASSENT_LOG(lifecycle_log_level(LOG_WARNING), "group {}: {}", group_, last_crash_description_);
 }
 
 // Any of the queries that the application has received may have caused the crash, because the
@@ -397,7 +385,8 @@ void AttachedHost::handle_message(uint64_t session, const pb::FromApplication& m
     if (message.has_detach()) {
         ASSENT_LOG(lifecycle_log_level(LOG_NOTICE), "group {}: the application detached ({}): {}",
                    group_, process_.name, message.detach().reason());
-        end_session(false);
+        // An application that detaches in the middle of a write has failed to apply that write.
+        end_session(read_current_step().has_value());
         ports_.clients.close(session, pb::DONE, "detached at the application's request");
         return;
     }
@@ -444,6 +433,18 @@ void AttachedHost::reset_role() {
 bool AttachedHost::is_in_current_epoch(Index index) const {
     const std::optional<Position> position = core_.position_at(index);
     return position && position->epoch == epoch_;
+}
+
+void AttachedHost::send_history_if_changed() {
+    const ClusterId history = find_current_history_id(core_);
+    if (std::exchange(sent_history_, history) == history) return;
+    pb::ToApplication message;
+    pb::ToApplication::Joined& joined = *message.mutable_joined();
+    joined.set_cluster_high(core_.cluster().high);
+    joined.set_cluster_low(core_.cluster().low);
+    joined.set_history_high(history.high);
+    joined.set_history_low(history.low);
+    session_->send(std::move(message));
 }
 
 // Reports mastership only after the application has applied all earlier writes, so that it does not
@@ -563,12 +564,16 @@ bool AttachedHost::contains_invalid_entries(Index applied) const {
 void AttachedHost::handle_undone_entries(Index from) {
     if (from > max_store_index_) return;
     withdraw(from);
-    invalid_from_ = invalid_from_ ? std::min(invalid_from_, from) : from;
-    ports_.ledger.record_invalid_from(invalid_from_);
+    invalidate_store_from(from);
     disconnect(
         "the application's store contains writes from an abandoned history; it will receive a "
         "snapshot from another node when it attaches again",
         pb::BUSY);
+}
+
+void AttachedHost::invalidate_store_from(Index from) {
+    invalid_from_ = invalid_from_ ? std::min(invalid_from_, from) : from;
+    ports_.ledger.record_invalid_from(invalid_from_);
 }
 
 void AttachedHost::set_diverged(const std::string& reason) {
@@ -756,6 +761,7 @@ void AttachedHost::process_results(const std::vector<AppliedResult>& results) {
     if (!before) return;
     max_applied_index_ = std::max(max_applied_index_, reported_applied_index_);
     crash_tracker_.forget(reported_applied_index_);
+    if (reported_applied_index_ >= last_stop_.index) last_stop_ = {};
     if (idle) last_crash_description_.clear();
     report_results_digest(*before, reported_applied_index_);
 }
@@ -812,13 +818,7 @@ void AttachedHost::send_pending_work() {
         is_announced_ = false;
         announce_session();
     }
-    if (sent_cluster_ != core_.cluster()) {
-        sent_cluster_ = core_.cluster();
-        pb::ToApplication message;
-        message.mutable_joined()->set_cluster_high(core_.cluster().high);
-        message.mutable_joined()->set_cluster_low(core_.cluster().low);
-        session_->send(std::move(message));
-    }
+    send_history_if_changed();
     send_role_if_changed();
     if (needs_snapshot()) {
         if (!session_->supports_snapshots())
@@ -902,14 +902,15 @@ HostStatus AttachedHost::status(int64_t now_us) const {
     const int64_t busy_since_us = session_->busy_since_us();
     if (ping_sent_us && now_us - ping_sent_us >= options_.hang_timeout_us) {
         status.state = AppState::hung;
-        status.reason = fmt::format("the application is not responding ({})", process_.name);
+        status.reason = fmt::format("the application is not responding ({}){}", process_.name,
+                                    describe_current_step());
     } else if (std::optional<HostStatus> blocked = blocked_status()) {
         return *blocked;
     } else if (busy_since_us && now_us - busy_since_us >= options_.hang_timeout_us) {
         status.state = AppState::slow;
         status.reason = fmt::format(
-            "the application has not completed any pending work within the timeout ({})",
-            process_.name);
+            "the application has not completed any pending work within the timeout ({}){}",
+            process_.name, describe_current_step());
     } else if (feed_.is_behind()) {
         status.state = AppState::behind;
         status.reason = fmt::format("the application is catching up; it has applied index {}",

@@ -18,6 +18,7 @@
 #include "group/attached/crash_tracker.h"
 #include "group/attached/lease_publisher.h"
 #include "group/attached/socket_session.h"
+#include "proto/peer.pb.h"
 
 namespace assent::attached {
 
@@ -72,6 +73,11 @@ class AttachedHost final : public ApplicationHost {
     // Handles the loss of the decided entries from index `from` on. If the application may have
     // applied any of them, marks its store as invalid and disconnects it.
     void handle_undone_entries(Index from);
+    // Ensures that no state is used that already contains the write at `target` (rule R20). Must be
+    // called before the new SKIP entry is written to the ledger.
+    void handle_skip_appended(Index target);
+    // Returns whether the application has applied the write at `index`, and where it has stopped.
+    pb::WriteProgress report_write_progress(Index index) const;
     // Also disconnects the application.
     void set_diverged(const std::string& reason) override;
     // Records that the application's recent write results differ from the majority's. The
@@ -156,7 +162,14 @@ class AttachedHost final : public ApplicationHost {
     void handle_store_replaced();
     void disconnect(const std::string& reason, pb::Code code = pb::BAD_CONFIGURATION);
     void disconnect_diverged();
+    void invalidate_store_from(Index from);
+    // Returns the confirmed write or step that the application has named in its progress page.
+    std::optional<ports::ApplicationStep> read_current_step() const;
+    // Returns a clause that names the current step, or an empty string if there is none.
+    std::string describe_current_step() const;
+    pb::WriteProgress::State classify_write(Index index) const;
     void attribute_crash_to_write();
+    void record_stop(const ports::ApplicationStep& step);
     void interrupt_running_queries();
     void announce_session();
     void process_replies();
@@ -167,6 +180,7 @@ class AttachedHost final : public ApplicationHost {
     void send_pending_work();
     void reset_role();
     bool is_in_current_epoch(Index index) const;
+    void send_history_if_changed();
     void send_role_if_changed();
     void send_validity_if_known();
     void send_prepares();
@@ -177,6 +191,8 @@ class AttachedHost final : public ApplicationHost {
     std::optional<SocketSession> session_;
     // Set while the session has a lease page.
     std::optional<LeasePublisher> lease_;
+    // Set while the session has a progress page.
+    std::unique_ptr<ports::ProgressPage> progress_page_;
     // The process that owns the session.
     AttachingProcess process_;
     // Whether the session's AttachReply has been queued.
@@ -185,8 +201,8 @@ class AttachedHost final : public ApplicationHost {
     bool is_announced_ = false;
     // Whether the pending prepare requests were withdrawn to make way for a snapshot load.
     bool has_withdrawn_prepares_ = false;
-    // The cluster ID that was last sent to the application.
-    ClusterId sent_cluster_;
+    // The history that was last sent to the application. It changes with the cluster ID.
+    ClusterId sent_history_;
     // The role and epoch that were last sent in this session.
     std::optional<std::pair<bool, Epoch>> sent_role_;
     // The last decided index when the session began or the role changed. The application must have
@@ -214,6 +230,10 @@ class AttachedHost final : public ApplicationHost {
     std::vector<Index> local_acceptances_;
     std::vector<Rejection> local_rejections_;
     CrashTracker crash_tracker_;
+    // The write or step in which the application last exited. The index is 0 if that is unknown.
+    WriteStep last_stop_;
+    // The application's durable index at the end of the last session.
+    Index last_durable_index_;
     // A description of the last crash, for the status output. Empty if there is nothing to report.
     std::string last_crash_description_;
     // How the store differs from the majority's, or empty if it has not diverged.

@@ -36,8 +36,10 @@ class LeasePublisher {
         // Only the session can tell which of the skipped entries is the last write. It knows once
         // it has replayed them, or if the application's store already contained them.
         if (!lease.expires_us || session.delivered_index() < lease.skipped_index) return revoke();
+        // The application never applies a confirmed write that an operator has skipped.
+        const bool is_delivered = session.delivered_index() >= lease.last_write;
         page_->publish(lease.expires_us - clock_offset_us_,
-                       std::max(lease.last_write, session.last_write()));
+                       is_delivered ? session.last_write() : lease.last_write);
     }
     void revoke() { page_->clear(); }
 

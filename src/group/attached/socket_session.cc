@@ -4,6 +4,7 @@
 
 #include "core/digest.h"
 #include "core/text.h"
+#include "group/history.h"
 
 namespace assent::attached {
 
@@ -28,8 +29,8 @@ template <typename Message> void copy_stamp(const Entry& entry, Message& message
 }  // namespace
 
 SocketSession::SocketSession(const pb::Attach& attach, const SessionLimits& limits,
-                             ports::Clients& clients, uint64_t id, HistoryFn find_history)
-    : limits_(limits), clients_(clients), id_(id), find_history_(std::move(find_history)),
+                             ports::Clients& clients, uint64_t id, const Core& core)
+    : limits_(limits), clients_(clients), id_(id), core_(core),
       max_pending_(attach.max_pending() ? std::min<size_t>(attach.max_pending(), limits.max_pending)
                                         : limits.max_pending),
       supports_digests_(attach.digests()), supports_snapshots_(attach.snapshots()),
@@ -59,12 +60,14 @@ bool SocketSession::is_applying_isolated_write() const {
 
 void SocketSession::send_decided_entry(const DecidedEntry& decided, int64_t now_us) {
     const Entry& entry = *decided.entry;
+    const std::vector<uint32_t> skipped_steps = find_skipped_steps(core_, entry.index);
+    const bool is_omitted = decided.cancel || std::ranges::count(skipped_steps, 0u);
     const bool is_tracking =
         last_tracked_index_ == delivered_index_ && write_indexes_.size() < kMaxTrackedWrites;
     delivered_index_ = entry.index;
     if (is_tracking) {
         last_tracked_index_ = delivered_index_;
-        if (entry.kind == EntryKind::write && !decided.cancel)
+        if (entry.kind == EntryKind::write && !is_omitted)
             write_indexes_.push_back(delivered_index_);
     }
     bool is_prepared = false;
@@ -75,14 +78,17 @@ void SocketSession::send_decided_entry(const DecidedEntry& decided, int64_t now_
     }
     if (entry.kind != EntryKind::write) return;
     pb::ToApplication message;
-    if (decided.cancel) {
+    if (is_omitted) {
         message.mutable_cancel()->set_index(entry.index.value);
-        message.mutable_cancel()->set_reason(decided.cancel->data);
+        message.mutable_cancel()->set_reason(decided.cancel ? decided.cancel->data
+                                                            : "an operator has skipped this write");
         if (!has_pending_work()) busy_since_us_ = 0;
     } else {
         message.mutable_confirm()->set_index(entry.index.value);
         message.mutable_confirm()->set_epoch(entry.epoch.value);
-        if (const ClusterId history = find_history_(entry.index);
+        message.mutable_confirm()->set_fencing_number(entry.fencing_number);
+        for (uint32_t step : skipped_steps) message.mutable_confirm()->add_skipped_steps(step);
+        if (const ClusterId history = find_history_id(core_, entry.index);
             history != std::exchange(sent_history_, history)) {
             message.mutable_confirm()->set_history_high(history.high);
             message.mutable_confirm()->set_history_low(history.low);

@@ -1,10 +1,8 @@
 // The protocol state of one attached application: what it has been sent and which responses are
-// outstanding. This class implements doc/reference/application-protocol.md and has no knowledge of
-// the rest of the group.
+// outstanding. This class implements doc/reference/application-protocol.md.
 #pragma once
 
 #include <deque>
-#include <functional>
 #include <map>
 #include <optional>
 #include <string>
@@ -14,6 +12,7 @@
 #include "base/sequence_map.h"
 #include "group/application_session.h"
 #include "group/attached/crash_tracker.h"
+#include "group/core.h"
 #include "group/ports.h"
 
 namespace assent::attached {
@@ -57,12 +56,10 @@ struct Replies {
 
 class SocketSession final : public ApplicationSession {
   public:
-    // Returns the ID of the cluster in which the entry at an index was created.
-    using HistoryFn = std::function<ClusterId(Index)>;
-
-    // `id` identifies the application's session in `clients`, which must outlive this object.
+    // `id` identifies the application's session in `clients`. `clients` and `core` must outlive
+    // this object.
     SocketSession(const pb::Attach& attach, const SessionLimits& limits, ports::Clients& clients,
-                  uint64_t id, HistoryFn find_history);
+                  uint64_t id, const Core& core);
 
     // ---- Messages to the application
 
@@ -71,6 +68,7 @@ class SocketSession final : public ApplicationSession {
     // Gives the application no other work while it applies a confirmed write in `range`, so that a
     // crash identifies the write.
     void isolate_confirmed_writes(IndexRange range) { isolated_writes_ = range; }
+    bool is_applying_isolated_write() const;
     // Requests a digest once exactly the entries up to `index` have been delivered. Does nothing if
     // that point has passed, or if the application does not support digests.
     void schedule_digest(Index index, int64_t now_us);
@@ -164,7 +162,6 @@ class SocketSession final : public ApplicationSession {
     void send_decided_entry(const DecidedEntry& decided, int64_t now_us);
     std::string record_acceptance(uint64_t index, uint64_t request_id);
     void request_digest(int64_t now_us);
-    bool is_applying_isolated_write() const;
     std::string find_prepare(uint64_t index, uint64_t request_id, PrepareRequest*& found);
     bool has_pending_work() const;
     void mark_busy(int64_t now_us);
@@ -173,7 +170,7 @@ class SocketSession final : public ApplicationSession {
     const SessionLimits limits_;
     ports::Clients& clients_;
     const uint64_t id_;
-    const HistoryFn find_history_;
+    const Core& core_;
     const size_t max_pending_;
     // Whether the application supports DigestRequest.
     const bool supports_digests_;

@@ -223,9 +223,9 @@ CommandOutput run_move_master(const CommandLine& options, CommandContext& contex
     return {ExitCode::done, fmt::format("done: mastership handed over{}\n", target), ""};
 }
 
-CommandOutput run_bootstrap(const CommandLine& options, CommandContext& context) {
-    pb::Request request;
-    request.mutable_bootstrap()->set_force(options.force);
+// Sends a request whose reply describes in words what was done.
+CommandOutput run_operator_request(pb::Request request, const CommandLine& options,
+                                   CommandContext& context) {
     const pb::Reply reply = context.send_request(std::move(request));
     if (reply.code() != pb::DONE) return format_failure(reply, options);
     if (options.format == OutputFormat::json)
@@ -236,12 +236,41 @@ CommandOutput run_bootstrap(const CommandLine& options, CommandContext& context)
     return {ExitCode::done, fmt::format("done: {}\n", reply.reason()), ""};
 }
 
+CommandOutput run_bootstrap(const CommandLine& options, CommandContext& context) {
+    pb::Request request;
+    request.mutable_bootstrap()->set_force(options.force);
+    return run_operator_request(std::move(request), options, context);
+}
+
+CommandOutput run_history_new(const CommandLine& options, CommandContext& context) {
+    if (!options.force) {
+        return format_failure(
+            ExitCode::needs_force,
+            "a new history keeps all data, but permanently raises the fencing numbers, restarts "
+            "the master task of a state machine, and makes the clients of assent-etcd read their "
+            "keys again. Add --force to proceed",
+            options);
+    }
+    pb::Request request;
+    request.mutable_new_history()->set_min_fencing_number(options.min_fencing_number);
+    return run_operator_request(std::move(request), options, context);
+}
+
+CommandOutput run_skip(const CommandLine& options, CommandContext& context) {
+    pb::Request request;
+    request.mutable_skip()->set_index(options.skip_index);
+    request.mutable_skip()->set_step(options.skip_step);
+    request.mutable_skip()->set_force(options.force);
+    return run_operator_request(std::move(request), options, context);
+}
+
 // Runs `recover plan` or `recover apply`. assentd returns the plan with the code NEEDS_FORCE, which
 // is not a failure for `recover plan`.
 CommandOutput run_recover(const CommandLine& options, CommandContext& context) {
     const bool is_plan = options.subcommand == Subcommand::recover_plan;
     pb::Request request;
     request.mutable_recover()->set_force(!is_plan && options.force);
+    request.mutable_recover()->set_min_fencing_number(options.min_fencing_number);
     if (request.recover().force()) {
         const pb::Reply status = request_status(context);
         if (status.code() != pb::DONE) return format_failure(status, options);
@@ -356,6 +385,8 @@ CommandOutput run_subcommand(const CommandLine& parsed_options, CommandContext& 
         case Subcommand::outcome: return run_outcome(options, context);
         case Subcommand::move_master: return run_move_master(options, context);
         case Subcommand::bootstrap: return run_bootstrap(options, context);
+        case Subcommand::history_new: return run_history_new(options, context);
+        case Subcommand::skip: return run_skip(options, context);
         case Subcommand::recover_plan:
         case Subcommand::recover_apply: return run_recover(options, context);
         case Subcommand::arbiter_key: return run_arbiter_key(options, context);

@@ -21,6 +21,8 @@ const char* entry_kind_name(EntryKind kind) {
         case EntryKind::epoch: return "epoch";
         case EntryKind::config: return "config";
         case EntryKind::cancel: return "cancel";
+        case EntryKind::history: return "history";
+        case EntryKind::skip: return "skip";
     }
     return "unknown";
 }
@@ -53,6 +55,9 @@ std::string format_entry_details(const Entry& entry) {
     }
     if (entry.kind == EntryKind::cancel)
         return fmt::format("\tcancels entry {}: {}", entry.cancel.index.value, entry.data);
+    if (entry.kind == EntryKind::skip) return "\tskips " + to_string(entry.skip);
+    if (entry.kind == EntryKind::history)
+        return fmt::format("\tfencing number {}", entry.fencing_number);
     if (entry.kind != EntryKind::config) return {};
     const Config& config = *entry.config;
     std::string text = fmt::format("\tvoters {}", format_voter_ids(config.voters));
@@ -71,7 +76,10 @@ std::string format_entry(const Entry& entry, const CommandLine& options) {
                            entry_kind_name(entry.kind), format_entry_details(entry));
     Json json{{"index", entry.index.value},
               {"epoch", entry.epoch.value},
-              {"kind", entry_kind_name(entry.kind)}};
+              {"kind", entry_kind_name(entry.kind)},
+              {"fencing_number", entry.fencing_number}};
+    if (entry.kind == EntryKind::skip)
+        json["skips"] = {{"index", entry.skip.index.value}, {"step", entry.skip.step}};
     if (entry.kind == EntryKind::write) {
         json["client"] =
             format_client_id(ClientIdParts{entry.client.created_at.value, entry.client.random});

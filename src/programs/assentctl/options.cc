@@ -6,6 +6,7 @@
 
 #include <CLI/CLI.hpp>
 #include <algorithm>
+#include <charconv>
 #include <cctype>
 #include <functional>
 #include <map>
@@ -84,6 +85,21 @@ CLI::Validator timeout_seconds() {
     });
 }
 
+// Stores "INDEX" or "INDEX.STEP" in `options`. Throws CLI::ValidationError for any other text.
+void parse_skip_target(std::string_view text, CommandLine& options) {
+    const auto parse_positive = [](std::string_view digits, auto& number) {
+        const char* const end = digits.data() + digits.size();
+        return std::from_chars(digits.data(), end, number).ptr == end && number > 0;
+    };
+    const size_t dot = text.find('.');
+    if (parse_positive(text.substr(0, dot), options.skip_index) &&
+        (dot == std::string_view::npos || parse_positive(text.substr(dot + 1), options.skip_step)))
+        return;
+    throw CLI::ValidationError(
+        "POSITION",
+        fmt::format("invalid value \"{}\": expected INDEX or INDEX.STEP, such as 812.1", text));
+}
+
 // The CLI11 parser, together with the variables into which it stores the options.
 struct OptionParser {
     CLI::App app{"Reads, writes and administers the data of an assent cluster."};
@@ -117,6 +133,8 @@ struct OptionParser {
     }
 
     OptionParser();
+    void add_min_fencing_option(CLI::App* sub);
+    void add_repair_commands();
     void add_global_options();
     void add_kv_commands();
     void add_claim_commands();
@@ -240,6 +258,8 @@ void OptionParser::add_cluster_commands() {
     CLI::App* apply = add_subcommand(recover, Subcommand::recover_apply, "apply",
                                      "bootstrap a new cluster from this node's ledger");
     apply->add_flag("--force", options.force, "confirm that you have read the plan");
+    add_min_fencing_option(apply);
+    add_repair_commands();
 
     CLI::App* arbiter =
         app.add_subcommand(
@@ -293,9 +313,11 @@ void OptionParser::add_cluster_commands() {
     };
     add_snapshot_command(Subcommand::snapshot_save, "save",
                          "save a snapshot of this node's application to FILE");
-    add_snapshot_command(Subcommand::snapshot_restore, "restore",
-                         "replace the data of this node's application with the snapshot in FILE")
-        ->add_flag("--force", options.force, "bootstrap a cluster from FILE if none exists yet");
+    CLI::App* restore = add_snapshot_command(
+        Subcommand::snapshot_restore, "restore",
+        "replace the data of this node's application with the snapshot in FILE");
+    restore->add_flag("--force", options.force, "bootstrap a cluster from FILE if none exists yet");
+    add_min_fencing_option(restore);
     add_snapshot_command(Subcommand::snapshot_inspect, "inspect",
                          "verify FILE and show its header");
 
@@ -458,6 +480,36 @@ void OptionParser::add_claim_commands() {
                       "end a lease, which deletes its keys and releases its claim");
     add_subcommand(lease, Subcommand::lease_list, "list",
                    "list all leases (requires the admin permission)");
+}
+
+void OptionParser::add_min_fencing_option(CLI::App* sub) {
+    sub->add_option("--min-fencing-number", options.min_fencing_number,
+                    "make all new fencing numbers exceed N; use it if a clock is or was wrong")
+        ->check(positive_integer())
+        ->type_name("N");
+}
+
+void OptionParser::add_repair_commands() {
+    CLI::App* history =
+        app.add_subcommand("history", "declare that the disks of all nodes were rolled back")
+            ->fallthrough();
+    history->require_subcommand(1);
+    CLI::App* declare =
+        add_subcommand(history, Subcommand::history_new, "new",
+                       "start a new history, which raises fencing numbers and revisions");
+    declare->add_flag("--force", options.force,
+                      "confirm that clients may have to read their data again");
+    add_min_fencing_option(declare);
+
+    CLI::App* skip = add_subcommand(Subcommand::skip, "skip",
+                                    "make all replicas omit a confirmed command that crashes them");
+    skip->add_option_function<std::string>(
+            "POSITION", [this](const std::string& text) { parse_skip_target(text, options); },
+            "INDEX or INDEX.STEP, as 'assentctl status' names it")
+        ->required()
+        ->type_name("");
+    skip->add_flag("--force", options.force,
+                   "also discard the state of every replica that has applied the write");
 }
 
 void OptionParser::add_call_command() {

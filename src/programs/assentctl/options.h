@@ -30,6 +30,8 @@ enum class Subcommand {
     bootstrap,
     recover_plan,
     recover_apply,
+    history_new,
+    skip,
     arbiter_key,
     check,
     watch,
@@ -99,7 +101,11 @@ struct CommandLine {
     std::string assent_conf = "/etc/assent/assent.conf";
     // The target of `master move`, or 0 to let assentd select the best node.
     uint32_t node = 0;
-    // Set by the --force option of `bootstrap`, `recover apply`, `snapshot restore` and `release`.
+    // The write and the step for `skip`. The step 0 selects the whole write.
+    uint64_t skip_index = 0;
+    uint32_t skip_step = 0;
+    // The value of --min-fencing-number, or 0 if the option was not given.
+    uint64_t min_fencing_number = 0;
     bool force = false;
     // The secret of a client lease in hexadecimal. For `put`, it can also be a ttl in seconds.
     std::string lease;

@@ -68,13 +68,11 @@ std::string format_snapshot_cluster_id(const SnapshotHeader& header) {
 CommandOutput format_snapshot_header(const SnapshotHeader& header, const char* label,
                                      const CommandLine& options) {
     if (options.format == OutputFormat::json) {
-        const Json json{{"schema", 1},
-                        {"file", options.file},
-                        {"group", header.group},
-                        {"cluster_id", format_snapshot_cluster_id(header)},
-                        {"index", header.index},
-                        {"bytes", header.bytes},
-                        {"checksum", fmt::format("{:08x}", header.checksum)}};
+        const Json json{
+            {"schema", 1},           {"file", options.file},
+            {"group", header.group}, {"cluster_id", format_snapshot_cluster_id(header)},
+            {"index", header.index}, {"fencing_number", header.history.fencing_number},
+            {"bytes", header.bytes}, {"checksum", fmt::format("{:08x}", header.checksum)}};
         return {ExitCode::done, dump_json(json) + "\n", ""};
     }
     return {ExitCode::done,
@@ -111,7 +109,8 @@ CommandOutput save_snapshot(const CommandLine& options, lib::Client& client,
         });
     if (reply.code() != pb::DONE) return format_failure(reply, options);
     const SnapshotHistory history{reply.point().epoch(), reply.point().digest(),
-                                  reply.point().epoch_digest()};
+                                  reply.point().epoch_digest(), reply.point().last_skip(),
+                                  reply.point().fencing_number()};
     if (std::string error = writer.finish(cluster.high, cluster.low, reply.index(), history);
         !error.empty())
         return format_failure(ExitCode::error, error, options);
@@ -150,6 +149,7 @@ pb::Reply send_snapshot(lib::Client& client, TransferDeadline& time_limit,
         point.set_epoch(header.history.epoch);
         point.set_digest(header.history.digest);
         point.set_epoch_digest(header.history.epoch_digest);
+        point.set_last_skip(header.history.last_skip);
     }
     uint64_t sent = 0;
     pb::Reply reply =
@@ -168,14 +168,15 @@ pb::Reply send_snapshot(lib::Client& client, TransferDeadline& time_limit,
     return reply;
 }
 
-// If this node does not belong to a cluster and `force` is set, bootstraps a cluster from the
+// If this node does not belong to a cluster and --force was given, bootstraps a cluster from the
 // snapshot and sets `bootstrapped`. Returns DONE if a cluster exists afterwards.
 pb::Reply bootstrap_if_needed(lib::Client& client, TransferDeadline& time_limit,
-                              const SnapshotHeader& header, bool force, bool& bootstrapped) {
+                              const SnapshotHeader& header, const CommandLine& options,
+                              bool& bootstrapped) {
     pb::Reply reply = client.connect(time_limit.end);
     const assent_cluster_id_t cluster = client.requests.cluster();
     if (reply.code() != pb::DONE || cluster.high || cluster.low) return reply;
-    if (!force) {
+    if (!options.force) {
         reply.set_code(pb::NEEDS_FORCE);
         reply.set_reason(
             "this node is not part of a cluster yet. Add --force to bootstrap a cluster from the "
@@ -190,6 +191,8 @@ pb::Reply bootstrap_if_needed(lib::Client& client, TransferDeadline& time_limit,
     request.mutable_bootstrap()->set_origin_low(header.cluster_low);
     request.mutable_bootstrap()->set_origin_index(header.index);
     request.mutable_bootstrap()->set_origin_digest(header.history.digest);
+    request.mutable_bootstrap()->set_origin_fencing_number(header.history.fencing_number);
+    request.mutable_bootstrap()->set_min_fencing_number(options.min_fencing_number);
     return run_transfer(client, std::move(request), time_limit,
                         [](const pb::ServerFrame&) { return std::string(); });
 }
@@ -209,7 +212,7 @@ CommandOutput restore_snapshot(const CommandLine& options, lib::Client& client,
     // Verifying the file may have taken a long time, so count it as progress.
     time_limit.record_progress();
     bool bootstrapped = false;
-    pb::Reply reply = bootstrap_if_needed(client, time_limit, *header, options.force, bootstrapped);
+    pb::Reply reply = bootstrap_if_needed(client, time_limit, *header, options, bootstrapped);
     if (reply.code() != pb::DONE) return format_failure(reply, options);
     time_limit.record_progress();
     do {
@@ -225,6 +228,11 @@ CommandOutput restore_snapshot(const CommandLine& options, lib::Client& client,
             "assentctl: warning: the file does not record its history. If the cluster was restored "
             "from a backup older than this file, this node's data is now incorrect. In that case, "
             "save a new snapshot on another node and restore it on this one\n";
+    }
+    if (!bootstrapped && options.min_fencing_number) {
+        output.err +=
+            "assentctl: warning: --min-fencing-number had no effect, because the cluster already "
+            "existed. Pass it to 'assentctl history new' instead\n";
     }
     if (options.format == OutputFormat::json) return output;
     output.out += bootstrapped ? fmt::format(

@@ -20,7 +20,8 @@ constexpr std::string_view kMagic = "ASNTSNAP";
 // The size of the header fields that precede the group name.
 constexpr size_t kFixedHeaderBytes = 56;
 // The size of the history fields, which follow the group name.
-constexpr size_t kHistoryBytes = 24;
+constexpr size_t kHistoryBytes = 40;
+constexpr size_t kVersion2HistoryBytes = 24;
 constexpr size_t kReadBlockBytes = 1 << 20;
 
 void append_little_endian(std::string& out, uint64_t value, int bytes) {
@@ -70,13 +71,15 @@ Result<SnapshotHeader> decode_snapshot_header(std::string_view bytes) {
     if (bytes.size() < kFixedHeaderBytes + 4 || bytes.substr(0, kMagic.size()) != kMagic)
         return Error{"not an assent snapshot file"};
     const auto version = uint32_t(read_little_endian(bytes, 8, 4));
-    if (version != kSnapshotVersion)
+    if (version < kMinSnapshotVersion || version > kSnapshotVersion)
         return Error{
             fmt::format("the snapshot has format version {}, but this assentctl supports only "
-                        "version {}. Restore it with the {} version of assent that saved it",
-                        version, kSnapshotVersion, version < kSnapshotVersion ? "older" : "newer")};
+                        "versions {} to {}. Restore it with the {} version of assent that saved it",
+                        version, kMinSnapshotVersion, kSnapshotVersion,
+                        version < kSnapshotVersion ? "older" : "newer")};
     const uint64_t name_size = read_little_endian(bytes, 52, 4);
-    const uint64_t checksummed_size = kFixedHeaderBytes + name_size + kHistoryBytes;
+    const uint64_t checksummed_size =
+        kFixedHeaderBytes + name_size + (version == 2 ? kVersion2HistoryBytes : kHistoryBytes);
     if (name_size > kMaxGroupNameBytes ||
         read_little_endian(bytes, 12, 4) != checksummed_size + 4 ||
         bytes.size() < checksummed_size + 4)
@@ -94,6 +97,9 @@ Result<SnapshotHeader> decode_snapshot_header(std::string_view bytes) {
     header.history = {read_little_endian(bytes, offset, 8),
                       read_little_endian(bytes, offset + 8, 8),
                       read_little_endian(bytes, offset + 16, 8)};
+    if (version == 2) return header;
+    header.history.last_skip = read_little_endian(bytes, offset + 24, 8);
+    header.history.fencing_number = read_little_endian(bytes, offset + 32, 8);
     return header;
 }
 
@@ -117,6 +123,8 @@ std::string encode_snapshot_header(const SnapshotHeader& header) {
     append_little_endian(bytes, header.history.epoch, 8);
     append_little_endian(bytes, header.history.digest, 8);
     append_little_endian(bytes, header.history.epoch_digest, 8);
+    append_little_endian(bytes, header.history.last_skip, 8);
+    append_little_endian(bytes, header.history.fencing_number, 8);
     append_little_endian(bytes, crc32c(bytes), 4);
     return bytes;
 }
@@ -181,7 +189,7 @@ Result<SnapshotHeader> SnapshotReader::open(const std::string& path) {
     if (!header_bytes) return fail(header_bytes.error());
     auto header = decode_snapshot_header(*header_bytes);
     if (!header) return fail(header.error());
-    data_offset_ = encoded_header_size(*header);
+    data_offset_ = read_little_endian(*header_bytes, 12, 4);
     struct stat status {};
     if (::fstat(file_.get(), &status) != 0) return fail(std::strerror(errno));
     if (uint64_t(status.st_size) != data_offset_ + header->bytes)

@@ -112,6 +112,7 @@ class Daemon : private ports::Clients, private ports::Peers {
         server_->close(session, code, reason);
     }
     std::unique_ptr<ports::LeasePage> share_lease_page(uint64_t session) override;
+    std::unique_ptr<ports::ProgressPage> share_progress_page(uint64_t session) override;
     // ---- ports::Peers
     void send(const std::vector<NodeId>& to, std::string message) override {
         connections_->send(to, std::move(message));

@@ -6,6 +6,7 @@
 #include "base/version.h"
 #include "programs/assentd/daemon.h"
 #include "programs/assentd/memfd_lease_page.h"
+#include "programs/assentd/memfd_progress_page.h"
 #include "programs/assentd/processes.h"
 #include "programs/assentd/sessions.h"
 
@@ -219,6 +220,20 @@ std::unique_ptr<ports::LeasePage> Daemon::share_lease_page(uint64_t session) {
         ASSENT_WARNING(
             "cannot delegate the read lease to an application, because {}. Its reads will be "
             "slower; restart the application to try again",
+            failure.what());
+        return nullptr;
+    }
+}
+
+std::unique_ptr<ports::ProgressPage> Daemon::share_progress_page(uint64_t session) {
+    try {
+        auto page = std::make_unique<MemfdProgressPage>();
+        server_->send_descriptor(session, page->take_descriptor());
+        return page;
+    } catch (const Failure& failure) {
+        ASSENT_WARNING(
+            "cannot create a progress page for an application: {}. If the application crashes, the "
+            "status cannot name the step; restart the application to try again",
             failure.what());
         return nullptr;
     }

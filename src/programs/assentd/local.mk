@@ -11,6 +11,7 @@ daemon_sources = \
 	src/programs/assentd/host_reports.cc src/programs/assentd/host_reports.h \
 	src/programs/assentd/lost_settings.cc src/programs/assentd/lost_settings.h \
 	src/programs/assentd/memfd_lease_page.cc src/programs/assentd/memfd_lease_page.h \
+	src/programs/assentd/memfd_progress_page.cc src/programs/assentd/memfd_progress_page.h \
 	src/programs/assentd/processes.cc src/programs/assentd/processes.h \
 	src/programs/assentd/program.cc src/programs/assentd/program.h \
 	src/programs/assentd/permissions.cc src/programs/assentd/permissions.h \

@@ -1,10 +1,11 @@
-"""A state machine with methods that misbehave on purpose, for test_machine_faults.py.
+"""A state machine with methods that misbehave on purpose, for the tests of faults and skips.
 
 Usage: faulty_service.py DIRECTORY
 """
 
 import logging
 import os
+import signal
 import sys
 import time
 from dataclasses import dataclass, field
@@ -35,6 +36,20 @@ class Faulty:
     @command
     def exit_in_command(self) -> None:
         os._exit(3)
+
+    @command
+    def add_or_exit(self, surviving_pid: int) -> None:
+        self.count += 1
+        if os.getpid() != surviving_pid:
+            os._exit(3)
+
+    @command
+    def hang_in_command(self) -> None:
+        signal.pause()
+
+    @command
+    def start_exit_timer(self, context: Context) -> None:
+        context.set_timer("exit", 0.1, Faulty.exit_in_command)
 
     @command
     def start_timer(self, context: Context, name: str, seconds: float) -> float:

@@ -1,0 +1,19 @@
+// Translates the requests with which an operator changes the group into events for the core.
+#pragma once
+
+#include <string>
+
+#include "core/event.h"
+#include "proto/client.pb.h"
+
+namespace assent {
+
+// Returns whether the request moves the master, creates a cluster, or appends a directive.
+bool is_operator_request(const pb::Request& request);
+// Returns why such a request is invalid, or an empty string. `is_attached` is false if the group
+// runs the built-in application.
+std::string validate_operator_request(const pb::Request& request, bool is_attached);
+// Returns the event for such a request. `wall_ms` is the time in milliseconds since 1970.
+Event make_operator_event(const pb::Request& request, Token token, int64_t wall_ms);
+
+}  // namespace assent
