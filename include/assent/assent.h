@@ -391,8 +391,7 @@ cs_error_t assent_initialize(assent_handle_t* handle, const char* address, const
  * - `ASSENT_DELEGATE_LEASE`: the application may answer linearizable reads itself while its node is
  *   master, at the price of a slower failover. See assent_read_index().
  * - `ASSENT_USE_DISK_RESERVE`: the writes of this handle are accepted even if the ledgers' disks
- *   are nearly full. Open a second handle with this flag for small writes that renew leases or free
- *   space. The built-in store ignores the flag, because it recognizes such writes itself.
+ *   are nearly full. See assent_disk_reserve_set().
  *
  * @par Example
  * @code
@@ -545,6 +544,23 @@ cs_error_t assent_context_get(assent_handle_t handle, void** context);
  * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
  */
 cs_error_t assent_context_set(assent_handle_t handle, void* context);
+
+/**
+ * @brief Choose whether later writes may use the disk reserve.
+ *
+ * When the ledgers' disks are nearly full, the group refuses all writes except those that may use
+ * the disk reserve. Allow that only for small writes that renew leases or free space. The built-in
+ * store ignores the setting, because it recognizes such writes itself.
+ *
+ * The setting applies to the writes that any thread submits through the handle after this call. It
+ * is initially off, unless the handle has the flag `ASSENT_USE_DISK_RESERVE`. The writes of a
+ * handle stay in order, so a refused write delays all later ones until it times out. Use a second
+ * handle for writes that must not wait.
+ *
+ * @retval CS_OK Success.
+ * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
+ */
+cs_error_t assent_disk_reserve_set(assent_handle_t handle, int is_allowed);
 
 /** The state of a handle. */
 typedef struct {

@@ -100,6 +100,12 @@ typedef enum {
     ASSENT_METHOD_INTERNAL = 3
 } assent_method_kind_t;
 
+/** The flags of a method. The numbers are part of the wire format. */
+enum assent_method_flag {
+    /** The command is accepted on nearly full disks. See assent_disk_reserve_set(). */
+    ASSENT_METHOD_USE_DISK_RESERVE = 1
+};
+
 typedef struct {
     /** The name that clients use: 1 to 64 bytes, and unique within the type. */
     const char* name;
@@ -108,6 +114,8 @@ typedef struct {
     uint32_t since;
     /** The parameters and the result for a human reader, such as "(str, int) -> str", or NULL. */
     const char* signature;
+    /** ASSENT_METHOD_USE_DISK_RESERVE or 0. */
+    uint32_t flags;
 } assent_method_t;
 
 /** A replica, or a client that has called assent_client_join(). */
@@ -388,6 +396,8 @@ typedef struct {
      * then reports ASSENT_CALL_UNSUPPORTED instead of ASSENT_CALL_INVALID.
      */
     uint32_t since;
+    /** The flags of the method. With ASSENT_METHOD_UNSPECIFIED, a replica provides them instead. */
+    uint32_t flags;
 } assent_call_t;
 
 /**

@@ -149,6 +149,9 @@ template <detail::Method M> class MethodSettings {
     MethodSettings since(uint32_t version);
     // Hides the command from clients, so that only timers can call it.
     MethodSettings internal();
+    // Lets the command run while other commands are refused because the ledgers' disks are nearly
+    // full. Use it only for small commands that renew leases or free space.
+    MethodSettings use_disk_reserve();
 
   private:
     detail::MethodEntry& entry_;

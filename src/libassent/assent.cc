@@ -293,6 +293,13 @@ cs_error_t assent_context_set(assent_handle_t handle, void* context) {
     });
 }
 
+cs_error_t assent_disk_reserve_set(assent_handle_t handle, int is_allowed) {
+    return with_handle(handle, [&](Handle& self) {
+        self.set_disk_reserve(is_allowed != 0);
+        return CS_OK;
+    });
+}
+
 cs_error_t assent_state_get(assent_handle_t handle, assent_state_t* state) {
     return with_handle(handle, [&](Handle& self) {
         if (!state || state->size < sizeof(uint32_t))

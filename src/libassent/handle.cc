@@ -219,10 +219,10 @@ void Handle::finalize() {
 // ---- Client role
 
 // Marks a write as ordered, unless the caller chose its ID with assent_write_as(), and applies the
-// handle's `flags`.
-static void set_write_options(pb::Request& request, uint32_t flags) {
-    request.set_stamp(request.has_write() && (flags & ASSENT_STAMP_WRITES));
-    request.set_may_use_disk_reserve(request.has_write() && (flags & ASSENT_USE_DISK_RESERVE));
+// handle's settings.
+void Handle::set_write_options(pb::Request& request) const {
+    request.set_stamp(request.has_write() && (model_.flags & ASSENT_STAMP_WRITES));
+    request.set_may_use_disk_reserve(request.has_write() && may_use_disk_reserve_);
     request.set_ordered(request.has_write() && request.sequence() == 0);
 }
 
@@ -238,7 +238,7 @@ cs_error_t Handle::submit(pb::Request&& request, uint32_t timeout_ms, assent_rep
         return CS_ERR_TRY_AGAIN;
     client_.session.start(Clock::now());
     const pb::Request::WhatCase request_type = request.what_case();
-    set_write_options(request, model_.flags);
+    set_write_options(request);
     client_.requests.submit(std::move(request), deadline(timeout_ms),
                             [this, request_type, fn, user, explain](pb::Reply&& reply) {
                                 if (!fn) return;
@@ -286,7 +286,7 @@ cs_error_t Handle::call(pb::Request&& request, uint32_t timeout_ms, pb::Reply& r
     waiters_.insert(&waiter);
     cs_error_t error = wait_for_room(lock, waiter, request, until);
     if (error == CS_OK) {
-        set_write_options(request, model_.flags);
+        set_write_options(request);
         client_.requests.submit(std::move(request), until, [shared_waiter](pb::Reply&& r) {
             shared_waiter->reply = std::move(r);
             shared_waiter->wakeup.signal();

@@ -38,6 +38,7 @@ class Handle {
     cs_error_t dispatch(cs_dispatch_flags_t flags);
     std::atomic<void*>& context() { return owner_.context; }
     void state(assent_state_t& state);
+    void set_disk_reserve(bool is_allowed) { may_use_disk_reserve_ = is_allowed; }
 
     // A function that sets the code and reason of a reply according to the result that it contains.
     using ReplyDecoder = void (*)(pb::Reply&);
@@ -109,12 +110,14 @@ class Handle {
     void wait(Lock& lock, int fd, const EventFd* other, Time until);
     void wake_waiters();
     cs_error_t wait_for_room(Lock& lock, Waiter& waiter, const pb::Request& request, Time deadline);
+    void set_write_options(pb::Request& request) const;
     Time deadline(uint32_t timeout_ms) const;
     void report_connection(bool connected, const std::string& reason);
 
     std::mutex mutex_;
     const std::string address_, group_;
     const assent_model_v1_data_t model_;
+    std::atomic<bool> may_use_disk_reserve_ = (model_.flags & ASSENT_USE_DISK_RESERVE) != 0;
     // Declared before the other descriptors so that it is closed last.
     SentinelPipe sentinel_;
     // Watches the sockets and timers. Blocking calls poll this reactor.

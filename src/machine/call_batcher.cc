@@ -13,6 +13,13 @@ namespace {
 // The exit code of assentctl for a request that timed out without any effect.
 constexpr int kTimedOutCode = 124;
 
+std::string describe_queue_timeout(const std::string& last_failure) {
+    return fmt::format(
+        "the call timed out while it waited for the client's earlier calls. It had "
+        "no effect; check the group with 'assentctl status'{}{}",
+        last_failure.empty() ? "" : ". The previous call failed: ", last_failure);
+}
+
 }  // namespace
 
 CallBatcher::CallBatcher(const Options& options, std::mutex& mutex,
@@ -25,11 +32,6 @@ CallBatcher::CallBatcher(const Options& options, std::mutex& mutex,
 }
 
 // ---- Sending
-
-assent_method_kind_t CallBatcher::find_kind(std::string_view method) const {
-    const auto found = method_kinds_.find(method);
-    return found == method_kinds_.end() ? ASSENT_METHOD_UNSPECIFIED : found->second;
-}
 
 CallBatcher::Lane& CallBatcher::select_lane(const PendingCall& call) {
     if (call.kind == ASSENT_METHOD_UNSPECIFIED) return lanes_[kLookup];
@@ -74,15 +76,14 @@ void CallBatcher::take_batch(Lane& lane, lib::Time now) {
         CallPtr& call = lane.queued.front();
         if (call->deadline <= now) {
             fail_call(std::move(call), ASSENT_CALL_NOT_DONE,
-                      "the call timed out while it waited for the client's earlier calls. It had "
-                      "no effect; check the group with 'assentctl status'",
-                      kTimedOutCode);
+                      describe_queue_timeout(lane.last_failure), kTimedOutCode);
             continue;
         }
         bytes += call->size();
         if (!lane.sent.empty()) {
             const PendingCall& first = *lane.sent.front();
             if (bytes > max_batch_bytes_ || call->control || first.control ||
+                call->may_use_disk_reserve() != first.may_use_disk_reserve() ||
                 call->deadline > first.deadline + options_.tolerance)
                 return;
         }
@@ -119,6 +120,10 @@ void CallBatcher::encode_batch(const Lane& lane) {
 void CallBatcher::submit(Lane& lane, assent_read_level_t level, uint32_t timeout_ms) {
     const char* data = encoded_request_.data();
     const size_t size = encoded_request_.size();
+    // All commands use one handle, because only that keeps them in order after a timeout. If the
+    // handle is invalid, the request below reports that.
+    if (lane.type == kCommands)
+        (void)assent_disk_reserve_set(options_.handle, lane.sent.front()->may_use_disk_reserve());
     const cs_error_t error =
         lane.type == kCommands && !lane.confirmed_index
             ? assent_write(options_.handle, data, size, timeout_ms, on_reply, &lane)
@@ -135,6 +140,7 @@ void CallBatcher::on_reply(assent_handle_t, const assent_reply_t* reply, void* u
     CallBatcher& self = *lane.owner;
     const std::lock_guard lock(self.mutex_);
     if (reply->outcome == ASSENT_CONFIRMED) lane.confirmed_index = reply->index;
+    lane.last_failure = reply->error == CS_OK ? "" : reply->reason;
     if (reply->error != CS_OK) {
         self.handle_failure(lane, *reply);
     } else if (!self.reply_.ParseFromArray(reply->data, int(reply->length))) {
@@ -177,14 +183,13 @@ void CallBatcher::fetch_remaining_results(Lane& lane) {
 
 void CallBatcher::handle_methods(Lane& lane) {
     std::vector<std::string_view> names;
-    method_kinds_.clear();
+    methods_.clear();
     for (const pb::MachineMethod& method : reply_.methods()) {
         names.push_back(method.name());
-        method_kinds_[method.name()] =
-            method.kind() == ASSENT_METHOD_QUERY ? ASSENT_METHOD_QUERY : ASSENT_METHOD_COMMAND;
+        methods_[method.name()] = method;
     }
     for (CallPtr& call : std::exchange(lane.sent, {})) {
-        if (call->kind == ASSENT_METHOD_UNSPECIFIED) call->kind = find_kind(call->method);
+        resolve_method(*call);
         if (call->kind != ASSENT_METHOD_UNSPECIFIED) {
             select_lane(*call).queued.push_back(std::move(call));
         } else {

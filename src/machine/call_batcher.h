@@ -30,6 +30,7 @@ struct PendingCall {
     std::string method;
     std::string arguments;
     uint32_t since = 0;
+    uint32_t flags = 0;
     // If this is set, the call is a join or a leave, and is sent as this write.
     std::unique_ptr<pb::MachineWrite> control;
     lib::Time deadline;
@@ -44,6 +45,7 @@ struct PendingCall {
     int daemon_code = 0;
 
     size_t size() const { return method.size() + arguments.size(); }
+    bool may_use_disk_reserve() const { return flags & ASSENT_METHOD_USE_DISK_RESERVE; }
 };
 using CallPtr = std::shared_ptr<PendingCall>;
 
@@ -70,8 +72,16 @@ class CallBatcher {
     void send();
     // Makes later commands conditional on the client's membership.
     void mark_joined() { has_joined_ = true; }
-    // Returns the kind of a method, or ASSENT_METHOD_UNSPECIFIED if it is not known yet.
-    assent_method_kind_t find_kind(std::string_view method) const;
+    // Fills in the kind and the flags of an assent_call_t or a PendingCall whose kind is
+    // unspecified, provided that a replica has described its method.
+    template <typename Call> void resolve_method(Call& call) const {
+        if (call.kind != ASSENT_METHOD_UNSPECIFIED) return;
+        const auto found = methods_.find(call.method);
+        if (found == methods_.end()) return;
+        const bool is_query = found->second.kind() == ASSENT_METHOD_QUERY;
+        call.kind = is_query ? ASSENT_METHOD_QUERY : ASSENT_METHOD_COMMAND;
+        call.flags = found->second.flags();
+    }
 
   private:
     // The calls in the lane `kLookup` wait for the kinds of the methods.
@@ -86,6 +96,8 @@ class CallBatcher {
         // are being fetched. `received_count` results have arrived so far.
         uint64_t confirmed_index = 0;
         uint32_t received_count = 0;
+        // The reason why the last request failed, or an empty string if it succeeded.
+        std::string last_failure;
 
         bool can_send() const { return sent.empty() && !queued.empty(); }
     };
@@ -112,7 +124,7 @@ class CallBatcher {
     std::mutex& mutex_;
     const std::function<void(CallPtr)> on_finished_;
     std::array<Lane, kLaneCount> lanes_;
-    std::map<std::string, assent_method_kind_t, std::less<>> method_kinds_;
+    std::map<std::string, pb::MachineMethod, std::less<>> methods_;
     bool has_joined_ = false;
     // A request takes no further calls beyond this size. The limit shrinks if the daemon's
     // max_write_bytes turns out to be lower.

@@ -144,15 +144,15 @@ void Coordinator::handle_keepalive_reply(const assent_reply_t& reply) {
     if (!response.ParseFromArray(reply.data, int(reply.length))) return;
     // A keepalive may predate the join. The second join that follows has no effect.
     if (!response.is_member()) is_member_ = false;
-    const lib::Time now = lib::Clock::now();
-    serving_time_ = measure_serving_time(now);
-    last_contact_ = now;
-    if (master_epoch_) remove_silent_members();
+    last_contact_ = lib::Clock::now();
+    // The members' keepalives that were queued during a pause of this process have been handled.
+    is_member_check_due_ = true;
 }
 
 // ---- The master's duties
 
 void Coordinator::run_master_duties(lib::Time now) {
+    if (std::exchange(is_member_check_due_, false)) remove_silent_members();
     schedule_timer_write(now);
     if (!wants_fencing_number_) return;
     // A daemon that hangs cannot report the loss of mastership, so its silence ends the task too.
@@ -182,25 +182,25 @@ void Coordinator::schedule_timer_write(lib::Time now) {
     }
 }
 
-// Time counts against the members only while the master's own keepalives succeed. Otherwise, a
-// pause of the master or a lost majority would remove all of them.
-lib::Clock::duration Coordinator::measure_serving_time(lib::Time now) const {
-    constexpr lib::Clock::duration kMaxGap = kMasterKeepaliveInterval * 3 / 2;
-    return serving_time_ + std::min(now - last_contact_, kMaxGap);
+microseconds Coordinator::read_lease_clock() const {
+    uint64_t time_us = 0;
+    require_ok(assent_lease_clock_get(handle_, &time_us));
+    return microseconds(time_us);
 }
 
 bool Coordinator::handle_keepalive(uint64_t client) {
     if (!machine_.members().contains(client)) return false;
-    last_heard_[client] = measure_serving_time(lib::Clock::now());
+    last_heard_[client] = read_lease_clock();
     return true;
 }
 
 void Coordinator::remove_silent_members() {
+    const microseconds now = read_lease_clock();
     const StateMachine::Members& members = machine_.members();
     std::erase_if(last_heard_, [&](const auto& item) { return !members.contains(item.first); });
     for (const auto& [client, member] : members) {
-        auto& last_heard = last_heard_.try_emplace(client, serving_time_).first->second;
-        if (serving_time_ - last_heard <= milliseconds(member.timeout_ms())) continue;
+        auto& last_heard = last_heard_.try_emplace(client, now).first->second;
+        if (now - last_heard <= milliseconds(member.timeout_ms())) continue;
         pb::MachineWrite write;
         write.set_format(kFormat);
         write.set_client(client);

@@ -64,8 +64,8 @@ class Coordinator {
 
     void run_master_duties(lib::Time now);
     void schedule_timer_write(lib::Time now);
-    // Returns the total time for which this master has been able to receive keepalives.
-    lib::Clock::duration measure_serving_time(lib::Time now) const;
+    // See assent_lease_clock_get(3).
+    std::chrono::microseconds read_lease_clock() const;
     void remove_silent_members();
 
     const assent_handle_t handle_;
@@ -77,15 +77,16 @@ class Coordinator {
 
     bool is_attached_ = false;
     bool is_member_ = false;
+    // Whether the next tick on the master searches for silent members.
+    bool is_member_check_due_ = false;
     // The epoch in which this replica is master, or 0.
     uint64_t master_epoch_ = 0;
     // The fencing number that this replica obtained since it last became master, or 0.
     uint64_t own_fencing_number_ = 0;
-    // When this replica's last keepalive was answered, and the serving time until then.
+    // When this replica's last keepalive was answered.
     lib::Time last_contact_;
-    lib::Clock::duration serving_time_{};
-    // For each member, the serving time at which this master last heard from it.
-    std::map<uint64_t, lib::Clock::duration> last_heard_;
+    // For each member, the lease clock's reading when this master received its last keepalive.
+    std::map<uint64_t, std::chrono::microseconds> last_heard_;
     // When the state machine last applied a write, and thereby advanced the clock of its timers.
     lib::Time last_write_time_;
     std::string logged_failure_;

@@ -70,6 +70,7 @@ void require_call(const assent_call_t* call) {
                      "the method or the arguments of a call are NULL");
     require_argument(uint32_t(call->kind) <= ASSENT_METHOD_QUERY, "the call's kind is invalid");
     require_argument(uint32_t(call->level) <= ASSENT_READ_LOCAL, "the call's level is invalid");
+    require_argument(!(call->flags & ~kKnownMethodFlags), "the call has an unknown flag");
 }
 
 void require_member_timeout(uint32_t timeout_ms) {

@@ -42,6 +42,7 @@ MachineClient::~MachineClient() {
     write.set_client(id_);
     write.mutable_leave();
     const std::string bytes = write.SerializeAsString();
+    (void)assent_disk_reserve_set(handle_.get(), 1);
     (void)assent_write_wait(handle_.get(), bytes.data(), bytes.size(), kLeaveTimeoutMs, nullptr);
 }
 
@@ -56,10 +57,10 @@ assent_model_v1_data_t MachineClient::make_model() const {
 
 // ---- Calls
 
-assent_call_t MachineClient::resolve_kind(assent_call_t call) {
+assent_call_t MachineClient::resolve_method(assent_call_t call) {
     if (call.kind != ASSENT_METHOD_UNSPECIFIED) return call;
     const Lock lock(mutex_);
-    call.kind = batcher_.find_kind(call.method);
+    batcher_.resolve_method(call);
     return call;
 }
 
@@ -74,6 +75,7 @@ CallPtr MachineClient::make_call(const assent_call_t& call) const {
     pending->kind = call.kind;
     pending->level = call.level;
     pending->since = call.since;
+    pending->flags = call.flags;
     pending->method = call.method;
     pending->arguments = view_bytes(call.arguments, call.length);
     return pending;
@@ -92,7 +94,7 @@ void MachineClient::handle_finished(CallPtr call) {
 void MachineClient::start_call(const assent_call_t& unresolved_call, assent_result_fn_t done,
                                void* user) {
     require_outside_callback();
-    const assent_call_t call = resolve_kind(unresolved_call);
+    const assent_call_t call = resolve_method(unresolved_call);
     CallPtr pending = make_call(call);
     pending->done = done;
     pending->user = user;
@@ -117,7 +119,7 @@ void MachineClient::start_call(const assent_call_t& unresolved_call, assent_resu
 void MachineClient::call_and_wait(const assent_call_t& unresolved_call, assent_result_fn_t done,
                                   void* user) {
     require_outside_callback();
-    const assent_call_t call = resolve_kind(unresolved_call);
+    const assent_call_t call = resolve_method(unresolved_call);
     pb::MachineResult local_result;
     if (const std::optional<uint64_t> index = try_local_query(call, local_result)) {
         const assent_result_t result = view_result(local_result, *index);

@@ -36,8 +36,8 @@ class MachineClient {
     using Lock = std::unique_lock<std::mutex>;
 
     assent_model_v1_data_t make_model() const;
-    // Returns `call` with its kind filled in, if the kind is known.
-    assent_call_t resolve_kind(assent_call_t call);
+    // Returns `call` with its kind and its flags filled in, if they are known.
+    assent_call_t resolve_method(assent_call_t call);
     // Runs `call` on the replica in this process if that is possible. See Replica::try_query().
     std::optional<uint64_t> try_local_query(const assent_call_t& call, pb::MachineResult& result);
     CallPtr make_call(const assent_call_t& call) const;

@@ -20,6 +20,7 @@ constexpr int kMaxCallsPerRequest = 256;
 // The maximum size of a MachineReply, which libassent imposes on all results.
 constexpr size_t kMaxReplyBytes = 1 << 20;
 constexpr size_t kMaxNameBytes = 64;
+constexpr uint32_t kKnownMethodFlags = ASSENT_METHOD_USE_DISK_RESERVE;
 // The range and the default of the time after which the master removes a silent member.
 constexpr uint32_t kMinMemberTimeoutMs = 500;
 constexpr uint32_t kMaxMemberTimeoutMs = 3'600'000;

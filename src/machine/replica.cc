@@ -101,7 +101,9 @@ void Replica::invoke_checkpointer(void* replica, Args... args) {
 assent_model_v1_data_t Replica::make_model(const assent_replica_options_t& options,
                                            uint32_t version) const {
     assent_model_v1_data_t model{};
-    model.flags = options.flags | ASSENT_LATE_DIGESTS;
+    // Only the Coordinator writes through this handle. Timers, members and the master's task must
+    // keep working on nearly full disks, because they release resources.
+    model.flags = options.flags | ASSENT_LATE_DIGESTS | ASSENT_USE_DISK_RESERVE;
     model.address = options.address;
     model.group = options.group;
     model.spool = options.directory;

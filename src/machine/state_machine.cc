@@ -64,6 +64,8 @@ StateMachine::StateMachine(const assent_machine_type_t& type, void* object,
         require_parameter(source.kind >= ASSENT_METHOD_COMMAND &&
                               source.kind <= ASSENT_METHOD_INTERNAL,
                           fmt::format("the method '{}' has an invalid kind", name));
+        require_parameter(!(source.flags & ~kKnownMethodFlags),
+                          fmt::format("the method '{}' has an unknown flag", name));
         require_parameter(source.since <= type_.version,
                           fmt::format("the method '{}' needs version {}, but the application "
                                       "declares version {}. Raise the application's version",
@@ -71,6 +73,7 @@ StateMachine::StateMachine(const assent_machine_type_t& type, void* object,
         pb::MachineMethod& method = methods_.emplace_back();
         method.set_name(name);
         method.set_kind(source.kind);
+        method.set_flags(source.flags);
         method.set_since(std::max(source.since, 1u));
         if (source.signature) method.set_signature(source.signature);
     }

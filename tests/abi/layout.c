@@ -133,6 +133,7 @@ static void machines(void) {
     FIELD(assent_method_t, kind);
     FIELD(assent_method_t, since);
     FIELD(assent_method_t, signature);
+    FIELD(assent_method_t, flags);
     SIZE(assent_member_t);
     FIELD(assent_member_t, node);
     FIELD(assent_member_t, is_replica);
@@ -180,6 +181,7 @@ static void machines(void) {
     FIELD(assent_call_t, length);
     FIELD(assent_call_t, level);
     FIELD(assent_call_t, since);
+    FIELD(assent_call_t, flags);
     SIZE(assent_step_t);
     FIELD(assent_step_t, version);
     FIELD(assent_step_t, time_us);
@@ -205,6 +207,7 @@ static void machines(void) {
     NUMBER(ASSENT_METHOD_COMMAND);
     NUMBER(ASSENT_METHOD_QUERY);
     NUMBER(ASSENT_METHOD_INTERNAL);
+    NUMBER(ASSENT_METHOD_USE_DISK_RESERVE);
     NUMBER(ASSENT_CLIENT_JOINED);
     NUMBER(ASSENT_CLIENT_LEFT);
     NUMBER(ASSENT_NODE_JOINED);

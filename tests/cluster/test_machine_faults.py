@@ -1,5 +1,6 @@
 """Tests that a state machine survives bad requests, wrong clocks, divergence and a restore."""
 
+import asyncio
 import importlib
 import os
 import re
@@ -9,11 +10,12 @@ from contextlib import ExitStack, contextmanager
 
 import pytest
 
-from assentcluster import example, wait_for
+from assentcluster import example, small_disk, wait_for
 from assentcluster.arbiters import Arbiters
 from assentcluster.build import PROGRAMS
 from assentcluster.etcd import logged
 from assentcluster.shim import Shim
+from test_attached import SMALL_LEDGER
 
 YEAR_S = 365 * 86400
 
@@ -44,9 +46,10 @@ class Service:
 
 
 @contextmanager
-def start_service(prepare=lambda cluster: None, has_arbiter=False):
+def start_service(prepare=lambda cluster: None, has_arbiter=False, **options):
     with ExitStack() as stack:
-        cluster = stack.enter_context(example.attached_cluster(size=2 if has_arbiter else 3))
+        size = 2 if has_arbiter else 3
+        cluster = stack.enter_context(example.attached_cluster(size=size, **options))
         if has_arbiter:
             cluster.write_conf(assent=f"{Arbiters.conf(1)}\n{cluster.assent}")
             arbiters = stack.enter_context(Arbiters(cluster, 1))
@@ -84,6 +87,75 @@ def test_query_costs_at_most_one_replica():
         assert [process.alive for process in service.replicas.by_node.values()].count(False) == 1
 
 
+@pytest.mark.ci
+@pytest.mark.time_limit(180)
+def test_marked_commands_timers_and_departures_work_on_nearly_full_disks():
+    def mount_disks(cluster):
+        for host in cluster:
+            small_disk.mount(host, 256)
+
+    with start_service(mount_disks, assent=SMALL_LEDGER) as service:
+        faulty = importlib.import_module("assentcluster.faulty_service").Faulty
+        cluster, client, member = service.cluster, service.clients[1], service.clients[2]
+        follower = service.find_follower()
+        member.join(3600)
+        wait_for(lambda: client.call("count_members") == 4, 30, "all members to join")
+        for host in cluster:
+            small_disk.fill(host, leave=9 << 20)
+        wait_for(
+            lambda: client.call("start_timer", "first", 0) and not cluster[1].status()["can_write"],
+            30,
+            "writes to be refused",
+        )
+
+        async def queue_marked_and_unmarked_command():
+            address = cluster[1].unix_socket
+            with service.api.AsyncClient(faulty, "kv", address=address, timeout=3) as batching:
+                marked = batching.call(faulty.start_timer, "typed", 0.1)
+                unmarked = batching.call(faulty.add)
+                await marked
+                with pytest.raises(service.api.NotDone, match="disk"):
+                    await unmarked
+
+        asyncio.run(queue_marked_and_unmarked_command())
+        refused = cluster[1].ctl("call", "kv", "add", timeout=1)
+        assert refused.rc == 75 and "disk" in str(refused), refused
+        assert cluster[1].ctl("call", "kv", "start_timer", '["shell", 0.1]').rc == 0
+        client.call("start_timer", "by name", 0.1)
+        wait_for(lambda: client.call("list_timers") == [], 30, "the timers")
+        member.close()
+        wait_for(lambda: client.call("count_members") == 3, 30, "the client's departure")
+        service.replicas.by_node[follower.node].kill()
+        wait_for(lambda: client.call("count_members") == 2, 30, "the replica's removal")
+        assert client.call("get_count") == 0
+
+
+@pytest.mark.time_limit(180)
+def test_time_without_a_majority_does_not_count_against_a_member():
+    with start_service() as service:
+        master = service.cluster.wait_master()
+        disconnected, other = service.cluster.others(master.node)
+        member = service.clients[disconnected.node]
+        member.join(10)
+        # The master can still answer reads, including its own keepalives, but confirms no write.
+        disconnected.daemon.kill()
+        service.replicas.by_node[other.node].kill()
+        end = time.monotonic() + 12
+        wait_for(
+            lambda: not master.status()["can_write"] and time.monotonic() >= end,
+            30,
+            "an outage that is longer than the member's timeout",
+            interval=0.5,
+        )
+        service.replicas.by_node[other.node].start()
+        client = service.clients[master.node]
+        # The master searches for silent members several times before this timer runs.
+        client.call("start_timer", "second", 1)
+        wait_for(lambda: client.call("list_timers") == [], 30, "the timer")
+        assert client.call("has_member", member.id)
+        wait_for(lambda: not client.call("has_member", member.id), 30, "the removal", 0.2)
+
+
 @pytest.mark.time_limit(120)
 def test_local_query_sees_no_state_from_the_middle_of_a_replay():
     with start_service() as service:
@@ -116,6 +188,20 @@ def test_replica_that_diverges_in_a_quiet_group_is_reported_and_keeps_its_state(
             for name in os.listdir(service.replicas.store[follower.node])
         )
         assert service.clients[follower.node].call("get_count") == 0
+
+
+@pytest.mark.time_limit(120)
+def test_diverged_replica_saves_its_unsaved_state_for_inspection():
+    with start_service(group_settings="digest_every: 1\n") as service:
+        follower = service.find_follower()
+        process = service.replicas.by_node[follower.node]
+        service.clients[1].call("add_in_process", process.pid)
+        assert process.wait_exit(60) != 0
+        path = os.path.join(service.replicas.store[follower.node], "checkpoint.refused")
+        assert "checkpoint.refused for inspection" in logged(process)
+        with open(path, "rb") as file:
+            # This is the MessagePack of the field that differs from the other replicas.
+            assert b"\xa5count\x01" in file.read()
 
 
 @pytest.mark.ci

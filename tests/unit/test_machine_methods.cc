@@ -77,7 +77,7 @@ struct Journal {
         methods.add("schedule", &Journal::schedule);
         methods.add("schedule_failure", &Journal::schedule_failure);
         methods.add("schedule_unregistered", &Journal::schedule_unregistered);
-        methods.add("cancel", &Journal::cancel);
+        methods.add("cancel", &Journal::cancel).use_disk_reserve();
         methods.add("get_seed", &Journal::get_seed);
         methods.add("take", &Journal::take);
         methods.add("fill", &Journal::fill);
@@ -314,6 +314,18 @@ class Trace {
     std::condition_variable changed_;
     Lines lines_;
 };
+
+TEST(DiskReserve, OnlyMarkedCommandHasTheFlagInCallsAndInTheType) {
+    using assent::detail::make_call;
+    EXPECT_EQ(make_call<Journal>(&Journal::cancel, "").view().flags,
+              ASSENT_METHOD_USE_DISK_RESERVE);
+    EXPECT_EQ(make_call<Journal>(&Journal::note, "").view().flags, 0u);
+    const assent::detail::InstanceOf<Journal> instance;
+    for (size_t i = 0; i < instance.type().method_count; ++i) {
+        const assent_method_t& method = instance.type().methods[i];
+        EXPECT_EQ(method.flags != 0, method.name == std::string("cancel")) << method.name;
+    }
+}
 
 TEST(MasterTask, CancellationDoesNotBlockAndRunsDoNotOverlap) {
     Trace trace;

@@ -34,7 +34,7 @@ class Request:
         self, method: Any, args: tuple[Any, ...], kwargs: dict[str, Any], local: bool = False
     ) -> None:
         self._result: Codec = Untyped()
-        since = 0
+        since = flags = 0
         self._module = None if isinstance(method, str) else method.__module__
         try:
             if isinstance(method, str):
@@ -45,7 +45,8 @@ class Request:
             else:
                 target = get_method(method)
                 self.name, kind, self._result = target.name, target.kind, target.signature.result
-                arguments, since = target.signature.encode_arguments(args, kwargs), target.since
+                arguments = target.signature.encode_arguments(args, kwargs)
+                since, flags = target.since, target.flags
         except Mismatch as error:
             raise Invalid(f"invalid arguments for {self.name}: {error}") from None
         if kind is Kind.INTERNAL:
@@ -56,7 +57,7 @@ class Request:
         self.call = _native.Call(
             ctypes.sizeof(_native.Call), kind, self.name.encode(), arguments, len(arguments), level
         )
-        self.call.since = since
+        self.call.since, self.call.flags = since, flags
 
     def decode(self, reply: Reply) -> Any:
         if reply.status != Status.OK:

@@ -12,7 +12,7 @@ from typing import Any, Callable, NoReturn, TypeVar, cast, overload
 
 from ._codec import Codec, Mismatch, Record, Use, Writer, get_field_hints, make_codec, parse
 from ._context import Context
-from ._native import Kind
+from ._native import Kind, MethodFlag
 
 _F = TypeVar("_F", bound=Callable[..., Any])
 _Handler = TypeVar("_Handler", bound=Callable[[Any, Context], None])
@@ -125,6 +125,7 @@ class Method:
     since: int = 1
     validate: Callable[..., object] | None = None
     event: Event | None = None
+    flags: int = 0
 
     @property
     def name(self) -> str:
@@ -185,7 +186,11 @@ def command(function: _F, /) -> _F:
 
 @overload
 def command(
-    *, since: int = 1, validate: Callable[..., object] | None = None, internal: bool = False
+    *,
+    since: int = 1,
+    validate: Callable[..., object] | None = None,
+    internal: bool = False,
+    use_disk_reserve: bool = False,
 ) -> Callable[[_F], _F]:
     ...
 
@@ -197,18 +202,21 @@ def command(
     since: int = 1,
     validate: Callable[..., object] | None = None,
     internal: bool = False,
+    use_disk_reserve: bool = False,
 ) -> Any:
     """Marks a method that may change the state. It runs on every replica, so its effect must depend
     only on the state, the arguments and the Context, which is an optional first parameter.
 
     `since` is the version of the application that introduced the command. `validate` receives the
     caller's arguments before the command is confirmed, and rejects them by raising an exception or
-    returning False. Only timers can call an `internal` command.
+    returning False. Only timers can call an `internal` command. With `use_disk_reserve`, the
+    command is accepted even if the ledgers' disks are nearly full.
     """
     if not 1 <= since < 2**32:
         raise ValueError(f"invalid version since={since}: expected a positive 32-bit integer")
     kind = Kind.INTERNAL if internal else Kind.COMMAND
-    mark = functools.partial(_mark, kind=kind, since=since, validate=validate)
+    flags = MethodFlag.USE_DISK_RESERVE if use_disk_reserve else 0
+    mark = functools.partial(_mark, kind=kind, since=since, validate=validate, flags=flags)
     return mark if function is None else mark(function)
 
 

@@ -80,7 +80,7 @@ class Host:
         self._library = _native.library()
         self._status = ctypes.c_int()
         methods = [
-            _native.Method(m.name.encode(), m.kind, m.since, str(m.signature).encode())
+            _native.Method(m.name.encode(), m.kind, m.since, str(m.signature).encode(), m.flags)
             for m in definition.methods
         ]
         self.type = _native.MachineType(

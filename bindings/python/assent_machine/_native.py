@@ -42,6 +42,10 @@ class Kind(enum.IntEnum):
     INTERNAL = 3
 
 
+class MethodFlag(enum.IntFlag):
+    USE_DISK_RESERVE = 1
+
+
 class Result(ctypes.Structure):
     _fields_ = [
         ("size", c_uint32),
@@ -56,7 +60,13 @@ class Result(ctypes.Structure):
 
 
 class Method(ctypes.Structure):
-    _fields_ = [("name", c_char_p), ("kind", c_int), ("since", c_uint32), ("signature", c_char_p)]
+    _fields_ = [
+        ("name", c_char_p),
+        ("kind", c_int),
+        ("since", c_uint32),
+        ("signature", c_char_p),
+        ("flags", c_uint32),
+    ]
 
 
 class Member(ctypes.Structure):
@@ -140,6 +150,7 @@ class Call(ctypes.Structure):
         ("length", c_size_t),
         ("level", c_int),
         ("since", c_uint32),
+        ("flags", c_uint32),
     ]
 
 

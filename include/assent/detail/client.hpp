@@ -49,10 +49,11 @@ struct Call {
     std::string arguments;
     assent_read_level_t level = ASSENT_READ_MASTER;
     uint32_t since = 0;
+    uint32_t flags = 0;
 
     assent_call_t view() const {
         return {sizeof(assent_call_t), kind,  method, arguments.data(),
-                arguments.size(),      level, since};
+                arguments.size(),      level, since,  flags};
     }
 };
 
@@ -63,7 +64,10 @@ Call make_call(M method, const Arguments&... arguments) {
         throw Invalid("the method is not registered. Add it in describe() with methods.add().");
     return {entry->name.c_str(),
             Signature<M>::kIsQuery ? ASSENT_METHOD_QUERY : ASSENT_METHOD_COMMAND,
-            detail::encode_for<M>(arguments...), ASSENT_READ_MASTER, entry->since};
+            detail::encode_for<M>(arguments...),
+            ASSENT_READ_MASTER,
+            entry->since,
+            entry->flags};
 }
 
 // Owns an assent_client_t and the callbacks of its outstanding calls.

@@ -148,6 +148,7 @@ struct MethodEntry {
     std::string signature;
     assent_method_kind_t kind = ASSENT_METHOD_COMMAND;
     uint32_t since = 1;
+    uint32_t flags = 0;
     // The pointer to the member function.
     std::any pointer;
     // Both functions throw MalformedArguments, or the exception of the author's code.

@@ -114,6 +114,12 @@ template <detail::Method M> MethodSettings<M> MethodSettings<M>::internal() {
     return *this;
 }
 
+template <detail::Method M> MethodSettings<M> MethodSettings<M>::use_disk_reserve() {
+    static_assert(!detail::Signature<M>::kIsQuery, "a const method needs no disk space");
+    entry_.flags |= ASSENT_METHOD_USE_DISK_RESERVE;
+    return *this;
+}
+
 template <typename T>
 template <detail::Method M>
 MethodSettings<M> Methods<T>::add(std::string name, M method) {
@@ -232,8 +238,8 @@ class Instance {
   public:
     explicit Instance(const Description& description) : description_(description) {
         for (const auto& entry : description.methods)
-            methods_.push_back(
-                {entry->name.c_str(), entry->kind, entry->since, entry->signature.c_str()});
+            methods_.push_back({entry->name.c_str(), entry->kind, entry->since,
+                                entry->signature.c_str(), entry->flags});
         type_ = {sizeof type_, description.version, methods_.data(), methods_.size(), &on_validate,
                  &on_execute,  &on_event,           &on_save,        &on_load,        nullptr,
                  nullptr};

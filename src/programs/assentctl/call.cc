@@ -77,13 +77,15 @@ pb::Reply send_machine_query(pb::MachineQuery query, const CommandLine& options,
     return context.send_request(std::move(request));
 }
 
-pb::Reply send_machine_command(const pb::MachineCall& call, CommandContext& context) {
+pb::Reply send_machine_command(const pb::MachineCall& call, uint32_t method_flags,
+                               CommandContext& context) {
     pb::MachineWrite write;
     write.set_format(machine::kFormat);
     write.set_client(generate_caller_id());
     *write.add_calls() = call;
     pb::Request request = lib::make_write_request(write.SerializeAsString());
     request.set_stamp(true);
+    request.set_may_use_disk_reserve(method_flags & ASSENT_METHOD_USE_DISK_RESERVE);
     return context.send_request(std::move(request));
 }
 
@@ -228,9 +230,9 @@ std::optional<CallOutcome> read_arguments(const CommandLine& options, CommandCon
     return std::nullopt;
 }
 
-CommandOutput run_machine_command(const pb::MachineCall& call, const CommandLine& options,
-                                  CommandContext& context) {
-    const pb::Reply reply = send_machine_command(call, context);
+CommandOutput run_machine_command(const pb::MachineCall& call, uint32_t method_flags,
+                                  const CommandLine& options, CommandContext& context) {
+    const pb::Reply reply = send_machine_command(call, method_flags, context);
     CallOutcome outcome = decode_command_reply(reply);
     if (reply.code() != pb::CANCELLED) outcome.index = reply.index();
     CommandOutput output = format_call_outcome(outcome, options);
@@ -266,7 +268,7 @@ CommandOutput run_call(const CommandLine& options, CommandContext& context) {
         if (method.name() != call.method()) continue;
         if (method.kind() == ASSENT_METHOD_QUERY) return run_machine_query(call, options, context);
         if (method.kind() == ASSENT_METHOD_COMMAND)
-            return run_machine_command(call, options, context);
+            return run_machine_command(call, method.flags(), options, context);
     }
     return format_call_outcome(make_unknown_method(description, options), options);
 }

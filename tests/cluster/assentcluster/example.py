@@ -13,9 +13,10 @@ SOCKET = "/run/assent/assentd.sock"
 BINDING = os.path.join(TOP, "bindings/python")
 
 
-def attached_cluster(**options):
+def attached_cluster(assent="", group_settings="", **options):
     """Returns a cluster whose group kv is served by attached applications."""
-    return Cluster(assent="groups: kv\nkv {\napplication: attached\n}", **options)
+    group = f"groups: kv\nkv {{\napplication: attached\n{group_settings}}}"
+    return Cluster(assent=assent + group, **options)
 
 
 def library(build):

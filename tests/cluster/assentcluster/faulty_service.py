@@ -51,7 +51,7 @@ class Faulty:
     def start_exit_timer(self, context: Context) -> None:
         context.set_timer("exit", 0.1, Faulty.exit_in_command)
 
-    @command
+    @command(use_disk_reserve=True)
     def start_timer(self, context: Context, name: str, seconds: float) -> float:
         self.timers.add(name)
         context.set_timer(name, seconds, Faulty.end_timer, name)
@@ -64,6 +64,14 @@ class Faulty:
     @query
     def get_count(self) -> int:
         return self.count
+
+    @query
+    def count_members(self, context: Context) -> int:
+        return len(context.members)
+
+    @query
+    def has_member(self, context: Context, client: int) -> bool:
+        return any(member.id == client for member in context.members)
 
     @query
     def list_timers(self) -> list[str]:
