@@ -317,5 +317,25 @@ TEST(StateMachine, ForwardedRequestWithAnOversizedResultChangesNothing) {
     EXPECT_EQ(machine.store().revision(), 2);
 }
 
+TEST_F(WriteBatcherTest, CommandsBeyondTheWorkOfAnEntryRunOnceInLaterEntries) {
+    const uint64_t max_units = measure_key_changes(4, 0);
+    StateMachine proposer(Store().make_image(), {0, 1, 2}, kStoreVersion, max_units);
+    StateMachine follower(Store().make_image(), {0, 1, 2}, kStoreVersion, max_units);
+    for (int i = 0; i < 5; ++i) add(make_put());
+    for (const int64_t completed : {2, 4, 5}) {
+        const WriteBatcher::Proposal proposal = take_proposal();
+        pb::Entry entry;
+        ASSERT_TRUE(entry.ParseFromString(proposal.data));
+        proposer.apply_entry(make_next_entry(proposer), entry,
+                             std::bind_front(&WriteBatcher::complete_call, &batcher));
+        follower.apply_entry(make_next_entry(follower), entry, {});
+        batcher.finish_proposal(proposal);
+        EXPECT_EQ(statuses, Statuses(completed));
+        EXPECT_EQ(proposer.store().find("key")->version, completed);
+        EXPECT_EQ(follower.digest(), proposer.digest());
+    }
+    EXPECT_FALSE(batcher.take_proposal());
+}
+
 }  // namespace
 }  // namespace assent::etcd

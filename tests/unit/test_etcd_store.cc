@@ -253,21 +253,101 @@ TEST_F(EtcdStore, LeasesBelongToTheirUserAndHolder) {
     EXPECT_EQ(result.lease().ttl(), 0);
 }
 
-TEST_F(EtcdStore, LimitsTheKeysThatATransactionCovers) {
-    for (int i = 0; i < 3000; ++i) put("k" + std::to_string(i));
-    for (const int64_t revision : {0, 1, 2}) {
-        // A read at an old revision also visits the keys that have been deleted since then.
-        if (revision == 2) apply("delete_range { key: 'k' range_end: 'l' }");
-        pb::TxnRequest inner, outer;
-        for (int i = 0; i < 64; ++i) {
-            pb::RangeRequest& request = *inner.add_success()->mutable_request_range();
-            request = parse<pb::RangeRequest>("key: 'k' range_end: 'l' count_only: true");
-            request.set_revision(revision);
+// The store has 20 keys, each with a value that takes 10 units to copy.
+class EtcdWork : public EtcdStore {
+  protected:
+    void SetUp() override {
+        for (int i = 10; i < 30; ++i) put("k" + std::to_string(i), value);
+    }
+    Status run_limited(const std::string& text, uint64_t max_units, bool wants_result = true) {
+        WorkMeter work(max_units);
+        Status status = store->apply(parse<pb::Command>(text), {++index, 0}, work,
+                                     wants_result ? &result : nullptr);
+        units = work.units();
+        return status;
+    }
+    static std::string make_range_txn(const std::string& options) {
+        return "txn { success { request_range { key: 'k' range_end: 'l' " + options + " } } }";
+    }
+
+    const std::string value = std::string(10 * kBytesPerUnit, 'v');
+    uint64_t units = 0;
+};
+
+// The exact numbers matter, because all replicas must refuse the same commands.
+TEST_F(EtcdWork, CommandAboveTheLimitChangesNothing) {
+    const std::pair<std::string, uint64_t> cases[] = {
+        {make_range_txn("count_only: true"), 20},
+        {make_range_txn("count_only: true revision: 2"), 20 + 20 * 4},
+        {make_range_txn(""), 20 + 20 * 13},
+        {make_range_txn("limit: 1 sort_order: ASCEND sort_target: MOD"), 20 + 20 * 5 + 13},
+        {make_range_txn("limit: 1 sort_order: ASCEND sort_target: VALUE"), 20 + 220 * 5 + 13},
+        {"txn { compare { key: 'k' range_end: 'l' target: VALUE value: '" + value + "' } }", 220},
+        {"txn { success { request_put { key: 'a' } } success { request_txn {"
+         " success { request_put { key: 'k10' ignore_value: true } } } } }",
+         16 + 36},
+        {"delete_range { key: 'k' range_end: 'l' }", 20 * 26}};
+    for (const auto& [command, needed] : cases) {
+        const uint64_t digest = store->digest();
+        for (const bool wants_result : {false, true}) {
+            EXPECT_EQ(run_limited(command, needed - 1, wants_result).code, Code::resource_exhausted)
+                << command;
+            EXPECT_EQ(store->digest(), digest);
         }
-        for (int i = 0; i < 64; ++i) *outer.add_success()->mutable_request_txn() = inner;
-        pb::TxnResponse response;
-        EXPECT_TRUE(store->read_txn(inner, response).is_ok());
-        EXPECT_EQ(store->read_txn(outer, response).code, Code::resource_exhausted) << revision;
+        EXPECT_EQ(run_limited(command, needed).message, "") << command;
+    }
+}
+
+TEST_F(EtcdWork, UnitsAndResultsDoNotDependOnGarbageCollectionOrRestarts) {
+    apply("delete_range { key: 'k15' range_end: 'l' }");
+    put("a");
+    const std::string revision = std::to_string(store->revision());
+    apply("compact { revision: " + revision + " }");
+    for (const char* key : {"k14", "k10", "k10", "k20"}) put(key);
+    apply("delete_range { key: 'k12' }");
+    const auto observe = [&] {
+        std::string observed;
+        for (const char* options : {"", " limit: 1", " sort_order: DESCEND"}) {
+            EXPECT_TRUE(
+                run_limited(make_range_txn("revision: " + revision + options), 999).is_ok());
+            EXPECT_EQ(result.txn().responses(0).response_range().count(), 5);
+            observed += std::to_string(units) + result.DebugString();
+        }
+        return observed;
+    };
+    const std::string expected = observe();
+    while (store->collect_garbage(5)) EXPECT_EQ(observe(), expected);
+    reload();
+    EXPECT_EQ(observe(), expected);
+}
+
+TEST_F(EtcdWork, LeaseTakesOnlyAsManyKeysAsOneCommandCanDelete) {
+    const auto attach = [this](char name) {
+        return run_limited("put { lease: 7 key: '" + std::string(64, name) + "' }", 59).code;
+    };
+    apply("grant { ID: 7 }");
+    for (const char name : {'a', 'b', 'b'}) EXPECT_EQ(attach(name), Code::ok);
+    EXPECT_EQ(attach('c'), Code::resource_exhausted);
+    EXPECT_EQ(store->leases().at(7).measure_revocation(), 40u);
+    reload();
+    EXPECT_EQ(attach('c'), Code::resource_exhausted);
+    EXPECT_TRUE(run_limited("revoke { ID: 7 }", 10).is_ok());
+    EXPECT_EQ(units, 10u);
+    EXPECT_EQ(store->key_count(), 20u);
+}
+
+// Kubernetes and Patroni write with this kind of transaction.
+TEST_F(EtcdWork, LargestCompareAndSwapIsFarBelowTheLimit) {
+    const std::string large(kMaxRequestBytes - 100, 'v');
+    put("a", large);
+    for (const bool succeeds : {true, false}) {
+        EXPECT_TRUE(run_limited("txn { compare { key: 'a' target: VERSION version: 1 }"
+                                " failure { request_range { key: 'a' } }"
+                                " success { request_put { key: 'a' value: '" +
+                                    large + "' } } }",
+                                kMaxWorkUnits / 500)
+                        .is_ok());
+        EXPECT_EQ(result.txn().succeeded(), succeeds);
     }
 }
 

@@ -527,7 +527,7 @@ void ReplicaService::handle_time_to_live(const CallPtr& call, const User& user,
         response.set_ttl(-1);
         const auto& leases = replica_.store().leases();
         if (const auto entry = leases.find(request.id()); entry != leases.end()) {
-            const auto& [lease, keys] = entry->second;
+            const auto& [lease, keys, key_bytes] = entry->second;
             if (!admit(*reader, may_see_lease(user.name, lease) ? Status{} : kPermissionDenied))
                 return;
             response.set_ttl(replica_.lease_time_to_live(request.id()));

@@ -22,6 +22,7 @@ namespace {
 constexpr int64_t kTickUs = 50'000;
 constexpr int64_t kSaveIntervalUs = 200'000;
 constexpr int64_t kStatusIntervalUs = 1'000'000;
+constexpr int64_t kProgressReportIntervalUs = 1'000'000;
 constexpr int64_t kDaemonTimeoutUs = 2'000'000;
 // Clients do not notice a restart of assentd that is shorter than this.
 constexpr int64_t kDetachedGraceUs = 1'000'000;
@@ -187,6 +188,7 @@ class LedgerReplica final : public AttachedReplica {
     int64_t next_save_us_ = 0;
     bool is_status_in_flight_ = false;
     int64_t next_status_us_ = 0;
+    int64_t next_progress_report_us_ = 0;
 
     Loop::HookId hook_ = 0;
     Loop::TimerId tick_timer_ = 0;
@@ -337,6 +339,7 @@ void LedgerReplica::handle_confirm(const assent_entry_t* entry) {
         if (parsed.message->origin() == batcher_.origin()) {
             on_result = [this](uint64_t serial, const Status& status, pb::CommandResult& result) {
                 batcher_.complete_call(serial, status, result);
+                if (status == kPostponed) schedule_requests();
             };
         }
         machine_->apply_entry(*entry, *parsed.message, on_result);
@@ -346,6 +349,10 @@ void LedgerReplica::handle_confirm(const assent_entry_t* entry) {
     delayed_acceptances_.erase(delayed_acceptances_.begin(),
                                delayed_acceptances_.upper_bound(entry->index));
     update_state();
+    if (const int64_t now_us = raw_now_us(); now_us >= next_progress_report_us_) {
+        next_progress_report_us_ = now_us + kProgressReportIntervalUs;
+        options_.on_progress();
+    }
 }
 
 void LedgerReplica::report_applied(std::string_view result) {

@@ -25,6 +25,8 @@ struct ReplicaOptions {
     uint64_t quota_bytes = kDefaultQuotaBytes;
     // The master compacts history that is older than this. With 0, only clients compact.
     int64_t history_retention_s = 3600;
+    // Called at most once a second while entries are applied, even if they delay the loop's timers.
+    std::function<void()> on_progress = [] {};
 };
 
 // Besides serving requests, the replica saves the store, transfers snapshots, and on the master

@@ -20,8 +20,10 @@ int64_t get_affected_lease(const pb::Command& command, const pb::CommandResult& 
 
 }  // namespace
 
-StateMachine::StateMachine(StoreImage image, const Position& position, uint32_t program_version)
-    : store_(std::move(image)), position_(position), program_version_(program_version) {}
+StateMachine::StateMachine(StoreImage image, const Position& position, uint32_t program_version,
+                           uint64_t max_work_units)
+    : store_(std::move(image)), position_(position), program_version_(program_version),
+      max_work_units_(max_work_units) {}
 
 void StateMachine::start_lease_deadlines(LeaseClockFn read_lease_clock) {
     read_lease_clock_ = std::move(read_lease_clock);
@@ -89,9 +91,10 @@ std::string StateMachine::apply_forwarded_entry(const assent_entry_t& entry,
     apply_stamp(entry);
     const pb::Command& command = parsed.commands(0);
     pb::CommandResult result;
+    WorkMeter work(max_work_units_);
     const Status status =
         apply_command(entry, 1, command, {entry.index, entry.time_us, kMaxForwardedResultBytes},
-                      &result);
+                      work, &result);
     if (status.is_ok()) update_lease_deadline(get_affected_lease(command, result), entry.index);
     return encode_forwarded_result(status, std::move(result));
 }
@@ -101,11 +104,18 @@ void StateMachine::apply_entry(const assent_entry_t& entry, const pb::Entry& par
     apply_stamp(entry);
     pb::CommandResult result;
     uint32_t step = 0;
+    uint64_t entry_units = 0;
     for (const pb::Command& command : parsed.commands()) {
         const bool needs_result = on_result || command.has_grant();
         result.Clear();
-        const Status status = apply_command(entry, ++step, command, {entry.index, entry.time_us},
-                                            needs_result ? &result : nullptr);
+        ++step;
+        // Each command has the full limit, so that it never fails because of another client.
+        WorkMeter work(max_work_units_);
+        Status status = kPostponed;
+        if (entry_units < max_work_units_ / 2 || command.has_keep_alive())
+            status = apply_command(entry, step, command, {entry.index, entry.time_us}, work,
+                                   needs_result ? &result : nullptr);
+        entry_units += work.units();
         if (status.is_ok()) update_lease_deadline(get_affected_lease(command, result), entry.index);
         if (on_result) on_result(command.serial(), status, result);
     }
@@ -113,14 +123,14 @@ void StateMachine::apply_entry(const assent_entry_t& entry, const pb::Entry& par
 
 Status StateMachine::apply_command(const assent_entry_t& entry, uint32_t step,
                                    const pb::Command& command, const EntryContext& context,
-                                   pb::CommandResult* result) {
+                                   WorkMeter& work, pb::CommandResult* result) {
     if (std::count(entry.skipped_steps, entry.skipped_steps + entry.skipped_step_count, step)) {
         ASSENT_WARNING("skipping command {} of the write at index {} at the operator's request",
                        step, entry.index);
         return {Code::aborted, "assent-etcd: an operator has skipped this request"};
     }
     if (on_step_) on_step_(entry.index, step);
-    return store_.apply(command, context, result);
+    return store_.apply(command, context, work, result);
 }
 
 void StateMachine::update_lease_deadline(int64_t id, uint64_t index) {

@@ -25,9 +25,9 @@ class StateMachine {
     using LeaseClockFn = std::function<int64_t()>;
 
     // Throws Failure if the image is inconsistent. Tests pass `program_version` to act as a later
-    // release.
+    // release, and `max_work_units` to lower the limit.
     StateMachine(StoreImage image, const Position& position,
-                 uint32_t program_version = kStoreVersion);
+                 uint32_t program_version = kStoreVersion, uint64_t max_work_units = kMaxWorkUnits);
 
     // Gives every lease its full TTL on `read_lease_clock`. Call it before applying an entry.
     void start_lease_deadlines(LeaseClockFn read_lease_clock);
@@ -52,7 +52,8 @@ class StateMachine {
     bool needs_stamp() const;
 
     // Applies an entry whose content is `parsed`. `on_result` may be empty. Throws Failure if the
-    // voters have enabled a later version than this program's.
+    // voters have enabled a later version than this program's. Once the commands together have used
+    // half of the work limit, all later ones except renewals end with kPostponed.
     void apply_entry(const assent_entry_t& entry, const pb::Entry& parsed,
                      const ResultFn& on_result);
     // Like apply_entry(), but for an entry with `wants_result`. Returns the encoded result.
@@ -67,7 +68,7 @@ class StateMachine {
     void apply_stamp(const assent_entry_t& entry);
     // Applies command number `step` of `entry`, unless an operator has skipped that command.
     Status apply_command(const assent_entry_t& entry, uint32_t step, const pb::Command& command,
-                         const EntryContext& context, pb::CommandResult* result);
+                         const EntryContext& context, WorkMeter& work, pb::CommandResult* result);
     void update_lease_deadline(int64_t id, uint64_t index);
 
     Store store_;
@@ -75,6 +76,7 @@ class StateMachine {
     assent_cluster_id_t history_{position_.cluster_high, position_.cluster_low};
     StepFn on_step_;
     const uint32_t program_version_;
+    const uint64_t max_work_units_;
     LeaseDeadlines lease_deadlines_;
     LeaseClockFn read_lease_clock_;
 };

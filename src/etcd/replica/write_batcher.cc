@@ -102,6 +102,11 @@ void WriteBatcher::split_proposal(const Proposal& proposal) {
 }
 
 void WriteBatcher::complete_call(uint64_t serial, const Status& status, pb::CommandResult& result) {
+    if (status == kPostponed) {
+        if (const auto found = calls_.find(serial); found != calls_.end())
+            lanes_[found->second.lane].queue.push_back(serial);
+        return;
+    }
     const auto node = calls_.extract(serial);
     if (!node) return;
     const Call& call = node.mapped();

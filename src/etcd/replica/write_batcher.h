@@ -46,7 +46,8 @@ class WriteBatcher {
     // Handles an entry that assentd refused for its size, by proposing its commands separately.
     void split_proposal(const Proposal& proposal);
 
-    // These methods do nothing if the call has already been answered.
+    // These methods do nothing if the call has already been answered. With kPostponed, the
+    // command is queued again instead.
     void complete_call(uint64_t serial, const Status& status, pb::CommandResult& result);
     void fail_call(uint64_t serial, const Status& status);
     // Fails the calls whose deadline has passed.

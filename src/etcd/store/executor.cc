@@ -2,8 +2,6 @@
 
 #include <fmt/format.h>
 
-#include <algorithm>
-
 #include "etcd/store/query.h"
 
 namespace assent::etcd {
@@ -11,6 +9,8 @@ namespace {
 
 // An upper bound for the encoded size of a KeyValue without its key and value.
 constexpr uint64_t kKeyValueOverheadBytes = 64;
+// The units for allocating a KeyValue.
+constexpr uint64_t kUnitsPerResult = 3;
 
 Status make_result_too_large(uint64_t limit_bytes) {
     return {Code::resource_exhausted,
@@ -18,10 +18,10 @@ Status make_result_too_large(uint64_t limit_bytes) {
                         limit_bytes >> 10)};
 }
 
-Status make_too_many_keys() {
-    return {
-        Code::resource_exhausted,
-        "assent-etcd: the transaction's ranges cover over 10 million keys or versions; split it"};
+// The previous value counts because a rollback hashes it again.
+uint64_t measure_change(const std::string& key, const Record* previous) {
+    return measure_key_changes(1, key.size()) +
+           (previous ? previous->value.size() / kBytesPerUnit : 0);
 }
 
 }  // namespace
@@ -35,15 +35,16 @@ Status Executor::run(const pb::PutRequest& request, pb::PutResponse* response) {
 
 Status Executor::run(const pb::DeleteRangeRequest& request, pb::DeleteRangeResponse* response) {
     std::vector<RecordPtr> records;
+    Status status;
     const auto collect = [&](const RecordPtr& record) {
         records.push_back(record);
-        return !request.prev_kv() || reserve_result(*record);
+        status = work_.charge(measure_change(record->key, record.get()));
+        if (status.is_ok() && request.prev_kv()) status = reserve_result(*record);
+        return status.is_ok();
     };
-    if (!data_.keys().visit({request.key(), request.range_end()}, KeyIndex::kNewest,
-                            KeyIndex::Direction::ascending, std::cref(collect))) {
-        return make_result_too_large(max_result_bytes_);
-    }
-    if (!request.range_end().empty()) keys_in_ranges_ += records.size();
+    data_.keys().visit({request.key(), request.range_end()}, KeyIndex::kNewest,
+                       KeyIndex::Direction::ascending, std::cref(collect));
+    if (!status.is_ok()) return status;
     for (const RecordPtr& record : records) {
         writable_->stage_deletion(record->key);
         if (response && request.prev_kv()) record->copy_to(*response->add_prev_kvs());
@@ -76,15 +77,13 @@ Status Executor::check_lease(const pb::PutRequest& request) const {
 
 Status Executor::plan_txn(const pb::TxnRequest& request) {
     const KeyIndex& keys = data_.keys();
-    const bool succeeded =
-        std::all_of(request.compare().begin(), request.compare().end(), [&](const auto& compare) {
-            if (keys_in_ranges_ > kMaxKeysInRanges) return false;
-            if (!compare.range_end().empty()) {
-                keys_in_ranges_ += keys.count_live({compare.key(), compare.range_end()});
-            }
-            return evaluate_compare(keys, compare);
-        });
-    if (keys_in_ranges_ > kMaxKeysInRanges) return make_too_many_keys();
+    bool succeeded = true;
+    for (const pb::Compare& compare : request.compare()) {
+        if (Status status = work_.charge(measure_compare(keys, compare)); !status.is_ok())
+            return status;
+        succeeded = evaluate_compare(keys, compare);
+        if (!succeeded) break;
+    }
     outcomes_.push_back(succeeded);
     for (const pb::RequestOp& operation : succeeded ? request.success() : request.failure()) {
         Status status;
@@ -115,7 +114,6 @@ Status Executor::execute_txn(const pb::TxnRequest& request, pb::TxnResponse* res
 }
 
 Status Executor::execute_operation(const pb::RequestOp& operation, pb::ResponseOp* response) {
-    if (keys_in_ranges_ > kMaxKeysInRanges) return make_too_many_keys();
     if (operation.has_request_put()) {
         return execute_put(operation.request_put(),
                            response ? response->mutable_response_put() : nullptr);
@@ -135,8 +133,12 @@ Status Executor::execute_operation(const pb::RequestOp& operation, pb::ResponseO
 Status Executor::execute_put(const pb::PutRequest& request, pb::PutResponse* response) {
     const RecordPtr previous = data_.keys().find(request.key());
     const bool returns_previous = previous && request.prev_kv();
-    if (returns_previous && !reserve_result(*previous))
-        return make_result_too_large(max_result_bytes_);
+    const size_t value_bytes =
+        (previous && request.ignore_value() ? previous->value : request.value()).size();
+    Status status =
+        work_.charge(measure_change(request.key(), previous.get()) + value_bytes / kBytesPerUnit);
+    if (status.is_ok() && returns_previous) status = reserve_result(*previous);
+    if (!status.is_ok()) return status;
 
     Record record;
     record.key = request.key();
@@ -146,6 +148,12 @@ Status Executor::execute_put(const pb::PutRequest& request, pb::PutResponse* res
     record.version = previous ? previous->version + 1 : 1;
     writable_->stage(std::move(record));
     has_put_ = true;
+    const bool attaches_key = request.lease() && (!previous || previous->lease != request.lease());
+    if (attaches_key &&
+        data_.leases().find(request.lease())->measure_revocation() > work_.max_units()) {
+        return {Code::resource_exhausted,
+                "assent-etcd: the lease has too many keys to delete at once; use another lease"};
+    }
 
     if (response) {
         response->mutable_header()->set_revision(data_.staged_revision());
@@ -157,19 +165,10 @@ Status Executor::execute_put(const pb::PutRequest& request, pb::PutResponse* res
 // The range is read even without a response, because all replicas must find the same errors.
 Status Executor::execute_range(const pb::RangeRequest& request, pb::RangeResponse* response) {
     RangeResult result;
-    if (Status status = query_range(data_, request, result); !status.is_ok()) return status;
-    if (!request.range_end().empty()) {
-        keys_in_ranges_ += data_.keys().count_live({request.key(), request.range_end()});
-        // A read at an old revision may also visit every deleted key or every later event. The
-        // length of the history bounds both, and does not depend on this node's garbage collection.
-        if (request.revision() > 0 && request.revision() < data_.staged_revision()) {
-            const EventLog& log = data_.log();
-            keys_in_ranges_ += log.events().size() - log.find(data_.metadata().compact_revision());
-        }
-    }
+    if (Status status = query_range(data_, request, work_, result); !status.is_ok()) return status;
     for (const RecordPtr& record : result.records) {
-        if (!reserve_result(*record, !result.is_keys_only))
-            return make_result_too_large(max_result_bytes_);
+        if (Status status = reserve_result(*record, !result.is_keys_only); !status.is_ok())
+            return status;
     }
     if (response) {
         response->mutable_header()->set_revision(data_.staged_revision());
@@ -178,10 +177,12 @@ Status Executor::execute_range(const pb::RangeRequest& request, pb::RangeRespons
     return {};
 }
 
-bool Executor::reserve_result(const Record& record, bool with_value) {
-    result_bytes_ += kKeyValueOverheadBytes + record.key.size();
-    if (with_value) result_bytes_ += record.value.size();
-    return result_bytes_ <= max_result_bytes_;
+Status Executor::reserve_result(const Record& record, bool with_value) {
+    const uint64_t bytes =
+        kKeyValueOverheadBytes + record.key.size() + (with_value ? record.value.size() : 0);
+    result_bytes_ += bytes;
+    if (result_bytes_ > max_result_bytes_) return make_result_too_large(max_result_bytes_);
+    return work_.charge(kUnitsPerResult + bytes / kBytesPerUnit);
 }
 
 }  // namespace assent::etcd

@@ -8,20 +8,17 @@
 
 namespace assent::etcd {
 
-// A transaction fails once its ranges have covered more keys than this. Without a limit, it could
-// block the event loop of every replica, and would be replayed after each watchdog restart.
-inline constexpr uint64_t kMaxKeysInRanges = 10'000'000;
-
 // The executor only stages changes; its owner commits them or rolls them back. Each response may be
 // null, which affects neither the changes nor the status.
 class Executor {
   public:
-    // `data` and `caller` must outlive the executor.
-    Executor(StoreData& data, const pb::Caller& caller, uint64_t max_result_bytes)
-        : data_(data), writable_(&data), caller_(caller), max_result_bytes_(max_result_bytes) {}
+    // `data`, `work` and `caller` must outlive the executor.
+    Executor(StoreData& data, WorkMeter& work, const pb::Caller& caller, uint64_t max_result_bytes)
+        : data_(data), writable_(&data), work_(work), caller_(caller),
+          max_result_bytes_(max_result_bytes) {}
     // Creates an executor that may run only read-only transactions.
-    explicit Executor(const StoreData& data)
-        : data_(data), caller_(pb::Caller::default_instance()) {}
+    Executor(const StoreData& data, WorkMeter& work)
+        : data_(data), work_(work), caller_(pb::Caller::default_instance()) {}
 
     Status run(const pb::PutRequest& request, pb::PutResponse* response);
     Status run(const pb::DeleteRangeRequest& request, pb::DeleteRangeResponse* response);
@@ -39,18 +36,18 @@ class Executor {
     Status execute_operation(const pb::RequestOp& operation, pb::ResponseOp* response);
     Status execute_put(const pb::PutRequest& request, pb::PutResponse* response);
     Status execute_range(const pb::RangeRequest& request, pb::RangeResponse* response);
-    // Counts a record toward `max_result_bytes_`, and returns whether it fits.
-    bool reserve_result(const Record& record, bool with_value = true);
+    // Counts a record toward `max_result_bytes_` and the work of copying it.
+    Status reserve_result(const Record& record, bool with_value = true);
 
     const StoreData& data_;
     StoreData* const writable_ = nullptr;
+    WorkMeter& work_;
     const pb::Caller& caller_;
     const uint64_t max_result_bytes_ = kMaxResultBytes;
     // Whether the comparisons of each transaction hold, in the order of execution.
     std::vector<bool> outcomes_;
     size_t next_outcome_ = 0;
     uint64_t result_bytes_ = 0;
-    uint64_t keys_in_ranges_ = 0;
     bool has_put_ = false;
 };
 

@@ -22,8 +22,16 @@ void LeaseTable::move_key(const Record* from, const Record* to) {
     const int64_t old_lease = from ? from->lease : 0;
     const int64_t new_lease = to ? to->lease : 0;
     if (old_lease == new_lease) return;
-    if (old_lease != 0) leases_.at(old_lease).keys.erase(from->key);
-    if (new_lease != 0) leases_.at(new_lease).keys.insert(to->key);
+    if (old_lease != 0) {
+        LeaseState& state = leases_.at(old_lease);
+        state.keys.erase(from->key);
+        state.key_bytes -= from->key.size();
+    }
+    if (new_lease != 0) {
+        LeaseState& state = leases_.at(new_lease);
+        state.keys.insert(to->key);
+        state.key_bytes += to->key.size();
+    }
 }
 
 void LeaseTable::take_changes(StoreChanges& changes) {

@@ -21,7 +21,8 @@ etcd_store_sources = \
 	src/etcd/store/store.cc \
 	src/etcd/store/store.h \
 	src/etcd/store/validation.cc \
-	src/etcd/store/validation.h
+	src/etcd/store/validation.h \
+	src/etcd/store/work_meter.h
 if SINGLE_FILES
 src_etcd_store_libetcd_store_a_SOURCES = $(etcd_store_sources)
 else

@@ -1,6 +1,7 @@
 #include "etcd/store/query.h"
 
 #include <algorithm>
+#include <bit>
 #include <compare>
 
 namespace assent::etcd {
@@ -19,6 +20,64 @@ bool passes_revision_filter(const pb::RangeRequest& request, const Record& recor
                       request.max_mod_revision()) &&
            is_between(record.create_revision, request.min_create_revision(),
                       request.max_create_revision());
+}
+
+uint64_t measure_sort(const pb::RangeRequest& request, const std::vector<RecordPtr>& records) {
+    uint64_t units_per_pass = records.size();
+    if (request.sort_target() == pb::RangeRequest::VALUE) {
+        for (const RecordPtr& record : records)
+            units_per_pass += record->value.size() / kBytesPerUnit;
+    }
+    return units_per_pass * std::bit_width(records.size());
+}
+
+// Returns the number of events since the last compaction, regardless of garbage collection.
+size_t count_history(const StoreData& data) {
+    return data.log().events().size() - data.log().find(data.metadata().compact_revision());
+}
+
+// Returns the maximum units that visiting and counting a range take.
+uint64_t measure_visit(const StoreData& data, KeyRange range, int64_t revision) {
+    if (range.end.empty()) return 1;
+    const uint64_t live_count = data.keys().count_live(range);
+    if (revision == KeyIndex::kNewest) return live_count;
+    // The key of each event may be compared with the range, and the replaced records may be sorted.
+    const uint64_t units_per_event = 4 + (range.first.size() + range.end.size()) / kBytesPerUnit;
+    return live_count + count_history(data) * units_per_event +
+           data.log().size_bytes() / kBytesPerUnit;
+}
+
+// Like KeyIndex::visit(), but its time does not grow with the deleted keys that this node has yet to
+// collect, which measure_visit() must not count. If there are many, it merges the live records that
+// are unchanged since `revision` with the records that later events have replaced.
+bool visit_range(const StoreData& data, KeyRange range, int64_t revision,
+                 KeyIndex::Direction direction, const KeyIndex::Visitor& visitor) {
+    const KeyIndex& keys = data.keys();
+    if (revision == KeyIndex::kNewest || range.end.empty() ||
+        keys.deleted_count() <= count_history(data))
+        return keys.visit(range, revision, direction, visitor);
+
+    std::vector<RecordPtr> replaced;
+    const auto& events = data.log().events();
+    for (size_t i = data.log().find(revision + 1); i < events.size(); ++i) {
+        const RecordPtr& previous = events[i].previous;
+        if (previous && previous->mod_revision <= revision &&
+            is_in_range(range.first, range.end, previous->key))
+            replaced.push_back(previous);
+    }
+    const auto is_before = [direction](const RecordPtr& a, const RecordPtr& b) {
+        return direction == KeyIndex::Direction::ascending ? a->key < b->key : b->key < a->key;
+    };
+    std::sort(replaced.begin(), replaced.end(), is_before);
+    auto next = replaced.begin();
+    const auto merge = [&](const RecordPtr& live) {
+        for (; next != replaced.end() && is_before(*next, live); ++next) {
+            if (!visitor(*next)) return false;
+        }
+        return live->mod_revision > revision || visitor(live);
+    };
+    return keys.visit(range, KeyIndex::kNewest, direction, std::cref(merge)) &&
+           std::all_of(next, replaced.end(), std::cref(visitor));
 }
 
 // Sorts by a target other than the key. Equal records stay in the order of their keys.
@@ -87,7 +146,8 @@ bool compare_record(const pb::Compare& compare, const Record& record) {
 
 }  // namespace
 
-Status query_range(const StoreData& data, const pb::RangeRequest& request, RangeResult& result) {
+Status query_range(const StoreData& data, const pb::RangeRequest& request, WorkMeter& work,
+                   RangeResult& result) {
     result = {};
     int64_t revision = request.revision();
     if (revision > data.metadata().revision()) return kFutureRevision;
@@ -95,6 +155,8 @@ Status query_range(const StoreData& data, const pb::RangeRequest& request, Range
     if (revision <= 0 || revision == data.staged_revision()) revision = KeyIndex::kNewest;
 
     const KeyRange range{request.key(), request.range_end()};
+    if (Status status = work.charge(measure_visit(data, range, revision)); !status.is_ok())
+        return status;
     result.is_keys_only = request.keys_only();
     if (request.count_only()) {
         result.count = count_keys(data, range, revision);
@@ -116,13 +178,23 @@ Status query_range(const StoreData& data, const pb::RangeRequest& request, Range
         if (passes_revision_filter(request, *record)) result.records.push_back(record);
         return true;
     };
-    if (!data.keys().visit(range, revision, direction, std::cref(collect))) {
+    if (!visit_range(data, range, revision, direction, std::cref(collect))) {
         result.count = count_keys(data, range, revision);
     }
-    if (!is_by_key) sort_records(request, result.records);
+    if (!is_by_key) {
+        if (Status status = work.charge(measure_sort(request, result.records)); !status.is_ok())
+            return status;
+        sort_records(request, result.records);
+    }
     result.has_more = result.records.size() > limit;
     if (result.has_more) result.records.resize(limit);
     return {};
+}
+
+uint64_t measure_compare(const KeyIndex& keys, const pb::Compare& compare) {
+    const uint64_t count =
+        compare.range_end().empty() ? 1 : keys.count_live({compare.key(), compare.range_end()});
+    return count * (1 + compare.value().size() / kBytesPerUnit);
 }
 
 bool evaluate_compare(const KeyIndex& keys, const pb::Compare& compare) {

@@ -6,7 +6,10 @@
 namespace assent::etcd {
 
 // The request must be valid. `result` is overwritten.
-Status query_range(const StoreData& data, const pb::RangeRequest& request, RangeResult& result);
+Status query_range(const StoreData& data, const pb::RangeRequest& request, WorkMeter& work,
+                   RangeResult& result);
+// Returns the maximum units of work that evaluate_compare() takes.
+uint64_t measure_compare(const KeyIndex& keys, const pb::Compare& compare);
 // Returns whether the comparison holds for all keys that it names.
 bool evaluate_compare(const KeyIndex& keys, const pb::Compare& compare);
 

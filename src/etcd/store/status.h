@@ -49,5 +49,7 @@ inline const Status kCompacted{Code::out_of_range,
                                "etcdserver: mvcc: required revision has been compacted"};
 inline const Status kFutureRevision{Code::out_of_range,
                                     "etcdserver: mvcc: required revision is a future revision"};
+// A command did not run, because the earlier commands of its entry needed too much work.
+inline const Status kPostponed{Code::aborted, "assent-etcd: the request did not run; retry it"};
 
 }  // namespace assent::etcd

@@ -41,12 +41,12 @@ class Store::State {
   public:
     explicit State(StoreImage image) : data(std::move(image)) {}
 
-    Status apply(const pb::Command& command, const EntryContext& context,
+    Status apply(const pb::Command& command, const EntryContext& context, WorkMeter& work,
                  pb::CommandResult* result) {
         switch (command.kind_case()) {
             case pb::Command::kPut:
             case pb::Command::kDeleteRange:
-            case pb::Command::kTxn: return change_keys(command, context, result);
+            case pb::Command::kTxn: return change_keys(command, context, work, result);
             case pb::Command::kGrant:
                 return grant_lease(command.grant(), command.caller(), context.index, result);
             case pb::Command::kKeepAlive:
@@ -54,7 +54,7 @@ class Store::State {
                                    result);
             case pb::Command::kAlarm: change_alarm(command.alarm(), result); return {};
             default:
-                Status status = apply_other(command, context);
+                Status status = apply_other(command, context, work);
                 if (result) result->mutable_other()->mutable_header()->set_revision(revision());
                 return status;
         }
@@ -67,11 +67,13 @@ class Store::State {
     bool has_alarm() const { return data.metadata().no_space_member() != 0; }
 
     // Applies a command whose result is only a header.
-    Status apply_other(const pb::Command& command, const EntryContext& context) {
+    Status apply_other(const pb::Command& command, const EntryContext& context, WorkMeter& work) {
         switch (command.kind_case()) {
             case pb::Command::kCompact: return compact(command.compact().revision());
-            case pb::Command::kRevoke: return revoke_lease(command.revoke().id(), command.caller());
-            case pb::Command::kExpire: return expire_lease(command.expire(), command.caller());
+            case pb::Command::kRevoke:
+                return revoke_lease(command.revoke().id(), command.caller(), work);
+            case pb::Command::kExpire:
+                return expire_lease(command.expire(), command.caller(), work);
             case pb::Command::kSetQuotaBytes:
                 data.metadata().set_quota_bytes(command.set_quota_bytes() != 0
                                                     ? command.set_quota_bytes()
@@ -94,11 +96,11 @@ class Store::State {
         return has_alarm() ? kNoSpace : Status{};
     }
 
-    Status change_keys(const pb::Command& command, const EntryContext& context,
+    Status change_keys(const pb::Command& command, const EntryContext& context, WorkMeter& work,
                        pb::CommandResult* result) {
         if (has_alarm() && (command.has_put() || contains_put(command.txn()))) return kNoSpace;
         const RollbackGuard guard(data);
-        Executor executor(data, command.caller(), context.max_result_bytes);
+        Executor executor(data, work, command.caller(), context.max_result_bytes);
         Status status;
         if (command.has_put()) {
             status = executor.run(command.put(), result ? result->mutable_put() : nullptr);
@@ -170,10 +172,12 @@ class Store::State {
         return {};
     }
 
-    Status revoke_lease(int64_t id, const pb::Caller& caller) {
+    Status revoke_lease(int64_t id, const pb::Caller& caller, WorkMeter& work) {
         if (Status status = data.leases().check_access(id, caller); !status.is_ok()) {
             return status;
         }
+        // A lease must be able to end, so the limit was checked when its keys were attached.
+        work.record(data.leases().find(id)->measure_revocation());
         // Each deletion detaches its key from the lease.
         const std::set<std::string>& keys = data.leases().find(id)->keys;
         while (!keys.empty()) data.stage_deletion(*keys.begin());
@@ -182,14 +186,14 @@ class Store::State {
         return {};
     }
 
-    Status expire_lease(const pb::ExpireLease& request, const pb::Caller& caller) {
+    Status expire_lease(const pb::ExpireLease& request, const pb::Caller& caller, WorkMeter& work) {
         if (Status status = data.leases().check_access(request.id(), caller); !status.is_ok()) {
             return status;
         }
         if (data.leases().find(request.id())->lease.renewed() != request.renewed()) {
             return {Code::failed_precondition, "assent-etcd: the lease was renewed meanwhile"};
         }
-        return revoke_lease(request.id(), caller);
+        return revoke_lease(request.id(), caller, work);
     }
 
     // There is one alarm for the whole store, so any member ID deactivates it.
@@ -254,9 +258,15 @@ Store::~Store() = default;
 
 Status Store::apply(const pb::Command& command, const EntryContext& context,
                     pb::CommandResult* result) {
+    WorkMeter work;
+    return apply(command, context, work, result);
+}
+
+Status Store::apply(const pb::Command& command, const EntryContext& context, WorkMeter& work,
+                    pb::CommandResult* result) {
     if (result) result->Clear();
     Status status = validate_contents(command);
-    if (status.is_ok()) status = state_->apply(command, context, result);
+    if (status.is_ok()) status = state_->apply(command, context, work, result);
     if (result && !status.is_ok()) result->Clear();
     return status;
 }
@@ -284,7 +294,9 @@ RecordPtr Store::find(std::string_view key) const { return state_->data.keys().f
 
 Status Store::read_range(const pb::RangeRequest& request, RangeResult& result) const {
     if (Status status = validate_range(request); !status.is_ok()) return status;
-    return query_range(state_->data, request, result);
+    // A single range visits each key at most once, runs on one node, and is never replayed.
+    WorkMeter unlimited(UINT64_MAX);
+    return query_range(state_->data, request, unlimited, result);
 }
 
 Status Store::read_txn(const pb::TxnRequest& request, pb::TxnResponse& response) const {
@@ -293,7 +305,8 @@ Status Store::read_txn(const pb::TxnRequest& request, pb::TxnResponse& response)
     if (!is_read_only(request)) {
         return {Code::internal, "assent-etcd: a transaction that writes cannot run as a read"};
     }
-    Status status = Executor(state_->data).run(request, &response);
+    WorkMeter work;
+    Status status = Executor(state_->data, work).run(request, &response);
     if (!status.is_ok()) response.Clear();
     return status;
 }

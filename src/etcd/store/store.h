@@ -14,6 +14,7 @@
 
 #include "etcd/store/record.h"
 #include "etcd/store/status.h"
+#include "etcd/store/work_meter.h"
 #include "proto/etcd_store.pb.h"
 
 namespace assent::etcd {
@@ -38,6 +39,11 @@ struct Event {
 struct LeaseState {
     pb::Lease lease;
     std::set<std::string> keys;
+    // The total length of `keys`.
+    uint64_t key_bytes = 0;
+
+    // Returns the units of work that ending the lease takes.
+    uint64_t measure_revocation() const { return measure_key_changes(keys.size(), key_bytes); }
 };
 
 // The complete state of a store. It shares only immutable records with the store, so another thread
@@ -95,6 +101,9 @@ class Store {
     // activates the NOSPACE alarm. In `result`, each header contains only the revision. `result`
     // may be null if no client waits for it on this node.
     Status apply(const pb::Command& command, const EntryContext& context,
+                 pb::CommandResult* result);
+    // Like the other apply(), but counts and limits the work with `work` instead of a new meter.
+    Status apply(const pb::Command& command, const EntryContext& context, WorkMeter& work,
                  pb::CommandResult* result);
     // These methods set the corresponding fields of the metadata.
     void set_version(uint32_t version);

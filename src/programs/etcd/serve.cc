@@ -129,6 +129,8 @@ std::unique_ptr<AttachedReplica> load_replica(Loop& loop, const Config& config,
     options.directory = config.directory;
     options.quota_bytes = uint64_t(config.quota_bytes);
     options.history_retention_s = config.history_retention_s;
+    // A restart in the middle of a long replay would only make the replay start again.
+    options.on_progress = [] { notify_service_manager("WATCHDOG=1"); };
     const StartTimeoutExtension extension;
     return AttachedReplica::create(loop, options, std::move(on_fatal));
 }
