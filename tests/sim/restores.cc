@@ -148,7 +148,9 @@ void Restores::resume_from_snapshots() {
 }
 
 // A member of the arbiters' in-sync set can be elected without the other nodes, so it must have
-// every confirmed entry within a round of heartbeats.
+// every confirmed entry within a round of heartbeats. The exception is a member that has durably
+// marked itself as rolled back, because it then votes only for the most recent of all ledgers (rule
+// R15). The master cannot remove such a member while the remaining set would be too small.
 void Restores::check_in_sync_members() {
     const Node* master = world_.master();
     if (!master || !master->replica().has_established_master()) return;
@@ -160,8 +162,8 @@ void Restores::check_in_sync_members() {
         const InSyncSet& set = world_.arbiters().durable(i, world_.cluster_id()).in_sync;
         if (set.epoch != world_.node(master_id).view().master_epoch) continue;
         for (const Member& m : set.members) {
-            const Node& node = world_.node(m.node);
-            if (!node.is_running()) continue;
+            Node& node = world_.node(m.node);
+            if (!node.is_running() || node.disk().synced().state.rolled_back) continue;
             const std::optional<Position> member_position =
                 node.replica().position_at(confirmed.index);
             if (member_position == confirmed &&
