@@ -18,6 +18,7 @@ base_sources = \
 	src/base/clock.cc src/base/clock.h \
 	src/base/crc32c.cc src/base/crc32c.h \
 	src/base/descriptors.cc src/base/descriptors.h \
+	src/base/directory.h \
 	src/base/event_fd.cc src/base/event_fd.h \
 	src/base/failure.h \
 	src/base/fd.h \

@@ -29,6 +29,7 @@
 #include "kv/retrying_files.h"
 #include "kv/rocks_loader.h"
 #include "base/clock.h"
+#include "base/directory.h"
 #include "base/fd.h"
 #include "base/log.h"
 #include "base/rocksdb_pointer.h"
@@ -72,10 +73,8 @@ uint64_t reserved_space(const std::filesystem::space_info& space) {
 
 std::string changes_file(const RocksOptions& options) { return options.dir + ".changes"; }
 
-void sync_directory(const std::filesystem::path& directory) {
-    const Fd fd = SpareFds::instance().open(
-        [&] { return ::open(directory.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC); });
-    if (!fd || ::fsync(fd.get()) != 0)
+void sync_directory_or_throw(const std::filesystem::path& directory) {
+    if (!sync_directory(directory))
         throw Failure(fmt::format("cannot sync the directory {}: {}", directory.string(),
                                   std::strerror(errno)));
 }
@@ -240,7 +239,7 @@ void RocksStore::finish_pending_install() const {
         if (!fs::exists(complete_dir)) return;
         fs::remove_all(options_.dir);
         fs::rename(complete_dir, options_.dir);
-        sync_directory(fs::path(options_.dir).parent_path());
+        sync_directory_or_throw(fs::path(options_.dir).parent_path());
     } catch (const fs::filesystem_error& e) {
         throw Failure(
             fmt::format("{} cannot be replaced by {}: {}. What to do: check the disk and the "
@@ -281,7 +280,7 @@ void RocksStore::open() {
         db_ = std::unique_ptr<rocksdb::DB>(std::move(db));
         if (!read_only_) ensure_nonzero_sequence_number();
         // The directory may be new, and it must be durable before the ledger drops applied entries.
-        sync_directory(options_.dir + "/..");
+        sync_directory_or_throw(options_.dir + "/..");
         create_reserve_file();
         return;
     }
@@ -772,7 +771,7 @@ Result<bool> RocksStore::install(Index applied) {
     empty_ranges_.clear();
     const std::filesystem::path parent = std::filesystem::path(options_.dir).parent_path();
     std::filesystem::rename(options_.dir + ".new", options_.dir + ".whole");
-    sync_directory(parent);
+    sync_directory_or_throw(parent);
     open();
     memtable_is_dirty_ = false;
     active_copy_.reset();

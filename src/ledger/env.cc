@@ -3,7 +3,6 @@
 #include <dirent.h>
 #include <fcntl.h>
 #include <fmt/format.h>
-#include <sys/file.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
 
@@ -12,6 +11,7 @@
 #include <cerrno>
 #include <cstring>
 
+#include "base/directory.h"
 #include "base/fd.h"
 #include "base/spare_fds.h"
 #include "ledger/direct_writer.h"
@@ -163,10 +163,7 @@ class PosixEnv : public Env {
     }
 
     MaybeFault sync_dir(const std::string& dir) override {
-        Fd fd = SpareFds::instance().open(
-            [&] { return ::open(dir.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC); });
-        if (!fd) return errno_fault("open the directory", dir, errno);
-        if (::fsync(fd.get()) != 0) return errno_fault("sync the directory", dir, errno);
+        if (!sync_directory(dir)) return errno_fault("sync the directory", dir, errno);
         return {};
     }
 
@@ -182,9 +179,8 @@ class PosixEnv : public Env {
     }
 
     Result<std::unique_ptr<Lock>> lock(const std::string& dir) override {
-        Fd fd(::open(dir.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
-        if (!fd) return errno_fault("open the directory", dir, errno);
-        if (::flock(fd.get(), LOCK_EX | LOCK_NB) != 0) {
+        Fd fd = lock_directory(dir);
+        if (!fd) {
             if (errno != EWOULDBLOCK) return errno_fault("lock the directory", dir, errno);
             return Error{fmt::format(
                 "the directory {} is in use by another process (is assentd already running?)",

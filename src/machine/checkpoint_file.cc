@@ -2,7 +2,6 @@
 
 #include <fcntl.h>
 #include <fmt/format.h>
-#include <sys/file.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
 
@@ -12,6 +11,7 @@
 #include <filesystem>
 #include <thread>
 
+#include "base/directory.h"
 #include "machine/fatal_error.h"
 #include "machine/framing.h"
 #include "machine/hash.h"
@@ -87,7 +87,7 @@ void create_directories_durably(const std::filesystem::path& path) {
     if (parent != path) create_directories_durably(parent);
     if (::mkdir(path.c_str(), 0700) != 0 && errno != EEXIST)
         throw_file_error("create the directory", path.native());
-    const Fd parent_fd(::open(parent.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
+    const Fd parent_fd = open_directory(parent);
     if (parent_fd && ::fsync(parent_fd.get()) != 0) throw_file_error("sync", parent.native());
 }
 
@@ -148,13 +148,9 @@ std::string MappedCheckpoint::verify_checksum(int fd) const {
 
 CheckpointDirectory::CheckpointDirectory(std::string path) : path_(std::move(path)) {
     create_directories_durably(path_);
-    fd_ = Fd(::open(path_.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
-    if (!fd_) throw_file_error("open the directory", path_);
-    if (::faccessat(fd_.get(), ".", W_OK, AT_EACCESS) != 0)
-        throw_file_error("write to the directory", path_);
     // A replica that was killed, or its child, may hold the lock until its memory has been freed.
     const auto deadline = std::chrono::steady_clock::now() + std::chrono::seconds(2);
-    while (::flock(fd_.get(), LOCK_EX | LOCK_NB) != 0) {
+    while (!(fd_ = lock_directory(path_))) {
         if (errno != EWOULDBLOCK) throw_file_error("lock the directory", path_);
         if (std::chrono::steady_clock::now() >= deadline) {
             throw FatalError(fmt::format("another replica is using the directory {}. Stop that "
@@ -164,6 +160,8 @@ CheckpointDirectory::CheckpointDirectory(std::string path) : path_(std::move(pat
         }
         std::this_thread::sleep_for(std::chrono::milliseconds(10));
     }
+    if (::faccessat(fd_.get(), ".", W_OK, AT_EACCESS) != 0)
+        throw_file_error("write to the directory", path_);
     discard_staged();
     // An earlier process may have been killed between renaming a checkpoint and syncing the name.
     if (::fsync(fd_.get()) != 0) throw_file_error("sync the directory", path_);
