@@ -4,10 +4,15 @@
 #include <fmt/format.h>
 #include <gtest/gtest.h>
 #include <rocksdb/db.h>
+#include <sys/resource.h>
 
+#include <csignal>
+#include <cstring>
 #include <filesystem>
 #include <fstream>
+#include <future>
 #include <random>
+#include <set>
 #include <sstream>
 
 #include "base/failure.h"
@@ -120,9 +125,9 @@ class EtcdFiles : public testing::Test {
 };
 
 TEST_F(EtcdFiles, NewDatabaseContainsAnEmptyStore) {
-    const Database database(path("db"));
+    Database database(path("db"));
     EXPECT_EQ(database.position(), Position{});
-    EXPECT_EQ(describe(database.read()), describe(Store().make_image()));
+    EXPECT_EQ(describe(database.take_image()), describe(Store().make_image()));
 }
 
 TEST_F(EtcdFiles, DatabaseKeepsChangesWhenReopened) {
@@ -137,9 +142,9 @@ TEST_F(EtcdFiles, DatabaseKeepsChangesWhenReopened) {
         EXPECT_FALSE(store_.collect_garbage(100));
         database.write(store_.take_changes(), position);
     }
-    const Database database(path("db"));
+    Database database(path("db"));
     EXPECT_EQ(database.position(), position);
-    EXPECT_EQ(describe(database.read()), describe(store_.make_image()));
+    EXPECT_EQ(describe(database.take_image()), describe(store_.make_image()));
 }
 
 // Compactions remove records from the middle of blocks, and imports insert records there.
@@ -165,8 +170,11 @@ TEST_F(EtcdFiles, DatabaseFollowsRandomChangesAcrossBlocks) {
         store_.collect_garbage(random() % 6);
         if (random() % 40 != 0) continue;
         database->write(store_.take_changes(), {uint64_t(step), 1, 2});
-        if (random() % 10 == 0) database.emplace(path("db"));
-        ASSERT_TRUE(describe(database->read()) == describe(store_.make_image())) << "step " << step;
+        if (random() % 2 == 0) {
+            database.emplace(path("db"));
+            ASSERT_TRUE(describe(database->take_image()) == describe(store_.make_image()))
+                << "step " << step;
+        }
         if (random() % 10 == 0) database->replace(store_.make_image(), database->position());
     }
 }
@@ -183,9 +191,9 @@ TEST_F(EtcdFiles, ReplacementLeavesNothingOfTheOldState) {
             ASSERT_TRUE(other.apply(make_put("x", std::to_string(round)), {2, 0}, nullptr).is_ok());
             database.write(other.take_changes(), {round, 3, 4});
         }
-        const Database database(path("db"));
+        Database database(path("db"));
         EXPECT_EQ(database.position(), (Position{round, 3, 4}));
-        EXPECT_EQ(describe(database.read()), describe(other.make_image()));
+        EXPECT_EQ(describe(database.take_image()), describe(other.make_image()));
     }
 }
 
@@ -214,14 +222,14 @@ TEST_F(EtcdFiles, DatabaseThatLacksAnyKeyIsNotLoaded) {
             entry->Seek(prefix);
             ASSERT_TRUE(db->Delete({}, entry->key()).ok());
         }
-        const Database database(path("db"));
-        EXPECT_EQ(describe(database.read()), describe(Store().make_image())) << prefix;
+        Database database(path("db"));
+        EXPECT_EQ(describe(database.take_image()), describe(Store().make_image())) << prefix;
         EXPECT_TRUE(std::filesystem::exists(path("db/damaged-") + std::to_string(++number)));
     }
 }
 
 TEST_F(EtcdFiles, DatabaseIsLocked) {
-    const Database database(path("db"));
+    Database database(path("db"));
     EXPECT_THROW(Database{path("db")}, Failure);
 }
 
@@ -264,6 +272,175 @@ TEST_F(EtcdFiles, SqliteFilesAreRefusedAndLeftUntouched) {
     EXPECT_PRED_FORMAT2(testing::IsSubstring, "See OLD DATA",
                         capture_failure([&] { read_snapshot(file.get(), 16); }));
     EXPECT_EQ(read_files(directory_), files);
+}
+
+// ---- Storage errors. They are injected above RocksDB, which sees only intact files.
+
+class EtcdStorageErrors : public EtcdFiles {
+  protected:
+    using Steps = std::set<StorageStep>;
+    static constexpr Position kOld{7, 1, 2}, kNew{9, 1, 2};
+
+    void SetUp() override {
+        EtcdFiles::SetUp();
+        old_image_ = store_.make_image();
+        store_.take_changes();
+    }
+
+    void create_database() {
+        std::filesystem::remove_all(path("db"));
+        Database(path("db")).replace(old_image_, kOld);
+    }
+
+    // Runs `operation` repeatedly, each time on a fresh database and with an error in the next of
+    // its steps. Calls `verify` after each failure, and returns the kinds of steps that failed.
+    Steps fail_each_step(const std::function<void(const FaultInjector&)>& operation,
+                         const std::function<void()>& verify) {
+        Steps failed;
+        for (int target = 0;; ++target) {
+            SCOPED_TRACE(target);
+            create_database();
+            int count = 0;
+            const FaultInjector inject = [&](StorageStep step) {
+                if (count++ != target) return 0;
+                failed.insert(step);
+                return EIO;
+            };
+            const std::string message = capture_failure([&] { operation(inject); });
+            if (count <= target) {
+                EXPECT_EQ(message, "");
+                return failed;
+            }
+            EXPECT_PRED_FORMAT2(testing::IsSubstring, path("db"), message);
+            expect_advice(message, EIO);
+            verify();
+        }
+    }
+
+    static void expect_advice(const std::string& message, int error) {
+        EXPECT_PRED_FORMAT2(testing::IsSubstring,
+                            fmt::format("{}. See STORAGE ERRORS", std::strerror(error)), message);
+    }
+
+    void expect_old_or_new_state() {
+        Database database(path("db"));
+        const bool is_new = database.position() == kNew;
+        EXPECT_TRUE(is_new || database.position() == kOld);
+        EXPECT_EQ(describe(database.take_image()),
+                  describe(is_new ? store_.make_image() : old_image_));
+    }
+
+    StoreImage old_image_;
+};
+
+TEST_F(EtcdStorageErrors, ErrorInAnyStepLeavesACompleteStateAndStopsLaterWrites) {
+    run(make_put("d", "new"));
+    run(make_compaction(5));
+    store_.collect_garbage(100);
+    const StoreChanges changes = store_.take_changes();
+    for (const bool is_replacement : {false, true}) {
+        const auto open_and_change = [&](const FaultInjector& inject) {
+            Database database(path("db"), inject);
+            const std::string error = capture_failure([&] {
+                is_replacement ? database.replace(store_.make_image(), kNew)
+                               : database.write(changes, kNew);
+            });
+            EXPECT_EQ(database.has_failed(), !error.empty());
+            if (error.empty()) return;
+            EXPECT_EQ(database.position(), kOld);
+            database.write({store_.metadata(), {}, {}, {}, {}}, {10, 1, 2});
+        };
+        EXPECT_EQ(fail_each_step(open_and_change, [&] { expect_old_or_new_state(); }),
+                  (Steps{StorageStep::lock, StorageStep::open, StorageStep::read,
+                         StorageStep::verify, StorageStep::write, StorageStep::sync}));
+    }
+}
+
+TEST_F(EtcdStorageErrors, InterruptedQuarantineIsCompletedAndKeepsEveryFile) {
+    std::map<std::string, std::string> original;
+    const auto open_damaged = [&](const FaultInjector& inject) {
+        const Database database(path("db"), [&](StorageStep step) {
+            if (step == StorageStep::verify) return EBADMSG;
+            return step == StorageStep::quarantine ? inject(step) : 0;
+        });
+        EXPECT_EQ(database.position(), Position{});
+    };
+    const auto record_and_open = [&](const FaultInjector& inject) {
+        original = read_files(path("db"));
+        open_damaged(inject);
+    };
+    const auto verify = [&] {
+        open_damaged([](StorageStep) { return 0; });
+        std::map<std::string, std::string> kept;
+        for (const auto& [name, contents] : read_files(path("db"))) {
+            const std::filesystem::path file(name);
+            if (file.parent_path().filename() != "db")
+                kept[path("db/") + file.filename().string()] = contents;
+        }
+        EXPECT_TRUE(kept == original);
+    };
+    EXPECT_EQ(fail_each_step(record_and_open, verify), Steps{StorageStep::quarantine});
+}
+
+TEST_F(EtcdStorageErrors, SnapshotErrorsNameTheirCause) {
+    const Fd full(::open("/dev/full", O_WRONLY | O_CLOEXEC));
+    expect_advice(capture_failure([&] { write_snapshot(full.get(), old_image_); }), ENOSPC);
+    const uint64_t length = save();
+    const Fd unreadable(::open(path("snapshot").c_str(), O_WRONLY | O_CLOEXEC));
+    expect_advice(capture_failure([&] { read_snapshot(unreadable.get(), length); }), EBADF);
+}
+
+// The child of each test executes the program again, because RocksDB has started threads.
+class EtcdAbortDeathTest : public EtcdStorageErrors {
+  protected:
+    void SetUp() override {
+        testing::GTEST_FLAG(death_test_style) = "threadsafe";
+        if (const char* inherited = std::getenv(kVariable)) {
+            directory_ = inherited;
+            return;
+        }
+        EtcdStorageErrors::SetUp();
+        create_database();
+        ::setenv(kVariable, directory_.c_str(), 1);
+    }
+    ~EtcdAbortDeathTest() override { ::unsetenv(kVariable); }
+
+    void abort_at(StorageStep target) {
+        Database(path("db"), [target](StorageStep step) {
+            if (step == target) std::abort();
+            return 0;
+        }).write({}, kNew);
+    }
+
+    static constexpr const char* kVariable = "ASSENT_TEST_ABORT_DIRECTORY";
+};
+
+TEST_F(EtcdAbortDeathTest, AbortDuringVerificationSetsTheFilesAsideAtTheNextStart) {
+    EXPECT_EXIT(abort_at(StorageStep::read), testing::ExitedWithCode(1), "STORAGE ERRORS");
+    EXPECT_EQ(Database(path("db")).position(), Position{});
+    EXPECT_TRUE(std::filesystem::exists(path("db/damaged-1/CURRENT")));
+}
+
+TEST_F(EtcdAbortDeathTest, AbortDuringAWriteOrInTheBackgroundKeepsTheDatabase) {
+    EXPECT_EXIT(abort_at(StorageStep::write), testing::ExitedWithCode(1), "STORAGE ERRORS");
+    const auto abort_in_background = [this] {
+        const Database database(path("db"));
+        rocksdb::Env::Default()->Schedule([](void*) { std::abort(); }, nullptr);
+        std::promise<void> never;
+        never.get_future().wait_for(std::chrono::seconds(30));
+    };
+    EXPECT_EXIT(abort_in_background(), testing::ExitedWithCode(1), "STORAGE ERRORS");
+    expect_old_or_new_state();
+}
+
+TEST_F(EtcdAbortDeathTest, UnrelatedAbortIsNotBlamedOnTheDatabase) {
+    const auto abort_elsewhere = [this] {
+        const Database database(path("db"));
+        const rlimit no_core{};
+        ::setrlimit(RLIMIT_CORE, &no_core);
+        std::abort();
+    };
+    EXPECT_EXIT(abort_elsewhere(), testing::KilledBySignal(SIGABRT), "");
 }
 
 }  // namespace

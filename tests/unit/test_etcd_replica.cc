@@ -1,12 +1,18 @@
 // Tests the parts of the replica that need no daemon.
 #include <gtest/gtest.h>
+#include <sys/mman.h>
+
+#include <filesystem>
 
 #include "base/failure.h"
+#include "base/fd.h"
 #include "etcd/replica/entries.h"
 #include "etcd/replica/lease_deadlines.h"
 #include "etcd/replica/read_barrier.h"
 #include "etcd/replica/state_machine.h"
+#include "etcd/replica/storage.h"
 #include "etcd/replica/write_batcher.h"
+#include "run_loop.h"
 
 namespace assent::etcd {
 namespace {
@@ -335,6 +341,62 @@ TEST_F(WriteBatcherTest, CommandsBeyondTheWorkOfAnEntryRunOnceInLaterEntries) {
         EXPECT_EQ(follower.digest(), proposer.digest());
     }
     EXPECT_FALSE(batcher.take_proposal());
+}
+
+// Every sync of the database fails.
+struct FailingStorage : testing::Test {
+    void SetUp() override {
+        ASSERT_NE(::mkdtemp(directory.data()), nullptr);
+        storage.emplace(loop, directory + "/db",
+                        [](StorageStep step) { return step == StorageStep::sync ? ENOSPC : 0; });
+        machine = storage->take_machine();
+    }
+    void TearDown() override {
+        storage.reset();
+        std::filesystem::remove_all(directory);
+    }
+    Storage::DoneFn record_outcome() {
+        return [this](const std::string& error) { outcome = error; };
+    }
+    std::string wait_for_outcome() {
+        test::run_until(loop, [this] { return outcome.has_value(); });
+        return std::exchange(outcome, std::nullopt).value();
+    }
+
+    std::string directory = testing::TempDir() + "assent-etcd-XXXXXX";
+    Loop loop;
+    std::optional<Storage> storage;
+    std::unique_ptr<StateMachine> machine;
+    std::optional<std::string> outcome;
+};
+
+TEST_F(FailingStorage, FailedSaveIsNotDurableAndIsAlsoReportedAtShutdown) {
+    apply_no_op(*machine, kStoreVersion, kSecondUs);
+    storage->save_changes(*machine, record_outcome());
+    EXPECT_PRED_FORMAT2(testing::IsSubstring, "No space left", wait_for_outcome());
+    EXPECT_EQ(storage->saved_position(), Position{});
+    EXPECT_THROW(storage->save_and_close(*machine), Failure);
+}
+
+TEST_F(FailingStorage, FailedSnapshotIsFatalOnlyIfTheDatabaseHasFailed) {
+    storage->save_snapshot(Store().make_image(), -1, record_outcome());
+    EXPECT_PRED_FORMAT2(testing::IsSubstring, "cannot write the snapshot", wait_for_outcome());
+    const Fd file(::memfd_create("snapshot", MFD_CLOEXEC));
+    storage->save_snapshot(Store().make_image(), file.get(), record_outcome());
+    ASSERT_EQ(wait_for_outcome(), "");
+    const auto length = uint64_t(::lseek(file.get(), 0, SEEK_END));
+    for (const bool is_complete : {false, true}) {
+        const auto done = [&](std::unique_ptr<StateMachine> loaded, const std::string& error,
+                              bool is_fatal) {
+            EXPECT_FALSE(loaded);
+            EXPECT_EQ(is_fatal, is_complete);
+            outcome = error;
+        };
+        storage->load_snapshot(file.get(), is_complete ? length : 1, {5, 1, 2}, done);
+        EXPECT_PRED_FORMAT2(testing::IsSubstring, is_complete ? "No space left" : "truncated",
+                            wait_for_outcome());
+        EXPECT_EQ(storage->saved_position(), Position{});
+    }
 }
 
 }  // namespace

@@ -18,25 +18,26 @@
 #include "etcd/disk/database.h"
 
 #include <endian.h>
-#include <fcntl.h>
 #include <google/protobuf/util/delimited_message_util.h>
 #include <rocksdb/db.h>
 #include <rocksdb/table.h>
-#include <sys/file.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 #include <algorithm>
+#include <cstdio>
 #include <cstring>
 #include <filesystem>
+#include <optional>
 #include <span>
 #include <unordered_map>
 
 #include "base/clock.h"
 #include "base/crc32c.h"
-#include "base/fd.h"
+#include "base/directory.h"
 #include "base/log.h"
 #include "base/rocksdb_pointer.h"
+#include "etcd/disk/abort_guard.h"
 #include "etcd/disk/encoding.h"
 
 namespace assent::etcd {
@@ -47,6 +48,8 @@ constexpr size_t kWriteBufferBytes = 8 << 20;
 // A block ends with the record that makes it reach this size.
 constexpr size_t kBlockBytes = 32 << 10;
 constexpr int64_t kProgressIntervalUs = 2'000'000;
+// The file that records that RocksDB aborted while the database was being verified.
+constexpr std::string_view kAbortMarker = "VERIFICATION-ABORTED";
 
 void append_big_endian(std::string& key, uint64_t number) {
     number = htobe64(number);
@@ -98,6 +101,20 @@ Records sort_by_position(Records records, std::vector<RecordPtr>& buffer) {
     return buffer;
 }
 
+// Forwards RocksDB's warnings to the program's log, because RocksDB's own log file would hide them
+// and cannot be written on a full disk.
+class WarningLog : public rocksdb::Logger {
+  public:
+    WarningLog() : Logger(rocksdb::WARN_LEVEL) {}
+    using Logger::Logv;
+    void LogHeader(const char*, va_list) override {}
+    void Logv(const char* format, va_list arguments) override {
+        char line[480];
+        std::vsnprintf(line, sizeof line, format, arguments);
+        ASSENT_WARNING("database: {}", line);
+    }
+};
+
 rocksdb::Options make_options() {
     rocksdb::Options options;
     options.create_if_missing = true;
@@ -106,7 +123,7 @@ rocksdb::Options make_options() {
     options.level_compaction_dynamic_level_bytes = true;
     options.max_open_files = 128;
     options.info_log_level = rocksdb::WARN_LEVEL;
-    options.keep_log_file_num = 2;
+    options.info_log = std::make_shared<WarningLog>();
     options.stats_dump_period_sec = 0;
     // A cache would be useless, because the database is read only once, at startup.
     rocksdb::BlockBasedTableOptions table;
@@ -137,58 +154,21 @@ class DamagedDatabase : public Failure {
     using Failure::Failure;
 };
 
-// Returns the names of the regular files in `directory`, which need not exist.
-std::vector<std::string> list_files(const std::string& directory) {
-    std::vector<std::string> names;
-    std::error_code error;
-    for (const auto& entry : std::filesystem::directory_iterator(directory, error)) {
-        if (entry.is_regular_file()) names.push_back(entry.path().filename());
-    }
-    return names;
-}
-
 bool is_data_file(std::string_view name) {
     return name.ends_with(".sst") || name.ends_with(".log");
 }
 
-// Creates and locks the directory. RocksDB's own lock does not cover a read-only check, to which
-// the changes of a running process would look like damage.
-Fd lock_directory(const std::string& directory) {
-    Fd fd;
-    if (::mkdir(directory.c_str(), 0755) == 0 || errno == EEXIST)
-        fd = Fd(::open(directory.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
-    if (fd && ::flock(fd.get(), LOCK_EX | LOCK_NB) == 0) return fd;
-    throw Failure(fmt::format("cannot open the database in {}: {}", directory,
-                              errno == EWOULDBLOCK
-                                  ? "another assent-etcd is using it. Stop that process first"
-                                  : std::strerror(errno)));
-}
-
-// Moves all files to a new subdirectory, and returns its path. CURRENT is moved first, so that the
-// next start completes an interrupted move.
-std::string quarantine_files(const std::string& directory) {
-    namespace fs = std::filesystem;
-    try {
-        std::string target;
-        for (int number = 1; target.empty() || !fs::create_directory(target); ++number)
-            target = fmt::format("{}/damaged-{}", directory, number);
-        std::vector<std::string> names = list_files(directory);
-        std::partition(names.begin(), names.end(),
-                       [](const std::string& name) { return name == "CURRENT"; });
-        for (const std::string& name : names)
-            fs::rename(directory + "/" + name, target + "/" + name);
-        for (const std::string& path : {target, directory}) {
-            const Fd fd(::open(path.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
-            if (!fd || ::fsync(fd.get()) != 0)
-                throw std::system_error(errno, std::generic_category(), "cannot sync " + path);
-        }
-        return target;
-    } catch (const std::system_error& error) {
-        throw Failure(
-            fmt::format("cannot move the damaged database out of {}: {}. See FILES in "
-                        "assent-etcd(8)",
-                        directory, error.what()));
+const char* describe_step(StorageStep step) {
+    switch (step) {
+        case StorageStep::lock: return "lock";
+        case StorageStep::open: return "open";
+        case StorageStep::read: return "read";
+        case StorageStep::verify: return "verify";
+        case StorageStep::write:
+        case StorageStep::sync: return "write";
+        case StorageStep::quarantine: return "set aside the damaged files of";
     }
+    return "use";
 }
 
 enum class OpenMode { read_only, read_write };
@@ -197,6 +177,9 @@ enum class OpenMode { read_only, read_write };
 
 struct Database::Files {
     std::string directory;
+    FaultInjector inject_fault;
+    std::optional<Failure> failure;
+    StoreImage loaded_image;
     Fd lock;
     std::unique_ptr<rocksdb::DB> db;
     char generation = 'A';
@@ -210,20 +193,98 @@ struct Database::Files {
     pb::StoredRecord stored_record;
     std::string encoded_block;
 
-    void check(const rocksdb::Status& status, const char* action) const {
+    ~Files() {
+        const AbortGuard guard;
+        db.reset();
+    }
+
+    // Throws DamagedDatabase or Failure unless the step has succeeded.
+    void check(rocksdb::Status status, StorageStep step) const {
+        if (const int error = status.ok() && inject_fault ? inject_fault(step) : 0) {
+            status = error == EBADMSG ? rocksdb::Status::Corruption(std::strerror(error))
+                                      : rocksdb::Status::IOError(std::strerror(error));
+        }
         if (status.ok()) return;
-        const std::string message =
-            fmt::format("cannot {} the database in {}: {}", action, directory, status.ToString());
+        const std::string message = fmt::format("cannot {} the database in {}: {}",
+                                                describe_step(step), directory, status.ToString());
         if (status.IsCorruption() || status.IsPathNotFound()) throw DamagedDatabase(message);
         throw Failure(message);
     }
 
-    void parse(const rocksdb::Slice& value, google::protobuf::MessageLite& message) const {
-        if (!message.ParseFromArray(value.data(), int(value.size())))
-            check(rocksdb::Status::Corruption("a value is malformed"), "read");
+    // Like check(), but for a call that sets errno.
+    void check_call(bool has_succeeded, StorageStep step) const {
+        check(has_succeeded ? rocksdb::Status::OK()
+                            : rocksdb::Status::IOError(std::strerror(errno)),
+              step);
     }
 
-    rocksdb::Status open(OpenMode mode) {
+    // Runs `work`, and adds advice to a storage error. After any error, all later calls fail.
+    void run_guarded(const std::function<void()>& work) {
+        if (failure) throw *failure;
+        try {
+            const AbortGuard guard;
+            return work();
+        } catch (const Failure& error) {
+            // The message for an unsupported format has its own advice.
+            if (error.exit_code() == kExitConfig) throw;
+            failure.emplace(fmt::format("{}. See STORAGE ERRORS in assent-etcd(8)", error.what()));
+        } catch (const std::exception& error) {
+            failure.emplace(fmt::format(
+                "cannot use the database in {}: {}. See STORAGE ERRORS in assent-etcd(8)",
+                directory, error.what()));
+        }
+        throw *failure;
+    }
+
+    // RocksDB's own lock does not cover a read-only check, to which the changes of a running process
+    // would look like damage.
+    void create_and_lock_directory() {
+        const bool is_new = ::mkdir(directory.c_str(), 0755) == 0;
+        check_call(is_new ? sync_directory(directory + "/..") : errno == EEXIST, StorageStep::open);
+        lock = lock_directory(directory);
+        if (!lock && errno == EWOULDBLOCK) {
+            throw Failure(
+                fmt::format("cannot open the database in {}: another assent-etcd is using it. Stop "
+                            "that process first",
+                            directory));
+        }
+        check_call(bool(lock), StorageStep::lock);
+    }
+
+    // Returns the names of the regular files. Throws std::filesystem::filesystem_error.
+    std::vector<std::string> list_files() const {
+        std::vector<std::string> names;
+        for (const auto& entry : std::filesystem::directory_iterator(directory)) {
+            if (entry.is_regular_file()) names.push_back(entry.path().filename());
+        }
+        return names;
+    }
+
+    // Moves all files to a new subdirectory, and returns its path. CURRENT is moved first and the
+    // data last, so that the next start completes an interrupted move.
+    std::string quarantine_files() const {
+        std::string target;
+        for (int number = 1; target.empty() || std::filesystem::exists(target); ++number)
+            target = fmt::format("{}/damaged-{}", directory, number);
+        check_call(::mkdir(target.c_str(), 0755) == 0, StorageStep::quarantine);
+        std::vector<std::string> names = list_files();
+        std::ranges::sort(names, {}, [](const std::string& name) {
+            return std::pair(name != "CURRENT", is_data_file(name));
+        });
+        for (const std::string& name : names) {
+            const std::string from = directory + "/" + name, to = target + "/" + name;
+            check_call(::rename(from.c_str(), to.c_str()) == 0, StorageStep::quarantine);
+        }
+        check_call(sync_directory(target) && sync_directory(directory), StorageStep::quarantine);
+        return target;
+    }
+
+    void parse(const rocksdb::Slice& value, google::protobuf::MessageLite& message) const {
+        if (!message.ParseFromArray(value.data(), int(value.size())))
+            check(rocksdb::Status::Corruption("a value is malformed"), StorageStep::read);
+    }
+
+    void open(OpenMode mode) {
         db.reset();
         RocksdbPointer opened = nullptr;
         const rocksdb::Status status =
@@ -231,7 +292,7 @@ struct Database::Files {
                 ? rocksdb::DB::OpenForReadOnly(make_options(), directory, &opened)
                 : rocksdb::DB::Open(make_options(), directory, &opened);
         db = std::unique_ptr<rocksdb::DB>(std::move(opened));
-        return status;
+        check(status, StorageStep::open);
     }
 
     // Sets `header` and `generation`, unless the database is new.
@@ -240,15 +301,15 @@ struct Database::Files {
             std::string value;
             const rocksdb::Status status = db->Get({}, make_header_key(candidate), &value);
             if (status.IsNotFound()) continue;
-            check(status, "read");
+            check(status, StorageStep::read);
             parse(value, header);
             check_format(header, "the database in " + directory);
             generation = candidate;
         }
     }
 
-    // Checks the current generation against its header, and sets the checksums.
-    void verify_generation() {
+    // Reads the current generation into `loaded_image`, verifies it, and sets the checksums.
+    void load_generation() {
         if (header.applied() && !header.has_checksum()) {
             throw Failure(fmt::format("cannot read the database in {}: an older version wrote it "
                                       "without a checksum. See FILES in assent-etcd(8)",
@@ -264,34 +325,47 @@ struct Database::Files {
             if (entry->key() == make_header_key(generation)) continue;
             const uint64_t entry_checksum = compute_checksum(entry->key(), entry->value());
             checksum += entry_checksum;
-            if (entry->key().starts_with(prefix + 'l'))
+            if (entry->key().starts_with(prefix + 'l')) {
                 lease_checksums[entry->key().ToString()] = entry_checksum;
+                parse(entry->value(), loaded_image.leases.emplace_back());
+            } else {
+                parse_block(entry->value(), loaded_image.records);
+            }
             bytes += entry->value().size();
             if (raw_now_us() < next_report_us) continue;
             next_report_us += kProgressIntervalUs;
-            ASSENT_INFO("verifying the database: {} MiB so far", bytes >> 20);
+            ASSENT_INFO("loading the database: {} MiB so far", bytes >> 20);
         }
-        check(entry->status(), "read");
-        if (checksum != header.checksum())
-            check(rocksdb::Status::Corruption("its contents do not match its checksum"), "read");
+        check(entry->status(), StorageStep::read);
+        check(checksum == header.checksum()
+                  ? rocksdb::Status::OK()
+                  : rocksdb::Status::Corruption("its contents do not match its checksum"),
+              StorageStep::verify);
     }
 
-    // Opens and verifies the database, or creates it. Throws DamagedDatabase.
+    // Opens, loads and verifies the database, or creates it. Throws DamagedDatabase.
     void open_verified() {
         generation = 'A';
         header.Clear();
         *header.mutable_metadata() = Store().metadata();
         checksum = 0;
         lease_checksums.clear();
-        if (::access((directory + "/CURRENT").c_str(), F_OK) != 0 &&
-            std::ranges::any_of(list_files(directory), is_data_file))
-            check(rocksdb::Status::Corruption("the file CURRENT is missing"), "open");
-        // The data is checked read-only if possible, because opening for writing rewrites files.
-        const bool is_read_only = open(OpenMode::read_only).ok();
-        if (!is_read_only) check(open(OpenMode::read_write), "open");
-        load_header();
-        verify_generation();
-        if (is_read_only) check(open(OpenMode::read_write), "open");
+        loaded_image = {};
+        const std::vector<std::string> names = list_files();
+        if (std::ranges::count(names, kAbortMarker))
+            check(rocksdb::Status::Corruption("RocksDB aborted while reading it"),
+                  StorageStep::open);
+        if (std::ranges::count(names, "CURRENT")) {
+            // Only a verified database is opened for writing, because that rewrites files.
+            const AbortGuard guard(fmt::format("{}/{}", directory, kAbortMarker));
+            open(OpenMode::read_only);
+            load_header();
+            load_generation();
+        } else if (std::ranges::any_of(names, is_data_file)) {
+            check(rocksdb::Status::Corruption("the file CURRENT is missing"), StorageStep::open);
+        }
+        loaded_image.metadata = header.metadata();
+        open(OpenMode::read_write);
     }
 
     void put_lease(char target, const pb::Lease& lease) {
@@ -299,7 +373,7 @@ struct Database::Files {
         const std::string value = lease.SerializeAsString();
         const uint64_t lease_checksum = compute_checksum(key, value);
         checksum += lease_checksum - std::exchange(lease_checksums[key], lease_checksum);
-        check(batch.Put(key, value), "write");
+        check(batch.Put(key, value), StorageStep::write);
     }
 
     void remove_lease(int64_t id) {
@@ -314,7 +388,8 @@ struct Database::Files {
         do {
             pb::StoredRecord stored;
             if (!google::protobuf::util::ParseDelimitedFromZeroCopyStream(&stored, &input, nullptr))
-                check(rocksdb::Status::Corruption("a block of records is malformed"), "read");
+                check(rocksdb::Status::Corruption("a block of records is malformed"),
+                      StorageStep::read);
             records.push_back(decode_record(stored));
         } while (size_t(input.ByteCount()) < value.size());
     }
@@ -333,7 +408,7 @@ struct Database::Files {
         }
         const std::string key = make_record_key(target, *records[count - 1]);
         checksum += compute_checksum(key, encoded_block);
-        check(batch.Put(key, encoded_block), "write");
+        check(batch.Put(key, encoded_block), StorageStep::write);
         records = records.subspan(count);
     }
 
@@ -348,7 +423,7 @@ struct Database::Files {
             const bool is_addition_next =
                 removed.empty() || (!added.empty() && is_earlier(added[0], removed[0]));
             block->Seek(make_record_key(generation, is_addition_next ? *added[0] : *removed[0]));
-            check(block->status(), "read");
+            check(block->status(), StorageStep::read);
             if (!block->Valid() || !block->key().starts_with(std::string{generation, 'd'})) {
                 if (removed.empty()) return put_blocks(added);
                 return put_blocks(merge_records({}, added, removed));
@@ -357,7 +432,8 @@ struct Database::Files {
             parse_block(block->value(), stored);
             const std::string key = make_record_key(generation, *stored.back());
             if (block->key() != key)
-                check(rocksdb::Status::Corruption("a block of records has a wrong key"), "read");
+                check(rocksdb::Status::Corruption("a block of records has a wrong key"),
+                      StorageStep::read);
             checksum -= compute_checksum(key, block->value());
             remove(key);
             put_blocks(merge_records(stored, take_through(added, stored.back()),
@@ -365,10 +441,11 @@ struct Database::Files {
         }
     }
 
-    void remove(const std::string& key) { check(batch.Delete(key), "write"); }
+    void remove(const std::string& key) { check(batch.Delete(key), StorageStep::write); }
 
     void remove_generation(char target) {
-        check(batch.DeleteRange(std::string(1, target), std::string(1, char(target + 1))), "write");
+        check(batch.DeleteRange(std::string(1, target), std::string(1, char(target + 1))),
+              StorageStep::write);
     }
 
     void commit() {
@@ -376,7 +453,7 @@ struct Database::Files {
         options.sync = true;
         const rocksdb::Status status = db->Write(options, &batch);
         batch = rocksdb::WriteBatch();
-        check(status, "write");
+        check(status, StorageStep::sync);
     }
 
     void commit_with_header(char target, const pb::StoreMetadata& metadata,
@@ -388,29 +465,33 @@ struct Database::Files {
         next.set_cluster_high(position.cluster_high);
         next.set_cluster_low(position.cluster_low);
         next.set_checksum(checksum);
-        check(batch.Put(make_header_key(target), next.SerializeAsString()), "write");
+        check(batch.Put(make_header_key(target), next.SerializeAsString()), StorageStep::write);
         commit();
         header = next;
         generation = target;
     }
 };
 
-Database::Database(const std::string& directory) : files_(std::make_unique<Files>()) {
+Database::Database(const std::string& directory, FaultInjector inject_fault)
+    : files_(std::make_unique<Files>()) {
     Files& files = *files_;
     files.directory = directory;
+    files.inject_fault = std::move(inject_fault);
     if (::access((directory + "/CURRENT").c_str(), F_OK) != 0) refuse_obsolete_store(directory);
-    files.lock = lock_directory(directory);
-    try {
-        files.open_verified();
-    } catch (const DamagedDatabase& damage) {
-        files.db.reset();
-        const std::string path = quarantine_files(directory);
-        ASSENT_ERROR(
-            "{}. The files were moved to {}, and the data will be restored from the ledger "
-            "or from another node. See FILES in assent-etcd(8)",
-            damage.what(), path);
-        files.open_verified();
-    }
+    files.run_guarded([&] {
+        files.create_and_lock_directory();
+        try {
+            files.open_verified();
+        } catch (const DamagedDatabase& damage) {
+            files.db.reset();
+            const std::string path = files.quarantine_files();
+            ASSENT_ERROR(
+                "{}. The files were moved to {}, and the data will be restored from the ledger "
+                "or from another node. See FILES in assent-etcd(8)",
+                damage.what(), path);
+            files.open_verified();
+        }
+    });
 }
 
 Database::~Database() = default;
@@ -420,49 +501,32 @@ Position Database::position() const {
     return {header.applied(), header.cluster_high(), header.cluster_low()};
 }
 
-StoreImage Database::read() const {
-    const Files& files = *files_;
-    StoreImage image{files.header.metadata(), {}, {}};
-    const std::string prefix(1, files.generation);
-    const std::unique_ptr<rocksdb::Iterator> entry(files.db->NewIterator({}));
-    int64_t next_report_us = raw_now_us() + kProgressIntervalUs;
-    for (entry->Seek(prefix); entry->Valid() && entry->key().starts_with(prefix); entry->Next()) {
-        if (entry->key() == make_header_key(files.generation)) continue;
-        if (entry->key().starts_with(prefix + 'l')) {
-            files.parse(entry->value(), image.leases.emplace_back());
-            continue;
-        }
-        files.parse_block(entry->value(), image.records);
-        if (raw_now_us() < next_report_us) continue;
-        next_report_us += kProgressIntervalUs;
-        ASSENT_INFO("loading the database: revision {} of {}", image.records.back()->mod_revision,
-                    image.metadata.revision());
-    }
-    files.check(entry->status(), "read");
-    return image;
-}
+StoreImage Database::take_image() { return std::move(files_->loaded_image); }
+
+bool Database::has_failed() const { return files_->failure.has_value(); }
 
 void Database::write(const StoreChanges& changes, const Position& position) {
     Files& files = *files_;
-    const char generation = files.generation;
-    std::vector<RecordPtr> added_buffer, removed_buffer;
-    files.change_records(sort_by_position(changes.added_records, added_buffer),
-                         sort_by_position(changes.removed_records, removed_buffer));
-    for (const int64_t id : changes.removed_leases) files.remove_lease(id);
-    for (const pb::Lease& lease : changes.changed_leases) files.put_lease(generation, lease);
-    files.commit_with_header(generation, changes.metadata, position);
+    files.run_guarded([&] {
+        const char generation = files.generation;
+        std::vector<RecordPtr> added_buffer, removed_buffer;
+        files.change_records(sort_by_position(changes.added_records, added_buffer),
+                             sort_by_position(changes.removed_records, removed_buffer));
+        for (const int64_t id : changes.removed_leases) files.remove_lease(id);
+        for (const pb::Lease& lease : changes.changed_leases) files.put_lease(generation, lease);
+        files.commit_with_header(generation, changes.metadata, position);
+    });
 }
 
 void Database::replace(const StoreImage& image, const Position& position) {
     Files& files = *files_;
-    const char target = files.generation == 'A' ? 'B' : 'A';
-    // An interrupted replacement may have left keys behind.
-    files.remove_generation(target);
-    files.commit();
-    // After a failure, later changes are written to the current generation again.
-    const uint64_t old_checksum = std::exchange(files.checksum, 0);
-    auto old_lease_checksums = std::exchange(files.lease_checksums, {});
-    try {
+    files.run_guarded([&] {
+        const char target = files.generation == 'A' ? 'B' : 'A';
+        // An interrupted replacement may have left keys behind.
+        files.remove_generation(target);
+        files.commit();
+        files.checksum = 0;
+        files.lease_checksums.clear();
         for (Records records = image.records; !records.empty();) {
             files.put_block(target, records);
             if (files.batch.GetDataSize() >= kWriteBufferBytes) files.commit();
@@ -470,12 +534,7 @@ void Database::replace(const StoreImage& image, const Position& position) {
         for (const pb::Lease& lease : image.leases) files.put_lease(target, lease);
         files.remove_generation(files.generation);
         files.commit_with_header(target, image.metadata, position);
-    } catch (...) {
-        files.batch.Clear();
-        files.checksum = old_checksum;
-        files.lease_checksums = std::move(old_lease_checksums);
-        throw;
-    }
+    });
 }
 
 }  // namespace assent::etcd

@@ -15,6 +15,11 @@ namespace {
 
 constexpr int kSnapshotBufferBytes = 256 << 10;
 
+Failure make_snapshot_failure(const char* action, int error) {
+    return Failure(fmt::format("cannot {} the snapshot: {}. See STORAGE ERRORS in assent-etcd(8)",
+                               action, std::strerror(error)));
+}
+
 bool is_sqlite_file(int fd) {
     constexpr char kMagic[] = "SQLite format 3";
     char start[sizeof kMagic];
@@ -28,9 +33,7 @@ bool is_sqlite_file(int fd) {
 void write_snapshot(int fd, const StoreImage& image) {
     google::protobuf::io::FileOutputStream file(fd, kSnapshotBufferBytes);
     const auto check = [&file](bool is_written) {
-        if (!is_written)
-            throw Failure(
-                fmt::format("cannot write the snapshot: {}", std::strerror(file.GetErrno())));
+        if (!is_written) throw make_snapshot_failure("write", file.GetErrno());
     };
     const auto write = [&](const google::protobuf::MessageLite& message) {
         check(google::protobuf::util::SerializeDelimitedToZeroCopyStream(message, &file));
@@ -56,15 +59,15 @@ StoreImage read_snapshot(int fd, uint64_t length) {
             "the snapshot has the format of assent-etcd 0.9.0, which is no longer "
             "supported. See OLD DATA in assent-etcd(8)");
     }
-    if (::lseek(fd, 0, SEEK_SET) != 0)
-        throw Failure(fmt::format("cannot read the snapshot: {}", std::strerror(errno)));
+    if (::lseek(fd, 0, SEEK_SET) != 0) throw make_snapshot_failure("read", errno);
     google::protobuf::io::FileInputStream file(fd, kSnapshotBufferBytes);
     google::protobuf::io::LimitingInputStream input(&file, int64_t(length));
-    const auto read = [&input](google::protobuf::MessageLite& message) {
+    const auto read = [&](google::protobuf::MessageLite& message) {
         message.Clear();
-        if (!google::protobuf::util::ParseDelimitedFromZeroCopyStream(&message, &input, nullptr))
-            throw Failure(
-                "the snapshot is truncated or was not saved by this version of assent-etcd");
+        if (google::protobuf::util::ParseDelimitedFromZeroCopyStream(&message, &input, nullptr))
+            return;
+        if (file.GetErrno()) throw make_snapshot_failure("read", file.GetErrno());
+        throw Failure("the snapshot is truncated or was not saved by this version of assent-etcd");
     };
     pb::StoreHeader header;
     read(header);

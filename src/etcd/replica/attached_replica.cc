@@ -201,7 +201,7 @@ LedgerReplica::LedgerReplica(Loop& loop, const ReplicaOptions& options, FatalFn 
       reserve_client_(loop, make_client_model(ASSENT_STAMP_WRITES | ASSENT_USE_DISK_RESERVE),
                       nullptr, make_dispatch_handler()),
       local_client_(loop, make_client_model(), nullptr, make_dispatch_handler()),
-      storage_(loop, options.directory), machine_(storage_.read_machine()) {
+      storage_(loop, options.directory), machine_(storage_.take_machine()) {
     if (!options_.other_daemons.empty()) {
         std::string addresses = options_.socket;
         for (const std::string& address : options_.other_daemons) addresses += "," + address;
@@ -439,25 +439,26 @@ void LedgerReplica::save_snapshot(uint64_t snapshot, int fd) {
 
 void LedgerReplica::load_snapshot(uint64_t snapshot, int fd, uint64_t length, Position position) {
     if (has_unreported_writes_) report_applied();
-    storage_.load_snapshot(
-        fd, length, position,
-        [this, snapshot](std::unique_ptr<StateMachine> machine, const std::string& error) {
-            if (!machine) {
-                ASSENT_ERROR("cannot load a snapshot: {}", error);
-                (void)assent_snapshot_loaded(application_.get(), snapshot, error.c_str());
-                return;
-            }
-            machine->set_history(machine_->history());
-            storage_.discard_machine(std::exchange(machine_, std::move(machine)));
-            connect_machine();
-            parsed_entries_.clear();
-            ++state_.generation;
-            has_changed_ = true;
-            ASSENT_INFO("loaded a snapshot with {} keys at revision {}", store().key_count(),
-                        store().revision());
-            (void)assent_snapshot_loaded(application_.get(), snapshot, nullptr);
-            update_state();
-        });
+    const auto finish = [this, snapshot](std::unique_ptr<StateMachine> machine,
+                                         const std::string& error, bool is_fatal) {
+        if (!machine) {
+            ASSENT_ERROR("cannot load a snapshot: {}", error);
+            (void)assent_snapshot_loaded(application_.get(), snapshot, error.c_str());
+            if (is_fatal) fail(Failure(error));
+            return;
+        }
+        machine->set_history(machine_->history());
+        storage_.discard_machine(std::exchange(machine_, std::move(machine)));
+        connect_machine();
+        parsed_entries_.clear();
+        ++state_.generation;
+        has_changed_ = true;
+        ASSENT_INFO("loaded a snapshot with {} keys at revision {}", store().key_count(),
+                    store().revision());
+        (void)assent_snapshot_loaded(application_.get(), snapshot, nullptr);
+        update_state();
+    };
+    storage_.load_snapshot(fd, length, position, finish);
 }
 
 // ---- Requests
@@ -613,12 +614,7 @@ void LedgerReplica::save_if_requested() {
     next_save_us_ = raw_now_us() + kSaveIntervalUs;
     storage_.save_changes(*machine_, [this](const std::string& error) {
         run_guarded([&] {
-            if (!error.empty()) {
-                throw Failure(
-                    fmt::format("cannot save the store in {}: {}. Repair the disk or "
-                                "free space, and start assent-etcd again",
-                                options_.directory, error));
-            }
+            if (!error.empty()) throw Failure("cannot save the store: " + error);
             if (machine_->position().applied) report_applied();
             save_if_requested();
         });

@@ -1,5 +1,6 @@
 #include "etcd/replica/storage.h"
 
+#include "base/failure.h"
 #include "etcd/disk/snapshot.h"
 
 namespace assent::etcd {
@@ -18,12 +19,13 @@ std::string capture_error(const std::function<void()>& job) {
 
 }  // namespace
 
-Storage::Storage(Loop& loop, const std::string& directory)
-    : database_(directory), database_worker_(std::in_place, loop), snapshot_worker_(loop) {}
+Storage::Storage(Loop& loop, const std::string& directory, FaultInjector inject_fault)
+    : database_(directory, std::move(inject_fault)), database_worker_(std::in_place, loop),
+      snapshot_worker_(loop) {}
 
-std::unique_ptr<StateMachine> Storage::read_machine() {
+std::unique_ptr<StateMachine> Storage::take_machine() {
     saved_position_ = database_.position();
-    return std::make_unique<StateMachine>(database_.read(), saved_position_);
+    return std::make_unique<StateMachine>(database_.take_image(), saved_position_);
 }
 
 void Storage::save_changes(StateMachine& machine, DoneFn done) {
@@ -47,8 +49,9 @@ void Storage::save_changes(StateMachine& machine, DoneFn done) {
 
 void Storage::save_and_close(StateMachine& machine) {
     database_worker_.reset();
+    if (save_ && !save_->error.empty()) throw Failure(save_->error);
     // The database may already contain the snapshot, to which the changes do not belong.
-    if (loads_in_progress_ || (save_ && !save_->error.empty())) return;
+    if (loads_in_progress_) return;
     if (save_ && !save_->is_written) database_.write(save_->changes, save_->position);
     if (machine.position() != saved_position_)
         database_.write(machine.store().take_changes(), machine.position());
@@ -65,6 +68,7 @@ void Storage::load_snapshot(int fd, uint64_t length, const Position& position, L
     struct Load {
         std::unique_ptr<StateMachine> machine;
         std::string error;
+        bool is_fatal = false;
     };
     const auto load = std::make_shared<Load>();
     ++loads_in_progress_;
@@ -77,11 +81,12 @@ void Storage::load_snapshot(int fd, uint64_t length, const Position& position, L
                 database_.replace(image, position);
                 load->machine = std::move(machine);
             });
+            load->is_fatal = database_.has_failed();
         },
         [this, position, load, done = std::move(done)] {
             --loads_in_progress_;
             if (load->machine) saved_position_ = position;
-            done(std::move(load->machine), load->error);
+            done(std::move(load->machine), load->error, load->is_fatal);
         });
 }
 

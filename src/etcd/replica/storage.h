@@ -15,15 +15,16 @@ class Storage {
   public:
     // Receives a description of the error, or an empty string.
     using DoneFn = std::function<void(const std::string& error)>;
-    // `machine` is null if there is an error.
-    using LoadedFn =
-        std::function<void(std::unique_ptr<StateMachine> machine, const std::string& error)>;
+    // `machine` is null if there is an error. With `is_fatal`, the database has failed, and the
+    // program must exit.
+    using LoadedFn = std::function<void(std::unique_ptr<StateMachine> machine,
+                                        const std::string& error, bool is_fatal)>;
 
-    // Opens the database. Throws Failure.
-    Storage(Loop& loop, const std::string& directory);
+    // Loads the database. Blocks and throws Failure.
+    Storage(Loop& loop, const std::string& directory, FaultInjector inject_fault = {});
 
-    // Reads the database. Blocks and throws Failure.
-    std::unique_ptr<StateMachine> read_machine();
+    // Returns the loaded state. Call it only once. Throws Failure if the state is inconsistent.
+    std::unique_ptr<StateMachine> take_machine();
 
     // Returns the position that is durable.
     const Position& saved_position() const { return saved_position_; }
