@@ -1997,7 +1997,8 @@ cs_error_t assent_snapshot_loaded(assent_handle_t handle, uint64_t snapshot, con
  *
  * Compute the digest from the logical contents of the store only. Do not include the file or memory
  * layout. Do not include the applied index either, because it can differ on a node that was
- * restored from a snapshot.
+ * restored from a snapshot. If you change how the digest is computed, raise the `version` of the
+ * application, because only digests of the same version are compared.
  *
  * The daemons compare the digests. An application whose digest differs from that of the majority
  * has diverged. Its node accepts no more writes until its store is replaced. If the digests differ

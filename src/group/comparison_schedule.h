@@ -6,13 +6,14 @@
 #include <cstdint>
 
 #include "core/types.h"
+#include "group/typical_duration.h"
 
 namespace assent {
 
 class ComparisonSchedule {
   public:
     static constexpr int64_t kMinPauseUs = 3'000'000;
-    // The pause after a comparison is at least this many times as long as the comparison took, so
+    // The pause after a comparison is at least this many times its typical duration, so that
     // comparisons run for at most about 1 % of the time.
     static constexpr int64_t kPauseFactor = 100;
     // The interval between two comparisons, unless their duration requires a longer pause.
@@ -43,15 +44,18 @@ class ComparisonSchedule {
     }
     // Records how long this node took to compute its own digest.
     void record_duration(int64_t now_us, int64_t duration_us) {
-        not_before_us_ = std::max(not_before_us_, now_us + kPauseFactor * duration_us);
+        duration_.record(duration_us);
+        const int64_t typical_us = duration_.estimate_us();
+        not_before_us_ = std::max(not_before_us_, now_us + kPauseFactor * typical_us);
         idle_interval_us_ =
-            std::clamp(kIdlePauseFactor * duration_us, kIntervalUs, kMaxIdleIntervalUs);
+            std::clamp(kIdlePauseFactor * typical_us, kIntervalUs, kMaxIdleIntervalUs);
     }
 
   private:
     const uint64_t interval_entries_;
     bool is_requested_ = true;
     Index last_compared_index_;
+    TypicalDuration duration_;
     int64_t last_start_us_ = 0;
     int64_t not_before_us_ = 0;
     int64_t idle_interval_us_ = kIntervalUs;

@@ -15,10 +15,20 @@ void Digests::append_digest(pb::Forwarded& forwarded, Index index, const Digest&
     sent.set_value(digest.value);
     sent.set_span(span_);
     sent.set_history(digest.history_digest);
+    sent.set_version(digest.version);
+    sent.set_comparison_id(digest.comparison_id);
 }
 
-std::string Digests::add_local(Index index, uint64_t value) {
-    const Digest digest{value, core_.position_at(index).value_or(Position()).digest};
+void Digests::begin_comparison(Index index, uint64_t id) {
+    if (comparison_ids_.size() >= kMaxDigestsPerNode)
+        comparison_ids_.erase(comparison_ids_.begin());
+    comparison_ids_[index] = id;
+}
+
+std::string Digests::add_local(Index index, uint64_t value, uint32_t version) {
+    const auto comparison = comparison_ids_.find(index);
+    const Digest digest{value, core_.position_at(index).value_or(Position()).digest, version,
+                        comparison == comparison_ids_.end() ? 0 : comparison->second};
     store(self_, index, digest);
     pb::Forwarded forwarded;
     forwarded.set_group(group_);
@@ -34,7 +44,8 @@ std::string Digests::add_remote(NodeId from, const pb::Forwarded& forwarded) {
     for (const pb::StateDigest& digest : span_ ? forwarded.result_digests() : forwarded.digests()) {
         // A different span means that the sender uses a different digest interval.
         if (digest.span() != span_) continue;
-        store(from, Index(digest.index()), {digest.value(), digest.history()});
+        store(from, Index(digest.index()),
+              {digest.value(), digest.history(), digest.version(), digest.comparison_id()});
         if (divergence.empty()) divergence = check_divergence(Index(digest.index()));
     }
     return divergence;
@@ -81,6 +92,7 @@ std::optional<uint64_t> Digests::comparable_value(NodeId node, Index index) cons
     const Digest* own = find(self_);
     const Digest* other = find(node);
     if (!own || !other || !digests_agree(own->history_digest, other->history_digest)) return {};
+    if (own->version != other->version) return {};
     return other->value;
 }
 
@@ -99,6 +111,14 @@ std::string Digests::check_divergence(Index index) const {
     const std::optional<uint64_t> own = comparable_value(self_, index);
     const std::optional<uint64_t> majority = majority_value(index);
     if (!own || !majority || *own == *majority) return {};
+    const auto get_comparison = [&](NodeId node) {
+        return digests_by_node_.at(node).at(index).comparison_id;
+    };
+    const auto is_witness = [&](const Voter& voter) {
+        return comparable_value(voter.node, index) == majority &&
+               get_comparison(voter.node) == get_comparison(self_);
+    };
+    if (!is_majority(core_.config(), is_witness)) return {};
     // This text is stored on disk by ports::Ledger::record_divergence().
     return fmt::format("at index {}, the digest of its {} is {}, but a majority reports {}",
                        index.value, span_ == 0 ? "state" : "recent write results", hex(*own),

@@ -3,6 +3,10 @@
 // diverged if a majority reports a different digest. If digests differ and none has a majority, the
 // faulty node cannot be identified, and all nodes report a mismatch. Digests from before a node's
 // restart remain valid, because confirmed entries never change within one history.
+//
+// An upgrade can change the digest function. Digests of different application versions are therefore
+// not compared. An idle group is compared at the same index repeatedly, and only digests from the
+// same comparison prove a divergence, because the programs may have been replaced in between.
 #pragma once
 
 #include <map>
@@ -27,9 +31,11 @@ class Digests {
     Digests(uint64_t span, std::string group, NodeId self, ports::Peers& peers, const Core& core)
         : span_(span), group_(std::move(group)), self_(self), peers_(peers), core_(core) {}
 
+    // Assigns the later local digests at `index` to the comparison with the given ID.
+    void begin_comparison(Index index, uint64_t id);
     // Records a digest of the local application and sends it to the connected nodes. Returns a
     // description of the divergence if a majority has a different digest, or an empty string.
-    std::string add_local(Index index, uint64_t value);
+    std::string add_local(Index index, uint64_t value, uint32_t version = 0);
     // Records the digests that another node has sent. The return value is that of add_local().
     std::string add_remote(NodeId from, const pb::Forwarded& forwarded);
     // Sets the list of connected nodes. Newly connected nodes receive all local digests, because
@@ -47,7 +53,10 @@ class Digests {
   private:
     struct Digest {
         uint64_t value = 0;
-        uint64_t history_digest = 0;  // see StateDigest in peer.proto
+        // See StateDigest in peer.proto for these fields.
+        uint64_t history_digest = 0;
+        uint32_t version = 0;
+        uint64_t comparison_id = 0;
     };
     using DigestsByIndex = std::map<Index, Digest>;
 
@@ -55,7 +64,7 @@ class Digests {
     void store(NodeId node, Index index, const Digest& digest);
     std::string check_divergence(Index index) const;
     // Returns the digest that `node` computed at `index`. Returns nothing unless this node also has
-    // a digest at that index and both belong to the same history.
+    // a digest at that index and both belong to the same history and application version.
     std::optional<uint64_t> comparable_value(NodeId node, Index index) const;
     std::optional<uint64_t> majority_value(Index index) const;
 
@@ -68,6 +77,8 @@ class Digests {
     // The cluster to which the stored digests belong.
     ClusterId cluster_;
     std::map<NodeId, DigestsByIndex> digests_by_node_;
+    // The ID of the latest comparison at each recent index.
+    std::map<Index, uint64_t> comparison_ids_;
 };
 
 }  // namespace assent

@@ -403,7 +403,8 @@ void Group::on_forwarded(NodeId from, const pb::Forwarded& forwarded) {
     if (skip_poll_ && (forwarded.write_progress_at() || forwarded.has_write_progress()))
         return skip_poll_->handle_forwarded(from, forwarded);
     if (forwarded.compare_at()) {
-        if (from == master()) join_comparison(Index(forwarded.compare_at()));
+        if (from == master())
+            join_comparison(Index(forwarded.compare_at()), forwarded.comparison_id());
         return;
     }
     const bool is_digest_message =
@@ -544,7 +545,8 @@ void Group::on_query_interrupted(Token token) {
 }
 
 void Group::on_digest(Index index, uint64_t digest) {
-    record_divergence(digests_.add_local(index, digest));
+    const uint32_t version = attached_ ? attached_->application_version() : 0;
+    record_divergence(digests_.add_local(index, digest, version));
 }
 
 void Group::on_results_digest(Index index, uint64_t digest) {
@@ -576,13 +578,15 @@ void Group::start_comparison_if_due(int64_t now_us) {
     pb::Forwarded forwarded;
     forwarded.set_group(name());
     forwarded.set_compare_at(last.value);
+    forwarded.set_comparison_id(uint64_t(now_us));
     for (NodeId node : connections_) peers_.forward(node, forwarded.SerializeAsString());
-    join_comparison(last);
+    join_comparison(last, forwarded.comparison_id());
 }
 
-void Group::join_comparison(Index index) {
+void Group::join_comparison(Index index, uint64_t id) {
     if (!comparison_schedule_.is_enabled()) return;
     comparison_schedule_.record_start(ports_.clock.raw_us(), index);
+    digests_.begin_comparison(index, id);
     host_->compare_at(index);
 }
 

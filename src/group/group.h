@@ -204,7 +204,7 @@ class Group : private Core, private HostListener {
     void record_divergence(const std::string& reason);
     void log_mismatch();
     void start_comparison_if_due(int64_t now_us);
-    void join_comparison(Index index);
+    void join_comparison(Index index, uint64_t id);
     void identify_bottleneck(const Latencies& application, int64_t now_us, pb::GroupReport& report);
     void log_bottleneck(NodeId node, const std::string& reason);
     void arm_timer();

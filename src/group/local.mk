@@ -38,6 +38,7 @@ group_sources = \
 	src/group/snapshots.cc src/group/snapshots.h src/group/snapshot_window.h \
 	src/group/status.cc src/group/status.h \
 	src/group/timings.cc src/group/timings.h \
+	src/group/typical_duration.h \
 	src/group/watches.cc src/group/watches.h
 
 # A separate library, because tests of the core need the descriptions without the rest of the group.

@@ -382,11 +382,13 @@ TEST(ComparisonScheduleTest, PausesInProportionToDuration) {
     EXPECT_FALSE(schedule.is_due(10 * kSecond, Index(100)));
     EXPECT_TRUE(schedule.is_due(60 * kSecond, Index(2)));
     EXPECT_TRUE(schedule.is_due(60 * kSecond, Index(1)));
+    schedule.record_duration(0, 50 * kSecond);
+    EXPECT_TRUE(schedule.is_due(60 * kSecond, Index(1))) << "one slow comparison must not count";
     schedule.record_duration(kSecond / 10, kSecond / 10);
     EXPECT_TRUE(schedule.is_due(60 * kSecond, Index(2)));
     EXPECT_FALSE(schedule.is_due(99 * kSecond, Index(1)));
     EXPECT_TRUE(schedule.is_due(100 * kSecond, Index(1)));
-    schedule.record_duration(2 * kSecond, 2 * kSecond);
+    for (int i = 0; i < 2; ++i) schedule.record_duration(2 * kSecond, 2 * kSecond);
     schedule.request();
     EXPECT_FALSE(schedule.is_due(201 * kSecond, Index(500)));
     EXPECT_TRUE(schedule.is_due(202 * kSecond, Index(1)));

@@ -46,8 +46,8 @@ class DigestsTest : public testing::Test {
     void note(uint32_t node, const std::string& reason) {
         if (!reason.empty()) diverged_[node] = reason;
     }
-    void report_digest(uint32_t node, uint64_t index, uint64_t value) {
-        note(node, nodes_.at(node)->digests.add_local(Index(index), value));
+    void report_digest(uint32_t node, uint64_t index, uint64_t value, uint32_t version = 0) {
+        note(node, nodes_.at(node)->digests.add_local(Index(index), value, version));
     }
 };
 
@@ -190,6 +190,33 @@ TEST_F(DigestsTest, IgnoresDigestsFromAnotherHistory) {
     }
     EXPECT_TRUE(diverged_.empty());
     EXPECT_FALSE(nodes_.at(1)->digests.mismatch());
+}
+
+TEST_F(DigestsTest, ComparesOnlyApplicationsOfTheSameVersion) {
+    open(3);
+    for (uint32_t n = 1; n <= 3; ++n) report_digest(n, 8, 0xabc, 1);
+    for (uint32_t n = 1; n <= 2; ++n) {
+        report_digest(n, 8, 0xdef, 2);
+        EXPECT_TRUE(diverged_.empty());
+        for (const auto& [id, node] : nodes_) EXPECT_FALSE(node->digests.mismatch());
+    }
+    report_digest(3, 8, 0xbad, 2);
+    EXPECT_EQ(diverged_.count(3), 1u);
+}
+
+// All applications of an idle group are replaced by a program with another digest function.
+TEST_F(DigestsTest, DigestsOfAnEarlierComparisonProveNoDivergence) {
+    open(3);
+    const auto compare = [this](uint64_t id, const std::vector<uint64_t>& values) {
+        for (const auto& [n, node] : nodes_) node->digests.begin_comparison(Index(8), id);
+        for (uint32_t n = 1; n <= 3; ++n) report_digest(n, 8, values[n - 1]);
+    };
+    compare(1, {0xabc, 0xabc, 0xabc});
+    compare(2, {0xdef, 0xdef, 0xdef});
+    EXPECT_TRUE(diverged_.empty());
+    compare(3, {0xbad, 0xdef, 0xdef});
+    EXPECT_EQ(diverged_.size(), 1u);
+    EXPECT_EQ(diverged_.count(1), 1u);
 }
 
 }  // namespace

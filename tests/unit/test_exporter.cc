@@ -102,6 +102,13 @@ TEST(ExporterMetrics, ReportsReplicationModeOnlyIfTheDaemonDoes) {
     EXPECT_HAS(text, R"(assent_replication_fallbacks_total{group="kv",reason="silent"} 2)");
 }
 
+TEST(ExporterMetrics, ReportsOverdueCheckpoint) {
+    EXPECT_HAS(render_open_metrics(healthy_status()),
+               "\nassent_checkpoint_overdue{group=\"kv\"} 0\n");
+    EXPECT_HAS(render_open_metrics(status_with(R"({"/application/checkpoint_overdue": true})")),
+               "\nassent_checkpoint_overdue{group=\"kv\"} 1\n");
+}
+
 TEST(ExporterMetrics, OmitsUnknownValues) {
     const std::string text =
         render_open_metrics(status_with(R"({"/voters/1/lag": null, "/voters/2/present": false})"));

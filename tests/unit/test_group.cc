@@ -62,15 +62,20 @@ class HostedGroupTest : public testing::Test, public test::FakeEnvironment {
     std::vector<pb::ToApplication::Role> roles_;
     std::vector<Message> sent_;  // Messages sent to peers.
     std::vector<pb::Reply> replies_;
+    std::vector<pb::Forwarded> forwarded_;
+    uint64_t digest_index_ = 0;
 
     using test::FakeEnvironment::send;
     void send(const std::vector<NodeId>&, std::string bytes) override {
         sent_.push_back(std::move(wire::decode_message(bytes)->message));
     }
-    bool forward(NodeId, std::string) override { return true; }
+    bool forward(NodeId, std::string bytes) override {
+        return forwarded_.emplace_back().ParseFromString(bytes);
+    }
     void send(uint64_t session, pb::ToApplication&& message) override {
         EXPECT_EQ(session, kSession);
         if (message.has_role()) roles_.push_back(message.role());
+        if (message.has_digest()) digest_index_ = message.digest().index();
     }
     void reply(uint64_t, const pb::Reply& reply) override { replies_.push_back(reply); }
     void close(uint64_t, pb::Code, const std::string& reason) override { FAIL() << reason; }
@@ -82,6 +87,7 @@ class HostedGroupTest : public testing::Test, public test::FakeEnvironment {
         options.state_dir = "/nonexistent/jobs";
         options.attached = true;
         options.user = user;
+        options.digest_interval = 1;
         options.node = NodeId(1);
         options.ledger_segment_bytes = 64 << 10;
         hosted_ =
@@ -91,7 +97,10 @@ class HostedGroupTest : public testing::Test, public test::FakeEnvironment {
     void SetUp() override {
         open("");
         pb::AttachReply reply;
-        group_->on_attach({kSession, 1, "the application"}, pb::Attach(), reply);
+        pb::Attach attach;
+        attach.set_version(7);
+        attach.set_digests(true);
+        group_->on_attach({kSession, 1, "the application"}, attach, reply);
         ASSERT_EQ(reply.code(), pb::DONE) << reply.reason();
         group_->on_attached(kSession);
     }
@@ -171,6 +180,24 @@ TEST_F(HostedGroupTest, LastNodeLeavesImmediately) {
     bool left = false;
     group_->leave([&left] { left = true; });
     EXPECT_TRUE(left);
+}
+
+TEST_F(HostedGroupTest, DigestNamesItsComparisonAndTheVersionOfTheApplication) {
+    group_->on_event(event::NodeList{{{NodeId(1), 1}}});
+    group_->on_event(event::View{RingId{NodeId(1), 4}, {NodeId(1)}, {NodeId(1)}});
+    group_->on_event(event::Quorum{true});
+    group_->on_connections({NodeId(2)});
+    test::run_until(loop_, [this] { return digest_index_ != 0; });
+    ASSERT_FALSE(forwarded_.empty());
+    const uint64_t id = forwarded_.back().comparison_id();
+    EXPECT_NE(id, 0u);
+    pb::FromApplication response;
+    response.mutable_digest()->set_index(digest_index_);
+    group_->on_application_message(kSession, std::move(response));
+    test::run_until(loop_, [this] { return forwarded_.back().digests_size() != 0; });
+    ASSERT_EQ(forwarded_.back().digests_size(), 1);
+    EXPECT_EQ(forwarded_.back().digests(0).comparison_id(), id);
+    EXPECT_EQ(forwarded_.back().digests(0).version(), 7u);
 }
 
 TEST_F(HostedGroupTest, RepliesImmediatelyToRequestsThatNeedOnlyLocalState) {

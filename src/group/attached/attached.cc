@@ -741,10 +741,7 @@ void AttachedHost::process_replies() {
     for (Token token : std::exchange(interrupted_queries_, {}))
         listener_.on_query_interrupted(token);
     for (const Replies::Digest& digest : replies.digests) {
-        // The shorter of two durations counts, because a single one may include a pause of the
-        // application, which would suspend the comparisons for much longer.
-        const int64_t previous_us = std::exchange(last_digest_duration_us_, digest.duration_us);
-        listener_.on_digest_duration(std::min(previous_us, digest.duration_us));
+        listener_.on_digest_duration(digest.duration_us);
         listener_.on_digest(digest.index, digest.value);
     }
     for (const auto& reply : replies.responses) {

@@ -111,6 +111,8 @@ class AttachedHost final : public ApplicationHost {
     void forget(Token token) override;
     bool needs_snapshot() const override;
     void compare_at(Index index) override;
+    // Returns Attach.version of the most recent session.
+    uint32_t application_version() const { return version_; }
     void flush() override;
     void tick(int64_t now_us) override;
     void maybe_request_checkpoint(bool is_ledger_held, int64_t now_us) override;
@@ -215,7 +217,6 @@ class AttachedHost final : public ApplicationHost {
     bool is_master_ = false;
     Epoch epoch_;
     int64_t last_ping_us_ = 0;
-    int64_t last_digest_duration_us_ = 0;
     int64_t next_gap_check_us_ = 0;
     // Whether the current session's application supports CheckpointRequest.
     bool supports_checkpoints_ = false;

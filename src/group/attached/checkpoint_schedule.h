@@ -10,9 +10,9 @@
 #pragma once
 
 #include <algorithm>
-#include <utility>
 
 #include "group/ports.h"
+#include "group/typical_duration.h"
 
 namespace assent::attached {
 
@@ -54,9 +54,7 @@ class CheckpointSchedule {
             // The cost of a checkpoint is limited, because most of a long wait is probably a fault.
             const int64_t duration_us = std::min(now_us - sent_us_, kTimeoutUs);
             pause_until_us_ = now_us + kPauseFactor * duration_us;
-            // A single slow checkpoint may be a fault, and must not suspend the routine ones.
-            typical_duration_us_ =
-                std::min(duration_us, std::exchange(last_duration_us_, duration_us));
+            duration_.record(duration_us);
             requested_ = Index();
             is_overdue_ = false;
             // The ledger's statistics do not reflect the new durable index yet.
@@ -90,7 +88,7 @@ class CheckpointSchedule {
         const Index droppable = std::min(input.ledger.compaction_point, input.last_write);
         if (input.ledger.exceeds_retention && durable_ < droppable) return droppable;
         const int64_t limit_us =
-            std::max(kMaxUnsavedUs, kRoutinePauseFactor * typical_duration_us_);
+            std::max(kMaxUnsavedUs, kRoutinePauseFactor * duration_.estimate_us());
         return now_us - unsaved_since_us_ >= limit_us ? input.last_write : Index();
     }
 
@@ -110,9 +108,7 @@ class CheckpointSchedule {
     Index durable_;
     // When the durable index last advanced or included all writes, or 0 before the first call.
     int64_t unsaved_since_us_ = 0;
-    int64_t last_duration_us_ = 0;
-    // The shorter of the last two durations.
-    int64_t typical_duration_us_ = 0;
+    TypicalDuration duration_;
     int64_t sent_us_ = 0;
     int64_t deadline_us_ = 0;
     int64_t pause_until_us_ = 0;
