@@ -81,6 +81,13 @@ TEST(Status, ShowsOnlyReportedVersions) {
     EXPECT_FALSE(members["voters"][2].contains("version"));
 }
 
+TEST(Status, ReportsOverdueCheckpoint) {
+    GroupStatus s = sample();
+    EXPECT_FALSE(Json::parse(status_json(s))["application"].contains("checkpoint_overdue"));
+    s.application.is_checkpoint_overdue = true;
+    EXPECT_EQ(Json::parse(status_json(s))["application"]["checkpoint_overdue"], true);
+}
+
 TEST(Status, JsonHasDocumentedFields) {
     Json j = Json::parse(status_json(sample()));
     EXPECT_EQ(keys_of(j),
