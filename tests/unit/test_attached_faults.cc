@@ -198,7 +198,7 @@ TEST_F(AttachedTest, CrashOnConfirmedWriteDoesNotRejectIt) {
     }
     EXPECT_TRUE(rejected_.empty());
     EXPECT_NE(host_->status().reason.find(
-                  "crashed 4 times while processing the confirmed write at index 1"),
+                  "crashed 3 times while processing the confirmed write at index 1"),
               std::string::npos);
 }
 
@@ -267,7 +267,7 @@ TEST_F(AttachedTest, RepeatedCrashesIdentifyTheConfirmedWrite) {
         FakeApplication& app = attach(0, pid);
         EXPECT_EQ(app.take_messages().size(), 4u);
         crash(app);
-        EXPECT_PRED_FORMAT2(testing::IsSubstring, "one of the confirmed writes at indexes 1 to 4",
+        EXPECT_PRED_FORMAT2(testing::IsSubstring, "the confirmed writes at indexes 1 to 4",
                             host_->status().reason);
     }
     FakeApplication& app = attach(0, 103);
@@ -282,6 +282,39 @@ TEST_F(AttachedTest, RepeatedCrashesIdentifyTheConfirmedWrite) {
     EXPECT_EQ(next.take_messages(), (Strings{"confirm 1 write 1", "confirm 2 write 2"}));
     send_applied(next, 2, 0);
     EXPECT_EQ(next.take_messages(), Strings{"confirm 3 write 3"});
+}
+
+TEST_F(AttachedTest, SkippedWriteIsWithheldAndThenDeliveredAsCancelled) {
+    for (uint64_t index = 1; index <= 3; ++index) append(write_at(index));
+    decide(3);
+    withheld_index = Index(2);
+    FakeApplication& app = attach(0);
+    EXPECT_EQ(app.take_messages(), Strings{"confirm 1 write 1"});
+    const auto skip = std::make_shared<Entry>();
+    skip->index = Index(4);
+    skip->kind = EntryKind::skip;
+    skip->skip = {Index(2)};
+    all_directives = {skip};
+    withheld_index = Index();
+    host_->flush();
+    EXPECT_EQ(app.take_messages(),
+              (Strings{"cancel 2 an operator has skipped this write", "confirm 3 write 3"}));
+}
+
+TEST_F(AttachedTest, WriteCountsAsPossiblyAppliedUntilTheStoreProvesOtherwise) {
+    const auto state = [this] { return host_->report_write_progress(Index(1)).state(); };
+    append(write_at(1));
+    EXPECT_EQ(state(), pb::WriteProgress::POSSIBLY_APPLIED) << "the daemon has just started";
+    FakeApplication& app = attach(0);
+    EXPECT_EQ(state(), pb::WriteProgress::NOT_APPLIED);
+    decide(1);
+    EXPECT_EQ(state(), pb::WriteProgress::IN_PROGRESS);
+    send_applied(app, 1, 0);
+    EXPECT_EQ(state(), pb::WriteProgress::APPLIED);
+    crash(app);
+    EXPECT_EQ(state(), pb::WriteProgress::POSSIBLY_APPLIED);
+    host_->handle_skip_appended(Index(1));
+    EXPECT_EQ(invalid_from, Index(1));
 }
 
 TEST_F(AttachedTest, QueryThatWasRunningDuringACrashIsNotRepeated) {

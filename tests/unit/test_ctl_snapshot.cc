@@ -63,7 +63,7 @@ TEST_F(SnapshotFile, ReadsBackWrittenSnapshot) {
 TEST_F(SnapshotFile, RefusesOtherFormatVersions) {
     write();
     std::string file = contents();
-    file[8] = char(kSnapshotVersion - 1);
+    file[8] = char(kMinSnapshotVersion - 1);
     EXPECT_NE(error_of(file).find("with the older version"), std::string::npos);
     file[8] = char(kSnapshotVersion + 1);
     EXPECT_NE(error_of(file).find("with the newer version"), std::string::npos);
