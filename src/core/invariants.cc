@@ -20,6 +20,8 @@ bool is_same_entry(const Entry& a, const Entry& b) {
         return false;
     if (!(a.cancel == b.cancel) || a.announced != b.announced || !a.config != !b.config)
         return false;
+    if (a.fencing_number != b.fencing_number || a.skip != b.skip || a.stamp != b.stamp)
+        return false;
     return !a.config || *a.config == *b.config;
 }
 

@@ -141,10 +141,10 @@ ApplicationHost::Refusal ApplicationHost::check_snapshot_history(
                     "cluster to this snapshot, see 'Restoring a snapshot' in assentd(8)",
                     restore.index)};
     }
-    if (may_contain_skipped_write(core_, restore.point)) {
+    if (!has_same_skips(core_, restore.point)) {
         return {pb::BAD_CONFIGURATION,
-                "the snapshot may contain a write that was later skipped with 'assentctl skip'. "
-                "Save a new snapshot on another node"};
+                "the snapshot and this node's ledger differ in the writes that were skipped with "
+                "'assentctl skip'. Save a new snapshot on another node"};
     }
     // The entry need not be decided yet, because deciding it may require the restored application.
     if (ledger_contains(core_, restore.point)) return {};

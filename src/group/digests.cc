@@ -6,6 +6,7 @@
 #include "core/digest.h"
 #include "core/quorum.h"
 #include "group/hex.h"
+#include "group/history.h"
 
 namespace assent {
 
@@ -27,7 +28,9 @@ void Digests::begin_comparison(Index index, uint64_t id) {
 
 std::string Digests::add_local(Index index, uint64_t value, uint32_t version) {
     const auto comparison = comparison_ids_.find(index);
-    const Digest digest{value, core_.position_at(index).value_or(Position()).digest, version,
+    const uint64_t history_digest =
+        core_.position_at(index).value_or(Position()).digest ^ compute_skip_digest(core_, index);
+    const Digest digest{value, history_digest, version,
                         comparison == comparison_ids_.end() ? 0 : comparison->second};
     store(self_, index, digest);
     pb::Forwarded forwarded;

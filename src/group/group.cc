@@ -185,10 +185,7 @@ void Group::invalidate_outdated_store(const Update& update) {
                                          ? update.persist->compaction_point->position.index
                                          : update.first_invalidated_index;
     if (first_undone_index) attached_->handle_undone_entries(first_undone_index);
-    if (!update.persist) return;
-    for (const EntryPtr& entry : update.persist->append) {
-        if (entry->kind == EntryKind::skip) attached_->handle_skip_appended(entry->skip.index);
-    }
+    attached_->track_skip_entries();
 }
 
 // A master has every confirmed entry, so the last index of any master suffices. The lowest one is

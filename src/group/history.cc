@@ -6,6 +6,17 @@
 
 namespace assent {
 
+namespace {
+
+// Returns whether the cluster was bootstrapped from a snapshot that ends at `index`.
+bool is_origin(const Core& core, Index index) {
+    if (core.configs().empty()) return false;
+    const Entry& first = *core.configs().front();
+    return first.index == index && first.config->ancestor.last_index == index;
+}
+
+}  // namespace
+
 // Compaction keeps the first CONFIG entry of every cluster.
 ClusterId find_cluster_id(const Core& core, Index index) {
     const std::vector<EntryPtr>& configs = core.configs();
@@ -36,12 +47,8 @@ bool ledger_contains(const Core& core, const pb::HistoryPoint& point) {
     if (!local) return false;
     // A ledger that was bootstrapped from a snapshot represents the entries in that snapshot as
     // epoch 0 without a digest. Its first CONFIG has the index and the digest of the snapshot.
-    if (!core.configs().empty()) {
-        const Entry& first = *core.configs().front();
-        const bool is_origin =
-            first.index == local->index && first.config->ancestor.last_index == first.index;
-        if (is_origin) return digests_agree(first.digest, point.digest());
-    }
+    if (is_origin(core, local->index))
+        return digests_agree(core.configs().front()->digest, point.digest());
     const bool is_local_unknown = !local->epoch && !local->digest;
     const bool is_point_unknown = !point.epoch() && !point.digest();
     if (is_local_unknown || is_point_unknown) return true;
@@ -52,10 +59,7 @@ bool ledger_contains(const Core& core, const pb::HistoryPoint& point) {
 pb::HistoryPoint make_snapshot_point(const Core& core, Index index) {
     pb::HistoryPoint point = history_point(core, index);
     point.set_fencing_number(core.last_fencing_number());
-    for (const EntryPtr& entry : core.directives()) {
-        if (entry->kind == EntryKind::skip && entry->index <= core.stored())
-            point.set_last_skip(entry->index.value);
-    }
+    point.set_skip_digest(compute_skip_digest(core, index));
     return point;
 }
 
@@ -93,12 +97,18 @@ bool is_skipped(const Core& core, WriteStep target) {
     return std::ranges::count(find_skipped_steps(core, target.index), target.step) != 0;
 }
 
-bool may_contain_skipped_write(const Core& core, const pb::HistoryPoint& point) {
-    const Index last_obeyed(std::max(point.index(), point.last_skip()));
-    return std::ranges::any_of(core.directives(), [&](const EntryPtr& entry) {
-        return entry->kind == EntryKind::skip && entry->index > last_obeyed &&
-               entry->skip.index.value <= point.index();
-    });
+uint64_t compute_skip_digest(const Core& core, Index index) {
+    uint64_t digest = 0;
+    for (const EntryPtr& entry : core.directives()) {
+        if (entry->kind == EntryKind::skip && entry->skip.index <= index && index < entry->index)
+            digest ^= entry->digest;
+    }
+    return digest;
+}
+
+bool has_same_skips(const Core& core, const pb::HistoryPoint& point) {
+    const Index index(point.index());
+    return is_origin(core, index) || point.skip_digest() == compute_skip_digest(core, index);
 }
 
 HistoryMatch match_history(const Core& core, Index decided, const pb::HistoryPoint& point) {

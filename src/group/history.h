@@ -40,8 +40,11 @@ ClusterId find_current_history_id(const Core& core);
 // stands for the whole write.
 std::vector<uint32_t> find_skipped_steps(const Core& core, Index index);
 bool is_skipped(const Core& core, WriteStep target);
-// Returns whether the snapshot at `point` may contain the effects of a skipped write or step.
-bool may_contain_skipped_write(const Core& core, const pb::HistoryPoint& point);
+// Identifies the SKIP entries that follow `index` but affect the state at `index`. Returns 0 if
+// there are none.
+uint64_t compute_skip_digest(const Core& core, Index index);
+// Returns whether the snapshot at `point` omits exactly the writes and steps that this ledger skips.
+bool has_same_skips(const Core& core, const pb::HistoryPoint& point);
 
 // Compares `point` with the entries up to `decided`, which never change.
 HistoryMatch match_history(const Core& core, Index decided, const pb::HistoryPoint& point);

@@ -332,8 +332,8 @@ void PeerSnapshots::deliver_buffered_chunks() {
 void PeerSnapshots::try_install() {
     if (is_from_other_history())
         return fail("the snapshot contains writes from an abandoned history");
-    if (may_contain_skipped_write(core_, incoming_->point))
-        return fail("the snapshot may contain a write that an operator has skipped");
+    if (!has_same_skips(core_, incoming_->point))
+        return fail("the snapshot and this node's ledger differ in their skipped writes");
     if (!incoming_->buffered_chunks.empty()) return;  // tick() retries
     const Position& end = incoming_->end;
     const bool ledger_has_last_entry =

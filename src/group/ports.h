@@ -166,9 +166,9 @@ class Ledger {
     // empty string clears the record.
     virtual void record_divergence(const std::string& reason) = 0;
     // Persistently records that an attached application's store contains entries of an abandoned
-    // history, starting at index `from`. A value of 0 clears the record. The record is durable when
-    // this function returns, unless the disk is full.
-    virtual void record_invalid_from(Index from) = 0;
+    // history, starting at index `from`. A value of 0 clears the record. Returns whether the record
+    // is durable; a full disk can prevent that.
+    virtual bool record_invalid_from(Index from) = 0;
     // Stores the gap in the background, in place of the previous gap. The caller retries if
     // recorded_gap() does not change.
     virtual void record_gap(const WriteGap& gap) = 0;

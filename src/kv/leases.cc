@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <iterator>
 
+#include "core/fencing_number.h"
 #include "kv/format.h"
 
 namespace assent::kv {
@@ -45,7 +46,7 @@ void Leases::load() {
     std::string encoded_base;
     const uint64_t saved_base =
         store_.get(kFencingBaseKey, encoded_base) ? read_number(encoded_base).value_or(0) : 0;
-    restored_fencing_base_ = saved_base >> 1;
+    restored_fencing_base_ = saved_base ? (saved_base >> 1) + kGapForLostEntries : 0;
     const std::string leases(kLeasePrefix), keys(kLeasedKeyPrefix);
     store_.scan(leases, prefix_end(leases), [this](std::string_view, std::string_view value) {
         pb::KvLease lease;

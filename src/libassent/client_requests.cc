@@ -52,6 +52,12 @@ size_t payload_size(const pb::Request& request) {
     return request.write().data().size() + request.read().query().size();
 }
 
+// A second move could select an unintended master, and a second history would disturb the clients
+// of the application again.
+bool is_repeatable(const pb::Request& request) {
+    return !request.has_move_master() && !request.has_new_history();
+}
+
 }  // namespace
 
 ClientRequests::ClientRequests(Reactor& reactor, DaemonSession& session, Policy rules,
@@ -312,10 +318,8 @@ void ClientRequests::on_down(bool is_permanent) {
             pending.code = session_.code();
             pending.reason = session_.reason();
         }
-        // A request to move the master is never repeated, because a second move could select an
-        // unintended node.
         const bool must_not_repeat =
-            pending.repeat == AllowRetry::no || pending.request.has_move_master();
+            pending.repeat == AllowRetry::no || !is_repeatable(pending.request);
         // A write that a master may have received waits for its deadline, because the group may
         // become available again.
         if ((sent && must_not_repeat) || (is_permanent && !pending.may_have_taken_effect))
@@ -400,7 +404,7 @@ void ClientRequests::fail_over_if_unavailable(const pb::Reply& reply, Time now) 
     const auto delays_failover = [in_grace_period](const auto& item) {
         const Pending& pending = item.second;
         return pending.is_in_flight && (in_grace_period || pending.repeat == AllowRetry::no ||
-                                        pending.request.has_move_master());
+                                        !is_repeatable(pending.request));
     };
     if (std::any_of(table_.begin(), table_.end(), delays_failover)) return;
     unavailable_since_ = Time();

@@ -95,6 +95,9 @@ void Incidents::run_crashing_write() {
             return crashed_nodes_.contains(node.id()) || node.replica().applied() >= target_.index;
         });
     });
+    // These writes separate the SKIP entry from its target, so that a node fetches them separately.
+    for (uint64_t count = world_.random().below(60); count > 0; --count)
+        send(world_.any_node(), make_write());
     if (crashed_nodes_.size() == world_.size()) {
         retry("the lease clocks to stop", [this] {
             return are_all_nodes([](Node& node) { return !node.replica().can_accept_renewals(); });

@@ -174,7 +174,10 @@ class Node : private ports::Clients,
     Index first() const override { return disk_.first(); }
     void release(Index applied) override { disk_.release(applied); }
     void record_divergence(const std::string& reason) override;
-    void record_invalid_from(Index from) override { invalid_from_ = from; }
+    bool record_invalid_from(Index from) override {
+        invalid_from_ = from;
+        return true;
+    }
     void request_quarantine(const std::string& reason) override;
     void record_gap(const ports::WriteGap& gap) override { write_gap_ = gap; }
     ports::WriteGap recorded_gap() const override { return write_gap_; }

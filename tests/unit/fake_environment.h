@@ -139,6 +139,7 @@ class FakeEnvironment : public Core,
     ClusterId cluster_id{1, 2};
     Index first_index{1};
     Index released;
+    bool can_record_invalid_from = true;
     // The value that was last passed to record_invalid_from().
     Index invalid_from;
     Index compaction_point_index;
@@ -200,7 +201,19 @@ class FakeEnvironment : public Core,
         });
     }
     void record_divergence(const std::string&) override {}
-    void record_invalid_from(Index from) override { invalid_from = from; }
+    // Adds a SKIP entry at `index` for the whole write at `target`.
+    void add_skip_entry(uint64_t index, uint64_t target) {
+        const auto entry = std::make_shared<Entry>();
+        entry->index = Index(index);
+        entry->kind = EntryKind::skip;
+        entry->skip = {Index(target)};
+        entry->digest = index << 32;
+        all_directives.push_back(entry);
+    }
+    bool record_invalid_from(Index from) override {
+        invalid_from = from;
+        return can_record_invalid_from;
+    }
     void request_quarantine(const std::string&) override {}
     void record_gap(const ports::WriteGap& gap) override { requested_gap = gap; }
     ports::WriteGap recorded_gap() const override { return durable_gap; }

@@ -1,5 +1,7 @@
 // Tests attached applications that may not attach, violate the protocol, crash, or are slow or
 // hung.
+#include "base/failure.h"
+#include "group/history.h"
 #include "attached_support.h"
 
 namespace assent::test {
@@ -290,11 +292,7 @@ TEST_F(AttachedTest, SkippedWriteIsWithheldAndThenDeliveredAsCancelled) {
     withheld_index = Index(2);
     FakeApplication& app = attach(0);
     EXPECT_EQ(app.take_messages(), Strings{"confirm 1 write 1"});
-    const auto skip = std::make_shared<Entry>();
-    skip->index = Index(4);
-    skip->kind = EntryKind::skip;
-    skip->skip = {Index(2)};
-    all_directives = {skip};
+    add_skip_entry(4, 2);
     withheld_index = Index();
     host_->flush();
     EXPECT_EQ(app.take_messages(),
@@ -313,8 +311,61 @@ TEST_F(AttachedTest, WriteCountsAsPossiblyAppliedUntilTheStoreProvesOtherwise) {
     EXPECT_EQ(state(), pb::WriteProgress::APPLIED);
     crash(app);
     EXPECT_EQ(state(), pb::WriteProgress::POSSIBLY_APPLIED);
-    host_->handle_skip_appended(Index(1));
+}
+
+TEST_F(AttachedTest, SkipDiscardsTheStateAndTheResultsThatFollowTheWrite) {
+    FakeApplication& app = attach(0);
+    for (uint64_t index = 1; index <= 2; ++index) append(write_at(index));
+    decide(2);
+    send_applied(app, 2, 0, "two");
+    add_skip_entry(3, 1);
+    host_->track_skip_entries();
     EXPECT_EQ(invalid_from, Index(1));
+    host_->look_up_result(Token(1), Index(2));
+    host_->flush();
+    EXPECT_TRUE(responses_[1].starts_with("error:")) << responses_[1];
+}
+
+TEST_F(AttachedTest, LostSkipEntryInvalidatesTheStateThatObeyedIt) {
+    FakeApplication& app = attach(0);
+    for (uint64_t index = 1; index <= 2; ++index) append(write_at(index));
+    add_skip_entry(3, 1);
+    host_->track_skip_entries();
+    decide(2);
+    send_applied(app, 2, 0);
+    EXPECT_EQ(invalid_from, Index());
+    all_directives.clear();
+    host_->track_skip_entries();
+    EXPECT_EQ(invalid_from, Index(1));
+}
+
+TEST_F(AttachedTest, SkipEntryIsNotWrittenUnlessTheInvalidationIsDurable) {
+    can_record_invalid_from = false;
+    add_skip_entry(3, 1);
+    EXPECT_THROW(host_->track_skip_entries(), Failure);
+}
+
+TEST_F(AttachedTest, CompactedLedgerAllowsAReplayOnlyFromAKnownStore) {
+    const auto can_replay = [this] { return host_->report_write_progress(Index(9)).can_replay(); };
+    EXPECT_TRUE(can_replay());
+    first_index = Index(5);
+    EXPECT_FALSE(can_replay());
+    crash(attach(6));
+    EXPECT_TRUE(can_replay());
+    host_->handle_undone_entries(Index(6));
+    EXPECT_FALSE(can_replay());
+}
+
+TEST_F(AttachedTest, SnapshotMustObeyExactlyTheSkipEntriesOfTheLedger) {
+    const pb::HistoryPoint earlier = make_snapshot_point(*this, Index(1));
+    const pb::HistoryPoint with_write = make_snapshot_point(*this, Index(2));
+    add_skip_entry(4, 2);
+    const pb::HistoryPoint without_write = make_snapshot_point(*this, Index(2));
+    EXPECT_TRUE(has_same_skips(*this, earlier));
+    EXPECT_FALSE(has_same_skips(*this, with_write));
+    EXPECT_TRUE(has_same_skips(*this, without_write));
+    all_directives.clear();
+    EXPECT_FALSE(has_same_skips(*this, without_write));
 }
 
 TEST_F(AttachedTest, QueryThatWasRunningDuringACrashIsNotRepeated) {

@@ -89,7 +89,7 @@ class EchoServer {
             if (!request.has_identity()) requests_.push_back(request);
             const std::string& data = request.write().data();
             if (data == "later") return;
-            if (data == "drop" || request.has_move_master())
+            if (data == "drop" || request.has_move_master() || request.has_new_history())
                 return server->close(info.id, pb::OTHER_ERROR, "dropped");
             pb::Reply reply;
             reply.set_id(request.id());
@@ -431,15 +431,18 @@ TEST(Client, RenewalOvertakesQueuedWrites) {
     EXPECT_TRUE(first.ParseFromString(received[0].write().data()) && first.has_renew());
 }
 
-TEST(Client, DoesNotRetryMoveMaster) {
-    EchoServer server;
-    TestClient test_client(server.path());
-    pb::Request request;
-    request.mutable_move_master();
-    const pb::Reply reply = test_client.call(std::move(request));
-    EXPECT_NE(reply.code(), pb::DONE);
-    EXPECT_NE(reply.reason().find("dropped"), std::string::npos) << reply.reason();
-    EXPECT_EQ(server.take_requests().size(), 1u);
+TEST(Client, DoesNotRetryMoveMasterOrNewHistory) {
+    pb::Request move, history;
+    move.mutable_move_master();
+    history.mutable_new_history();
+    for (pb::Request request : {move, history}) {
+        EchoServer server;
+        TestClient test_client(server.path());
+        const pb::Reply reply = test_client.call(std::move(request));
+        EXPECT_NE(reply.code(), pb::DONE);
+        EXPECT_NE(reply.reason().find("dropped"), std::string::npos) << reply.reason();
+        EXPECT_EQ(server.take_requests().size(), 1u);
+    }
 }
 
 TEST(Client, UnknownReplyToOutcomeQueryIsFinal) {

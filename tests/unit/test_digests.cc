@@ -67,6 +67,15 @@ TEST_F(DigestsTest, DiscardsDigestsAfterRecovery) {
     EXPECT_EQ(diverged_.count(1), 0u) << diverged_[1];
 }
 
+TEST_F(DigestsTest, DigestsFromBeforeASkipDoNotOutvoteTheReplicaThatObeysIt) {
+    open(3);
+    for (auto& [id, node] : nodes_) node->add_skip_entry(9, 2);
+    for (const uint32_t outdated : {2, 3}) report_digest(outdated, 8, 0xabc);
+    nodes_.at(1)->add_skip_entry(10, 7);
+    report_digest(1, 8, 0xdef);
+    EXPECT_EQ(diverged_.count(1), 0u) << diverged_[1];
+}
+
 TEST_F(DigestsTest, OnlyMinorityNodeDiverges) {
     open(3);
     report_digest(1, 8, 0xabc);

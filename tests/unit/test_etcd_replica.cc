@@ -281,6 +281,11 @@ TEST(StateMachine, WriteWithoutAStampRaisesTheRevisionInADeclaredHistory) {
     machine.apply_forwarded_entry(entry, parsed);
     EXPECT_FALSE(machine.is_awaiting_bump());
     EXPECT_EQ(machine.store().revision(), 5'001);
+
+    ++entry.index;
+    entry.history = {1, 10};
+    machine.apply_entry(entry, {}, {});
+    EXPECT_EQ(machine.store().revision(), 100'005'001) << "the fencing number is too low";
 }
 
 TEST(StateMachine, SkippedCommandFailsAndItsNeighboursRun) {

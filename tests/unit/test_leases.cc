@@ -270,7 +270,7 @@ TEST_F(LeasesTest, NumbersExceedTheBaseInAnOldSnapshot) {
     store_->put(kFencingBaseKey, encode_number(7'000 << 1 | 1));
     write(encode_put("a", "1"));
     reload_from_snapshot();
-    EXPECT_EQ(open(1, "a").number(), 7'002u);
+    EXPECT_EQ(open(1, "a").number(), 100'007'002u);
 }
 
 TEST_F(LeasesTest, NumbersGrowAfterARestoreFromBackup) {

@@ -18,6 +18,13 @@ int64_t get_affected_lease(const pb::Command& command, const pb::CommandResult& 
     return command.expire().id();
 }
 
+// Returns the first revision of a new history. An operator or an import may have moved `last` ahead
+// of the fencing numbers, which then do not cover the lost revisions.
+int64_t choose_first_revision(int64_t last, int64_t fencing_number) {
+    constexpr int64_t kGapForLostRevisions = 100'000'000;
+    return fencing_number > last ? fencing_number : last + kGapForLostRevisions;
+}
+
 }  // namespace
 
 StateMachine::StateMachine(StoreImage image, const Position& position, uint32_t program_version,
@@ -74,7 +81,8 @@ void StateMachine::apply_stamp(const assent_entry_t& entry) {
         store_.set_cluster(entry.history.high, entry.history.low);
     } else if (!has_revision_of(entry.history)) {
         pb::Command command;
-        command.mutable_bump_revision()->set_minimum(int64_t(entry.fencing_number));
+        command.mutable_bump_revision()->set_minimum(
+            choose_first_revision(store_.revision(), int64_t(entry.fencing_number)));
         const Status status = store_.apply(command, {entry.index, 0}, nullptr);
         if (!status.is_ok())
             throw Failure("cannot raise the revision of the restored store: " + status.message);

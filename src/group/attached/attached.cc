@@ -323,8 +323,7 @@ bool AttachedHost::has_unexplained_entries(const pb::Attach& attach) const {
 
 void AttachedHost::invalidate_unexplained_entries() {
     if (contains_invalid_entries(next(max_delivered_index_))) return;
-    invalid_from_ = next(max_delivered_index_);
-    ports_.ledger.record_invalid_from(invalid_from_);
+    invalidate_store_from(next(max_delivered_index_));
 }
 
 void AttachedHost::activate(uint64_t session) {
@@ -571,9 +570,9 @@ void AttachedHost::handle_undone_entries(Index from) {
         pb::BUSY);
 }
 
-void AttachedHost::invalidate_store_from(Index from) {
+bool AttachedHost::invalidate_store_from(Index from) {
     invalid_from_ = invalid_from_ ? std::min(invalid_from_, from) : from;
-    ports_.ledger.record_invalid_from(invalid_from_);
+    return ports_.ledger.record_invalid_from(invalid_from_);
 }
 
 void AttachedHost::set_diverged(const std::string& reason) {
@@ -741,6 +740,7 @@ void AttachedHost::process_replies() {
     for (Token token : std::exchange(interrupted_queries_, {}))
         listener_.on_query_interrupted(token);
     for (const Replies::Digest& digest : replies.digests) {
+        if (contains_invalid_entries(digest.index)) continue;
         listener_.on_digest_duration(digest.duration_us);
         listener_.on_digest(digest.index, digest.value);
     }
@@ -770,6 +770,7 @@ void AttachedHost::report_results_digest(Index before, Index applied) {
     if (!interval || applied.value / interval == before.value / interval) return;
     const Index upto(applied.value / interval * interval);
     const Index from(upto.value - interval);
+    if (contains_invalid_entries(upto)) return;
     // Skip the interval if some results were evicted or were produced by an earlier application
     // process.
     if (std::max(results_known_after_, applied_index_at_attach_) > from) return;

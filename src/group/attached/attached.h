@@ -73,9 +73,10 @@ class AttachedHost final : public ApplicationHost {
     // Handles the loss of the decided entries from index `from` on. If the application may have
     // applied any of them, marks its store as invalid and disconnects it.
     void handle_undone_entries(Index from);
-    // Ensures that no state is used that already contains the write at `target` (rule R20). Must be
-    // called before the new SKIP entry is written to the ledger.
-    void handle_skip_appended(Index target);
+    // Invalidates a state that has passed the target of a SKIP entry which the core has added or
+    // removed (rule R20). Must be called before that change is written to the ledger. Throws
+    // Failure if the invalidation cannot be made durable.
+    void track_skip_entries();
     // Returns whether the application has applied the write at `index`, and where it has stopped.
     pb::WriteProgress report_write_progress(Index index) const;
     // Also disconnects the application.
@@ -164,11 +165,15 @@ class AttachedHost final : public ApplicationHost {
     void handle_store_replaced();
     void disconnect(const std::string& reason, pb::Code code = pb::BAD_CONFIGURATION);
     void disconnect_diverged();
-    void invalidate_store_from(Index from);
+    // Returns false if the mark could not be made durable.
+    bool invalidate_store_from(Index from);
+    void handle_skip_change(Index target);
     // Returns the confirmed write or step that the application has named in its progress page.
     std::optional<ports::ApplicationStep> read_current_step() const;
     // Returns a clause that names the current step, or an empty string if there is none.
     std::string describe_current_step() const;
+    bool is_beyond_store(Index index) const;
+    bool can_replay_up_to(Index index) const;
     pb::WriteProgress::State classify_write(Index index) const;
     void attribute_crash_to_write();
     void record_stop(const ports::ApplicationStep& step);
@@ -233,6 +238,8 @@ class AttachedHost final : public ApplicationHost {
     CrashTracker crash_tracker_;
     // The write or step in which the application last exited. The index is 0 if that is unknown.
     WriteStep last_stop_;
+    // The core's HISTORY and SKIP entries at the last call of track_skip_entries().
+    std::vector<EntryPtr> known_directives_ = core_.directives();
     // The application's durable index at the end of the last session.
     Index last_durable_index_;
     // A description of the last crash, for the status output. Empty if there is nothing to report.

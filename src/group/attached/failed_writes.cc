@@ -1,5 +1,8 @@
 // The part of AttachedHost that identifies a write which crashes the application, and that keeps
 // the store consistent with SKIP entries (rule R20 in doc/internals/protocol.md).
+#include <algorithm>
+
+#include "base/failure.h"
 #include "base/log.h"
 #include "core/text.h"
 #include "group/attached/attached.h"
@@ -73,6 +76,17 @@ void AttachedHost::record_stop(const ports::ApplicationStep& step) {
         to_string(last_stop_));
 }
 
+bool AttachedHost::is_beyond_store(Index index) const {
+    return index > max_store_index_ || (last_stop_.index && index >= last_stop_.index);
+}
+
+// If nothing is known about the store, only a replay into an empty store is certain to work.
+bool AttachedHost::can_replay_up_to(Index index) const {
+    const bool precedes_write = is_beyond_store(index) && !contains_invalid_entries(prior(index));
+    const Index durable = session_ ? session_->durable() : last_durable_index_;
+    return next(skip_gap(precedes_write ? durable : Index())) >= core_.first();
+}
+
 pb::WriteProgress::State AttachedHost::classify_write(Index index) const {
     if (!divergence_.empty() || is_store_invalid_ || needs_snapshot())
         return pb::WriteProgress::INVALID;
@@ -80,34 +94,60 @@ pb::WriteProgress::State AttachedHost::classify_write(Index index) const {
     if (index <= applied || index < core_.first()) return pb::WriteProgress::APPLIED;
     if (session_ && index <= std::max(max_store_index_, session_->last_write()))
         return pb::WriteProgress::IN_PROGRESS;
-    const bool is_beyond_store =
-        index > max_store_index_ || (last_stop_.index && index >= last_stop_.index);
     // Clients may have seen the write's effects even if the application has lost them in a restart.
-    return is_beyond_store && index > max_applied_index_ ? pb::WriteProgress::NOT_APPLIED
-                                                         : pb::WriteProgress::POSSIBLY_APPLIED;
+    return is_beyond_store(index) && index > max_applied_index_
+               ? pb::WriteProgress::NOT_APPLIED
+               : pb::WriteProgress::POSSIBLY_APPLIED;
 }
 
 pb::WriteProgress AttachedHost::report_write_progress(Index index) const {
     pb::WriteProgress progress;
     progress.set_state(classify_write(index));
+    progress.set_can_replay(can_replay_up_to(index));
     progress.set_stop_index(last_stop_.index.value);
     progress.set_stop_step(last_stop_.step);
     return progress;
 }
 
+// A SKIP entry that has taken effect can disappear in a forced recovery or a rollback.
+void AttachedHost::track_skip_entries() {
+    if (core_.directives() == known_directives_) return;
+    const std::vector<EntryPtr> current = core_.directives();
+    const std::vector<EntryPtr> previous = std::exchange(known_directives_, current);
+    const auto handle_missing = [this](const auto& entries, const auto& others) {
+        for (const EntryPtr& entry : entries) {
+            if (entry->kind == EntryKind::skip &&
+                !std::ranges::count(others, entry->digest, &Entry::digest))
+                handle_skip_change(entry->skip.index);
+        }
+    };
+    handle_missing(current, previous);
+    handle_missing(previous, current);
+}
+
 // The store's next Attach request shows whether the store really contains the write.
-void AttachedHost::handle_skip_appended(Index target) {
+void AttachedHost::handle_skip_change(Index target) {
     if (last_stop_.index == target) last_crash_description_.clear();
     if (snapshots_.pending_restore())
         snapshots_.abort_transfer(pb::BUSY, "an operator has just skipped a write; try again");
     const Index last_received =
         std::max(max_store_index_, session_ ? session_->last_write() : Index());
     if (last_received < target && !snapshots_.is_loading()) return;
-    invalidate_store_from(target);
-    disconnect(fmt::format("an operator has skipped the write at index {}. A store that contains "
-                           "this write will be replaced with another node's state",
+    const bool is_recorded = invalidate_store_from(target);
+    disconnect(fmt::format("a skip has changed the effect of the write at index {}. A store that "
+                           "has passed this write will be replaced with another node's state",
                            target),
                pb::BUSY);
+    if (!is_recorded) {
+        throw Failure(fmt::format(
+            "group {}: cannot record that the application's store is invalid from index {}. Free "
+            "some space on the ledger's disk, and restart assentd",
+            group_, target));
+    }
+    if (max_applied_index_ < target) return;
+    results_.clear();
+    result_bytes_ = 0;
+    results_known_after_ = max_applied_index_;
 }
 
 }  // namespace assent::attached

@@ -81,14 +81,16 @@ std::string explain_wrong_target(WriteStep target, const WriteProgressByNode& re
 pb::Reply check_skip_request(const pb::SkipRequest& request, const WriteProgressByNode& replicas) {
     const std::string reason = explain_possible_application(replicas);
     const bool has_usable_state = std::ranges::any_of(replicas, [](const auto& replica) {
-        return replica.second.state() == pb::WriteProgress::NOT_APPLIED ||
-               replica.second.state() == pb::WriteProgress::POSSIBLY_APPLIED;
+        const pb::WriteProgress& progress = replica.second;
+        return progress.can_replay() && (progress.state() == pb::WriteProgress::NOT_APPLIED ||
+                                         progress.state() == pb::WriteProgress::POSSIBLY_APPLIED);
     });
     if (!has_usable_state) {
-        return make_skip_refusal(pb::OTHER_ERROR,
-                                 fmt::format("no replica has stopped before index {}, so a skip "
-                                             "would leave the group without a valid state{}{}",
-                                             request.index(), reason.empty() ? "" : ": ", reason));
+        return make_skip_refusal(
+            pb::OTHER_ERROR,
+            fmt::format("no replica is known to have stopped before index {}, so a skip "
+                        "could leave the group without a valid state{}{}",
+                        request.index(), reason.empty() ? "" : ": ", reason));
     }
     if (request.force()) return {};
     if (!reason.empty()) {

@@ -109,7 +109,7 @@ CommandOutput save_snapshot(const CommandLine& options, lib::Client& client,
         });
     if (reply.code() != pb::DONE) return format_failure(reply, options);
     const SnapshotHistory history{reply.point().epoch(), reply.point().digest(),
-                                  reply.point().epoch_digest(), reply.point().last_skip(),
+                                  reply.point().epoch_digest(), reply.point().skip_digest(),
                                   reply.point().fencing_number()};
     if (std::string error = writer.finish(cluster.high, cluster.low, reply.index(), history);
         !error.empty())
@@ -149,7 +149,7 @@ pb::Reply send_snapshot(lib::Client& client, TransferDeadline& time_limit,
         point.set_epoch(header.history.epoch);
         point.set_digest(header.history.digest);
         point.set_epoch_digest(header.history.epoch_digest);
-        point.set_last_skip(header.history.last_skip);
+        point.set_skip_digest(header.history.skip_digest);
     }
     uint64_t sent = 0;
     pb::Reply reply =

@@ -98,7 +98,7 @@ Result<SnapshotHeader> decode_snapshot_header(std::string_view bytes) {
                       read_little_endian(bytes, offset + 8, 8),
                       read_little_endian(bytes, offset + 16, 8)};
     if (version == 2) return header;
-    header.history.last_skip = read_little_endian(bytes, offset + 24, 8);
+    header.history.skip_digest = read_little_endian(bytes, offset + 24, 8);
     header.history.fencing_number = read_little_endian(bytes, offset + 32, 8);
     return header;
 }
@@ -123,7 +123,7 @@ std::string encode_snapshot_header(const SnapshotHeader& header) {
     append_little_endian(bytes, header.history.epoch, 8);
     append_little_endian(bytes, header.history.digest, 8);
     append_little_endian(bytes, header.history.epoch_digest, 8);
-    append_little_endian(bytes, header.history.last_skip, 8);
+    append_little_endian(bytes, header.history.skip_digest, 8);
     append_little_endian(bytes, header.history.fencing_number, 8);
     append_little_endian(bytes, crc32c(bytes), 4);
     return bytes;

@@ -17,7 +17,7 @@ struct SnapshotHistory {
     uint64_t digest = 0;
     uint64_t epoch_digest = 0;
     // These two fields are 0 in files of format version 2.
-    uint64_t last_skip = 0;
+    uint64_t skip_digest = 0;
     uint64_t fencing_number = 0;
     bool operator==(const SnapshotHistory&) const = default;
 };

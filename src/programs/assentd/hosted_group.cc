@@ -297,14 +297,14 @@ void HostedGroup::record_divergence(const std::string& reason) {
     if (!file) ASSENT_WARNING("group {}: cannot write {}", options_.name, diverged_file());
 }
 
-// A write error, such as a full disk, is not fatal, because this process can still notify the
-// application from memory.
-void HostedGroup::record_invalid_from(Index from) {
+bool HostedGroup::record_invalid_from(Index from) {
     try {
         assent::store_invalid_from_index(env_, options_.state_dir, from);
+        return true;
     } catch (const Failure& failure) {
         ASSENT_ERROR("group {}: {}; do not restart assentd until the application is attached",
                      options_.name, failure.what());
+        return false;
     }
 }
 

@@ -65,7 +65,7 @@ class HostedGroup : private ports::Ledger, private ports::Multicast, private por
     Index first() const override { return ledger_->first(); }
     void release(Index applied) override { ledger_->release(applied); }
     void record_divergence(const std::string& reason) override;
-    void record_invalid_from(Index from) override;
+    bool record_invalid_from(Index from) override;
     void record_gap(const ports::WriteGap& gap) override;
     ports::WriteGap recorded_gap() const override { return write_gap_; }
     void request_quarantine(const std::string& reason) override;
