@@ -16,6 +16,21 @@
 
 namespace assent {
 
+// Thrown by a built-in application whose stored data is invalid.
+class DamagedStore : public Failure {
+  public:
+    // `damage` names the store and what is wrong with it. what() adds recovery instructions.
+    explicit DamagedStore(const std::string& damage)
+        : Failure(damage +
+                  ". Check the disk and the system log, and restart assentd, which replaces "
+                  "damaged files. If the error recurs, see 'A disk is lost' in the runbook"),
+          damage_(damage) {}
+    const std::string& damage() const { return damage_; }
+
+  private:
+    std::string damage_;
+};
+
 // The result of an applied write, in the application's own encoding. An empty result means that the
 // write succeeded and has nothing to report.
 struct AppliedResult {

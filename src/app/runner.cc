@@ -439,8 +439,12 @@ void ApplicationRunner::run_digest(Application::DigestJob job, Index index) {
     try {
         if (const std::optional<uint64_t> digest = job ? job(digest_cancelled_) : std::nullopt)
             result = {Token(), index, *digest};
+    } catch (const DamagedStore& e) {
+        // The node must not count as a healthy replica. Its next start replaces the store.
+        if (!stop_) on_failure_(e.what());
+        return;
     } catch (const std::exception& e) {
-        // No request depends on the digest, so a failure to compute it must not stop the daemon.
+        // No request depends on the digest, so other errors must not stop the daemon.
         result.error = e.what();
     }
     job = nullptr;

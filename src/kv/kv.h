@@ -11,8 +11,8 @@ struct KvOptions : Limits, RocksOptions {};
 
 class Kv : public KvApplicationBase {
   public:
-    // Opens or creates the store. Throws Failure with the directory and recovery instructions on
-    // error.
+    // Opens or creates the store, and verifies the checksums of all its files. Throws DamagedStore,
+    // or Failure with the directory and recovery instructions for any other error.
     explicit Kv(const KvOptions& options) : store_(options), machine_(store_, options) {
         store_.set_initial_index(machine_.applied());
     }

@@ -79,6 +79,14 @@ void sync_directory_or_throw(const std::filesystem::path& directory) {
                                   std::strerror(errno)));
 }
 
+bool has_table_files(const std::string& directory) {
+    std::error_code ignored_error;
+    for (const auto& file : std::filesystem::directory_iterator(directory, ignored_error)) {
+        if (file.path().extension() == ".sst") return true;
+    }
+    return false;
+}
+
 // Forwards RocksDB's warnings to the daemon's log, because writing RocksDB's own log file would
 // fail on a full disk.
 class Log : public rocksdb::Logger {
@@ -175,6 +183,9 @@ RocksStore::RocksStore(const RocksOptions& options)
     for (const auto pool : {rocksdb::Env::HIGH, rocksdb::Env::LOW})
         env_->IncBackgroundThreadsIfNeeded(threads, pool);
     open();
+    rocksdb::ReadOptions verification;
+    verification.fill_cache = false;
+    check(db_->VerifyChecksum(verification), "verifying it");
 }
 
 void RocksStore::begin_shutdown() {
@@ -256,6 +267,9 @@ void RocksStore::open() {
     std::filesystem::remove(changes_file(options_), ignored_error);
     // RocksDB would also create the directory, but it would log an error first.
     std::filesystem::create_directory(options_.dir, ignored_error);
+    // RocksDB would create an empty database and delete the data.
+    if (!std::filesystem::exists(options_.dir + "/CURRENT") && has_table_files(options_.dir))
+        throw_damaged("the file CURRENT is missing");
     RocksdbPointer db = nullptr;
     rocksdb::Options options = store_options(options_, env_.get());
     if (!has_space(kMinFreeBytesToOpen) && ::unlink((options_.dir + ".reserve").c_str()) == 0) {
@@ -290,7 +304,6 @@ void RocksStore::open() {
                         "this state directory",
                         name(), status.ToString()));
     }
-    if (status.IsIOError()) check(status, "opening it");
     if (status.ToString().find("unsupported format_version") != std::string::npos) {
         throw Failure(
             fmt::format("{} was written by a newer RocksDB version than the one on this host ({}): "
@@ -298,7 +311,8 @@ void RocksStore::open() {
                         "wrote the store, then restart assentd",
                         name(), rocksdb::GetRocksVersionAsString(), status.ToString()));
     }
-    throw_damaged(status.ToString());
+    if (status.IsPathNotFound() && has_table_files(options_.dir)) throw_damaged(status.ToString());
+    check(status, "opening it");
 }
 
 // Works around facebook/rocksdb#13155. Ingesting files may leave the sequence number at 0, and

@@ -62,8 +62,8 @@ struct RocksOptions {
 
 class RocksStore : public KvStore {
   public:
-    // Opens or creates the store. Throws Failure with the directory and recovery instructions on
-    // error.
+    // Opens or creates the store, and verifies the checksums of all its files. Throws DamagedStore,
+    // or Failure with the directory and recovery instructions for any other error.
     explicit RocksStore(const RocksOptions& options);
     ~RocksStore() override;
 

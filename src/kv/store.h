@@ -12,6 +12,7 @@
 #include <string_view>
 #include <vector>
 
+#include "app/application.h"
 #include "base/failure.h"
 #include "core/types.h"
 
@@ -85,15 +86,9 @@ class KvStore {
 
     // Returns a description for messages, such as "the kv store in /var/lib/assent/kv/kv".
     virtual std::string name() const = 0;
-    // Throws Failure with recovery instructions. Call it when the stored data is invalid.
+    // Throws DamagedStore. Call it when the stored data is invalid.
     [[noreturn]] void throw_damaged(const std::string& detail) const {
-        throw Failure(
-            fmt::format("{} cannot be used: {}. Nothing was changed. What to do: check the disk "
-                        "and system log. Run 'assentctl status' on another node. If the cluster "
-                        "accepts writes, stop assentd here, move this directory aside (not its "
-                        "parent, which holds the ledger), and restart assentd to resynchronize. Do "
-                        "not delete it. If writes fail, leave it in place: it may be the only copy",
-                        name(), detail));
+        throw DamagedStore(fmt::format("{} is damaged: {}", name(), detail));
     }
 };
 

@@ -715,8 +715,35 @@ TEST_F(KvTest, DamagedStoreReportsRecoveryInstructions) {
     }
     const std::string message = capture_failure([&] { open(); });
     EXPECT_NE(message.find(options_.dir), std::string::npos) << message;
-    EXPECT_LT(message.find("If the cluster accepts writes"), message.find(" aside")) << message;
-    EXPECT_NE(message.find("not its parent"), std::string::npos) << message;
+    EXPECT_NE(message.find("replaces damaged files"), std::string::npos) << message;
+}
+
+TEST_F(KvTest, DamagedValueIsFoundWhenTheStoreIsOpened) {
+    write({encode_put("large", std::string(100'000, 'x'))});
+    kv_.reset();
+    for (const auto& table : fs::directory_iterator(options_.dir)) {
+        if (table.path().extension() != ".sst" || table.file_size() < 100'000) continue;
+        std::fstream(table.path(), std::ios::in | std::ios::out).seekp(50'000).put('y');
+    }
+    EXPECT_THROW(open(), DamagedStore);
+}
+
+TEST_F(KvTest, MissingFileIsReportedAsDamageAndDestroysNoData) {
+    write(random_writes(100));
+    const uint64_t digest = kv_->digest();
+    for (const std::string_view name : {"CURRENT", "MANIFEST"}) {
+        kv_.reset();
+        fs::path missing;
+        for (const auto& file : fs::directory_iterator(options_.dir)) {
+            if (file.path().filename().string().starts_with(name)) missing = file.path();
+            if (file.path().extension() == ".log") fs::remove(file.path());
+        }
+        fs::rename(missing, options_.dir + ".missing");
+        ASSERT_THROW(open(), DamagedStore) << name;
+        fs::rename(options_.dir + ".missing", missing);
+        open();
+        EXPECT_EQ(kv_->digest(), digest);
+    }
 }
 
 // Simulates a host that was downgraded from Debian 13 to Debian 12.
@@ -757,8 +784,7 @@ TEST_F(KvTest, MissingFileReportsRecoveryInstructions) {
         if (file.path().extension() == ".sst") fs::remove(file.path());
     }
     const std::string message = capture_failure([&] { open(); });
-    EXPECT_LT(message.find("If the cluster accepts writes"), message.find(" aside")) << message;
-    EXPECT_NE(message.find("not its parent"), std::string::npos) << message;
+    EXPECT_NE(message.find("replaces damaged files"), std::string::npos) << message;
 }
 
 TEST_F(KvTest, ReportsInvalidPath) {

@@ -146,6 +146,11 @@ class TestApplication : public Application {
         return call_log_->installed = true;
     }
     uint64_t digest() override { return applied_.value * 3; }
+    DigestJob prepare_digest() override {
+        return [](const std::atomic<bool>&) -> std::optional<uint64_t> {
+            throw DamagedStore("a checksum is wrong");
+        };
+    }
 
   private:
     std::shared_ptr<CallLog> call_log_;
@@ -536,6 +541,16 @@ TEST_F(RunnerTest, ReportsFailureAndExecutesNothingAfterIt) {
     EXPECT_EQ(completions.applied, Index(10));
     EXPECT_TRUE(completions.replies.empty());
     EXPECT_NE(runner_->oldest_pending_us(), 0);
+    runner_.reset();
+}
+
+TEST_F(RunnerTest, DamageThatAComparisonFindsIsAFailure) {
+    std::promise<std::string> failure;
+    start({}, [&](const std::string& message) { failure.set_value(message); });
+    runner_->start_digest();
+    auto message = failure.get_future();
+    ASSERT_EQ(message.wait_for(kTimeout), std::future_status::ready);
+    EXPECT_TRUE(message.get().starts_with("a checksum is wrong"));
     runner_.reset();
 }
 

@@ -326,10 +326,11 @@ void ProblemFinder::check_quarantine() {
     add("data-set-aside", Severity::advice,
         "the quarantined directory may hold the only copy of confirmed writes, and it uses disk "
         "space",
-        "this node found data that conflicts with that of the other nodes and quarantined it in " +
+        "this node found data that is damaged or conflicts with that of the other nodes, and "
+        "quarantined it in " +
             escape_text(directories.front().get<std::string>()),
-        "read the file \"why\" in that directory, and inspect the data with 'assentctl -o json "
-        "ledger dump --dir DIRECTORY'. Then remove the directory");
+        "read the file \"why\" in that directory, and inspect any ledger in it with 'assentctl -o "
+        "json ledger dump --dir DIRECTORY'. Then remove the directory");
 }
 
 // Reports that assentd could not apply new settings and is still using the old ones.

@@ -374,7 +374,7 @@ std::string format_status(const Json& status, bool use_color) {
         text += fmt::format("ATTENTION:   {}\n", get_text(status, "config_problem"));
     for (const Json& directory : field_at(status, {"set_aside"}))
         text += fmt::format(
-            "quarantined: {} (data that conflicted with the other nodes; see the file \"why\" "
+            "quarantined: {} (damaged or conflicting data; see the file \"why\" "
             "there)\n",
             format_cell(directory));
     text += format_divergence_warnings(status);

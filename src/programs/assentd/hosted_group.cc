@@ -69,6 +69,17 @@ std::unique_ptr<Application> open_application([[maybe_unused]] const std::string
 #endif
 }
 
+// Opens the store, or an empty one in place of a damaged one.
+std::unique_ptr<Application> open_or_replace_store(ledger::Env& env, const std::string& store,
+                                                   const HostedGroupOptions& options) {
+    try {
+        return open_application(store, options);
+    } catch (const DamagedStore& error) {
+        quarantine_store(env, options.state_dir, store, error.damage());
+    }
+    return open_application(store, options);
+}
+
 // Throws Failure if the application's store has applied entries beyond the end of the ledger.
 void check_store(const Application& application, const std::string& store,
                  const HostedGroupOptions& options, const ledger::RecoveryInfo& recovery_info) {
@@ -141,7 +152,6 @@ HostedGroup::HostedGroup(Loop& loop, Corosync& corosync, ledger::Env& env,
     ledger_options.new_ledger_id = LedgerId(random_u64());
     ledger::RecoveryInfo recovery_info;
     quarantine_if_requested(env, options_.state_dir, options_.attached);
-    quarantine_directories_ = list_quarantine_directories(options_.state_dir);
     ledger_ = ledger::Ledger::open(env, ledger_options, recovery_info);
     if (recovery_info.torn_bytes) {
         ASSENT_NOTICE(
@@ -152,7 +162,8 @@ HostedGroup::HostedGroup(Loop& loop, Corosync& corosync, ledger::Env& env,
     // store.
     const std::string store = options_.state_dir + "/kv";
     std::unique_ptr<Application> built_in;
-    if (!options_.attached) built_in = open_application(store, options_);
+    if (!options_.attached) built_in = open_or_replace_store(env, store, options_);
+    quarantine_directories_ = list_quarantine_directories(options_.state_dir);
     if (built_in) check_store(*built_in, store, options_, recovery_info);
 
     Options core = options_.core;

@@ -112,6 +112,34 @@ void quarantine_if_requested(ledger::Env& env, const std::string& dir, bool atta
         dir, quarantine_dir);
 }
 
+void quarantine_store(ledger::Env& env, const std::string& dir, const std::string& store,
+                      const std::string& reason) {
+    const std::string first_choice = dir + "/" + new_quarantine_name();
+    std::string quarantine_dir = first_choice;
+    try {
+        for (int number = 2; !fs::create_directory(quarantine_dir); ++number)
+            quarantine_dir = fmt::format("{}-{}", first_choice, number);
+        write_synced_file(env, quarantine_dir + "/why", reason + "\n");
+        throw_on_fault(env.sync_dir(dir));
+        fs::rename(store, quarantine_dir / fs::path(store).filename());
+    } catch (const std::runtime_error& error) {
+        // The directory is removed so that repeated starts do not accumulate empty ones.
+        std::error_code ignored_error;
+        fs::remove(quarantine_dir + "/why", ignored_error);
+        fs::remove(quarantine_dir, ignored_error);
+        throw Failure(
+            fmt::format("cannot move the damaged store {} aside: {}. Check the disk and "
+                        "its free space, and restart assentd",
+                        store, error.what()));
+    }
+    throw_on_fault(env.sync_dir(quarantine_dir));
+    throw_on_fault(env.sync_dir(dir));
+    ASSENT_ERROR(
+        "{}. The store was moved to {}, and its data will be restored from the ledger or from "
+        "another node. Check the disk",
+        reason, quarantine_dir);
+}
+
 void store_invalid_from_index(ledger::Env& env, const std::string& dir, Index from) {
     const std::string file = dir + kInvalidStoreMarkerFile;
     if (!from) {

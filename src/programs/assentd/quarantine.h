@@ -23,6 +23,12 @@ void request_quarantine(ledger::Env& env, const std::string& dir, const std::str
 // Throws Failure on an I/O error.
 void quarantine_if_requested(ledger::Env& env, const std::string& dir, bool attached);
 
+// Moves the damaged `store` of a built-in application to a new quarantine directory in group
+// directory `dir`, and leaves the ledger in place. The caller must hold the ledger's lock. Throws
+// Failure on an I/O error.
+void quarantine_store(ledger::Env& env, const std::string& dir, const std::string& store,
+                      const std::string& reason);
+
 // Durably records that the attached application's store is invalid from index `from`, or removes
 // the record if `from` is 0. Throws Failure on an I/O error.
 void store_invalid_from_index(ledger::Env& env, const std::string& dir, Index from);

@@ -147,7 +147,7 @@ void check_configuration(const StatusValue& status, Findings& findings) {
             {Severity::warning, "The configuration needs attention", to_sentence(problem)});
     for (const StatusValue& directory : status["set_aside"].items()) {
         findings.push_back(
-            {Severity::warning, "Data that conflicted with the other nodes was quarantined",
+            {Severity::warning, "Damaged or conflicting data was quarantined",
              fmt::format(
                  "The data is in {}. See the file \"why\" in that directory for the reason.",
                  directory.as_string())});

@@ -235,10 +235,9 @@ void write_request_and_ledger_metrics(MetricsWriter& out) {
                          "quota_bytes");
     out.add_field_metric("disk_free_bytes", "Free space on the file system of this node's ledger.",
                          "ledger", "disk_free_bytes");
-    out.add_group_metric(
-        "ledgers_set_aside",
-        "Number of quarantine directories with data that conflicted with the other nodes.",
-        [](const StatusValue& status) { return array_size(status["set_aside"]); });
+    out.add_group_metric("ledgers_set_aside",
+                         "Number of quarantine directories with damaged or conflicting data.",
+                         [](const StatusValue& status) { return array_size(status["set_aside"]); });
 }
 
 void write_lease_metrics(MetricsWriter& out) {
