@@ -6,14 +6,18 @@
  *   sqlite [-s SOCKET] [-g GROUP] write SQL     execute any statements except transaction control
  *   sqlite [-s SOCKET] [-g GROUP] read SQL      run one SELECT; '|' separates the columns
  *
+ * With -r, a write may use the disk reserve, for example to delete rows on nearly full disks.
+ *
  * A write is validated by executing it in an open transaction. If that fails, for example on a
  * constraint, every node rejects it, because all have the same data. This requires max_pending to
  * be 1, so that all earlier writes have been applied when a write is prepared.
  */
 #include <assent/assent.h>
+#include <errno.h>
 #include <fcntl.h>
 #include <libgen.h>
 #include <poll.h>
+#include <signal.h>
 #include <sqlite3.h>
 #include <stdint.h>
 #include <stdio.h>
@@ -32,6 +36,7 @@ static char result[64];
 /* True during this program's own statements, which may control transactions and change the table
  * "assent". Statements from clients may not. */
 static int is_internal;
+static volatile sig_atomic_t should_stop;
 
 static void die(const char *what, const char *reason) {
     fprintf(stderr, "sqlite: %s: %s\n", what, reason);
@@ -105,6 +110,42 @@ static void sync_directory(void) {
     close(directory);
 }
 
+/* Checks the database without changing it. open_database() handles errors other than damage. */
+static int is_database_damaged(void) {
+    sqlite3 *checked = NULL;
+    sqlite3_stmt *s = NULL;
+    int code = sqlite3_open_v2(path, &checked, SQLITE_OPEN_READONLY, NULL);
+    if (code == SQLITE_OK) code = sqlite3_prepare_v2(checked, "PRAGMA integrity_check", -1, &s, 0);
+    if (code == SQLITE_OK) code = sqlite3_step(s);
+    if (code == SQLITE_ROW && strcmp((const char *)sqlite3_column_text(s, 0), "ok") != 0)
+        code = SQLITE_CORRUPT;
+    sqlite3_finalize(s);
+    sqlite3_close(checked);
+    return code == SQLITE_CORRUPT || code == SQLITE_NOTADB;
+}
+
+/* Keeps a damaged database under another name, because it may be the only copy. Both files are
+ * linked before either is removed, so that a crash cannot separate the database from its log. */
+static void set_database_aside(void) {
+    char kept[4096], log[4100], kept_log[4100];
+    int number = 0;
+    do {
+        snprintf(kept, sizeof kept, "%s.damaged-%d", path, ++number);
+    } while (access(kept, F_OK) == 0);
+    snprintf(log, sizeof log, "%s-wal", path);
+    snprintf(kept_log, sizeof kept_log, "%s-wal", kept);
+    unlink(kept_log);
+    if (link(path, kept) != 0 || (link(log, kept_log) != 0 && errno != ENOENT))
+        die("cannot set the damaged database aside", strerror(errno));
+    sync_directory();
+    if (unlink(path) != 0 || (unlink(log) != 0 && errno != ENOENT))
+        die("cannot set the damaged database aside", strerror(errno));
+    fprintf(stderr,
+            "sqlite: the database is damaged and was renamed to %s. The data will be restored from "
+            "the ledger or from another node\n",
+            kept);
+}
+
 static void open_database(void) {
     static const char *const nondeterministic[] = {"random",
                                                    "randomblob",
@@ -144,6 +185,12 @@ static void open_database(void) {
 static void roll_back(void) {
     if (!sqlite3_get_autocommit(db)) exec_internal("ROLLBACK");
     open_index = 0;
+}
+
+static void close_database(void) {
+    roll_back();
+    sqlite3_close(reader);
+    sqlite3_close(db); /* checkpoints the write-ahead log */
 }
 
 /* Executes the write in a transaction that stays open. Returns NULL or an error message. */
@@ -296,9 +343,7 @@ static void on_snapshot_load(assent_handle_t h, uint64_t snapshot, int fd, uint6
         fsync(to) != 0)
         die(name, "cannot be written");
     close(to);
-    roll_back();
-    sqlite3_close(reader);
-    sqlite3_close(db); /* checkpoints the write-ahead log */
+    close_database();
     if (rename(name, path) != 0) die(name, "cannot be renamed");
     open_database();
     exec_internal("BEGIN");
@@ -330,7 +375,7 @@ static uint64_t hash_rows(const char *sql, uint64_t sum) {
             sum = mix(sum, value, value ? (size_t)sqlite3_column_bytes(s, i) : 0);
         }
     }
-    sqlite3_finalize(s);
+    if (sqlite3_finalize(s) != SQLITE_OK) die(sql, sqlite3_errmsg(reader));
     return sum;
 }
 
@@ -354,9 +399,16 @@ static void on_digest(assent_handle_t h, uint64_t index, void *context) {
 
 /* ---- Running ---- */
 
+static void request_stop(int number) {
+    (void)number;
+    should_stop = 1;
+}
+
 static void serve(assent_model_v1_data_t *model) {
     struct pollfd p = {-1, POLLIN, 0};
     assent_cluster_id_t cluster;
+    signal(SIGTERM, request_stop);
+    if (is_database_damaged()) set_database_aside();
     open_database();
     cluster.high = get_meta("high");
     cluster.low = get_meta("low");
@@ -374,11 +426,14 @@ static void serve(assent_model_v1_data_t *model) {
         assent_application_attach(handle, NULL, get_meta("applied"), &cluster) != CS_OK ||
         assent_fd_get(handle, &p.fd) != CS_OK)
         die("libassent", assent_error_detail());
-    for (;;) {
-        poll(&p, 1, -1);
+    while (!should_stop) {
+        poll(&p, 1, 1000);
         if (assent_dispatch(handle, CS_DISPATCH_ALL) != CS_OK)
             die("assent_dispatch", assent_error_detail());
     }
+    assent_finalize(handle);
+    close_database();
+    exit(0);
 }
 
 static int run_client(const assent_model_v1_data_t *model, int writes, const char *sql) {
@@ -402,11 +457,13 @@ int main(int argc, char **argv) {
                                     .group = "sql",
                                     .program = "sqlite"};
     int option;
-    while ((option = getopt(argc, argv, "s:g:")) != -1) {
+    while ((option = getopt(argc, argv, "s:g:r")) != -1) {
         if (option == 's')
             model.address = optarg;
         else if (option == 'g')
             model.group = optarg;
+        else if (option == 'r')
+            model.flags |= ASSENT_USE_DISK_RESERVE;
         else
             return 64;
     }
@@ -416,6 +473,7 @@ int main(int argc, char **argv) {
         if (strcmp(argv[optind], "write") == 0) return run_client(&model, 1, path);
         if (strcmp(argv[optind], "read") == 0) return run_client(&model, 0, path);
     }
-    fprintf(stderr, "usage: sqlite [-s SOCKET] [-g GROUP] serve FILE | write SQL | read SQL\n");
+    fprintf(stderr,
+            "usage: sqlite [-s SOCKET] [-g GROUP] serve FILE | [-r] write SQL | read SQL\n");
     return 64;
 }
