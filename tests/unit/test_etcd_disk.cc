@@ -208,6 +208,25 @@ TEST_F(EtcdFiles, DatabaseWithoutItsIndexFileIsKeptButNotLoaded) {
                   contents);
 }
 
+TEST_F(EtcdFiles, DamagedLogIsKeptAndItsIntactPartIsLoaded) {
+    {
+        Database database(path("db"));
+        database.write(store_.take_changes(), {7, 1, 2});
+        run(make_put("large", std::string(100'000, 'x')));
+        database.write(store_.take_changes(), {8, 1, 2});
+    }
+    std::filesystem::path log;
+    for (const auto& file : std::filesystem::directory_iterator(path("db"))) {
+        if (file.path().extension() == ".log") log = file.path();
+    }
+    std::fstream(log, std::ios::in | std::ios::out).seekp(50'000).put('y');
+    const std::string contents = read_files(path("db")).at(log);
+    for (int start = 0; start < 2; ++start) EXPECT_EQ(Database(path("db")).position().applied, 7u);
+    EXPECT_TRUE(read_files(path("db/damaged-1")).at(path("db/damaged-1") / log.filename()) ==
+                contents);
+    EXPECT_FALSE(std::filesystem::exists(path("db/damaged-2")));
+}
+
 // RocksDB itself finds nothing wrong with a database that lacks a key.
 TEST_F(EtcdFiles, DatabaseThatLacksAnyKeyIsNotLoaded) {
     const StoreChanges changes = store_.take_changes();

@@ -171,7 +171,9 @@ const char* describe_step(StorageStep step) {
     return "use";
 }
 
-enum class OpenMode { read_only, read_write };
+// `strict` is like `read_only`, but an invalid record in the write-ahead log counts as damage. In
+// the other modes, RocksDB ignores the log from that record on.
+enum class OpenMode { strict, read_only, read_write };
 
 }  // namespace
 
@@ -260,13 +262,34 @@ struct Database::Files {
         return names;
     }
 
-    // Moves all files to a new subdirectory, and returns its path. CURRENT is moved first and the
-    // data last, so that the next start completes an interrupted move.
-    std::string quarantine_files() const {
+    std::string create_quarantine_directory() const {
         std::string target;
         for (int number = 1; target.empty() || std::filesystem::exists(target); ++number)
             target = fmt::format("{}/damaged-{}", directory, number);
         check_call(::mkdir(target.c_str(), 0755) == 0, StorageStep::quarantine);
+        return target;
+    }
+
+    // Links all files into a new subdirectory, because the part of the log that RocksDB is about to
+    // delete may be the only copy of some writes. The database stays in use, because a power
+    // failure can leave an invalid last record on all nodes at once.
+    void keep_files_of_damaged_log(const std::string& damage) const {
+        const std::string target = create_quarantine_directory();
+        for (const std::string& name : list_files()) {
+            const std::string from = directory + "/" + name, to = target + "/" + name;
+            check_call(::link(from.c_str(), to.c_str()) == 0, StorageStep::quarantine);
+        }
+        check_call(sync_directory(target) && sync_directory(directory), StorageStep::quarantine);
+        ASSENT_ERROR(
+            "{}. The writes after index {} will be restored from the ledger or from another node, "
+            "and the files are kept in {}. See FILES in assent-etcd(8)",
+            damage, header.applied(), target);
+    }
+
+    // Moves all files to a new subdirectory, and returns its path. CURRENT is moved first and the
+    // data last, so that the next start completes an interrupted move.
+    std::string quarantine_files() const {
+        const std::string target = create_quarantine_directory();
         std::vector<std::string> names = list_files();
         std::ranges::sort(names, {}, [](const std::string& name) {
             return std::pair(name != "CURRENT", is_data_file(name));
@@ -287,10 +310,13 @@ struct Database::Files {
     void open(OpenMode mode) {
         db.reset();
         RocksdbPointer opened = nullptr;
+        rocksdb::Options options = make_options();
+        if (mode == OpenMode::strict)
+            options.wal_recovery_mode = rocksdb::WALRecoveryMode::kTolerateCorruptedTailRecords;
         const rocksdb::Status status =
-            mode == OpenMode::read_only
-                ? rocksdb::DB::OpenForReadOnly(make_options(), directory, &opened)
-                : rocksdb::DB::Open(make_options(), directory, &opened);
+            mode == OpenMode::read_write
+                ? rocksdb::DB::Open(options, directory, &opened)
+                : rocksdb::DB::OpenForReadOnly(options, directory, &opened);
         db = std::unique_ptr<rocksdb::DB>(std::move(opened));
         check(status, StorageStep::open);
     }
@@ -358,9 +384,16 @@ struct Database::Files {
         if (std::ranges::count(names, "CURRENT")) {
             // Only a verified database is opened for writing, because that rewrites files.
             const AbortGuard guard(fmt::format("{}/{}", directory, kAbortMarker));
-            open(OpenMode::read_only);
+            std::string log_damage;
+            try {
+                open(OpenMode::strict);
+            } catch (const DamagedDatabase& damage) {
+                log_damage = damage.what();
+                open(OpenMode::read_only);
+            }
             load_header();
             load_generation();
+            if (!log_damage.empty()) keep_files_of_damaged_log(log_damage);
         } else if (std::ranges::any_of(names, is_data_file)) {
             check(rocksdb::Status::Corruption("the file CURRENT is missing"), StorageStep::open);
         }
