@@ -32,7 +32,8 @@ static sqlite3 *db;
 static sqlite3 *reader; /* sees only what is committed */
 /* The index of the write in the open transaction, or 0 if there is none. */
 static uint64_t open_index;
-static char result[64];
+/* The number of rows that the write in the open transaction has changed. */
+static int changed_rows;
 /* True during this program's own statements, which may control transactions and change the table
  * "assent". Statements from clients may not. */
 static int is_internal;
@@ -218,7 +219,7 @@ static const char *try_write(const assent_entry_t *entry) {
         roll_back();
         return "FOREIGN KEY constraint failed";
     }
-    snprintf(result, sizeof result, "%d rows", sqlite3_total_changes(db) - before);
+    changed_rows = sqlite3_total_changes(db) - before;
     open_index = entry->index;
     return NULL;
 }
@@ -236,12 +237,15 @@ static void on_prepare(assent_handle_t h, const assent_entry_t *entry, void *con
 
 static void on_confirm(assent_handle_t h, const assent_entry_t *entry, void *context) {
     const char *reason = open_index == entry->index ? NULL : try_write(entry);
+    char result[64];
     (void)context;
     /* A majority executed this write on the same data, so this node's database must be damaged. */
     if (reason) die("cannot apply a confirmed write", reason);
     set_meta("applied", entry->index);
     exec_internal("COMMIT");
     open_index = 0;
+    snprintf(result, sizeof result, "%d rows, fencing number %llu", changed_rows,
+             (unsigned long long)entry->fencing_number);
     if (assent_applied(h, entry->index, entry->index, result, strlen(result)) != CS_OK)
         die("assent_applied", assent_error_detail());
 }
