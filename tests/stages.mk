@@ -91,7 +91,13 @@ check-cluster-ci: all
 	$(parallel_pytest) -m 'ci and not nemesis'
 
 check-cluster-long: all
-	$(parallel_pytest) -m 'not nemesis and not manual'
+	$(parallel_pytest) -m 'not nemesis and not manual and not matrix'
+
+# make check-matrix [OPERATIONS='recover+cut_power'] [PYTEST_FLAGS='-k etcd-arbiter'] [CELLS=4]
+CELLS = 4
+check-matrix: all
+	ASSENT_MATRIX_OPERATIONS='$(OPERATIONS)' \
+	    $(pytest) --numprocesses $(CELLS) -m matrix $(PYTEST_FLAGS)
 
 check-nemesis-ci: all
 	$(pytest) -m 'nemesis and ci'
@@ -123,4 +129,4 @@ check-package:
 .PHONY: check-allocator check-asan check-cluster check-cluster-ci check-cluster-long \
 	check-cluster-quick check-dist check-format check-man check-nemesis-ci check-nemesis-long \
 	check-package check-parallel-make check-scripts check-simulations check-tidy check-tsan \
-	check-unit
+	check-matrix check-unit

@@ -20,6 +20,7 @@ import json
 import multiprocessing
 import os
 import random
+import shlex
 import signal
 import subprocess
 import sys
@@ -180,9 +181,10 @@ def pytest_terminal_summary(terminalreporter, config):
                 write(f"{report.nodeid}: {line[2:]}")
     for report in skipped:
         write(f"skip {report.head_line}: {report.longrepr[2].removeprefix('Skipped: ')}")
-    settings = "".join(f"{name}={os.environ[name]} "
-                       for name in ("ASSENT_BUILD", "ASSENT_REPLICATION", "ASSENT_TEST_SEED")
-                       if name in os.environ)
+    settings = "".join(f"{name}={shlex.quote(os.environ[name])} "
+                       for name in ("ASSENT_BUILD", "ASSENT_REPLICATION", "ASSENT_TEST_SEED",
+                                    "ASSENT_MATRIX_OPERATIONS")
+                       if os.environ.get(name))
     for report in failed + errors:
         write(f"again: {settings}{sys.executable} -m pytest '{TEST_DIRECTORY}/{report.nodeid}'")
     write(f"{len(passed)} passed, {len(failed + errors)} failed, {len(skipped)} skipped")

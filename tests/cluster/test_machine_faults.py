@@ -1,10 +1,9 @@
-"""Tests that a state machine survives bad requests, wrong clocks, divergence and a restore."""
+"""Tests that a state machine survives bad requests, wrong clocks and divergence."""
 
 import asyncio
 import importlib
 import os
 import re
-import shutil
 import time
 from contextlib import ExitStack, contextmanager
 
@@ -226,37 +225,3 @@ def test_wrong_clock_is_reported_and_moves_no_timer():
         master.daemon.kill()
         wait_for(lambda: client.call("list_timers") == ["hour"], 30, "the timers", interval=0.1)
         assert time.monotonic() - start >= 4
-
-
-@pytest.mark.time_limit(120)
-def test_fencing_number_grows_across_a_restore():
-    with start_service() as service:
-        cluster, replicas = service.cluster, service.replicas
-
-        def wait_for_numbers(count):
-            def list_numbers():
-                numbers = [int(n) for n in service.search_logs(r"fencing number (\d+)")]
-                return len(numbers) >= count and numbers
-
-            return wait_for(list_numbers, 30, "the master task")
-
-        backup = os.path.join(cluster.directory, "backup")
-        service.clients[1].call("add")
-        assert cluster[1].ctl("snapshot", "save", backup, timeout=20).rc == 0
-        for _ in range(100):
-            service.clients[1].call("add")
-        count = len(wait_for_numbers(1))
-        assert cluster[1].ctl("master", "move", service.find_follower().node).rc == 0
-        before = wait_for_numbers(count + 1)
-        for host in cluster:
-            replicas.by_node[host.node].kill()
-            host.daemon.kill()
-            shutil.rmtree(replicas.store[host.node])
-            os.truncate(replicas.by_node[host.node].log, 0)
-
-        def start_node(node):
-            cluster[node].daemon.start()
-            replicas.by_node[node].start()
-
-        cluster.bootstrap_from_snapshot(backup, start_node)
-        assert min(wait_for_numbers(1)) > max(before)

@@ -1,0 +1,227 @@
+"""The adapters that present each application to the test matrix as a map from keys to values."""
+
+import base64
+import os
+from abc import ABC, abstractmethod
+
+from .. import etcd, example
+from ..process import Process
+from ..wait import wait_for
+from .disks import APPLICATION_DISK, LEDGER_DISK
+
+REQUEST_TIMEOUT_S = 10
+
+
+class RequestFailed(OSError):
+    """A request was refused or was not answered. A write may still take effect."""
+
+
+class Application(ABC):
+    """An application of the group kv.
+
+    Each request goes through `host`, and raises OSError if it fails. Any thread may send requests.
+    """
+
+    # The directory of the application's files on each host.
+    directory = f"{APPLICATION_DISK}/data"
+    # False if the application runs inside assentd.
+    is_attached = True
+    # False if the application has neither leases nor timers. Otherwise it has two more methods.
+    # hold(host, key, value, ttl_s) stores a key that expires, and returns a lease for
+    # renew(host, lease). A renewal may use the disk reserve.
+    has_leases = True
+
+    def __init__(self, build):
+        """Raises FileNotFoundError if the application has not been built."""
+        self.build = build
+        self.timeout_s = REQUEST_TIMEOUT_S
+
+    @abstractmethod
+    def create_process(self, host):
+        """Returns the Process that keeps the replica of `host`, without starting it."""
+
+    @abstractmethod
+    def put(self, host, key, value):
+        """Stores a key with an ordinary write."""
+
+    @abstractmethod
+    def delete(self, host, key):
+        """Deletes a key with a write that may use the disk reserve."""
+
+    @abstractmethod
+    def read(self, host, level):
+        """Returns all keys and values. `level` is "master" (linearizable) or "local"."""
+
+    @abstractmethod
+    def take_fencing_number(self, host):
+        """Returns a new fencing number. The master has changed since the previous call."""
+
+    def describe_replica(self, host):
+        """Returns everything that must be equal on all replicas."""
+        return self.read(host, "local")
+
+    def _run_ctl(self, host, *arguments, **options):
+        result = host.ctl(*arguments, timeout=self.timeout_s, limit=60, **options)
+        if result.rc != 0:
+            raise RequestFailed(str(result))
+        return result
+
+
+def make_process(host, argv, env=None):
+    log = f"{host.directory}/log/application.log"
+    return Process(f"the application of node {host.node}", host.namespaces, argv, log, env)
+
+
+class Kv(Application):
+    directory = f"{LEDGER_DISK}/kv/kv"
+    is_attached = False
+
+    def create_process(self, host):
+        return host.daemon
+
+    def put(self, host, key, value):
+        self._run_ctl(host, "put", key, "-", input=value)
+
+    def delete(self, host, key):
+        self._run_ctl(host, "del", key)
+
+    def read(self, host, level):
+        entries = self._run_ctl(host, "scan", "--level", level).json["entries"]
+        return {entry["key"]: entry["value"] for entry in entries}
+
+    def take_fencing_number(self, host):
+        command = ("lock", "fence", "printenv", "ASSENT_CLAIM_NUMBER")
+        return int(self._run_ctl(host, *command, as_json=False).out)
+
+    def hold(self, host, key, value, ttl_s):
+        lease = self._run_ctl(host, "lease", "grant", "--ttl", ttl_s, as_json=False).out.strip()
+        self._run_ctl(host, "put", "--lease", lease, key, value)
+        return lease
+
+    def renew(self, host, lease):
+        self._run_ctl(host, "lease", "renew", lease)
+
+
+class Machine(Application):
+    def __init__(self, build):
+        super().__init__(build)
+        self._api = example.python_binding(build, "assent_machine")
+
+    def create_process(self, host):
+        program = os.path.join(os.path.dirname(__file__), "machine.py")
+        argv = ["/usr/bin/python3", program, self.directory]
+        return make_process(host, argv, self.build.python_environment())
+
+    def _call(self, host, *arguments, level="master"):
+        options = {"address": host.unix_socket, "timeout": self.timeout_s}
+        try:
+            with self._api.Client(object, "kv", **options) as client:
+                return (client.call if level == "master" else client.call_local)(*arguments)
+        except self._api.CallError as error:
+            raise RequestFailed(f"{arguments[0]} on node {host.node}: {error!r}") from None
+
+    def put(self, host, key, value):
+        self._call(host, "put", key, value)
+
+    def delete(self, host, key):
+        self._call(host, "delete", key)
+
+    def read(self, host, level):
+        return self._call(host, "read", level=level)
+
+    def take_fencing_number(self, host):
+        return wait_for(lambda: self._call(host, "get_fencing_number"), 30, "the master task")
+
+    def hold(self, host, key, value, ttl_s):
+        self._call(host, "hold", key, value, ttl_s)
+        return key, ttl_s
+
+    def renew(self, host, lease):
+        self._call(host, "renew", *lease)
+
+
+class Etcd(Application):
+    def __init__(self, build):
+        super().__init__(build)
+        self._program = build.program("assent-etcd")
+
+    def create_process(self, host):
+        path = "/run/assent-etcd.conf"
+        with open(host.namespaces.path(path), "w", encoding="ascii") as file:
+            os.fchmod(file.fileno(), 0o600)
+            file.write(f"[assent-etcd]\ngroup = kv\ndirectory = {self.directory}\n")
+            file.write(f"users = /run/users\ntimeout_ms = {REQUEST_TIMEOUT_S * 1000}\n")
+        return make_process(host, [self._program, "-c", path])
+
+    def _call(self, host, path, **request):
+        try:
+            return etcd.Client(host).call(path, **request)
+        except etcd.Refused as error:
+            raise RequestFailed(f"{path} on node {host.node}: {error}") from None
+
+    def put(self, host, key, value, **options):
+        return self._call(host, "kv/put", key=etcd.text(key), value=etcd.text(value), **options)
+
+    def delete(self, host, key):
+        self._call(host, "kv/deleterange", key=etcd.text(key))
+
+    def read(self, host, level):
+        reply = self._call(host, "kv/range", serializable=level == "local", **etcd.EVERYTHING)
+        return {
+            base64.b64decode(entry["key"]).decode(): base64.b64decode(entry["value"]).decode()
+            for entry in reply.get("kvs", [])
+        }
+
+    def describe_replica(self, host):
+        reply = self._call(host, "maintenance/hashkv")
+        return reply["hash"], reply["header"]["revision"]
+
+    def take_fencing_number(self, host):
+        revision = int(self.put(host, "fence", "taken")["header"]["revision"])
+        self.delete(host, "fence")
+        return revision
+
+    def hold(self, host, key, value, ttl_s):
+        lease = self._call(host, "lease/grant", TTL=ttl_s)["ID"]
+        self.put(host, key, value, lease=lease)
+        return lease
+
+    def renew(self, host, lease):
+        assert "TTL" in self._call(host, "lease/keepalive", ID=lease)["result"], "the lease expired"
+
+
+class Sqlite(Application):
+    has_leases = False
+
+    def __init__(self, build):
+        super().__init__(build)
+        self._argv = [build.program("sqlite"), "-g", "kv"]
+
+    def create_process(self, host):
+        return make_process(host, [*self._argv, "serve", f"{self.directory}/store"])
+
+    def put(self, host, key, value):
+        sql = "CREATE TABLE IF NOT EXISTS map (key TEXT PRIMARY KEY, value TEXT);"
+        self._run_ctl(host, "write", input=f"{sql} REPLACE INTO map VALUES ('{key}', '{value}')")
+
+    def delete(self, host, key):
+        sql = f"DELETE FROM map WHERE key = '{key}'"
+        result = host.run(*self._argv, "-r", "write", sql, timeout=60, check=False)
+        if result.returncode != 0:
+            raise RequestFailed(result.stderr)
+
+    def read(self, host, level):
+        try:
+            options = {"input": "SELECT * FROM map", "as_json": False}
+            rows = self._run_ctl(host, "read", "--level", level, **options).out.split()
+            return dict(row.split("|") for row in rows)
+        except RequestFailed as error:
+            if "no such table" in str(error):
+                return {}
+            raise
+
+    def take_fencing_number(self, host):
+        return int(self._run_ctl(host, "write", input="SELECT 1", as_json=False).out.split()[-1])
+
+
+APPLICATIONS = {"kv": Kv, "machine": Machine, "etcd": Etcd, "sqlite": Sqlite}

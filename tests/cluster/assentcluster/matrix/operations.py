@@ -1,0 +1,342 @@
+"""The operations of the test matrix, which follow the runbook where it has a procedure.
+
+An operation receives a healthy Deployment and the host of its master, which is the node that it
+affects most. It leaves all nodes running, so that any other operation can follow. It does not write
+after the repair, because the first checks need an idle cluster.
+"""
+
+import copy
+import os
+import pathlib
+import shutil
+import time
+
+from .. import jobs, small_disk
+from .deployment import DEADLINE_S
+from .disks import APPLICATION_DISK, DISK_BYTES, LEDGER_DISK, NODE_DISKS
+
+YEAR_S = 365 * 86400
+# The TTL of a lease that is running when an operation begins.
+TTL_S = 5
+
+
+def erase(host, *disks):
+    host.run("find", *disks, "-mindepth", "1", "-delete", timeout=DEADLINE_S)
+
+
+def wait_for_failover(deployment, host):
+    """Waits for another master, so that the ledger's last entry is not a client's write."""
+    nodes = [other.node for other in deployment.list_others(host)]
+    deployment.cluster.wait_master(nodes, DEADLINE_S)
+
+
+def write_without(deployment, host):
+    """Writes while `host` is down."""
+    wait_for_failover(deployment, host)
+    deployment.write_round(deployment.list_others(host))
+
+
+def write_and_take_fencing_number(deployment):
+    """Gives clients results that the following return to a backup forgets."""
+    deployment.write_round()
+    deployment.take_fencing_number(deployment.change_master())
+
+
+# ---- One node
+
+
+def restart(deployment, host):
+    deployment.start_lease(host, TTL_S)
+    for restarted in [host, *deployment.list_others(host)]:
+        with deployment.watch_return(restarted):
+            jobs.restart(deployment.operator, restarted, "assentd")
+            deployment.stop_replica(restarted)
+            deployment.start(restarted)
+    jobs.restart(deployment.operator, host, "corosync")
+
+
+def lose_application_directory(deployment, host):
+    deployment.compact_ledgers()
+    deployment.replicas[host].kill()
+    wait_for_failover(deployment, host)
+    shutil.rmtree(host.namespaces.path(deployment.application.directory))
+    with deployment.watch_return(host):
+        deployment.start(host)
+
+
+def damage_file(deployment, host):
+    """Overwrites the middle of the application's largest file, which must then be kept."""
+    deployment.compact_ledgers()
+    deployment.stop_replica(host)
+    directory = pathlib.Path(host.namespaces.path(deployment.application.directory))
+    path = max(filter(os.path.isfile, directory.iterdir()), key=os.path.getsize)
+    with open(path, "r+b") as file:
+        file.seek(os.path.getsize(path) // 2)
+        file.write(b"?" * 16384)
+    damaged_bytes = path.read_bytes()
+    deployment.log(f"damaged {path.name}")
+    with deployment.watch_return(host):
+        deployment.start(host)
+    kept_files = filter(os.path.isfile, directory.parent.rglob(f"{path.name}*"))
+    assert any(
+        kept != path and kept.read_bytes() == damaged_bytes for kept in kept_files
+    ), f"the damaged file {path.name} was not set aside"
+
+
+def lose_disk(deployment, host):
+    """Loses the ledger's disk. An attached application keeps its store, which is then too new."""
+    move_away, start = deployment.operator.steps("A disk is lost", 2)
+    deployment.compact_ledgers()
+    deployment.kill(host)
+    erase(host, LEDGER_DISK)
+    write_without(deployment, host)
+    with deployment.watch_return(host):
+        move_away(host)
+        deployment.start_application(host)
+        start(host)
+
+
+def replace_node(deployment, host):
+    deployment.cut_power(host)
+    erase(host, APPLICATION_DISK)
+    write_without(deployment, host)
+    deployment.operator.names["alpha"] = deployment.list_others(host)[0]
+    with deployment.watch_return(host):
+        deployment.start_application(host)
+        jobs.replace_node(deployment.operator, host)
+
+
+# ---- Backups and recovery
+
+
+def declare_minimum_if_needed(deployment, host):
+    """Gives the highest fencing number, as the runbook requires if a clock was ever far ahead."""
+    if deployment.was_clock_ahead:
+        option = f"--min-fencing-number {deployment.fencing_number}"
+        deployment.operator.run(host, f"assentctl history new --force {option}\n")
+
+
+def copy_disks(deployment, *hosts):
+    """Copies the disks of running hosts, as a hypervisor does."""
+    with deployment.pause(*hosts):
+        for host in hosts:
+            host.run("mkdir", "/run/copy")
+            host.run("cp", "-a", *NODE_DISKS, "/run/copy", timeout=DEADLINE_S)
+
+
+def revert_disks(deployment, *hosts):
+    deployment.kill(*hosts)
+    for host in hosts:
+        erase(host, *NODE_DISKS)
+        host.run("sh", "-ec", "cp -a /run/copy/* /var/lib; rm -r /run/copy", timeout=DEADLINE_S)
+        deployment.disks[host].sync()
+
+
+def roll_back_one_node(deployment, host):
+    copy_disks(deployment, host)
+    write_and_take_fencing_number(deployment)
+    revert_disks(deployment, host)
+    with deployment.watch_return(host):
+        deployment.start(host)
+
+
+def roll_back_all_nodes(deployment, host):
+    [declare_history] = deployment.operator.steps("All disks were rolled back", 1)
+    deployment.start_lease(host, TTL_S)
+    copy_disks(deployment, *deployment.hosts)
+    saved_contents = copy.deepcopy(deployment.contents)
+    write_and_take_fencing_number(deployment)
+    revert_disks(deployment, *deployment.hosts)
+    deployment.contents = saved_contents
+    with deployment.watch_return(*deployment.hosts):
+        deployment.start(*deployment.hosts)
+    declare_history(host)
+    declare_minimum_if_needed(deployment, host)
+
+
+def restore_snapshot(deployment, host):
+    [save] = deployment.operator.steps("Back up", 1)
+    move_away, prepare, restore, finish, join = deployment.operator.steps("Restore", 5)
+    deployment.start_lease(host, TTL_S)
+    deployment.cluster.wait_converged()
+    save(deployment.list_others(host)[0])
+    saved_contents = copy.deepcopy(deployment.contents)
+    write_and_take_fencing_number(deployment)
+    for stopped in deployment.hosts:
+        move_away(stopped)
+        deployment.stop_replica(stopped)
+        erase(stopped, APPLICATION_DISK)
+    deployment.contents = saved_contents
+    with deployment.watch_return(*deployment.hosts):
+        prepare(host)
+        deployment.start_application(host)
+        assert "restored" in restore(host)
+        finish(host)
+        for other in deployment.list_others(host):
+            join(other)
+            deployment.start_application(other)
+        deployment.install_arbiter_key()
+    declare_minimum_if_needed(deployment, host)
+
+
+def recover_survivor(deployment, host):
+    """Loses all nodes except `host`, together with writes that `host` has missed."""
+    show_plan, apply_plan = deployment.operator.steps("The majority is lost", 2)
+    others = deployment.list_others(host)
+    deployment.compact_ledgers()
+    deployment.start_lease(host, TTL_S)
+    deployment.cluster.wait_converged()
+    deployment.kill(host)
+    saved_contents = copy.deepcopy(deployment.contents)
+    write_without(deployment, host)
+    deployment.take_fencing_number(others[0])
+    deployment.cut_power(*others)
+    deployment.contents = saved_contents
+
+    deployment.start(host)
+    deployment.wait_reported(host, "no-writes")
+    deployment.wait(lambda: host.corosync_view()[1] == [host.node], "corosync to lose the nodes")
+    show_plan(host)
+    deployment.cluster.write_conf(nodes=[host.node])
+    assert "recovered as a new cluster" in apply_plan(host)
+    deployment.find_master()
+    declare_minimum_if_needed(deployment, host)
+
+
+def add_other_nodes(deployment, host):
+    nodes, others = [host.node], deployment.list_others(host)
+    deployment.operator.names["alpha"] = host
+    with deployment.watch_return(*others):
+        for other in others:
+            erase(other, *NODE_DISKS)
+            deployment.start_application(other)
+            nodes = sorted([*nodes, other.node])
+            jobs.add_node(deployment.operator, other, nodes)
+
+
+def recover(deployment, host):
+    recover_survivor(deployment, host)
+    add_other_nodes(deployment, host)
+
+
+def recover_and_restart(deployment, host):
+    """Restarts the only copy of the data, both before and after its first write."""
+    recover_survivor(deployment, host)
+    for _ in range(2):
+        deployment.kill(host)
+        deployment.start(host)
+        deployment.find_master()
+        deployment.read(host)
+        deployment.write_round([host])
+    add_other_nodes(deployment, host)
+
+
+# ---- Disk space and clocks
+
+
+def fill_ledger_disks(deployment, host):
+    """Leaves only the disk reserve, in which deletes, renewals and expiries must still work."""
+    unwanted_key = deployment.add_key(host)
+    renew = deployment.start_lease(host, TTL_S)
+    first_expiry = time.monotonic() + TTL_S
+    for filled in deployment.hosts:
+        small_disk.fill(filled, leave=DISK_BYTES * 35 // 1000)
+
+    def renew_until_full():
+        if renew:
+            renew()
+        return not host.status()["can_write"] and time.monotonic() > first_expiry + 1
+
+    deployment.wait(renew_until_full, "writes to be refused for longer than the TTL")
+    deployment.read(host)
+    deployment.wait_reported(host, "disk-full")
+    deployment.delete(host, unwanted_key)
+    try:
+        deployment.create_impatient_client().put(host, "refused", "value")
+    except OSError as error:
+        assert "disk" in str(error), f"the error does not name the disk: {error}"
+    else:
+        raise AssertionError("an ordinary write has used the disk reserve")
+    deployment.wait_leases_expired(host)
+    for filled in deployment.hosts:
+        small_disk.empty(filled)
+
+
+def shift_clock(deployment, host, offset_s):
+    """Lets `host` be master with a wrong wall clock for a while, and then corrects the clock."""
+    other = deployment.change_master()
+    deployment.start_lease(host, TTL_S)
+    for shim in deployment.shims[host]:
+        shim.wall_clock(offset_s)
+    deployment.change_master(host)
+    deployment.take_fencing_number(host)
+    deployment.write_round()
+    deployment.wait_reported(other, "clocks-differ")
+    deployment.start_lease(host, TTL_S)
+    for shim in deployment.shims[host]:
+        shim.wall_clock(0)
+
+
+def set_clock_ahead(deployment, host):
+    deployment.was_clock_ahead = True
+    shift_clock(deployment, host, YEAR_S)
+
+
+def set_clock_behind(deployment, host):
+    shift_clock(deployment, host, -YEAR_S)
+
+
+# ---- Power cuts
+
+
+def cut_power(deployment, host):
+    """Cuts the power of all hosts under load, just after the ledgers have dropped entries.
+
+    The dropped writes then survive only if the application has really made them durable.
+    """
+    with deployment.run_clients(deployment.hosts, deployment.add_key, interval_s=0.02):
+        deployment.compact_ledgers()
+        deployment.start_lease(host, TTL_S)
+        deployment.add_key(host)
+        deployment.cut_power(*deployment.hosts, *deployment.arbiters)
+    with deployment.watch_return(*deployment.hosts):
+        deployment.start(*deployment.hosts)
+
+
+def cut_power_after_failover(deployment, host):
+    """Cuts the power of the master and then of all other hosts. The old master returns first."""
+    others = deployment.list_others(host)
+    deployment.cut_power(host)
+    write_without(deployment, host)
+    deployment.cut_power(*others, *deployment.arbiters)
+    with deployment.watch_return(host):
+        deployment.start(host)
+        deployment.wait_reported(host, "no-writes")
+        if deployment.arbiters.all:
+            deployment.wait(
+                lambda: "has the latest confirmed writes" in host.status()["reason"],
+                "the arbiter to refuse the outdated node",
+            )
+        deployment.start(*others)
+
+
+OPERATIONS = {
+    operation.__name__: operation
+    for operation in (
+        restart,
+        lose_application_directory,
+        damage_file,
+        lose_disk,
+        replace_node,
+        roll_back_one_node,
+        roll_back_all_nodes,
+        restore_snapshot,
+        recover,
+        recover_and_restart,
+        fill_ledger_disks,
+        set_clock_ahead,
+        set_clock_behind,
+        cut_power,
+        cut_power_after_failover,
+    )
+}
