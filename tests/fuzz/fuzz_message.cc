@@ -1,11 +1,12 @@
-// Fuzzes the decoder for messages from other nodes. Each input is tried unchanged and with a valid
-// checksum prepended, because the fuzzer could not otherwise pass the checksum test. Every decoded
-// message must survive an encoding round trip.
+// Fuzzes the decoder for messages from other nodes. Each input is tried unchanged, with a valid
+// checksum, which the fuzzer could not find, and also with the current protocol version, so that
+// the corpus outlives a version change. Every decoded message must survive an encoding round trip.
 #include "base/crc32c.h"
 #include "core/assert.h"
 #include "fuzz/heap_bound.h"
 #include "fuzz/input.h"
 #include "fuzz/same.h"
+#include "proto/peer.pb.h"
 #include "wire/message_codec.h"
 
 namespace {
@@ -33,13 +34,21 @@ void try_decode(std::string_view bytes) {
     ASSENT_ASSERT(message_name(decoded->message) != std::string());
 }
 
+void try_decode_with_checksum(const std::string& body) {
+    std::string message = "ASN1";
+    fuzz::put_number(crc32c(body), 4, message);
+    try_decode(message + body);
+}
+
 }  // namespace
 
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
     const std::string_view bytes(reinterpret_cast<const char*>(data), size);
     try_decode(bytes);
-    std::string checked = "ASN1";
-    fuzz::put_number(crc32c(bytes), 4, checked);
-    try_decode(checked.append(bytes));
+    try_decode_with_checksum(std::string(bytes));
+    // Protobuf merges concatenated messages, and the last value of a field wins.
+    pb::Envelope version;
+    version.mutable_header()->set_version(kProtocolMax);
+    try_decode_with_checksum(std::string(bytes) + version.SerializeAsString());
     return 0;
 }

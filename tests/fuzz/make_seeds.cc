@@ -56,17 +56,20 @@ EntryPtr entry(uint64_t index, EntryKind kind) {
         e.config = std::make_shared<Config>(
             Config{{1, 2}, {{NodeId(1), LedgerId(3), 1}}, {{NodeId(2), LedgerId(4), 0}}});
     if (kind == EntryKind::cancel) e.cancel = {Index(6), {Index(2), 77}, 5};
+    if (kind == EntryKind::skip) e.skip = {Index(index - 1), 2};
+    e.fencing_number = 1'700'000'000'000'000 + index;
     return std::make_shared<Entry>(std::move(e));
 }
 
-const EntryKind kKinds[] = {EntryKind::write, EntryKind::epoch, EntryKind::config,
-                            EntryKind::cancel};
+const EntryKind kKinds[] = {EntryKind::write,  EntryKind::epoch,   EntryKind::config,
+                            EntryKind::cancel, EntryKind::history, EntryKind::skip};
 
 CompactionPointPtr compaction_point() {
     auto compaction_point = std::make_shared<CompactionPoint>();
     compaction_point->position = compaction_point->last_cancel = {Epoch(3), Index(9)};
     compaction_point->runs = {{Epoch(0), Index(1)}, {Epoch(3), Index(5)}};
     compaction_point->configs = {entry(1, EntryKind::config)};
+    compaction_point->directives = {entry(6, EntryKind::history), entry(7, EntryKind::skip)};
     compaction_point->clients.clients = {
         {{Index(1), 6}, 1, Index(8), {{7, {Outcome::confirmed, 17, Index(8)}}}}};
     return compaction_point;

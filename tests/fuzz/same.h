@@ -11,7 +11,7 @@ namespace assent::fuzz {
 inline bool is_equal(const Entry& a, const Entry& b) {
     const auto fields = [](const Entry& e) {
         return std::tie(e.index, e.epoch, e.kind, e.client, e.sequence, e.first_unanswered, e.data,
-                        e.cancel, e.digest, e.stamp);
+                        e.cancel, e.digest, e.stamp, e.fencing_number, e.skip);
     };
     const bool configs = a.config && b.config ? *a.config == *b.config : a.config == b.config;
     return configs && fields(a) == fields(b);
@@ -63,7 +63,7 @@ inline auto fields(const Fetch& m) {
     return std::tie(m.epoch, m.runs, m.matched, m.last, m.id, m.window_bytes);
 }
 inline auto fields(const Entries& m) {
-    return std::tie(m.epoch, m.id, m.previous, m.last, m.announced);
+    return std::tie(m.epoch, m.id, m.previous, m.last, m.announced, m.skip_target);
 }
 
 inline std::vector<EntryPtr> entries_in(const Message& m) {
