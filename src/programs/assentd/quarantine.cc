@@ -128,7 +128,7 @@ void quarantine_store(ledger::Env& env, const std::string& dir, const std::strin
         fs::remove(quarantine_dir + "/why", ignored_error);
         fs::remove(quarantine_dir, ignored_error);
         throw Failure(
-            fmt::format("cannot move the damaged store {} aside: {}. Check the disk and "
+            fmt::format("cannot quarantine the damaged store {}: {}. Check the disk and "
                         "its free space, and restart assentd",
                         store, error.what()));
     }
