@@ -309,10 +309,7 @@ void AttachedHost::check_store_index(Index applied, Index history_end) {
 // ledger. A store records only an index, so nothing proves that they are from the group's history.
 bool AttachedHost::has_unexplained_entries(const pb::Attach& attach) const {
     const Index applied = highest_store_index(attach);
-    const bool belongs_to_this_cluster =
-        ClusterId{attach.cluster_high(), attach.cluster_low()} == core_.cluster();
-    if (session_ || !belongs_to_this_cluster || applied <= max_delivered_index_ ||
-        contains_invalid_entries(applied))
+    if (session_ || applied <= max_delivered_index_ || contains_invalid_entries(applied))
         return false;
     // Without snapshots, a copy of another node's store is the only way to repair a node whose
     // ledger was lost or no longer has all entries.

@@ -62,6 +62,17 @@ TEST_F(AttachAfterRecoveryTest, SnapshotBeyondKnownConfirmedIndexIsRefused) {
     }
 }
 
+// The store could contain a write that was skipped while this node was away.
+TEST_F(AttachAfterRecoveryTest, OldClusterStateIsReplacedIfTheLedgerIsNew) {
+    durable_index = Index();
+    open_on_node(NodeId(2));
+    durable_index = Index(15);
+    pb::Attach old_store = store(5, kOldClusterId);
+    old_store.set_snapshots(true);
+    EXPECT_EQ(try_attach(old_store, make_process(1)).code(), pb::DONE);
+    EXPECT_EQ(invalid_from, Index(1));
+}
+
 TEST_F(AttachAfterRecoveryTest, OldClusterStateAtRecoveryIndexIsRefused) {
     open_on_node(NodeId(1));
     EXPECT_EQ(attach_result(9), pb::BAD_CONFIGURATION)
