@@ -137,7 +137,9 @@ void Claims::submit_due_requests(uint64_t claim_id, const std::shared_ptr<Holder
         // A write that opens a lease is queued normally, so that it cannot overtake an earlier
         // release of the same claim.
         if (holder->is_opening())
-            requests_.submit(make_write_request(std::move(*data)), now + limit, std::move(done));
+            table_.at(claim_id).open_request_id =
+                requests_.submit(make_write_request(std::move(*data)), now + limit,
+                                 std::move(done));
         else
             requests_.submit_urgent(make_write_request(std::move(*data)), now + limit,
                                     std::move(done));
@@ -219,6 +221,10 @@ ClaimState Claims::state_of(const Claim& claim) const {
     if (!claim.holder) return {Holder::Stage::waiting, 0, 0, 0, session_.code(), session_.reason()};
     const Holder& holder = *claim.holder;
     if (holder.expired_while_waiting()) return {};
+    // The holder learns of a refusal only when the request has used up its retries.
+    if (auto [code, reason] = requests_.find_last_failure(claim.open_request_id); code != pb::DONE)
+        return {
+            holder.stage(boot_now_us()), 0, holder.terms().secret(), 0, code, std::move(reason)};
     return {holder.stage(boot_now_us()), holder.number(), holder.terms().secret(),
             holder.good_until_us(),      holder.code(),   holder.reason()};
 }

@@ -65,6 +65,8 @@ class Claims {
         Time failover_at = kNever;
         // The holder's good_until_us() when failover_at was set.
         int64_t good_until_us = 0;
+        // The ID of the last request that tried to open the lease.
+        uint64_t open_request_id = 0;
     };
 
     bool should_create_holder(const Claim& claim) const;

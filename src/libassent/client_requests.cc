@@ -417,6 +417,12 @@ void ClientRequests::fail_over_if_unavailable(const pb::Reply& reply, Time now) 
     session_.fail_over(reply.code(), reply.reason());
 }
 
+std::pair<pb::Code, std::string> ClientRequests::find_last_failure(uint64_t id) const {
+    const auto found = table_.find(id);
+    if (found == table_.end()) return {pb::DONE, {}};
+    return {found->second.code, found->second.reason};
+}
+
 bool ClientRequests::should_retry(const Pending& pending, const pb::Reply& reply, Time now) {
     if (reply.forgotten() && pending.may_have_taken_effect)
         return false;  // No master can know the outcome.

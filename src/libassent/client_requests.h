@@ -60,6 +60,9 @@ class ClientRequests {
     // Like submit(), but for a small, unordered write. The write is sent ahead of all queued
     // requests, even after a retry or a reconnection.
     void submit_urgent(pb::Request&& request, Time deadline, CompletionFn done);
+    // Returns the code and the reason with which the last attempt of the pending request `id`
+    // failed. The code is DONE if there is no such attempt.
+    std::pair<pb::Code, std::string> find_last_failure(uint64_t id) const;
     // Called after each request finishes, so that threads waiting for queue space can check again.
     std::function<void()> on_request_finished;
     // Moves queued requests to the session's output while it has room.

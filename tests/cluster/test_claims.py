@@ -531,6 +531,8 @@ def test_holder_renews_claim_on_full_disks():
         )
         assert holder.alive and len(list_holders(master, "service")) == 1, output_lines(holder)
         assert master.put("new", "x").rc == 75
+        refused = master.ctl("lock", "unused", "--", "true", as_json=False, timeout=2)
+        assert refused.rc == 75 and "disk" in refused.err, str(refused)
 
 
 @pytest.mark.time_limit(90)

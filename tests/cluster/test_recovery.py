@@ -97,7 +97,7 @@ def test_restore_in_running_cluster_undoes_no_write():
         assert host.ctl("del", "before").rc == 0 and host.put("after", "2").rc == 0
         cluster.wait_converged()
         restored = host.ctl("snapshot", "restore", file, timeout=20, as_json=False)
-        assert restored.rc == 0 and "no write was undone" in restored.out, str(restored)
+        assert restored.rc == 0 and "none of them was undone" in restored.out, str(restored)
         cluster.wait_converged()
         assert [entry["key"] for entry in cluster.check_same_contents()] == ["after"]
         for other in cluster:

@@ -116,6 +116,8 @@ def test_skip_is_refused_if_a_replica_has_applied_the_command(remedy):
             restored = survivor.ctl("snapshot", "restore", backup)
             assert restored.rc == 78 and "skipped" in restored.err, str(restored)
             return
+        unanswered = stopped[0].ctl("snapshot", "restore", backup, timeout=3)
+        assert unanswered.rc != 0 and "start it now" in unanswered.err, str(unanswered)
         for host in stopped:
             with ThreadPoolExecutor() as pool:
                 restore = pool.submit(host.ctl, "snapshot", "restore", backup, timeout=30)

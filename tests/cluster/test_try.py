@@ -414,6 +414,7 @@ def test_demo_keeps_and_stops_its_cluster():
         assert run("--on", "2", "assentctl", "get", "color").stdout == "blue\n"
         assert "dave" in run("--on", "3", "assentctl", "call", "pool", "list").stdout
         assert "outage" not in run("--on", "1", "assentctl", "check").stdout
+        assert "outage" not in run("--on", "1", "assentctl", "-g", "kv", "check").stdout
         assert run("--keep").returncode == 1
         assert run("--stop").returncode == 0
         installation.wait_until_no_process_is_left()

@@ -393,5 +393,15 @@ TEST(Report, HasNoSecrets) {
               "totem.key: (redacted)\ntotem.token (u32) = 1000\n");
 }
 
+TEST(SuggestedCommands, NameTheGroup) {
+    const std::string reason = "run 'assentctl snapshot save FILE' or 'assentctl -g pool skip 7'";
+    EXPECT_EQ(add_group_option(reason, "kv"), reason);
+    const std::string error =
+        format_failure(ExitCode::error, reason, parsed({"-g", "pool", "status"})).err;
+    EXPECT_NE(error.find("'assentctl -g pool snapshot save FILE' or 'assentctl -g pool skip 7'"),
+              std::string::npos)
+        << error;
+}
+
 }  // namespace
 }  // namespace assent::ctl

@@ -168,8 +168,8 @@ CallOutcome decode_call_result(const pb::Reply& reply) {
 CallOutcome decode_command_reply(const pb::Reply& reply) {
     if (reply.no_result() || (reply.code() == pb::UNKNOWN && reply.index() != 0)) {
         return make_outcome(ASSENT_CALL_NO_RESULT,
-                            "the command is confirmed, but its result is no longer known. Use a "
-                            "query to check its effect");
+                            "the command is confirmed, but its result is no longer known, or the "
+                            "replica stopped while running it. Use a query to check its effect");
     }
     if (reply.code() == pb::DONE) return decode_call_result(reply);
     if (reply.code() == pb::UNKNOWN) return make_outcome(ASSENT_CALL_UNKNOWN, reply.reason());

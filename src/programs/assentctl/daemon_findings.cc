@@ -95,7 +95,7 @@ std::string ProblemFinder::remedy_for_refused_writes() const {
     const bool quorate = status_.value("quorate", Json()) != Json(false);
     if (quorate && has_finding("disk-full"))
         return "free space on those disks. If writes are still refused, run: assentctl status";
-    if (quorate) return "run 'assentctl status' to see which nodes are missing";
+    if (quorate) return "run 'assentctl status' to see which nodes or applications are missing";
     return "start corosync on the other nodes. If it is running, check that its UDP port (5405) is "
            "open and that /etc/corosync/authkey is the same on all nodes. If the nodes are "
            "permanently lost, run: assentctl recover plan";
@@ -222,7 +222,7 @@ void ProblemFinder::check_divergence() {
             "a replica has incorrect data, so it does not count towards a majority",
             "the store's digest differs from that of the majority on " + join_list(diverged_nodes),
             "run 'assentctl snapshot save FILE' on a healthy node, and 'assentctl snapshot restore "
-            "FILE' on each diverged node");
+            "FILE' on each diverged node. See 'A replica has diverged' in the runbook");
     }
     const Json mismatch = status_.value("mismatch", Json());
     if (!mismatch.is_object()) return;

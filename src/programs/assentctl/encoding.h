@@ -37,4 +37,8 @@ std::string format_client_id(const ClientIdParts& client);
 // Parses the output of format_client_id(). Returns nothing if `text` is malformed.
 std::optional<ClientIdParts> parse_client_id(std::string_view text);
 
+// Adds "-g GROUP" to the assentctl commands that `message` suggests, because they would otherwise
+// act on the default group. A command that already starts with an option is left unchanged.
+std::string add_group_option(std::string message, std::string_view group);
+
 }  // namespace assent::ctl

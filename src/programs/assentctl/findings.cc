@@ -81,6 +81,8 @@ std::vector<Finding> ProblemFinder::run(const std::vector<Json>& other_groups) {
 
 void ProblemFinder::add(const char* id, Severity severity, std::string consequence,
                         std::string cause, std::string remedy) {
+    if (const auto group = status_.find("group"); group != status_.end() && group->is_string())
+        remedy = add_group_option(std::move(remedy), group->get<std::string>());
     findings_.push_back(
         {id, severity, std::move(consequence), std::move(cause), std::move(remedy)});
 }

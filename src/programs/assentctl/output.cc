@@ -131,7 +131,8 @@ Json parse_reply_json(const std::string& json) {
 
 CommandOutput format_failure(ExitCode code, const std::string& reason, const CommandLine& options,
                              bool is_write) {
-    CommandOutput output{code, "", format_error_line(code, reason) + "\n"};
+    CommandOutput output{code, "",
+                         format_error_line(code, add_group_option(reason, options.group)) + "\n"};
     std::string next_step = is_write ? "Nothing was written" : "";
     std::string hint =
         code == ExitCode::not_permitted && !reason.empty() ? "" : advice_for_failure(code, options);

@@ -14,6 +14,7 @@ namespace assent::ctl {
 namespace {
 
 constexpr std::chrono::milliseconds kRestoreRetryDelay(250);
+constexpr std::chrono::seconds kRestoreNoticeDelay(2);
 constexpr uint64_t kChunkBytes = 256 << 10;
 // The maximum number of bytes that may be sent but not yet acknowledged by assentd.
 constexpr uint64_t kWindowBytes = 1 << 20;
@@ -37,7 +38,9 @@ struct TransferDeadline {
 pb::Reply run_transfer(lib::Client& client, pb::Request request, TransferDeadline& time_limit,
                        const std::function<std::string(const pb::ServerFrame&)>& on_frame) {
     std::optional<pb::Reply> final_reply;
+    bool is_waiting_for_application = request.has_snapshot_restore();
     client.on_frame = [&](const pb::ServerFrame& frame) {
+        is_waiting_for_application = false;
         time_limit.record_progress();
         const std::string error = final_reply ? "" : on_frame(frame);
         if (error.empty()) return;
@@ -48,6 +51,12 @@ pb::Reply run_transfer(lib::Client& client, pb::Request request, TransferDeadlin
     const auto on_reply = [&final_reply](pb::Reply&& reply) { final_reply = std::move(reply); };
     client.requests.submit(std::move(request), time_limit.request_deadline(), on_reply,
                            lib::ClientRequests::AllowRetry::no);
+    if (!client.run(Clock::now() + kRestoreNoticeDelay,
+                    [&] { return final_reply || !is_waiting_for_application; })) {
+        fmt::print(stderr,
+                   "assentctl: waiting for the application on this node. If it is not running, "
+                   "start it now\n");
+    }
     while (!final_reply && (time_limit.is_fixed || Clock::now() < time_limit.end))
         client.run(time_limit.is_fixed ? lib::kNever : time_limit.end,
                    [&final_reply] { return final_reply.has_value(); });
@@ -235,14 +244,15 @@ CommandOutput restore_snapshot(const CommandLine& options, lib::Client& client,
             "existed. Pass it to 'assentctl history new' instead\n";
     }
     if (options.format == OutputFormat::json) return output;
-    output.out += bootstrapped ? fmt::format(
-                                     "This node bootstrapped a new cluster from the snapshot. "
-                                     "Writes after index {} are not included\n",
-                                     header->index)
-                               : fmt::format(
-                                     "Writes after index {} were applied again from the ledger, so "
-                                     "no write was undone\n",
-                                     header->index);
+    output.out += bootstrapped
+                      ? fmt::format(
+                            "This node bootstrapped a new cluster from the snapshot. "
+                            "Writes after index {} are not included\n",
+                            header->index)
+                      : fmt::format(
+                            "The writes after index {} in this cluster's ledger were applied "
+                            "again, so none of them was undone\n",
+                            header->index);
     return output;
 }
 

@@ -419,7 +419,7 @@ std::string format_status(const Json& status, bool use_color) {
     text += format_nodes_section(status, "voters", kStatusColumns) +
             format_nodes_section(status, "observers", kStatusColumns);
     text += format_latency_section(status) + format_membership_changes(status);
-    return text;
+    return add_group_option(std::move(text), get_text(status, "group"));
 }
 
 ExitCode status_to_exit_code(const Json& status) {
