@@ -260,11 +260,14 @@ void ApplicationHost::report_health(int64_t now_us) {
 
 std::optional<HostStatus> ApplicationHost::blocked_status() const {
     const Index durable = snapshots_.releasable_index(session()->durable());
-    if (needs_snapshot())
-        return HostStatus{AppState::loading,
-                          "the application needs a snapshot from another node, because the ledger "
-                          "no longer contains the entries needed to catch up",
-                          durable};
+    if (needs_snapshot()) {
+        return HostStatus{
+            AppState::loading,
+            "the application needs a snapshot from another node, because its state is invalid or "
+            "the ledger no longer contains the entries needed to catch up. If no node has a "
+            "snapshot, see 'No replica has a valid state' in the runbook",
+            durable};
+    }
     if (snapshots_.is_loading())
         return HostStatus{AppState::loading, "the application is loading a snapshot", durable};
     if (feed_.read_error().empty()) return {};

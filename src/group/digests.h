@@ -4,9 +4,10 @@
 // faulty node cannot be identified, and all nodes report a mismatch. Digests from before a node's
 // restart remain valid, because confirmed entries never change within one history.
 //
-// An upgrade can change the digest function. Digests of different application versions are therefore
-// not compared. An idle group is compared at the same index repeatedly, and only digests from the
-// same comparison prove a divergence, because the programs may have been replaced in between.
+// An upgrade can change the digest function. Digests of different application versions are
+// therefore not compared. An idle group is compared at the same index repeatedly, and only digests
+// from the same comparison prove a divergence, because the programs may have been replaced in
+// between.
 #pragma once
 
 #include <map>

@@ -395,8 +395,10 @@ void Group::on_message(wire::Envelope&& envelope, bool via_cpg) {
 void Group::on_forwarded(NodeId from, const pb::Forwarded& forwarded) {
     if (!peers_.is_from_own_cluster(forwarded)) return;
     needs_flush_ = true;
-    if (!forwarded.to_server().empty() || !forwarded.to_client().empty())
+    if (!forwarded.to_server().empty() || !forwarded.to_client().empty()) {
+        peer_snapshots_.set_mismatched_nodes(digests_.mismatch().value_or(Mismatch()).nodes);
         return peer_snapshots_.on_forwarded(from, forwarded);
+    }
     if (skip_poll_ && (forwarded.write_progress_at() || forwarded.has_write_progress()))
         return skip_poll_->handle_forwarded(from, forwarded);
     if (forwarded.compare_at()) {
@@ -664,6 +666,10 @@ GroupStatus Group::status() const {
     snapshot.node = options_.node;
     snapshot.application_kind = host_->kind();
     snapshot.application = host_->status();
+    if (catch_up_index_ && master() && snapshot.application.state == AppState::healthy) {
+        snapshot.application.state = AppState::behind;
+        snapshot.application.reason = host_->explain_invalid_state();
+    }
     if (application_) snapshot.application_format = application_->format();
     if (application_) snapshot.leases = application_->lease_usage();
     snapshot.mismatch = digests_.mismatch();

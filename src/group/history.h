@@ -43,7 +43,8 @@ bool is_skipped(const Core& core, WriteStep target);
 // Identifies the SKIP entries that follow `index` but affect the state at `index`. Returns 0 if
 // there are none.
 uint64_t compute_skip_digest(const Core& core, Index index);
-// Returns whether the snapshot at `point` omits exactly the writes and steps that this ledger skips.
+// Returns whether the snapshot at `point` omits exactly the writes and steps that this ledger
+// skips.
 bool has_same_skips(const Core& core, const pb::HistoryPoint& point);
 
 // Compares `point` with the entries up to `decided`, which never change.

@@ -69,7 +69,13 @@ void PeerSnapshots::handle_incoming(NodeId from, const pb::Forwarded& forwarded,
         pb::ServerFrame response;
         response.mutable_snapshot_taken();
         send_to_receiver(found->second, response);
-        return host_->save_snapshot({0, forwarded.key(), kNever, &found->second});
+        const Snapshots::Client client{0, forwarded.key(), kNever, &found->second};
+        if (mismatched_nodes_.empty() || std::ranges::count(mismatched_nodes_, from))
+            return host_->save_snapshot(client);
+        return host_->snapshots().refuse(
+            client, pb::BUSY,
+            "the other replicas differ, and an operator must choose the correct one. See 'A "
+            "replica has diverged' in the runbook");
     }
     if (!is_known) return;
     Receiver& receiver = found->second;

@@ -38,6 +38,9 @@ class PeerSnapshots {
     // Sets the application's host. Must be called before any other function.
     void set_host(Host& host) { host_ = &host; }
 
+    // Sets the nodes whose states differ although none has a majority. No snapshot is sent to any
+    // other node, because that copy would settle the mismatch in place of the operator.
+    void set_mismatched_nodes(std::vector<NodeId> nodes) { mismatched_nodes_ = std::move(nodes); }
     void on_connections(const std::vector<NodeId>& connected) { connected_nodes_ = connected; }
     void on_forwarded(NodeId from, const pb::Forwarded& forwarded);
     void tick(int64_t now_us);
@@ -170,6 +173,7 @@ class PeerSnapshots {
     const Core& core_;
     Host* host_ = nullptr;
     std::vector<NodeId> connected_nodes_;
+    std::vector<NodeId> mismatched_nodes_;
     std::map<NodeId, Receiver> receivers_;
     // The time at which send_due_acks() must call grant_credit().
     int64_t credit_due_us_ = kNever;

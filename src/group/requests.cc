@@ -32,8 +32,8 @@ constexpr unsigned kMaxMastersPerRead = 3;
 // time after the last such notice at which the forwarding node may try another master.
 constexpr int64_t kRunningNoticeIntervalUs = 100'000;
 constexpr int64_t kRunningNoticeTimeoutUs = 2'000'000;
-// The time within which a live node sends the first notice or reports a crash. The crash also causes
-// a handover, of which the forwarding node may learn first.
+// The time within which a live node sends the first notice or reports a crash. The crash also
+// causes a handover, of which the forwarding node may learn first.
 constexpr int64_t kFirstNoticeTimeoutUs = 500'000;
 
 bool is_barrier(const pb::Request& request) { return request.read().level() == pb::LEVEL_BARRIER; }

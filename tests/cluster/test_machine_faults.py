@@ -4,6 +4,7 @@ import asyncio
 import importlib
 import os
 import re
+import shutil
 import time
 from contextlib import ExitStack, contextmanager
 
@@ -201,6 +202,31 @@ def test_diverged_replica_saves_its_unsaved_state_for_inspection():
         with open(path, "rb") as file:
             # This is the MessagePack of the field that differs from the other replicas.
             assert b"\xa5count\x01" in file.read()
+
+
+@pytest.mark.time_limit(150)
+def test_new_replica_does_not_settle_a_mismatch_in_place_of_the_operator():
+    with start_service(group_settings="digest_every: 1\n") as service:
+        cluster, replicas = service.cluster, service.replicas.by_node
+        correct = cluster.wait_master()
+        wrong, new = cluster.others(correct.node)
+        client = service.clients[correct.node]
+        client.call("add")
+        cluster.wait_converged()
+        new.daemon.kill()
+        # The replica's state is then newer than its ledger, so it needs a snapshot.
+        shutil.rmtree(f"{new.state_directory}/kv")
+        client.call("add_in_process", replicas[wrong.node].pid)
+        for host in (correct, wrong):
+            wait_for(lambda host=host: host.status()["mismatch"], 90, "the mismatch")
+        new.daemon.start()
+        wait_for(lambda: "an operator must choose" in logged(new.daemon), 30, "the refusal")
+
+        backup = os.path.join(cluster.directory, "backup")
+        assert correct.ctl("snapshot", "save", backup, timeout=20).rc == 0
+        assert wrong.ctl("snapshot", "restore", backup, timeout=20).rc == 0
+        service.replicas.wait_healthy()
+        assert service.clients[new.node].call_local("get_count") == 1
 
 
 @pytest.mark.ci

@@ -64,7 +64,8 @@ class Bootstrap {
     // Appends the first CONFIG, with all voting nodes of the nodelist that are ready. Other nodes
     // are added later by a normal reconfiguration. `cause` is logged.
     void bootstrap_from_nodelist(const Cause& cause);
-    // Starts the ledger after the index of the request's snapshot, with this node as the only voter.
+    // Starts the ledger after the index of the request's snapshot, with this node as the only
+    // voter.
     void bootstrap_from_snapshot(const event::Bootstrap& request);
     // Continues this ledger as a new cluster, with this node as the only voter.
     void force_new_cluster(uint64_t min_fencing_number);

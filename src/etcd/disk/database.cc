@@ -238,8 +238,8 @@ struct Database::Files {
         throw *failure;
     }
 
-    // RocksDB's own lock does not cover a read-only check, to which the changes of a running process
-    // would look like damage.
+    // RocksDB's own lock does not cover a read-only check, to which the changes of a running
+    // process would look like damage.
     void create_and_lock_directory() {
         const bool is_new = ::mkdir(directory.c_str(), 0755) == 0;
         check_call(is_new ? sync_directory(directory + "/..") : errno == EEXIST, StorageStep::open);

@@ -47,9 +47,9 @@ uint64_t measure_visit(const StoreData& data, KeyRange range, int64_t revision) 
            data.log().size_bytes() / kBytesPerUnit;
 }
 
-// Like KeyIndex::visit(), but its time does not grow with the deleted keys that this node has yet to
-// collect, which measure_visit() must not count. If there are many, it merges the live records that
-// are unchanged since `revision` with the records that later events have replaced.
+// Like KeyIndex::visit(), but its time does not grow with the deleted keys that this node has yet
+// to collect, which measure_visit() must not count. If there are many, it merges the live records
+// that are unchanged since `revision` with the records that later events have replaced.
 bool visit_range(const StoreData& data, KeyRange range, int64_t revision,
                  KeyIndex::Direction direction, const KeyIndex::Visitor& visitor) {
     const KeyIndex& keys = data.keys();

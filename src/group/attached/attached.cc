@@ -591,8 +591,10 @@ void AttachedHost::disconnect_diverged() { disconnect(describe_divergence()); }
 
 std::string AttachedHost::describe_divergence() const {
     if (divergence_.empty()) return {};
-    return fmt::format("the application's state differs from that on the other nodes: {}; {}",
-                       divergence_, kEmptyStoreHint);
+    return fmt::format(
+        "the application's state differs from that on the other nodes: {}. Restore a snapshot as "
+        "described under 'A replica has diverged' in the runbook; or, {}",
+        divergence_, kEmptyStoreHint);
 }
 
 void AttachedHost::compare_at(Index index) {

@@ -1,10 +1,12 @@
 """The adapters that present each application to the test matrix as a map from keys to values."""
 
 import base64
+import json
 import os
 from abc import ABC, abstractmethod
 
 from .. import etcd, example
+from ..etcd_grpc import etcdctl
 from ..process import Process
 from ..wait import wait_for
 from .disks import APPLICATION_DISK, LEDGER_DISK
@@ -55,6 +57,9 @@ class Application(ABC):
     @abstractmethod
     def take_fencing_number(self, host):
         """Returns a new fencing number. The master has changed since the previous call."""
+
+    def wait_ready(self, host):
+        """Waits until the application accepts connections, if it has a listener of its own."""
 
     def describe_replica(self, host):
         """Returns everything that must be equal on all replicas."""
@@ -166,11 +171,25 @@ class Etcd(Application):
         self._call(host, "kv/deleterange", key=etcd.text(key))
 
     def read(self, host, level):
-        reply = self._call(host, "kv/range", serializable=level == "local", **etcd.EVERYTHING)
+        if level == "local":
+            reply = self._read_serializable(host)
+        else:
+            reply = self._call(host, "kv/range", **etcd.EVERYTHING)
         return {
             base64.b64decode(entry["key"]).decode(): base64.b64decode(entry["value"]).decode()
             for entry in reply.get("kvs", [])
         }
+
+    # This uses gRPC, because assent-etcd makes every read over JSON linearizable.
+    def _read_serializable(self, host):
+        options = ("--consistency=s", "--write-out=json", f"--command-timeout={self.timeout_s}s")
+        result = etcdctl(host, "get", "", "--prefix", *options, check=False)
+        if result.returncode != 0:
+            raise RequestFailed(result.stderr)
+        return json.loads(result.stdout)
+
+    def wait_ready(self, host):
+        etcd.Client(host).wait_ready()
 
     def describe_replica(self, host):
         reply = self._call(host, "maintenance/hashkv")

@@ -3,6 +3,7 @@
 import copy
 import itertools
 import os
+import re
 import signal
 import threading
 import time
@@ -30,6 +31,7 @@ master_timeout_ms: 2000
 ATTACHED_GROUP = "kv {\napplication: attached\ndigest_every: 16\n}\n"
 BALLAST = "0123456789" * 20_000
 DEADLINE_S = 60
+HEALTHY_STATUS = r"the loss of any.*application: \w+, healthy"
 
 
 @contextmanager
@@ -217,7 +219,7 @@ class Deployment:
             for process in itertools.chain(*map(self.list_services, self.hosts)):
                 assert process.alive, f"{process.name} exited with {process.exit_code}"
             result = host.ctl("status", as_json=False, limit=DEADLINE_S)
-            if result.rc != 0 or "the loss of any" not in result.out:
+            if result.rc != 0 or not re.search(HEALTHY_STATUS, result.out, re.DOTALL):
                 raise ValueError(str(result))
             if problems := self.list_problems(host):
                 raise ValueError(problems)
@@ -225,6 +227,7 @@ class Deployment:
 
         for host in self.hosts:
             self.wait(lambda host=host: is_healthy(host), f"node {host.node} to be healthy")
+            self.application.wait_ready(host)
 
     # ---- Clients
 
