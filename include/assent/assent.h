@@ -146,8 +146,9 @@ typedef struct {
     assent_cluster_id_t history;
     /**
      * A number below 2^53 that is greater than that of every earlier write. Unlike 'index', it also
-     * exceeds the numbers of writes that a restore has undone, provided that the clocks were correct
-     * or the operator has set a minimum. Use it for fencing, and for versions that clients keep.
+     * exceeds the numbers of writes that a restore has undone, provided that the clocks were
+     * correct or the operator has set a minimum. Use it for fencing, and for versions that clients
+     * keep.
      */
     uint64_t fencing_number;
     /** The steps of this write that the application must omit. See assent_step_begin(). */
@@ -1725,6 +1726,13 @@ cs_error_t assent_txn_each(const assent_reply_t* reply,
  * - The application is deterministic: the same writes in the same order produce the same state and
  *   results on every node. Do not use clocks, random numbers or memory addresses.
  * - assent_dispatch() is called by the thread that processes the writes.
+ * - The application serves its clients only while the `validity` callback reports a valid state.
+ * - The application verifies its store at startup. It sets a damaged store aside, and attaches with
+ *   an empty one.
+ * - Numbers that clients keep come from the `fencing_number` of an `assent_entry_t`, because a
+ *   restore repeats indexes. When the entry's `history` changes, clients must discard their caches.
+ * - An application that calls assent_step_begin() omits the entry's `skipped_steps`.
+ * - The `cluster` of the last `assent_application_state_t` is saved together with the data.
  *
  * @retval CS_OK The library has started to attach. The `application` callback reports the result.
  * @retval CS_ERR_INVALID_PARAM The `prepare`, `confirm` or `query` callback is missing, the group
@@ -1867,7 +1875,10 @@ cs_error_t assent_reject(assent_handle_t handle, uint64_t token, const char* rea
  * static void confirm(assent_handle_t handle, const assent_entry_t *entry,
  *                     void *context)
  * {
- *     if (write(store, entry->data, entry->length) != (ssize_t)entry->length)
+ *     // At startup, the last complete record provides the applied index.
+ *     const uint64_t header[] = {entry->index, entry->length};
+ *     if (write(store, header, sizeof header) != (ssize_t)sizeof header ||
+ *         write(store, entry->data, entry->length) != (ssize_t)entry->length)
  *         _exit(1);
  *     last = entry->index;
  *     assent_applied(handle, last, durable, "done", 4);
