@@ -140,8 +140,8 @@ typedef struct {
      * The ID of the history in which the write was created. This field and the following ones are
      * set for every write, but only in the 'confirm' callback, and are equal on all nodes and in
      * every replay. A history that differs from that of the previous write means that the group was
-     * recovered, restored or rolled back in between, so clients may have seen writes that no longer
-     * exist.
+     * recovered, restored or rolled back in between, or that a write was skipped, so clients may
+     * have seen writes that no longer exist.
      */
     assent_cluster_id_t history;
     /**

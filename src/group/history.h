@@ -30,8 +30,8 @@ pb::HistoryPoint make_snapshot_point(const Core& core, Index index);
 // Returns the ID of the cluster in which the entry at `index` was created.
 ClusterId find_cluster_id(const Core& core, Index index);
 // Returns the ID of the history in which the entry at `index` was created. The ID changes with each
-// forced recovery, each bootstrap from a snapshot and each HISTORY entry, at the same index on all
-// nodes (rule R19).
+// forced recovery, each bootstrap from a snapshot and each HISTORY or SKIP entry, at the same index
+// on all nodes (rule R19).
 ClusterId find_history_id(const Core& core, Index index);
 // Returns the ID of the history to which the next write will belong, as far as this node knows.
 ClusterId find_current_history_id(const Core& core);

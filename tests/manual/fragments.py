@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import struct
 import sys
 import unittest
 from dataclasses import dataclass
@@ -162,7 +163,7 @@ HARNESSES: Dict[str, Harness] = {
         callbacks="confirm",
         begin='store = open("store", O_CREAT | O_RDWR, 0600);',
         turn=DISPATCH + "sync_store(handle);",
-        expected_store=b"lamp",
+        expected_store=struct.pack("=QQ", 1, 4) + b"lamp",
     ),
     "assent_fd_get": Harness(sends_nothing, turn="if (poll_once(handle) != 0) return 1;"),
     "assent_read": Harness(

@@ -46,7 +46,8 @@ void DeliveryChecks::scan_decided_entries() {
         const EntryPtr& entry = cluster.decided(scanned_index_ = next(scanned_index_));
         const ClusterId previous = scanned_cluster_;
         if (entry->config) scanned_cluster_ = entry->config->cluster;
-        if (entry->kind == EntryKind::history || scanned_cluster_ != previous)
+        if (entry->kind == EntryKind::history || entry->kind == EntryKind::skip ||
+            scanned_cluster_ != previous)
             histories_[entry->index];
         if (!entry->stamp || cluster.is_cancelled(entry->index)) continue;
         if (last_stamped_write_) check_elapsed_time(*entry);

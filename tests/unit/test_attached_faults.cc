@@ -295,8 +295,8 @@ TEST_F(AttachedTest, SkippedWriteIsWithheldAndThenDeliveredAsCancelled) {
     add_skip_entry(4, 2);
     withheld_index = Index();
     host_->flush();
-    EXPECT_EQ(app.take_messages(),
-              (Strings{"cancel 2 an operator has skipped this write", "confirm 3 write 3"}));
+    EXPECT_EQ(app.take_messages(), (Strings{"joined", "cancel 2 an operator has skipped this write",
+                                            "confirm 3 write 3"}));
 }
 
 TEST_F(AttachedTest, WriteCountsAsPossiblyAppliedUntilTheStoreProvesOtherwise) {

@@ -285,6 +285,8 @@ TEST(CtlStatus, FormatsSummaryBeforeDetails) {
     }
     EXPECT_EQ(text.find("observers"), std::string::npos);
     status["survives"] = 0u;
+    status["needed"] = Json::array();
+    EXPECT_EQ(status_line("survives:", status), "survives:    no further failure");
     status["needed"] = {1, 3};
     EXPECT_NE(status_line("survives:", status)
                   .find("no further failure: writes stop without node 1 or node 3"),

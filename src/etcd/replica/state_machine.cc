@@ -87,10 +87,8 @@ void StateMachine::apply_stamp(const assent_entry_t& entry) {
         if (!status.is_ok())
             throw Failure("cannot raise the revision of the restored store: " + status.message);
         store_.set_cluster(entry.history.high, entry.history.low);
-        ASSENT_NOTICE(
-            "the group was recovered, restored or rolled back, so the revision was "
-            "raised to {}",
-            store_.revision());
+        ASSENT_NOTICE("the group has started a new history, so the revision was raised to {}",
+                      store_.revision());
     }
 }
 

@@ -214,6 +214,7 @@ std::string format_fault_tolerance_line(const Json& status) {
     if (tolerated_failures != 0)
         return fmt::format("survives:    the loss of any {} nodes\n",
                            format_cell(tolerated_failures));
+    if (field_at(status, {"needed"}).empty()) return "survives:    no further failure\n";
     return fmt::format("survives:    no further failure: writes stop without {}\n",
                        format_node_list(field_at(status, {"needed"}), " or "));
 }
