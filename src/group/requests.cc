@@ -309,6 +309,8 @@ void Requests::handle_lost_reply(uint64_t key, PendingRequest& pending) {
         return finish(
             key, pb::UNKNOWN,
             "mastership may have moved: run 'assentctl status' to see the current master");
+    if (pending.request.has_new_history())
+        return finish(key, pb::UNKNOWN, "the master was lost before it replied; try again");
     if (!pending.request.has_write()) return park(key, pending);
     if (pending.origin.kind == Origin::Kind::peer) return reply_not_master(key, true);
     const Origin client = pending.origin;

@@ -267,6 +267,14 @@ TEST_F(RequestsTest, OutcomeUnknown) {
     EXPECT_TRUE(reason_contains(only_reply(), "the outcome is not known"));
 }
 
+TEST_F(RequestsTest, NewHistoryWithAnUnknownOutcomeIsNotRepeated) {
+    pb::Request r;
+    r.mutable_new_history();
+    request(r);
+    answer(last_event<event::NewHistory>().token, ResponseKind::unknown);
+    EXPECT_EQ(only_reply().code(), pb::UNKNOWN);
+}
+
 TEST_F(RequestsTest, MasterMoves) {
     pb::Request r;
     r.mutable_move_master()->set_node(3);
