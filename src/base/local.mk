@@ -22,6 +22,7 @@ base_sources = \
 	src/base/event_fd.cc src/base/event_fd.h \
 	src/base/failure.h \
 	src/base/fd.h \
+	src/base/rocksdb_log.h \
 	src/base/rocksdb_pointer.h \
 	src/base/histogram.h \
 	src/base/lease_clock.h \

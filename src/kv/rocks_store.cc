@@ -32,6 +32,7 @@
 #include "base/directory.h"
 #include "base/fd.h"
 #include "base/log.h"
+#include "base/rocksdb_log.h"
 #include "base/rocksdb_pointer.h"
 #include "base/spare_fds.h"
 
@@ -86,19 +87,6 @@ bool has_table_files(const std::string& directory) {
     }
     return false;
 }
-
-// Forwards RocksDB's warnings to the daemon's log, because writing RocksDB's own log file would
-// fail on a full disk.
-class Log : public rocksdb::Logger {
-  public:
-    Log() : Logger(rocksdb::WARN_LEVEL) {}
-    using Logger::Logv;
-    void Logv(const char* format, va_list arguments) override {
-        std::array<char, 480> line;
-        std::vsnprintf(line.data(), line.size(), format, arguments);
-        ASSENT_WARNING("kv store: {}", line.data());
-    }
-};
 
 // Filters out deletions of keys that do not exist in RocksDB. RocksDB subtracts every deletion from
 // its estimated number of keys. If that estimate is too low, a compaction that appears to fit could
@@ -162,7 +150,7 @@ rocksdb::Options store_options(const RocksOptions& options, rocksdb::Env* env) {
     out.stats_dump_period_sec = 0;
     out.stats_persist_period_sec = 0;
     out.env = env;
-    out.info_log = std::make_shared<Log>();
+    out.info_log = std::make_shared<RocksdbLog>("kv store");
     return out;
 }
 

@@ -36,6 +36,7 @@
 #include "base/crc32c.h"
 #include "base/directory.h"
 #include "base/log.h"
+#include "base/rocksdb_log.h"
 #include "base/rocksdb_pointer.h"
 #include "etcd/disk/abort_guard.h"
 #include "etcd/disk/encoding.h"
@@ -101,20 +102,6 @@ Records sort_by_position(Records records, std::vector<RecordPtr>& buffer) {
     return buffer;
 }
 
-// Forwards RocksDB's warnings to the program's log, because RocksDB's own log file would hide them
-// and cannot be written on a full disk.
-class WarningLog : public rocksdb::Logger {
-  public:
-    WarningLog() : Logger(rocksdb::WARN_LEVEL) {}
-    using Logger::Logv;
-    void LogHeader(const char*, va_list) override {}
-    void Logv(const char* format, va_list arguments) override {
-        char line[480];
-        std::vsnprintf(line, sizeof line, format, arguments);
-        ASSENT_WARNING("database: {}", line);
-    }
-};
-
 rocksdb::Options make_options() {
     rocksdb::Options options;
     options.create_if_missing = true;
@@ -123,7 +110,7 @@ rocksdb::Options make_options() {
     options.level_compaction_dynamic_level_bytes = true;
     options.max_open_files = 128;
     options.info_log_level = rocksdb::WARN_LEVEL;
-    options.info_log = std::make_shared<WarningLog>();
+    options.info_log = std::make_shared<RocksdbLog>("database");
     options.stats_dump_period_sec = 0;
     // A cache would be useless, because the database is read only once, at startup.
     rocksdb::BlockBasedTableOptions table;
