@@ -8,6 +8,7 @@ ctl_sources = \
 	src/programs/assentctl/cluster_tools.cc src/programs/assentctl/cluster_tools.h \
 	src/programs/assentctl/command_guard.cc src/programs/assentctl/command_guard.h \
 	src/programs/assentctl/commands.cc src/programs/assentctl/commands.h \
+	src/programs/assentctl/confirmation.cc src/programs/assentctl/confirmation.h \
 	src/programs/assentctl/encoding.cc src/programs/assentctl/encoding.h \
 	src/programs/assentctl/exit_code.h \
 	src/programs/assentctl/findings.cc src/programs/assentctl/findings.h \
@@ -17,6 +18,7 @@ ctl_sources = \
 	src/programs/assentctl/config_findings.cc \
 	src/programs/assentctl/daemon_findings.cc \
 	src/programs/assentctl/guard_protocol.h \
+	src/programs/assentctl/host_files.cc src/programs/assentctl/host_files.h \
 	src/programs/assentctl/input.cc \
 	src/programs/assentctl/job_control.cc src/programs/assentctl/job_control.h \
 	src/programs/assentctl/ledger.cc src/programs/assentctl/ledger.h \

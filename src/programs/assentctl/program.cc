@@ -179,7 +179,7 @@ int run_assentctl(int argc, char** argv, const char* libexec_directory) {
     try {
         output = dispatch_subcommand(parsed.options, start_time, libexec_directory);
     } catch (const Failure& failure) {
-        output = format_failure(ExitCode::error, failure.what(), parsed.options);
+        output = format_failure(to_exit_code(failure.exit_code()), failure.what(), parsed.options);
     }
     const Subcommand subcommand = parsed.options.subcommand;
     const bool is_write = subcommand == Subcommand::put || subcommand == Subcommand::del ||
