@@ -392,6 +392,7 @@ def _load() -> ctypes.CDLL:
         "state_get": [h, POINTER(_HandleState)],
         "status": [h, c_uint32, _ReplyFn, c_void_p],
         "prefer_master": [h, c_uint32],
+        "longest_lease_set": [h, c_uint64],
         "read_index": [h, POINTER(c_uint64)],
         "lease_clock_get": [h, POINTER(c_uint64)],
         "step_begin": [h, c_uint64, c_uint32, c_char_p],
@@ -992,6 +993,10 @@ class Application(_Handle):
         """Reports that the writes up to `durable` are now on disk."""
         _check(_library().assent_applied(self._handle, applied, durable, None, 0))
         self._durable_index = durable
+
+    def set_longest_lease(self, duration_ms: int) -> None:
+        """Reports how long clients rely on a lease. See assent_longest_lease_set(3)."""
+        _check(_library().assent_longest_lease_set(self._handle, duration_ms))
 
     def prefer_master(self, weight: int) -> None:
         """Sets the preference for this node as the master. See assent_prefer_master(3)."""

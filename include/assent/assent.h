@@ -2054,6 +2054,26 @@ cs_error_t assent_digest(assent_handle_t handle, uint64_t index, uint64_t value)
 cs_error_t assent_prefer_master(assent_handle_t handle, uint32_t weight);
 
 /**
+ * @brief Report how long clients rely on the application's leases.
+ *
+ * An application that grants leases or locks calls this function with the longest time, in
+ * milliseconds, for which a client relies on one of the current leases without a renewal. Use
+ * `UINT64_MAX` while a lock exists that never expires. The default of 0 means that there are none.
+ *
+ * `assentctl restore` waits for this time before the restored state is served, because that state
+ * does not contain the leases that were granted after the backup. If the time exceeds two minutes,
+ * the command instead requires the operator to stop the clients.
+ *
+ * Call the function before assent_application_attach(3) for the stored state, and before
+ * assent_applied(3) or assent_snapshot_loaded(3) whenever the time grows. A call that does not
+ * change the value is cheap.
+ *
+ * @retval CS_OK Success.
+ * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
+ */
+cs_error_t assent_longest_lease_set(assent_handle_t handle, uint64_t duration_ms);
+
+/**
  * @brief Check whether the application may answer a linearizable read itself.
  *
  * If the handle has the flag `ASSENT_DELEGATE_LEASE` and this node holds the master's read lease,

@@ -394,6 +394,9 @@ class Handle {
         return check_response(assent_digest(handle_, index, value));
     }
     void prefer_master(uint32_t weight) { check(assent_prefer_master(handle_, weight)); }
+    void set_longest_lease(uint64_t duration_ms) {
+        check(assent_longest_lease_set(handle_, duration_ms));
+    }
     // Returns the index that a linearizable read must include, or nothing if the application does
     // not hold the read lease. See assent_read_index(3).
     std::optional<uint64_t> read_index() {

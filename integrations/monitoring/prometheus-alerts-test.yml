@@ -117,3 +117,15 @@ tests:
           - {labels: '{alertname="AssentWritesSlow",instance="over",group="kv"}', value: 1}
           - {labels: '{alertname="AssentFrequentElections",instance="over",group="kv"}', value: 1}
           - {labels: '{alertname="AssentLedgerNearQuota",instance="over",group="kv"}', value: 1}
+
+  - name: one recent backup per group is enough
+    interval: 5m
+    input_series:
+      - {series: 'assent_last_backup_timestamp_seconds{instance="a",group="old"}', values: 60x340}
+      - {series: 'assent_last_backup_timestamp_seconds{instance="a",group="new"}', values: 0x340}
+      - {series: 'assent_last_backup_timestamp_seconds{instance="b",group="new"}', values: 86400x340}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 28h
+        exp_samples:
+          - {labels: '{alertname="AssentBackupTooOld",group="old"}', value: 1}

@@ -105,6 +105,14 @@ groups:
             {{ $labels.instance }}: the ledger of group {{ $labels.group }} uses more than 80 % of
             its quota
           description: "Run 'assentctl ledger status' on that node to see why entries are retained."
+      - alert: AssentBackupTooOld
+        expr: time() - max without (instance) (assent_last_backup_timestamp_seconds) > 26 * 3600
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "Group {{ $labels.group }}: no node has made a backup for more than a day"
+          description: >-
+            Run 'systemctl status assent-backup.timer assent-backup.service' on the nodes.
       - alert: AssentConnectionDown
         expr: assent_connection_up == 0 and assent_member_present == 1
         for: 5m

@@ -243,9 +243,10 @@ struct MoveMaster {
     NodeId target;
 };
 
-// Bootstraps the cluster with the nodes that are present. Without `force`, the response only
-// reports what the automatic bootstrap is waiting for. The response is `done` (once the CONFIG
-// entry is durable), `needs_force` or `refused`. It always includes a reason.
+// Bootstraps the cluster if all nodes are ready and this node has the lowest ID. With `force`, any
+// node bootstraps with the nodes that are present. With a snapshot, this node bootstraps alone, and
+// the caller is responsible for rule R22. The response is `done` (once the CONFIG entry is durable),
+// `needs_force` or `refused`. It always includes a reason.
 struct Bootstrap {
     Token token;
     bool force = false;
@@ -257,6 +258,9 @@ struct Bootstrap {
     uint64_t ancestor_fencing_number = 0;
     // With a snapshot, the operator's minimum for the fencing numbers of the new cluster.
     uint64_t min_fencing_number = 0;
+    // With a snapshot, the ID of the new cluster, and its arbiter key or nothing for a new key.
+    ClusterId cluster{};
+    std::string arbiter_key{};
 };
 
 // Recovers from the permanent loss of a majority by creating a new cluster from this ledger, with

@@ -22,6 +22,8 @@ struct Options {
     bool auto_bootstrap = true;
     // The previous ledger was quarantined (rule R16), which also disables the automatic bootstrap.
     bool quarantined = false;
+    // A restore has retired the previous ledger and is expected to create a cluster (rule R22).
+    bool awaits_restore = false;
     // Among nodes with equally up-to-date ledgers, the node with the highest priority starts an
     // election first.
     uint32_t priority = 0;

@@ -46,7 +46,9 @@ enum class ReasonCode : uint8_t {
     not_quorate = 2,
     // node: the node with a ledger; number: 1 if it is in corosync's nodelist.
     other_has_ledger = 3,
-    bootstrap_disabled = 4,
+    // details: the nodes that a bootstrap would have to wait for, if any.
+    not_bootstrapped = 4,
+    awaiting_restore = 39,
     data_quarantined = 5,
     // number: the size of the nodelist; problems: the nodes that are not ready.
     awaiting_bootstrap = 6,
@@ -114,7 +116,7 @@ enum class ReasonCode : uint8_t {
     // number: the number of voters.
     cluster_recovered = 82,
     cluster_exists = 83,
-    // details: what the automatic bootstrap is waiting for.
+    // details: what the bootstrap is waiting for.
     bootstrap_needs_force = 84,
     fix_nodelist = 85,
     foreign_or_recovered_cluster = 86,  // node

@@ -68,6 +68,16 @@ void Control::add_group(std::shared_ptr<Cpg> group) {
     });
 }
 
+void Control::remove_group(std::shared_ptr<Cpg> group) {
+    post_to_thread([this, group = std::move(group)] {
+        const auto found =
+            std::find_if(groups_.begin(), groups_.end(),
+                         [&group](const Group& other) { return other.cpg == group; });
+        if (found->handle) Cpg::close(*found->handle);
+        groups_.erase(found);
+    });
+}
+
 void Control::publish(StatusKeys keys) {
     {
         std::lock_guard lock(mutex_);

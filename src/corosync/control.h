@@ -64,6 +64,8 @@ class Control : public std::enable_shared_from_this<Control> {
     bool stop(std::chrono::milliseconds timeout);
     // Joins the CPG group now and after every reconnection.
     void add_group(std::shared_ptr<Cpg> group);
+    // Leaves the CPG group, which the loop must have released permanently.
+    void remove_group(std::shared_ptr<Cpg> group);
     // Replaces the status keys that are published in cmap.
     void publish(StatusKeys keys);
     // Reports that one of the loop's handles has failed. The loop must then release all its

@@ -1,5 +1,7 @@
 #include "corosync/corosync.h"
 
+#include <algorithm>
+
 #include "base/log.h"
 #include "corosync/control.h"
 
@@ -51,6 +53,14 @@ Cpg& Corosync::join(const std::string& group, CpgCallbacks callbacks) {
         std::make_shared<Cpg>(loop_, group, std::move(callbacks), [this] { on_handle_failed(); }));
     control_->add_group(groups_.back());
     return *groups_.back();
+}
+
+void Corosync::leave(Cpg& group) {
+    const auto found = std::find_if(groups_.begin(), groups_.end(),
+                                    [&group](const auto& other) { return other.get() == &group; });
+    group.release_permanently();
+    control_->remove_group(*found);
+    groups_.erase(found);
 }
 
 void Corosync::publish(StatusKeys keys) { control_->publish(std::move(keys)); }

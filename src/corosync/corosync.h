@@ -56,9 +56,12 @@ class Corosync {
     // at most 2 s. References to Cpg objects remain valid, but the objects are disconnected.
     void stop();
 
-    // Joins the CPG group "assent.`group`". May be called before or after start(), but only once
-    // per group. The result is valid for the lifetime of this object.
+    // Joins the CPG group "assent.`group`". May be called before or after start(), but not for a
+    // group that is already joined. The result is valid until it is passed to leave().
     Cpg& join(const std::string& group, CpgCallbacks callbacks);
+    // Leaves the group, and calls none of its callbacks afterwards. Must not be called from one of
+    // those callbacks.
+    void leave(Cpg& group);
 
     // Replaces the status keys below "runtime.assent.". Changes are written at most once per
     // second, and all keys are written again if corosync restarts. Keys whose names are not valid

@@ -102,6 +102,7 @@ int Cpg::open(CpgConnection& connection) {
 void Cpg::close(uint64_t handle) { cpg_finalize(handle); }
 
 void Cpg::adopt(const CpgConnection& connection) {
+    if (is_released_permanently_) return;
     connection_ = connection;
     dead_ = false;
     views_.reset(connection.local);

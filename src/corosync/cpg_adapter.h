@@ -57,6 +57,11 @@ class Cpg {
     // Stops using the handle and discards the queued messages. If `notify` is true and a connection
     // had been adopted, calls on_lost.
     void release(bool notify);
+    // Like release(false), but also ignores any connection that is still on its way to adopt().
+    void release_permanently() {
+        release(false);
+        is_released_permanently_ = true;
+    }
 
     // Multicasts the message in FIFO order, or queues it until corosync accepts it. Returns false
     // and drops the message if there is no connection, if the message is larger than
@@ -93,6 +98,7 @@ class Cpg {
     int64_t retry_delay_us_ = 0;
     Loop::TimerId self_delivery_timer_ = 0;
     bool dead_ = false;
+    bool is_released_permanently_ = false;
     uint64_t sent_count_ = 0;
     uint64_t retry_count_ = 0;
 };

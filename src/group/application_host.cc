@@ -32,8 +32,8 @@ std::string ApplicationHost::explain_invalid_state() const {
     if (snapshots_.is_loading())
         return "this node's store is loading a snapshot. Try again, or read from another node";
     if (needs_snapshot()) {
-        return "this node's store is waiting for a snapshot. Read from another node. If 'assentctl "
-               "snapshot restore' was interrupted on this node, run it again";
+        return "this node's store is waiting for a snapshot. Read from another node. If a restore "
+               "was interrupted, run it again";
     }
     if (is_catching_up_ || !cache_.last())
         return "this node's store has not received the group's data yet. Try again, or read from "
@@ -138,7 +138,7 @@ ApplicationHost::Refusal ApplicationHost::check_snapshot_history(
                     "the snapshot belongs to another history: the group's entries up to index {} "
                     "differ from the entries that the snapshot is based on. This happens after a "
                     "restore from backup. Save a new snapshot on another node. To return the whole "
-                    "cluster to this snapshot, see 'Restoring a snapshot' in assentd(8)",
+                    "cluster to this snapshot, run 'assentctl restore'",
                     restore.index)};
     }
     if (!has_same_skips(core_, restore.point)) {
@@ -264,7 +264,8 @@ std::optional<HostStatus> ApplicationHost::blocked_status() const {
         return HostStatus{
             AppState::loading,
             "the application needs a snapshot from another node, because its state is invalid or "
-            "the ledger no longer contains the entries needed to catch up. If no node has a "
+            "the ledger no longer contains the entries needed to catch up. If a restore was "
+            "interrupted, run it again. If no node has a "
             "snapshot, see 'No replica has a valid state' in the runbook",
             durable};
     }

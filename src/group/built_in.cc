@@ -203,7 +203,7 @@ BuiltInHost::Refusal BuiltInHost::check_restore(Snapshots::Restore& restore) con
         !is_state_in_lineage(core_.configs(), restore.cluster, restore.index)) {
         return {pb::BAD_CONFIGURATION,
                 "the snapshot belongs to another cluster. To restore that cluster and discard all "
-                "current data, see 'Restoring a snapshot' in assentd(8)"};
+                "current data, run 'assentctl restore'"};
     }
     if (restore.is_open_ended || restore.index <= cache_.last()) return {};
     return {pb::BUSY, fmt::format("the snapshot has index {}, but this node has only reached index "

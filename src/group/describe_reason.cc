@@ -61,9 +61,15 @@ std::string describe_cluster_reason(const Reason& reason) {
                 reason.number ? ""
                               : "That node is missing from the local corosync nodelist: add it, "
                                 "and then run 'corosync-cfgtool -R'. ");
-        case ReasonCode::bootstrap_disabled:
-            return "assentd was started with --no-founding: run 'assentctl snapshot restore "
-                   "--force FILE' to bootstrap the cluster";
+        case ReasonCode::not_bootstrapped:
+            return "this node has no data for the group. If the group has existed before, check "
+                   "that the data volumes are mounted, or run 'assentctl restore FILE'. To create "
+                   "a "
+                   "new, empty group, run 'assentctl bootstrap'" +
+                   describe_details(reason, "; ");
+        case ReasonCode::awaiting_restore:
+            return "a restore has set this node's data aside. If 'assentctl restore' is no longer "
+                   "running, run it again";
         case ReasonCode::data_quarantined:
             return "this node's data was quarantined in favor of the other nodes' data. Start "
                    "assentd on those nodes so that this node can join them. Run 'assentctl "

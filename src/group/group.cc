@@ -7,6 +7,7 @@
 #include "base/log.h"
 #include "group/descriptions.h"
 #include "group/history.h"
+#include "group/operator_requests.h"
 
 namespace assent {
 
@@ -19,7 +20,8 @@ constexpr uint64_t kWatchCheckRequestId = UINT64_MAX;
 constexpr uint64_t kStoreCheckRequestId = UINT64_MAX - 1;
 constexpr Index kUnknownCatchUpIndex(UINT64_MAX);
 
-attached::AttachedOptions attached_options(const GroupOptions& options) {
+attached::AttachedOptions attached_options(const GroupOptions& options,
+                                           const restore::Participant& participant) {
     attached::AttachedOptions result;
     result.group = options.name;
     result.node = options.node;
@@ -28,6 +30,7 @@ attached::AttachedOptions attached_options(const GroupOptions& options) {
     result.results_digest_span = options.digest_every;
     result.divergence = options.divergence;
     result.invalid_from = options.invalid_from;
+    result.is_retired = std::bind_front(&restore::Participant::is_retired, &participant);
     return result;
 }
 
@@ -40,6 +43,10 @@ Group::Group(const GroupOptions& options, std::unique_ptr<Replica> replica,
                                          ports.clock,   nullptr, ports.arbiters,  ports.processes},
       application_(ports.application ? &ports.application->application() : nullptr),
       observer_(observer), replica_(std::move(replica)), transport_(transport),
+      participant_({options.name, options.node, options.retirement,
+                    [this] { return list_holders(); }},
+                   *replica_, ports_),
+      restore_coordinator_(participant_, *this, ports_, options.incarnation),
       cache_(replica_->delivered()),
       peer_snapshots_(options.name, options.incarnation, ports_, *this),
       watches_(WatchOptions{.one_way_hash = options.one_way_hash,
@@ -66,8 +73,9 @@ Group::Group(const GroupOptions& options, std::unique_ptr<Replica> replica,
         }
         host_ = std::move(host);
     } else {
-        auto host = std::make_unique<attached::AttachedHost>(attached_options(options_), cache_,
-                                                             ports_, core, listener);
+        auto host =
+            std::make_unique<attached::AttachedHost>(attached_options(options_, participant_),
+                                                     cache_, ports_, core, listener);
         attached_ = host.get();
         host_ = std::move(host);
         skip_poll_.emplace(
@@ -119,6 +127,11 @@ void Group::process_queued_events() {
 void Group::step(Event&& event) {
     const Now now = ports_.clock.now();
     last_step_time_us_ = now.raw_us;
+    const auto* received = std::get_if<event::MessageReceived>(&event);
+    if (received &&
+        (participant_.is_retiring() || participant_.is_retired(received->header.cluster)))
+        return;
+    if (restore_coordinator_.intercept_event(event)) return;
     if (!transport_.observe(event, last_step_time_us_)) return;
     is_stepping_ = true;
     timings_.before_step(event, last_step_time_us_);
@@ -227,6 +240,7 @@ void Group::track_master_change(Epoch ballot) {
     last_master_ = master;
     was_master_ = is_local_master;
     last_ballot_ = ballot;
+    if (is_local_master) participant_.record_mastership(ballot);
     if (attached_) attached_->set_role(is_local_master, ballot);
     requests_->retry_unrouted();
 }
@@ -295,6 +309,7 @@ void Group::end_batch() {
         watches_.flush();
         if (needs_flush_) ports_.clock.wake_now();
     }
+    if (participant_.is_retiring() && !is_stopped_) advance_retirement();
     arm_timer();
 }
 
@@ -345,6 +360,8 @@ void Group::on_timer() {
         watches_.tick();
         leases_.tick();
         if (skip_poll_) skip_poll_->tick();
+        participant_.announce_successor(connections_);
+        restore_coordinator_.tick();
         maybe_finish_leaving();
     }
     peer_snapshots_.send_due_acks();
@@ -393,8 +410,13 @@ void Group::on_message(wire::Envelope&& envelope, bool via_cpg) {
 }
 
 void Group::on_forwarded(NodeId from, const pb::Forwarded& forwarded) {
+    if (!forwarded.restore().empty()) return on_restore_message(from, forwarded.restore());
+    if (participant_.is_retiring() ||
+        participant_.is_retired({forwarded.cluster_high(), forwarded.cluster_low()}))
+        return;
     if (!peers_.is_from_own_cluster(forwarded)) return;
     needs_flush_ = true;
+    if (forwarded.bootstrap()) return run(event::Bootstrap{});
     if (!forwarded.to_server().empty() || !forwarded.to_client().empty()) {
         peer_snapshots_.set_mismatched_nodes(digests_.mismatch().value_or(Mismatch()).nodes);
         return peer_snapshots_.on_forwarded(from, forwarded);
@@ -420,13 +442,14 @@ void Group::on_forwarded(NodeId from, const pb::Forwarded& forwarded) {
 
 void Group::on_request(uint64_t session, pb::Request&& request) {
     needs_flush_ = true;
+    if (try_reply_immediately(session, request)) return;
+    if (request.has_bootstrap() && !request.bootstrap().force()) request_bootstrap_from_peers();
     if (request.has_watch()) return watches_.start_watch(session, request);
     if (request.has_claim_wait() && application_) return leases_.wait_for_claim(session, request);
     if (request.has_snapshot_save() || request.has_snapshot_restore())
         return on_snapshot_request(session, request);
     if (skip_poll_ && request.skip().index()) return skip_poll_->start(session, std::move(request));
-    if (!try_reply_immediately(session, request))
-        submit_client_request(session, std::move(request));
+    submit_client_request(session, std::move(request));
 }
 
 void Group::submit_client_request(uint64_t session, pb::Request&& request) {
@@ -464,6 +487,17 @@ bool Group::try_reply_immediately(uint64_t session, const pb::Request& request) 
         const ClientId id = create_client_id();
         reply.mutable_client()->set_birth(id.created_at.value);
         reply.mutable_client()->set_random(id.random);
+    } else if (participant_.is_retiring()) {
+        reply.set_code(pb::BUSY);
+        reply.set_reason("a restore is setting this node's data aside");
+    } else if (request.has_restore()) {
+        reply.set_code(pb::BAD_REQUEST);
+        reply.set_reason(validate_operator_request(request, attached_));
+        if (reply.reason().empty())
+            reply = restore_coordinator_.handle_request(request.restore(), connections_);
+        reply.set_id(request.id());
+    } else if (request.has_record_backup()) {
+        ports_.ledger.record_backup(last_backup_ms_ = ports_.clock.wall_ms());
     } else {
         return false;
     }
@@ -529,6 +563,7 @@ void Group::on_attach(const attached::AttachingProcess& process, const pb::Attac
 }
 
 void Group::on_applied(Index upto, const std::vector<AppliedResult>& results) {
+    participant_.handle_applied();
     requests_->on_applied(upto, results);
     needs_flush_ = true;
 }
@@ -645,6 +680,44 @@ void Group::on_daemon_request_reply(const pb::Reply& reply) {
     leases_.on_write_finished();
 }
 
+// ---- Bootstraps and restores
+
+void Group::request_bootstrap_from_peers() {
+    if (cluster() || participant_.record().is_pending()) return;
+    pb::Forwarded forwarded;
+    forwarded.set_group(name());
+    forwarded.set_bootstrap(true);
+    for (NodeId node : connections_) peers_.forward(node, forwarded.SerializeAsString());
+}
+
+void Group::on_restore_message(NodeId from, const std::string& bytes) {
+    constexpr size_t kMaxMessageBytes = 64 << 10;
+    pb::RestoreMessage message;
+    if (bytes.size() > kMaxMessageBytes || !message.ParseFromString(bytes)) return;
+    message.has_report() ? restore_coordinator_.handle_report(from, message.report())
+                         : participant_.handle_message(from, message);
+}
+
+std::optional<pb::LeaseHolders> Group::list_holders() const {
+    if (!applied() || host_->status().state == AppState::absent ||
+        !host_->explain_invalid_state().empty())
+        return std::nullopt;
+    if (!attached_) return leases_.list_holders();
+    const uint64_t duration_ms = std::min(attached_->longest_lease_ms(), UINT64_MAX / 1000);
+    pb::LeaseHolders holders;
+    restore::add_holder(holders, duration_ms * 1000,
+                        fmt::format("all clients that hold a lease or a lock of the application, "
+                                    "because one of its leases lasts {} s",
+                                    duration_ms / 1000));
+    return holders;
+}
+
+void Group::advance_retirement() {
+    host_->request_apply(cache_.last());
+    host_->flush();
+    is_stopped_ = participant_.try_finish_retirement();
+}
+
 // ---- Functions for the daemon
 
 void Group::leave(std::function<void()> done) {
@@ -687,6 +760,8 @@ GroupStatus Group::status() const {
     snapshot.config_problem = config_problem_;
     snapshot.reports = reports_;
     snapshot.sessions = session_count_;
+    snapshot.is_restoring = participant_.record().is_pending();
+    snapshot.last_backup_ms = last_backup_ms_;
     snapshot.master_changes = master_change_count_;
     const auto stats_of = [now_us = ports_.clock.raw_us()](const Latencies& l) {
         return LatencyStats{l.recent_percentiles(now_us), l.histogram()};

@@ -27,6 +27,7 @@
 #include "group/peer_snapshots.h"
 #include "group/ports.h"
 #include "group/requests.h"
+#include "group/restore/coordinator.h"
 #include "group/status.h"
 #include "group/watches.h"
 #include "transport/transport.h"
@@ -55,6 +56,10 @@ struct GroupOptions {
     std::string divergence;
     // The value that was last passed to ports::Ledger::record_invalid_from().
     Index invalid_from;
+    // The record that was last passed to ports::Ledger::retire() or record_retirement().
+    pb::RetirementRecord retirement;
+    // The value that was last passed to ports::Ledger::record_backup().
+    int64_t last_backup_ms = 0;
 };
 
 // Observes every step of the core, so that invariants can be checked.
@@ -144,6 +149,10 @@ class Group : private Core, private HostListener {
     StatusKeys keys() const { return status_keys(status()); }
     // Returns this group's report for the other hosts. Should be called once per second.
     pb::GroupReport report(bool with_status);
+    // Returns the secret for the arbiters, which survives a restore. It is empty before a bootstrap.
+    const std::string& arbiter_key() const {
+        return config().cluster ? config().arbiter_key : participant_.record().arbiter_key();
+    }
     ClusterId cluster() const override { return replica_->cluster(); }
 
   private:
@@ -214,6 +223,10 @@ class Group : private Core, private HostListener {
     void check_store_ahead_of_ledger();
     bool try_reply_immediately(uint64_t session, const pb::Request& request);
     void on_snapshot_request(uint64_t session, const pb::Request& request);
+    void on_restore_message(NodeId from, const std::string& bytes);
+    void request_bootstrap_from_peers();
+    std::optional<pb::LeaseHolders> list_holders() const;
+    void advance_retirement();
     GroupStatus status() const;
     const std::string& status_json(bool members_only);
 
@@ -225,6 +238,8 @@ class Group : private Core, private HostListener {
     StepObserver* const observer_;
     const std::unique_ptr<Replica> replica_;
     Transport transport_;
+    restore::Participant participant_;
+    restore::Coordinator restore_coordinator_;
     DecidedEntryCache cache_;
     PeerSnapshots peer_snapshots_;
     LedgerHolds ledger_holds_;
@@ -261,7 +276,7 @@ class Group : private Core, private HostListener {
     // The time of the core's most recent step.
     int64_t last_step_time_us_ = 0;
     bool is_stepping_ = false;
-    // Whether the observer has stopped the group.
+    // Whether the observer or a restore has stopped the group.
     bool is_stopped_ = false;
     // Whether any input has been processed since the last flush.
     bool needs_flush_ = false;
@@ -284,6 +299,7 @@ class Group : private Core, private HostListener {
     std::string config_problem_;
     Reports reports_;
     size_t session_count_ = 0;
+    int64_t last_backup_ms_ = options_.last_backup_ms;
     uint64_t master_change_count_ = 0;
     Timings timings_;
     CpuWaitProbe cpu_wait_probe_;

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "base/log.h"
+#include "group/restore/messages.h"
 
 namespace assent {
 
@@ -66,6 +67,23 @@ void LeaseKeeper::untrack_lease(Index id) {
     unwatch(found->second.lease);
     schedule_.erase({found->second.next_check_us, id});
     leases_.erase(found);
+}
+
+pb::LeaseHolders LeaseKeeper::list_holders() const {
+    pb::LeaseHolders holders;
+    for (const auto& [id, tracked] : leases_) {
+        const Lease& lease = tracked.lease;
+        if (!lease.fencing_number) continue;
+        const bool needs_renewals =
+            lease.scope == LeaseScope::session || lease.scope == LeaseScope::process;
+        restore::add_holder(
+            holders, needs_renewals ? uint64_t(lease.ttl_us) : UINT64_MAX,
+            fmt::format("the holder of the claim with the number {} on node {}, which {}",
+                        lease.fencing_number, lease.node.value,
+                        needs_renewals ? fmt::format("has a TTL of {} s", lease.ttl_us / 1'000'000)
+                                       : "lasts as long as its host"));
+    }
+    return holders;
 }
 
 // ---- Local processes

@@ -15,6 +15,7 @@
 #include "app/application.h"
 #include "base/lease_clock.h"
 #include "group/ports.h"
+#include "proto/restore.pb.h"
 
 namespace assent {
 
@@ -46,6 +47,8 @@ class LeaseKeeper {
     // request times out.
     void wait_for_claim(uint64_t session, const pb::Request& request);
     void on_session_closed(uint64_t session);
+    // Returns the holders of claims in the applied state.
+    pb::LeaseHolders list_holders() const;
     // Returns whether a write that ends leases should be applied immediately instead of being
     // batched.
     bool is_urgent() const { return !waiters_.empty() || is_write_pending_; }

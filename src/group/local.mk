@@ -34,6 +34,10 @@ group_sources = \
 	src/group/peer_snapshots.cc src/group/peer_snapshots.h \
 	src/group/reports.cc src/group/reports.h \
 	src/group/requests.cc src/group/requests.h \
+	src/group/restore/assessment.cc src/group/restore/assessment.h \
+	src/group/restore/coordinator.cc src/group/restore/coordinator.h \
+	src/group/restore/messages.h \
+	src/group/restore/participant.cc src/group/restore/participant.h \
 	src/group/ledger_holds.h \
 	src/group/snapshots.cc src/group/snapshots.h src/group/snapshot_window.h \
 	src/group/status.cc src/group/status.h \

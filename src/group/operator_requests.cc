@@ -16,29 +16,19 @@ std::string validate_operator_request(const pb::Request& request, bool is_attach
         return "writes to the built-in store cannot be skipped. Select the group of an attached "
                "application with -g";
     const uint64_t minimum =
-        std::max({request.bootstrap().min_fencing_number(), request.recover().min_fencing_number(),
+        std::max({request.restore().min_fencing_number(), request.recover().min_fencing_number(),
                   request.new_history().min_fencing_number()});
     if (minimum > kMaxRequestedFencingNumber)
         return fmt::format("invalid minimum fencing number {}: expected at most {}", minimum,
                            kMaxRequestedFencingNumber);
-    if (request.bootstrap().origin_fencing_number() >> 53)
+    if (request.restore().snapshot().point().fencing_number() >> 53)
         return "the snapshot's fencing number is invalid. Restore another snapshot";
     return {};
 }
 
 Event make_operator_event(const pb::Request& request, Token token, int64_t wall_ms) {
     switch (request.what_case()) {
-        case pb::Request::kBootstrap: {
-            const pb::BootstrapRequest& message = request.bootstrap();
-            const Ancestor ancestor{{message.origin_high(), message.origin_low()},
-                                    Index(message.origin_index())};
-            return event::Bootstrap{token,
-                                    message.force(),
-                                    ancestor,
-                                    message.origin_digest(),
-                                    message.origin_fencing_number(),
-                                    message.min_fencing_number()};
-        }
+        case pb::Request::kBootstrap: return event::Bootstrap{token, request.bootstrap().force()};
         case pb::Request::kRecover:
             return event::Recover{token, request.recover().force(),
                                   request.recover().min_fencing_number()};

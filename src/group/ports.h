@@ -113,7 +113,8 @@ enum class Reader : uint64_t {
     first_peer = 0,
     application = uint64_t(1) << 32,
     watchers,
-    write_gap
+    write_gap,
+    last_backup
 };
 
 // The ledger's sizes and limits, mainly for the status output.
@@ -177,6 +178,13 @@ class Ledger {
     // Marks the current data for quarantine. The next time the daemon starts, it moves the data out
     // of the way and begins with an empty ledger.
     virtual void request_quarantine(const std::string& reason) = 0;
+    // Destroys the group soon after the current batch. Then quarantines the group's data and stores
+    // `record`, a serialized pb::RetirementRecord, as one atomic step, and starts an empty group.
+    virtual void retire(const std::string& record) = 0;
+    // Durably replaces the retirement record, and keeps the data. A failure is only logged.
+    virtual void record_retirement(const std::string& record) = 0;
+    // Stores the time of the latest backup, in milliseconds since 1970, in the background.
+    virtual void record_backup(int64_t /*wall_ms*/) {}
     virtual LedgerStats stats() const = 0;
 };
 

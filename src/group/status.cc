@@ -329,6 +329,8 @@ std::string status_json(const GroupStatus& status) {
     json["cluster_id"] = format_cluster_id(view.state.cluster);
     json["history_id"] = format_cluster_id(status.history);
     json["fencing_number"] = status.fencing_number;
+    json["restoring"] = status.is_restoring;
+    json["last_backup_ms"] = status.last_backup_ms;
     if (const Ancestor& old = view.config.ancestor; old.cluster)
         json["founded_from"] = {{"cluster_id", format_cluster_id(old.cluster)},
                                 {"index", old.last_index.value}};

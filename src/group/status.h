@@ -88,6 +88,10 @@ struct GroupStatus {
     // The ID of the current history, and the fencing number of the ledger's last entry.
     ClusterId history;
     uint64_t fencing_number = 0;
+    // When this node last completed a backup, in milliseconds since 1970, or 0 if it never has.
+    int64_t last_backup_ms = 0;
+    // A restore has retired this node's data, and the application has no restored state yet.
+    bool is_restoring = false;
     ports::LedgerStats ledger;
     // The node for which the ledger keeps extra entries (see LedgerHolds), or 0 if there is none.
     NodeId ledger_held_for;

@@ -121,6 +121,7 @@ void ApplicationRole::on_up() {
         attach.set_clock_us(LeaseReader::clock_sample_us());
     }
     attach.set_progress_page(true);
+    attach.set_longest_lease_ms(longest_lease_ms_);
     session_.expect_descriptors();
     session_.push(frame);
     stage_ = Stage::attach_sent;
@@ -640,6 +641,8 @@ cs_error_t ApplicationRole::snapshot_loaded(uint64_t snapshot, const char* error
         applied_index_ = durable_index_ = delivered_index_ = load->index;
         cluster_ = load->cluster;
         forget_prepares(0, load->index);
+        // After a restore, the same indexes belong to other writes.
+        cancelled_indexes_.clear();
     }
     if (stage_ == Stage::waiting) session_.start(now);
     return CS_OK;
@@ -659,6 +662,15 @@ cs_error_t ApplicationRole::prefer_master(uint32_t weight) {
     if (stage_ != Stage::attached) return CS_OK;
     pb::FromApplication from;
     from.mutable_preference()->set_weight(weight);
+    send(std::move(from));
+    return CS_OK;
+}
+
+cs_error_t ApplicationRole::set_longest_lease(uint64_t duration_ms) {
+    if (std::exchange(longest_lease_ms_, duration_ms) == duration_ms) return CS_OK;
+    if (stage_ != Stage::attached && stage_ != Stage::attach_sent) return CS_OK;
+    pb::FromApplication from;
+    from.set_longest_lease_ms(duration_ms);
     send(std::move(from));
     return CS_OK;
 }

@@ -549,6 +549,13 @@ cs_error_t assent_prefer_master(assent_handle_t handle, uint32_t weight) {
     });
 }
 
+cs_error_t assent_longest_lease_set(assent_handle_t handle, uint64_t duration_ms) {
+    return with_handle(handle, [&](Handle& self) {
+        return self.with_application(
+            [&](ApplicationRole& role) { return role.set_longest_lease(duration_ms); });
+    });
+}
+
 cs_error_t assent_read_index(assent_handle_t handle, uint64_t* index) {
     if (!index) return invalid_argument("'index' is NULL");
     return with_handle(handle, [&](Handle& self) {

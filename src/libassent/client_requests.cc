@@ -260,6 +260,7 @@ bool ClientRequests::on_up(const pb::HelloReply& hello, Time now) {
         return false;
     }
     node_ = hello.node();
+    groups_.assign(hello.groups().begin(), hello.groups().end());
     ++connect_count_;
     if (knows_cluster && (cluster.high != cluster_.high || cluster.low != cluster_.low))
         handle_cluster_change("the daemon now belongs to a different cluster");

@@ -91,6 +91,8 @@ class ClientRequests {
     size_t bytes() const { return bytes_; }
     const Policy& rules() const { return rules_; }
     assent_cluster_id_t cluster() const { return cluster_; }
+    // Returns the names of the daemon's groups at the start of the latest session.
+    const std::vector<std::string>& groups() const { return groups_; }
     uint32_t node() const { return node_; }
     uint64_t connect_count() const { return connect_count_; }
 
@@ -198,6 +200,7 @@ class ClientRequests {
     // The ID of the pending request for a new client ID, or 0.
     uint64_t client_id_request_ = 0;
     assent_cluster_id_t cluster_{};
+    std::vector<std::string> groups_;
     uint32_t node_ = 0;
     uint64_t connect_count_ = 0;
     // The number of consecutive servers that reported no master or no majority.

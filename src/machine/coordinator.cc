@@ -43,9 +43,17 @@ void Coordinator::observe_write(const pb::MachineWrite& write, uint64_t epoch) {
     last_write_time_ = lib::Clock::now();
     // A member that was removed and has joined again must get its full timeout.
     if (write.has_join()) last_heard_.erase(write.client());
+    if (write.has_join() || write.has_leave()) report_longest_timeout();
     const bool has_won = write.has_lead() && write.client() == client_id_ &&
                          write.lead().epoch() == master_epoch_ && epoch == master_epoch_;
     if (has_won) own_fencing_number_ = machine_.fencing_number();
+}
+
+void Coordinator::report_longest_timeout() {
+    auto timeout_ms = uint32_t(member_timeout_.count());
+    for (const auto& [client, member] : machine_.members())
+        timeout_ms = std::max(timeout_ms, member.timeout_ms());
+    require_ok(assent_longest_lease_set(handle_, timeout_ms));
 }
 
 uint64_t Coordinator::fencing_number() const {

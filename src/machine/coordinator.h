@@ -28,6 +28,9 @@ class Coordinator {
     void handle_history_change() { own_fencing_number_ = 0; }
     // Notes a write of `epoch` that the state machine has just applied.
     void observe_write(const pb::MachineWrite& write, uint64_t epoch);
+    // Tells the daemon how long a member or a master task can outlast the group's last response.
+    // Call it whenever the state has been loaded.
+    void report_longest_timeout();
     // Records that `client` is alive. Returns whether it is a member.
     bool handle_keepalive(uint64_t client);
 

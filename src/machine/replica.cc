@@ -70,6 +70,7 @@ Replica::Replica(const assent_replica_options_t& options, const assent_machine_t
     });
     reactor_.add_without_source(handle_.fd());
     reactor_.add_without_source(stop_event_.fd());
+    coordinator_.report_longest_timeout();
     require_ok(assent_application_attach(handle_.get(), nullptr, machine_.applied_index(),
                                          &checkpointer_.cluster()));
 }
@@ -137,7 +138,7 @@ assent_model_v1_data_t Replica::make_model(const assent_replica_options_t& optio
     };
     model.snapshot_load = [](assent_handle_t, uint64_t token, int fd, uint64_t, uint64_t index,
                              const assent_cluster_id_t* cluster, void* self) {
-        invoke_checkpointer<&Checkpointer::load_snapshot>(self, token, fd, index, *cluster);
+        invoke<&Replica::load_snapshot>(self, token, fd, index, *cluster);
     };
     return model;
 }
@@ -309,6 +310,14 @@ std::optional<uint64_t> Replica::try_query(const assent_call_t& call, uint64_t c
 }
 
 // ---- Attachment
+
+void Replica::load_snapshot(uint64_t token, int fd, uint64_t index, assent_cluster_id_t cluster) {
+    apply_deferred_writes();
+    checkpointer_.load_snapshot(token, fd, index, cluster);
+    coordinator_.report_longest_timeout();
+    // After a restore, the same indexes belong to other writes.
+    result_cache_ = {};
+}
 
 void Replica::handle_attachment(const assent_application_state_t* state) {
     coordinator_.set_attached(state->state == ASSENT_ATTACHED);

@@ -161,13 +161,7 @@ def make_faults(pair):
 
     def restore(host):
         for verb in ("save", "restore"):
-            result = host.ctl(
-                "snapshot",
-                verb,
-                *["--force"] * (verb == "restore"),
-                f"/run/snapshot{host.node}",
-                timeout=30,
-            )
+            result = host.ctl("snapshot", verb, f"/run/snapshot{host.node}", timeout=30)
             assert result.rc == 0, str(result)
         host.run("rm", f"/run/snapshot{host.node}")
 

@@ -105,12 +105,11 @@ def test_saved_snapshot_is_restorable(file):
         servers[0].start()
         wait_for(lambda: host.status()["application"]["state"] == "healthy", 30, "assent-etcd")
         if file == SQLITE_SNAPSHOT:
-            result = host.ctl("snapshot", "restore", "--force", file, timeout=20)
+            result = host.try_restore(file, "--force")
             assert result.rc != 0 and "See OLD DATA" in str(result), str(result)
             file = Path(cluster.directory, "converted")
             subprocess.run([CONVERTER, SQLITE_SNAPSHOT, file], check=True)
-        result = host.ctl("snapshot", "restore", "--force", file, timeout=20)
-        assert result.rc == 0, str(result)
+        host.restore(file, "--force")
 
         client = Client(host)
         response = wait_for(lambda: client.call("kv/range", **EVERYTHING), 60, "a read")

@@ -133,20 +133,7 @@ def check_restore(pair):
     saved = cluster[2].ctl("snapshot", "save", file, timeout=30)
     assert saved.rc == 0, str(saved)
     seen = max(Client(cluster[2]).put("lost") for _ in range(5))
-    for host in cluster:
-        host.daemon.kill()
-        pair.servers[host.node].kill()
-        delete_database(host)
-
-    def start(node):
-        cluster[node].daemon.start()
-        pair.servers[node].start()
-        if node == 1:
-            # The restored cluster has a new ID, and therefore a new key.
-            [arbiter] = pair.arbiters.all
-            arbiter.add(cluster[2].ctl("arbiter", "key", as_json=False).out)
-
-    cluster.bootstrap_from_snapshot(file, start)
+    cluster[2].restore(file, "--force")
     pair.wait_healthy()
     for client in map(Client, cluster):
         response = client.call("kv/range", **EVERYTHING)

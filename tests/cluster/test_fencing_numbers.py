@@ -22,16 +22,13 @@ def declare_history(host, minimum):
     return host.ctl("history", "new", "--force", "--min-fencing-number", minimum).rc
 
 
-def restore_cluster(cluster, *arguments):
+def restore_cluster(cluster, backup, *options):
     host = cluster[1]
     host.daemon.kill()
     shutil.rmtree(f"{host.state_directory}/kv")
     host.daemon.start()
-    wait_for(
-        lambda: host.ctl("snapshot", "restore", "--force", *arguments, timeout=20).rc == 0,
-        30,
-        "the restore",
-    )
+    wait_for(lambda: host.status()["view"]["members"], 20, "assentd to start")
+    host.restore(backup, "--force", *options)
     cluster.wait_master()
 
 
@@ -54,11 +51,14 @@ def test_numbers_exceed_the_snapshot_and_the_minimum_although_the_clock_is_behin
         lost = take_number(host)
         assert lost > AHEAD
 
-        host.daemon.argv.append("--no-founding")
         restore_cluster(cluster, backup)
         assert take_number(host) > lost
-        restore_cluster(cluster, "--min-fencing-number", AHEAD + 10**12, backup)
-        assert take_number(host) > AHEAD + 10**12
+        restore_cluster(cluster, backup, "--min-fencing-number", AHEAD + 10**12)
+        lost = take_number(host)
+        assert lost > AHEAD + 10**12
+        # A running cluster knows its own numbers, so it needs no minimum.
+        host.restore(backup, "--force")
+        assert take_number(host) > lost
 
 
 def test_recovery_accepts_a_minimum():

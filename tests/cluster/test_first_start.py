@@ -1,6 +1,7 @@
 """Tests the first start of a cluster when a daemon or a client starts too early."""
 
 import os
+import shutil
 import sys
 
 import pytest
@@ -75,6 +76,30 @@ def test_daemon_waits_until_nodelist_is_written():
         assert cluster[2].put("k", "v").rc == 0
 
 
+@pytest.mark.ci
+def test_empty_disks_are_bootstrapped_only_on_request():
+    """The nodes lose their data after the first start. The only group is the default for -g."""
+    with Cluster(2, assent="groups: jobs") as cluster:
+        assert cluster.start().ctl("put", "k", "-", input="v").rc == 0
+        assert cluster[2].ctl("lock", "x", "true").rc == 0 and cluster[2].get("k") == "v"
+        for host in cluster:
+            assert host.daemon.stop() == 0
+            assert host.ctl("ledger", "verify").rc == 0
+            shutil.rmtree(f"{host.state_directory}/jobs")
+        for host in cluster:
+            host.daemon.start()
+        for host in cluster:
+            wait_for(
+                lambda host=host: host.status()["reason"].endswith("run 'assentctl bootstrap'"),
+                20,
+                "both nodes to be ready for a bootstrap",
+            )
+        assert cluster[1].put("k", "v", timeout=1).rc == 106
+        assert cluster[2].ctl("bootstrap", timeout=20).rc == 0
+        assert cluster.wait_master().get("k") is None
+        assert "nothing was changed" in cluster[1].ctl("bootstrap").out
+
+
 @pytest.mark.time_limit(90)
 def test_forced_bootstrap_works_without_one_host():
     """One of three hosts does not exist yet. The other two bootstrap the cluster on request, and
@@ -86,11 +111,11 @@ def test_forced_bootstrap_works_without_one_host():
             host.corosync.start()
             host.daemon.start()
         wait_for(
-            lambda: ": node 3 (not there)" in cluster[2].ctl("bootstrap").err,
+            lambda: ": node 3 (not there)" in cluster[2].ctl("bootstrap", timeout=1).err,
             20,
             "bootstrap to report that only node 3 is missing",
         )
-        assert cluster[2].ctl("bootstrap").rc == 107
+        assert cluster[2].ctl("bootstrap", timeout=1).rc == 107
         wait_for(
             lambda: "2 voters" in cluster[2].ctl("bootstrap", "--force").out,
             20,

@@ -22,7 +22,7 @@ pytestmark = [pytest.mark.matrix, pytest.mark.time_limit(600)]
 
 CI_CELLS = {
     "kv-three_nodes-damage_file",
-    "machine-arbiter-restore_snapshot",
+    "machine-arbiter-restore_with_interruptions",
     "etcd-three_nodes-recover_and_restart",
     "etcd-arbiter-fill_ledger_disks",
     "sqlite-arbiter-cut_power",

@@ -21,13 +21,10 @@ def bootstrap_from(cluster, name):
     """Starts the only node of `cluster` from the named snapshot file, and returns its host."""
     host = cluster[1]
     cluster.start_corosync()
-    host.daemon.argv.append("--no-founding")
+    host.permit_bootstrap(False)
     host.daemon.start()
-    wait_for(
-        lambda: host.ctl("snapshot", "restore", "--force", OLD_DATA / name, timeout=20).rc == 0,
-        30,
-        f"{name} to be restored",
-    )
+    wait_for(lambda: host.status()["view"]["members"], 20, "assentd to start")
+    host.restore(OLD_DATA / name, "--force")
     return cluster.wait_master()
 
 

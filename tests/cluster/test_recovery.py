@@ -103,102 +103,11 @@ def test_restore_in_running_cluster_undoes_no_write():
         for other in cluster:
             other.daemon.kill()
             shutil.rmtree(f"{other.state_directory}/kv")
+            other.permit_bootstrap()
             other.daemon.start()
         cluster.wait_master()
-        refused = host.ctl("snapshot", "restore", "--force", file, timeout=20)
-        assert refused.rc == 78 and "Restoring a snapshot" in refused.err, str(refused)
-
-
-def is_blocked_after_reading(host, size):
-    """Returns whether the host's assentctl has read at least `size` bytes and is now sleeping."""
-    for pid in host.namespaces.processes():
-        proc = pathlib.Path(f"/proc/{pid}")
-        if (proc / "comm").read_text().endswith("assentctl\n"):
-            return (
-                int((proc / "io").read_text().split()[1]) >= size
-                and (proc / "stat").read_text().split()[2] == "S"
-            )
-    return False
-
-
-def interrupt_restore(host, restore, file):
-    """Makes a restore fail halfway, and then kills the daemon.
-    The file is complete when assentctl verifies it, and is truncated before assentctl sends it.
-    """
-    size = os.path.getsize(file)
-    shutil.copy(file, f"{file}.whole")
-
-    def truncate_file():
-        wait_for(
-            lambda: is_blocked_after_reading(host, size), 20, "assentctl to have checked the file"
-        )
-        os.truncate(file, size // 2)
-        host.daemon.resume()
-
-    host.daemon.pause()
-    output = restore(host, allowed=[1], while_running=truncate_file)
-    assert "restored" not in output and host.status()["cluster_id"], output
-    assert host.status()["application"]["state"] == "loading"
-    for request in (
-        ("get", "before"),
-        ("put", "early", "1"),
-        ("get", "--level", "local", "before"),
-        ("scan", "--level", "local"),
-    ):
-        result = host.ctl(*request, timeout=0.5)
-        assert result.rc not in (0, 105), str(result)
-    host.daemon.kill()
-    os.replace(f"{file}.whole", file)
-
-
-@pytest.mark.time_limit(120)
-@pytest.mark.ci
-def test_cluster_is_bootstrapped_from_snapshot():
-    """Restores a snapshot that was saved under load. One host bootstraps a new cluster from it at
-    the second attempt, and the other hosts join.
-    """
-    with Cluster() as cluster:
-        operator = Operator(cluster)
-        [save] = operator.steps("Back up", 1)
-        move_away, prepare, restore, finish, join = operator.steps("Restore", 5)
-        [retry_restore] = operator.steps("A restore fails half-way", 1)
-        file = f"{operator.backups()}/kv.snapshot"
-        cluster.start()
-        assert cluster[1].put("before", "1").rc == 0
-        # Make the snapshot larger than one message.
-        for number in range(4):
-            assert (
-                cluster[1].ctl("put", f"large{number}", "-", input=os.urandom(450_000).hex()).rc
-                == 0
-            )
-        if cluster.wait_master().node == 2:
-            assert cluster[2].ctl("master", "move", "1", timeout=20).rc == 0
-        with Load(cluster, clients=6) as load:
-            save(cluster[2])
-            load.wait_confirmed(time.monotonic())
-        assert set(load.counts()) == {"confirmed"}, load.counts()
-        records = [record for writer in load.writers for record in writer.records]
-        snapshot_index = cluster[2].ctl("snapshot", "inspect", file).json["index"]
-        expected_keys = {record.key for record in records if record.index <= snapshot_index}
-        assert 0 < len(expected_keys) < len(records), (
-            len(expected_keys),
-            len(records),
-            snapshot_index,
-        )
-        for host in cluster:
-            move_away(host)
-        prepare(cluster[2])
-        interrupt_restore(cluster[2], restore, file)
-        assert "restored" in retry_restore(cluster[2])
-        finish(cluster[2])
-        for host in cluster.others(2):
-            join(host)
-        cluster.wait_voters()
-        check_data_and_writes(list(cluster))
-        assert {
-            entry["key"] for entry in cluster[3].ctl("scan", "w").json["entries"]
-        } == expected_keys
-        cluster.wait_converged()
+        refused = host.ctl("snapshot", "restore", file, timeout=20)
+        assert refused.rc == 78 and "assentctl restore" in refused.err, str(refused)
 
 
 def back_up(host, directory: str) -> None:

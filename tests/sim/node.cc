@@ -121,6 +121,7 @@ void Node::start() {
     ++incarnation_;
     options_.new_cluster_id = ClusterId{world_.random().next() | 1, world_.random().next()};
     options_.random_seed = world_.random().next();
+    options_.awaits_restore = retirement_.is_pending();
     // The administrator may have changed the settings since the last start.
     const std::vector<int64_t>& leases = world_.setup().leases_us;
     if (world_.setup().settings_differ) randomize_settings();
@@ -225,6 +226,7 @@ void Node::run(std::unique_ptr<Replica> replica, const Transport& transport) {
     options.digest_every = world_.setup().digest_every;
     options.divergence = diverged_;
     options.invalid_from = invalid_from_;
+    options.retirement = retirement_;
     before_ = replica->view();
     invariants_ = std::make_unique<Invariants>(options_);
     StepObserver* observer = this;
@@ -331,6 +333,7 @@ void Node::wipe() {
     world_.rollbacks().on_wipe(id_);
     diverged_.clear();
     invalid_from_ = Index();
+    retirement_.Clear();
     write_gap_ = {};
     refused_ = abandoned_ = options_.quarantined = false;
 }
@@ -627,6 +630,7 @@ void Node::process_batch() {
         group_->end_batch();
         world_.check_delegated_leases();
         stale_clock_.reset();
+        if (next_retirement_) finish_retirement();
     } catch (const Failure& failure) {
         handle_fatal_error(failure.what());
     }
@@ -638,15 +642,30 @@ void Node::handle_fatal_error(const std::string& reason) {
     world_.fail(FailureKind::safety,
                 fmt::format("node {} exited although no data was lost: {}", id_.value, reason));
     stop();
-    if (std::exchange(quarantine_requested_, false)) {
-        disk_.wipe();
-        diverged_.clear();
-        write_gap_ = {};
-        options_.quarantined = true;
-        process_ ? void(invalid_from_ = Index(1)) : app_.wipe();
-        refused_ = abandoned_ = false;
-    }
+    if (std::exchange(quarantine_requested_, false)) quarantine_data();
     boot_later(world_.random().pick(kRestart));
+}
+
+void Node::quarantine_data() {
+    disk_.wipe();
+    diverged_.clear();
+    write_gap_ = {};
+    options_.quarantined = true;
+    process_ ? void(invalid_from_ = Index(1)) : app_.wipe();
+    refused_ = abandoned_ = false;
+}
+
+// The real daemon keeps its connections, which is modelled by an immediate restart. Sometimes the
+// daemon crashes before the retirement is durable.
+void Node::finish_retirement() {
+    const std::string record = *std::exchange(next_retirement_, std::nullopt);
+    stop();
+    if (!world_.random().one_in(10)) {
+        world_.log(fmt::format("node {} retires its ledger", id_.value));
+        quarantine_data();
+        record_retirement(record);
+    }
+    start();
 }
 
 // Reorders the sources, because any of several ready file descriptors may be read first.

@@ -179,6 +179,10 @@ class Node : private ports::Clients,
         return true;
     }
     void request_quarantine(const std::string& reason) override;
+    void retire(const std::string& record) override { next_retirement_ = record; }
+    void record_retirement(const std::string& record) override {
+        retirement_.ParseFromString(record);
+    }
     void record_gap(const ports::WriteGap& gap) override { write_gap_ = gap; }
     ports::WriteGap recorded_gap() const override { return write_gap_; }
     ports::LedgerStats stats() const override {
@@ -222,6 +226,8 @@ class Node : private ports::Clients,
     void shuffle_sources();
     bool violates_forgotten_promise(const Update& update);
     void handle_fatal_error(const std::string& reason);
+    void quarantine_data();
+    void finish_retirement();
     void update_rollback_state();
     void check_step(const ReplicaView& after, const Update& update);
     void check_votes(const ReplicaView& after);
@@ -288,6 +294,9 @@ class Node : private ports::Clients,
     ports::WriteGap write_gap_;
     // The first invalid index, which the real ledger stores durably.
     Index invalid_from_;
+    // The durable retirement record, and the one with which the group has asked to be replaced.
+    pb::RetirementRecord retirement_;
+    std::optional<std::string> next_retirement_;
 
     std::unique_ptr<Group> group_;
     std::unique_ptr<Invariants> invariants_;

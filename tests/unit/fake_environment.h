@@ -210,6 +210,8 @@ class FakeEnvironment : public Core,
         entry->digest = index << 32;
         all_directives.push_back(entry);
     }
+    void retire(const std::string&) override {}
+    void record_retirement(const std::string&) override {}
     bool record_invalid_from(Index from) override {
         invalid_from = from;
         return can_record_invalid_from;

@@ -138,9 +138,7 @@ TEST(Recovery, BootstrapIsRefusedBeforeFirstView) {
     EXPECT_EQ(take_only_response(bench).kind, ResponseKind::refused);
 }
 
-// With assentd --no-founding, nodes with empty ledgers wait for a snapshot even if all nodes are
-// present.
-TEST(Recovery, DisabledAutoBootstrapAllowsOnlyBootstrapFromSnapshot) {
+TEST(Recovery, EmptyNodeBootstrapsOnlyOnRequest) {
     Options options = Bench::default_options();
     options.auto_bootstrap = false;
     Bench bench(1, Bench::empty_state(), {}, options);
@@ -148,12 +146,10 @@ TEST(Recovery, DisabledAutoBootstrapAllowsOnlyBootstrapFromSnapshot) {
     bench.sleep(5'000'000);
     bench.sync();
     EXPECT_FALSE(bench.cluster());
-    EXPECT_NE(describe(bench.status().availability.reason).find("--no-founding"), std::string::npos)
+    EXPECT_NE(describe(bench.status().availability.reason).find("assentctl bootstrap"),
+              std::string::npos)
         << describe(bench.status().availability.reason);
-    bench.deliver(event::Bootstrap{Token(2), true, {}});
-    EXPECT_EQ(take_only_response(bench).kind, ResponseKind::refused)
-        << "a bootstrap without a snapshot would create an empty cluster";
-    bench.deliver(event::Bootstrap{Token(1), true, {{5, 5}, Index(500)}});
+    bench.deliver(event::Bootstrap{Token(1)});
     bench.sync();
     EXPECT_EQ(take_only_response(bench).kind, ResponseKind::done);
     EXPECT_TRUE(bench.cluster());
@@ -162,7 +158,8 @@ TEST(Recovery, DisabledAutoBootstrapAllowsOnlyBootstrapFromSnapshot) {
 TEST(Recovery, BootstrapFromSnapshotResetsLedgerToSnapshotIndex) {
     Bench bench(3);
     set_quorate_view(bench, {NodeId(1)});
-    const Update update = bench.deliver(event::Bootstrap{Token(1), true, {{5, 5}, Index(500)}});
+    const Update update = bench.deliver(
+        event::Bootstrap{.token = Token(1), .ancestor = {{5, 5}, Index(500)}, .cluster = {6, 6}});
     ASSERT_TRUE(update.persist && update.persist->compaction_point);
     EXPECT_TRUE(update.persist->resets_ledger);
     EXPECT_EQ(update.persist->compaction_point->position.index, Index(500));

@@ -28,6 +28,7 @@ bool apply_request(ArbiterRecord& record, const InSyncSet& set) {
 
 bool would_grant_vote(const ArbiterRecord& record, const ArbiterVoteRequest& request) {
     if (!request.epoch || request.epoch < record.min_vote_epoch()) return false;
+    if (request.epoch > kAbandonedEpoch) return false;
     if (request.epoch == record.ballot && record.voted_for != request.candidate) return false;
     const InSyncSet& set = record.in_sync;
     const auto is_in_sync = [&set](const Member& m) {

@@ -29,7 +29,8 @@ struct InSyncSet {
 
 // The epoch of the in-sync set that marks a cluster as abandoned after a forced recovery (rule R9).
 // No real epoch is ever this high, so the arbiter never supports a node outside that set again. A
-// majority of the old nodes can still elect a master without the arbiter.
+// majority of the old nodes can still elect a master without the arbiter. A restore instead
+// requests the arbiter's vote in this epoch, which is the last vote that the arbiter grants.
 constexpr Epoch kAbandonedEpoch{uint64_t(1) << 62};
 
 // The durable state of an arbiter for one group.
@@ -42,6 +43,8 @@ struct ArbiterRecord {
     // are excluded, because a vote that a member cast before it joined the set proves nothing about
     // the entries that it has now.
     Epoch min_vote_epoch() const { return std::max(ballot, in_sync.epoch); }
+    // Returns whether a forced recovery or a restore has replaced the cluster (rules R9 and R22).
+    bool is_retired() const { return min_vote_epoch() >= kAbandonedEpoch; }
     bool operator==(const ArbiterRecord&) const = default;
 };
 

@@ -53,21 +53,30 @@ Bootstrap::Bootstrap(const Components& components)
 
 void Bootstrap::maybe_bootstrap() {
     maybe_finish();
-    if (!options_.auto_bootstrap || options_.quarantined || !can_bootstrap()) return;
-    // Only the voting node with the lowest ID bootstraps, so that two nodes cannot create two
-    // clusters at the same time (rule R9).
+    if (!options_.auto_bootstrap || options_.quarantined) return;
+    if (are_all_nodes_ready() && is_initiator())
+        bootstrap_from_nodelist({LogCause::all_nodes_present, {.number = view_.nodelist().size()}});
+}
+
+// Only the voting node with the lowest ID bootstraps, so that two nodes cannot create two clusters
+// at the same time (rule R9).
+bool Bootstrap::is_initiator() const {
     const std::vector<ListedNode>& nodelist = view_.nodelist();
     const auto initiator = std::find_if(nodelist.begin(), nodelist.end(),
                                         [](const ListedNode& listed) { return listed.votes > 0; });
-    if (initiator == nodelist.end() || initiator->node != options_.node) return;
-    // A majority is not enough, because its disks may have been wiped while a missing node still
-    // holds the data of an existing cluster (rule R9).
+    return initiator != nodelist.end() && initiator->node == options_.node;
+}
+
+// A majority is not enough, because its disks may have been wiped while a missing node still holds
+// the data of an existing cluster (rule R9).
+bool Bootstrap::are_all_nodes_ready() const {
+    if (!can_bootstrap() || options_.awaits_restore) return false;
+    const std::vector<ListedNode>& nodelist = view_.nodelist();
     const bool all_ready =
         std::all_of(nodelist.begin(), nodelist.end(), [this](const ListedNode& listed) {
             return find_problem(listed.node) == ProblemKind::none;
         });
-    if (!all_ready || !election_.has_reports_from_all_members() || find_initialized_node()) return;
-    bootstrap_from_nodelist({LogCause::all_nodes_present, {.number = nodelist.size()}});
+    return all_ready && election_.has_reports_from_all_members() && !find_initialized_node();
 }
 
 bool Bootstrap::can_bootstrap() const {
@@ -95,18 +104,21 @@ NodeId Bootstrap::find_initialized_node() const {
 }
 
 Reason Bootstrap::explain_wait() const {
+    if (options_.awaits_restore) return {ReasonCode::awaiting_restore};
     if (const NodeId node = find_initialized_node()) {
         const bool is_listed = find_by_node(view_.nodelist(), node) != nullptr;
         return {ReasonCode::other_has_ledger, node, is_listed};
     }
-    if (!options_.auto_bootstrap) return {ReasonCode::bootstrap_disabled};
     if (options_.quarantined) return {ReasonCode::data_quarantined};
     Reason reason{ReasonCode::awaiting_bootstrap, NodeId(), view_.nodelist().size()};
     for (const ListedNode& listed : view_.nodelist()) {
         const ProblemKind problem = find_problem(listed.node);
         if (problem != ProblemKind::none) reason.problems.push_back({listed.node, problem});
     }
-    return reason;
+    if (options_.auto_bootstrap) return reason;
+    Reason missing_request{ReasonCode::not_bootstrapped};
+    if (!reason.problems.empty()) missing_request.details.push_back(std::move(reason));
+    return missing_request;
 }
 
 void Bootstrap::bootstrap_from_nodelist(const Cause& cause) {
@@ -128,8 +140,9 @@ void Bootstrap::bootstrap_from_nodelist(const Cause& cause) {
 void Bootstrap::bootstrap_from_snapshot(const event::Bootstrap& request) {
     const Ancestor& snapshot = request.ancestor;
     Config config;
-    config.cluster = options_.new_cluster_id;
-    config.arbiter_key = options_.new_arbiter_key;
+    config.cluster = request.cluster;
+    config.arbiter_key =
+        request.arbiter_key.empty() ? options_.new_arbiter_key : request.arbiter_key;
     config.voters = {{options_.node, hard_state_.ledger_id(), 1}};
     config.ancestor = snapshot;
 
@@ -208,19 +221,26 @@ void Bootstrap::handle_bootstrap_request(const event::Bootstrap& request) {
                                   {ReasonCode::bootstrap_in_progress});
     } else if (hard_state_.cluster() || log_.last_index()) {
         update_.reply_with_reason(token, ResponseKind::done, {ReasonCode::cluster_exists});
-    } else if (!options_.auto_bootstrap && !has_snapshot) {
-        update_.reply_with_reason(token, ResponseKind::refused, {ReasonCode::bootstrap_disabled});
+    } else if (has_snapshot) {
+        bootstrap_from_snapshot(request);
+        pending_request_ = token;
+    } else if (!request.force && are_all_nodes_ready()) {
+        if (!is_initiator()) {
+            return update_.reply_with_reason(token, ResponseKind::refused,
+                                             {ReasonCode::bootstrap_in_progress});
+        }
+        bootstrap_from_nodelist({LogCause::all_nodes_present, {.number = view_.nodelist().size()}});
+        pending_request_ = token;
     } else if (!request.force) {
         Reason reason{ReasonCode::bootstrap_needs_force};
-        reason.details.push_back(availability_.evaluate().reason);
+        const Reason wait = availability_.evaluate().reason;
+        const bool names_nodes = wait.code == ReasonCode::not_bootstrapped && !wait.details.empty();
+        reason.details.push_back(names_nodes ? wait.details.front() : wait);
         update_.reply_with_reason(token, ResponseKind::needs_force, std::move(reason));
     } else if (!can_force_bootstrap()) {
         update_.reply_with_reason(token, ResponseKind::refused,
                                   view_.is_quorate() ? availability_.evaluate().reason
                                                      : Reason{ReasonCode::not_quorate});
-    } else if (has_snapshot) {
-        bootstrap_from_snapshot(request);
-        pending_request_ = token;
     } else {
         bootstrap_from_nodelist({LogCause::bootstrap_requested});
         pending_request_ = token;

@@ -1,6 +1,6 @@
 // Creates a cluster by writing its first configuration (rule R9). There are three ways to do so:
-//   - On the first start, automatically, once all nodes in corosync's nodelist are present with
-//     empty ledgers. An operator can force this with only some of the nodes.
+//   - On request, if all nodes in corosync's nodelist are present with empty ledgers.
+//     An operator can force this with only some of the nodes.
 //   - From a snapshot, with this node as the only voter.
 //   - By a forced recovery from this node's ledger after a majority of the voters has been lost
 //     permanently, again with this node as the only voter.
@@ -22,10 +22,11 @@ class Bootstrap {
   public:
     explicit Bootstrap(const Components& components);
 
-    // Returns what the automatic bootstrap is waiting for. Call only while there is no cluster ID.
+    // Returns what the bootstrap is waiting for. Call only while there is no cluster ID.
     Reason explain_wait() const;
 
-    // Bootstraps the cluster if this node is responsible for that and all nodes are ready.
+    // Bootstraps the cluster if Options::auto_bootstrap is set, this node is responsible for the
+    // bootstrap, and all nodes are ready.
     void maybe_bootstrap();
     // Adopts the ID of a cluster that this node has created, once its CONFIG entry is durable, and
     // responds to the operator's request.
@@ -45,6 +46,10 @@ class Bootstrap {
   private:
     // Returns whether this node has no cluster and no entries, and corosync is quorate.
     bool can_bootstrap() const;
+    // Returns whether this node is the one that bootstraps when all nodes are ready.
+    bool is_initiator() const;
+    // Returns whether all nodes of the nodelist are present with empty ledgers.
+    bool are_all_nodes_ready() const;
     // Returns whether an operator may force a bootstrap with the nodes that are present.
     bool can_force_bootstrap() const;
     // Returns the problem that prevents `node` from being an initial voter, or ProblemKind::none.

@@ -26,7 +26,12 @@ uint32_t ClusterView::recent_ring_changes() const {
                                   }));
 }
 
-bool ClusterView::has_quorum() const { return is_quorate_ || arbiters_.is_enabled(); }
+bool ClusterView::has_quorum() const {
+    if (is_quorate_ || arbiters_.is_enabled()) return true;
+    const bool is_restored =
+        log_.config_index() && log_.configs().front()->config->ancestor.cluster;
+    return is_restored && 2 * log_.config().voters.size() <= nodelist_.size();
+}
 
 bool ClusterView::is_group_member(const Header& header) const {
     return find_voter(log_.config(), header.from, header.ledger) ||

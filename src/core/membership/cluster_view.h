@@ -40,7 +40,8 @@ class ClusterView {
     bool is_quorate() const { return is_quorate_; }
     // Returns whether corosync's quorum permits elections and proposals. A group with arbiters
     // ignores corosync's quorum, because in that setup the quorum is derived from the group's
-    // master.
+    // master. So does a restored group until most nodes have joined it, because the other hosts may
+    // no longer exist (rule R22).
     bool has_quorum() const;
     // Returns corosync's nodelist, sorted by node ID.
     const std::vector<ListedNode>& nodelist() const { return nodelist_; }

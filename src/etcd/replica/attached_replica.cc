@@ -128,6 +128,7 @@ class LedgerReplica final : public AttachedReplica {
     void save_snapshot(uint64_t snapshot, int fd);
     void load_snapshot(uint64_t snapshot, int fd, uint64_t length, Position position);
     void report_applied(std::string_view result = {});
+    void report_longest_lease();
     int64_t read_lease_clock_us() const;
     void connect_machine();
     void run_maintenance();
@@ -357,11 +358,17 @@ void LedgerReplica::handle_confirm(const assent_entry_t* entry) {
 
 void LedgerReplica::report_applied(std::string_view result) {
     has_unreported_writes_ = false;
+    report_longest_lease();
     const cs_error_t error =
         assent_applied(application_.get(), machine_->position().applied,
                        storage_.saved_position().applied, result.data(), result.size());
     if (error != CS_OK && error != CS_ERR_TOO_BIG)
         throw Failure(fmt::format("cannot report applied writes: {}", assent_error_detail()));
+}
+
+void LedgerReplica::report_longest_lease() {
+    (void)assent_longest_lease_set(application_.get(),
+                                   uint64_t(machine_->lease_deadlines().longest_ttl_us() / 1000));
 }
 
 void LedgerReplica::handle_query(uint64_t query, std::string_view data) {
@@ -593,6 +600,7 @@ void LedgerReplica::connect_machine() {
         (void)assent_step_begin(application_.get(), index, step, nullptr);
     });
     machine_->start_lease_deadlines([this] { return read_lease_clock_us(); });
+    report_longest_lease();
 }
 
 void LedgerReplica::run_maintenance() {

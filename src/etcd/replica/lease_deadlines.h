@@ -17,7 +17,11 @@ class LeaseDeadlines {
 
     void renew(int64_t id, int64_t ttl_s, int64_t now_us) {
         Times& times = leases_[id];
-        times.ttl_us = std::clamp<int64_t>(ttl_s, 0, kMaxTtlS) * 1'000'000;
+        if (const int64_t ttl_us = std::clamp<int64_t>(ttl_s, 0, kMaxTtlS) * 1'000'000;
+            ttl_us != times.ttl_us) {
+            ttls_.erase({times.ttl_us, id});
+            ttls_.emplace(times.ttl_us = ttl_us, id);
+        }
         times.deadline_us = now_us + times.ttl_us;
         schedule(id, times, times.deadline_us);
     }
@@ -26,8 +30,11 @@ class LeaseDeadlines {
         const auto found = leases_.find(id);
         if (found == leases_.end()) return;
         schedule_.erase({found->second.due_us, id});
+        ttls_.erase({found->second.ttl_us, id});
         leases_.erase(found);
     }
+
+    int64_t longest_ttl_us() const { return ttls_.empty() ? 0 : ttls_.rbegin()->first; }
 
     // Extends each lease so that at least half of its TTL remains, because clients need time to
     // find the new master.
@@ -76,6 +83,8 @@ class LeaseDeadlines {
     std::unordered_map<int64_t, Times> leases_;
     // Pairs of Times::due_us and the lease's ID.
     std::set<std::pair<int64_t, int64_t>> schedule_;
+    // Pairs of Times::ttl_us and the lease's ID.
+    std::set<std::pair<int64_t, int64_t>> ttls_;
 };
 
 }  // namespace assent::etcd

@@ -65,6 +65,9 @@ AttachedHost::AttachedHost(AttachedOptions options, const DecidedEntryCache& cac
 void AttachedHost::attach(const AttachingProcess& process, const pb::Attach& attach,
                           pb::AttachReply& reply) {
     Refusal refusal = check_attach(process, attach);
+    if (refusal.code == pb::DONE && invalid_from_ != Index(1) &&
+        options_.is_retired({attach.cluster_high(), attach.cluster_low()}))
+        invalidate_store_from(Index(1));
     if (refusal.code == pb::DONE && has_unexplained_entries(attach)) {
         ASSENT_WARNING(
             "group {}: the store of {} has applied index {}, but this node's ledger has not "
@@ -97,6 +100,7 @@ void AttachedHost::attach(const AttachingProcess& process, const pb::Attach& att
     }
     if (std::exchange(version_, attach.version()) != attach.version())
         core_.run(event::ApplicationVersion{version_});
+    longest_lease_ms_ = attach.longest_lease_ms();
     supports_checkpoints_ = attach.checkpoints();
     if (!supports_checkpoints_) checkpoints_ = {};
     checkpoints_.begin_session();
@@ -183,9 +187,11 @@ AttachedHost::Refusal AttachedHost::check_attach(const AttachingProcess& process
                     "store, then restore it from the same backup, or start with an empty one",
                     applied)};
     }
+    const ClusterId store_cluster{attach.cluster_high(), attach.cluster_low()};
+    // A store from before a restore attaches in order to be replaced with a snapshot.
+    if (core_.cluster() && options_.is_retired(store_cluster) && attach.snapshots()) return {};
     // invalid_from_ applies only to stores that belong to this cluster. check_store() handles all
     // other stores.
-    const ClusterId store_cluster{attach.cluster_high(), attach.cluster_low()};
     if (contains_invalid_entries(highest_store_index(attach)) && store_cluster &&
         store_cluster == core_.cluster()) {
         if (attach.snapshots()) return {};
@@ -387,6 +393,7 @@ void AttachedHost::handle_message(uint64_t session, const pb::FromApplication& m
         return;
     }
     if (message.has_preference()) return set_preference(message.preference().weight());
+    if (message.has_longest_lease_ms()) return void(longest_lease_ms_ = message.longest_lease_ms());
     if (lease_ && message.pong().clock_us())
         lease_->record_clocks(message.pong().clock_us(), ports_.clock.now());
     // Responses that are based on an invalid store are ignored.

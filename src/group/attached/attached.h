@@ -30,6 +30,8 @@ struct AttachedOptions {
     // slow if it completes none of its pending work within this time.
     int64_t hang_timeout_us = 1'000'000;
     SessionLimits session;
+    // Returns whether a restore has replaced the cluster (rule R22).
+    std::function<bool(const ClusterId&)> is_retired = [](const ClusterId&) { return false; };
     // The number of entries whose write results one digest covers. 0 disables these digests.
     uint64_t results_digest_span = 0;
     // The size of one ledger read when the application is catching up.
@@ -114,6 +116,8 @@ class AttachedHost final : public ApplicationHost {
     void compare_at(Index index) override;
     // Returns Attach.version of the most recent session.
     uint32_t application_version() const { return version_; }
+    // Returns the value of assent_longest_lease_set(3) in the latest session.
+    uint64_t longest_lease_ms() const { return longest_lease_ms_; }
     void flush() override;
     void tick(int64_t now_us) override;
     void maybe_request_checkpoint(bool is_ledger_held, int64_t now_us) override;
@@ -217,6 +221,7 @@ class AttachedHost final : public ApplicationHost {
     Index role_barrier_index_;
     // The mastership preference that was last reported to the core.
     uint32_t preference_ = 0;
+    uint64_t longest_lease_ms_ = 0;
     // The application version that was last reported to the core.
     uint32_t version_ = 0;
     bool is_master_ = false;

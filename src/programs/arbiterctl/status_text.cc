@@ -47,7 +47,7 @@ template <typename Nodes> std::string format_node_ids(const Nodes& nodes) {
 
 // Returns whether a forced recovery has replaced the group that this record belongs to.
 bool is_abandoned(const pb::ArbiterGroup& group) {
-    return group.in_sync().epoch() >= kAbandonedEpoch.value;
+    return std::max(group.ballot(), group.in_sync().epoch()) >= kAbandonedEpoch.value;
 }
 
 // Returns true if the group has an in-sync set but none of its members is connected to this

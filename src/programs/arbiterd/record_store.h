@@ -23,8 +23,8 @@ namespace assent::arbiter {
 
 struct StoreLimits {
     size_t clusters = 10'000;
-    // assentd supports 16 groups, but a group gets a new record each time it is bootstrapped again.
-    size_t max_groups_per_cluster = 64;
+    // assentd supports 16 groups, but a group gets a new record each time it is restored.
+    size_t max_groups_per_cluster = 1'024;
     size_t groups = 50'000;
 };
 

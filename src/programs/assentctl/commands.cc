@@ -236,12 +236,6 @@ CommandOutput run_operator_request(pb::Request request, const CommandLine& optio
     return {ExitCode::done, fmt::format("done: {}\n", reply.reason()), ""};
 }
 
-CommandOutput run_bootstrap(const CommandLine& options, CommandContext& context) {
-    pb::Request request;
-    request.mutable_bootstrap()->set_force(options.force);
-    return run_operator_request(std::move(request), options, context);
-}
-
 CommandOutput run_history_new(const CommandLine& options, CommandContext& context) {
     if (!options.force) {
         return format_failure(
@@ -384,7 +378,6 @@ CommandOutput run_subcommand(const CommandLine& parsed_options, CommandContext& 
         case Subcommand::scan: return run_scan(options, context);
         case Subcommand::outcome: return run_outcome(options, context);
         case Subcommand::move_master: return run_move_master(options, context);
-        case Subcommand::bootstrap: return run_bootstrap(options, context);
         case Subcommand::history_new: return run_history_new(options, context);
         case Subcommand::skip: return run_skip(options, context);
         case Subcommand::recover_plan:

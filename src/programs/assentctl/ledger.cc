@@ -4,6 +4,7 @@
 
 #include <cerrno>
 #include <cstring>
+#include <filesystem>
 #include <nlohmann/json.hpp>
 
 #include "base/failure.h"
@@ -130,6 +131,21 @@ CommandOutput format_verify_result(const ledger::Outline& outline, uint64_t byte
             ""};
 }
 
+std::string find_ledger_directory(const CommandLine& options) {
+    const std::filesystem::path state_directory = "/var/lib/assent";
+    std::vector<std::string> directories;
+    std::error_code error;
+    for (std::filesystem::directory_iterator entry(state_directory, error), end;
+         !error && entry != end; entry.increment(error)) {
+        // The name of a group never contains a dot.
+        if (!entry->path().has_extension() &&
+            std::filesystem::exists(entry->path() / "state-a", error))
+            directories.push_back(entry->path());
+    }
+    if (!options.has_group && directories.size() == 1) return directories.front();
+    return state_directory / options.group;
+}
+
 }  // namespace
 
 CommandOutput run_ledger(const CommandLine& options,
@@ -140,7 +156,7 @@ CommandOutput run_ledger(const CommandLine& options,
     };
     const bool is_dump = options.subcommand == Subcommand::ledger_dump;
     const std::string directory =
-        options.file.empty() ? "/var/lib/assent/" + options.group : options.file;
+        options.file.empty() ? find_ledger_directory(options) : options.file;
     uint64_t bytes = 0;
     const auto visit = [&](const ledger::Segment&, uint32_t, const ledger::RecordHeader& header,
                            std::string_view payload) {

@@ -2,6 +2,9 @@ noinst_LIBRARIES += src/programs/assentctl/libassent_ctl.a
 src_programs_assentctl_libassent_ctl_a_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS)
 ctl_sources = \
 	src/programs/assentctl/argv.h \
+	src/programs/assentctl/backup/archive.cc src/programs/assentctl/backup/archive.h \
+	src/programs/assentctl/backup/backup.cc src/programs/assentctl/backup/backup.h \
+	src/programs/assentctl/backup/restore.cc src/programs/assentctl/backup/restore.h \
 	src/programs/assentctl/call.cc src/programs/assentctl/call.h \
 	src/programs/assentctl/check.cc src/programs/assentctl/check.h \
 	src/programs/assentctl/claims.cc src/programs/assentctl/claims.h \
@@ -9,6 +12,7 @@ ctl_sources = \
 	src/programs/assentctl/command_guard.cc src/programs/assentctl/command_guard.h \
 	src/programs/assentctl/commands.cc src/programs/assentctl/commands.h \
 	src/programs/assentctl/confirmation.cc src/programs/assentctl/confirmation.h \
+	src/programs/assentctl/daemon_access.cc src/programs/assentctl/daemon_access.h \
 	src/programs/assentctl/encoding.cc src/programs/assentctl/encoding.h \
 	src/programs/assentctl/exit_code.h \
 	src/programs/assentctl/findings.cc src/programs/assentctl/findings.h \
@@ -30,6 +34,7 @@ ctl_sources = \
 	src/programs/assentctl/report.cc src/programs/assentctl/report.h \
 	src/programs/assentctl/snapshot.cc src/programs/assentctl/snapshot.h \
 	src/programs/assentctl/snapshot_file.cc src/programs/assentctl/snapshot_file.h \
+	src/programs/assentctl/spawn.h \
 	src/programs/assentctl/split_findings.cc src/programs/assentctl/split_findings.h \
 	src/programs/assentctl/split_rules.cc src/programs/assentctl/split_rules.h \
 	src/programs/assentctl/status_text.cc src/programs/assentctl/status_text.h \

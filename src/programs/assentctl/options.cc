@@ -135,6 +135,8 @@ struct OptionParser {
     OptionParser();
     void add_min_fencing_option(CLI::App* sub);
     void add_repair_commands();
+    void add_stale_option(CLI::App* sub);
+    void add_backup_commands();
     void add_global_options();
     void add_kv_commands();
     void add_claim_commands();
@@ -189,8 +191,8 @@ void OptionParser::add_global_options() {
     app.add_option("--key-file", options.key_file,
                    "the key file for HOST:PORT (default: $ASSENT_KEY or /etc/assent/client.key)")
         ->type_name("FILE");
-    app.add_option("-g,--group", options.group, "the replication group to use")
-        ->capture_default_str()
+    app.add_option("-g,--group", options.group,
+                   "the replication group (default: the only group, or kv)")
         ->type_name("GROUP");
     app.add_option("-o,--output", format, "the output format")
         ->check(one_of({"text", "json"}))
@@ -244,7 +246,7 @@ void OptionParser::add_cluster_commands() {
     add_conf_options(report);
 
     add_subcommand(Subcommand::bootstrap, "bootstrap",
-                   "show which nodes a new cluster is waiting for, or bootstrap without them")
+                   "create the groups that have no data on any node, or the group of -g")
         ->add_flag("--force", options.force,
                    "bootstrap with the nodes that are online; run this on only one node");
 
@@ -260,6 +262,7 @@ void OptionParser::add_cluster_commands() {
     apply->add_flag("--force", options.force, "confirm that you have read the plan");
     add_min_fencing_option(apply);
     add_repair_commands();
+    add_backup_commands();
 
     CLI::App* arbiter =
         app.add_subcommand(
@@ -311,15 +314,13 @@ void OptionParser::add_cluster_commands() {
         sub->add_option("FILE", options.file)->required()->type_name("");
         return sub;
     };
-    add_snapshot_command(Subcommand::snapshot_save, "save",
-                         "save a snapshot of this node's application to FILE");
-    CLI::App* restore = add_snapshot_command(
+    add_stale_option(add_snapshot_command(Subcommand::snapshot_save, "save",
+                                          "save a snapshot of this node's application to FILE"));
+    add_snapshot_command(
         Subcommand::snapshot_restore, "restore",
-        "replace the data of this node's application with the snapshot in FILE");
-    restore->add_flag("--force", options.force, "bootstrap a cluster from FILE if none exists yet");
-    add_min_fencing_option(restore);
+        "repair this node's application with a snapshot or backup; no write is undone");
     add_snapshot_command(Subcommand::snapshot_inspect, "inspect",
-                         "verify FILE and show its header");
+                         "verify a snapshot or a backup, and show what it contains");
 
     add_subcommand(Subcommand::write, "write",
                    "send standard input to the application as a raw write, and print the result");
@@ -489,6 +490,37 @@ void OptionParser::add_min_fencing_option(CLI::App* sub) {
         ->type_name("N");
 }
 
+void OptionParser::add_stale_option(CLI::App* sub) {
+    sub->add_flag("--stale", options.allows_stale,
+                  "save this node's data even if no master can confirm that it is current");
+}
+
+void OptionParser::add_backup_commands() {
+    CLI::App* backup =
+        add_subcommand(Subcommand::backup, "backup",
+                       "save all groups and the settings in a new file in DIRECTORY");
+    backup->add_option("DIRECTORY", options.directory)->required()->type_name("");
+    backup->add_option("--keep", options.keep, "delete this host's backups except for the newest N")
+        ->check(positive_integer())
+        ->type_name("N");
+    add_stale_option(backup);
+    backup->add_flag("--no-settings", options.omits_settings,
+                     "omit this host's configuration files and keys");
+
+    CLI::App* restore = add_subcommand(
+        Subcommand::restore, "restore",
+        "return all nodes to the backup in FILE, for all of its groups or the group of -g");
+    restore->add_option("FILE", options.file, "a backup or a snapshot")->required()->type_name("");
+    restore->add_flag("--yes", options.yes, "do not ask for confirmation");
+    restore->add_flag("--force", options.force,
+                      "confirm that the hosts and programs that the command names are stopped");
+    restore
+        ->add_option("--save-to", options.directory,
+                     "where to save the data that is replaced (default: next to FILE)")
+        ->type_name("DIRECTORY");
+    add_min_fencing_option(restore);
+}
+
 void OptionParser::add_repair_commands() {
     CLI::App* history =
         app.add_subcommand("history", "declare that the disks of all nodes were rolled back")
@@ -533,6 +565,7 @@ void OptionParser::finish() {
         if (sub->parsed() && sub->get_subcommands().empty()) options.subcommand = kind;
     }
     options.has_timeout = timeout_option->count() > 0;
+    options.has_group = app.count("--group") > 0 || options.subcommand == Subcommand::call;
     options.read_local = level == "local";
     options.format = format == "json" ? OutputFormat::json : OutputFormat::text;
     options.color = color == "always"  ? ColorMode::always

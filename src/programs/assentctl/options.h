@@ -28,6 +28,8 @@ enum class Subcommand {
     ledger_verify,
     ledger_dump,
     bootstrap,
+    backup,
+    restore,
     recover_plan,
     recover_apply,
     history_new,
@@ -59,6 +61,8 @@ struct CommandLine {
     // The file with the pre-shared keys for TCP connections.
     std::string key_file;
     std::string group = "kv";
+    // True if the command line names the group.
+    bool has_group = false;
     OutputFormat format = OutputFormat::text;
     // The time limit for the entire command.
     double timeout_s = 5;
@@ -107,6 +111,14 @@ struct CommandLine {
     // The value of --min-fencing-number, or 0 if the option was not given.
     uint64_t min_fencing_number = 0;
     bool force = false;
+    bool yes = false;
+    // Set by --stale, which permits saving a state that may be outdated.
+    bool allows_stale = false;
+    bool omits_settings = false;
+    // The number of backups to keep, or 0 to keep all.
+    uint32_t keep = 0;
+    // The directory in which `backup` or `restore` saves a backup.
+    std::string directory;
     // The secret of a client lease in hexadecimal. For `put`, it can also be a ttl in seconds.
     std::string lease;
     // The value of --ends-with, or empty if the option was not given.

@@ -15,9 +15,12 @@
 #include "base/failure.h"
 #include "libassent/addresses.h"
 #include "programs/assentctl/argv.h"
+#include "programs/assentctl/backup/backup.h"
+#include "programs/assentctl/backup/restore.h"
 #include "programs/assentctl/check.h"
 #include "programs/assentctl/claims.h"
 #include "programs/assentctl/commands.h"
+#include "programs/assentctl/daemon_access.h"
 #include "programs/assentctl/ledger.h"
 #include "programs/assentctl/report.h"
 #include "programs/assentctl/snapshot.h"
@@ -67,14 +70,6 @@ bool should_use_color(const CommandLine& options) {
     return ::isatty(STDOUT_FILENO) && !is_dumb_terminal && !(no_color && *no_color);
 }
 
-lib::ClientOptions client_options(const CommandLine& options, const std::string& group) {
-    return {options.socket,
-            group,
-            "assentctl",
-            {.fail_if_no_majority = true},
-            assent::key_file(options.key_file)};
-}
-
 // Returns the path of assent-try in this program's directory, which need not be in PATH. If it is
 // not there, returns the bare name so that PATH is searched.
 std::string find_try_program() {
@@ -100,22 +95,35 @@ CommandOutput run_try(const CommandLine& options) {
                           options);
 }
 
-CommandOutput dispatch_subcommand(const CommandLine& options, TimePoint start_time,
-                                  const char* libexec_directory) {
-    const TimePoint deadline = start_time + std::chrono::duration_cast<Clock::duration>(
-                                                std::chrono::duration<double>(options.timeout_s));
+// What all attempts to run the subcommand share.
+struct Invocation {
+    TimePoint start_time;
+    TimePoint deadline;
+    const char* libexec_directory;
+    // Standard input, once it has been read.
+    std::optional<std::variant<std::string, InputError>> input{};
+
+    std::variant<std::string, InputError> read_input() {
+        if (!input) input = read_all(STDIN_FILENO, deadline, kMaxInputBytes);
+        return *input;
+    }
+};
+
+CommandOutput dispatch_subcommand(const CommandLine& options, Invocation& invocation) {
+    const TimePoint start_time = invocation.start_time, deadline = invocation.deadline;
     const bool is_host_wide = options.subcommand == Subcommand::check ||
                               options.subcommand == Subcommand::report ||
                               options.subcommand == Subcommand::sessions;
     assent::lib::Reactor reactor;
     // Host-wide subcommands connect without naming a group, so that assentd responds even if it has
     // not joined its cluster.
-    assent::lib::Client client(reactor, client_options(options, is_host_wide ? "" : options.group));
+    assent::lib::Client client(reactor,
+                               make_client_options(options, is_host_wide ? "" : options.group));
     CommandContext context{[&](pb::Request request) {
                                return client.call(std::move(request), deadline);
                            },
                            should_use_color(options),
-                           [deadline] { return read_all(STDIN_FILENO, deadline, kMaxInputBytes); }};
+                           [&invocation] { return invocation.read_input(); }};
     switch (options.subcommand) {
         case Subcommand::watch:
             return run_watch(options, client, options.has_timeout ? deadline : TimePoint::max(),
@@ -138,13 +146,16 @@ CommandOutput dispatch_subcommand(const CommandLine& options, TimePoint start_ti
         case Subcommand::snapshot_save:
         case Subcommand::snapshot_restore:
         case Subcommand::snapshot_inspect: return run_snapshot(options, client, deadline);
+        case Subcommand::bootstrap: return run_bootstrap(options, deadline);
+        case Subcommand::backup: return backup::run_backup(options, deadline);
+        case Subcommand::restore: return backup::run_restore(options, deadline);
         case Subcommand::claim:
         case Subcommand::lease_grant:
             return run_claim(options, reactor, client, deadline, [](const std::string& text) {
                 return write_all(STDOUT_FILENO, text);
             });
         case Subcommand::lock:
-            return run_lock(options, reactor, client, deadline, libexec_directory);
+            return run_lock(options, reactor, client, deadline, invocation.libexec_directory);
         case Subcommand::claims: return run_claims(options, context);
         case Subcommand::release: return run_release(options, context);
         case Subcommand::lease_list: return run_lease_list(options, context);
@@ -163,6 +174,26 @@ CommandOutput dispatch_subcommand(const CommandLine& options, TimePoint start_ti
     }
 }
 
+CommandOutput run_attempt(const CommandLine& options, Invocation& invocation) {
+    try {
+        return dispatch_subcommand(options, invocation);
+    } catch (const Failure& failure) {
+        return format_failure(to_exit_code(failure.exit_code()), failure.what(), options);
+    }
+}
+
+// The group kv is tried first, so that the usual case needs only one session. If assentd does not
+// have that group, it has refused the session, and the attempt has had no effect.
+CommandOutput run_in_default_group(CommandLine options, Invocation& invocation) {
+    const CommandOutput output = run_attempt(options, invocation);
+    if (options.has_group || output.err.find("unknown group 'kv'") == std::string::npos)
+        return output;
+    const std::vector<std::string> groups = list_groups(options, invocation.deadline);
+    if (groups.size() != 1 || groups.front() == options.group) return output;
+    options.group = groups.front();
+    return run_attempt(options, invocation);
+}
+
 }  // namespace
 
 int run_assentctl(int argc, char** argv, const char* libexec_directory) {
@@ -177,7 +208,10 @@ int run_assentctl(int argc, char** argv, const char* libexec_directory) {
     }
     CommandOutput output;
     try {
-        output = dispatch_subcommand(parsed.options, start_time, libexec_directory);
+        const auto timeout = std::chrono::duration_cast<Clock::duration>(
+            std::chrono::duration<double>(parsed.options.timeout_s));
+        Invocation invocation{start_time, start_time + timeout, libexec_directory};
+        output = run_in_default_group(parsed.options, invocation);
     } catch (const Failure& failure) {
         output = format_failure(to_exit_code(failure.exit_code()), failure.what(), parsed.options);
     }

@@ -3,9 +3,7 @@
 #include <fcntl.h>
 #include <fmt/format.h>
 #include <fmt/ranges.h>
-#include <spawn.h>
 #include <sys/mman.h>
-#include <sys/wait.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -21,34 +19,13 @@
 #include "base/fd.h"
 #include "programs/assentctl/status_text.h"
 #include "proto/host.pb.h"
-#include "programs/assentctl/argv.h"
+#include "programs/assentctl/spawn.h"
 
 namespace assent::ctl {
 namespace {
 
 namespace fs = std::filesystem;
 using Command = std::vector<std::string>;
-
-// Starts `command` with the given descriptors as standard output and standard error. Returns its
-// process ID, or 0 if it could not be started.
-pid_t spawn(Command command, int out, int err) {
-    const std::vector<char*> argv = make_argv(command);
-    posix_spawn_file_actions_t actions;
-    ::posix_spawn_file_actions_init(&actions);
-    ::posix_spawn_file_actions_addopen(&actions, STDIN_FILENO, "/dev/null", O_RDONLY, 0);
-    ::posix_spawn_file_actions_adddup2(&actions, out, STDOUT_FILENO);
-    ::posix_spawn_file_actions_adddup2(&actions, err, STDERR_FILENO);
-    pid_t pid = 0;
-    const int error = ::posix_spawnp(&pid, argv[0], &actions, nullptr, argv.data(), environ);
-    ::posix_spawn_file_actions_destroy(&actions);
-    return error ? 0 : pid;
-}
-
-// Waits for the process and returns its exit code, or -1 if it was killed or never started.
-int wait_for_exit(pid_t pid) {
-    int status = 0;
-    return pid && ::waitpid(pid, &status, 0) == pid && WIFEXITED(status) ? WEXITSTATUS(status) : -1;
-}
 
 // Returns the contents of a file, or an error message if the file cannot be read.
 std::string read_file_or_error(const fs::path& path) {

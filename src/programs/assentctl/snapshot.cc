@@ -8,7 +8,8 @@
 #include <nlohmann/json.hpp>
 #include <optional>
 
-#include "programs/assentctl/snapshot_file.h"
+#include "programs/assentctl/backup/archive.h"
+#include "programs/assentctl/daemon_access.h"
 
 namespace assent::ctl {
 namespace {
@@ -18,20 +19,6 @@ constexpr std::chrono::seconds kRestoreNoticeDelay(2);
 constexpr uint64_t kChunkBytes = 256 << 10;
 // The maximum number of bytes that may be sent but not yet acknowledged by assentd.
 constexpr uint64_t kWindowBytes = 1 << 20;
-constexpr std::chrono::minutes kStallTimeout(1);
-constexpr std::chrono::hours kMaxTransferTime(24);
-
-// The deadline of a transfer. Unless --timeout was given, any progress extends it, because a large
-// snapshot can take a long time.
-struct TransferDeadline {
-    TimePoint end;
-    // True if --timeout was given, in which case `end` never changes.
-    bool is_fixed;
-    TimePoint request_deadline() const { return is_fixed ? end : Clock::now() + kMaxTransferTime; }
-    void record_progress() {
-        if (!is_fixed) end = Clock::now() + kStallTimeout;
-    }
-};
 
 // Sends `request` and returns its reply. `on_frame` handles each frame that arrives before the
 // reply, and returns an error message to abort the transfer, or an empty string to continue.
@@ -39,9 +26,17 @@ pb::Reply run_transfer(lib::Client& client, pb::Request request, TransferDeadlin
                        const std::function<std::string(const pb::ServerFrame&)>& on_frame) {
     std::optional<pb::Reply> final_reply;
     bool is_waiting_for_application = request.has_snapshot_restore();
+    TimePoint next_notice = Clock::now() + kRestoreNoticeDelay;
     client.on_frame = [&](const pb::ServerFrame& frame) {
         is_waiting_for_application = false;
         time_limit.record_progress();
+        if (Clock::now() >= next_notice) {
+            next_notice = Clock::now() + kRestoreNoticeDelay;
+            const uint64_t bytes =
+                std::max(frame.snapshot_chunk().offset(), frame.snapshot_taken().bytes());
+            fmt::print(stderr, "assentctl: group {}: {} MiB transferred\n", client.session.group(),
+                       bytes >> 20);
+        }
         const std::string error = final_reply ? "" : on_frame(frame);
         if (error.empty()) return;
         final_reply.emplace().set_code(pb::OTHER_ERROR);
@@ -90,42 +85,6 @@ CommandOutput format_snapshot_header(const SnapshotHeader& header, const char* l
             ""};
 }
 
-CommandOutput save_snapshot(const CommandLine& options, lib::Client& client,
-                            TransferDeadline& time_limit) {
-    if (const pb::Reply connected = client.connect(time_limit.end); connected.code() != pb::DONE)
-        return format_failure(connected, options);
-    const assent_cluster_id_t cluster = client.requests.cluster();
-    if (!cluster.high && !cluster.low)
-        return format_failure(ExitCode::busy, "this node is not part of a cluster yet", options);
-    time_limit.record_progress();
-    SnapshotWriter writer(options.file, options.group);
-    if (std::string error = writer.open(); !error.empty())
-        return format_failure(ExitCode::error, error, options);
-    pb::Request request;
-    request.mutable_snapshot_save();
-    const pb::Reply reply =
-        run_transfer(client, std::move(request), time_limit, [&](const pb::ServerFrame& frame) {
-            const pb::SnapshotChunk& chunk = frame.snapshot_chunk();
-            if (!frame.has_snapshot_chunk()) return std::string();
-            if (chunk.offset() != writer.header().bytes)
-                return std::string("received the snapshot chunks out of order");
-            std::string error = writer.append(chunk.data());
-            pb::ClientFrame ack;
-            ack.mutable_snapshot_taken()->set_id(chunk.id());
-            ack.mutable_snapshot_taken()->set_bytes(writer.header().bytes);
-            client.session.push(ack);
-            return error;
-        });
-    if (reply.code() != pb::DONE) return format_failure(reply, options);
-    const SnapshotHistory history{reply.point().epoch(), reply.point().digest(),
-                                  reply.point().epoch_digest(), reply.point().skip_digest(),
-                                  reply.point().fencing_number()};
-    if (std::string error = writer.finish(cluster.high, cluster.low, reply.index(), history);
-        !error.empty())
-        return format_failure(ExitCode::error, error, options);
-    return format_snapshot_header(writer.header(), "saved", options);
-}
-
 // Sends chunks from the offset `sent` up to `end_offset`, and advances `sent`. Returns an error
 // message, or an empty string on success.
 std::string send_chunks(lib::DaemonSession& session, const SnapshotReader& reader, uint64_t id,
@@ -147,19 +106,7 @@ std::string send_chunks(lib::DaemonSession& session, const SnapshotReader& reade
 pb::Reply send_snapshot(lib::Client& client, TransferDeadline& time_limit,
                         const SnapshotReader& reader, const SnapshotHeader& header) {
     pb::Request request;
-    pb::SnapshotRestoreRequest& restore_request = *request.mutable_snapshot_restore();
-    restore_request.set_index(header.index);
-    restore_request.set_bytes(header.bytes);
-    restore_request.set_cluster_high(header.cluster_high);
-    restore_request.set_cluster_low(header.cluster_low);
-    if (header.history != SnapshotHistory()) {
-        pb::HistoryPoint& point = *restore_request.mutable_point();
-        point.set_index(header.index);
-        point.set_epoch(header.history.epoch);
-        point.set_digest(header.history.digest);
-        point.set_epoch_digest(header.history.epoch_digest);
-        point.set_skip_digest(header.history.skip_digest);
-    }
+    *request.mutable_snapshot_restore() = describe_snapshot(header);
     uint64_t sent = 0;
     pb::Reply reply =
         run_transfer(client, std::move(request), time_limit, [&](const pb::ServerFrame& frame) {
@@ -177,96 +124,151 @@ pb::Reply send_snapshot(lib::Client& client, TransferDeadline& time_limit,
     return reply;
 }
 
-// If this node does not belong to a cluster and --force was given, bootstraps a cluster from the
-// snapshot and sets `bootstrapped`. Returns DONE if a cluster exists afterwards.
-pb::Reply bootstrap_if_needed(lib::Client& client, TransferDeadline& time_limit,
-                              const SnapshotHeader& header, const CommandLine& options,
-                              bool& bootstrapped) {
-    pb::Reply reply = client.connect(time_limit.end);
-    const assent_cluster_id_t cluster = client.requests.cluster();
-    if (reply.code() != pb::DONE || cluster.high || cluster.low) return reply;
-    if (!options.force) {
-        reply.set_code(pb::NEEDS_FORCE);
-        reply.set_reason(
-            "this node is not part of a cluster yet. Add --force to bootstrap a cluster from the "
-            "snapshot on this node. The other nodes in the nodelist will then join automatically");
-        return reply;
-    }
-    time_limit.record_progress();
-    bootstrapped = true;
-    pb::Request request;
-    request.mutable_bootstrap()->set_force(true);
-    request.mutable_bootstrap()->set_origin_high(header.cluster_high);
-    request.mutable_bootstrap()->set_origin_low(header.cluster_low);
-    request.mutable_bootstrap()->set_origin_index(header.index);
-    request.mutable_bootstrap()->set_origin_digest(header.history.digest);
-    request.mutable_bootstrap()->set_origin_fencing_number(header.history.fencing_number);
-    request.mutable_bootstrap()->set_min_fencing_number(options.min_fencing_number);
-    return run_transfer(client, std::move(request), time_limit,
-                        [](const pb::ServerFrame&) { return std::string(); });
+CommandOutput run_snapshot_save(const CommandLine& options, lib::Client& client,
+                                TransferDeadline& time_limit) {
+    if (const pb::Reply connected = client.connect(time_limit.end); connected.code() != pb::DONE)
+        return format_failure(connected, options);
+    if (!options.allows_stale)
+        require_done(wait_until_current(client, time_limit), "nothing was saved");
+    return format_snapshot_header(save_snapshot(client, time_limit, options.file), "saved",
+                                  options);
 }
 
-// Restores the snapshot. If the application detaches during the transfer, the transfer restarts
-// from the beginning when it attaches again.
-CommandOutput restore_snapshot(const CommandLine& options, lib::Client& client,
-                               TransferDeadline& time_limit) {
-    SnapshotReader reader;
-    auto header = reader.open(options.file);
-    if (!header) return format_failure(ExitCode::bad_data, header.error(), options);
-    if (header->group != options.group)
-        return format_failure(ExitCode::bad_data,
-                              fmt::format("{} is a snapshot of group {}, not of group {}",
-                                          options.file, header->group, options.group),
-                              options);
+CommandOutput run_snapshot_restore(const CommandLine& options, lib::Client& client,
+                                   TransferDeadline& time_limit) {
+    const backup::Archive archive = backup::open_archive(options.file);
     // Verifying the file may have taken a long time, so count it as progress.
     time_limit.record_progress();
-    bool bootstrapped = false;
-    pb::Reply reply = bootstrap_if_needed(client, time_limit, *header, options, bootstrapped);
-    if (reply.code() != pb::DONE) return format_failure(reply, options);
-    time_limit.record_progress();
-    do {
-        reply = send_snapshot(client, time_limit, reader, *header);
-        if (reply.code() != pb::BUSY || time_limit.end - Clock::now() <= 2 * kRestoreRetryDelay)
-            break;
-        client.run(Clock::now() + kRestoreRetryDelay, [] { return false; });
-    } while (true);
-    if (reply.code() != pb::DONE) return format_failure(reply, options);
-    CommandOutput output = format_snapshot_header(*header, "restored", options);
-    if (!bootstrapped && header->history == SnapshotHistory()) {
+    if (const pb::Reply connected = client.connect(time_limit.end); connected.code() != pb::DONE)
+        return format_failure(connected, options);
+    const auto& [reader, header, application] = archive.require_group(options.group);
+    if (const assent_cluster_id_t cluster = client.requests.cluster();
+        !cluster.high && !cluster.low) {
+        return format_failure(ExitCode::no_majority,
+                              "this node is not part of a cluster. To return all nodes to the "
+                              "snapshot, run 'assentctl restore'",
+                              options);
+    }
+    if (const pb::Reply reply = load_snapshot(client, time_limit, reader, header);
+        reply.code() != pb::DONE)
+        return format_failure(reply, options);
+    CommandOutput output = format_snapshot_header(header, "restored", options);
+    if (header.history == SnapshotHistory()) {
         output.err =
             "assentctl: warning: the file does not record its history. If the cluster was restored "
             "from a backup older than this file, this node's data is now incorrect. In that case, "
             "save a new snapshot on another node and restore it on this one\n";
     }
-    if (!bootstrapped && options.min_fencing_number) {
-        output.err +=
-            "assentctl: warning: --min-fencing-number had no effect, because the cluster already "
-            "existed. Pass it to 'assentctl history new' instead\n";
-    }
     if (options.format == OutputFormat::json) return output;
-    output.out += bootstrapped
-                      ? fmt::format(
-                            "This node bootstrapped a new cluster from the snapshot. "
-                            "Writes after index {} are not included\n",
-                            header->index)
-                      : fmt::format(
-                            "The writes after index {} in this cluster's ledger were applied "
-                            "again, so none of them was undone\n",
-                            header->index);
+    output.out += fmt::format(
+        "The writes after index {} in this cluster's ledger were applied "
+        "again, so none of them was undone\n",
+        header.index);
+    return output;
+}
+
+CommandOutput run_snapshot_inspect(const CommandLine& options) {
+    const backup::Archive archive = backup::open_archive(options.file);
+    CommandOutput output;
+    if (!archive.manifest.time.empty() && options.format == OutputFormat::text)
+        output.out = fmt::format("{}, with {} files of settings\n", archive.describe(),
+                                 archive.manifest.files.size());
+    for (const auto& [name, group] : archive.groups)
+        output.out += format_snapshot_header(group.header, "intact", options).out;
     return output;
 }
 
 }  // namespace
 
+pb::Reply wait_until_current(lib::Client& client, const TransferDeadline& time_limit) {
+    constexpr std::chrono::seconds kMaxWait(5);
+    pb::Request request;
+    request.mutable_read()->set_level(pb::LEVEL_BARRIER);
+    pb::Reply reply =
+        client.call(request, time_limit.is_fixed ? time_limit.end : Clock::now() + kMaxWait);
+    if (reply.code() == pb::DONE || reply.code() == pb::NOT_PERMITTED) return reply;
+    reply.set_reason(
+        fmt::format("this node's data of group {} may be outdated ({}). Run the command "
+                    "on another node, or add --stale to save the data as it is",
+                    client.session.group(), reply.reason()));
+    return reply;
+}
+
+SnapshotHeader save_snapshot(lib::Client& client, TransferDeadline& time_limit,
+                             const std::string& path) {
+    const auto throw_on_error = [](const std::string& error) {
+        if (!error.empty()) throw Failure(error);
+    };
+    const std::string failed_action = "cannot save group " + client.session.group();
+    time_limit.record_progress();
+    require_done(client.connect(time_limit.end), failed_action);
+    const assent_cluster_id_t cluster = client.requests.cluster();
+    if (!cluster.high && !cluster.low)
+        throw Failure(failed_action + ": this node is not part of a cluster yet", pb::BUSY);
+    SnapshotWriter writer(path, client.session.group());
+    throw_on_error(writer.open());
+    pb::Request request;
+    request.mutable_snapshot_save();
+    const pb::Reply reply =
+        run_transfer(client, std::move(request), time_limit, [&](const pb::ServerFrame& frame) {
+            const pb::SnapshotChunk& chunk = frame.snapshot_chunk();
+            if (!frame.has_snapshot_chunk()) return std::string();
+            if (chunk.offset() != writer.header().bytes)
+                return std::string("received the snapshot chunks out of order");
+            std::string error = writer.append(chunk.data());
+            pb::ClientFrame ack;
+            ack.mutable_snapshot_taken()->set_id(chunk.id());
+            ack.mutable_snapshot_taken()->set_bytes(writer.header().bytes);
+            client.session.push(ack);
+            return error;
+        });
+    require_done(reply, failed_action);
+    const SnapshotHistory history{reply.point().epoch(), reply.point().digest(),
+                                  reply.point().epoch_digest(), reply.point().skip_digest(),
+                                  reply.point().fencing_number()};
+    throw_on_error(writer.finish(cluster.high, cluster.low, reply.index(), history));
+    return writer.header();
+}
+
+pb::SnapshotRestoreRequest describe_snapshot(const SnapshotHeader& header) {
+    pb::SnapshotRestoreRequest snapshot;
+    snapshot.set_index(header.index);
+    snapshot.set_bytes(header.bytes);
+    snapshot.set_cluster_high(header.cluster_high);
+    snapshot.set_cluster_low(header.cluster_low);
+    if (header.history == SnapshotHistory()) return snapshot;
+    pb::HistoryPoint& point = *snapshot.mutable_point();
+    point.set_index(header.index);
+    point.set_epoch(header.history.epoch);
+    point.set_digest(header.history.digest);
+    point.set_epoch_digest(header.history.epoch_digest);
+    point.set_skip_digest(header.history.skip_digest);
+    point.set_fencing_number(header.history.fencing_number);
+    return snapshot;
+}
+
+pb::Reply load_snapshot(lib::Client& client, TransferDeadline& time_limit,
+                        const SnapshotReader& reader, const SnapshotHeader& header) {
+    time_limit.record_progress();
+    for (;;) {
+        pb::Reply reply = send_snapshot(client, time_limit, reader, header);
+        if (reply.code() != pb::BUSY || time_limit.end - Clock::now() <= 2 * kRestoreRetryDelay)
+            return reply;
+        client.run(Clock::now() + kRestoreRetryDelay, [] { return false; });
+    }
+}
+
 CommandOutput run_snapshot(const CommandLine& options, lib::Client& client, TimePoint deadline) {
     TransferDeadline time_limit{deadline, options.has_timeout};
-    if (options.subcommand == Subcommand::snapshot_save)
-        return save_snapshot(options, client, time_limit);
-    if (options.subcommand == Subcommand::snapshot_restore)
-        return restore_snapshot(options, client, time_limit);
-    auto header = SnapshotReader().open(options.file);
-    if (!header) return format_failure(ExitCode::bad_data, header.error(), options);
-    return format_snapshot_header(*header, "intact", options);
+    try {
+        if (options.subcommand == Subcommand::snapshot_save)
+            return run_snapshot_save(options, client, time_limit);
+        if (options.subcommand == Subcommand::snapshot_restore)
+            return run_snapshot_restore(options, client, time_limit);
+        return run_snapshot_inspect(options);
+    } catch (const Failure& failure) {
+        return format_failure(to_exit_code(failure.exit_code()), failure.what(), options);
+    }
 }
 
 }  // namespace assent::ctl

@@ -178,21 +178,23 @@ std::string SnapshotWriter::finish(uint64_t cluster_high, uint64_t cluster_low, 
     return {};
 }
 
-Result<SnapshotHeader> SnapshotReader::open(const std::string& path) {
+Result<SnapshotHeader> SnapshotReader::open(const std::string& path, uint64_t start) {
     const auto fail = [&path](std::string_view reason) {
         return Error{fmt::format("{}: {}", path, reason)};
     };
     file_ = Fd(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
     if (!file_) return fail(std::strerror(errno));
     auto header_bytes =
-        read_at(file_.get(), 0, kFixedHeaderBytes + kMaxGroupNameBytes + kHistoryBytes + 4);
+        read_at(file_.get(), start, kFixedHeaderBytes + kMaxGroupNameBytes + kHistoryBytes + 4);
     if (!header_bytes) return fail(header_bytes.error());
     auto header = decode_snapshot_header(*header_bytes);
     if (!header) return fail(header.error());
-    data_offset_ = read_little_endian(*header_bytes, 12, 4);
+    data_offset_ = start + read_little_endian(*header_bytes, 12, 4);
+    data_bytes_ = header->bytes;
     struct stat status {};
     if (::fstat(file_.get(), &status) != 0) return fail(std::strerror(errno));
-    if (uint64_t(status.st_size) != data_offset_ + header->bytes)
+    const uint64_t available_bytes = uint64_t(status.st_size) - data_offset_;
+    if (start ? available_bytes < data_bytes_ : available_bytes != data_bytes_)
         return fail(fmt::format("the file has {} bytes, but its header specifies {}",
                                 status.st_size, data_offset_ + header->bytes));
     uint32_t checksum = 0;
@@ -206,7 +208,8 @@ Result<SnapshotHeader> SnapshotReader::open(const std::string& path) {
 }
 
 Result<std::string> SnapshotReader::read(uint64_t offset, size_t size) const {
-    return read_at(file_.get(), data_offset_ + offset, size);
+    return read_at(file_.get(), data_offset_ + offset,
+                   size_t(std::min<uint64_t>(size, data_bytes_ - std::min(offset, data_bytes_))));
 }
 
 }  // namespace assent::ctl

@@ -44,6 +44,15 @@ ports::Arbiters& ArbiterConnections::port(const std::string& group) {
     return ports_.try_emplace(group, *this, group).first->second;
 }
 
+// The connections stay open until the next change, because the group may be opened again at once.
+void ArbiterConnections::remove_group(const std::string& group) {
+    addresses_by_group_.erase(group);
+    for (auto& [address, arbiter] : arbiters_) {
+        std::erase_if(arbiter.pending_requests,
+                      [&group](const auto& item) { return item.second.group == group; });
+    }
+}
+
 void ArbiterConnections::set_key(const std::string& key) {
     if (key == key_) return;
     key_ = key;

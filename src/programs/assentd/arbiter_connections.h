@@ -37,6 +37,8 @@ class ArbiterConnections {
     // Returns the group's interface to the arbiters, which is valid for the lifetime of this
     // object.
     ports::Arbiters& port(const std::string& group);
+    // Forgets the addresses and the pending requests of a group that has been closed.
+    void remove_group(const std::string& group);
     // Sets the key that authenticates this cluster to the arbiters. Reconnects if the key has
     // changed.
     void set_key(const std::string& key);

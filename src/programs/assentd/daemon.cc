@@ -82,6 +82,7 @@ Daemon::Daemon(const DaemonOptions& options, Guard& guard)
 
 Daemon::~Daemon() {
     corosync_->stop();
+    for (auto& [name, group] : groups_) group->stop(*corosync_);
     groups_.clear();
     loop_.remove_hook(flush_hook_);
 }
@@ -166,41 +167,13 @@ void Daemon::open_groups() {
                                                          if (HostedGroup* g = find_group(group))
                                                              (*g)->on_event(std::move(event));
                                                      });
-    ports::Clients& clients = *this;
-    ports::Peers& peers = *this;
-    for (const GroupConfig& group_config : config_->groups) {
-        HostedGroupOptions group_options;
-        group_options.name = group_config.name;
-        group_options.state_dir = options_.state_dir + "/" + group_config.name;
-        create_directory_or_throw(group_options.state_dir, 0750);
-        group_options.node = cluster_->local;
-        group_options.ledger_segment_bytes = config_->ledger_segment_bytes;
-        group_options.ledger_retain_bytes = config_->ledger_retain_bytes;
-        group_options.ledger_quota_bytes = config_->ledger_quota_bytes;
-        group_options.max_write_bytes = group_config.application == ApplicationKind::attached
-                                            ? config_->max_attached_write_bytes
-                                            : config_->max_write_bytes;
-        group_options.request_timeout_us = config_->request_timeout_ms * 1000;
-        group_options.core.priority = group_config.priority;
-        group_options.core.auto_bootstrap = options_.may_bootstrap;
-        group_options.core.read_lease_us = config_->lease_ms * 1000;
-        group_options.core.heartbeat_us = config_->heartbeat_ms * 1000;
-        group_options.core.master_timeout_us = config_->master_timeout_ms * 1000;
-        group_options.core.shrink_after_us = config_->shrink_after_ms * 1000;
-        group_options.ack_by_cpg = config_->ack_path == AckPath::cpg;
-        group_options.replicate_by_cpg = config_->replication == ReplicationMode::cpg;
-        group_options.attached = group_config.application == ApplicationKind::attached;
-        group_options.user = group_config.user;
-        group_options.digest_interval = group_config.digest_interval;
-        auto group = std::make_unique<HostedGroup>(loop_, *corosync_, env_, group_options, clients,
-                                                   peers, arbiters_->port(group_config.name));
-        (*group)->on_event(event::Quorum{quorate_});
-        if (const auto user = group->application_user()) server_->trust(*user);
-        groups_[group_config.name] = std::move(group);
-        ASSENT_NOTICE("group {} is open", group_config.name);
+    has_bootstrap_file_ = ::access(bootstrap_file().c_str(), F_OK) == 0;
+    for (const GroupConfig& group : config_->groups) {
+        HostedGroupOptions options = make_group_options(group);
+        options.core.auto_bootstrap = has_bootstrap_file_;
+        start_group(group.name, std::make_unique<HostedGroup>(loop_, env_, options));
     }
     announce_arbiters_to_groups();
-    register_flush_hook();
     guard_.send_heartbeat();
 }
 
@@ -220,7 +193,7 @@ void Daemon::announce_arbiters_to_groups() {
 // All groups use the arbiter key that is stored in the ledger of the quorum group.
 void Daemon::update_arbiter_key() {
     if (HostedGroup* hosted = find_group(config_->quorum_group))
-        arbiters_->set_key((*hosted)->replica().config().arbiter_key);
+        arbiters_->set_key((*hosted)->arbiter_key());
 }
 
 // Votes yes if this node is in contact with the quorum group's master in the current ring, or no
@@ -251,6 +224,7 @@ void Daemon::register_flush_hook() {
         if (connections_) connections_->flush();
         server_->flush();
         if (quorum_device_.registered) update_device_vote();
+        if (has_bootstrap_file_) maybe_remove_bootstrap_file();
     });
 }
 

@@ -32,8 +32,6 @@ struct DaemonOptions {
     // The file that is compared with the configuration of the running corosync.
     std::string conf = "/etc/corosync/corosync.conf";
     std::string assent_conf = kAssentConfPath;
-    // If false, this node never bootstraps a new cluster automatically.
-    bool may_bootstrap = true;
 };
 
 // Logs an error, splitting it into several lines if necessary, because log lines are truncated at
@@ -71,6 +69,24 @@ class Daemon : private ports::Clients, private ports::Peers {
     std::string config_problem() const;
     bool has_ledgers() const;
     void open_groups();
+    HostedGroupOptions make_group_options(const GroupConfig& group);
+    void start_group(const std::string& name, std::unique_ptr<HostedGroup> group);
+    // Opens a group of `config_` in the background, and retries until that succeeds or
+    // close_group() is called. Does nothing if the group is open or being opened.
+    void open_group(const std::string& name);
+    void load_group(const std::string& name, uint64_t attempt);
+    // Stops a group at once, and closes its client sessions with `reason`. Its files are then closed
+    // in the background, where `after_close` runs before any later open_group() reads them. A
+    // Failure from `after_close` is logged. Must not be called while a group is handling an input.
+    void close_group(
+        const std::string& name, const std::string& reason,
+        std::function<void()> after_close = [] {});
+    void retire_group(const std::string& name, const std::string& record);
+    void close_group_files(std::unique_ptr<HostedGroup> group, std::function<void()> after_close);
+    // Returns why requests for the group must be retried later, or an empty string.
+    std::string explain_closed_group(const std::string& name) const;
+    std::string bootstrap_file() const { return options_.state_dir + "/bootstrap.once"; }
+    void maybe_remove_bootstrap_file();
     std::string listen_for_clients();
     void register_flush_hook();
     void on_frame(NodeId from, net::FrameKind kind, std::string_view payload);
@@ -190,6 +206,18 @@ class Daemon : private ports::Clients, private ports::Peers {
     std::unique_ptr<Corosync> corosync_;
     Cpg* key_exchange_ = nullptr;
     std::map<std::string, std::unique_ptr<HostedGroup>> groups_;
+    struct OpeningGroup {
+        // Distinguishes this call of open_group() from earlier ones.
+        uint64_t attempt = 0;
+        // Why the group's files could not be opened, or empty.
+        std::string error{};
+    };
+    std::map<std::string, OpeningGroup> opening_groups_;
+    // Opens and closes the files of groups, one job at a time.
+    ReaderThread group_thread_{[this](std::function<void()> fn) { loop_.post(std::move(fn)); }};
+    uint64_t last_group_job_ = 0;
+    // True while bootstrap_file() permits the groups that were opened at startup to bootstrap.
+    bool has_bootstrap_file_ = false;
     Permissions permissions_;
     // A warning for each user or Unix group in the settings that is unknown on this host.
     std::vector<std::string> unknown_names_;

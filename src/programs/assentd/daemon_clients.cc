@@ -74,8 +74,8 @@ void Daemon::on_hello(const net::SessionInfo& session, const pb::Hello& hello,
                       pb::HelloReply& reply) {
     reply.set_version(software_version());
     // Accept the session anyway. Each of its requests is then rejected with this reason.
-    if (!groups_open_) {
-        reply.set_reason(describe_startup_delay());
+    if (const std::string delay = explain_closed_group(hello.group()); !delay.empty()) {
+        reply.set_reason(delay);
         return;
     }
     if (permissions_.highest_permission_of(session) == Permission::none) {
@@ -92,7 +92,7 @@ void Daemon::on_hello(const net::SessionInfo& session, const pb::Hello& hello,
         reply.set_pid_namespace(current_boot().pid_namespace);
         reply.set_pid(uint32_t(session.pid));
     }
-    for (auto& [name, group] : groups_) reply.add_groups(name);
+    for (const GroupConfig& group : config_->groups) reply.add_groups(group.name);
     if (hello.group().empty()) return;
     HostedGroup* hosted = find_group(hello.group());
     if (!hosted) {
@@ -100,6 +100,7 @@ void Daemon::on_hello(const net::SessionInfo& session, const pb::Hello& hello,
         reply.set_reason(describe_unknown_group(hello.group()));
         return;
     }
+    hosted->sessions().insert(session.id);
     reply.set_cluster_high((*hosted)->cluster().high);
     reply.set_cluster_low((*hosted)->cluster().low);
     ClientId id = (*hosted)->create_client_id();
@@ -108,10 +109,9 @@ void Daemon::on_hello(const net::SessionInfo& session, const pb::Hello& hello,
 }
 
 void Daemon::on_request(const net::SessionInfo& session, pb::Request&& request) {
-    if (!groups_open_) {
-        reject_request(session.id, request, pb::NO_MAJORITY, describe_startup_delay());
-        return;
-    }
+    if (const std::string delay = explain_closed_group(request.group()); !delay.empty())
+        return reject_request(session.id, request, groups_open_ ? pb::BUSY : pb::NO_MAJORITY,
+                              delay);
     if (request.has_members() && request.group().empty()) {
         if (permissions_.highest_permission_of(session) >= Permission::status)
             return handle_hosts_request(session, request);
@@ -132,6 +132,7 @@ void Daemon::on_request(const net::SessionInfo& session, pb::Request&& request) 
         reject_request(session.id, request, pb::NOT_PERMITTED,
                        describe_missing_permission(session, needed, request.group()));
     } else {
+        hosted->sessions().insert(session.id);
         (*hosted)->on_request(session.id, std::move(request));
     }
 }
@@ -142,9 +143,11 @@ void Daemon::handle_arbiter_key_request(const net::SessionInfo& session,
     if (permissions_.permission_of(session, group) < Permission::admin)
         return reject_request(session.id, request, pb::NOT_PERMITTED,
                               describe_missing_permission(session, Permission::admin, group));
+    if (!find_group(group))
+        return reject_request(session.id, request, pb::BUSY, explain_closed_group(group));
     pb::Reply reply;
     reply.set_id(request.id());
-    reply.set_result(arbiter_key_line((*find_group(group))->replica().config().arbiter_key));
+    reply.set_result(arbiter_key_line((*find_group(group))->arbiter_key()));
     if (reply.result().empty()) {
         reply.set_code(pb::BUSY);
         reply.set_reason(
@@ -159,7 +162,7 @@ void Daemon::handle_sessions_request(const net::SessionInfo& session, const pb::
     if (permissions_.highest_permission_of(session) < Permission::admin)
         return reject_request(session.id, request, pb::NOT_PERMITTED,
                               describe_missing_permission(session, Permission::admin,
-                                                          groups_.begin()->first));
+                                                          config_->quorum_group));
     std::map<net::SessionId, std::string> applications;
     for (const auto& [id, group] : applications_) applications[id] = (*group)->name();
     pb::Reply reply;
@@ -193,9 +196,9 @@ void Daemon::on_continuation(net::SessionId session, const pb::ClientFrame& fram
 
 void Daemon::on_attach(const net::SessionInfo& session, const pb::Attach& attach,
                        pb::AttachReply& reply) {
-    if (!groups_open_) {
+    if (const std::string delay = explain_closed_group(attach.group()); !delay.empty()) {
         reply.set_code(pb::BUSY);
-        reply.set_reason(describe_startup_delay());
+        reply.set_reason(delay);
         return;
     }
     HostedGroup* hosted = find_group(attach.group());
@@ -208,7 +211,9 @@ void Daemon::on_attach(const net::SessionInfo& session, const pb::Attach& attach
                           session.program + ", " + session.peer_description,
                           hosted->describe_attach_denial(session.uid)},
                          attach, reply);
-    if (reply.code() == pb::DONE) applications_[session.id] = hosted;
+    if (reply.code() != pb::DONE) return;
+    applications_[session.id] = hosted;
+    hosted->sessions().insert(session.id);
 }
 
 std::unique_ptr<ports::LeasePage> Daemon::share_lease_page(uint64_t session) {
@@ -241,7 +246,10 @@ std::unique_ptr<ports::ProgressPage> Daemon::share_progress_page(uint64_t sessio
 
 void Daemon::on_closed(net::SessionId session) {
     applications_.erase(session);
-    for (auto& [name, group] : groups_) (*group)->on_session_closed(session);
+    for (auto& [name, group] : groups_) {
+        group->sessions().erase(session);
+        (*group)->on_session_closed(session);
+    }
 }
 
 void Daemon::reject_request(net::SessionId session, const pb::Request& request, pb::Code code,

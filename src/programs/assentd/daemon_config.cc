@@ -355,6 +355,10 @@ std::string Daemon::config_problem() const {
     std::string combined;
     for (const auto* problems : {&cluster_problems_, &config_problems_, &file_problems_})
         for (const std::string& text : *problems) combined += (combined.empty() ? "" : "; ") + text;
+    for (const auto& [name, group] : opening_groups_) {
+        if (!group.error.empty())
+            combined += (combined.empty() ? "" : "; ") + explain_closed_group(name);
+    }
     if (const std::string key_file_error = server_->key_file_error(); !key_file_error.empty())
         combined += (combined.empty() ? "" : "; ") + std::string("keys of remote clients: ") +
                     key_file_error;

@@ -24,6 +24,7 @@
 #include "programs/assentd/arbiter_connections.h"
 #include "programs/assentd/quarantine.h"
 #include "ledger/advice.h"
+#include "ledger/directory.h"
 
 namespace assent {
 
@@ -137,12 +138,11 @@ class InvariantChecker : public StepObserver {
 
 }  // namespace
 
-HostedGroup::HostedGroup(Loop& loop, Corosync& corosync, ledger::Env& env,
-                         const HostedGroupOptions& options, ports::Clients& clients,
-                         ports::Peers& peers, ports::Arbiters& arbiters)
-    : loop_(loop), env_(env), options_(options),
-      peer_reader_([&loop](std::function<void()> fn) { loop.post(std::move(fn)); }),
-      reader_([&loop](std::function<void()> fn) { loop.post(std::move(fn)); }) {
+HostedGroup::HostedGroup(Loop& loop, ledger::Env& env, const HostedGroupOptions& options)
+    : loop_(loop), env_(env), options_(options) {
+    if (const ledger::MaybeFault fault =
+            ledger::make_durable_directory(env, options_.state_dir, 0750))
+        throw Failure(fault->text + ". Check the disk and the owner of the state directory");
     ledger::LedgerOptions ledger_options;
     ledger_options.dir = options_.state_dir;
     ledger_options.segment_bytes = options_.ledger_segment_bytes;
@@ -178,6 +178,8 @@ HostedGroup::HostedGroup(Loop& loop, Corosync& corosync, ledger::Env& env,
     core.auto_accept = !options_.attached;
     core.application_version = options_.attached ? 0 : uint32_t(kv::kFormat);
     core.quarantined = !quarantine_directories_.empty();
+    group_options_.retirement = load_retirement_record(options_.state_dir);
+    core.awaits_restore = group_options_.retirement.is_pending();
     // Write one compaction point per segment, because the ledger drops only complete segments.
     core.compaction_point_bytes = options_.ledger_segment_bytes;
     // If the next segment cannot be created, all writes in flight must fit into the rest of the
@@ -196,35 +198,46 @@ HostedGroup::HostedGroup(Loop& loop, Corosync& corosync, ledger::Env& env,
     invariant_checker_ = std::make_unique<InvariantChecker>(core);
 #endif
 
-    GroupOptions group_options;
-    group_options.name = options_.name;
-    group_options.node = options_.node;
-    group_options.incarnation = core.incarnation;
-    group_options.random = random_u64;
-    group_options.one_way_hash = hash_secret;
-    group_options.request_timeout_us = options_.request_timeout_us;
-    group_options.hang_timeout_us = core.master_timeout_us;
-    group_options.max_write_bytes = options_.max_write_bytes;
-    group_options.digest_every = options_.digest_interval;
-    if (std::ifstream file(diverged_file()); file) std::getline(file, group_options.divergence);
-    group_options.invalid_from = load_invalid_from_index(options_.state_dir);
+    group_options_.name = options_.name;
+    group_options_.node = options_.node;
+    group_options_.incarnation = core.incarnation;
+    group_options_.random = random_u64;
+    group_options_.one_way_hash = hash_secret;
+    group_options_.request_timeout_us = options_.request_timeout_us;
+    group_options_.hang_timeout_us = core.master_timeout_us;
+    group_options_.max_write_bytes = options_.max_write_bytes;
+    group_options_.digest_every = options_.digest_interval;
+    if (std::ifstream file(diverged_file()); file) std::getline(file, group_options_.divergence);
+    group_options_.invalid_from = load_invalid_from_index(options_.state_dir);
+    std::ifstream(last_backup_file()) >> group_options_.last_backup_ms;
     ledger_id_ = recovery_info.state.ledger;
     if (options_.attached) write_gap_ = load_write_gap(env_, options_.state_dir, ledger_id_);
-    if (built_in) {
+    if (built_in)
         application_ = std::make_unique<ApplicationRunner>(std::move(built_in), RunnerOptions());
+    transport_options_ = {.node = core.node,
+                          .incarnation = core.incarnation,
+                          .ack_by_cpg = options_.ack_by_cpg,
+                          .replicate_by_cpg = options_.replicate_by_cpg,
+                          .max_tcp_batch_bytes = core.fetch_bytes};
+    replica_ = std::make_unique<Replica>(core, std::move(recovered));
+}
+
+HostedGroup::~HostedGroup() = default;
+
+void HostedGroup::start(Corosync& corosync, ports::Clients& clients, ports::Peers& peers,
+                        ports::Arbiters& arbiters) {
+    const auto post = [this](std::function<void()> fn) { loop_.post(std::move(fn)); };
+    peer_reader_.emplace(post);
+    reader_.emplace(post);
+    processes_.emplace(loop_, [this](uint32_t pid) { group_->on_process_exited(pid); });
+    if (application_) {
         loop_.add_fd(application_->event_fd(), Priority::high, EPOLLIN,
                      [this](uint32_t) { group_->on_application_completions(); });
     }
-    const Transport transport({.node = core.node,
-                               .incarnation = core.incarnation,
-                               .ack_by_cpg = options_.ack_by_cpg,
-                               .replicate_by_cpg = options_.replicate_by_cpg,
-                               .max_tcp_batch_bytes = core.fetch_bytes});
     group_ =
-        std::make_unique<Group>(group_options,
-                                std::make_unique<Replica>(core, std::move(recovered)), transport,
+        std::make_unique<Group>(group_options_, std::move(replica_), Transport(transport_options_),
                                 Ports{clients, peers, *this, *this, *this, application_.get(),
-                                      &arbiters, &processes_},
+                                      &arbiters, &*processes_},
                                 invariant_checker_.get());
     group_->start();
     loop_.add_fd(ledger_->event_fd(), Priority::high, EPOLLIN,
@@ -233,11 +246,16 @@ HostedGroup::HostedGroup(Loop& loop, Corosync& corosync, ledger::Env& env,
     batch_end_hook_ = loop_.on_batch_end([this] { group_->end_batch(); });
 }
 
-HostedGroup::~HostedGroup() {
+void HostedGroup::stop(Corosync& corosync) {
+    corosync.leave(*cpg_);
     loop_.cancel(timer_);
     loop_.remove_hook(batch_end_hook_);
     loop_.del_fd(ledger_->event_fd());
     if (application_) loop_.del_fd(application_->event_fd());
+    group_.reset();
+    processes_.reset();
+    reader_.reset();
+    peer_reader_.reset();
 }
 
 void HostedGroup::join_cpg_group(Corosync& corosync) {
@@ -276,7 +294,7 @@ void HostedGroup::on_ledger_event() {
 
 void HostedGroup::read(ports::Reader reader, Index from, Index upto, uint64_t max_bytes,
                        ReadFn done) {
-    ReaderThread& thread = reader < ports::Reader::application ? peer_reader_ : reader_;
+    ReaderThread& thread = reader < ports::Reader::application ? *peer_reader_ : *reader_;
     thread.submit(uint64_t(reader),
                   [this, from, upto, max_bytes, done = std::move(done)]() -> std::function<void()> {
                       auto entries = from > upto ? std::vector<EntryPtr>()
@@ -321,7 +339,7 @@ bool HostedGroup::record_invalid_from(Index from) {
 
 // Runs on the reader's thread, because the loop must not wait for the disk.
 void HostedGroup::record_gap(const ports::WriteGap& gap) {
-    reader_.submit(uint64_t(ports::Reader::write_gap), [this, gap]() -> std::function<void()> {
+    reader_->submit(uint64_t(ports::Reader::write_gap), [this, gap]() -> std::function<void()> {
         return [this, gap, fault = store_write_gap(env_, options_.state_dir, ledger_id_, gap)] {
             if (!fault) write_gap_ = gap;
             if (fault && !write_gap_failed_) {
@@ -337,6 +355,26 @@ void HostedGroup::record_gap(const ports::WriteGap& gap) {
 
 void HostedGroup::request_quarantine(const std::string& reason) {
     assent::request_quarantine(env_, options_.state_dir, reason);
+}
+
+void HostedGroup::record_retirement(const std::string& record) {
+    try {
+        store_retirement_record(env_, options_.state_dir, record);
+    } catch (const Failure& failure) {
+        ASSENT_ERROR("group {}: cannot record a restore: {}. Check the disk", options_.name,
+                     failure.what());
+    }
+}
+
+// The file is not synced, because its loss can only cause an early alert.
+void HostedGroup::record_backup(int64_t wall_ms) {
+    reader_->submit(uint64_t(ports::Reader::last_backup),
+                    [this, wall_ms]() -> std::function<void()> {
+                        if (!(std::ofstream(last_backup_file()) << wall_ms << std::endl))
+                            ASSENT_WARNING("group {}: cannot write {}", options_.name,
+                                           last_backup_file());
+                        return [] {};
+                    });
 }
 
 // ---- Clock

@@ -1,10 +1,12 @@
 // Connects a Group to this host's resources: its ledger, its application thread, its CPG group and
-// the daemon's event loop. Use it on the loop's thread only.
+// the daemon's event loop. The constructor and the destructor wait for the disk, and may run on any
+// thread. All other functions must be called on the loop's thread.
 #pragma once
 
 #include <memory>
 #include <optional>
 #include <string>
+#include <unordered_set>
 
 #include "app/reader_thread.h"
 #include "app/runner.h"
@@ -19,7 +21,7 @@ namespace assent {
 
 struct HostedGroupOptions {
     std::string name;
-    // The group's own directory, which must exist.
+    // The group's own directory, which is created if necessary.
     std::string state_dir;
     // True if the application is a separate process.
     bool attached = false;
@@ -36,18 +38,30 @@ struct HostedGroupOptions {
     int64_t request_timeout_us = 5'000'000;
     // HostedGroup fills in the node, the incarnation and the random seeds.
     Options core;
+    // Implements ports::Ledger::retire().
+    std::function<void(const std::string& record)> retire;
 };
 
 class HostedGroup : private ports::Ledger, private ports::Multicast, private ports::Clock {
   public:
     // Opens the ledger and the built-in application, and recovers their state. Throws Failure if
     // either is unusable.
-    HostedGroup(Loop& loop, Corosync& corosync, ledger::Env& env, const HostedGroupOptions& options,
-                ports::Clients& clients, ports::Peers& peers, ports::Arbiters& arbiters);
+    HostedGroup(Loop& loop, ledger::Env& env, const HostedGroupOptions& options);
+    // A group that has been started must be stopped first.
     ~HostedGroup() override;
     HostedGroup(const HostedGroup&) = delete;
     HostedGroup& operator=(const HostedGroup&) = delete;
 
+    // Creates the Group and connects it to the event loop. The arguments must outlive stop().
+    void start(Corosync& corosync, ports::Clients& clients, ports::Peers& peers,
+               ports::Arbiters& arbiters);
+    // Destroys the Group. Must not be called while the Group is handling an input.
+    void stop(Corosync& corosync);
+
+    // Returns the IDs of the client sessions that have used this group. The caller maintains them.
+    std::unordered_set<uint64_t>& sessions() { return sessions_; }
+
+    // The Group exists between start() and stop().
     Group& operator*() { return *group_; }
     Group* operator->() { return group_.get(); }
 
@@ -69,6 +83,9 @@ class HostedGroup : private ports::Ledger, private ports::Multicast, private por
     void record_gap(const ports::WriteGap& gap) override;
     ports::WriteGap recorded_gap() const override { return write_gap_; }
     void request_quarantine(const std::string& reason) override;
+    void retire(const std::string& record) override { options_.retire(record); }
+    void record_retirement(const std::string& record) override;
+    void record_backup(int64_t wall_ms) override;
     ports::LedgerStats stats() const override;
     void send(std::string message) override { cpg_->send(std::move(message)); }
     Now now() const override;
@@ -84,6 +101,7 @@ class HostedGroup : private ports::Ledger, private ports::Multicast, private por
     void join_cpg_group(Corosync& corosync);
     void on_ledger_event();
     std::string diverged_file() const { return options_.state_dir + "/diverged"; }
+    std::string last_backup_file() const { return options_.state_dir + "/last-backup"; }
 
     Loop& loop_;
     ledger::Env& env_;
@@ -94,18 +112,23 @@ class HostedGroup : private ports::Ledger, private ports::Multicast, private por
     // True if the last attempt to store write_gap_ failed. Suppresses repeated warnings.
     bool write_gap_failed_ = false;
     // Reads for peers have their own thread, so that they never wait behind other reads.
-    ReaderThread peer_reader_;
-    ReaderThread reader_;
+    std::optional<ReaderThread> peer_reader_;
+    std::optional<ReaderThread> reader_;
     // Null unless the application is built in.
     std::unique_ptr<ApplicationRunner> application_;
     std::unique_ptr<StepObserver> invariant_checker_;
-    Processes processes_{loop_, [this](uint32_t pid) { group_->on_process_exited(pid); }};
+    // What the constructor has recovered from the disk. start() passes it to the Group.
+    GroupOptions group_options_;
+    TransportOptions transport_options_;
+    std::unique_ptr<Replica> replica_;
+    std::unordered_set<uint64_t> sessions_;
+    std::optional<Processes> processes_;
     std::unique_ptr<Group> group_;
     Cpg* cpg_ = nullptr;
     // The earliest time at which another undecodable CPG message is logged.
     int64_t next_drop_warning_us_ = 0;
     DiskSpace disk_space_ = DiskSpace::sufficient;
-    // The directories with quarantined data. New ones are created only at startup.
+    // The directories with quarantined data. New ones are created only by the constructor.
     mutable std::vector<std::string> quarantine_directories_;
     Loop::HookId batch_end_hook_ = 0;
     Loop::TimerId timer_ = 0;

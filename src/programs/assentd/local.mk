@@ -6,6 +6,7 @@ daemon_sources = \
 	src/programs/assentd/daemon.cc src/programs/assentd/daemon.h \
 	src/programs/assentd/daemon_clients.cc \
 	src/programs/assentd/daemon_config.cc \
+	src/programs/assentd/daemon_groups.cc \
 	src/programs/assentd/guard.cc src/programs/assentd/guard.h \
 	src/programs/assentd/hosted_group.cc src/programs/assentd/hosted_group.h \
 	src/programs/assentd/host_reports.cc src/programs/assentd/host_reports.h \

@@ -77,7 +77,6 @@ Arguments parse_arguments(int argc, char** argv) {
     Arguments arguments;
     std::string watchdog = std::to_string(arguments.watchdog_seconds);
     std::string level = log_level_name(arguments.log_level);
-    bool no_bootstrap = false;
 
     CLI::App app("Replicates durable writes across the nodes of a corosync cluster.", "assentd");
     app.option_defaults()->take_last();
@@ -104,8 +103,6 @@ Arguments parse_arguments(int argc, char** argv) {
     add_option("--log-level", "LEVEL", level, "error, warning, notice, info or debug");
     add_option("--watchdog", "SECONDS", watchdog,
                "kill the daemon if it hangs for this long; 0 disables the watchdog");
-    app.add_flag("--no-founding", no_bootstrap,
-                 "do not bootstrap a new cluster, so that you can restore a snapshot");
     app.add_flag("--remove-keys", arguments.remove_keys,
                  "remove stale assentd status keys from cmap, then exit");
     try {
@@ -116,7 +113,6 @@ Arguments parse_arguments(int argc, char** argv) {
         throw Failure(fmt::format("{}; see assentd --help", error.what()), kExitUsage);
     }
     arguments.has_conf_option = conf->count() > 0;
-    arguments.daemon.may_bootstrap = !no_bootstrap;
     arguments.watchdog_seconds = parse_watchdog_seconds(watchdog);
     arguments.log_level = parse_log_level(level);
     return arguments;

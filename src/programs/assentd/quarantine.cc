@@ -26,15 +26,24 @@ constexpr const char* kQuarantineMarkerFile = "/set-aside";
 // The file that stores the index from which the attached application's store is invalid.
 constexpr const char* kInvalidStoreMarkerFile = "/store-void";
 constexpr const char* kWriteGapFile = "/write-gap";
+constexpr const char* kRetirementFile = "/retirement";
+// The record that takes effect together with a pending quarantine.
+constexpr const char* kNextRetirementFile = "/retirement.next";
 constexpr std::string_view kQuarantinePrefix = "aside-";
 
-std::string new_quarantine_name() {
+// Returns a name that does not exist in `dir` yet.
+std::string new_quarantine_name(const std::string& dir) {
     std::array<char, 32> text;
     const std::time_t now = std::time(nullptr);
     std::tm parts{};
     ::gmtime_r(&now, &parts);
-    return std::string(text.data(),
-                       std::strftime(text.data(), text.size(), "aside-%Y%m%dT%H%M%SZ", &parts));
+    const std::string first_choice(text.data(), std::strftime(text.data(), text.size(),
+                                                              "aside-%Y%m%dT%H%M%SZ", &parts));
+    std::string name = first_choice;
+    std::error_code ignored_error;
+    for (int number = 2; fs::exists(dir + "/" + name, ignored_error); ++number)
+        name = fmt::format("{}-{}", first_choice, number);
+    return name;
 }
 
 // Returns true for the files that assentd creates. Other files, such as lost+found, are not moved.
@@ -53,6 +62,10 @@ void write_synced_file(ledger::Env& env, const std::string& path, const std::str
     if (!file) throw Failure(fmt::format("cannot quarantine the group's data: {}", file.error()));
     throw_on_fault((*file)->write_at(0, text));
     throw_on_fault((*file)->sync());
+}
+
+std::string prepend_checksum(const std::string& bytes) {
+    return fmt::format("{:08x}\n{}", crc32c(bytes.data(), bytes.size()), bytes);
 }
 
 std::string encode_write_gap(LedgerId ledger_id, const ports::WriteGap& gap) {
@@ -76,16 +89,52 @@ void refuse_older_ledger(const std::string& dir) {
 
 void request_quarantine(ledger::Env& env, const std::string& dir, const std::string& reason) {
     write_synced_file(env, dir + kQuarantineMarkerFile + ".new",
-                      new_quarantine_name() + "\n" + reason + "\n");
+                      new_quarantine_name(dir) + "\n" + reason + "\n");
     throw_on_fault(env.rename(dir + kQuarantineMarkerFile + ".new", dir + kQuarantineMarkerFile));
     throw_on_fault(env.sync_dir(dir));
+}
+
+void request_retirement(ledger::Env& env, const std::string& dir, const std::string& record) {
+    write_synced_file(env, dir + kNextRetirementFile, prepend_checksum(record));
+    throw_on_fault(env.sync_dir(dir));
+    request_quarantine(env, dir, "'assentctl restore' has replaced this data with a backup");
+}
+
+void store_retirement_record(ledger::Env& env, const std::string& dir, const std::string& record) {
+    const std::string file = dir + kRetirementFile;
+    write_synced_file(env, file + ".new", prepend_checksum(record));
+    throw_on_fault(env.rename(file + ".new", file));
+    throw_on_fault(env.sync_dir(dir));
+}
+
+pb::RetirementRecord load_retirement_record(const std::string& dir) {
+    constexpr size_t kMaxFileBytes = 1 << 20;
+    pb::RetirementRecord record;
+    const std::string path = dir + kRetirementFile;
+    if (std::error_code error; !fs::exists(path, error) && !error) return record;
+    std::string text(kMaxFileBytes, '\0');
+    text.resize(
+        size_t(std::ifstream(path, std::ios::binary).read(text.data(), kMaxFileBytes).gcount()));
+    const std::string bytes = text.substr(text.find('\n') + 1);
+    if (text != prepend_checksum(bytes) || !record.ParseFromString(bytes)) {
+        throw Failure(
+            fmt::format("{} is unreadable or damaged. Check the disk, then remove the file and "
+                        "restart assentd. "
+                        "The other nodes have the same information",
+                        path));
+    }
+    return record;
 }
 
 void quarantine_if_requested(ledger::Env& env, const std::string& dir, bool attached) {
     std::string name;
     if (std::ifstream marker(dir + kQuarantineMarkerFile);
-        !marker || !std::getline(marker, name) || !name.starts_with(kQuarantinePrefix))
+        !marker || !std::getline(marker, name) || !name.starts_with(kQuarantinePrefix)) {
+        // A retirement that was interrupted before it wrote the marker has not happened.
+        std::error_code ignored_error;
+        fs::remove(dir + kNextRetirementFile, ignored_error);
         return;
+    }
     const std::string quarantine_dir = dir + "/" + name;
     const auto lock = env.lock(dir);
     if (!lock) throw Failure(lock.error(), 75);
@@ -98,6 +147,8 @@ void quarantine_if_requested(ledger::Env& env, const std::string& dir, bool atta
             if (is_assentd_file(file)) fs::rename(dir + "/" + file, quarantine_dir + "/" + file);
         }
         throw_on_fault(env.sync_dir(quarantine_dir));
+        if (fs::exists(dir + kNextRetirementFile))
+            fs::rename(dir + kNextRetirementFile, dir + kRetirementFile);
         if (attached) store_invalid_from_index(env, dir, Index(1));
         throw_on_fault(env.sync_dir(dir));
         // Move the marker last, so that the next start resumes an interrupted quarantine.
@@ -114,11 +165,9 @@ void quarantine_if_requested(ledger::Env& env, const std::string& dir, bool atta
 
 void quarantine_store(ledger::Env& env, const std::string& dir, const std::string& store,
                       const std::string& reason) {
-    const std::string first_choice = dir + "/" + new_quarantine_name();
-    std::string quarantine_dir = first_choice;
+    const std::string quarantine_dir = dir + "/" + new_quarantine_name(dir);
     try {
-        for (int number = 2; !fs::create_directory(quarantine_dir); ++number)
-            quarantine_dir = fmt::format("{}-{}", first_choice, number);
+        fs::create_directory(quarantine_dir);
         write_synced_file(env, quarantine_dir + "/why", reason + "\n");
         throw_on_fault(env.sync_dir(dir));
         fs::rename(store, quarantine_dir / fs::path(store).filename());

@@ -8,6 +8,7 @@
 
 #include "group/ports.h"
 #include "ledger/env.h"
+#include "proto/restore.pb.h"
 
 namespace assent {
 
@@ -17,6 +18,14 @@ void refuse_older_ledger(const std::string& dir);
 // Durably schedules the data in group directory `dir` to be quarantined at the next start. Throws
 // Failure on an I/O error.
 void request_quarantine(ledger::Env& env, const std::string& dir, const std::string& reason);
+
+// Like request_quarantine(), but the quarantine also replaces the retirement record with `record`
+// (rule R22). Throws Failure on an I/O error.
+void request_retirement(ledger::Env& env, const std::string& dir, const std::string& record);
+// Durably replaces the retirement record. Throws Failure on an I/O error.
+void store_retirement_record(ledger::Env& env, const std::string& dir, const std::string& record);
+// Returns an empty record if there is none. Throws Failure if the file is damaged.
+pb::RetirementRecord load_retirement_record(const std::string& dir);
 
 // Performs a requested quarantine, or resumes an interrupted one. Call it before opening the
 // ledger. If `attached` is true, also records that the application's external store is invalid.

@@ -180,6 +180,11 @@ void write_availability_metrics(MetricsWriter& out) {
                          "epoch");
     out.add_field_metric("master_changes_total",
                          "Number of master changes that this node has observed.", "master_changes");
+    out.add_group_metric("last_backup_timestamp_seconds",
+                         "Unix time of the last backup that was made on this node, or 0.",
+                         [](const StatusValue& status) -> Number {
+                             return status["last_backup_ms"].as_number().value_or(0) / 1000;
+                         });
     out.add_group_metric("checkpoint_overdue",
                          "1 if this node's application has failed to save its state in time.",
                          [](const StatusValue& status) -> Number {

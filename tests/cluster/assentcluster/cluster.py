@@ -170,17 +170,9 @@ class Cluster:
         for host in self:
             shutil.rmtree(f"{host.state_directory}/kv")
         start(2)
-        wait_for(
-            lambda: self[2].ctl("snapshot", "restore", file).rc == 107,
-            20,
-            "the restore to be refused without --force",
-        )
-        wait_for(
-            lambda: self[2].status()["application"]["state"] == "healthy",
-            20,
-            "the application to become healthy",
-        )
-        restored = self[2].ctl("snapshot", "restore", "--force", file, timeout=20)
+        wait_for(lambda: self[2].status()["view"]["members"], 20, "assentd to start")
+        assert self[2].try_restore(file).rc == 107
+        restored = self[2].try_restore(file, "--force")
         assert restored.rc == 0, str(restored)
         self.wait_master([2])
         for host in self.others(2):

@@ -2,6 +2,7 @@
 
 import json
 import os
+import pathlib
 import resource
 import signal
 import subprocess
@@ -60,6 +61,7 @@ class Host:
         for name in ("etc", "lib/corosync", "lib/assent", "log/corosync"):
             os.makedirs(os.path.join(directory, name))
         os.chmod(os.path.join(directory, "lib/assent"), 0o750)
+        self.permit_bootstrap()
         self.write_secret("authkey", bytes(range(256)))
         self.namespaces = Namespaces(
             SETUP_SCRIPT.format(directory=directory, node=node), private_mounts=True
@@ -103,6 +105,14 @@ class Host:
     @property
     def unix_socket(self):
         return self.namespaces.path("/run/assent/assentd.sock")
+
+    def permit_bootstrap(self, is_permitted=True):
+        """Sets whether the next assentd bootstraps its empty groups without a command."""
+        path = pathlib.Path(self.state_directory, "bootstrap.once")
+        if is_permitted:
+            path.touch()
+        else:
+            path.unlink(missing_ok=True)
 
     def write_conf(self, text):
         with open(os.path.join(self.directory, "etc/corosync.conf"), "w") as conf:
@@ -149,6 +159,23 @@ class Host:
         return CtlResult(
             command_line, result.returncode, result.stdout, result.stderr, time.monotonic() - began
         )
+
+    def back_up(self, *options, **keywords):
+        """Runs `assentctl backup`, which must succeed, and returns the path of the new file."""
+        result = self.ctl("backup", f"{self.directory}/backups", *options, timeout=60, **keywords)
+        assert result.rc == 0, str(result)
+        return result.json["file"]
+
+    def try_restore(self, file, *options, **keywords):
+        """Runs `assentctl restore --yes` and returns a CtlResult."""
+        arguments = ("restore", "--yes", "--save-to", f"{self.directory}/backups", *options, file)
+        return self.ctl(*arguments, **{"timeout": 90, **keywords})
+
+    def restore(self, file, *options, **keywords):
+        """Like try_restore(), but all running nodes must be healthy afterwards."""
+        result = self.try_restore(file, *options, **keywords)
+        assert result.rc == 0 and "warning" not in result.err, str(result)
+        return result
 
     def status(self, timeout=1):
         """Returns the parsed output of `assentctl status`, or None if no status is available."""

@@ -3,9 +3,11 @@
 Each function runs the commands of one section and performs the steps that are described in prose.
 """
 
+import contextlib
 import os
 import secrets
 
+from .process import Process
 from .wait import wait_for
 
 REMOTE = "client_port: 5408"
@@ -180,3 +182,33 @@ def restore_arbiter(operator, arbiter):
         "the restored arbiter to agree with the master",
         interval=0.1,
     )
+
+
+def start_restore(host, backup, options=()):
+    """Starts `assentctl restore` in the background, and returns its Process."""
+    argv = [host.build.program("assentctl"), "restore", "--yes", *options, backup]
+    command = Process("the restore", host.namespaces, argv, f"{host.directory}/log/restore.log")
+    command.start()
+    return command
+
+
+def interrupt_restore(host, backup, options, condition):
+    """Kills a restore as soon as `condition` holds.
+
+    The command is paused during each check, so that it cannot finish unnoticed.
+    """
+    command = start_restore(host, backup, options)
+
+    def has_reached_point():
+        assert command.alive, "".join(command.log_tail(10))
+        command.pause()
+        with contextlib.suppress(LookupError, TypeError):
+            if condition():
+                return True
+        command.resume()
+        return False
+
+    try:
+        wait_for(has_reached_point, 90, "the restore to reach its interruption", interval=0.1)
+    finally:
+        command.kill()

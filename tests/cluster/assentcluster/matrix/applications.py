@@ -32,6 +32,8 @@ class Application(ABC):
     # hold(host, key, value, ttl_s) stores a key that expires, and returns a lease for
     # renew(host, lease). A renewal may use the disk reserve.
     has_leases = True
+    # True if a restore must assume that a client relies on any lease as a lock.
+    counts_all_leases_as_locks = False
 
     def __init__(self, build):
         """Raises FileNotFoundError if the application has not been built."""
@@ -146,6 +148,8 @@ class Machine(Application):
 
 
 class Etcd(Application):
+    counts_all_leases_as_locks = True
+
     def __init__(self, build):
         super().__init__(build)
         self._program = build.program("assent-etcd")

@@ -154,28 +154,69 @@ def roll_back_all_nodes(deployment, host):
     declare_minimum_if_needed(deployment, host)
 
 
-def restore_snapshot(deployment, host):
-    [save] = deployment.operator.steps("Back up", 1)
-    move_away, prepare, restore, finish, join = deployment.operator.steps("Restore", 5)
+def back_up_and_write(deployment, host):
+    """Makes a backup and further writes. Returns the file and the contents that it holds."""
     deployment.start_lease(host, TTL_S)
-    deployment.cluster.wait_converged()
-    save(deployment.list_others(host)[0])
+    backup = deployment.list_others(host)[0].back_up()
     saved_contents = copy.deepcopy(deployment.contents)
     write_and_take_fencing_number(deployment)
-    for stopped in deployment.hosts:
-        move_away(stopped)
-        deployment.stop_replica(stopped)
-        erase(stopped, APPLICATION_DISK)
+    return backup, saved_contents
+
+
+def list_restore_options(deployment):
+    return ["--force"] if deployment.application.counts_all_leases_as_locks else []
+
+
+def restore_backup(deployment, host):
+    backup, deployment.contents = back_up_and_write(deployment, host)
+    if options := list_restore_options(deployment):
+        assert "lasts 3600 s" in host.try_restore(backup).err
+    host.restore(backup, *options)
+
+
+def restore_without_one_node(deployment, host):
+    """`host` returns after the restore with its old data, which it must replace by itself."""
+    backup, saved_contents = back_up_and_write(deployment, host)
+    deployment.cut_power(host)
+    write_without(deployment, host)
+    other = deployment.list_others(host)[0]
+    deployment.wait(lambda: host.node not in other.corosync_view()[1], "corosync to lose the node")
     deployment.contents = saved_contents
+    other.restore(backup, *list_restore_options(deployment))
+    with deployment.watch_return(host):
+        deployment.start(host)
+
+
+def restore_with_interruptions(deployment, host):
+    """Kills the first attempt, cuts all power during the second, and uses another node at last."""
+    backup, deployment.contents = back_up_and_write(deployment, host)
+    options = list_restore_options(deployment)
+
+    def count_retired_nodes():
+        return sum(other.status()["restoring"] for other in deployment.hosts)
+
+    jobs.interrupt_restore(host, backup, options, count_retired_nodes)
+    everyone = len(deployment.hosts)
+    jobs.interrupt_restore(host, backup, options, lambda: count_retired_nodes() == everyone)
+    deployment.cut_power(*deployment.hosts, *deployment.arbiters)
     with deployment.watch_return(*deployment.hosts):
-        prepare(host)
-        deployment.start_application(host)
-        assert "restored" in restore(host)
-        finish(host)
-        for other in deployment.list_others(host):
-            join(other)
-            deployment.start_application(other)
-        deployment.install_arbiter_key()
+        deployment.start(*deployment.hosts)
+        other = deployment.list_others(host)[0]
+        deployment.wait(lambda: len(other.status()["view"]["members"]) == everyone, "all nodes")
+        deployment.wait_reported(other, "no-writes")
+        other.restore(backup, *options)
+
+
+def restore_after_losing_all_disks(deployment, host):
+    backup, deployment.contents = back_up_and_write(deployment, host)
+    deployment.kill(*deployment.hosts)
+    for erased in deployment.hosts:
+        erase(erased, *NODE_DISKS)
+    with deployment.watch_return(*deployment.hosts):
+        deployment.start(*deployment.hosts)
+        deployment.wait_reported(host, "no-writes")
+        assert host.try_restore(backup).rc == 107
+        host.restore(backup, "--force")
     declare_minimum_if_needed(deployment, host)
 
 
@@ -330,7 +371,10 @@ OPERATIONS = {
         replace_node,
         roll_back_one_node,
         roll_back_all_nodes,
-        restore_snapshot,
+        restore_backup,
+        restore_without_one_node,
+        restore_with_interruptions,
+        restore_after_losing_all_disks,
         recover,
         recover_and_restart,
         fill_ledger_disks,

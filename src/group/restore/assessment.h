@@ -1,0 +1,48 @@
+// Decides whether the nodes and arbiters that a restore can reach are enough to end the group's
+// current cluster (rule R22 in doc/internals/protocol.md). The decision is a pure function.
+#pragma once
+
+#include <map>
+#include <string>
+#include <vector>
+
+#include "core/arbiters/arbiter_record.h"
+#include "group/restore/messages.h"
+
+namespace assent::restore {
+
+// What the coordinator of a restore has learned.
+struct Survey {
+    // The cluster that the restore creates, and the cluster in which the snapshot was saved.
+    ClusterId successor;
+    ClusterId snapshot_cluster;
+    std::vector<NodeId> nodelist{};
+    // The reports of the nodes that have responded, including the coordinator.
+    std::map<NodeId, pb::RestoreReport> reports{};
+    std::map<std::pair<ClusterId, ArbiterId>, ArbiterRecord> arbiter_records{};
+
+    bool has_retired(const pb::RestoreReport& report) const {
+        return to_id(report.record().successor()) == successor;
+    }
+    bool have_all_retired() const;
+};
+
+struct Assessment {
+    // The clusters that may still be active, each with its newest known configuration.
+    std::map<ClusterId, Config> live_clusters;
+    // All clusters that the nodes must retire.
+    ClusterKeys clusters;
+    // What the restore cannot ensure, as sentences that tell an operator what to stop.
+    std::vector<std::string> risks;
+    // The time from the retirement until all read leases and known holders have expired.
+    int64_t wait_us = 0;
+    Index last_index;
+    uint64_t fencing_number = 0;
+    // Empty if no node has a key.
+    std::string arbiter_key;
+};
+
+// The result is a prediction until all nodes of the survey have retired.
+Assessment assess_restore(const Survey& survey);
+
+}  // namespace assent::restore

@@ -1,0 +1,78 @@
+// Every node's part in a restore (rule R22 in doc/internals/protocol.md). The participant reports
+// the node's state, retires the node's cluster when it is told to, and passes the news on to nodes
+// that were away. It owns the node's retirement record. Not thread-safe.
+#pragma once
+
+#include <functional>
+#include <optional>
+#include <string>
+
+#include "core/replica.h"
+#include "group/ports.h"
+#include "group/restore/messages.h"
+
+namespace assent::restore {
+
+class Participant {
+  public:
+    struct Options {
+        std::string group;
+        NodeId node;
+        // The record that was last passed to ports::Ledger.
+        pb::RetirementRecord record;
+        // Returns the holders in the application's applied state, or nothing if that state is
+        // invalid or the application is absent.
+        std::function<std::optional<pb::LeaseHolders>()> list_holders;
+    };
+
+    // `replica` and the objects to which `ports` refers must outlive the participant.
+    Participant(Options options, const Replica& replica, const Ports& ports);
+
+    NodeId node() const { return options_.node; }
+    const pb::RetirementRecord& record() const { return record_; }
+    // Returns whether this node must ignore messages and application state of `cluster`.
+    bool is_retired(const ClusterId& cluster) const { return contains(record_.retired(), cluster); }
+    // Returns whether a retirement has begun. The group must then handle no further requests and no
+    // messages from other nodes, and must apply its confirmed entries without delay.
+    bool is_retiring() const { return retirement_.has_value(); }
+    // Returns whether the ledger belongs to the cluster of the latest restore or continues it.
+    bool has_joined_successor() const;
+    pb::RestoreReport make_report() const;
+
+    // Sends `message` to another node's group. The message may be lost.
+    void send(NodeId to, const pb::RestoreMessage& message) const;
+    // Handles any message other than a report. `from` may be this node for a retirement.
+    void handle_message(NodeId from, const pb::RestoreMessage& message);
+    // Tells `nodes` about the latest restore, at most once per second.
+    void announce_successor(const std::vector<NodeId>& nodes);
+    // Records that this node has become the master of `epoch`.
+    void record_mastership(Epoch epoch) { last_master_epoch_ = epoch; }
+    // Must be called whenever the application reports applied entries, before any reply is sent.
+    void handle_applied();
+    // Requires is_retiring(). If the application has caught up or has run out of time, calls
+    // ports::Ledger::retire() and returns true. The group must then stop at once.
+    bool try_finish_retirement();
+
+  private:
+    struct Retirement {
+        NodeId coordinator;
+        pb::Succession succession;
+        int64_t deadline_us = 0;
+    };
+
+    pb::LedgerSummary summarize_ledger() const;
+    Index find_max_confirmed_index() const;
+    bool is_in_lineage(const ClusterId& cluster) const;
+    void begin_retirement(NodeId coordinator, const pb::Succession& succession);
+    void handle_announcement(NodeId from, const pb::Succession& succession);
+
+    const Options options_;
+    const Replica& replica_;
+    const Ports ports_;
+    pb::RetirementRecord record_;
+    std::optional<Retirement> retirement_;
+    Epoch last_master_epoch_;
+    int64_t next_announcement_us_ = 0;
+};
+
+}  // namespace assent::restore

@@ -1,0 +1,63 @@
+// Writes and reads backups, which are tar files. See doc/reference/snapshot-format.md. All functions
+// block, and throw Failure on errors.
+#pragma once
+
+#include <filesystem>
+#include <functional>
+#include <map>
+#include <string>
+#include <vector>
+
+#include "programs/assentctl/host_files.h"
+#include "programs/assentctl/snapshot_file.h"
+
+namespace assent::ctl::backup {
+
+// Everything in a backup other than the snapshots.
+struct Manifest {
+    // When and where the backup was made. The time is in UTC, as in "2026-12-29 06:00:00".
+    std::string time;
+    std::string host;
+    // The data may have been outdated when it was saved.
+    bool is_stale = false;
+    // The output of `assentctl arbiter key`, which is secret, or empty.
+    std::string arbiter_key;
+    // The kind of each group's application, "kv" or "attached", by the group's name.
+    std::map<std::string, std::string> applications;
+    std::vector<HostFile> files;
+};
+
+struct SavedGroup {
+    SnapshotReader reader;
+    SnapshotHeader header;
+    // The kind of the application, or empty if it is unknown.
+    std::string application;
+};
+
+struct Archive {
+    std::string path;
+    Manifest manifest;
+    std::map<std::string, SavedGroup> groups;
+
+    const SavedGroup& require_group(const std::string& name) const;
+    // Returns a phrase such as "the backup of 2026-12-29 06:00:00 UTC from alpha".
+    std::string describe() const;
+};
+
+// Returns where the snapshot of `group` belongs, relative to the root of a backup.
+std::string make_snapshot_path(const std::string& group);
+
+// Writes, syncs and verifies a new backup at `path`, which only its owner can read. The private
+// directory `staging` must contain the snapshots, which are removed.
+void write_archive(const Manifest& manifest, const std::filesystem::path& staging,
+                   const std::string& path);
+
+// Parses the text of manifest.json. `read_member` returns the contents of another member.
+Manifest parse_manifest(const std::string& text,
+                        const std::function<std::string(const std::string&)>& read_member);
+
+// Opens a backup, and verifies all of its checksums. A snapshot file counts as a backup of one
+// group with an empty manifest.
+Archive open_archive(const std::string& path);
+
+}  // namespace assent::ctl::backup

@@ -1,0 +1,183 @@
+#include "programs/assentctl/backup/backup.h"
+
+#include <fcntl.h>
+#include <fmt/chrono.h>
+#include <fmt/ranges.h>
+#include <sys/file.h>
+#include <sys/stat.h>
+#include <sys/utsname.h>
+
+#include <cerrno>
+#include <cstring>
+#include <nlohmann/json.hpp>
+#include <set>
+
+#include "base/clock.h"
+#include "libassent/addresses.h"
+#include "programs/assentctl/backup/archive.h"
+#include "programs/assentctl/daemon_access.h"
+
+namespace assent::ctl::backup {
+
+namespace {
+
+namespace fs = std::filesystem;
+
+// A private directory for an unfinished backup. Its name is fixed, so that the next backup removes
+// what an interrupted one has left behind.
+class StagingDirectory {
+  public:
+    explicit StagingDirectory(fs::path path) : path_(std::move(path)) {
+        const mode_t previous_mask = ::umask(077);
+        fs::create_directories(path_.parent_path());
+        lock_ = Fd(::open((path_.string() + ".lock").c_str(),
+                          O_WRONLY | O_CREAT | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC, 0600));
+        if (!lock_) throw fs::filesystem_error("", std::error_code(errno, std::generic_category()));
+        if (::flock(lock_.get(), LOCK_EX | LOCK_NB) != 0 && errno == EWOULDBLOCK)
+            throw Failure("another backup is being written to this directory", int(ExitCode::busy));
+        fs::remove_all(path_);
+        if (!fs::create_directory(path_))
+            throw fs::filesystem_error("", std::make_error_code(std::errc::file_exists));
+        fs::create_directory(path_ / "groups");
+        ::umask(previous_mask);
+    }
+    ~StagingDirectory() {
+        std::error_code ignored_error;
+        fs::remove_all(path_, ignored_error);
+    }
+    StagingDirectory(const StagingDirectory&) = delete;
+    StagingDirectory& operator=(const StagingDirectory&) = delete;
+
+    const fs::path& path() const { return path_; }
+
+  private:
+    const fs::path path_;
+    Fd lock_;
+};
+
+void add_settings(const CommandLine& options, TimePoint deadline, Manifest& manifest) {
+    try {
+        if (!is_path(options.socket))
+            throw Failure("the settings of another host are not accessible");
+        manifest.files = collect_host_files();
+    } catch (const Failure& failure) {
+        throw Failure(fmt::format("{}. Run the command as root on a node, or add --no-settings",
+                                  failure.what()));
+    }
+    pb::Request request;
+    request.mutable_arbiter_key();
+    manifest.arbiter_key = send_once(options, "", request, deadline).result();
+}
+
+// Returns whether `name` consists of `stem` and a time, as save_backup() formats it.
+bool is_backup_name(std::string name, const std::string& stem) {
+    if (!name.starts_with(stem)) return false;
+    name.erase(0, stem.size());
+    std::replace_if(
+        name.begin(), name.end(), [](char c) { return c >= '0' && c <= '9'; }, '0');
+    return name == "-00000000T000000.000Z.tar";
+}
+
+// The new backup is always kept, because its name is not the last one if a clock was wrong.
+void remove_old_backups(const fs::path& newest, const std::string& stem, uint32_t keep) {
+    std::set<fs::path> others;
+    for (const fs::directory_entry& entry : fs::directory_iterator(newest.parent_path())) {
+        if (entry.path() != newest && is_backup_name(entry.path().filename(), stem))
+            others.insert(entry.path());
+    }
+    while (others.size() >= keep) fs::remove(others.extract(others.begin()).value());
+}
+
+}  // namespace
+
+Json read_status(const CommandLine& options, const std::string& group, TimePoint deadline) {
+    lib::Reactor reactor;
+    lib::Client client(reactor, make_client_options(options, ""));
+    pb::Request request;
+    request.set_group(group);
+    request.mutable_status();
+    const pb::Reply reply = client.call(request, deadline);
+    require_done(reply, "cannot get the status of group " + group);
+    Json status = parse_reply_json(reply.json());
+    if (!status.contains("restoring"))
+        throw Failure("assentd has sent an invalid status. Upgrade assentd");
+    return status;
+}
+
+SavedBackup save_backup(const CommandLine& options, const std::vector<std::string>& groups,
+                        const std::string& prefix, TransferDeadline& time_limit) try {
+    utsname system{};
+    ::uname(&system);
+    const int64_t now_ms = wall_now_ms();
+    const std::tm time = fmt::gmtime(std::time_t(now_ms / 1000));
+    Manifest manifest;
+    manifest.time = fmt::format("{:%Y-%m-%d %H:%M:%S}", time);
+    manifest.host = system.nodename;
+    time_limit.record_progress();
+    if (!options.omits_settings) add_settings(options, time_limit.end, manifest);
+    for (const std::string& group : groups)
+        manifest.applications[group] =
+            read_status(options, group, time_limit.end)["application"]["kind"];
+
+    const fs::path directory = fs::absolute(options.directory);
+    const StagingDirectory staging(directory / (".assent-" + manifest.host));
+    for (const std::string& group : groups) {
+        lib::Reactor reactor;
+        lib::Client client(reactor, make_client_options(options, group));
+        // With --stale, the check must leave time for the transfer.
+        const TransferDeadline short_limit{Clock::now() + std::chrono::seconds(2), true};
+        const pb::Reply check =
+            wait_until_current(client, options.allows_stale ? short_limit : time_limit);
+        if (!options.allows_stale) require_done(check, "nothing was saved");
+        if (check.code() != pb::DONE) manifest.is_stale = true;
+        save_snapshot(client, time_limit, staging.path() / make_snapshot_path(group));
+    }
+    if (wall_now_ms() - now_ms > 1000)
+        fmt::print(stderr, "assentctl: writing and verifying the backup\n");
+    const std::string stem = prefix + "-" + manifest.host;
+    const fs::path path = directory / fmt::format("{}-{:%Y%m%dT%H%M%S}.{:03}Z{}.tar", stem, time,
+                                                  now_ms % 1000, manifest.is_stale ? ".stale" : "");
+    write_archive(manifest, staging.path(), staging.path() / "backup.tar");
+    fs::rename(staging.path() / "backup.tar", path);
+    if (::fsync(Fd(::open(directory.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC)).get()) != 0)
+        throw fs::filesystem_error("", std::error_code(errno, std::generic_category()));
+    if (options.keep && !manifest.is_stale) remove_old_backups(path, stem, options.keep);
+    time_limit.record_progress();
+    return {path, manifest.is_stale};
+} catch (const fs::filesystem_error& error) {
+    throw Failure(
+        fmt::format("cannot save a backup in {}: {}", options.directory, error.code().message()));
+}
+
+CommandOutput run_backup(const CommandLine& options, TimePoint deadline) {
+    TransferDeadline time_limit{deadline, options.has_timeout};
+    const std::vector<std::string> groups = select_groups(options, deadline);
+    const SavedBackup backup =
+        save_backup(options, groups, options.has_group ? "assent." + options.group : "assent",
+                    time_limit);
+    CommandOutput output;
+    if (backup.is_stale) {
+        output.err =
+            "assentctl: warning: the backup may lack recent writes, because no master has "
+            "confirmed this node's data. No older backup was deleted\n";
+    } else {
+        pb::Request request;
+        request.mutable_record_backup();
+        for (const std::string& group : groups) {
+            require_done(send_once(options, group, request, time_limit.end),
+                         backup.path + " is complete, but assentd has not recorded its time");
+        }
+    }
+    output.out =
+        options.format == OutputFormat::json
+            ? dump_json({{"schema", 1},
+                         {"file", backup.path},
+                         {"groups", groups},
+                         {"stale", backup.is_stale}}) +
+                  "\n"
+            : fmt::format("saved and verified: {} ({}{})\n", backup.path, fmt::join(groups, ", "),
+                          options.omits_settings ? "" : " and the settings");
+    return output;
+}
+
+}  // namespace assent::ctl::backup

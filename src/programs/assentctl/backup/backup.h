@@ -1,0 +1,28 @@
+// Implements `assentctl backup`. All functions block, and throw Failure on errors.
+#pragma once
+
+#include <string>
+#include <vector>
+
+#include "programs/assentctl/snapshot.h"
+
+namespace assent::ctl::backup {
+
+// Returns the status of `group` as a JSON object.
+Json read_status(const CommandLine& options, const std::string& group, TimePoint deadline);
+
+struct SavedBackup {
+    std::string path;
+    // No master has confirmed that the data is current, which requires `options.allows_stale`.
+    bool is_stale = false;
+};
+
+// Saves `groups` in `options.directory`, which is created if necessary. The name of the new file
+// starts with `prefix`. A current backup replaces older ones with that prefix as `options.keep` says.
+SavedBackup save_backup(const CommandLine& options, const std::vector<std::string>& groups,
+                        const std::string& prefix, TransferDeadline& time_limit);
+
+// Unless --timeout was given, `deadline` applies only to connecting.
+CommandOutput run_backup(const CommandLine& options, TimePoint deadline);
+
+}  // namespace assent::ctl::backup

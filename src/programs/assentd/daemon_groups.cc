@@ -1,0 +1,160 @@
+// Opens and closes single groups while the other groups keep running.
+#include <fmt/format.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <cerrno>
+#include <cstring>
+
+#include "base/log.h"
+#include "programs/assentd/daemon.h"
+#include "programs/assentd/quarantine.h"
+
+namespace assent {
+
+HostedGroupOptions Daemon::make_group_options(const GroupConfig& group) {
+    HostedGroupOptions options;
+    options.name = group.name;
+    options.state_dir = options_.state_dir + "/" + group.name;
+    options.node = cluster_->local;
+    options.ledger_segment_bytes = config_->ledger_segment_bytes;
+    options.ledger_retain_bytes = config_->ledger_retain_bytes;
+    options.ledger_quota_bytes = config_->ledger_quota_bytes;
+    options.max_write_bytes = group.application == ApplicationKind::attached
+                                  ? config_->max_attached_write_bytes
+                                  : config_->max_write_bytes;
+    options.request_timeout_us = config_->request_timeout_ms * 1000;
+    options.core.priority = group.priority;
+    options.core.read_lease_us = config_->lease_ms * 1000;
+    options.core.heartbeat_us = config_->heartbeat_ms * 1000;
+    options.core.master_timeout_us = config_->master_timeout_ms * 1000;
+    options.core.shrink_after_us = config_->shrink_after_ms * 1000;
+    options.ack_by_cpg = config_->ack_path == AckPath::cpg;
+    options.replicate_by_cpg = config_->replication == ReplicationMode::cpg;
+    options.attached = group.application == ApplicationKind::attached;
+    options.user = group.user;
+    options.digest_interval = group.digest_interval;
+    options.core.auto_bootstrap = false;
+    options.retire = [this, name = group.name](const std::string& record) {
+        loop_.defer([this, name, record] { retire_group(name, record); });
+    };
+    return options;
+}
+
+// If the request cannot be written, the group is opened again with its old data.
+void Daemon::retire_group(const std::string& name, const std::string& record) {
+    if (!find_group(name)) return;
+    close_group(name, "the group is being restored from a backup", [this, name, record] {
+        request_retirement(env_, options_.state_dir + "/" + name, record);
+    });
+    open_group(name);
+}
+
+void Daemon::start_group(const std::string& name, std::unique_ptr<HostedGroup> group) {
+    group->start(*corosync_, *this, *this, arbiters_->port(name));
+    HostedGroup& hosted = *(groups_[name] = std::move(group));
+    hosted->on_event(event::Quorum{quorate_});
+    if (const auto user = hosted.application_user()) server_->trust(*user);
+    register_flush_hook();
+    ASSENT_NOTICE("group {} is open", name);
+    if (!groups_open_) return;
+    // The group has missed the events that the other groups have received since the start.
+    hosted->on_connections(connections_->connected_peers());
+    update_arbiter_key();
+    announce_arbiters_to_groups();
+    announce_nodelist_to_groups();
+}
+
+void Daemon::open_group(const std::string& name) {
+    if (groups_.contains(name) || opening_groups_.contains(name)) return;
+    load_group(name, opening_groups_[name].attempt = ++last_group_job_);
+}
+
+void Daemon::load_group(const std::string& name, uint64_t attempt) {
+    constexpr int64_t kRetryUs = 2'000'000;
+    const auto is_wanted = [this, name, attempt] {
+        const auto found = opening_groups_.find(name);
+        return found != opening_groups_.end() && found->second.attempt == attempt;
+    };
+    if (!is_wanted()) return;
+    const auto config = std::find_if(config_->groups.begin(), config_->groups.end(),
+                                     [&](const GroupConfig& group) { return group.name == name; });
+    if (config == config_->groups.end()) return void(opening_groups_.erase(name));
+
+    const auto group = std::make_shared<std::unique_ptr<HostedGroup>>();
+    const auto finish = [=, this](const std::string& error) {
+        if (!is_wanted()) return close_group_files(std::move(*group), [] {});
+        if (*group) {
+            opening_groups_.erase(name);
+            return start_group(name, std::move(*group));
+        }
+        if (std::exchange(opening_groups_[name].error, error) != error)
+            log_long_error(explain_closed_group(name));
+        loop_.timer_once(kRetryUs, [=, this] { load_group(name, attempt); });
+    };
+    group_thread_.submit(attempt, [=, this, options = make_group_options(*config)] {
+        std::string error;
+        try {
+            *group = std::make_unique<HostedGroup>(loop_, env_, options);
+        } catch (const Failure& failure) {
+            error = failure.what();
+        }
+        return std::function<void()>([finish, error] { finish(error); });
+    });
+}
+
+void Daemon::close_group(const std::string& name, const std::string& reason,
+                         std::function<void()> after_close) {
+    opening_groups_.erase(name);
+    std::unique_ptr<HostedGroup> group;
+    if (HostedGroup* hosted = find_group(name)) {
+        for (const net::SessionId session : std::exchange(hosted->sessions(), {}))
+            server_->close(session, pb::BUSY, reason);
+        group = std::move(groups_.extract(name).mapped());
+        group->stop(*corosync_);
+        arbiters_->remove_group(name);
+        ASSENT_NOTICE("group {} is closed: {}", name, reason);
+    }
+    close_group_files(std::move(group), std::move(after_close));
+}
+
+void Daemon::close_group_files(std::unique_ptr<HostedGroup> group,
+                               std::function<void()> after_close) {
+    const auto owner = std::make_shared<std::unique_ptr<HostedGroup>>(std::move(group));
+    group_thread_.submit(++last_group_job_, [owner, after_close = std::move(after_close)] {
+        owner->reset();
+        try {
+            after_close();
+        } catch (const Failure& failure) {
+            log_long_error(failure.what());
+        }
+        return std::function<void()>([] {});
+    });
+}
+
+std::string Daemon::explain_closed_group(const std::string& name) const {
+    if (!groups_open_) return describe_startup_delay();
+    const auto found = opening_groups_.find(name);
+    if (found == opening_groups_.end()) return {};
+    if (found->second.error.empty())
+        return fmt::format("group {} is being opened on this node; try again", name);
+    return fmt::format("cannot open group {}, and retrying: {}", name, found->second.error);
+}
+
+// The file must not outlive the first start, because it would permit a second bootstrap after the
+// loss of the ledgers.
+void Daemon::maybe_remove_bootstrap_file() {
+    const auto has_cluster = [](const auto& item) { return bool((*item.second)->cluster()); };
+    if (!groups_open_ || !std::all_of(groups_.begin(), groups_.end(), has_cluster)) return;
+    has_bootstrap_file_ = false;
+    group_thread_.submit(++last_group_job_, [this] {
+        if (::unlink(bootstrap_file().c_str()) != 0 && errno != ENOENT)
+            ASSENT_ERROR("cannot remove {}: {}. Remove the file", bootstrap_file(),
+                         std::strerror(errno));
+        if (const ledger::MaybeFault fault = env_.sync_dir(options_.state_dir))
+            ASSENT_ERROR("{}. Check the disk", fault->text);
+        return std::function<void()>([] {});
+    });
+}
+
+}  // namespace assent

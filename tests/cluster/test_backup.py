@@ -1,0 +1,218 @@
+"""Tests `assentctl backup` and `assentctl restore`. The test matrix covers each application."""
+
+import os
+import pathlib
+import shutil
+import tarfile
+import time
+from contextlib import contextmanager
+
+import pytest
+
+from assentcluster import Cluster, jobs, wait_for
+from assentcluster.arbiters import Arbiters
+from assentcluster.process import Process
+from assentcluster.runbook import Operator
+from assentcluster.writer import Load
+
+pytestmark = pytest.mark.time_limit(180)
+
+DEVICE = "device {\nmodel: assent\ntimeout: 3000\nsync_timeout: 3000\n}"
+TWO_GROUPS = "groups: kv,jobs\n"
+
+
+@contextmanager
+def start_pair():
+    """Yields two nodes with an arbiter and the quorum device, and a backup in which k is "saved"."""
+    with Cluster(2, Arbiters.conf(1), quorum=DEVICE) as cluster, Arbiters(cluster, 1) as arbiters:
+        Operator(cluster).systemctl(arbiters[0], "start", "assent-arbiterd")
+        arbiters[0].add(cluster.start().ctl("arbiter", "key", as_json=False).out)
+        wait_redundant(cluster)
+        assert cluster[1].put("k", "saved").rc == 0
+        backup = cluster[1].back_up()
+        assert cluster[1].put("k", "lost").rc == 0
+        yield cluster, arbiters[0], backup
+
+
+def wait_redundant(cluster):
+    wait_for(lambda: all(host.status()["survives"] for host in cluster), 60, "full redundancy")
+
+
+def put(host, value):
+    wait_for(lambda: host.put("k", value).rc == 0, 30, f"a write on node {host.node}")
+
+
+def wait_alone(host):
+    def is_alone():
+        status = host.status()
+        return status["view"]["members"] == [host.node] and not status["links"][0]["up"]
+
+    wait_for(is_alone, 30, f"node {host.node} to lose its peer")
+
+
+@pytest.mark.ci
+def test_backups_are_private_verified_and_pruned():
+    with Cluster(1, TWO_GROUPS) as cluster:
+        host, operator = cluster.start(), Operator(cluster)
+        assert host.put("k", "a-recognizable-value").rc == 0
+        assert host.status()["last_backup_ms"] == 0
+        [back_up] = operator.steps("Back up", 1)
+        assert "(kv, jobs and the settings)" in back_up(host)
+
+        single_group = host.back_up(group="jobs")
+        files = [pathlib.Path(host.back_up("--keep", 2)) for _ in range(3)]
+        assert [file.exists() for file in files] == [False, True, True]
+        assert os.path.exists(single_group)
+        assert not (files[2].stat().st_mode | files[2].parent.stat().st_mode) & 0o077
+        with tarfile.open(files[2]) as archive:
+            assert archive.extractfile("files/etc/corosync/authkey").read() == bytes(range(256))
+            assert not any(member.mode & 0o077 for member in archive)
+        assert host.daemon.stop() == 0
+        host.daemon.start()
+        status = cluster.wait_master().status()
+        assert time.time() - 120 < status["last_backup_ms"] / 1000 <= time.time()
+
+        intact = files[2].read_bytes()
+        for word in (b"recognizable", b"crypto_cipher", b"node1"):
+            files[1].write_bytes(intact.replace(word, word.upper(), 1))
+            refused = host.try_restore(files[1])
+            assert refused.rc == 65 and "corrupt" in refused.err, str(refused)
+        unconfirmed = host.ctl("restore", files[2], timeout=20)
+        assert unconfirmed.rc == 64 and "lose every later write" in unconfirmed.err
+        assert host.status()["cluster_id"] == status["cluster_id"]
+
+
+@pytest.mark.ci
+def test_restore_under_load_affects_only_its_group_and_can_be_undone():
+    with Cluster(3, TWO_GROUPS) as cluster:
+        cluster.start()
+
+        def read_jobs_key():
+            return cluster[1].ctl("get", "k", group="jobs").json["value"]
+
+        assert cluster[1].ctl("put", "k", "saved", group="jobs", timeout=20).rc == 0
+        with Load(cluster, clients=3) as load:
+            load.wait_confirmed(time.monotonic())
+            backup = cluster[2].back_up()
+            assert cluster[1].ctl("put", "k", "later", group="jobs").rc == 0
+            replaced = cluster[3].restore(backup, group="jobs").json["replaced_data"]
+            assert read_jobs_key() == "saved"
+        assert set(load.counts()) == {"confirmed"}, load.counts()
+        cluster[1].restore(replaced)
+        assert read_jobs_key() == "later"
+
+        index = cluster[2].restore(backup).json["groups"]["kv"]["index"]
+        records = [record for writer in load.writers for record in writer.records]
+        saved_keys = {record.key for record in records if record.index <= index}
+        assert 0 < len(saved_keys) < len(records) and read_jobs_key() == "saved"
+        assert {entry["key"] for entry in cluster.check_same_contents()} == saved_keys
+
+
+def test_restore_waits_for_claim_holders():
+    """The holder is paused, so it cannot notice the restore."""
+    with Cluster(1) as cluster:
+        host = cluster.start()
+        backup = host.back_up()
+        assert host.ctl("claim", "disk", "--ends-with", "boot", "--holder", "mounter").rc == 0
+        refused = host.try_restore(backup)
+        assert refused.rc == 107 and "mounter" in refused.err, str(refused)
+        assert host.ctl("release", "disk").rc == 0
+
+        expiry = time.monotonic() + 8
+        argv = [host.build.program("assentctl"), "claim", "job", "--ttl", "8"]
+        holder = Process("the holder", host.namespaces, argv, f"{host.directory}/log/holder.log")
+        holder.start()
+        wait_for(lambda: host.status()["claims"]["held"], 20, "the claim")
+        holder.pause()
+        command = jobs.start_restore(host, backup)
+        wait_for(lambda: host.ctl("lock", "--no-wait", "job", "true").rc == 0, 60, "a new holder")
+        assert time.monotonic() > expiry
+        assert command.wait_exit(30) == 0
+        holder.kill()
+
+
+def test_restore_that_fails_while_loading_serves_nothing_and_can_be_repeated():
+    with Cluster() as cluster:
+        host = cluster.start()
+        assert host.ctl("put", "k", "-", input=os.urandom(450_000).hex()).rc == 0
+        assert host.ctl("claim", "delay", "--ends-with", "session", "--ttl", 8).rc == 0
+        backup = host.back_up()
+        command = jobs.start_restore(host, shutil.copy(backup, f"{backup}.copy"))
+        wait_for(lambda: host.status()["restoring"], 30, "the file to have been verified")
+        os.truncate(f"{backup}.copy", 100_000)
+        assert command.wait_exit(60) == 1
+        for other in cluster:
+            for request in (("get", "k"), ("put", "k", "1"), ("scan", "--level", "local")):
+                result = other.ctl(*request, timeout=0.5)
+                assert result.rc not in (0, 105), str(result)
+        host.daemon.kill()
+        host.daemon.start()
+        wait_for(lambda: len(host.status()["view"]["members"]) == 3, 30, "assentd to start")
+        cluster.others(host.node)[0].restore(backup)
+        assert [entry["key"] for entry in cluster.check_same_contents()] == ["k"]
+
+
+@pytest.mark.ci
+def test_cut_off_node_needs_options_to_back_up_and_to_restore():
+    with start_pair() as (cluster, _, backup):
+        host = cluster[1]
+        cluster.switch.cut(1)
+        put(cluster[2], "newer")
+        wait_alone(host)
+        for command in (("snapshot", "save", "/run/snapshot"), ("backup", "/run/backups")):
+            refused = host.ctl(*command, timeout=2)
+            assert refused.rc != 0 and "--stale" in refused.err, str(refused)
+        assert host.ctl("snapshot", "save", "--stale", "/run/snapshot").rc == 0
+        last_backup_ms = host.status()["last_backup_ms"]
+        assert host.back_up("--stale", "--keep", 1).endswith(".stale.tar")
+        assert os.path.exists(backup) and host.status()["last_backup_ms"] == last_backup_ms
+
+        refused = host.try_restore(backup)
+        assert refused.rc == 107 and "node 2 does not respond" in refused.err, str(refused)
+        assert host.get("k", "local") == "lost"
+
+
+def test_absent_node_cannot_continue_with_the_arbiter():
+    """Both nodes are in the arbiter's in-sync set when they stop, and only node 1 is restored."""
+    with start_pair() as (cluster, arbiter, backup):
+        for host in cluster:
+            host.daemon.pause()
+        for host in cluster:
+            host.daemon.kill()
+        shutil.rmtree(f"{cluster[1].state_directory}/kv")
+        cluster[1].daemon.start()
+        wait_alone(cluster[1])
+        assert cluster[1].try_restore(backup).rc == 107
+        cluster[1].restore(backup, "--force")
+        wait_for(lambda: "abandoned" in arbiter.ctl("status").stdout, 20, "the retirement")
+
+        cluster.switch.cut(1, peer=2)
+        cluster[2].daemon.start()
+        wait_for(lambda: cluster[2].status()["arbiters"][0]["reachable"], 30, "the arbiter")
+        assert cluster[2].put("k", "old history").rc != 0
+        cluster.switch.heal()
+        wait_redundant(cluster)
+        assert cluster[2].get("k") == "saved" and cluster[2].status()["set_aside"]
+
+
+def test_last_machine_is_restored_without_quorum():
+    with start_pair() as (cluster, arbiter, backup):
+        for process in (arbiter.daemon, cluster[2].daemon, cluster[2].corosync):
+            process.kill()
+        wait_alone(cluster[1])
+        assert cluster[1].try_restore(backup).rc == 107
+        assert cluster[1].try_restore(backup, "--force").rc == 0
+        assert cluster[1].get("k") == "saved"
+        put(cluster[1], "new")
+        cluster.wait_corosync([1])
+
+
+def test_concurrent_restores_leave_one_cluster():
+    with start_pair() as (cluster, _, backup):
+        commands = [jobs.start_restore(host, backup) for host in cluster]
+        for command in commands:
+            command.wait_exit(120)
+        clusters = {status["cluster_id"] for host in cluster if (status := host.status())["master"]}
+        assert len(clusters) <= 1
+        cluster[1].restore(backup)
+        assert cluster[2].get("k") == "saved"
