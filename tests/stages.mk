@@ -62,7 +62,8 @@ check-tsan:
 # Each kind of simulated cluster: the number of seeds, and the variables for "make check-sim".
 simulations = 400 450,ARBITERS=1 350,ATTACHED=1 50,STAMPS=1 200,CLAIMS=1 \
 	100,CLAIMS=1,ARBITERS=1 100,REPLICATION=cpg 100,REPLICATION=mixed,ARBITERS=1 \
-	100,DELEGATED=1 50,DELEGATED=1,ARBITERS=1 60,INCIDENTS=1 40,INCIDENTS=1,ARBITERS=1
+	100,DELEGATED=1 50,DELEGATED=1,ARBITERS=1 60,INCIDENTS=1 40,INCIDENTS=1,ARBITERS=1 \
+	30,BACKUPS=1 30,BACKUPS=1,CLAIMS=1,ARBITERS=1
 check-simulations: $(sim_program)
 	grep '^[^#]' $(top_srcdir)/tests/sim/regression-seeds | xargs -r -L 1 $(sim_program)
 	for simulation in $(simulations); do \

@@ -245,8 +245,8 @@ struct MoveMaster {
 
 // Bootstraps the cluster if all nodes are ready and this node has the lowest ID. With `force`, any
 // node bootstraps with the nodes that are present. With a snapshot, this node bootstraps alone, and
-// the caller is responsible for rule R22. The response is `done` (once the CONFIG entry is durable),
-// `needs_force` or `refused`. It always includes a reason.
+// the caller is responsible for rule R22. The response is `done` (once the CONFIG entry is
+// durable), `needs_force` or `refused`. It always includes a reason.
 struct Bootstrap {
     Token token;
     bool force = false;

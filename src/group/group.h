@@ -149,7 +149,8 @@ class Group : private Core, private HostListener {
     StatusKeys keys() const { return status_keys(status()); }
     // Returns this group's report for the other hosts. Should be called once per second.
     pb::GroupReport report(bool with_status);
-    // Returns the secret for the arbiters, which survives a restore. It is empty before a bootstrap.
+    // Returns the secret for the arbiters, which survives a restore. It is empty before a
+    // bootstrap.
     const std::string& arbiter_key() const {
         return config().cluster ? config().arbiter_key : participant_.record().arbiter_key();
     }

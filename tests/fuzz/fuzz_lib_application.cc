@@ -214,7 +214,7 @@ class Library {
     }
     void on_library_message(const pb::ClientFrame& frame) {
         if (!session_model_.has_hello_reply) {
-            ASSENT_ASSERT(frame.has_hello() && frame.hello().protocol() == 4);
+            ASSENT_ASSERT(frame.has_hello() && frame.hello().protocol() == 5);
             session_model_.has_hello_reply = true;
         } else if (!session_model_.attach) {
             ASSENT_ASSERT(frame.has_attach() &&

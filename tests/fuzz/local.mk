@@ -19,6 +19,7 @@ fuzz_programs = \
 	tests/fuzz/fuzz_message \
 	tests/fuzz/fuzz_records \
 	tests/fuzz/fuzz_requests \
+	tests/fuzz/fuzz_restore \
 	tests/fuzz/fuzz_snapshot
 if WITH_ETCD
 fuzz_programs += tests/fuzz/fuzz_etcd_http tests/fuzz/fuzz_etcd_store
@@ -172,6 +173,11 @@ tests_fuzz_fuzz_requests_CPPFLAGS = $(fuzz_cppflags)
 tests_fuzz_fuzz_requests_LDFLAGS = $(fuzz_ldflags)
 tests_fuzz_fuzz_requests_LDADD = src/group/libassent_group.a src/group/libassent_descriptions.a \
 	src/transport/libassent_transport.a src/app/libassent_app.a $(fuzz_libs)
+
+tests_fuzz_fuzz_restore_SOURCES = tests/fuzz/fuzz_restore.cc src/group/restore/assessment.cc
+tests_fuzz_fuzz_restore_CPPFLAGS = $(fuzz_cppflags)
+tests_fuzz_fuzz_restore_LDFLAGS = $(fuzz_ldflags)
+tests_fuzz_fuzz_restore_LDADD = $(src_programs_assentctl_assentctl_LDADD)
 
 tests_fuzz_fuzz_snapshot_SOURCES = tests/fuzz/fuzz_snapshot.cc \
 	src/programs/assentctl/snapshot_file.cc

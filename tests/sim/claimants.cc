@@ -83,7 +83,9 @@ void Claimants::start_claimant(Claimant& claimant) {
     terms.set_secret(random.next() | 1);
     terms.set_claim(random.one_in(4) ? "other" : "one");
     terms.set_ttl_ms(uint32_t(random.between(1'000, 2'000)));
-    terms.set_ends_with(pb::KvEndsWith(random.below(random.one_in(2) ? 4 : 2)));
+    // A claim that outlives its process makes a restore wait for the operator.
+    const bool may_outlive_process = random.one_in(expects_restores_ ? 5 : 2);
+    terms.set_ends_with(pb::KvEndsWith(random.below(may_outlive_process ? 4 : 2)));
     terms.set_no_wait(random.one_in(8));
     terms.mutable_owner()->set_node(host.value);
     terms.mutable_owner()->set_boot(claimant.boot);
@@ -104,6 +106,7 @@ bool Claimants::connect(size_t claimant_index) {
     };
     callbacks.lost = [this, claimant_index] { disconnect(claimants_[claimant_index]); };
     claimant.session = sessions_.open(node, std::move(callbacks));
+    if (claimant.session && expects_restores_) claimant.holder->note_new_session();
     return claimant.session != 0;
 }
 
@@ -206,6 +209,10 @@ bool Claimants::relies_on_claim(const Claimant& claimant) const {
            claimant.frozen_at_promise_us == world_.node(claimant.host).frozen_us();
 }
 
+void Claimants::fail(const std::string& violation) {
+    expects_restores_ ? world_.fail_divergence(violation) : world_.require(violation);
+}
+
 // Called after each reply, because only a reply can make a claimant start to rely on a claim.
 void Claimants::check(Claimant& claimant) {
     if (claimant.holder->stage(clock_us(claimant)) != HolderStage::held) return;
@@ -218,16 +225,16 @@ void Claimants::check(Claimant& claimant) {
             fmt::format("I10: {} is granted after a restore, although {} was granted before it",
                         subject, claimant.number_before_restore));
     if (numbers_.emplace(std::pair(name, number), secret).first->second != secret)
-        world_.require("I10: " + subject + " was already granted to a different lease");
+        fail("I10: " + subject + " was already granted to a different lease");
     if (!relies_on_claim(claimant)) return;
     if (number < highest_numbers_[name])
-        world_.require(fmt::format("I10: {} is held after the higher number {}", subject,
-                                   highest_numbers_[name]));
+        fail(fmt::format("I10: {} is held after the higher number {}", subject,
+                         highest_numbers_[name]));
     highest_numbers_[name] = number;
     for (const Claimant& other : claimants_) {
         if (&other != &claimant && relies_on_claim(other) && other.holder->terms().claim() == name)
-            world_.require(fmt::format("I10: {} is held at the same time as number {}", subject,
-                                       other.holder->number()));
+            fail(fmt::format("I10: {} is held at the same time as number {}", subject,
+                             other.holder->number()));
     }
 }
 

@@ -22,6 +22,12 @@ class Claimants {
     // Records that every machine was switched off to be restored. Claimants that start afterwards
     // must get greater fencing numbers than all earlier ones.
     void note_cluster_restore();
+    // Keeps the checks active although confirmed writes may be lost (rule R22).
+    void expect_restores() {
+        expects_restores_ = true;
+        // The hosts remember the PIDs of the claimants of the first phase as exited.
+        pids_ = 1'000'000;
+    }
     // Returns whether the master has no claims left.
     bool all_ended();
     uint64_t grant_count() const { return numbers_.size(); }
@@ -65,6 +71,7 @@ class Claimants {
     int64_t clock_us(const Claimant& claimant) const;
     bool relies_on_claim(const Claimant& claimant) const;
     void check(Claimant& claimant);
+    void fail(const std::string& violation);
 
     World& world_;
     Sessions& sessions_;
@@ -72,6 +79,7 @@ class Claimants {
     uint64_t requests_ = 0;
     uint32_t pids_ = 0;
     bool stopped_ = false;
+    bool expects_restores_ = false;
     uint64_t greatest_before_restore_ = 0;
     // The secrets of the host and boot leases, which might never expire.
     std::set<uint64_t> persistent_secrets_;

@@ -14,13 +14,15 @@ STAMPS =
 DELEGATED =
 # If set, end each run with the rare events of tests/sim/incidents.h.
 INCIDENTS =
+# If set, end each run with the restores of tests/sim/backup_restores.h.
+BACKUPS =
 # The replication mode: auto, cpg or mixed.
 REPLICATION = auto
 # If set, add claimants, clock drift of up to 30 % and changing master preferences.
 CLAIMS =
 SIM_FLAGS = --replication $(REPLICATION) $(if $(CLAIMS),--claims) $(if $(ARBITERS),--arbiters) \
 	$(if $(ATTACHED),--attached) $(if $(STAMPS),--stamps) $(if $(DELEGATED),--delegated) \
-	$(if $(INCIDENTS),--incidents) \
+	$(if $(INCIDENTS),--incidents) $(if $(BACKUPS),--backups) \
 	$(if $(SEED),--seed $(SEED) --trace,--seeds $(SEEDS) --start $(START) --jobs $(JOBS))
 sim_program = tests/sim/sim
 
@@ -50,6 +52,7 @@ planted_texts = \
 	tests/sim/planted/R18.txt \
 	tests/sim/planted/R19.txt \
 	tests/sim/planted/R20.txt \
+	tests/sim/planted/R22.txt \
 	tests/sim/planted/applications.txt \
 	tests/sim/planted/speed.txt \
 	tests/sim/planted/claims.txt \
@@ -139,6 +142,7 @@ sim_runner = \
 	tests/sim/claimants.cc tests/sim/claimants.h \
 	tests/sim/clients.cc tests/sim/clients.h \
 	tests/sim/delivery_checks.cc tests/sim/delivery_checks.h \
+	tests/sim/backup_restores.cc tests/sim/backup_restores.h \
 	tests/sim/incidents.cc tests/sim/incidents.h \
 	tests/sim/forced_recovery.cc tests/sim/forced_recovery.h \
 	tests/sim/aimed.cc tests/sim/nemesis.cc tests/sim/nemesis.h \

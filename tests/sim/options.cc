@@ -58,6 +58,8 @@ bool apply_flag(Command& command, const std::string& arg) {
         command.run.stamps = true;
     else if (arg == "--delegated")
         command.run.attached = command.run.delegated = true;
+    else if (arg == "--backups")
+        command.run.backups = true;
     else if (arg == "--incidents")
         command.run.stamps = command.run.incidents = true;
     else if (arg == "--arbiters")
@@ -129,6 +131,7 @@ Configuring the cluster (the seed chooses anything that you omit):
   --attached          use attached applications, which can reject writes
   --stamps            like --attached, with stamped writes and application versions
   --delegated         like --attached, and the applications hold delegated read leases
+  --backups           end each run with restores of a backup under further faults
   --incidents         like --stamps, followed by crashing requests, a skip and a new history
   --arbiters          use a small cluster with arbiters
   --claims            add processes that compete for claims
@@ -161,6 +164,7 @@ std::optional<Command> parse_command(int argc, char** argv) {
 std::string replay_command(const Command& command, const RunOptions& run) {
     std::string line = fmt::format("tests/sim/sim --seed {}", run.seed);
     if (run.nodes) line += fmt::format(" --nodes {}", run.nodes);
+    if (run.backups) line += " --backups";
     if (run.stamps) line += run.incidents ? " --incidents" : " --stamps";
     if (run.attached) line += run.delegated ? " --delegated" : " --attached";
     if (run.arbiters) line += " --arbiters";

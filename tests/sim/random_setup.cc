@@ -91,6 +91,12 @@ Setup random_setup(const RunOptions& options, Random& random) {
         setup.options.read_lease_us = 0;
         setup.leases_us.clear();
     }
+    // Only a long read lease can outlast the other steps of a restore.
+    if (options.backups && !options.claims && random.one_in(3)) {
+        setup.options.read_lease_us = 2'500'000;
+        setup.options.master_timeout_us = 3'000'000;
+        setup.settings_differ = false;
+    }
     setup.trace = options.trace;
     setup.delegates_lease = options.delegated;
     setup.has_incidents = options.incidents && setup.stamps;

@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <ctime>
 
+#include "backup_restores.h"
 #include "claimants.h"
 #include "clients.h"
 #include "delivery_checks.h"
@@ -63,7 +64,7 @@ class Run {
         restores_.schedule_copies(faults_us_);
         run_fault_phase();
         restores_.execute();
-        if (!world_.is_interrupted() &&
+        if (!world_.is_interrupted() && !options_.backups &&
             (recovery_random_.one_in(6) || options_.aim == "last-resort"))
             run_forced_recovery();
         if (!world_.is_interrupted()) run_recovery_phase();
@@ -72,6 +73,7 @@ class Run {
             check_agreement();
         } else {
             clients_.check_history();
+            if (options_.backups && !world_.is_over()) run_backup_restores();
         }
         if (options_.fingerprint) {
             fmt::print("seed {}: fingerprint {:016x}\n", options_.seed, world_.fingerprint());
@@ -419,7 +421,7 @@ class Run {
 
     void run_recovery_phase() {
         std::vector<NodeId> off;
-        if (setup_.has_incidents) {
+        if (setup_.has_incidents || options_.backups) {
             world_.restore_nodelist();
         } else {
             off = choose_offline_nodes(choose_removed_nodes());
@@ -484,6 +486,11 @@ class Run {
     void run_incidents() {
         const std::string stall = incidents_.run();
         if (!stall.empty()) fail_liveness(stall);
+    }
+
+    void run_backup_restores() {
+        const std::string stall = backup_restores_.run();
+        if (!stall.empty()) world_.fail(FailureKind::liveness, stall + describe_nodes());
     }
 
     bool wait_until(const std::function<bool()>& condition) {
@@ -620,6 +627,7 @@ class Run {
     Nemesis post_recovery_nemesis_;
     DeliveryChecks delivery_checks_{world_};
     Incidents incidents_{world_, sessions_};
+    BackupRestores backup_restores_{world_, sessions_, options_.claims ? 4u : 0u};
     bool had_forced_recovery_ = false;
     bool had_data_loss_ = false;
     int64_t faults_from_ = 0;

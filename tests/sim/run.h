@@ -39,6 +39,8 @@ struct RunOptions {
     bool delegated = false;
     // Like `stamps`, and the run ends with the rare events of incidents.h.
     bool incidents = false;
+    // The run ends with the restores of backup_restores.h.
+    bool backups = false;
     // The value of `replication` on all nodes, or "mixed": each node chooses at each start.
     std::string replication = "auto";
     // The name of the targeted fault sequence that replaces most faults, if any.

@@ -45,6 +45,7 @@ EXTRA_tests_unit_test_verdicts_SOURCES = \
 	tests/unit/test_feed.cc \
 	tests/unit/test_ledger_holds.cc \
 	tests/unit/test_peer_snapshots.cc \
+	tests/unit/test_restore_assessment.cc \
 	tests/unit/test_snapshot_window.cc \
 	tests/unit/test_status.cc \
 	tests/unit/test_timings.cc \

@@ -80,7 +80,9 @@ class HostedGroupTest : public testing::Test, public test::FakeEnvironment {
     void reply(uint64_t, const pb::Reply& reply) override { replies_.push_back(reply); }
     void close(uint64_t, pb::Code, const std::string& reason) override { FAIL() << reason; }
 
+    void TearDown() override { hosted_->stop(corosync_); }
     void open(const std::string& user) {
+        if (hosted_) hosted_->stop(corosync_);
         hosted_.reset();
         HostedGroupOptions options;
         options.name = "jobs";
@@ -90,8 +92,8 @@ class HostedGroupTest : public testing::Test, public test::FakeEnvironment {
         options.digest_interval = 1;
         options.node = NodeId(1);
         options.ledger_segment_bytes = 64 << 10;
-        hosted_ =
-            std::make_unique<HostedGroup>(loop_, corosync_, env_, options, *this, *this, arbiters_);
+        hosted_ = std::make_unique<HostedGroup>(loop_, env_, options);
+        hosted_->start(corosync_, *this, *this, arbiters_);
         group_ = &**hosted_;
     }
     void SetUp() override {

@@ -127,8 +127,8 @@ void Participant::begin_retirement(NodeId coordinator, const pb::Succession& suc
     constexpr int64_t kMaxApplyWaitUs = 2'000'000;
     const ClusterId successor = to_id(succession.successor());
     if (!successor || is_retired(successor) || contains(succession.retired(), successor)) return;
-    ASSENT_WARNING("group {}: setting this node's data aside, because node {} reports a restore",
-                   options_.group, coordinator.value);
+    ASSENT_NOTICE("group {}: setting this node's data aside, because node {} reports a restore",
+                  options_.group, coordinator.value);
     retirement_ = Retirement{coordinator, succession, ports_.clock.raw_us() + kMaxApplyWaitUs};
 }
 

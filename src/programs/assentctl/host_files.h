@@ -39,7 +39,8 @@ struct HostFile {
 // pass a `root`, which is prepended to each path that is opened.
 std::vector<HostFile> collect_host_files(const std::string& root = "");
 
-// Returns the contents of a regular file of at most kMaxHostFilesBytes, or nullopt if it is missing.
+// Returns the contents of a regular file of at most kMaxHostFilesBytes, or nullopt if it is
+// missing.
 std::optional<std::string> read_optional_file(const std::string& path);
 
 }  // namespace assent::ctl

@@ -77,7 +77,8 @@ class SnapshotWriter {
 class SnapshotReader {
   public:
     // Opens the file, verifies its size and checksums by reading it completely, and returns its
-    // header. If `start` is not 0, the snapshot begins at that offset, and other data may follow it.
+    // header. If `start` is not 0, the snapshot begins at that offset, and other data may follow
+    // it.
     Result<SnapshotHeader> open(const std::string& path, uint64_t start = 0);
     // Reads up to `size` bytes of snapshot data at `offset`. The result is shorter only at the end
     // of the data.

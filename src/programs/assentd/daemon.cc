@@ -171,7 +171,7 @@ void Daemon::open_groups() {
     for (const GroupConfig& group : config_->groups) {
         HostedGroupOptions options = make_group_options(group);
         options.core.auto_bootstrap = has_bootstrap_file_;
-        start_group(group.name, std::make_unique<HostedGroup>(loop_, env_, options));
+        start_group(group.name, open_group_files(options));
     }
     announce_arbiters_to_groups();
     guard_.send_heartbeat();

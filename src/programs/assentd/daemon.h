@@ -70,14 +70,17 @@ class Daemon : private ports::Clients, private ports::Peers {
     bool has_ledgers() const;
     void open_groups();
     HostedGroupOptions make_group_options(const GroupConfig& group);
+    // Creates or reads the files of a group. Thread-safe. Throws Failure.
+    std::unique_ptr<HostedGroup> open_group_files(const HostedGroupOptions& options);
     void start_group(const std::string& name, std::unique_ptr<HostedGroup> group);
     // Opens a group of `config_` in the background, and retries until that succeeds or
     // close_group() is called. Does nothing if the group is open or being opened.
     void open_group(const std::string& name);
     void load_group(const std::string& name, uint64_t attempt);
-    // Stops a group at once, and closes its client sessions with `reason`. Its files are then closed
-    // in the background, where `after_close` runs before any later open_group() reads them. A
-    // Failure from `after_close` is logged. Must not be called while a group is handling an input.
+    // Stops a group at once, and closes its client sessions with `reason`. Its files are then
+    // closed in the background, where `after_close` runs before any later open_group() reads them.
+    // A Failure from `after_close` is logged. Must not be called while a group is handling an
+    // input.
     void close_group(
         const std::string& name, const std::string& reason,
         std::function<void()> after_close = [] {});

@@ -7,6 +7,7 @@
 #include <cstring>
 
 #include "base/log.h"
+#include "ledger/directory.h"
 #include "programs/assentd/daemon.h"
 #include "programs/assentd/quarantine.h"
 
@@ -48,6 +49,12 @@ void Daemon::retire_group(const std::string& name, const std::string& record) {
         request_retirement(env_, options_.state_dir + "/" + name, record);
     });
     open_group(name);
+}
+
+std::unique_ptr<HostedGroup> Daemon::open_group_files(const HostedGroupOptions& options) {
+    if (const auto fault = ledger::make_durable_directory(env_, options.state_dir, 0750))
+        throw Failure(fault->text + ". Check the disk and the owner of the state directory");
+    return std::make_unique<HostedGroup>(loop_, env_, options);
 }
 
 void Daemon::start_group(const std::string& name, std::unique_ptr<HostedGroup> group) {
@@ -95,7 +102,7 @@ void Daemon::load_group(const std::string& name, uint64_t attempt) {
     group_thread_.submit(attempt, [=, this, options = make_group_options(*config)] {
         std::string error;
         try {
-            *group = std::make_unique<HostedGroup>(loop_, env_, options);
+            *group = open_group_files(options);
         } catch (const Failure& failure) {
             error = failure.what();
         }

@@ -24,7 +24,6 @@
 #include "programs/assentd/arbiter_connections.h"
 #include "programs/assentd/quarantine.h"
 #include "ledger/advice.h"
-#include "ledger/directory.h"
 
 namespace assent {
 
@@ -140,9 +139,6 @@ class InvariantChecker : public StepObserver {
 
 HostedGroup::HostedGroup(Loop& loop, ledger::Env& env, const HostedGroupOptions& options)
     : loop_(loop), env_(env), options_(options) {
-    if (const ledger::MaybeFault fault =
-            ledger::make_durable_directory(env, options_.state_dir, 0750))
-        throw Failure(fault->text + ". Check the disk and the owner of the state directory");
     ledger::LedgerOptions ledger_options;
     ledger_options.dir = options_.state_dir;
     ledger_options.segment_bytes = options_.ledger_segment_bytes;

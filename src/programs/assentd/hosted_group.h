@@ -21,7 +21,7 @@ namespace assent {
 
 struct HostedGroupOptions {
     std::string name;
-    // The group's own directory, which is created if necessary.
+    // The group's own directory, which must exist.
     std::string state_dir;
     // True if the application is a separate process.
     bool attached = false;

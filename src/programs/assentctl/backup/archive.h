@@ -1,5 +1,5 @@
-// Writes and reads backups, which are tar files. See doc/reference/snapshot-format.md. All functions
-// block, and throw Failure on errors.
+// Writes and reads backups, which are tar files. See doc/reference/snapshot-format.md. All
+// functions block, and throw Failure on errors.
 #pragma once
 
 #include <filesystem>
