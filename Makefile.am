@@ -31,7 +31,8 @@ $(if $(and $(filter $(recursive_goals),$(MAKECMDGOALS)),$(word 2,$(MAKECMDGOALS)
 # ---- Protocol buffers. protoc generates proto/NAME.pb.cc and proto/NAME.pb.h in the build
 # directory from proto/NAME.proto.
 protos = proto/arbiter.proto proto/arbiterd.proto proto/client.proto proto/entry.proto \
-	proto/host.proto proto/kv.proto proto/machine.proto proto/peer.proto proto/restore.proto
+	proto/host.proto proto/kv.proto proto/machine.proto proto/peer.proto proto/restore.proto \
+	proto/setup.proto
 etcd_protos = proto/etcd.proto proto/etcd_store.proto
 all_protos = $(protos) $(etcd_protos)
 generated = $(all_protos:.proto=.pb.cc) $(all_protos:.proto=.pb.h)
@@ -216,13 +217,16 @@ nemesis-claims: all
 # DEBIAN13 each name a commit or a directory of .deb files. LIMIT is the maximum time that a request
 # may take.
 #   make check-upgrade [FROM=COMMIT] [TO=HEAD] [DEBIAN13=HEAD|no] [LIMIT=SECONDS]
-#   make check-readme [TO=HEAD]
+#   make check-readme check-operations [TO=HEAD]
 check-upgrade:
 	$(top_srcdir)/tests/package/upgrade $(FROM:%=--from %) $(TO:%=--to %) \
 	    $(DEBIAN13:%=--debian13 %) $(LIMIT:%=--limit %)
 check-readme:
 	$(top_srcdir)/tests/package/readme $(TO)
-.PHONY: check-readme check-upgrade
+check-operations:
+	$(top_srcdir)/tests/package/operations $(TO)
+EXTRA_DIST += tests/package/lab tests/package/operations
+.PHONY: check-operations check-readme check-upgrade
 
 # Tests the procedures in doc/how-to/pcs.md with the real pcs and crmsh:
 #   make check-cluster-tools [TO=HEAD] [WORDS="pcs existing crmsh"]
@@ -286,14 +290,14 @@ clean-local:
 init_substitute = $(AM_V_GEN)$(MKDIR_P) init && $(SED) -e 's,[@]sbindir[@],$(sbindir),g' -e \
 	's,[@]bindir[@],$(bindir),g' -e 's,[@]sysconfdir[@],$(sysconfdir),g' $< >$@
 init_templates = init/assent-arbiterd.service.in init/assent-exporter.service.in \
-	init/assent-backup.service.in \
+	init/assent-agent.service.in init/assent-backup.service.in \
 	init/assent-report.service.in init/assentd.service.in init/assentd.sysv.in
 EXTRA_DIST += $(init_templates) init/assentd.default init/assent.sysusers init/assent.tmpfiles \
 	init/assent.uidgid init/assent-arbiterd.default init/assent-arbiter.sysusers \
 	init/assent-arbiter.tmpfiles init/assent-exporter.default init/assent-exporter.sysusers \
 	init/corosync-qdevice.conf
 CLEANFILES += init/assent-arbiterd.service init/assent-exporter.service init/assent-report.service \
-	init/assent-backup.service \
+	init/assent-agent.service init/assent-backup.service \
 	init/assentd.service init/assentd.sysv
 
 init/%.service: $(top_srcdir)/init/%.service.in Makefile
@@ -303,6 +307,7 @@ init/assentd.sysv: $(top_srcdir)/init/assentd.sysv.in Makefile
 
 if WITH_SYSTEMD
 nodist_systemdsystemunit_DATA = init/assent-arbiterd.service init/assent-exporter.service \
+	init/assent-agent.service \
 	init/assentd.service init/assent-backup.service init/assent-report.service
 dist_systemdsystemunit_DATA = init/assent-backup.timer init/assent-report.timer
 if WITH_ETCD

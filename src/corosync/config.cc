@@ -273,6 +273,13 @@ const KeyRules<GroupConfig>& group_key_rules() {
         {"admin", client_list_rule(&GroupConfig::admin)},
         {"priority", {"a number from 0 to 1000", parse_priority}},
         {"digest_every", {"a number from 0 to 1000000000", parse_digest_interval}},
+        // group_generation() reads this value, because it outlives its group.
+        {"generation",
+         {"a number from 0 to 1000000000",
+          [](GroupConfig&, const std::string& text) {
+              const auto value = parse_number(text);
+              return value && *value <= 1'000'000'000;
+          }}},
     };
     return all;
 }
@@ -318,8 +325,11 @@ class ConfigParser {
             return parse_value(key, group_key_rules(), group_key, value, *group);
         GroupConfig unused;
         // This is only a warning, because corosync keeps a removed section until it restarts.
-        if (group_key_rules().contains(group_key) && is_valid_group_name(name))
+        if (group_key_rules().contains(group_key) && is_valid_group_name(name) &&
+            group_key != "generation")
             warn_about_unlisted_group(name);
+        else if (group_key == "generation" && !is_valid_group_name(name))
+            report_unknown_key(key, daemon_key_rules(), key);
         else
             parse_value(key, group_key_rules(), group_key, value, unused);
     }

@@ -7,6 +7,7 @@
 
 #include <algorithm>
 #include <cerrno>
+#include <cstdlib>
 #include <cstring>
 #include <iterator>
 
@@ -121,6 +122,11 @@ std::string format_assent_conf(const Section& settings) {
     for (const auto& [group, lines] : lines_by_group)
         text += fmt::format("    {} {{\n{}    }}\n", group, lines);
     return "assent {\n" + text + "}\n";
+}
+
+uint32_t group_generation(const Section& settings, const std::string& group) {
+    const auto found = settings.find(group + ".generation");
+    return found == settings.end() ? 0 : uint32_t(std::strtoul(found->second.c_str(), nullptr, 10));
 }
 
 bool overrides_defaults(const Section& settings) {

@@ -35,6 +35,9 @@ Section read_assent_conf(const std::string& path);
 // parse_config().
 std::string format_assent_conf(const Section& settings);
 
+// Returns the group's setting `generation`, which also applies to a group that is not listed, or 0.
+uint32_t group_generation(const Section& settings, const std::string& group);
+
 // Returns true if the settings are valid and override any default other than log_level. Losing any
 // other settings would not change how the cluster works.
 bool overrides_defaults(const Section& settings);

@@ -7,6 +7,7 @@ net_sources = \
 	src/net/client_session.h src/net/client_traffic.cc \
 	src/net/handshake.cc src/net/handshake.h \
 	src/net/keys.cc src/net/keys.h \
+	src/net/token_key.cc src/net/token_key.h \
 	src/net/peer_connections.cc src/net/peer_connections.h src/net/peer_connections_impl.h \
 	src/net/peer_connections_accepted.cc \
 	src/net/peer_connections_failback.cc \

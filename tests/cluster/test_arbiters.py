@@ -237,7 +237,9 @@ def test_arbiters_are_replaced_under_load():
         arbiters[4].ctl("remove", arbiters[4].status()["clusters"][0]["key"])
         with Load(cluster, clients=16, rate=50) as load:
             jobs.restore_arbiter(operator, arbiters[0])
-            jobs.move_arbiter(operator, arbiters[4], [arbiter.address for arbiter in arbiters[2:]])
+            for new in (3, 4):
+                addresses = [arbiter.address for arbiter in arbiters[new - 2 : new + 1]]
+                jobs.move_arbiter(operator, arbiters[new], addresses)
             arbiters.wait_agreed()
             master = cluster.wait_master()
             failed_at = master.daemon.kill()

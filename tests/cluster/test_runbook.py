@@ -101,7 +101,7 @@ def rotate_authkey_and_wait(operator):
 
 @pytest.mark.time_limit(180)
 def test_node_procedures_lose_no_writes():
-    """Under load, a third node is added, removed and added with another address. The node is
+    """Under load, a third node is added, removed and added again. The node is
     restarted and the authkey is rotated. Finally all nodes get new addresses.
     """
     with Cluster(realtime=False) as cluster:
@@ -110,11 +110,8 @@ def test_node_procedures_lose_no_writes():
         cluster.start([1, 2])
         with Load(cluster, clients=4, rate=20, nodes=[1, 2], patient=True) as load:
             jobs.add_node(operator, cluster[3], [1, 2, 3])
-            disks = cluster.wait_voters()
             jobs.remove_node(operator, cluster[3], [1, 2])
-            change_address(cluster, cluster[3], "10.77.0.33")
             jobs.add_node(operator, cluster[3], [1, 2, 3])
-            assert cluster.wait_voters() == disks, "the node did not keep its ledger"
             check_restarts(operator, load, cluster[3])
             rotate_authkey_and_wait(operator)
             # The restarted node can rejoin only if the other nodes use the new key.
@@ -142,10 +139,7 @@ def check_restarts_with_device(size, quorum, arbiter_votes=""):
         realtime=False,
     ) as cluster, Arbiters(cluster, 1) as arbiters:
         operator = Operator(cluster)
-        [install_key] = operator.steps("Two nodes", 1)
-        operator.names["third"] = arbiters[0]
-        operator.systemctl(arbiters[0], "start", "assent-arbiterd")
-        install_key(cluster.start())
+        arbiters.start(cluster.start())
         arbiters.wait_agreed()
         with Load(cluster, clients=size, rate=20, patient=True) as load:
             check_restarts(operator, load, cluster[1])

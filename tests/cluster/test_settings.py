@@ -74,7 +74,7 @@ def test_migration_to_assent_conf_needs_no_restart():
     with Cluster(2, assent="groups: kv,jobs\nkv {\n    read: nobody,games\n}") as cluster:
         node1, node2 = cluster
         operator = Operator(cluster)
-        create_file, reload_corosync = operator.steps("Move the settings to assent.conf", 2)
+        (create_file,) = operator.steps("The settings are lost", 1)
         node2.write_conf(node2.read_conf().replace(",", " "))
         cluster.start()
         wait_group(node1, "jobs")
@@ -90,7 +90,7 @@ def test_migration_to_assent_conf_needs_no_restart():
         wait_findings(node2, "conf-not-portable")
         create_file(node2)
         cluster.write_conf(assent="")
-        reload_corosync(node1)
+        node1.reload_corosync()
         for host in cluster:
             wait_problem(host)
             wait_findings(host)
@@ -161,7 +161,6 @@ def test_start_is_refused_if_groups_are_missing():
         host = cluster[1]
         operator = Operator(cluster)
         (restore,) = operator.steps("The settings are lost", 1)
-        (remove_group,) = operator.steps("Remove a group", 1)
         cluster.start_corosync()
         host.daemon.start()
         wait_group(host, "etcd")
@@ -182,7 +181,8 @@ def test_start_is_refused_if_groups_are_missing():
         write_assent_conf(host, "groups: etcd")
         assert host.daemon.stop(30) == 0
         check_start_is_refused(host, "settings: /var/lib/assent/jobs.")
-        remove_group(host)
+        os.rename(f"{host.state_directory}/jobs", f"{host.state_directory}/jobs.removed")
+        host.daemon.start()
         wait_group(host, "etcd")
         assert host.ctl("get", "k", group="etcd").json["value"] == "v"
 

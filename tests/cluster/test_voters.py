@@ -53,12 +53,14 @@ def test_replacement_host_becomes_voter():
     with Cluster() as cluster:
         cluster.start()
         before = cluster.wait_voters()
+        operator = Operator(cluster)
+        jobs.adopt_cluster(operator)
         with Load(cluster, nodes=[1, 2], patient=True) as load:
             new = cluster[3]
             for process in (new.daemon, new.corosync):
                 process.kill()
             load.wait_confirmed(time.monotonic())
-            jobs.replace_node(Operator(cluster), new)
+            jobs.replace_node(operator, new)
             after = cluster.wait_voters()
             assert after[3] != before[3] and after[1] == before[1], (before, after)
             load.wait_confirmed(time.monotonic())

@@ -20,6 +20,7 @@ fuzz_programs = \
 	tests/fuzz/fuzz_records \
 	tests/fuzz/fuzz_requests \
 	tests/fuzz/fuzz_restore \
+	tests/fuzz/fuzz_setup \
 	tests/fuzz/fuzz_snapshot
 if WITH_ETCD
 fuzz_programs += tests/fuzz/fuzz_etcd_http tests/fuzz/fuzz_etcd_store
@@ -178,6 +179,12 @@ tests_fuzz_fuzz_restore_SOURCES = tests/fuzz/fuzz_restore.cc src/group/restore/a
 tests_fuzz_fuzz_restore_CPPFLAGS = $(fuzz_cppflags)
 tests_fuzz_fuzz_restore_LDFLAGS = $(fuzz_ldflags)
 tests_fuzz_fuzz_restore_LDADD = $(src_programs_assentctl_assentctl_LDADD)
+
+tests_fuzz_fuzz_setup_SOURCES = tests/fuzz/fuzz_setup.cc
+tests_fuzz_fuzz_setup_CPPFLAGS = $(fuzz_cppflags)
+tests_fuzz_fuzz_setup_LDFLAGS = $(fuzz_ldflags)
+tests_fuzz_fuzz_setup_LDADD = src/programs/assentctl/libassent_setup.a \
+	$(src_programs_assentctl_assentctl_LDADD)
 
 tests_fuzz_fuzz_snapshot_SOURCES = tests/fuzz/fuzz_snapshot.cc \
 	src/programs/assentctl/snapshot_file.cc

@@ -18,6 +18,7 @@
 #include "proto/client.pb.h"
 #include "proto/kv.pb.h"
 #include "proto/peer.pb.h"
+#include "proto/setup.pb.h"
 #include "wire/arbiter_codec.h"
 #include "wire/entry_codec.h"
 #include "wire/message_codec.h"
@@ -530,6 +531,23 @@ void arbiter_seeds(Seeds& seeds) {
                 wire::encode(wire::ArbiterResponseFrame{7, false, {}, "no room"})})};
 }
 
+void setup_seeds(Seeds& seeds) {
+    pb::SetupReply reply;
+    pb::GroupChange& group = *reply.add_changes()->mutable_group();
+    group.set_name("jobs");
+    group.set_generation(1);
+    group.add_settings("application=attached");
+    pb::NodeChange& node = *reply.add_changes()->mutable_node();
+    node.set_id(2);
+    node.set_name("beta");
+    node.add_addresses("192.0.2.2");
+    reply.add_changes()->mutable_arbiters()->add_addresses("third:5409");
+    reply.add_files()->set_contents(
+        "nodelist {\nnode {\nnodeid: 3\nring1_addr: a\n}\n}\nquorum {\n}\n");
+    seeds["fuzz_setup"] = {reply.SerializeAsString(), "join-1:" + std::string(32, 'a') + "@alpha",
+                           R"({"group":"kv","node":1,"cluster_id":"","can_write":true})"};
+}
+
 // See fuzz_machine.cc for the meaning of the byte that precedes each piece.
 void machine_seeds(Seeds& seeds) {
     using namespace std::string_literals;
@@ -565,6 +583,7 @@ int main(int argc, char** argv) {
     etcd_store_seeds(seeds);
     arbiter_seeds(seeds);
     machine_seeds(seeds);
+    setup_seeds(seeds);
     for (const auto& [target, inputs] : seeds) {
         const std::filesystem::path directory = std::filesystem::path(argv[1]) / target;
         std::filesystem::create_directories(directory);

@@ -21,6 +21,7 @@ sys.path.insert(0, os.path.join(HERE, "../cluster"))
 from assentcluster import TimedOut, wait_for
 from assentcluster.namespace import Namespaces
 from assentcluster.process import Process
+from assentcluster.runbook import Clipboard
 from assentcluster.switch import Switch
 
 # Each systemd gets its own control group, because the instances would otherwise stop each other's
@@ -44,6 +45,7 @@ ENVIRONMENT = [
     "HOME=/root",
     "DEBIAN_FRONTEND=noninteractive",
 ]
+CLIPBOARD = Clipboard()
 
 
 def prepare(*arguments):
@@ -91,6 +93,31 @@ def offer(root, name, directory, names):
         shutil.copy(package(directory, package_name), destination)
 
 
+def prepare_operations_root():
+    """Returns a root directory with the dependencies of all packages, and an enabled corosync."""
+    return prepare(
+        *"""root bookworm operations adduser corosync curl etcd-client man-db nftables openssl
+        procps libfmt9 libjemalloc2 libmicrohttpd12 libnghttp2-14 libprotobuf32 libprotobuf-lite32
+        libpugixml1v5 librocksdb7.8 libsodium23""".split()
+    )
+
+
+def install_build(host, directory, names):
+    """Installs packages from `directory`, or the tree of `make install DESTDIR=directory`."""
+    if os.path.isdir(f"{directory}/usr"):
+        host.namespaces.run(
+            ["sh", "-ec", 'tar -C "$0" -c etc lib usr | tar -C "$1" -x --keep-directory-symlink']
+            + [directory, host.root],
+            timeout=120,
+        )
+        host.run("ldconfig; systemd-sysusers; systemctl daemon-reload")
+        if "assent-arbiter" in names:
+            host.run("systemctl enable --now assent-arbiterd")
+    else:
+        offer(host.path(""), "new", directory, names)
+        host.run("dpkg --force-unsafe-io --install /packages/new/*.deb")
+
+
 class Host:
     def __init__(self, name, address, root, directory, switch):
         self.name = name
@@ -101,8 +128,8 @@ class Host:
         with open("/proc/self/cgroup") as groups:
             own_cgroup = next(line[3:].strip() for line in groups if line.startswith("0::"))
         self._cgroup = f"/sys/fs/cgroup{own_cgroup}/{os.path.basename(directory)}-{name}"
-        self._root = f"{directory}/{name}/root"
-        self._init = None
+        self.root = f"{directory}/{name}/root"
+        self.init_pid = None
         self.log = f"{directory}/{name}.log"
         self.namespaces = Namespaces(
             PREPARE.format(root=root, directory=f"{directory}/{name}", cgroup=self._cgroup),
@@ -114,12 +141,12 @@ class Host:
         )
         self.write("/etc/hostname", name + "\n")
         self._container = Process(
-            name, self.namespaces, ["sh", "-c", BOOT, self._cgroup, name, self._root], self.log
+            name, self.namespaces, ["sh", "-c", BOOT, self._cgroup, name, self.root], self.log
         )
 
     def path(self, host_path):
         """Converts a path on the host into a path that this process can open."""
-        return self.namespaces.path(self._root + host_path)
+        return self.namespaces.path(self.root + host_path)
 
     def write(self, host_path, text):
         with open(self.path(host_path), "w") as file:
@@ -151,7 +178,7 @@ class Host:
             with open(
                 self.namespaces.path(f"{self._cgroup}/payload/init.scope/cgroup.procs")
             ) as procs:
-                self._init = procs.read().split()[0]
+                self.init_pid = procs.read().split()[0]
             return self.run("systemctl is-system-running --wait", check=False).stdout.strip() in (
                 "running",
                 "degraded",
@@ -167,12 +194,16 @@ class Host:
         self.boot()
 
     def run(self, command, check=True, timeout=600, input=""):
-        """Runs a shell command as root, waits for it, and logs the command and its output."""
+        """Runs a shell command as root, waits for it, and logs the command and its output.
+
+        The word TOKEN stands for the token that any host has printed last.
+        """
+        command = CLIPBOARD.paste_into(command)
         result = subprocess.run(
             [
                 "nsenter",
                 "-t",
-                self._init,
+                self.init_pid,
                 "-m",
                 "-u",
                 "-i",
@@ -190,6 +221,7 @@ class Host:
             text=True,
             timeout=timeout,
         )
+        CLIPBOARD.copy_from(result.stdout)
         transcript = f"{self.name}# {command}\n{result.stdout}{result.stderr}"
         with open(self.log, "a") as log:
             log.write(transcript)
@@ -201,7 +233,7 @@ class Host:
         return json.loads(self.run(f"assentctl -o json {arguments}", check=False).stdout)
 
     def log_journal(self):
-        if self._init and self._container.alive:
+        if self.init_pid and self._container.alive:
             self.run("journalctl --no-pager -o short-precise", check=False)
 
     def _remove_cgroup(self, *find_options):

@@ -6,9 +6,10 @@ EXTRA_tests_unit_test_ctl_SOURCES = tests/unit/test_ctl_call.cc tests/unit/test_
 	tests/unit/test_ctl_ledger.cc tests/unit/test_ctl_snapshot.cc tests/unit/ctl_support.h \
 	tests/unit/ctl_check_support.h \
 	tests/unit/test_ctl_quorum_findings.cc \
+	tests/unit/test_ctl_setup.cc \
 	tests/unit/test_ctl_config_findings.cc \
 	tests/unit/test_ctl_daemon_findings.cc
-tests_unit_test_ctl_LDADD = src/programs/assentctl/libassent_ctl.a \
+tests_unit_test_ctl_LDADD = $(ctl_libs) \
 	src/programs/assentctl/libassent_options.a src/corosync/libassent_cmap.a \
 	src/libassent/libassent_client.la src/ledger/libassent_ledger.a \
 	src/kv/libassent_kvrequests.a src/kv/libassent_kvmachine.a \

@@ -6,6 +6,7 @@
 #include <atomic>
 
 #include "programs/arbiterd/record_store.h"
+#include "programs/arbiterd/tokens.h"
 #include "arbiter_support.h"
 #include "../support/memory_env.h"
 
@@ -199,6 +200,15 @@ TEST_F(ArbiterStore, FailedSyncIsFatal) {
     store_->poll_writer();
     store_->flush();
     EXPECT_LT(store_->durable_batch(), batch);
+}
+
+TEST(ArbiterTokens, ExpireAndAreBounded) {
+    Tokens tokens;
+    const net::TlsKey key = tokens.issue(0);
+    EXPECT_EQ(tokens.find_secret(key.identity, Tokens::kLifetimeUs - 1), key.secret);
+    EXPECT_FALSE(tokens.find_secret(key.identity, Tokens::kLifetimeUs));
+    for (size_t i = 0; i < Tokens::kMaxTokens; ++i) tokens.issue(0);
+    EXPECT_FALSE(tokens.find_secret(key.identity, 0));
 }
 
 TEST_F(ArbiterStore, LocksStateDirectory) {

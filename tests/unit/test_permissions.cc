@@ -119,6 +119,21 @@ TEST(GroupPermissions, FollowsChangedSettings) {
     EXPECT_FALSE(before.is_reduced_by(after, local_session(0)));
 }
 
+TEST(GroupPermissions, NewGroupAdmitsOnlyAdministratorsAndRemovalClosesNoOtherSession) {
+    std::vector<std::string> warnings;
+    std::vector<GroupConfig> groups(1);
+    groups[0].name = "old";
+    groups[0].read = {"*"};
+    const Permissions original(groups, warnings);
+    Permissions changed = original;
+    for (const char* group : {"new", "old"}) {
+        changed.reset_group(group);
+        EXPECT_EQ(changed.permission_of(local_session(kUnlistedUid), group), Permission::none);
+        EXPECT_EQ(changed.permission_of(local_session(0), group), Permission::admin);
+    }
+    EXPECT_FALSE(changed.is_reduced_by(original, local_session(0)));
+}
+
 TEST(GroupPermissions, MapsRequestsToRequiredPermissions) {
     pb::Request permissions;
     permissions.mutable_read();

@@ -31,6 +31,7 @@ constexpr const char* kCommandsHelp =
     "Commands:\n"
     "  status          show the clusters, their in-sync sets, and the effect of stopping the "
     "arbiter\n"
+    "  token           print a token with which 'assentctl arbiter add' adds one cluster\n"
     "  add -           add a cluster; reads the output of 'assentctl arbiter key' from standard "
     "input\n"
     "  remove CLUSTER  remove the cluster whose key starts with CLUSTER, as shown by status";
@@ -78,6 +79,8 @@ pb::ArbiterControl build_request(const std::vector<std::string>& command) {
     pb::ArbiterControl request;
     if (command == std::vector<std::string>{"status"}) {
         request.set_status(true);
+    } else if (command == std::vector<std::string>{"token"}) {
+        request.set_token(true);
     } else if (command == std::vector<std::string>{"add", "-"}) {
         std::string line;
         if (!std::getline(std::cin, line) || line.empty())
@@ -159,6 +162,8 @@ int run(int argc, char** argv) {
     if (reply.has_status())
         text = arguments.json ? status_json(reply.status())
                               : status_text(reply.status(), wall_now_ms());
+    else if (request.token())
+        text = reply.token() + "\n";
     else if (request.what_case() == pb::ArbiterControl::kAdd)
         text = fmt::format("added: {}\n", display_name(reply.cluster().cluster()));
     else

@@ -9,6 +9,7 @@
 #include "base/clock.h"
 #include "base/log.h"
 #include "base/version.h"
+#include "net/token_key.h"
 
 namespace assent::arbiter {
 
@@ -104,7 +105,10 @@ pb::ArbiterControlReply ControlServer::execute_request(const pb::ArbiterControl&
     if (!request.add().empty()) return add_cluster(request.add());
     if (!request.remove().empty()) return remove_cluster(request.remove());
     pb::ArbiterControlReply reply;
-    fill_status(reply.mutable_status());
+    if (request.token())
+        reply.set_token(net::format_key_line(server_.tokens().issue(raw_now_us())));
+    else
+        fill_status(reply.mutable_status());
     return reply;
 }
 

@@ -6,6 +6,7 @@ arbiter_sources = \
 	src/programs/arbiterd/record_file.cc src/programs/arbiterd/record_file.h \
 	src/programs/arbiterd/server.cc src/programs/arbiterd/server.h \
 	src/programs/arbiterd/record_store.cc src/programs/arbiterd/record_store.h \
+	src/programs/arbiterd/tokens.cc src/programs/arbiterd/tokens.h \
 	src/programs/arbiterd/writer.cc src/programs/arbiterd/writer.h
 if SINGLE_FILES
 src_programs_arbiterd_libassent_arbiter_a_SOURCES = $(arbiter_sources)

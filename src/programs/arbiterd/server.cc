@@ -10,6 +10,7 @@
 #include "base/log.h"
 #include "base/version.h"
 #include "net/tcp.h"
+#include "programs/arbiterd/control_server.h"
 #include "proto/arbiter.pb.h"
 
 namespace assent::arbiter {
@@ -115,8 +116,9 @@ void Server::accept(Fd socket, const net::Address& from) {
             update_accept_throttling();
             return cluster->key.secret;
         }
+        if (auto secret = tokens_.find_secret(identity, raw_now_us())) return secret;
         log_refused(from.with_port(0).text(),
-                    "unknown key; add the cluster with 'assent-arbiterctl add -'");
+                    "unknown key; add the cluster with 'assentctl arbiter add' and a new token");
         return std::nullopt;
     };
     if (!stream->start_tls(find)) close_connection(id, "cannot start TLS");
@@ -198,8 +200,26 @@ void Server::handle_frame(Id id, std::string_view frame) {
     Connection& connection = *found->second;
     if (challengers_.contains(id))
         return close_connection(id, "the node sent a request before it was admitted");
+    if (!connection.cluster && tokens_.find_secret(connection.stream->identity(), raw_now_us()))
+        return handle_cluster_key(id, connection, frame);
     connection.cluster ? handle_request(id, connection, frame)
                        : handle_hello(id, connection, frame);
+}
+
+// The holder of a token sends its cluster's key line, and receives an error message, or "ok" once
+// the key is durable. The connection is never admitted, so the handshake timeout closes it.
+void Server::handle_cluster_key(Id id, Connection& connection, std::string_view frame) {
+    if (connection.pending_requests++) return close_connection(id, "the peer sent a second key");
+    const Result<net::TlsKey> key = parse_key_line(std::string(frame));
+    if (!key) return send_response(id, key.error());
+    if (!tokens_.redeem(connection.stream->identity(), *key))
+        return send_response(id, "another cluster has already used the token. Create a new one");
+    if (const auto cluster = store_.add(*key); !cluster) return send_response(id, cluster.error());
+    ASSENT_NOTICE("added the cluster with key {} from {}", key->identity,
+                  connection.remote_address);
+    if (store_.latest_batch() <= store_.durable_batch()) return send_response(id, "ok");
+    connection.deferred.push_back({store_.latest_batch(), "ok"});
+    awaiting_disk_.insert(id);
 }
 
 void Server::handle_hello(Id id, Connection& connection, std::string_view frame) {

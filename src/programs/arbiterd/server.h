@@ -13,6 +13,7 @@
 #include <vector>
 
 #include "programs/arbiterd/record_store.h"
+#include "programs/arbiterd/tokens.h"
 #include "base/loop.h"
 #include "net/listener.h"
 #include "net/stream.h"
@@ -65,6 +66,7 @@ class Server {
     Server& operator=(const Server&) = delete;
 
     uint16_t port() const { return listener_->port(); }
+    Tokens& tokens() { return tokens_; }
     // Returns the nodes of the cluster that are currently connected.
     std::vector<Node> nodes(const ClusterRecord& cluster) const;
     // Returns the IP addresses of recently refused clones of the cluster.
@@ -91,6 +93,7 @@ class Server {
     void accept(Fd socket, const net::Address& from);
     void handle_frame(Id id, std::string_view frame);
     void handle_hello(Id id, Connection& connection, std::string_view frame);
+    void handle_cluster_key(Id id, Connection& connection, std::string_view frame);
     void admit(Id id);
     void admit_challengers();
     void record_clone_attempt(const ClusterRecord& cluster);
@@ -114,6 +117,7 @@ class Server {
     Loop& loop_;
     RecordStore& store_;
     const ServerLimits limits_;
+    Tokens tokens_;
     Id last_connection_id_ = 0;
     std::unordered_map<Id, std::unique_ptr<Connection>> connections_;
     // The connections that have not presented a known key.

@@ -49,13 +49,41 @@ nodist_src_programs_assentctl_libassent_ctl_a_SOURCES = \
 EXTRA_src_programs_assentctl_libassent_ctl_a_SOURCES = $(ctl_sources)
 endif
 
+noinst_LIBRARIES += src/programs/assentctl/libassent_setup.a
+src_programs_assentctl_libassent_setup_a_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS)
+setup_sources = \
+	src/programs/assentctl/setup/agent.cc src/programs/assentctl/setup/agent.h \
+	src/programs/assentctl/setup/arbiter_commands.cc \
+	src/programs/assentctl/setup/changes.cc src/programs/assentctl/setup/changes.h \
+	src/programs/assentctl/setup/commands.cc src/programs/assentctl/setup/commands.h \
+	src/programs/assentctl/setup/connection.cc src/programs/assentctl/setup/connection.h \
+	src/programs/assentctl/setup/create.cc \
+	src/programs/assentctl/setup/group_commands.cc src/programs/assentctl/setup/group_commands.h \
+	src/programs/assentctl/setup/installation.cc src/programs/assentctl/setup/installation.h \
+	src/programs/assentctl/setup/local_daemon.cc src/programs/assentctl/setup/local_daemon.h \
+	src/programs/assentctl/setup/node_commands.cc \
+	src/programs/assentctl/setup/peers.cc src/programs/assentctl/setup/peers.h \
+	src/programs/assentctl/setup/state.cc src/programs/assentctl/setup/state.h \
+	src/programs/assentctl/setup/system.cc src/programs/assentctl/setup/system.h
+if SINGLE_FILES
+src_programs_assentctl_libassent_setup_a_SOURCES = $(setup_sources)
+else
+nodist_src_programs_assentctl_libassent_setup_a_SOURCES = \
+	src/programs/assentctl/libassent_setup_a.parts.cc
+EXTRA_src_programs_assentctl_libassent_setup_a_SOURCES = $(setup_sources)
+endif
+# Each of the two libraries calls the other.
+ctl_libs = src/programs/assentctl/libassent_ctl.a src/programs/assentctl/libassent_setup.a \
+	./src/programs/assentctl/libassent_ctl.a
+
 # The option parsers of assentctl and assent-bench are compiled together, because CLI11 takes longer
 # to compile than the rest of both programs.
 noinst_LIBRARIES += src/programs/assentctl/libassent_options.a
 options_sources = \
 	src/programs/bench/options.cc src/programs/bench/options.h \
 	src/programs/assentctl/completion.cc src/programs/assentctl/completion.h \
-	src/programs/assentctl/options.cc src/programs/assentctl/options.h
+	src/programs/assentctl/options.cc src/programs/assentctl/options.h \
+	src/programs/assentctl/setup_options.cc src/programs/assentctl/setup_options.h
 if SINGLE_FILES
 src_programs_assentctl_libassent_options_a_SOURCES = $(options_sources)
 else
@@ -74,7 +102,7 @@ src_programs_assentctl_assentctl_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS) \
 	-DPKGLIBEXECDIR='"$(pkglibexecdir)"'
 src_programs_assentctl_assentctl_SOURCES = src/programs/assentctl/main.cc
 src_programs_assentctl_assentctl_LDADD = \
-	src/programs/assentctl/libassent_ctl.a \
+	$(ctl_libs) \
 	src/programs/assentctl/libassent_options.a \
 	src/corosync/libassent_cmap.a \
 	src/libassent/libassent_client.la \

@@ -272,6 +272,7 @@ void OptionParser::add_cluster_commands() {
     arbiter->require_subcommand(1);
     add_subcommand(arbiter, Subcommand::arbiter_key, "key",
                    "print the secret key for 'assent-arbiterctl add -' on an arbiter's host");
+    add_setup_commands(app, *arbiter, options);
 
     add_conf_options(add_subcommand(
         Subcommand::check, "check",

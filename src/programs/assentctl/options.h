@@ -6,6 +6,8 @@
 #include <string>
 #include <vector>
 
+#include "programs/assentctl/setup_options.h"
+
 namespace assent::ctl {
 
 enum class Subcommand {
@@ -49,6 +51,7 @@ enum class Subcommand {
     lease_renew,
     lease_end,
     lease_list,
+    setup,
     try_cluster
 };
 enum class OutputFormat { text, json };
@@ -136,6 +139,7 @@ struct CommandLine {
     uint32_t nodes = 3;
     // The isolation mode that `try` passes to assent-try.
     std::string isolation = "auto";
+    SetupOptions setup;
 };
 
 // The result of parsing. If `should_run` is false, the caller prints `text` and exits with

@@ -23,6 +23,7 @@
 #include "programs/assentctl/daemon_access.h"
 #include "programs/assentctl/ledger.h"
 #include "programs/assentctl/report.h"
+#include "programs/assentctl/setup/commands.h"
 #include "programs/assentctl/snapshot.h"
 #include "programs/assentctl/watch.h"
 
@@ -211,7 +212,9 @@ int run_assentctl(int argc, char** argv, const char* libexec_directory) {
         const auto timeout = std::chrono::duration_cast<Clock::duration>(
             std::chrono::duration<double>(parsed.options.timeout_s));
         Invocation invocation{start_time, start_time + timeout, libexec_directory};
-        output = run_in_default_group(parsed.options, invocation);
+        output = parsed.options.subcommand == Subcommand::setup
+                     ? setup::run_setup(parsed.options)
+                     : run_in_default_group(parsed.options, invocation);
     } catch (const Failure& failure) {
         output = format_failure(to_exit_code(failure.exit_code()), failure.what(), parsed.options);
     }

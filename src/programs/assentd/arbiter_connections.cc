@@ -1,6 +1,7 @@
 #include "programs/assentd/arbiter_connections.h"
 
 #include "base/log.h"
+#include "net/token_key.h"
 
 namespace assent {
 
@@ -29,8 +30,7 @@ net::TlsKey arbiter_key(const std::string& key) {
 
 std::string arbiter_key_line(const std::string& key) {
     const net::TlsKey tls_key = arbiter_key(key);
-    return tls_key.identity.empty() ? std::string()
-                                    : tls_key.identity + ":" + to_hex(tls_key.secret);
+    return tls_key.identity.empty() ? std::string() : net::format_key_line(tls_key);
 }
 
 ArbiterConnections::ArbiterConnections(Loop& loop, NodeId self, std::string cluster_name,

@@ -125,6 +125,7 @@ void Daemon::open_groups() {
     guard_.pause();
     for (const GroupConfig& group : config_->groups)
         refuse_older_ledger(stored_state_.directory + "/" + group.name);
+    advance_generations();
     record_first_settings();
     net::PeerConnectionOptions connection;
     connection.node = cluster_->local;

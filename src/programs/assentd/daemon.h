@@ -54,6 +54,8 @@ class Daemon : private ports::Clients, private ports::Peers {
     Section select_settings(const Section& assent_conf_settings,
                             std::vector<std::string>& problems) const;
     void update_running_config(const DaemonConfig& new_config, std::vector<std::string>& problems);
+    void update_running_groups(const DaemonConfig& new_config);
+    void advance_generations();
     void record_first_settings();
     void check_config_files();
     std::vector<std::string> describe_config_files() const;

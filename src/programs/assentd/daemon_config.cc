@@ -132,9 +132,10 @@ Section Daemon::select_settings(const Section& assent_conf_settings,
     return settings;
 }
 
-// Applies the settings that need no restart: arbiters, log level and permissions.
+// Applies the settings that need no restart: groups, arbiters, log level and permissions.
 void Daemon::update_running_config(const DaemonConfig& new_config,
                                    std::vector<std::string>& problems) {
+    update_running_groups(new_config);
     const bool arbiters_changed = new_config.arbiters != config_->arbiters ||
                                   new_config.last_man_standing != config_->last_man_standing;
     config_->arbiters = new_config.arbiters;

@@ -9,6 +9,7 @@
 #include "base/log.h"
 #include "ledger/directory.h"
 #include "programs/assentd/daemon.h"
+#include "programs/assentd/generation.h"
 #include "programs/assentd/quarantine.h"
 
 namespace assent {
@@ -99,9 +100,11 @@ void Daemon::load_group(const std::string& name, uint64_t attempt) {
             log_long_error(explain_closed_group(name));
         loop_.timer_once(kRetryUs, [=, this] { load_group(name, attempt); });
     };
+    const uint32_t generation = group_generation(settings_, name);
     group_thread_.submit(attempt, [=, this, options = make_group_options(*config)] {
         std::string error;
         try {
+            advance_generation(env_, options.state_dir, generation);
             *group = open_group_files(options);
         } catch (const Failure& failure) {
             error = failure.what();
@@ -137,6 +140,53 @@ void Daemon::close_group_files(std::unique_ptr<HostedGroup> group,
         }
         return std::function<void()>([] {});
     });
+}
+
+// Completes the removals that happened while assentd was stopped, before any group is opened.
+void Daemon::advance_generations() {
+    for (const auto& [key, value] : settings_) {
+        if (!key.ends_with(".generation")) continue;
+        const std::string name = key.substr(0, key.find('.'));
+        advance_generation(env_, options_.state_dir + "/" + name,
+                           group_generation(settings_, name));
+    }
+    stored_state_.groups = read_stored_state(options_.state_dir).groups;
+}
+
+// Closes the groups whose generation has risen, and opens the new ones. A group that is missing
+// without a higher generation never reaches this function, because its settings count as lost.
+void Daemon::update_running_groups(const DaemonConfig& new_config) {
+    if (new_config.quorum_group != config_->quorum_group) return;
+    const Section previous = stored_state_.last_settings.value_or(Section());
+    std::map<std::string, GroupConfig> running;
+    for (const GroupConfig& group : config_->groups) {
+        const uint32_t generation = group_generation(settings_, group.name);
+        if (generation <= group_generation(previous, group.name)) {
+            running.emplace(group.name, group);
+            continue;
+        }
+        close_group(group.name, "the group was removed", [this, name = group.name, generation] {
+            advance_generation(env_, options_.state_dir + "/" + name, generation);
+        });
+        std::erase(stored_state_.groups, group.name);
+        permissions_changed_ = true;
+    }
+    // The default quota depends on the number of groups. Open ledgers keep theirs until a restart.
+    if (!previous.contains("ledger_quota_bytes") && !settings_.contains("ledger_quota_bytes"))
+        config_->ledger_quota_bytes = new_config.ledger_quota_bytes;
+    config_->groups.clear();
+    for (const GroupConfig& group : new_config.groups) {
+        const auto kept = running.extract(group.name);
+        config_->groups.push_back(kept ? kept.mapped() : group);
+        if (kept) continue;
+        std::erase(stored_state_.groups, group.name);
+        stored_state_.groups.push_back(group.name);
+        permissions_.reset_group(group.name);
+        open_group(group.name);
+        permissions_changed_ = true;
+    }
+    for (const auto& [name, group] : running) config_->groups.push_back(group);
+    std::sort(stored_state_.groups.begin(), stored_state_.groups.end());
 }
 
 std::string Daemon::explain_closed_group(const std::string& name) const {

@@ -10,6 +10,7 @@ daemon_sources = \
 	src/programs/assentd/guard.cc src/programs/assentd/guard.h \
 	src/programs/assentd/hosted_group.cc src/programs/assentd/hosted_group.h \
 	src/programs/assentd/host_reports.cc src/programs/assentd/host_reports.h \
+	src/programs/assentd/generation.cc src/programs/assentd/generation.h \
 	src/programs/assentd/lost_settings.cc src/programs/assentd/lost_settings.h \
 	src/programs/assentd/memfd_lease_page.cc src/programs/assentd/memfd_lease_page.h \
 	src/programs/assentd/memfd_progress_page.cc src/programs/assentd/memfd_progress_page.h \

@@ -41,7 +41,9 @@ std::string abandoned_directories(const Section& settings, const DaemonConfig& c
     for (const std::string& group : stored.groups) {
         const bool is_leftover =
             stored.last_settings && !has_group(last, group) && (is_explicit || has_all_ledgers);
-        if (has_group(config, group) || is_leftover) continue;
+        const bool is_removed = group_generation(settings, group) >
+                                group_generation(stored.last_settings.value_or(Section()), group);
+        if (has_group(config, group) || is_leftover || is_removed) continue;
         if (shown++ == kMaxShownDirectories) return text + " and others";
         text += (text.empty() ? "" : ", ") + stored.directory + "/" + group;
     }
@@ -113,7 +115,8 @@ std::string describe_lost_settings(const Section& settings, const StoredState& s
     if (const std::string found = abandoned_directories(settings, config, stored); !found.empty())
         return fmt::format(
             "found data for groups that are missing from the settings: {}. {}If you intend to "
-            "remove a group, stop assentd and rename the group's directory to GROUP.removed",
+            "remove a group, restore them and use 'assentctl group remove', or stop assentd and "
+            "rename the group's directory to GROUP.removed",
             found, advice_to_restore(stored));
     if (!stored.last_settings) return {};
     const Section& last = *stored.last_settings;

@@ -123,6 +123,10 @@ std::map<std::string, Permission> Permissions::permissions_by_group(
     return by_group;
 }
 
+void Permissions::reset_group(const std::string& group) {
+    groups_.try_emplace(group, groups_.begin()->second).first->second.keep_only_administrators();
+}
+
 Permission Permissions::highest_permission_of(const net::SessionInfo& session) const {
     Permission highest = Permission::none;
     for (const auto& [group, permissions] : groups_)
@@ -137,7 +141,8 @@ bool Permissions::has_additional_local_users() const {
 
 bool Permissions::is_reduced_by(const Permissions& updated, const net::SessionInfo& session) const {
     return std::any_of(groups_.begin(), groups_.end(), [&](const auto& group) {
-        return group.second.permission_of(session) > updated.permission_of(session, group.first);
+        return updated.groups_.contains(group.first) &&
+               group.second.permission_of(session) > updated.permission_of(session, group.first);
     });
 }
 

@@ -33,6 +33,7 @@ class GroupPermissions {
     Permission permission_of(const net::SessionInfo& session) const;
     // Returns true if a local user other than the built-in administrators has any permission.
     bool has_additional_local_users() const;
+    void keep_only_administrators() { grants_.resize(1); }
 
   private:
     struct Grant {
@@ -58,13 +59,17 @@ class Permissions {
     Permissions(const std::vector<GroupConfig>& groups, std::vector<std::string>& warnings);
 
     Permission permission_of(const net::SessionInfo& session, const std::string& group) const {
-        return groups_.at(group).permission_of(session);
+        const auto found = groups_.find(group);
+        return found == groups_.end() ? Permission::none : found->second.permission_of(session);
     }
+    // Admits only the built-in administrators to a new group, whose names are not resolved yet.
+    // There must already be a group.
+    void reset_group(const std::string& group);
     // Returns the session's permission for each group in which it has one.
     std::map<std::string, Permission> permissions_by_group(const net::SessionInfo& session) const;
     Permission highest_permission_of(const net::SessionInfo& session) const;
     bool has_additional_local_users() const;
-    // Returns true if `updated` gives the session a lower permission in any group.
+    // Returns true if `updated` gives the session a lower permission in any group that it has.
     bool is_reduced_by(const Permissions& updated, const net::SessionInfo& session) const;
 
   private:

@@ -27,6 +27,7 @@ logging {{
     timestamp: hires
 }}
 """
+OWNERSHIP_LINE = "# Managed by assentctl.\n"
 NODE = "    node {{\n        nodeid: {id}\n        name: node{id}\n{votes}{addresses}    }}\n"
 
 
@@ -47,6 +48,7 @@ def corosync_conf(
     votequorum=True,
     moved=None,
     replication=None,
+    is_managed=False,
 ):
     """Returns the text of a corosync.conf.
 
@@ -57,6 +59,7 @@ def corosync_conf(
     - `realtime`: whether corosync runs at real-time priority, as it does by default.
     - `token`: the token timeout in milliseconds. None keeps the defaults of all corosync timers.
     - `replication`: the replication mode, unless `assent` sets one. Default: $ASSENT_REPLICATION.
+    - `is_managed`: whether assentctl may edit the file. The settings are then in assent.conf.
     """
     replication = replication or os.environ.get("ASSENT_REPLICATION")
     if replication and "replication:" not in assent:
@@ -86,6 +89,8 @@ def corosync_conf(
         quorum=quorum_lines,
         realtime="yes" if realtime else "no",
     )
+    if is_managed:
+        return OWNERSHIP_LINE + text
     if assent:
         body = "".join(f"    {line}\n" for line in assent.strip().splitlines())
         text += f"assent {{\n{body}}}\n"

@@ -82,6 +82,8 @@ class Host:
             os.path.join(directory, "log/corosync.log"),
         )
         self._daemon = None
+        # The process of assent-agent.service, which Operator creates when that unit is enabled.
+        self.agent = None
 
     @property
     def daemon(self):
@@ -252,7 +254,9 @@ class Host:
         return votes[0] if votes else None
 
     def processes(self):
-        return [process for process in (self._daemon, self.corosync) if process is not None]
+        return [
+            process for process in (self.agent, self._daemon, self.corosync) if process is not None
+        ]
 
     def guards(self):
         """Returns the PIDs of the assentd-guard processes, which can outlive assentd briefly."""

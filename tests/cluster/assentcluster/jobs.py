@@ -5,9 +5,11 @@ Each function runs the commands of one section and performs the steps that are d
 
 import contextlib
 import os
+import re
 import secrets
 
 from .process import Process
+from .corosync_conf import OWNERSHIP_LINE
 from .wait import wait_for
 
 REMOTE = "client_port: 5408"
@@ -42,47 +44,58 @@ def restart(operator, host, unit):
     wait(host)
 
 
-def forget_configuration(operator, host):
-    """Deletes the host's configuration, so that it must be copied again as for a new machine."""
+def adopt_cluster(operator):
+    """Sets up the running nodes for the setup commands, as "Use an existing corosync cluster" in
+    install.md describes. Repeated calls do nothing.
+    """
+    if operator.cluster.conf.get("is_managed"):
+        return
+    first, *others = nodes = [host for host in operator.cluster if host.daemon.alive]
+    operator.run(first, "assentctl cluster create\n")
+    for host in others:
+        operator.run(first, "assentctl cluster token\n")
+        operator.run(host, "assentctl cluster join TOKEN\n")
+    for host in nodes:
+        conf = re.sub(r"^assent \{\n.*?^\}\n", "", host.read_conf(), flags=re.M | re.S)
+        host.write_conf(OWNERSHIP_LINE + conf)
+    operator.cluster.conf["is_managed"] = True
+
+
+def reinstall_host(operator, host):
+    """Stops a host's services, and deletes its configuration and data."""
     operator.use_private_etc()
-    host.run("sh", "-c", "rm -rf /etc/corosync/* /etc/assent/*")
+    operator.systemctl(host, "disable", "--now", "assent-agent", "assentd", "corosync")
+    host.run(
+        "sh", "-c", "rm -rf /etc/corosync/* /etc/assent/* /var/lib/assent/* /var/lib/corosync/*"
+    )
 
 
 def add_node(operator, new, nodes):
     """Adds the host `new`. `nodes` is the nodelist after the change."""
-    copy, reload, start, inspect = operator.steps("Add a node", 4)
-    old = operator.names["alpha"]
-    operator.cluster.write_conf(nodes=nodes)
-    forget_configuration(operator, new)
-    copy(new)
-    reload(old)
-    start(new)
+    create_token, join = operator.steps("Add a node", 2)
+    adopt_cluster(operator)
+    reinstall_host(operator, new)
+    create_token(operator.names["alpha"])
+    join(new)
     operator.cluster.wait_voters(nodes)
-    assert f"node{new.node}" in inspect(old)
 
 
 def remove_node(operator, removed, nodes):
     """Removes a host from the cluster. `nodes` is the nodelist after the change."""
-    reload, stop = operator.steps("Remove a node", 2)
-    remaining = operator.cluster[nodes[0]]
-    operator.cluster.write_conf(nodes=nodes)
-    reload(remaining)
-    wait_for(
-        lambda: removed.node
-        not in [entry["node"] for entry in remaining.ctl("members").json["voters"]],
-        30,
-        "the node to be removed from the voters",
-    )
+    remove, stop = operator.steps("Remove a node", 2)
+    adopt_cluster(operator)
+    remove(operator.cluster[nodes[0]], words={"gamma": f"node{removed.node} --yes"})
     stop(removed)
     operator.cluster.wait_voters(nodes)
 
 
 def replace_node(operator, host):
-    stop, start = operator.steps("Replace a node", 2)
-    stop(host)
-    forget_configuration(operator, host)
-    host.run("sh", "-c", "rm -r /var/lib/assent/* /var/lib/corosync/*")
-    start(host)
+    """Reinstalls `host` and joins it again. Call adopt_cluster() while all nodes are running."""
+    create_token, join = operator.steps("Replace a node", 2)
+    reinstall_host(operator, host)
+    operator.cluster.wait_master()
+    create_token(operator.names["alpha"])
+    join(host)
 
 
 def sessions_by_key(hosts):
@@ -140,21 +153,21 @@ def rotate_authkey(operator):
     assert alpha.run("cksum", "/etc/corosync/authkey").stdout != before
 
 
-def move_arbiter(operator, new, addresses, assent=""):
-    """Moves an arbiter to the host `new`.
+def add_arbiter(operator, arbiter):
+    create_token, add = operator.steps("Two nodes", 2)
+    create_token(arbiter)
+    return add(operator.names["alpha"], words={"third": arbiter.address})
 
-    `addresses` lists all arbiters after the move, and `assent` holds the other lines of the
-    `assent` section.
-    """
-    install, reload, _, _ = operator.steps("Move or restore an arbiter", 4)
-    cluster, node = operator.cluster, operator.names["alpha"]
-    operator.names["sixth"] = new
-    install(node)
-    cluster.assent = "\n".join(
-        [assent] + [f"arbiter_{n}: {address}" for n, address in enumerate(addresses, 1)]
-    )
-    cluster.write_conf(nodes=[voter["node"] for voter in node.status()["voters"]])
-    reload(node)
+
+def move_arbiter(operator, new, addresses):
+    """Moves an arbiter to the host `new`. `addresses` lists all arbiters after the move."""
+    create_token, _ = operator.steps("Two nodes", 2)
+    _, move = operator.steps("Move or restore an arbiter", 2)
+    adopt_cluster(operator)
+    node = operator.names["alpha"]
+    [old] = {entry["address"] for entry in node.status()["arbiters"]} - set(addresses)
+    create_token(new)
+    move(node, words={"sixth": new.address, "third": old})
 
     def has_moved():
         status = node.status()
@@ -166,16 +179,16 @@ def move_arbiter(operator, new, addresses, assent=""):
 
 
 def restore_arbiter(operator, arbiter):
-    _, _, wipe, install = operator.steps("Move or restore an arbiter", 4)
+    wipe, _ = operator.steps("Move or restore an arbiter", 2)
+    adopt_cluster(operator)
     node = operator.names["alpha"]
-    operator.names["third"] = arbiter
 
     def agreeing_ids():
         return {entry["id"] for entry in node.status()["arbiters"] if entry["agrees"]}
 
     before = agreeing_ids()
     wipe(arbiter)
-    install(node)
+    add_arbiter(operator, arbiter)
     wait_for(
         lambda: agreeing_ids() - before and len(agreeing_ids()) == len(before),
         30,

@@ -7,6 +7,7 @@ import shlex
 from .build import TOP
 from .databases import AS_POSTGRES, NAMES, Databases
 from .etcd import AGENT, Client, Server
+from .jobs import reinstall_host
 from .process import Process
 from .runbook import Operator, sections
 from .wait import wait_for
@@ -52,6 +53,7 @@ class Administrator(Operator):
         ]
 
     def systemctl(self, host, verb, *units):
+        units = [unit for unit in units if unit != "assent-etcd.socket"]
         lab_units = [unit for unit in units if unit in self.lab.units[host.node]]
         if set(units) - set(lab_units) - {"--now"}:
             super().systemctl(host, verb, *(unit for unit in units if unit not in lab_units))
@@ -139,13 +141,15 @@ class Lab(Databases):
     # Setup
 
     def install_store(self):
-        _, configure, start, introduce, *_ = self.administrator.steps("Install", 7)
+        _, create, join, create_token, add_arbiter, *_ = self.administrator.steps("Install", 8)
         self.on_etcd = False
         self.arbiter.daemon.start()
-        configure(self.cluster[1])
         for host in self.cluster:
-            start(host)
-        introduce(self.cluster[1])
+            reinstall_host(self.administrator, host)
+        create(self.cluster[1])
+        join(self.cluster[2])
+        create_token(self.arbiter)
+        add_arbiter(self.cluster[1])
 
     def install_etcd(self):
         self.on_etcd = True
@@ -154,7 +158,7 @@ class Lab(Databases):
         Client(self.cluster[1]).wait_ready()
 
     def install_patroni(self):
-        *_, configure, start, show = self.administrator.steps("Install", 7)
+        *_, configure, start, show = self.administrator.steps("Install", 8)
         configure(self.cluster[1])
         for host in self.cluster:
             start(host)

@@ -1,8 +1,8 @@
 """Runs the commands in doc/how-to/runbook.md on a test cluster, to keep the document correct.
 
 Code blocks marked `sh` are passed to bash unchanged. The hosts have neither systemd nor sshd, so
-`systemctl` is a shell function that forwards its arguments to this module, and `ssh` enters the
-other host's namespaces.
+`systemctl` is a script that forwards its arguments to this module, and `ssh` enters the other
+host's namespaces. The word TOKEN stands for the token that was printed last.
 """
 
 import os
@@ -15,6 +15,7 @@ import tempfile
 import time
 
 from .build import TOP
+from .process import Process
 from .wait import wait_for
 
 PATH = os.path.join(TOP, "doc/how-to/runbook.md")
@@ -27,10 +28,16 @@ trap 'echo >&{ask}' EXIT  # Signal the exit, because a daemon may keep the pipe 
 declare -A hosts=({hosts})
 ssh() {{ local pid=${{hosts[${{1#root@}}]}}; shift; \
 nsenter -t "$pid" --net --mount --uts sh -c "$*"; }}
-systemctl() {{ echo "$*" >&{ask}; read -r _ <&{answer}; }}
+export SYSTEMCTL_REQUESTS={ask} SYSTEMCTL_REPLIES={answer}
 sleep() {{ command sleep 0.1; }}
 cd /run
 """
+
+SYSTEMCTL = """#!/bin/bash
+if [ "$1" = cat ]; then [ "$2" != assent-etcd ] || [ -d /etc/assent-etcd ]; exit; fi
+echo "$*" >&"$SYSTEMCTL_REQUESTS" && read -r _ <&"$SYSTEMCTL_REPLIES"
+"""
+SETUP_COMMAND = r"assentctl .*\b(cluster|group|arbiter) (create|token|join|add|remove)\b"
 
 # Gives a host a private /etc that looks as if the packages were installed. The last mount switches
 # to it atomically, because a daemon may be reading corosync.conf.
@@ -38,7 +45,7 @@ PRIVATE_ETC_SCRIPT = f"""\
 mkdir -p /run/etc/upper /run/etc/work /run/etc/all
 cd /run/etc
 mount -t overlay overlay -o lowerdir=/etc,upperdir=upper,workdir=work all
-rm -rf all/assent
+rm -rf all/assent all/assent-etcd
 mkdir all/assent
 cp {shlex.quote(TOP)}/init/assentd.default all/default/assentd
 sed -i '/^assent:/d; $a assent:x:0:0::/:/usr/sbin/nologin' all/passwd
@@ -56,6 +63,21 @@ def sections(path=PATH):
     }
 
 
+class Clipboard:
+    """Carries a token from the output of one command to the word TOKEN in a later one."""
+
+    def __init__(self):
+        self.token = "TOKEN"
+
+    def copy_from(self, output):
+        if match := re.search(r"^(join|arbiter)-\w+:\S+$", output, flags=re.M):
+            self.token = match[0]
+        return output
+
+    def paste_into(self, commands):
+        return re.sub(r"\bTOKEN\b", self.token, commands)
+
+
 class Operator:
     """An operator with a root shell on each host. `names` maps the runbook's names to hosts."""
 
@@ -66,6 +88,11 @@ class Operator:
         self.other_units = {}
         self._has_private_etc = False
         self._has_backup_directory = False
+        self.clipboard = Clipboard()
+        self._programs = tempfile.mkdtemp(prefix="bin-", dir=cluster.directory)
+        with open(f"{self._programs}/systemctl", "w", encoding="ascii") as file:
+            file.write(SYSTEMCTL)
+            os.fchmod(file.fileno(), 0o755)
 
     def steps(self, title, count):
         """Returns one function per code block of a section. Each function takes the host to run on.
@@ -98,14 +125,17 @@ class Operator:
         self._has_backup_directory = True
         return directory
 
-    def run(self, host, commands, allowed=(), deadline=60, while_running=None):
+    def run(self, host, commands, allowed=(), deadline=60, while_running=None, words=None):
         """Runs shell commands on a host and returns their output.
 
         Each command must exit with 0 or with a code in `allowed`. `while_running()` is called after
-        the shell has started.
+        the shell has started. `words` maps placeholders in the commands to their replacements.
         """
+        for word, replacement in (words or {}).items():
+            commands = commands.replace(word, replacement)
+        commands = self.clipboard.paste_into(commands)
         # Protect the real /etc and /var/backups of the test machine.
-        if "/etc" in commands:
+        if "/etc" in commands or re.search(SETUP_COMMAND, commands):
             self.use_private_etc()
         if "/var/backups" in commands:
             self.backups()
@@ -125,7 +155,7 @@ class Operator:
                 stderr=output,
                 pass_fds=(ask, answer),
                 start_new_session=True,
-                env=dict(os.environ, PATH=host.build.search_path()),
+                env=dict(os.environ, PATH=f"{self._programs}:{host.build.search_path()}"),
             )
             os.close(ask)
             os.close(answer)
@@ -148,7 +178,7 @@ class Operator:
             f"on host {host.node}, exit {shell.returncode} (-9: timeout after {deadline} s):\n"
             f"{commands}--\n{printed[-3000:]}"
         )
-        return printed
+        return self.clipboard.copy_from(printed)
 
     def _serve(self, host, request_read_fd, reply_write_fd, end):
         """Handles the shell's `systemctl` calls until it exits. Returns False on a timeout."""
@@ -168,6 +198,11 @@ class Operator:
                 host.daemon.signal(signal.SIGHUP)
                 return
             verb = "start"
+        if "assent-agent" in units:
+            self._control_agent(host, verb)
+            units = tuple(unit for unit in units if unit != "assent-agent")
+            if not set(units) - {"--now"}:
+                return
         if verb in ("enable", "disable"):
             assert units[0] == "--now", units
             verb, units = "start" if verb == "enable" else "stop", units[1:]
@@ -185,6 +220,28 @@ class Operator:
             self._stop(host, unit)
         for unit in in_order if verb != "stop" else ():
             self._start(host, unit)
+
+    def _control_agent(self, host, verb):
+        assert self._has_private_etc, "the agent would change the /etc of the test machine"
+        if host.agent and verb in ("stop", "disable"):
+            host.agent.kill()
+        if verb == "disable":
+            host.agent = None
+        if verb == "enable" and not host.agent:
+            host.agent = Process(
+                f"assent-agent of node {host.node}",
+                host.namespaces,
+                [host.build.program("assentctl"), "cluster", "agent"],
+                os.path.join(host.directory, "log/agent.log"),
+                env={"PATH": host.build.search_path()},
+            )
+        if host.agent and verb in ("start", "enable") and not host.agent.alive:
+            host.agent.start()
+            wait_for(
+                lambda: host.run("ss", "-Hltn", "sport = 5406").stdout,
+                30,
+                f"{host.agent.name} to listen",
+            )
 
     @staticmethod
     def _stop(host, unit):

@@ -15,6 +15,7 @@
 #include "programs/assentctl/claims.h"
 #include "programs/assentctl/confirmation.h"
 #include "programs/assentctl/daemon_access.h"
+#include "programs/assentctl/setup/group_commands.h"
 
 namespace assent::ctl::backup {
 
@@ -142,6 +143,10 @@ CommandOutput Restore::run() {
     }
     require_confirmation(risks + describe_consequences(), options_.yes);
     save_current_state();
+    for (Target& target : targets_) {
+        if (!std::exchange(target.exists, true))
+            setup::add_group_from_backup(target.name, archive_.manifest.files);
+    }
     // All groups stop together, so that the waits for their leases overlap.
     send_requests(/*is_dry_run=*/false);
     for (Target& target : targets_) load(target);
@@ -158,13 +163,17 @@ void Restore::select_targets() {
         if (options_.has_group && name != options_.group) continue;
         Target& target = targets_.emplace_back(Target{name, saved});
         target.exists = std::find(groups.begin(), groups.end(), name) != groups.end();
-        if (!target.exists) {
+        // An attached application must be running before its group can be restored.
+        const bool can_be_added = saved.application == "kv" && !archive_.manifest.files.empty() &&
+                                  options_.socket == CommandLine().socket &&
+                                  ::access(kAgentDirectory, W_OK) == 0;
+        if (!target.exists && !can_be_added) {
             throw Failure(fmt::format("nothing was changed, because this cluster has no group {}. "
                                       "Run 'assentctl group add' first",
                                       name),
                           kExitConfig);
         }
-        check_application(target);
+        if (target.exists) check_application(target);
         pb::RestoreRequest& request = *target.request.mutable_restore();
         *request.mutable_snapshot() = describe_snapshot(saved.header);
         request.set_force(options_.force);

@@ -76,7 +76,7 @@ class Deployment:
 
     def bootstrap(self):
         self.start(*self.hosts)
-        self.wait(lambda: self.hosts[0].status()["can_write"], "the cluster to be bootstrapped")
+        self.wait(lambda: self.hosts[0].ctl("bootstrap", limit=DEADLINE_S).rc == 0, "the bootstrap")
         self.install_arbiter_key()
         self.wait_healthy()
         self._initial_keys = {self.add_key(host) for host in self.hosts}
@@ -118,6 +118,8 @@ class Deployment:
         for arbiter in self.arbiters:
             self.operator.systemctl(arbiter, "start", "assent-arbiterd")
         for host in hosts:
+            if host.agent:
+                self.operator.systemctl(host, "start", "assent-agent")
             self.operator.systemctl(host, "start", "assentd")
             self.start_application(host)
 
@@ -154,7 +156,7 @@ class Deployment:
 
     def _kill_all(self, host):
         is_node = host in self.replicas
-        for process in [*self.list_services(host), host.corosync] if is_node else [host.daemon]:
+        for process in [*self.list_services(host), *host.processes()] if is_node else [host.daemon]:
             process.kill()
         self._signal_all(host, signal.SIGKILL)
 
@@ -171,10 +173,8 @@ class Deployment:
     # ---- Administration
 
     def install_arbiter_key(self):
-        [install_key] = self.operator.steps("Two nodes", 1)
         for arbiter in self.arbiters:
-            self.operator.names["third"] = arbiter
-            install_key(self.find_master())
+            arbiter.add(self.find_master().ctl("arbiter", "key", as_json=False).out)
 
     def find_master(self):
         return self.cluster.wait_master(deadline=DEADLINE_S)

@@ -97,6 +97,7 @@ def lose_disk(deployment, host):
 
 
 def replace_node(deployment, host):
+    jobs.adopt_cluster(deployment.operator)
     deployment.cut_power(host)
     erase(host, APPLICATION_DISK)
     write_without(deployment, host)
@@ -104,6 +105,31 @@ def replace_node(deployment, host):
     with deployment.watch_return(host):
         deployment.start_application(host)
         jobs.replace_node(deployment.operator, host)
+
+
+# ---- Groups
+
+
+def add_and_remove_group(deployment, host):
+    """Adds a group under load, and removes it while `host` is down. The name is then used again."""
+    add, remove = deployment.operator.steps("Add or remove a group", 2)
+    other = deployment.list_others(host)[0]
+    jobs.adopt_cluster(deployment.operator)
+    deployment.start_lease(host, TTL_S)
+    with deployment.run_clients(deployment.hosts, deployment.add_key, interval_s=0.1):
+        add(other)
+    assert host.ctl("put", "job", "old", group="jobs", timeout=DEADLINE_S).rc == 0
+    deployment.cut_power(host)
+    write_without(deployment, host)
+    deployment.wait(
+        lambda: host.node not in other.status()["view"]["members"], "corosync to lose the node"
+    )
+    remove(other, words={"jobs": "jobs --yes"})
+    with deployment.watch_return(host):
+        deployment.start(host)
+    add(host)
+    assert host.ctl("get", "job", group="jobs", timeout=DEADLINE_S).rc == 105
+    remove(host, words={"jobs": "jobs --yes"})
 
 
 # ---- Backups and recovery
@@ -223,6 +249,7 @@ def restore_after_losing_all_disks(deployment, host):
 def recover_survivor(deployment, host):
     """Loses all nodes except `host`, together with writes that `host` has missed."""
     show_plan, apply_plan = deployment.operator.steps("The majority is lost", 2)
+    jobs.adopt_cluster(deployment.operator)
     others = deployment.list_others(host)
     deployment.compact_ledgers()
     deployment.start_lease(host, TTL_S)
@@ -238,7 +265,8 @@ def recover_survivor(deployment, host):
     deployment.wait_reported(host, "no-writes")
     deployment.wait(lambda: host.corosync_view()[1] == [host.node], "corosync to lose the nodes")
     show_plan(host)
-    deployment.cluster.write_conf(nodes=[host.node])
+    lost_nodes = " ".join(str(other.node) for other in others)
+    deployment.operator.run(host, f"assentctl cluster remove --force --yes {lost_nodes}\n")
     assert "recovered as a new cluster" in apply_plan(host)
     deployment.find_master()
     declare_minimum_if_needed(deployment, host)
@@ -369,6 +397,7 @@ OPERATIONS = {
         damage_file,
         lose_disk,
         replace_node,
+        add_and_remove_group,
         roll_back_one_node,
         roll_back_all_nodes,
         restore_backup,

@@ -1,0 +1,203 @@
+#include "programs/assentctl/setup/system.h"
+
+#include <fmt/chrono.h>
+#include <fmt/format.h>
+#include <fmt/ranges.h>
+#include <ifaddrs.h>
+#include <net/if.h>
+#include <netdb.h>
+#include <poll.h>
+#include <sys/stat.h>
+
+#include <algorithm>
+#include <csignal>
+#include <cstring>
+#include <filesystem>
+#include <thread>
+
+#include "base/directory.h"
+#include "base/users.h"
+#include "programs/assentctl/spawn.h"
+
+namespace assent::ctl::setup {
+namespace {
+
+constexpr size_t kMaxProgramOutputBytes = 1u << 20;
+
+[[noreturn]] void fail_on_path(const char* action, const std::string& path) {
+    fail(fmt::format("cannot {} {}: {}", action, path, std::strerror(errno)));
+}
+
+void sync_parent(const std::filesystem::path& path) {
+    const Fd directory = open_directory(path.parent_path());
+    if (!directory || ::fsync(directory.get()) != 0) fail_on_path("sync", path.parent_path());
+}
+
+void create_public_directories(const std::filesystem::path& path) {
+    if (::access(path.c_str(), F_OK) == 0) return;
+    create_public_directories(path.parent_path());
+    if (::mkdir(path.c_str(), 0755) != 0 || ::chmod(path.c_str(), 0755) != 0)
+        fail_on_path("create", path);
+    sync_parent(path);
+}
+
+void replace_file(const std::string& path, std::string_view contents, uid_t user, gid_t group,
+                  mode_t mode) {
+    // The suffix keeps the remains of an interrupted write out of collect_host_files().
+    const std::string temporary = path + kReplacedSuffix + "next";
+    ::unlink(temporary.c_str());
+    const Fd file(::open(temporary.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600));
+    if (!file) fail_on_path("create", temporary);
+    while (!contents.empty()) {
+        const ssize_t size = ::write(file.get(), contents.data(), contents.size());
+        if (size < 0) fail_on_path("write", temporary);
+        contents.remove_prefix(size_t(size));
+    }
+    if (::fchmod(file.get(), mode & 0777) != 0 || ::fchown(file.get(), user, group) != 0 ||
+        ::fsync(file.get()) != 0 || ::rename(temporary.c_str(), path.c_str()) != 0)
+        fail_on_path("write", path);
+    sync_parent(path);
+}
+
+net::Address to_address(const sockaddr* address) {
+    sockaddr_storage storage{};
+    std::memcpy(&storage, address,
+                address->sa_family == AF_INET ? sizeof(sockaddr_in) : sizeof(sockaddr_in6));
+    return net::Address(storage);
+}
+
+}  // namespace
+
+Deadline deadline_after(Seconds timeout) {
+    return Deadline::clock::now() + std::chrono::duration_cast<Deadline::duration>(timeout);
+}
+
+bool wait_for_descriptor(int fd, short events, Deadline deadline) {
+    for (;;) {
+        const auto remaining =
+            std::chrono::ceil<std::chrono::milliseconds>(deadline - Deadline::clock::now());
+        if (remaining.count() <= 0) return false;
+        pollfd descriptor{fd, events, 0};
+        if (::poll(&descriptor, 1, int(remaining.count())) > 0) return true;
+    }
+}
+
+void fail(const std::string& message, ExitCode code) { throw Failure(message, int(code)); }
+
+void print_progress(const std::string& text) { std::fprintf(stderr, "%s\n", text.c_str()); }
+
+void wait_until(const std::string& goal, Seconds timeout,
+                const std::function<std::string()>& find_obstacle) {
+    const Deadline deadline = deadline_after(timeout);
+    Deadline next_report = deadline_after(Seconds(2));
+    for (std::string obstacle; !(obstacle = find_obstacle()).empty();) {
+        if (Deadline::clock::now() >= deadline)
+            fail(fmt::format("waited {:g} seconds for {}: {}. Remove the cause, and repeat the "
+                             "command to continue",
+                             timeout.count(), goal, obstacle),
+                 ExitCode::timed_out);
+        if (Deadline::clock::now() >= next_report) {
+            print_progress(fmt::format("Waiting for {}: {}", goal, obstacle));
+            next_report = deadline_after(Seconds(5));
+        }
+        std::this_thread::sleep_for(std::chrono::milliseconds(200));
+    }
+}
+
+Result<std::string> run_program(const std::vector<std::string>& arguments, Seconds timeout) {
+    int ends[2];
+    if (::pipe2(ends, O_CLOEXEC) != 0) fail_on_path("run", arguments[0]);
+    const Fd reader(ends[0]);
+    Fd writer(ends[1]);
+    const pid_t pid = spawn(arguments, writer.get(), writer.get());
+    if (!pid) return Error{fmt::format("cannot run {}. Check that it is in PATH", arguments[0])};
+    writer.reset();
+
+    const Deadline deadline = deadline_after(timeout);
+    std::string output;
+    for (ssize_t size = 1; size > 0;) {
+        if (!wait_for_descriptor(reader.get(), POLLIN, deadline)) {
+            ::kill(pid, SIGKILL);
+            output = fmt::format("it did not finish within {:g} seconds", timeout.count());
+            break;
+        }
+        char buffer[4096];
+        size = ::read(reader.get(), buffer, sizeof buffer);
+        if (size > 0 && output.size() < kMaxProgramOutputBytes) output.append(buffer, size_t(size));
+    }
+    if (wait_for_exit(pid) == 0) return output;
+    output.erase(output.find_last_not_of(".\n") + 1);
+    std::ranges::replace(output, '\n', ' ');
+    return Error{fmt::format("'{}' failed: {}", fmt::join(arguments, " "), output)};
+}
+
+void write_file(const HostFile& file) {
+    const auto user = uid_of(file.owner);
+    const auto group = gid_of(file.group);
+    if (!user || !group)
+        fail(fmt::format("cannot write {}: its owner {}:{} is unknown on this host", file.path,
+                         file.owner, file.group));
+    create_public_directories(std::filesystem::path(file.path).parent_path());
+    replace_file(file.path, file.contents, *user, *group, file.mode);
+}
+
+void rewrite_file(const std::string& path, const std::string& contents) {
+    struct stat status {};
+    if (::stat(path.c_str(), &status) != 0) fail_on_path("read", path);
+    replace_file(path, contents, status.st_uid, status.st_gid, status.st_mode);
+}
+
+void set_aside(const std::string& path, bool keeps_original) {
+    const std::string dated = fmt::format("{}{}{:%Y%m%dT%H%M%SZ}", path, kReplacedSuffix,
+                                          fmt::gmtime(std::time(nullptr)));
+    std::string target = dated;
+    for (int number = 2; ::access(target.c_str(), F_OK) == 0; ++number)
+        target = fmt::format("{}-{}", dated, number);
+    if ((keeps_original ? ::link : ::rename)(path.c_str(), target.c_str()) != 0)
+        fail_on_path("set aside", path);
+    sync_parent(path);
+    print_progress(fmt::format("Kept the previous {} as {}", path, target));
+}
+
+std::vector<net::Address> resolve_host(const std::string& host, uint16_t port) {
+    addrinfo hints{};
+    hints.ai_socktype = SOCK_STREAM;
+    addrinfo* found = nullptr;
+    if (::getaddrinfo(host.c_str(), nullptr, &hints, &found) != 0) return {};
+    std::vector<net::Address> addresses;
+    for (const addrinfo* entry = found; entry; entry = entry->ai_next)
+        addresses.push_back(to_address(entry->ai_addr).with_port(port));
+    ::freeaddrinfo(found);
+    return addresses;
+}
+
+std::vector<net::Address> list_local_addresses() {
+    ifaddrs* found = nullptr;
+    if (::getifaddrs(&found) != 0) fail_on_path("list", "the network interfaces");
+    std::vector<net::Address> addresses;
+    for (const ifaddrs* entry = found; entry; entry = entry->ifa_next) {
+        const int family = entry->ifa_addr ? entry->ifa_addr->sa_family : AF_UNSPEC;
+        if (family != AF_INET && family != AF_INET6) continue;
+        const net::Address address = to_address(entry->ifa_addr);
+        const std::string ip = address.ip();
+        if (!ip.starts_with("127.") && ip != "::1" && !ip.starts_with("fe80:"))
+            addresses.push_back(address);
+    }
+    ::freeifaddrs(found);
+    return addresses;
+}
+
+bool is_local_host(const std::string& host) {
+    const std::vector<net::Address> local = list_local_addresses();
+    return std::ranges::any_of(resolve_host(host, 0), [&local](const net::Address& address) {
+        return std::ranges::count(local, address) > 0;
+    });
+}
+
+std::string read_host_name() {
+    char name[256] = {};
+    ::gethostname(name, sizeof name - 1);
+    return std::string(name, std::strcspn(name, "."));
+}
+
+}  // namespace assent::ctl::setup

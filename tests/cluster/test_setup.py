@@ -1,0 +1,240 @@
+"""Tests the commands `cluster`, `group` and `arbiter` of assentctl, and the agents."""
+
+import glob
+import itertools
+import os
+import signal
+from contextlib import contextmanager
+
+import pytest
+
+from assentcluster import Cluster, jobs, wait_for
+from assentcluster.arbiters import Arbiters
+from assentcluster.runbook import Operator
+
+pytestmark = pytest.mark.time_limit(240)
+KILLED = 128 + signal.SIGKILL
+
+
+class Installer(Operator):
+    """An operator who can kill assentctl at one of its calls of systemctl."""
+
+    calls_until_kill = None
+
+    def ctl(self, host, arguments, code=0):
+        """Runs assentctl, checks its exit code, and returns its output."""
+        return self.run(host, f'assentctl {arguments} && :\n[ "$?" = {code} ]\n')
+
+    def join(self, host, options="", code=0):
+        self.ctl(self.cluster[1], "cluster token")
+        return self.ctl(host, f"cluster join {options} - <<<TOKEN", code)
+
+    def systemctl(self, host, verb, *units):
+        super().systemctl(host, verb, *units)
+        if self.calls_until_kill is not None:
+            self.calls_until_kill -= 1
+        if self.calls_until_kill == 0:
+            for pid in set(host.find_processes("assentctl")) - {host.agent and host.agent.pid}:
+                os.kill(pid, signal.SIGKILL)
+
+    def interrupt_everywhere(self, host, arguments):
+        """Repeats a command, and kills it one step later each time. Returns the number of kills."""
+        for kills in itertools.count():
+            self.calls_until_kill = kills + 1
+            self.run(host, f"assentctl {arguments}\n", allowed=[KILLED])
+            has_finished, self.calls_until_kill = self.calls_until_kill > 0, None
+            if has_finished:
+                return kills
+
+
+@contextmanager
+def fresh_hosts(count):
+    """Yields an Installer, a running arbiter, and the hosts, which have no configuration."""
+    with Cluster(count) as cluster, Arbiters(cluster, 1) as arbiters:
+        operator = Installer(cluster)
+        for host in cluster:
+            jobs.reinstall_host(operator, host)
+        operator.systemctl(arbiters[0], "start", "assent-arbiterd")
+        yield operator, arbiters[0], *cluster
+
+
+def set_up_pair(operator, arbiter):
+    operator.ctl(operator.cluster[1], "cluster create")
+    assert operator.cluster[1].put("color", "green").rc == 0
+    operator.join(operator.cluster[2])
+    jobs.add_arbiter(operator, arbiter)
+
+
+def lose_host(host, survivor):
+    for process in host.processes():
+        process.kill()
+
+    def continues_alone():
+        status = survivor.status()
+        return status["can_write"] and status["view"]["members"] == [survivor.node]
+
+    wait_for(continues_alone, 30, "the survivor to continue", interval=0.1)
+
+
+def wait_no_findings(*hosts):
+    def passes(host):
+        if (result := host.ctl("check", as_json=False, timeout=20)).rc != 0:
+            raise ValueError(result.out)
+        return True
+
+    for host in hosts:
+        wait_for(lambda host=host: passes(host), 60, "check to pass", interval=0.3)
+
+
+@pytest.mark.ci
+def test_five_commands_set_up_a_pair_whose_node_can_be_replaced():
+    """The replacement has another name and address."""
+    with fresh_hosts(3) as (operator, arbiter, alpha, beta, spare):
+        key = jobs.install_key(operator, [alpha], "clients.keys", "web")
+        set_up_pair(operator, arbiter)
+        assert alpha.status()["survives"] == 1
+        assert "all nodes are online" in operator.join(spare, "--replace", 1)
+        lose_host(beta, alpha)
+        wait_for(lambda: alpha.corosync_view() == (True, [1]), 30, "the device to give quorum")
+        assert "--replace" in operator.join(spare, code=107)
+        assert "takes the place of node2" in operator.join(spare, "--replace", 64)
+        assert not os.listdir(f"{spare.directory}/etc")
+        operator.join(spare, "--replace --yes")
+        assert spare.get("color", level="local") == "green"
+        assert spare.run("cat", "/etc/assent/clients.keys").stdout == key
+        wait_no_findings(alpha, spare)
+        lose_host(alpha, spare)
+
+
+def test_third_node_joins_and_nodes_and_arbiter_are_removed():
+    with fresh_hosts(3) as (operator, arbiter, alpha, beta, gamma):
+        set_up_pair(operator, arbiter)
+        operator.join(gamma)
+        assert alpha.read_conf() == beta.read_conf() == gamma.read_conf()
+        wait_no_findings(alpha, beta, gamma)
+        assert [host.expected_votes() for host in (alpha, beta, gamma)] == [3, 3, 3]
+        for _ in range(2):
+            operator.ctl(beta, "cluster remove node3 --yes")
+        operator.systemctl(gamma, "disable", "--now", "assent-agent", "assentd", "corosync")
+        wait_no_findings(alpha, beta)
+        operator.ctl(beta, f"arbiter remove {arbiter.address} --yes")
+        assert not beta.status()["arbiters"] and "model:" not in alpha.read_conf()
+        assert "could not write without" in operator.ctl(alpha, "cluster remove 2 --yes", 106)
+        assert "could not write without" in operator.join(beta, "--replace --yes", 106)
+        assert "/var/lib/assent/kv" in operator.join(gamma, code=64)
+        operator.join(gamma, "--yes")
+        assert glob.glob(f"{gamma.state_directory}/kv.replaced-*/state-a")
+        wait_no_findings(alpha, beta, gamma)
+
+
+@pytest.mark.ci
+def test_tokens_expire_and_admit_only_one_user():
+    with fresh_hosts(3) as (operator, arbiter, alpha, beta, other):
+        operator.ctl(alpha, "cluster create")
+        operator.ctl(alpha, "cluster token --ttl 0.001")
+        operator.ctl(beta, "cluster join TOKEN", 77)
+        identity = operator.ctl(alpha, "cluster token").split(":")[0]
+        operator.ctl(beta, f"cluster join {identity}:{'0' * 32}@{alpha.address}", 77)
+        operator.ctl(beta, "cluster join TOKEN")
+        assert "already used" in operator.ctl(other, "cluster join TOKEN", 1)
+        assert not os.listdir(f"{other.directory}/etc")
+
+        operator.ctl(alpha, f"arbiter add {arbiter.address} arbiter-1:{'0' * 32}", 77)
+        assert "arbiter_1" not in alpha.run("cat", "/etc/assent/assent.conf").stdout
+        jobs.add_arbiter(operator, arbiter)
+        operator.ctl(beta, f"arbiter add {arbiter.address} TOKEN")
+        operator.ctl(other, "cluster create")
+        assert "already used" in operator.ctl(other, f"arbiter add {arbiter.address} TOKEN", 1)
+        assert len(arbiter.status()["clusters"]) == 1
+
+
+def test_interrupted_commands_continue_and_finished_ones_keep_the_data():
+    with fresh_hosts(2) as (operator, arbiter, alpha, beta):
+        assert operator.interrupt_everywhere(alpha, "cluster create") == 3
+        assert alpha.put("color", "green").rc == 0
+        operator.ctl(alpha, "cluster token")
+        assert operator.interrupt_everywhere(beta, "cluster join TOKEN") == 3
+        jobs.add_arbiter(operator, arbiter)
+        before = operator.cluster.wait_voters()
+        operator.ctl(alpha, "cluster token")
+        assert operator.interrupt_everywhere(beta, "cluster join --replace --yes TOKEN") >= 2
+        after = operator.cluster.wait_voters()
+        assert after[2] != before[2]
+        operator.ctl(alpha, "cluster create --yes")
+        operator.ctl(beta, "cluster join --replace --yes TOKEN")
+        assert operator.cluster.wait_voters() == after and beta.get("color") == "green"
+
+
+@pytest.mark.parametrize("daemon_is_first", [pytest.param(True, marks=pytest.mark.ci), False])
+def test_absent_node_follows_the_removal_and_reuse_of_a_group(daemon_is_first):
+    with fresh_hosts(2) as (operator, arbiter, alpha, beta):
+        set_up_pair(operator, arbiter)
+        operator.ctl(beta, "group add jobs priority=x", 78)
+        operator.ctl(beta, "group add jobs")
+        assert beta.ctl("put", "job", "old", group="jobs").rc == 0
+        operator.ctl(alpha, "group add jobs")
+        operator.ctl(alpha, "group add jobs application=attached", 108)
+        operator.ctl(alpha, "group remove jobs", 64)
+        assert "quorum group" in operator.ctl(alpha, "group remove kv --yes", 78)
+        wait_no_findings(alpha)
+
+        lose_host(beta, alpha)
+        operator.ctl(alpha, "group remove jobs --yes")
+        operator.ctl(alpha, "group add jobs", 107)
+        operator.ctl(alpha, "group add jobs --force")
+        assert alpha.ctl("put", "other", "new", group="jobs").rc == 0
+        if daemon_is_first:
+            operator.systemctl(beta, "start", "assentd")
+            wait_for(lambda: beta.status(), 30, "assentd to open the old group")
+        operator.systemctl(beta, "start", "assent-agent")
+        wait_for(
+            lambda: "generation" in beta.run("cat", "/etc/assent/assent.conf").stdout,
+            30,
+            "the agent to apply the changes",
+        )
+        operator.systemctl(beta, "start", "assentd")
+        for _ in range(2):
+            wait_for(
+                lambda: beta.ctl("get", "--level", "local", "other", group="jobs").rc == 0,
+                60,
+                "the node to receive the new group",
+                interval=0.2,
+            )
+            wait_no_findings(alpha, beta)
+            assert beta.ctl("get", "--level", "local", "job", group="jobs").rc == 105
+            assert len(glob.glob(f"{beta.state_directory}/jobs.removed-*/state-a")) == 1
+            operator.systemctl(beta, "restart", "assentd")
+
+
+def test_node_that_is_cut_off_makes_no_change():
+    with fresh_hosts(2) as (operator, arbiter, alpha, beta):
+        set_up_pair(operator, arbiter)
+        operator.ctl(alpha, "group add jobs")
+        operator.cluster.switch.cut(2)
+        wait_for(lambda: not beta.status()["can_write"], 30, "the node to notice the cut")
+        assert "cut off" in operator.ctl(beta, "group remove jobs --yes", 106)
+
+
+def test_corosync_conf_of_another_tool_is_never_written():
+    with fresh_hosts(3) as (operator, arbiter, alpha, beta, gamma):
+        cluster = operator.cluster
+        cluster.write_conf(nodes=[1, 2], quorum="two_node: 1")
+        jobs.reinstall_host(operator, gamma)
+        for host in (alpha, beta):
+            host.write_secret("authkey", bytes(256))
+        assert "not running" in operator.ctl(alpha, "cluster create", 1)
+        cluster.start_corosync([1, 2])
+        conf, pids = alpha.read_conf(), [alpha.corosync.pid, beta.corosync.pid]
+        operator.ctl(alpha, "cluster create")
+        assert not alpha.status()["cluster_id"]
+        operator.join(beta)
+        assert beta.put("color", "green").rc == 0
+        operator.ctl(beta, "group add jobs")
+        assert "pcs cluster node add node3" in operator.join(gamma, code=78)
+        assert "pcs cluster node remove" in operator.ctl(alpha, "cluster remove node2", 78)
+        operator.run(arbiter, "assent-arbiterctl token\n")
+        add = f"arbiter add {arbiter.address} TOKEN"
+        assert "two_node" in operator.ctl(alpha, add, 78)
+        assert "pcs quorum device add" in operator.ctl(alpha, f"{add} --force")
+        assert alpha.read_conf() == beta.read_conf() == conf
+        assert [alpha.corosync.pid, beta.corosync.pid] == pids
