@@ -84,6 +84,10 @@ tests:
       - {series: 'assent_connection_up{instance="a",group="kv",node="3"}', values: 1x20}
       - {series: 'assent_arbiter_reachable{instance="a",group="kv",address="x"}', values: 0x20}
       - {series: 'assent_arbiter_reachable{instance="a",group="kv",address="y"}', values: 1x20}
+      - {series: 'assent_arbiter_can_store{instance="a",group="kv",address="x"}', values: 0x20}
+      - {series: 'assent_arbiter_can_store{instance="a",group="kv",address="y"}', values: 0x20}
+      - {series: 'assent_nodes_in_sync_for_all_groups{instance="a",group="kv"}', values: 0x20}
+      - {series: 'assent_nodes_in_sync_for_all_groups{instance="b",group="kv"}', values: 1x20}
     promql_expr_test:
       - expr: *firing
         eval_time: 20m
@@ -94,6 +98,8 @@ tests:
           - {labels: '{alertname="AssentNodeNotInSync",instance="a",group="kv",node="2"}', value: 1}
           - {labels: '{alertname="AssentConnectionDown",instance="a",group="kv",node="2"}', value: 1}
           - {labels: '{alertname="AssentArbiterUnreachable",instance="a",group="kv",address="x"}', value: 1}
+          - {labels: '{alertname="AssentArbiterCannotStore",instance="a",group="kv",address="y"}', value: 1}
+          - {labels: '{alertname="AssentGroupsSplit",instance="a"}', value: 1}
 
   - name: thresholds
     interval: 1m

@@ -128,6 +128,22 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: arbiter {{ $labels.address }} is unreachable"
           description: "Start the arbiter, or see 'Move or restore an arbiter' in the runbook."
+      - alert: AssentArbiterCannotStore
+        expr: assent_arbiter_can_store == 0 and assent_arbiter_reachable == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: arbiter {{ $labels.address }} has a disk problem"
+          description: "The disk is full or hangs. Run 'assent-arbiterctl status' on that host."
+      - alert: AssentGroupsSplit
+        expr: min without (group) (assent_nodes_in_sync_for_all_groups) == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: no node is in sync for all groups"
+          description: >-
+            No node can continue alone. Start assentd and the applications of all groups on all
+            nodes.
       - alert: AssentNodeNotInSync
         expr: assent_member_in_sync == 0 and assent_member_present == 1 and assent_member_votes > 0
         for: 10m

@@ -67,11 +67,13 @@ struct ArbitersConfigured {
     bool last_man_standing = false;
 };
 
-// The connection to an arbiter was established or lost.
+// The connection to an arbiter was established or lost, or the state of its disk has changed.
 struct ArbiterConnection {
     std::string address;
     // The ID of the connected arbiter, or 0 if the connection was lost.
     ArbiterId id;
+    // If not empty, a human-readable reason why the arbiter may be unable to store a record.
+    std::string problem{};
 };
 
 // An arbiter's response to the OutgoingArbiterRequest whose ID is `request_id`.

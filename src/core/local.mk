@@ -27,7 +27,10 @@ core_sources = \
 	src/core/write_availability.h \
 	src/core/arbiters/arbiter_client.cc src/core/arbiters/arbiter_client.h \
 	src/core/arbiters/arbiter_sessions.cc src/core/arbiters/arbiter_sessions.h \
+	src/core/arbiters/bid_tracker.h \
 	src/core/arbiters/in_sync_tracker.cc src/core/arbiters/in_sync_tracker.h \
+	src/core/arbiters/node_report.h \
+	src/core/arbiters/winner_selector.cc src/core/arbiters/winner_selector.h \
 	src/core/election/election.cc src/core/election/election.h \
 	src/core/election/handover.cc src/core/election/handover.h \
 	src/core/election/mastership.cc src/core/election/mastership.h \

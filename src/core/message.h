@@ -70,6 +70,7 @@ struct Status {
     // The node that the sender believes to be master, or 0.
     NodeId master;
     std::vector<NodeId> connections;  // peers with a live TCP connection, sorted
+    // The sender is connected to a majority of the arbiters, and their disks work.
     bool reaches_arbiters = false;
     AppState application = AppState::healthy;
     // The configured election priority. A higher value is preferred.

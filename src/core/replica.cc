@@ -540,6 +540,10 @@ bool Replica::can_accept_renewals() const {
 }
 
 bool Replica::is_application_healthy() const { return impl_->application.is_responsive(); }
+GroupReadiness Replica::readiness() const { return impl_->reporter.make_readiness(); }
+std::vector<NodeId> Replica::list_serving_nodes() const {
+    return impl_->reporter.list_serving_nodes();
+}
 bool Replica::all_voters_support(uint32_t version) const {
     return impl_->peers.is_supported_by_all_voters(version);
 }

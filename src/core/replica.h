@@ -3,6 +3,7 @@
 // doc/internals/protocol.md.
 #pragma once
 
+#include "core/arbiters/node_report.h"
 #include "core/event.h"
 #include "core/options.h"
 #include "core/quorum.h"
@@ -87,6 +88,11 @@ class Replica {
     // as the renewal of a lease.
     bool can_accept_renewals() const;
     bool is_application_healthy() const;
+    // Returns this group's part of the node's report to the arbiters (rule R21).
+    GroupReadiness readiness() const;
+    // Returns the nodes that are in sync and run the application, in ascending order. If no node in
+    // sync runs it, returns all of them. The result is empty if no in-sync set is known.
+    std::vector<NodeId> list_serving_nodes() const;
     const ClientTable& clients() const;
     // On a master, returns the voters whose read lease grants are valid at time `now` (rule R8).
     // The result is empty if the master has no valid read lease.

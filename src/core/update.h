@@ -60,6 +60,8 @@ struct OutgoingArbiterRequest {
     ArbiterRequest request;
     // The cluster that the request concerns; zero means this node's cluster.
     ClusterId cluster;
+    // Rule R21 has delayed the request for too long, so the arbiter must apply only rule R13.
+    bool is_overdue = false;
 };
 
 // The result of a request that carries a Token.

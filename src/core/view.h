@@ -106,6 +106,8 @@ struct ArbiterStatus {
     bool reachable = false;
     // The arbiter is in the configuration and has recorded the newest in-sync set.
     bool up_to_date = false;
+    // If not empty, the reason why the reachable arbiter may be unable to store a record.
+    std::string problem{};
 };
 
 // Extends ReplicaView with the information about the cluster that status reports show.

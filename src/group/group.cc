@@ -762,6 +762,7 @@ GroupStatus Group::status() const {
     snapshot.sessions = session_count_;
     snapshot.is_restoring = participant_.record().is_pending();
     snapshot.last_backup_ms = last_backup_ms_;
+    snapshot.nodes_serving_all_groups = nodes_serving_all_groups_;
     snapshot.master_changes = master_change_count_;
     const auto stats_of = [now_us = ports_.clock.raw_us()](const Latencies& l) {
         return LatencyStats{l.recent_percentiles(now_us), l.histogram()};

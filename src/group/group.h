@@ -146,6 +146,10 @@ class Group : private Core, private HostListener {
     void set_config_problem(const std::string& problem) { config_problem_ = problem; }
     void set_hosts(const pb::Hosts& hosts) { reports_ = extract_reports(hosts, name(), master()); }
     void set_session_count(size_t sessions) { session_count_ = sessions; }
+    // Sets GroupStatus::nodes_serving_all_groups.
+    void set_nodes_serving_all_groups(std::optional<std::vector<NodeId>> nodes) {
+        nodes_serving_all_groups_ = std::move(nodes);
+    }
     StatusKeys keys() const { return status_keys(status()); }
     // Returns this group's report for the other hosts. Should be called once per second.
     pb::GroupReport report(bool with_status);
@@ -301,6 +305,7 @@ class Group : private Core, private HostListener {
     Reports reports_;
     size_t session_count_ = 0;
     int64_t last_backup_ms_ = options_.last_backup_ms;
+    std::optional<std::vector<NodeId>> nodes_serving_all_groups_;
     uint64_t master_change_count_ = 0;
     Timings timings_;
     CpuWaitProbe cpu_wait_probe_;

@@ -144,6 +144,8 @@ Json arbiters_json(const GroupStatus& status) {
         list.push_back({{"address", arbiter.address},
                         {"id", arbiter.id ? Json(hex(arbiter.id.value)) : Json()},
                         {"reachable", arbiter.reachable},
+                        {"can_store", arbiter.reachable && arbiter.problem.empty()},
+                        {"problem", arbiter.problem},
                         {"agrees", arbiter.up_to_date && !conflict.is_refused_as_clone},
                         {"refused_as_copy", conflict.is_refused_as_clone},
                         {"refused_copies",
@@ -347,7 +349,10 @@ std::string status_json(const GroupStatus& status) {
     json["can_read"] = view.availability.can_read;
     json["survives"] = view.availability.tolerated_failures;
     json["needed"] = node_list_json(view.availability.critical_nodes);
+    json["survives_reason"] = describe(view.availability.tolerance_reason);
     json["in_sync"] = node_list_json(view.in_sync);
+    json["in_sync_for_all_groups"] =
+        status.nodes_serving_all_groups ? node_list_json(*status.nodes_serving_all_groups) : Json();
     json["arbiters"] = arbiters_json(status);
     json["view"] = {{"ring", format_ring_id(view.ring)},
                     {"members", node_list_json(view.members)},

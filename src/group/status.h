@@ -83,6 +83,8 @@ struct GroupStatus {
     uint64_t master_changes = 0;
     // The total number of client sessions that the daemon has, across all groups.
     size_t sessions = 0;
+    // The nodes that are in sync for all groups and run their applications, if that is known.
+    std::optional<std::vector<NodeId>> nodes_serving_all_groups;
     // The index of the ledger's first entry, or 0 if the ledger is empty.
     Index first;
     // The ID of the current history, and the fencing number of the ledger's last entry.

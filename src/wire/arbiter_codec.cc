@@ -26,6 +26,28 @@ const char* validate(const InSyncSet& set) {
     return set.epoch && set.members.empty() ? "the in-sync set is empty" : nullptr;
 }
 
+void fill_node_report(const NodeReport& from, pb::NodeReport* to) {
+    for (const GroupReadiness& group : from) {
+        pb::NodeReport::Group* encoded = to->add_groups();
+        encoded->set_cluster_high(group.cluster.high);
+        encoded->set_cluster_low(group.cluster.low);
+        encoded->set_ledger(group.ledger.value);
+        encoded->set_is_ready(group.is_ready);
+        encoded->set_is_preferred(group.is_preferred);
+    }
+}
+
+NodeReport node_report_of(const pb::NodeReport& from) {
+    NodeReport report;
+    for (const pb::NodeReport::Group& group : from.groups()) {
+        report.push_back({{group.cluster_high(), group.cluster_low()},
+                          LedgerId(group.ledger()),
+                          group.is_ready(),
+                          group.is_preferred()});
+    }
+    return report;
+}
+
 Error malformed_arbiter_message(const char* reason) {
     return Error{fmt::format("malformed arbiter message: {}", reason)};
 }
@@ -57,7 +79,13 @@ std::string encode(const ArbiterRequestFrame& frame) {
     encoded.set_cluster_high(frame.cluster.high);
     encoded.set_cluster_low(frame.cluster.low);
     encoded.set_group(frame.group);
-    if (const auto* vote = std::get_if<ArbiterVoteRequest>(&frame.request)) {
+    encoded.set_is_overdue(frame.is_overdue);
+    if (frame.report) {
+        fill_node_report(*frame.report, encoded.mutable_report());
+    } else if (const auto* bid = std::get_if<ArbiterBid>(&frame.request)) {
+        pb::ArbiterBid* encoded_bid = encoded.mutable_bid();
+        for (const Member& member : bid->members) fill(member, encoded_bid->add_members());
+    } else if (const auto* vote = std::get_if<ArbiterVoteRequest>(&frame.request)) {
         pb::VoteFor* v = encoded.mutable_vote();
         v->set_epoch(vote->epoch.value);
         fill(vote->candidate, v->mutable_candidate());
@@ -74,6 +102,7 @@ std::string encode(const ArbiterResponseFrame& frame) {
     encoded.set_id(frame.id);
     encoded.set_yes(frame.granted);
     encoded.set_refused(frame.refused);
+    encoded.set_disk_problem(frame.disk_problem.substr(0, kMaxRefusalBytes));
     if (frame.notice) {
         encoded.mutable_notice()->set_probe(frame.notice->probe);
         encoded.mutable_notice()->set_refused_copies(frame.notice->refused_copies);
@@ -101,8 +130,9 @@ Result<ArbiterRequestFrame> decode_arbiter_request(std::string_view bytes) {
                               {encoded.cluster_high(), encoded.cluster_low()},
                               encoded.group(),
                               ArbiterQuery{},
-                              encoded.probe_reply()};
-    if (!frame.cluster && !frame.probe_reply)
+                              encoded.probe_reply(),
+                              encoded.is_overdue()};
+    if (!frame.cluster && !frame.probe_reply && !encoded.has_report())
         return malformed_arbiter_message("the cluster ID is missing");
     if (encoded.has_vote()) {
         const pb::VoteFor& v = encoded.vote();
@@ -115,6 +145,14 @@ Result<ArbiterRequestFrame> decode_arbiter_request(std::string_view bytes) {
         if (const char* reason = set.epoch ? validate(set) : "the in-sync set has epoch 0")
             return malformed_arbiter_message(reason);
         frame.request = std::move(set);
+    } else if (encoded.has_bid()) {
+        if (size_t(encoded.bid().members_size()) > kMaxArbiterMembers)
+            return malformed_arbiter_message("the bid has too many members");
+        frame.request = ArbiterBid{members_of(encoded.bid().members())};
+    } else if (encoded.has_report()) {
+        if (size_t(encoded.report().groups_size()) > kMaxReportedGroups)
+            return malformed_arbiter_message("the report has too many groups");
+        frame.report = node_report_of(encoded.report());
     }
     return frame;
 }
@@ -133,6 +171,9 @@ Result<ArbiterResponseFrame> decode_arbiter_response(std::string_view bytes) {
                                encoded.refused()};
     if (const char* reason = validate(frame.record.in_sync))
         return malformed_arbiter_message(reason);
+    if (encoded.disk_problem().size() > kMaxRefusalBytes)
+        return malformed_arbiter_message("the description of the disk problem is too long");
+    frame.disk_problem = encoded.disk_problem();
     if (encoded.has_notice()) {
         if (encoded.notice().refused_copies().size() > kMaxRefusalBytes)
             return malformed_arbiter_message("the list of rejected cluster clones is too long");

@@ -7,6 +7,7 @@
 
 #include "base/failure.h"
 #include "core/arbiters/arbiter_record.h"
+#include "core/arbiters/node_report.h"
 
 namespace assent::pb {
 class InSyncSet;
@@ -16,10 +17,11 @@ class Member;
 namespace assent::wire {
 
 // The lowest and highest versions of the arbiter protocol that this build supports.
-constexpr uint32_t kMinArbiterVersion = 2;
-constexpr uint32_t kArbiterVersion = 2;
+constexpr uint32_t kMinArbiterVersion = 3;
+constexpr uint32_t kArbiterVersion = 3;
 constexpr size_t kMaxArbiterAddressBytes = 255;
 constexpr size_t kMaxArbiterMembers = 64;
+constexpr size_t kMaxReportedGroups = 64;
 constexpr size_t kMaxArbiterFrameBytes = 8u << 10;
 
 struct ArbiterRequestFrame {
@@ -31,6 +33,10 @@ struct ArbiterRequestFrame {
     ArbiterRequest request;
     // If not 0, this is the reply to ArbiterNotice::probe, and the other fields are unused.
     uint64_t probe_reply = 0;
+    // The request is exempt from rule R21.
+    bool is_overdue = false;
+    // If set, this is the node's report, and all other fields except `id` are unused.
+    std::optional<NodeReport> report{};
 };
 
 // An unsolicited message from the arbiter.
@@ -50,6 +56,8 @@ struct ArbiterResponseFrame {
     std::string refused;
     // If set, this is not the response to a request, and the other fields are unused.
     std::optional<ArbiterNotice> notice{};
+    // In the response to a report: why the arbiter may be unable to store a record, if at all.
+    std::string disk_problem{};
 };
 
 void fill(const Member& from, pb::Member* to);

@@ -66,6 +66,8 @@ void fill(const WriteAvailability& from, pb::WriteAvailability& to) {
     to.set_blocked(from.blocked);
     to.set_survives(from.tolerated_failures);
     for (NodeId node : from.critical_nodes) to.add_needed(node.value);
+    if (from.tolerance_reason) fill(from.tolerance_reason, *to.mutable_tolerance_reason());
+    for (NodeId node : from.in_sync) to.add_in_sync(node.value);
     for (const VoterChange& step : from.voter_changes) {
         if (to.steps_size() >= kMaxVoterChanges) break;
         pb::Step* s = to.add_steps();
@@ -121,6 +123,8 @@ WriteAvailability availability(const pb::WriteAvailability& from) {
     result.blocked = from.blocked();
     result.tolerated_failures = from.survives();
     for (uint32_t node : from.needed()) result.critical_nodes.emplace_back(node);
+    result.tolerance_reason = reason(from.tolerance_reason());
+    for (uint32_t node : from.in_sync()) result.in_sync.emplace_back(node);
     for (const pb::Step& s : from.steps())
         result.voter_changes.push_back({NodeId(s.node()), reason(s.what()), reason(s.waits_for())});
     return result;
@@ -277,7 +281,8 @@ Result<Message> status_of(const pb::Status& body) {
     const bool too_many_nodes = body.connections_size() > kMaxNodes ||
                                 body.nodelist_size() > kMaxNodes || body.known_size() > kMaxNodes ||
                                 body.differs_size() > kMaxNodes ||
-                                body.availability().needed_size() > kMaxNodes;
+                                body.availability().needed_size() > kMaxNodes ||
+                                body.availability().in_sync_size() > kMaxNodes;
     if (too_many_nodes) return list_too_long("nodes");
     auto is_oversized = [](const pb::Step& s) {
         return !is_within_limits(s.what()) || !is_within_limits(s.waits_for());
@@ -286,6 +291,7 @@ Result<Message> status_of(const pb::Status& body) {
     if (steps.size() > kMaxVoterChanges) return list_too_long("voter changes");
     if (body.application_state().size() > kMaxStateNameBytes ||
         !is_within_limits(body.availability().reason()) ||
+        !is_within_limits(body.availability().tolerance_reason()) ||
         std::any_of(steps.begin(), steps.end(), is_oversized))
         return Error{"malformed message: a reason string is too long"};
     Status message;

@@ -15,7 +15,7 @@ from assentcluster.corosync_conf import address
 from assentcluster.pacemaker import Pacemaker
 from assentcluster.process import Process
 from assentcluster.runbook import Operator
-from test_quorum import DEFAULT_TOKEN_MS, QUORUM, wait_all_votes, quorum_changes, count_rings
+from test_quorum import DEFAULT_TOKEN_MS, wait_all_votes, quorum_changes, count_rings
 
 QDEVICE = f"""\
 device {{
@@ -220,41 +220,3 @@ def test_qdevice_and_arbiter_choose_different_sides():
             wait_quorum_only_on(cluster, 1, lambda: cluster.switch.cut(1, peer=2))
             assert cluster[2].put("side", "2").rc == 0
             assert cluster[1].put("side", "1", timeout=1).rc != 0
-
-
-@pytest.mark.time_limit(180)
-def test_masters_on_different_nodes_are_reported():
-    """`check` reports groups whose masters are on different nodes. After the move that it advises,
-    all groups continue on the side that has quorum."""
-    assent = "groups: kv,jobs\n" + Arbiters.conf(1)
-    with Cluster(2, assent=assent, token=DEFAULT_TOKEN_MS, quorum=QUORUM) as cluster, Arbiters(
-        cluster, 1
-    ) as arbiters:
-        node1, node2 = cluster
-        arbiters.start(cluster.start())
-        wait_all_votes(cluster)
-        move_master(cluster, 2)
-        move_master(cluster, 1, "jobs")
-        wait_outages(node2, "masters-apart")
-        remedy = wait_outages(node1, "masters-apart")["masters-apart"]["remedy"]
-
-        command = re.search(r"'(assentctl .*?)'", remedy)[1]
-        assert command == "assentctl -g jobs master move 2", remedy
-        move_master(cluster, 2, "jobs")
-
-        def is_in_sync():
-            status = node2.ctl("status", group="jobs").json
-            return status["in_sync"] == [1, 2] and status["arbiters"][0]["agrees"]
-
-        wait_for(is_in_sync, 30, "the arbiter to record both nodes of jobs", interval=0.2)
-        wait_all_votes(cluster)
-        for host in cluster:
-            wait_outages(host)
-
-        wait_quorum_only_on(cluster, 2, lambda: cluster.switch.cut(1, peer=2))
-        for group in ("kv", "jobs"):
-            wait_for(
-                lambda group=group: node2.ctl("put", "side", "2", group=group).rc == 0,
-                30,
-                f"{group} to write on the side with quorum",
-            )

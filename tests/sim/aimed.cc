@@ -1,6 +1,7 @@
 // Targeted fault sequences for `sim --aim=NAME`. Each creates a situation that needs several faults
 // in a specific order, which random faults produce very rarely or never.
 #include "nemesis.h"
+#include "two_machines.h"
 #include "core/text.h"
 
 namespace assent::sim {
@@ -30,7 +31,9 @@ const std::map<std::string, Nemesis::Inject> Nemesis::kAims = {
     {"forgotten-accepts", &Nemesis::no_op},
 };
 
-bool Nemesis::is_aim(const std::string& name) { return kAims.contains(name); }
+bool Nemesis::is_aim(const std::string& name) {
+    return kAims.contains(name) || is_two_machine_aim(name);
+}
 
 void Nemesis::change_voters(Random& random) {
     std::vector<ListedNode> voters;

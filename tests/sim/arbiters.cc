@@ -9,11 +9,18 @@ namespace assent::sim {
 Arbiters::Arbiters(Schedule& schedule, Random& random, const ArbiterTimes& times, uint32_t count,
                    uint32_t nodes, Cpg::Deliver deliver, Synced synced)
     : schedule_(schedule), random_(random), times_(times), deliver_(std::move(deliver)),
-      synced_(std::move(synced)), arbiters_(count) {
+      synced_(std::move(synced)), arbiters_(count),
+      hosts_(std::make_shared<Hosts>(Hosts{{this}, std::vector<WinnerSelector>(count)})) {
     for (Arbiter& arbiter : arbiters_) {
         arbiter.id = ArbiterId(1000 + ++ids_);
         for (uint32_t n = 1; n <= nodes; ++n) arbiter.connections[NodeId(n)];
     }
+    if (count) send_reports_periodically();
+}
+
+void Arbiters::share_hosts_with(Arbiters& other) {
+    hosts_ = other.hosts_;
+    hosts_->groups.push_back(this);
 }
 
 std::vector<std::string> Arbiters::addresses() const {
@@ -32,8 +39,9 @@ void Arbiters::process_up(NodeId node) { incarnation_[node] = ++incarnations_; }
 
 void Arbiters::process_down(NodeId node) {
     incarnation_[node] = 0;
-    for (Arbiter& arbiter : arbiters_) {
-        Connection& connection = arbiter.connections[node];
+    for (size_t i = 0; i < arbiters_.size(); ++i) {
+        Connection& connection = arbiters_[i].connections[node];
+        if (!connection.drops_requests) hosts_->selectors[i].forget_node(node);
         connection.wanted = connection.connected = false;
         ++connection.generation;
     }
@@ -54,8 +62,8 @@ void Arbiters::check_later(size_t arbiter_index, NodeId node, Span delay) {
 void Arbiters::check(size_t arbiter_index, NodeId node) {
     const Arbiter& arbiter = arbiters_[arbiter_index];
     const Connection& connection = arbiter.connections.at(node);
-    const bool should_be_connected =
-        incarnation_[node] && connection.wanted && arbiter.running && !connection.cut;
+    const bool should_be_connected = incarnation_[node] && connection.wanted && arbiter.running &&
+                                     !connection.drops_requests && !connection.drops_responses;
     if (should_be_connected != connection.connected)
         set_connected(arbiter_index, node, should_be_connected);
 }
@@ -64,6 +72,7 @@ void Arbiters::set_connected(size_t arbiter_index, NodeId node, bool on) {
     Arbiter& arbiter = arbiters_[arbiter_index];
     Connection& connection = arbiter.connections[node];
     connection.connected = on;
+    connection.report.clear();
     ++connection.generation;
     connection.last_due = schedule_.now();
     if (incarnation_[node])
@@ -85,23 +94,68 @@ void Arbiters::send_request(NodeId node, const ClusterId& cluster,
     if (!connection.connected) return;
     if (std::holds_alternative<InSyncSet>(outgoing.request))
         last_set_ = PendingRequest{node, cluster, outgoing, 0};
+    send_report_if_due(arbiter_index, node);
+    const PendingRequest pending{node, cluster, outgoing, connection.generation};
+    transmit(arbiter_index, node,
+             [this, arbiter_index, pending] { handle_request(arbiter_index, pending); });
+}
+
+void Arbiters::transmit(size_t arbiter_index, NodeId node, std::function<void()> handle) {
+    Arbiter& arbiter = arbiters_[arbiter_index];
+    Connection& connection = arbiter.connections[node];
+    const auto arrive = [this, &arbiter, &connection, handle, generation = connection.generation] {
+        if (connection.generation != generation || !arbiter.running || connection.drops_requests)
+            return;
+        schedule_.after(arbiter.paused_until - schedule_.now(),
+                        [&arbiter, handle, incarnation = arbiter.incarnation] {
+                            if (arbiter.incarnation == incarnation && arbiter.running) handle();
+                        });
+    };
     connection.last_due =
         std::max(connection.last_due, schedule_.now() + random_.pick(times_.deliver));
-    schedule_.after(connection.last_due - schedule_.now(),
-                    [this, arbiter_index,
-                     asked = PendingRequest{node, cluster, outgoing, connection.generation}] {
-                        Arbiter& arbiter = arbiters_[arbiter_index];
-                        const Connection& now = arbiter.connections[asked.node];
-                        if (now.generation != asked.generation || !arbiter.running || now.cut)
-                            return;
-                        schedule_.after(
-                            std::max<int64_t>(0, arbiter.paused_until - schedule_.now()),
-                            [this, arbiter_index, asked, incarnation = arbiter.incarnation] {
-                                if (arbiters_[arbiter_index].incarnation == incarnation &&
-                                    arbiters_[arbiter_index].running)
-                                    handle_request(arbiter_index, asked);
-                            });
-                    });
+    schedule_.after(connection.last_due - schedule_.now(), arrive);
+}
+
+void Arbiters::send_reports_periodically() {
+    for (size_t i = 0; i < arbiters_.size(); ++i) {
+        for (const auto& [node, connection] : arbiters_[i].connections) {
+            if (connection.connected) send_report_if_due(i, node);
+        }
+    }
+    schedule_.after(kNodeReportCheckUs, [this] { send_reports_periodically(); });
+}
+
+// Mirrors src/programs/assentd/arbiter_connections.cc.
+void Arbiters::send_report_if_due(size_t arbiter_index, NodeId node) {
+    NodeReport report;
+    for (const Arbiters* group : hosts_->groups) {
+        const std::optional<GroupReadiness> readiness = group->get_readiness(node);
+        if (!readiness) return;
+        report.push_back(*readiness);
+    }
+    Connection& connection = arbiters_[arbiter_index].connections[node];
+    if (report == connection.report &&
+        schedule_.now() - connection.report_sent_us < kNodeReportIntervalUs)
+        return;
+    connection.report = report;
+    connection.report_sent_us = schedule_.now();
+    transmit(arbiter_index, node, [this, arbiter_index, node, report] {
+        hosts_->selectors[arbiter_index].record_report(node, report, schedule_.now());
+    });
+}
+
+bool Arbiters::admit_request(size_t arbiter_index, const PendingRequest& pending) {
+    const auto find_record = [&](const ClusterId& cluster) -> const ArbiterRecord* {
+        for (const Arbiters* group : hosts_->groups) {
+            const auto& records = group->arbiters_[arbiter_index].records;
+            if (const auto found = records.find(cluster); found != records.end())
+                return &found->second;
+        }
+        return nullptr;
+    };
+    return pending.outgoing.is_overdue ||
+           hosts_->selectors[arbiter_index].admit_request(pending.cluster, pending.outgoing.request,
+                                                          find_record, schedule_.now());
 }
 
 std::function<void()> Arbiters::make_last_set_replay() {
@@ -115,7 +169,8 @@ std::function<void()> Arbiters::make_last_set_replay() {
 void Arbiters::handle_request(size_t arbiter_index, const PendingRequest& pending) {
     Arbiter& arbiter = arbiters_[arbiter_index];
     ArbiterRecord& record = arbiter.records[pending.cluster];
-    const bool granted = apply_arbiter_request(record, pending.outgoing.request);
+    const bool granted = admit_request(arbiter_index, pending) &&
+                         apply_arbiter_request(record, pending.outgoing.request);
     const event::ArbiterResponse response{pending.outgoing.address, pending.outgoing.id, granted,
                                           record};
     schedule_.after(random_.pick(times_.sync),
@@ -143,7 +198,7 @@ void Arbiters::send_response(size_t arbiter_index, NodeId node,
                     [this, arbiter_index, node, response, generation] {
                         const Connection& connection = arbiters_[arbiter_index].connections[node];
                         if (connection.generation == generation && connection.connected &&
-                            !connection.cut && incarnation_[node])
+                            !connection.drops_responses && incarnation_[node])
                             deliver_(node, response);
                     });
 }
@@ -165,6 +220,7 @@ void Arbiters::start(size_t arbiter_index) {
     arbiter.running = true;
     arbiter.paused_until = 0;
     arbiter.records = arbiter.durable;
+    hosts_->selectors[arbiter_index] = WinnerSelector(schedule_.now());
     for (auto& [node, connection] : arbiter.connections) {
         // The connection belonged to the previous incarnation.
         if (connection.connected) set_connected(arbiter_index, node, false);
@@ -189,8 +245,17 @@ void Arbiters::pause(size_t arbiter_index, int64_t for_us) {
 }
 
 void Arbiters::cut(size_t arbiter_index, NodeId node, bool on) {
-    arbiters_[arbiter_index].connections[node].cut = on;
+    Connection& connection = arbiters_[arbiter_index].connections[node];
+    connection.drops_requests = connection.drops_responses = on;
     check_later(arbiter_index, node, on ? times_.detect : times_.connect);
+}
+
+void Arbiters::cut_directions(size_t arbiter_index, NodeId node, bool drops_requests,
+                              bool drops_responses) {
+    Connection& connection = arbiters_[arbiter_index].connections[node];
+    connection.drops_requests = drops_requests;
+    connection.drops_responses = drops_responses;
+    check_later(arbiter_index, node, {1'000'000, 2'000'000});
 }
 
 void Arbiters::repair_all() {

@@ -1,15 +1,17 @@
 // Simulated arbiters. Each is a process with its own disk and one connection from each node. They
-// decide with the real apply_arbiter_request() (core/arbiter.h), so this file models only their
+// decide with the real apply_arbiter_request() and WinnerSelector, so this file models only their
 // delays and failures.
 #pragma once
 
 #include <functional>
 #include <map>
+#include <memory>
 #include <optional>
 #include <string>
 #include <vector>
 
 #include "core/arbiters/arbiter_record.h"
+#include "core/arbiters/winner_selector.h"
 #include "core/event.h"
 #include "core/update.h"
 #include "cpg.h"
@@ -60,16 +62,31 @@ class Arbiters {
     void restore(size_t arbiter_index, const StateDirectory& state_directory);
     void pause(size_t arbiter_index, int64_t for_us);
     void cut(size_t arbiter_index, NodeId node, bool on);
+    // Drops the packets from the node, to the node, or both. The node notices that only after a
+    // request has timed out.
+    void cut_directions(size_t arbiter_index, NodeId node, bool drops_requests,
+                        bool drops_responses);
     // Starts all arbiters and repairs all connections.
     void repair_all();
+
+    // Makes this object and `other` stand for the same arbiters and nodes, each for its own group.
+    // The caller must advance their schedules together, and inject each fault into all of them.
+    void share_hosts_with(Arbiters& other);
+
+    // Returns the state of the group on a node, or nothing if the daemon is stopped or paused.
+    std::function<std::optional<GroupReadiness>(NodeId)> get_readiness;
 
   private:
     struct Connection {
         bool wanted = false;
         bool connected = false;
-        bool cut = false;
+        bool drops_requests = false;
+        bool drops_responses = false;
         uint64_t generation = 0;
         int64_t last_due = 0;
+        // The last report on this connection, and when it was sent.
+        NodeReport report;
+        int64_t report_sent_us = 0;
     };
     struct PendingRequest {
         NodeId node;
@@ -86,6 +103,17 @@ class Arbiters {
         std::map<ClusterId, ArbiterRecord> durable;
         std::map<NodeId, Connection> connections;
     };
+    // The state that all groups of the cluster share.
+    struct Hosts {
+        std::vector<Arbiters*> groups;
+        // One for each arbiter.
+        std::vector<WinnerSelector> selectors;
+    };
+    // Runs `handle` on the arbiter after all earlier frames of the connection, unless it is lost.
+    void transmit(size_t arbiter_index, NodeId node, std::function<void()> handle);
+    void send_reports_periodically();
+    void send_report_if_due(size_t arbiter_index, NodeId node);
+    bool admit_request(size_t arbiter_index, const PendingRequest& pending);
     size_t index_of(const std::string& address) const;
     void check_later(size_t arbiter_index, NodeId node, Span delay);
     void check(size_t arbiter_index, NodeId node);
@@ -100,6 +128,7 @@ class Arbiters {
     Cpg::Deliver deliver_;
     Synced synced_;
     std::vector<Arbiter> arbiters_;
+    std::shared_ptr<Hosts> hosts_;
     // The incarnation of each node's daemon, or 0 if it is not running.
     std::map<NodeId, uint64_t> incarnation_;
     uint64_t incarnations_ = 0;

@@ -52,6 +52,7 @@ planted_texts = \
 	tests/sim/planted/R18.txt \
 	tests/sim/planted/R19.txt \
 	tests/sim/planted/R20.txt \
+	tests/sim/planted/R21.txt \
 	tests/sim/planted/R22.txt \
 	tests/sim/planted/applications.txt \
 	tests/sim/planted/speed.txt \
@@ -154,6 +155,7 @@ sim_runner = \
 	tests/sim/sessions.cc tests/sim/sessions.h \
 	tests/sim/run.cc tests/sim/run.h \
 	tests/sim/shrink.cc tests/sim/shrink.h \
+	tests/sim/two_machines.cc tests/sim/two_machines.h \
 	tests/sim/fault.cc tests/sim/fault.h \
 	tests/sim/watchers.cc tests/sim/watchers.h
 tests_sim_libsim_a_CPPFLAGS = $(AM_CPPFLAGS)

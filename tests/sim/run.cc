@@ -15,6 +15,7 @@
 #include "nemesis.h"
 #include "random_setup.h"
 #include "restores.h"
+#include "two_machines.h"
 #include "watchers.h"
 #include "core/text.h"
 
@@ -657,7 +658,13 @@ void Counts::add(const Counts& other) {
     for (size_t i = 0; i < faults.size(); ++i) faults[i] += other.faults[i];
 }
 
-RunResult run_once(const RunOptions& options) { return Run(options).execute(); }
+RunResult run_once(const RunOptions& options) {
+    if (!is_two_machine_aim(options.aim)) return Run(options).execute();
+    const uint64_t start_us = cpu_us();
+    RunResult result = run_two_machines(options);
+    result.counts.cpu_us = cpu_us() - start_us;
+    return result;
+}
 
 const std::deque<std::string>* lines_so_far() { return running_lines; }
 

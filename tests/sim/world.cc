@@ -34,13 +34,17 @@ World::World(const Setup& setup)
         [this](NodeId by, NodeId to) {
             node(to).enqueue(by.value, [by](Group& group) { group.on_incoming_connection(by); });
         });
-    arbiters_ = std::make_unique<Arbiters>(schedule_, arbiters_random_, ArbiterTimes(),
+    arbiters_ = std::make_unique<Arbiters>(schedule_, arbiters_random_, setup_.arbiter_times,
                                            setup_.arbiters, setup_.nodes, deliver,
                                            [this](ArbiterId id, const ClusterId& of,
                                                   const ArbiterRecord& record) {
                                                if (of == cluster_id())
                                                    cluster_.on_arbiter_sync(id, record);
                                            });
+    arbiters_->get_readiness = [this](NodeId n) -> std::optional<GroupReadiness> {
+        if (!node(n).is_running() || node(n).is_paused()) return std::nullopt;
+        return node(n).replica().readiness();
+    };
     std::vector<uint32_t> votes{0};
     for (uint32_t n = 1; n <= setup_.nodes; ++n) {
         votes.push_back(setup_.votes.empty() ? 1 : setup_.votes[n - 1]);

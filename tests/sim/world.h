@@ -53,6 +53,7 @@ struct Setup {
     Span read{1, 1'000};
     uint64_t digest_every = 0;
     uint32_t arbiters = 0;
+    ArbiterTimes arbiter_times;
     bool last_man = false;
     // Each start of a daemon uses randomly varied settings.
     bool settings_differ = false;

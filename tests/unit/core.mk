@@ -16,6 +16,7 @@ EXTRA_tests_unit_test_core_SOURCES = \
 	tests/unit/test_core_replica.cc \
 	tests/unit/test_core_stamps.cc \
 	tests/unit/test_core_voters.cc \
+	tests/unit/test_core_winner.cc \
 	tests/unit/test_transport.cc \
 	tests/unit/replica_bench.h
 tests_unit_test_core_LDADD = src/group/libassent_descriptions.a src/transport/libassent_transport.a \

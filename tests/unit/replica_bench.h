@@ -214,6 +214,9 @@ class Bench {
             }
         }
     }
+    std::vector<OutgoingArbiterRequest> take_arbiter_requests() {
+        return std::exchange(arbiter_requests_, {});
+    }
     ArbiterRecord& arbiter_record_of(const ClusterId& other) {
         return other_cluster_records_[other];
     }

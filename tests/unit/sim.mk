@@ -5,5 +5,6 @@ EXTRA_tests_unit_test_sim_SOURCES = \
 	tests/unit/test_sim_clients.cc \
 	tests/unit/test_sim_cpg.cc \
 	tests/unit/test_sim_nemesis.cc \
-	tests/unit/test_sim_runner.cc
+	tests/unit/test_sim_runner.cc \
+	tests/unit/test_sim_two_machines.cc
 tests_unit_test_sim_LDADD = $(sim_libraries) $(GTEST_LIBS)

@@ -211,6 +211,48 @@ TEST(ArbiterTokens, ExpireAndAreBounded) {
     EXPECT_FALSE(tokens.find_secret(key.identity, 0));
 }
 
+TEST_F(ArbiterStore, DoesNotStartOnDiskThatRefusesWrites) {
+    add('a');
+    env_.fail(FaultEnv::Op::write);
+    EXPECT_THROW(open(), Failure);
+}
+
+class IdleArbiterStore : public ArbiterStore {
+  protected:
+    IdleArbiterStore() {
+        add('a');
+        open({.disk_test = {.interval = std::chrono::milliseconds(1)}});
+    }
+    static bool becomes_true(const std::function<bool()>& condition) {
+        const auto deadline = std::chrono::steady_clock::now() + std::chrono::seconds(20);
+        while (!condition() && std::chrono::steady_clock::now() < deadline)
+            std::this_thread::yield();
+        return condition();
+    }
+};
+
+TEST_F(IdleArbiterStore, NoticesFailingDisk) {
+    env_.fail(FaultEnv::Op::sync);
+    EXPECT_TRUE(becomes_true([this] { return failed_.load(); }));
+}
+
+TEST_F(IdleArbiterStore, ReportsFullDiskUntilItHasSpace) {
+    env_.set_free_bytes(0);
+    EXPECT_TRUE(
+        becomes_true([this] { return store_->describe_disk_problem() == "its disk is full"; }));
+    EXPECT_TRUE(is_granted(get('a'), vote(4, kMember1))) << "the file still has room";
+    env_.set_free_bytes(UINT64_MAX);
+    EXPECT_TRUE(becomes_true([this] { return store_->describe_disk_problem().empty(); }));
+}
+
+TEST_F(IdleArbiterStore, DiskTestsDoNotChangeFile) {
+    ASSERT_TRUE(is_granted(get('a'), vote(4, kMember1)));
+    const std::string before = env_.contents("/arbiter/records");
+    const uint64_t syncs = env_.operations(FaultEnv::Op::sync);
+    ASSERT_TRUE(becomes_true([&] { return env_.operations(FaultEnv::Op::sync) > syncs + 5; }));
+    EXPECT_TRUE(env_.contents("/arbiter/records") == before);
+}
+
 TEST_F(ArbiterStore, LocksStateDirectory) {
     EXPECT_THROW(RecordStore(env_, "/arbiter", {}, [](const std::string&) {}), Failure);
 }

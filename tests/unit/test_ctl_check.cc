@@ -261,19 +261,10 @@ Ids group_ids(const TestFacts& observed, const std::vector<Json>& groups) {
     return all;
 }
 
-TEST(SplitFindings, ReportsMastersThatSplitCanSeparate) {
-    const TestFacts two = cluster_with(2, {kOwnDevice, kArbiter});
-    const Json kv = group_status("kv", 1, {1, 1});
-    EXPECT_EQ(group_ids(two, {kv, group_status("etcd", 1, {1, 1})}), Ids());
-    EXPECT_EQ(group_ids(two, {kv, group_status("etcd", 2, {1, 1})}), Ids{"masters-apart"});
-    EXPECT_EQ(group_ids(cluster_with(2, {kArbiter}), {kv, group_status("etcd", 2, {1, 1})}), Ids())
-        << "no side has quorum, so no side is fenced";
-
-    const std::vector<Json> three = {group_status("kv", 1, {1, 1, 1}),
-                                     group_status("etcd", 2, {1, 1, 1})};
-    EXPECT_EQ(group_ids(cluster_with(3, {kOwnDevice, kArbiter}), three), Ids())
-        << "all groups follow the majority";
-    EXPECT_EQ(group_ids(cluster_with(3, {kOwnDevice, kLastMan}), three), Ids{"masters-apart"});
+TEST(SplitFindings, AcceptsMastersOnDifferentNodes) {
+    EXPECT_EQ(group_ids(cluster_with(2, {kOwnDevice, kArbiter}),
+                        {group_status("kv", 1, {1, 1}), group_status("etcd", 2, {1, 1})}),
+              Ids());
 }
 
 TEST(SplitFindings, ReportsGroupThatCountsOtherVotesThanCorosync) {

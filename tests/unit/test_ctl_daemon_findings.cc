@@ -89,11 +89,13 @@ TEST(Findings, ReportsIndispensableNodeWhenAllAreOnline) {
     observed.status["voters"] =
         Json::parse(R"([{"node":1,"disk":""},{"node":2,"disk":"nearly full"},{"node":3}])");
     EXPECT_EQ(finding_ids(observed), Ids{"disk-full"}) << "only the root cause must be reported";
-    // In a two-node cluster, it is normal that both nodes are needed.
+    // Without an arbiter, it is normal that both of two nodes are needed.
     TestFacts two = healthy_cluster(2);
     two.status["survives"] = 0;
     two.status["needed"] = {1, 2};
-    EXPECT_EQ(finding_ids(two), Ids());
+    EXPECT_EQ(finding_ids(two), Ids{"no-spare"}) << "an arbiter should make two nodes redundant";
+    two.status["arbiters"] = Json::array();
+    EXPECT_EQ(finding_ids(two), Ids{"no-arbiters"});
 }
 
 TEST(Findings, ReportsNodeOfAnotherCluster) {

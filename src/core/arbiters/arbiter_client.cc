@@ -29,7 +29,7 @@ ArbiterClient::ArbiterClient(const Components& components)
       election_(components.election), mastership_(components.mastership),
       in_sync_(components.in_sync), rollback_(components.rollback),
       status_sender_(components.status_sender), availability_(components.availability),
-      sessions_(options_.incarnation.value) {}
+      sessions_(options_.incarnation.value), bids_(options_.master_timeout_us) {}
 
 bool ArbiterClient::is_enabled() const {
     const Config& config = log_.config();
@@ -39,6 +39,13 @@ bool ArbiterClient::is_enabled() const {
 bool ArbiterClient::is_majority_connected() const {
     return is_arbiter_majority(log_.config(),
                                [this](ArbiterId id) { return find_connected(id) != nullptr; });
+}
+
+bool ArbiterClient::is_majority_working() const {
+    return is_arbiter_majority(log_.config(), [this](ArbiterId id) {
+        const ArbiterSession* session = find_connected(id);
+        return session && session->problem.empty();
+    });
 }
 
 bool ArbiterClient::has_recent_record(ArbiterId id, int64_t max_age_us) const {
@@ -82,6 +89,8 @@ void ArbiterClient::update_addresses() {
     if (!has_new_configuration_ && config_entry == last_config_entry_) return;
     has_new_configuration_ = false;
     last_config_entry_ = config_entry;
+    // STATUS reports whether this node reaches the arbiters of the newest configuration.
+    if (is_enabled()) status_sender_.mark_changed();
 
     std::set<std::string> addresses(configured_.addresses.begin(), configured_.addresses.end());
     const Config& config = log_.config();
@@ -93,18 +102,22 @@ void ArbiterClient::update_addresses() {
 }
 
 void ArbiterClient::send_to(const std::string& address, const ArbiterRequest& request,
-                            const ClusterId& cluster) {
-    if (auto message = sessions_.start_request(address, request, context_.now_us(), cluster))
-        update_.add_arbiter_request(std::move(*message));
+                            const ClusterId& cluster, bool is_overdue) {
+    auto message = sessions_.start_request(address, request, context_.now_us(), cluster);
+    if (!message) return;
+    message->is_overdue = is_overdue;
+    update_.add_arbiter_request(std::move(*message));
 }
 
-void ArbiterClient::send_request(const ArbiterRequest& request, const ArbiterFilter& filter) {
+void ArbiterClient::send_request(const ArbiterRequest& request, const ArbiterFilter& filter,
+                                 bool is_overdue) {
     const Config& config = log_.config();
     for (const Arbitration* arbitration : {&config.arbitration, &config.outgoing_arbitration}) {
         for (const ArbiterEndpoint& endpoint : arbitration->arbiters) {
             const ArbiterSession* session = sessions_.find(endpoint.address);
             const bool is_recorded_arbiter = session && endpoint.id && session->id == endpoint.id;
-            if (is_recorded_arbiter && filter(endpoint.id)) send_to(endpoint.address, request);
+            if (is_recorded_arbiter && filter(endpoint.id))
+                send_to(endpoint.address, request, {}, is_overdue);
         }
     }
 }
@@ -119,15 +132,35 @@ void ArbiterClient::request_votes(const std::vector<Member>& electors, Epoch las
                  [&received_votes](ArbiterId id) { return !received_votes.contains(id); });
 }
 
-bool ArbiterClient::poll_election_support(const std::vector<Member>& supporters) {
+bool ArbiterClient::poll_bid(const std::vector<Member>& members, const ArbiterFilter& filter) {
+    const ArbiterBid bid{members};
+    if (bids_.renew(bid, context_.now_us())) sessions_.forget_bids();
+    send_request(bid, filter);
+    return is_arbiter_majority(log_.config(), [this](ArbiterId id) {
+        return find_connected(id) && bids_.is_approved_by(id, context_.now_us());
+    });
+}
+
+void ArbiterClient::stop_bidding() {
+    bids_.end_bid();
+    bids_.reset_delay();
+}
+
+bool ArbiterClient::poll_election_support(const std::vector<Member>& supporters, bool is_due) {
     constexpr int64_t kMaxRecordAgeUs = 1'000'000;
     if (!is_enabled() || !can_reach_quorum(log_.config(), is_member_of(supporters))) return false;
-    // Refresh the records well before they become too old to use.
-    refresh_records(kArbiterRetryUs);
-    return is_arbiter_majority(log_.config(), [&](ArbiterId id) {
-        return has_recent_record(id, kMaxRecordAgeUs) &&
-               is_vote_expected(find_connected(id)->record, supporters);
-    });
+    // Refresh the records well before they become too old to use. A bid refreshes them too.
+    if (!is_due) refresh_records(kArbiterRetryUs);
+    const bool may_proceed = !is_due || poll_bid(supporters, [](ArbiterId) { return true; });
+    const auto would_vote = [&](ArbiterId id) {
+        const ArbiterSession* session = find_connected(id);
+        return session && is_vote_expected(session->record, supporters);
+    };
+    // A node that is not in sync waits because of rule R13, which has no time limit.
+    if (!is_arbiter_majority(log_.config(), would_vote)) bids_.reset_delay();
+    return may_proceed && is_arbiter_majority(log_.config(), [&](ArbiterId id) {
+               return has_recent_record(id, kMaxRecordAgeUs) && would_vote(id);
+           });
 }
 
 void ArbiterClient::retire_ancestor_cluster() {
@@ -149,6 +182,10 @@ void ArbiterClient::retire_ancestor_cluster() {
 }
 
 void ArbiterClient::handle_connection_change(const event::ArbiterConnection& change) {
+    if (sessions_.set_problem(change.address, change.problem)) {
+        status_sender_.mark_changed();
+        availability_.invalidate();
+    }
     if (!sessions_.set_connection(change.address, change.id)) return;
     update_.log(change.id ? LogEvent::arbiter_reachable : LogEvent::arbiter_unreachable,
                 {.name = change.address});
@@ -177,6 +214,9 @@ void ArbiterClient::handle_response(const event::ArbiterResponse& response) {
     const ArbiterSession& session = *sessions_.find(response.address);
     if (session.record.in_sync != response.record.in_sync) availability_.invalidate();
     sessions_.set_record(response.address, response.record, context_.now_us());
+    if (std::holds_alternative<ArbiterBid>(sent->request))
+        bids_.record_response(session.id, response.granted, context_.now_us());
+    if (!response.granted && is_majority_connected()) bids_.record_refusal(context_.now_us());
 
     // The rollback check comes first, because it may end this node's campaign or mastership.
     rollback_.check_arbiter_record(response.address, response.record.in_sync);

@@ -13,6 +13,7 @@
 
 #include "core/arbiters/arbiter_record.h"
 #include "core/arbiters/arbiter_sessions.h"
+#include "core/arbiters/bid_tracker.h"
 #include "core/components.h"
 #include "core/event.h"
 #include "core/quorum.h"
@@ -38,6 +39,10 @@ class ArbiterClient {
     }
     // Returns whether a majority of the arbiters is connected. This is true if there are none.
     bool is_majority_connected() const;
+    // Like is_majority_connected(), but counts only arbiters that report a working disk.
+    bool is_majority_working() const;
+    // Returns the state of this node's bid (rule R21).
+    const BidTracker& bids() const { return bids_; }
     // Returns the arbiters listed in the configuration file.
     const event::ArbitersConfigured& configured() const { return configured_; }
     // Returns when set_configured() was last called, or 0 if it has not been called yet.
@@ -66,7 +71,17 @@ class ArbiterClient {
 
     // Sends `request` to each connected arbiter in the newest CONFIG entry that `filter` selects.
     // Identical requests are rate-limited, so this may be called repeatedly.
-    void send_request(const ArbiterRequest& request, const ArbiterFilter& filter);
+    // `is_overdue` exempts the request from rule R21.
+    void send_request(const ArbiterRequest& request, const ArbiterFilter& filter,
+                      bool is_overdue = false);
+    // Bids for `members` at the arbiters that `filter` selects. Returns true once
+    // a majority has approved the bid, which also proves that this node has received their messages
+    // since it began to bid (rule R21). Call it repeatedly.
+    bool poll_bid(const std::vector<Member>& members, const ArbiterFilter& filter);
+    // Ends the bid, so that the next one needs new responses.
+    void end_bid() { bids_.end_bid(); }
+    // Like end_bid(), and also forgets how long the arbiters have been refusing.
+    void stop_bidding();
     // Requests the record of each arbiter whose last response is at least `max_age_us` old.
     void refresh_records(int64_t max_age_us);
     // Requests a vote in the current epoch from each arbiter that is not in `received_votes`.
@@ -76,7 +91,8 @@ class ArbiterClient {
                        const std::map<ArbiterId, ArbiterRecord>& received_votes);
     // Refreshes the arbiters' records, and returns whether recent records show that `supporters`
     // and the arbiters together would elect this node.
-    bool poll_election_support(const std::vector<Member>& supporters);
+    // If the election `is_due`, the arbiters must also have approved a bid.
+    bool poll_election_support(const std::vector<Member>& supporters, bool is_due);
     // After a forced recovery, asks the arbiters to stop supporting the old cluster permanently.
     // Otherwise a single surviving node could use their votes to keep that cluster running
     // (rule R9).
@@ -90,7 +106,7 @@ class ArbiterClient {
     // Sends `request` to the arbiter at `address`. The request applies to `cluster`, or to this
     // node's cluster if `cluster` is zero.
     void send_to(const std::string& address, const ArbiterRequest& request,
-                 const ClusterId& cluster = {});
+                 const ClusterId& cluster, bool is_overdue = false);
     // Handles the response to a request from retire_ancestor_cluster().
     void handle_retirement_response(const event::ArbiterResponse& response,
                                     const ClusterId& cluster);
@@ -114,6 +130,7 @@ class ArbiterClient {
 
     // These members are documented at their accessors.
     ArbiterSessions sessions_;
+    BidTracker bids_;
     event::ArbitersConfigured configured_;
     int64_t configured_at_us_ = 0;
     // Whether `configured_` has been set since the last call of update_addresses().

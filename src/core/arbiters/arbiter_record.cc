@@ -7,6 +7,7 @@ namespace assent {
 namespace {
 
 bool apply_request(ArbiterRecord&, const ArbiterQuery&) { return true; }
+bool apply_request(ArbiterRecord&, const ArbiterBid&) { return true; }
 
 bool apply_request(ArbiterRecord& record, const ArbiterVoteRequest& request) {
     if (!would_grant_vote(record, request)) return false;

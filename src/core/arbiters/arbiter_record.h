@@ -65,7 +65,14 @@ struct ArbiterVoteRequest {
     bool operator==(const ArbiterVoteRequest&) const = default;
 };
 
-using ArbiterRequest = std::variant<ArbiterQuery, ArbiterVoteRequest, InSyncSet>;
+// Asks whether `members` may continue without the other voters (rule R21). Like a query, a bid
+// returns the record without changing it.
+struct ArbiterBid {
+    std::vector<Member> members;
+    bool operator==(const ArbiterBid&) const = default;
+};
+
+using ArbiterRequest = std::variant<ArbiterQuery, ArbiterVoteRequest, InSyncSet, ArbiterBid>;
 
 // Returns whether an arbiter with this record would grant the vote. Nodes also call it to avoid
 // starting an election that they cannot win.

@@ -81,6 +81,19 @@ void ArbiterSessions::set_record(const std::string& address, const ArbiterRecord
     session.record_received_us = now_us;
 }
 
+bool ArbiterSessions::set_problem(const std::string& address, const std::string& problem) {
+    const auto found = sessions_.find(address);
+    return found != sessions_.end() && std::exchange(found->second.problem, problem) != problem;
+}
+
+void ArbiterSessions::forget_bids() {
+    for (auto& [address, session] : sessions_) {
+        if (session.last_request &&
+            std::holds_alternative<ArbiterBid>(session.last_request->request))
+            session.last_request.reset();
+    }
+}
+
 void ArbiterSessions::forget_records() {
     for (auto& [address, session] : sessions_) {
         session.record = ArbiterRecord();

@@ -23,6 +23,8 @@ struct ArbiterSession {
     // The ID with which the arbiter last connected, or 0 if it has never been reached.
     ArbiterId id;
     bool is_connected = false;
+    // If not empty, the reason why the connected arbiter may be unable to store a record.
+    std::string problem;
     // The record from the arbiter's last response, and the time at which it arrived (0 if the
     // arbiter has not responded yet).
     ArbiterRecord record;
@@ -54,6 +56,8 @@ class ArbiterSessions {
     // Records that the arbiter `id` has connected at `address`, or that the connection was lost if
     // `id` is 0. Returns whether anything changed.
     bool set_connection(const std::string& address, ArbiterId id);
+    // Records the problem of the arbiter at `address`. Returns whether it has changed.
+    bool set_problem(const std::string& address, const std::string& problem);
     // Returns the message to send for `request`, or nothing if the arbiter is not connected or the
     // request must wait. A zero `cluster` means this node's cluster. An unanswered request for
     // another cluster takes precedence.
@@ -77,6 +81,8 @@ class ArbiterSessions {
     }
     // Discards all records and outstanding requests.
     void forget_records();
+    // Discards the bids that have been sent, so that their responses are ignored.
+    void forget_bids();
 
   private:
     // The session for each address.

@@ -62,16 +62,13 @@ void InSyncTracker::review() {
         }
         return;
     }
-    maybe_propose_set();
+    const bool is_bidding = maybe_propose_set();
+    if (!is_bidding) arbiters_.end_bid();
     update_required_members();
-
-    const auto is_missing_newest_set = [this](ArbiterId id) {
-        return !proposed_sets_.empty() && !proposed_sets_.back().recorded_by.contains(id);
-    };
-    if (!proposed_sets_.empty())
-        arbiters_.send_request(proposed_sets_.back().set, is_missing_newest_set);
-    // If the quorum has been silent, check whether the arbiters have elected another master.
-    if (heartbeats_.quorum_silence_us() >= options_.master_timeout_us) {
+    send_newest_set();
+    // If the quorum has been silent, check whether the arbiters have elected another master. The
+    // responses to a bid show that too.
+    if (!is_bidding && heartbeats_.quorum_silence_us() >= options_.master_timeout_us) {
         arbiters_.send_request(ArbiterQuery{},
                                [&](ArbiterId id) { return !is_missing_newest_set(id); });
     }
@@ -87,24 +84,80 @@ bool InSyncTracker::can_propose_sets() const {
     });
 }
 
-void InSyncTracker::maybe_propose_set() {
+bool InSyncTracker::maybe_propose_set() {
     // Propose one set at a time, and only while it can be recorded, because all members of an
     // unrecorded set are required in addition to those of the current one.
     if (!proposed_sets_.empty() &&
         !(is_recorded(proposed_sets_.back()) && arbiters_.is_majority_connected())) {
         joining_members_.clear();  // these nodes may have failed in the meantime
-        return;
+        maybe_withdraw_exclusion();
+        return false;
     }
     std::vector<Member> members = choose_members();
-    if (members.empty() ||
-        (!proposed_sets_.empty() && members == proposed_sets_.back().set.members))
+    if (members.empty()) return false;
+    if (is_exclusion(members)) {
+        // An excluded node cannot take over, so this master must first ensure that the fault is not
+        // its own, and that the other groups do not need that node (rule R21).
+        const auto is_up_to_date = [this](ArbiterId id) { return !is_missing_newest_set(id); };
+        if (!arbiters_.poll_bid(members, is_up_to_date)) return true;
+        if (!joining_members_.empty()) return true;
+    } else {
+        arbiters_.stop_bidding();
+    }
+    const bool is_unchanged =
+        !proposed_sets_.empty() && members == proposed_sets_.back().set.members;
+    if (!is_unchanged && joining_members_.empty()) propose_set(std::move(members));
+    return false;
+}
+
+// A set can remain unrecorded for long, and must not exclude a node for a fault that has ended.
+// Replacing it requires no additional node, because the previous members are still required.
+void InSyncTracker::maybe_withdraw_exclusion() {
+    if (proposed_sets_.size() > 2 || is_recorded(proposed_sets_.back()) ||
+        !arbiters_.is_majority_connected())
         return;
+    const std::vector<Member>& pending = proposed_sets_.back().set.members;
+    std::vector<Member> recovered = select_voters(log_.config(), [this](const Voter& voter) {
+        const bool was_member =
+            proposed_sets_.size() == 1 || is_member_of(proposed_sets_.front().set.members)(voter);
+        return was_member && !is_delaying_writes(voter) && is_caught_up(voter);
+    });
+    if (recovered != pending && std::ranges::includes(recovered, pending))
+        propose_set(std::move(recovered));
+}
+
+bool InSyncTracker::is_exclusion(const std::vector<Member>& members) const {
+    return !holds_for_all_voters(log_.config(), [&](const Voter& voter) {
+        return is_member_of(members)(voter) ||
+               (!proposed_sets_.empty() && !is_member_of(proposed_sets_.back().set.members)(voter));
+    });
+}
+
+bool InSyncTracker::is_missing_newest_set(ArbiterId id) const {
+    return !proposed_sets_.empty() && !proposed_sets_.back().recorded_by.contains(id);
+}
+
+void InSyncTracker::send_newest_set() {
+    if (proposed_sets_.empty()) return;
+    const ProposedSet& newest = proposed_sets_.back();
+    // An arbiter with outdated records may favor the wrong node, and must eventually follow the
+    // majority.
+    const BidTracker& bids = arbiters_.bids();
+    const bool is_overdue = is_recorded(newest)
+                                ? context_.elapsed_us(newest.proposed_at_us) >= bids.max_delay_us()
+                                : bids.is_overdue();
+    arbiters_.send_request(
+        newest.set, [this](ArbiterId id) { return is_missing_newest_set(id); }, is_overdue);
+}
+
+void InSyncTracker::propose_set(std::vector<Member> members) {
     update_.log(LogEvent::in_sync_proposed, {.nodes = node_ids_of(members)});
     const uint64_t generation =
         proposed_sets_.empty() ? 1 : proposed_sets_.back().set.generation + 1;
     const uint64_t epoch_digest = log_.position_at(mastership_.epoch_entry_index()).digest;
-    proposed_sets_.push_back(
-        {{hard_state_.ballot(), generation, std::move(members), epoch_digest}, {}});
+    proposed_sets_.push_back({{hard_state_.ballot(), generation, std::move(members), epoch_digest},
+                              {},
+                              context_.now_us()});
 }
 
 std::vector<Member> InSyncTracker::choose_members() {
@@ -133,7 +186,7 @@ std::vector<Member> InSyncTracker::choose_members() {
     joining_members_.clear();
     if (!catching_up.empty()) {
         if (members != current) joining_members_.assign(catching_up.begin(), catching_up.end());
-        return {};
+        return is_large_enough(members) ? members : std::vector<Member>();
     }
     if (!members.empty() && is_large_enough(members)) return members;
 
@@ -275,9 +328,9 @@ void InSyncTracker::handle_arbiter_response(ArbiterId id, const ArbiterRequest& 
     update_required_members();
 
     if (!response.granted) {
-        // The arbiters have voted in a higher epoch, or they hold a newer set that this node
+        // The arbiters may have voted in a higher epoch, or hold a newer set that this node
         // created before it was rolled back. They will accept sets from this node again only in a
-        // higher epoch (rule R13).
+        // higher epoch (rule R13). A refusal under rule R21 is no reason to step down.
         const auto accepts_sets = [this](ArbiterId arbiter_id) {
             return does_arbiter_accept_sets(arbiter_id);
         };
@@ -321,6 +374,7 @@ bool InSyncTracker::has_other_member_in_view() const {
 }
 
 void InSyncTracker::end_mastership() {
+    arbiters_.end_bid();
     proposed_sets_.clear();
     required_members_.clear();
     joining_members_.clear();

@@ -29,6 +29,7 @@ class InSyncTracker {
         InSyncSet set;
         // The arbiters that have acknowledged it.
         std::set<ArbiterId> recorded_by;
+        int64_t proposed_at_us = 0;
     };
 
     explicit InSyncTracker(const Components& components);
@@ -80,6 +81,11 @@ class InSyncTracker {
 
     // Returns whether a majority of the arbiters has recorded `proposed`.
     bool is_recorded(const ProposedSet& proposed) const;
+    // Returns whether the arbiter `id` has yet to record the newest set.
+    bool is_missing_newest_set(ArbiterId id) const;
+    // Returns whether `members` omits a voter that the newest set contains. Before the first set of
+    // an epoch, every voter is treated as a member.
+    bool is_exclusion(const std::vector<Member>& members) const;
     // Returns whether this master may replace the set that the arbiters recorded for its
     // predecessor.
     bool can_propose_sets() const;
@@ -102,10 +108,17 @@ class InSyncTracker {
     // Records the exclusion of `node`, and lengthens its backoff if it was excluded recently.
     void record_exclusion(NodeId node);
     // Returns the members of the next set, or none if no set can be proposed now. Also records
-    // exclusions and updates `joining_members_`.
+    // exclusions and updates `joining_members_`, which must catch up before the set is proposed.
     std::vector<Member> choose_members();
-    // Adds a new set to `proposed_sets_` if the membership should change.
-    void maybe_propose_set();
+    // Adds a new set to `proposed_sets_` if the membership should change. Returns true if that set
+    // has to wait for the arbiters to approve a bid.
+    bool maybe_propose_set();
+    // Restores the previous members if a pending set excludes nodes that have since recovered.
+    void maybe_withdraw_exclusion();
+    // Adds a set with these members to `proposed_sets_`.
+    void propose_set(std::vector<Member> members);
+    // Sends the newest set to the arbiters that have not recorded it.
+    void send_newest_set();
     // Discards superseded sets and recomputes `required_members_`.
     void update_required_members();
 

@@ -107,6 +107,7 @@ bool Election::follow_master(const Header& header, Epoch epoch) {
         update_.log(LogEvent::following_master, {.node = header.from, .epoch = epoch});
         failed_election_count_ = 0;
         master_ = header.from;
+        arbiters_.stop_bidding();
     }
     last_master_contact_us_ = context_.now_us();
     election_at_us_ = kNever;
@@ -282,15 +283,16 @@ void Election::schedule_election() {
     const bool has_majority = is_majority(config, is_supporter);
     if (has_majority) {
         minority_since_us_ = 0;
+        arbiters_.stop_bidding();
     } else {
         if (!minority_since_us_) minority_since_us_ = context_.now_us();
         const std::vector<Member> supporters = select_voters(config, is_supporter);
+        earliest_us = std::max(earliest_us, arbiter_election_time_us(supporters));
         if (voter_health_.is_alone_without_snapshot(supporters) ||
-            !arbiters_.poll_election_support(supporters)) {
+            !arbiters_.poll_election_support(supporters, earliest_us <= context_.now_us())) {
             election_at_us_ = kNever;
             return;
         }
-        earliest_us = std::max(earliest_us, arbiter_election_time_us(supporters));
     }
 
     const size_t rank = compute_rank();
@@ -456,6 +458,7 @@ void Election::start_election(bool is_handover, const Cause& cause) {
 
     raise_ballot(next(highest_known_epoch()), options_.node, cause);
     campaign_ = std::move(campaign);
+    arbiters_.end_bid();
     update_.log(LogEvent::election_started, {}, cause);
 }
 

@@ -183,6 +183,8 @@ int64_t AvailabilityMonitor::next_deadline_us() const {
 
 WriteAvailability AvailabilityMonitor::evaluate() const {
     WriteAvailability availability = evaluate_requests();
+    if (!in_sync_.required_members().empty())
+        availability.in_sync = node_ids_of(in_sync_.proposed_sets().front().set.members);
     // A follower normally gets the change in progress from the master. Without a master it reports
     // the change itself, because that may be the cause of the outage.
     if (mastership_.is_master() || (availability.blocked && !election_.has_live_master())) {
@@ -330,6 +332,24 @@ bool AvailabilityMonitor::is_rejecting_everything(const Voter& voter) const {
     return status && status->application == AppState::rejecting;
 }
 
+bool AvailabilityMonitor::has_working_arbiters(NodeId node) const {
+    if (node == options_.node) return arbiters_.is_majority_working();
+    const Status* status = peers_.latest_status(node);
+    return status && status->reaches_arbiters;
+}
+
+Reason AvailabilityMonitor::explain_unusable_arbiters(const std::vector<Voter>& healthy) const {
+    if (!arbiters_.is_enabled()) return {};
+    const std::vector<Member> without_arbiters =
+        select_voters(log_.config(), [&](const Voter& voter) {
+            return is_one_of(healthy)(voter) && !has_working_arbiters(voter.node);
+        });
+    if (!without_arbiters.empty())
+        return {.code = ReasonCode::arbiters_not_usable, .nodes = node_ids_of(without_arbiters)};
+    if (in_sync_.required_members().empty()) return {ReasonCode::in_sync_set_not_recorded};
+    return {};
+}
+
 // Writes depend on several majorities, and the result is the smallest margin among them. A majority
 // that is currently missing is ignored, because writes evidently succeed without it. For example, a
 // tie breaker can make corosync quorate without a majority.
@@ -348,9 +368,11 @@ void AvailabilityMonitor::compute_fault_tolerance(const std::vector<Voter>& heal
     const auto is_writable = [this](const Voter& voter) {
         return view_.contains(voter.node) && voter_health_.has_space(voter.node);
     };
-    const bool arbiters_are_connected = arbiters_.is_majority_connected();
+    availability.tolerance_reason = explain_unusable_arbiters(healthy);
+    const bool arbiters_count =
+        arbiters_.is_majority_working() && !in_sync_.required_members().empty();
     const auto add_voter_set = [&](const std::vector<Voter>& voters, int64_t arbiter_votes) {
-        const int64_t extra_votes = arbiters_are_connected ? -arbiter_votes : arbiter_votes;
+        const int64_t extra_votes = arbiters_count ? -arbiter_votes : arbiter_votes;
         add_margin(voters, is_healthy, extra_votes);
         add_margin(voters, is_writable, extra_votes);
     };
@@ -364,11 +386,14 @@ void AvailabilityMonitor::compute_fault_tolerance(const std::vector<Voter>& heal
             return view_.contains(listed.node);
         };
         add_margin(view_.nodelist(), is_in_view, view_.withheld_device_votes());
-    } else if (arbiters_are_connected && !in_sync_.required_members().empty()) {
+    } else if (arbiters_count) {
         // The arbiters vote for a candidate only if a member of the recorded in-sync set does. One
         // member must therefore survive, unless the other voters are a majority by themselves
-        // (rule R13).
-        const auto is_member = is_member_of(in_sync_.proposed_sets().front().set.members);
+        // (rule R13). That member must also reach the arbiters.
+        const auto is_in_set = is_member_of(in_sync_.proposed_sets().front().set.members);
+        const auto is_member = [&](const Voter& voter) {
+            return is_in_set(voter) && has_working_arbiters(voter.node);
+        };
         const auto is_healthy_non_member = [&](const Voter& voter) {
             return is_healthy(voter) && !is_member(voter);
         };

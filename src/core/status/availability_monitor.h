@@ -60,6 +60,10 @@ class AvailabilityMonitor {
     Reason explain_entry_in_doubt() const;
     // Returns whether the application of `voter` has rejected all recent writes.
     bool is_rejecting_everything(const Voter& voter) const;
+    // Returns whether `node` is known to reach a majority of the arbiters with working disks.
+    bool has_working_arbiters(NodeId node) const;
+    // Returns why a `healthy` voter could not rely on the arbiters, or an empty reason.
+    Reason explain_unusable_arbiters(const std::vector<Voter>& healthy) const;
     // Sets the fields of `availability` that describe how many nodes may fail and which nodes are
     // critical. `healthy` lists the voters that have no problem.
     void compute_fault_tolerance(const std::vector<Voter>& healthy,

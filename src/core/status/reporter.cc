@@ -95,6 +95,33 @@ ReplicaStatus Reporter::make_status() const {
     return status;
 }
 
+GroupReadiness Reporter::make_readiness() const {
+    const bool can_campaign = find_voter(log_.config(), options_.node, hard_state_.ledger_id()) &&
+                              view_.contains(options_.node) && !hard_state_.is_rolled_back() &&
+                              arbiters_.is_enabled() && arbiters_.is_majority_connected();
+    const bool has_working_disk =
+        storage_.disk_space() == DiskSpace::sufficient && !suitability_.is_local_disk_stalled();
+    const bool has_application = application_.is_responsive() && !application_.needs_snapshot();
+    return {.cluster = hard_state_.cluster(),
+            .ledger = hard_state_.ledger_id(),
+            .is_ready = can_campaign && has_working_disk && has_application,
+            .is_preferred = mastership_.is_master() && suitability_.preference() > 0};
+}
+
+std::vector<NodeId> Reporter::list_serving_nodes() const {
+    if (!arbiters_.is_enabled()) return {};
+    const std::vector<NodeId> in_sync = election_.has_live_master()
+                                            ? availability_.current().in_sync
+                                            : arbiters_.describe_newest_set().nodes;
+    std::vector<NodeId> serving = in_sync;
+    std::erase_if(serving, [this](NodeId node) {
+        if (node == options_.node) return !application_.is_responsive();
+        const Status* status = peers_.latest_status(node);
+        return status && !can_accept_writes(status->application);
+    });
+    return serving.empty() ? in_sync : serving;
+}
+
 std::vector<Progress> Reporter::list_nodes() const {
     const Config& config = log_.config();
     std::vector<Progress> rows;
@@ -187,8 +214,8 @@ void Reporter::describe_arbiters(ReplicaStatus& status) const {
         const bool has_newest_set = proposed_sets.empty()
                                         ? session.record.in_sync == newest
                                         : proposed_sets.back().recorded_by.contains(session.id);
-        status.arbiters.push_back(
-            {address, session.id, session.is_connected, is_in_config && has_newest_set});
+        status.arbiters.push_back({address, session.id, session.is_connected,
+                                   is_in_config && has_newest_set, session.problem});
     }
 }
 

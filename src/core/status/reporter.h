@@ -5,6 +5,7 @@
 #include <utility>
 #include <vector>
 
+#include "core/arbiters/node_report.h"
 #include "core/components.h"
 #include "core/types.h"
 #include "core/view.h"
@@ -19,6 +20,9 @@ class Reporter {
     ReplicaView make_view() const;
     // Returns the view together with the health of all nodes and arbiters. This is expensive.
     ReplicaStatus make_status() const;
+    // See Replica::readiness() and Replica::list_serving_nodes().
+    GroupReadiness make_readiness() const;
+    std::vector<NodeId> list_serving_nodes() const;
 
   private:
     // Returns one row for each voter and for each other known node in the view, sorted by node ID.

@@ -62,7 +62,7 @@ Status StatusSender::make_status() const {
 
     status.nodelist = view_.nodelist();
     status.connections = view_.connections();
-    status.reaches_arbiters = arbiters_.is_enabled() && arbiters_.is_majority_connected();
+    status.reaches_arbiters = arbiters_.is_enabled() && arbiters_.is_majority_working();
 
     status.application = application_.state();
     status.loading = application_.snapshot_progress();

@@ -6,6 +6,7 @@
 #include <string>
 
 #include "core/arbiters/arbiter_record.h"
+#include "core/arbiters/winner_selector.h"
 #include "net/key_file.h"
 #include "proto/arbiterd.pb.h"
 
@@ -29,6 +30,8 @@ struct ClusterRecord {
     // The value of `last_contact_ms` that was last scheduled for writing to disk.
     int64_t persisted_contact_ms = 0;
     std::map<ClusterId, GroupRecord> groups;
+    // The state of rule R21, which is not written to disk.
+    WinnerSelector winner;
 };
 
 // Copies a cluster into a message, except for its secret and its groups.

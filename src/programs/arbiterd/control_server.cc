@@ -166,7 +166,8 @@ void ControlServer::fill_status(pb::ArbiterStatus* to) const {
     to->set_started_ms(uint64_t(started_ms_));
     to->set_port(server_.port());
     to->set_syncs(store_.syncs());
-    to->set_trouble(store_.last_error());
+    const std::string error = store_.last_error();
+    to->set_trouble(error.empty() ? store_.describe_disk_problem() : error);
     for (const auto& [identity, cluster] : store_.clusters())
         fill_status(cluster, to->add_clusters());
 }

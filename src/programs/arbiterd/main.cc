@@ -40,6 +40,7 @@ struct Arguments {
     std::string run_dir = "/run/assent-arbiter";
     std::string listen;
     uint16_t port = 5409;
+    unsigned disk_test_interval_s = 60;
     int log_level = LOG_INFO;
     bool foreground = false;
 };
@@ -76,6 +77,10 @@ Arguments parse_arguments(int argc, char** argv) {
                    "numeric local address to listen on (default: all addresses)")
         ->type_name("ADDRESS");
     app.add_option("--port", port, "TCP port for connections from nodes (5409)")->type_name("PORT");
+    app.add_option("--disk-test-interval", arguments.disk_test_interval_s,
+                   "test the disk after this long without a write (60)")
+        ->check(CLI::Range(1, 3600))
+        ->type_name("SECONDS");
     app.add_option("--log-level", log_level, "error, warning, notice, info (default) or debug")
         ->type_name("LEVEL");
     try {
@@ -134,7 +139,10 @@ void serve(const Arguments& arguments) {
         std::min(limits.connections, descriptors - std::min(descriptors / 2, kReservedDescriptors));
 
     Loop loop;
-    RecordStore store(ledger::posix_env(), arguments.state_dir, {}, exit_after_disk_failure);
+    StoreLimits store_limits;
+    store_limits.disk_test.interval = std::chrono::seconds(arguments.disk_test_interval_s);
+    RecordStore store(ledger::posix_env(), arguments.state_dir, store_limits,
+                      exit_after_disk_failure);
     Server server(loop, store, *address, limits);
     const ControlServer control(loop, store, server, arguments.run_dir + "/assent-arbiterd.sock");
     for (const int signal_number : {SIGTERM, SIGINT})

@@ -122,6 +122,12 @@ MaybeFault RecordFile::append(std::string_view batch) {
     return fault;
 }
 
+MaybeFault RecordFile::test_disk() {
+    MaybeFault fault = write(RecordKind::close, {});
+    if (!fault) fault = file_.file->sync();
+    return fault;
+}
+
 MaybeFault RecordFile::replace(std::string_view batch) {
     if (batch.size() > ledger::kMaxPayloadBytes)
         return ledger::Fault(

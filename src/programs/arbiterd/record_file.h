@@ -37,6 +37,11 @@ class RecordFile {
     // space or another resource, the old file is intact. After other errors, either file may be on
     // disk.
     ledger::MaybeFault replace(std::string_view batch);
+    // Writes and syncs the `close` record, which tests the disk without using up space. After an
+    // error, the file must not be used again.
+    ledger::MaybeFault test_disk();
+    // Returns whether the file system has room for the new file that replace() will need.
+    bool has_space_for_replacement() const { return env_.space(dir_).free >= file_.capacity; }
 
   private:
     ledger::MaybeFault write(ledger::RecordKind kind, std::string_view batch);

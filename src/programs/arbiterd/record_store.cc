@@ -52,9 +52,17 @@ RecordStore::RecordStore(ledger::Env& env, const std::string& dir, const StoreLi
     if (!file.load([&](std::string_view batch) { load(batch, identities); })) {
         if (const ledger::MaybeFault fault = file.replace(""))
             throw Failure(fmt::format("cannot create the arbiter's records file: {}", fault->text));
+    } else if (const ledger::MaybeFault fault = file.test_disk()) {
+        // Otherwise an arbiter that has exited after a failed write would restart and seem healthy.
+        throw Failure(
+            fmt::format("cannot write the arbiter's records: {}. Check the disk and the system log",
+                        fault->text));
     }
-    for (const auto& [identity, cluster] : clusters_) group_count_ += cluster.groups.size();
-    writer_ = std::make_unique<Writer>(std::move(file), std::move(on_failed));
+    for (auto& [identity, cluster] : clusters_) {
+        group_count_ += cluster.groups.size();
+        cluster.winner = WinnerSelector(raw_now_us());
+    }
+    writer_ = std::make_unique<Writer>(std::move(file), limits_.disk_test, std::move(on_failed));
 }
 
 RecordStore::~RecordStore() {
@@ -134,7 +142,14 @@ RecordStore::RequestResult RecordStore::handle_request(ClusterRecord& cluster,
     const auto existing = cluster.groups.find(request.cluster);
     if (existing != cluster.groups.end()) response.record = existing->second.record;
     const ArbiterRecord before = response.record;
-    response.granted = apply_arbiter_request(response.record, request.request);
+    const auto find_record = [&cluster](const ClusterId& id) -> const ArbiterRecord* {
+        const auto found = cluster.groups.find(id);
+        return found == cluster.groups.end() ? nullptr : &found->second.record;
+    };
+    const bool is_admitted =
+        request.is_overdue ||
+        cluster.winner.admit_request(request.cluster, request.request, find_record, raw_now_us());
+    response.granted = is_admitted && apply_arbiter_request(response.record, request.request);
     if (response.record == before) {
         result.batch = existing == cluster.groups.end() ? 0 : existing->second.batch;
         return result;

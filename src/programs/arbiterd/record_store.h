@@ -26,6 +26,7 @@ struct StoreLimits {
     // assentd supports 16 groups, but a group gets a new record each time it is restored.
     size_t max_groups_per_cluster = 1'024;
     size_t groups = 50'000;
+    DiskTestTimes disk_test{};
 };
 
 // Not thread-safe; use it only on the loop's thread.
@@ -71,6 +72,8 @@ class RecordStore {
 
     uint64_t syncs() const { return writer_->syncs(); }
     std::string last_error() const { return writer_->last_error(); }
+    // See Writer::describe_problem().
+    std::string describe_disk_problem() const { return writer_->describe_problem(); }
 
   private:
     struct Changes {

@@ -151,6 +151,7 @@ void Server::close_connection(Id id, const std::string& reason) {
     awaiting_disk_.erase(id);
     update_accept_throttling();
     if (!connection.cluster) return;
+    connection.cluster->winner.forget_node(NodeId(connection.hello.node()));
     const auto cluster_entry = cluster_connections_.find(connection.cluster);
     cluster_entry->second.erase(id);
     if (cluster_entry->second.empty()) cluster_connections_.erase(cluster_entry);
@@ -412,7 +413,15 @@ void Server::handle_request(Id id, Connection& connection, std::string_view fram
         return close_connection(id, request.error());
     }
     if (request->probe_reply) return handle_probe_reply(id, connection, request->probe_reply);
-    RecordStore::RequestResult result = store_.handle_request(*connection.cluster, *request);
+    RecordStore::RequestResult result;
+    if (request->report) {
+        connection.cluster->winner.record_report(NodeId(connection.hello.node()), *request->report,
+                                                 raw_now_us());
+        result.response.id = request->id;
+        result.response.disk_problem = store_.describe_disk_problem();
+    } else {
+        result = store_.handle_request(*connection.cluster, *request);
+    }
     if (++connection.pending_requests >= limits_.max_pending_requests)
         connection.stream->pause(true);
     if (result.batch <= store_.durable_batch())

@@ -1,7 +1,9 @@
 // The arbiter's disk writer thread.
 #include "programs/arbiterd/writer.h"
 
-#include <chrono>
+#include <fmt/format.h>
+
+#include <utility>
 
 #include "base/log.h"
 
@@ -12,9 +14,10 @@ namespace {
 constexpr auto kRetryInterval = std::chrono::seconds(1);
 }  // namespace
 
-Writer::Writer(RecordFile file, FailedFn on_failed)
-    : file_(std::move(file)), on_failed_(std::move(on_failed)),
-      available_bytes_(file_.available_bytes()), thread_([this] { run(); }) {}
+Writer::Writer(RecordFile file, const DiskTestTimes& times, FailedFn on_failed)
+    : file_(std::move(file)), times_(times), on_failed_(std::move(on_failed)),
+      available_bytes_(file_.available_bytes()), has_space_(file_.has_space_for_replacement()),
+      thread_([this] { run(); }) {}
 
 Writer::~Writer() {
     {
@@ -55,22 +58,51 @@ std::string Writer::last_error() const {
     return last_error_;
 }
 
+std::string Writer::describe_problem() const {
+    const std::lock_guard guard(mutex_);
+    if (!last_error_.empty()) return "writes to its disk fail";
+    if (io_started_at_ && std::chrono::steady_clock::now() - *io_started_at_ > times_.max_duration)
+        return fmt::format("a write to its disk has taken more than {} ms",
+                           times_.max_duration.count());
+    return has_space_ ? "" : "its disk is full";
+}
+
 void Writer::run() {
     std::unique_lock lock(mutex_);
     for (;;) {
-        state_changed_.wait(lock, [this] { return busy_ || should_stop_; });
-        if (!busy_) return;
-        std::string batch = std::move(batch_);
+        state_changed_.wait_for(lock, times_.interval, [this] { return busy_ || should_stop_; });
+        const bool is_test = !busy_;
+        if (is_test && should_stop_) return;
+        std::string batch = std::exchange(batch_, {});
         const bool is_full_state = is_full_state_;
+        io_started_at_ = std::chrono::steady_clock::now();
         lock.unlock();
-        const bool written = write_batch(std::move(batch), is_full_state);
-        lock.lock();
+        const bool written = is_test ? test_disk() : write_batch(std::move(batch), is_full_state);
         if (!written) return;
+        const bool has_space = file_.has_space_for_replacement();
+        lock.lock();
+        io_started_at_.reset();
+        has_space_ = has_space;
+        if (is_test) continue;
         ++sync_count_;
         busy_ = false;
         state_changed_.notify_all();
         completion_event_.signal();
     }
+}
+
+// Returns false if the disk has failed.
+bool Writer::test_disk() {
+    const ledger::MaybeFault fault = file_.test_disk();
+    if (fault) report_failure(fault->text);
+    return !fault;
+}
+
+void Writer::report_failure(const std::string& error) {
+    on_failed_(error);
+    const std::lock_guard guard(mutex_);
+    last_error_ = error;
+    state_changed_.notify_all();
 }
 
 // Writes one batch, waiting for disk space if necessary. Returns false if the write failed or the
@@ -79,10 +111,7 @@ bool Writer::write_batch(std::string batch, bool is_full_state) {
     ledger::MaybeFault fault;
     while ((fault = is_full_state ? file_.replace(batch) : file_.append(batch))) {
         if (!fault->is_shortage) {
-            on_failed_(fault->text);
-            const std::lock_guard guard(mutex_);
-            last_error_ = fault->text;
-            state_changed_.notify_all();
+            report_failure(fault->text);
             return false;
         }
         if (!wait_for_space(fault->text)) return false;

@@ -1,10 +1,13 @@
 // The thread that writes the arbiter's records to disk. It writes one batch at a time, so changes
-// that arrive during a write share the next sync.
+// that arrive during a write share the next sync. While there is nothing to write, the thread
+// tests the disk periodically, so that a failure is known before a cluster needs the arbiter.
 #pragma once
 
+#include <chrono>
 #include <condition_variable>
 #include <functional>
 #include <mutex>
+#include <optional>
 #include <string>
 #include <thread>
 
@@ -12,6 +15,13 @@
 #include "base/event_fd.h"
 
 namespace assent::arbiter {
+
+struct DiskTestTimes {
+    // The disk is tested when nothing has been written for this long.
+    std::chrono::milliseconds interval{60'000};
+    // A write or test that takes longer than this is reported as a problem.
+    std::chrono::milliseconds max_duration{3'000};
+};
 
 // All methods must be called from one thread.
 class Writer {
@@ -21,8 +31,8 @@ class Writer {
     // writer never becomes idle again.
     using FailedFn = std::function<void(const std::string& error)>;
 
-    // Takes ownership of a file that has been loaded or created.
-    Writer(RecordFile file, FailedFn on_failed);
+    // Takes ownership of a file that has been loaded or created, and has just been synced.
+    Writer(RecordFile file, const DiskTestTimes& times, FailedFn on_failed);
     // Completes the current write, unless that write is waiting for disk space.
     ~Writer();
     Writer(const Writer&) = delete;
@@ -43,13 +53,19 @@ class Writer {
     // Returns the error that blocks the current write, or an empty string. A write that fails for
     // lack of disk space is retried indefinitely.
     std::string last_error() const;
+    // Returns why a record might not become durable, or an empty string if the latest write or test
+    // succeeded and none is overdue. The text contains no paths, because it is sent to the nodes.
+    std::string describe_problem() const;
 
   private:
     void run();
+    bool test_disk();
+    void report_failure(const std::string& error);
     bool write_batch(std::string batch, bool is_full_state);
     bool wait_for_space(const std::string& reason);
 
     RecordFile file_;
+    const DiskTestTimes times_;
     const FailedFn on_failed_;
     EventFd completion_event_;
     // The writer thread updates this field before it becomes idle.
@@ -64,6 +80,9 @@ class Writer {
     bool should_stop_ = false;
     uint64_t sync_count_ = 0;
     std::string last_error_;
+    bool has_space_;
+    // When the current write or test started, if there is one.
+    std::optional<std::chrono::steady_clock::time_point> io_started_at_;
 
     // Declared last, because the thread uses all other fields.
     std::thread thread_;

@@ -187,8 +187,7 @@ std::vector<Json> fetch_other_groups(const CommandLine& options, CommandContext&
             continue;
         }
         statuses.push_back(parse_reply_json(reply.json()));
-        facts.checked_sources.push_back(
-            fmt::format("master and voters of group {}", report.group()));
+        facts.checked_sources.push_back(fmt::format("the voters of group {}", report.group()));
     }
     return statuses;
 }

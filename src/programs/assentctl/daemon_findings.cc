@@ -42,6 +42,8 @@ void ProblemFinder::check_daemon() {
     check_connections();
     check_arbiter_conflicts();
     check_arbiter_availability();
+    check_arbiter_disks();
+    check_split_groups();
     const Json can_write = status_.value("can_write", Json());
     const Json reason = status_.value("reason", Json());
     if (can_write.is_boolean() && !can_write.get<bool>())
@@ -202,6 +204,38 @@ void ProblemFinder::check_arbiter_availability() {
         "has the key printed by 'assentctl arbiter key'");
 }
 
+void ProblemFinder::check_arbiter_disks() {
+    const Json arbiter_list = status_.value("arbiters", Json::array());
+    std::vector<std::string> problems;
+    size_t working_count = 0;
+    for (const Json& arbiter : arbiter_list) {
+        if (!arbiter.is_object()) continue;
+        if (arbiter.value("can_store", Json()) == Json(true)) ++working_count;
+        const Json address = arbiter.value("address", Json());
+        const Json problem = arbiter.value("problem", Json());
+        if (!address.is_string() || !problem.is_string() || problem == Json("")) continue;
+        problems.push_back(
+            fmt::format("{} ({})", address.get<std::string>(), problem.get<std::string>()));
+    }
+    if (problems.empty()) return;
+    const bool has_majority = 2 * working_count > arbiter_list.size();
+    add("arbiter-disk", has_majority ? Severity::advice : Severity::outage,
+        has_majority ? "if another arbiter fails, too few may remain"
+                     : "the next host failure may stop all writes",
+        "these arbiters may be unable to store a vote: " + join_list(problems),
+        "check the disk, its free space and the system log on those hosts. To replace a disk, see "
+        "'Move or restore an arbiter' in the runbook");
+}
+
+void ProblemFinder::check_split_groups() {
+    if (status_.value("in_sync_for_all_groups", Json()) != Json::array()) return;
+    add("groups-split", Severity::outage,
+        "after a split or the loss of a node, some groups may be unable to write",
+        "no node is in sync for all groups and runs their applications",
+        "start assentd and the applications of all groups on all nodes, and wait until they have "
+        "caught up. The status of each group shows the nodes that it needs");
+}
+
 void ProblemFinder::check_foreign_cluster() {
     const Json other = status_.value("foreign", Json());
     if (!other.is_number()) return;
@@ -347,17 +381,28 @@ void ProblemFinder::check_rejected_settings() {
 }
 
 // Reports that the cluster cannot survive another failure even though all voters are online. The
-// cause is an unhealthy application or connection, or unequal votes.
+// cause is an unhealthy application or connection, an unusable arbiter, or unequal votes.
 void ProblemFinder::check_fault_tolerance() {
     const Json needed_nodes = status_.value("needed", Json::array());
+    const size_t min_nodes = status_.value("arbiters", Json::array()).empty() ? 3 : 2;
     if (status_.value("survives", Json()) != Json(0) || !needed_nodes.is_array() ||
-        nodes_.size() < 3)
+        nodes_.size() < min_nodes)
         return;
     std::vector<std::string> names;
     for (const Json& node : needed_nodes) names.push_back("node " + node.dump());
     if (names.empty() || has_finding("no-writes") || has_finding("disk-full") ||
         has_finding("device-silent"))
         return;
+    const auto is_arbiter_outage = [](const Finding& finding) {
+        return finding.id.starts_with("arbiter-") && finding.severity == Severity::outage;
+    };
+    if (std::ranges::any_of(findings_, is_arbiter_outage)) return;
+    if (const Json reason = status_.value("survives_reason", Json());
+        reason.is_string() && reason != Json("")) {
+        return add("no-spare", Severity::outage, "one more failure will stop all writes",
+                   escape_text(reason.get<std::string>()),
+                   "check the arbiters in 'assentctl status' on each node");
+    }
     add("no-spare", Severity::outage, "one more failure will stop all writes",
         "no write can be confirmed without " + join_list(names),
         "check the voters in 'assentctl status' for an unhealthy application or connection, or for "

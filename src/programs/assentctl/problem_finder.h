@@ -86,6 +86,8 @@ class ProblemFinder {
     void check_path_mtu();
     void check_arbiter_conflicts();
     void check_arbiter_availability();
+    void check_arbiter_disks();
+    void check_split_groups();
     void check_foreign_cluster();
     void check_divergence();
     void check_full_disks();

@@ -248,7 +248,6 @@ bool is_cib_value(std::string_view text, std::initializer_list<std::string_view>
 // The parts of a group's status that determine which side of a split can write to it.
 struct GroupState {
     std::string name;
-    NodeId master;
     GroupRules rules;
 };
 
@@ -258,8 +257,7 @@ NodeId read_node_id(const Json& node) {
 
 std::optional<GroupState> read_group_state(const Json& status, const GroupRules& configured) {
     if (!status.is_object() || !status.value("group", Json()).is_string()) return std::nullopt;
-    GroupState group{status["group"].get<std::string>(),
-                     read_node_id(status.value("master", Json())), configured};
+    GroupState group{status["group"].get<std::string>(), configured};
     group.rules.voters.clear();
     for (const Json& voter : status.value("voters", Json::array())) {
         if (!voter.is_object() || !voter.value("votes", Json()).is_number_integer()) continue;
@@ -297,27 +295,6 @@ Finding make_votes_finding(const ClusterSetup& setup, const QuorumRules& rules,
                 "start assentd and the group's application on all nodes. On the group's master, "
                 "'assentctl -g {} members' shows what the voter change is waiting for",
                 name)};
-}
-
-Finding make_masters_finding(const GroupState& quorum_group, const GroupState& group,
-                             const std::vector<GroupState>& groups) {
-    std::string priorities;
-    for (const GroupState& listed_group : groups)
-        priorities +=
-            fmt::format("    {} {{\n        priority: 1\n    }}\n", escape_text(listed_group.name));
-    const uint32_t node = quorum_group.master.value;
-    return {.id = "masters-apart",
-            .severity = Severity::outage,
-            .consequence = kOppositeSidesText,
-            .cause = fmt::format(
-                "quorum follows the master of group {} on node {}, but the master of group {} is "
-                "on node {}, and the arbiters decide for each group separately",
-                escape_text(quorum_group.name), node, escape_text(group.name), group.master.value),
-            .remedy = fmt::format("run 'assentctl -g {0} master move {1}'. To make all groups "
-                                  "prefer the same node in future elections, set these priorities "
-                                  "on node {1} only. They take effect when assentd restarts",
-                                  escape_text(group.name), node),
-            .configuration = "assent {\n" + priorities + "}\n"};
 }
 
 }  // namespace
@@ -373,12 +350,8 @@ std::vector<Finding> find_group_conflicts(const ClusterSetup& setup,
     if (quorum_group != groups.end()) rules.quorum_group = quorum_group->rules;
     for (const GroupState& group : groups) {
         const SplitRisk risk = find_worst_split(rules, group.rules);
-        if (risk.outcome >= SplitOutcome::quorum_without_store) {
+        if (risk.outcome >= SplitOutcome::quorum_without_store)
             findings.push_back(make_votes_finding(setup, rules, group, risk));
-        } else if (quorum_group != groups.end() &&
-                   can_separate_masters(rules, quorum_group->master, group.rules, group.master)) {
-            findings.push_back(make_masters_finding(*quorum_group, group, groups));
-        }
     }
     return findings;
 }

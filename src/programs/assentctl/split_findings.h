@@ -32,7 +32,7 @@ PacemakerPolicy parse_pacemaker_policy(std::string_view cib);
 std::vector<Finding> find_quorum_conflicts(const ClusterSetup& setup,
                                            const PacemakerPolicy& pacemaker);
 
-// Returns the findings that follow from the current voters, arbiters and masters of the groups.
+// Returns the findings that follow from the current voters and arbiters of the groups.
 // `statuses` holds the status of each group.
 std::vector<Finding> find_group_conflicts(const ClusterSetup& setup,
                                           const std::vector<Json>& statuses);

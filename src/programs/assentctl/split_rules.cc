@@ -24,9 +24,8 @@ uint64_t votes_of_node(const NodeVotes& votes, NodeId node) {
     return found == votes.end() ? 0 : found->second;
 }
 
-// Returns all sides that include node `inside` and exclude node `outside`. Both are optional.
-std::set<Side> list_sides(const QuorumRules& quorum, const GroupRules& group, NodeId inside = {},
-                          NodeId outside = {}) {
+// Returns all sides that a split can produce.
+std::set<Side> list_sides(const QuorumRules& quorum, const GroupRules& group) {
     const auto with_node = [&](const Side& side, NodeId node) {
         return Side{side.corosync + votes_of_node(quorum.nodes, node),
                     side.quorum_group + votes_of_node(quorum.quorum_group.voters, node),
@@ -36,9 +35,8 @@ std::set<Side> list_sides(const QuorumRules& quorum, const GroupRules& group, No
     for (const NodeVotes* votes : {&quorum.nodes, &quorum.quorum_group.voters, &group.voters}) {
         for (const auto& entry : *votes) nodes.insert(entry.first);
     }
-    std::set<Side> sides = {with_node({}, inside)};
+    std::set<Side> sides = {Side()};
     for (const NodeId node : nodes) {
-        if (node == inside || node == outside) continue;
         const std::set<Side> without_node = sides;
         for (const Side& side : without_node) {
             if (sides.size() < kMaxSides) sides.insert(with_node(side, node));
@@ -125,16 +123,6 @@ SplitRisk find_worst_split(const QuorumRules& quorum, const GroupRules& group) {
         if (risk.outcome > worst.outcome) worst = risk;
     }
     return worst;
-}
-
-bool can_separate_masters(const QuorumRules& quorum, NodeId quorum_master, const GroupRules& group,
-                          NodeId group_master) {
-    if (!quorum_master || !group_master || quorum_master == group_master) return false;
-    for (const Side& side : list_sides(quorum, group, quorum_master, group_master)) {
-        const bool can_write_opposite = group.can_write(sum_of_votes(group.voters) - side.group);
-        if (can_write_opposite && gets_assent_device(quorum, side)) return true;
-    }
-    return false;
 }
 
 }  // namespace assent::ctl

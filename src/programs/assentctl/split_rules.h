@@ -80,13 +80,8 @@ struct SplitRisk {
     uint64_t side_votes = 0;
 };
 
-// Returns the worst outcome for `group` over all splits into two sides. Assumes that the masters of
-// `group` and of the quorum group are on the same node; see can_separate_masters().
+// Returns the worst outcome for `group` over all splits into two sides. If the arbiters can choose,
+// they choose the same side for `group` and the quorum group (rule R21).
 SplitRisk find_worst_split(const QuorumRules& quorum, const GroupRules& group);
-
-// Returns true if there is a split in which assent's device grants quorum to the side with
-// `quorum_master`, while `group` keeps running on the other side under `group_master`.
-bool can_separate_masters(const QuorumRules& quorum, NodeId quorum_master, const GroupRules& group,
-                          NodeId group_master);
 
 }  // namespace assent::ctl

@@ -214,9 +214,18 @@ std::string format_fault_tolerance_line(const Json& status) {
     if (tolerated_failures != 0)
         return fmt::format("survives:    the loss of any {} nodes\n",
                            format_cell(tolerated_failures));
-    if (field_at(status, {"needed"}).empty()) return "survives:    no further failure\n";
-    return fmt::format("survives:    no further failure: writes stop without {}\n",
-                       format_node_list(field_at(status, {"needed"}), " or "));
+    std::string text = "survives:    no further failure";
+    if (const Json& needed = field_at(status, {"needed"}); !needed.empty())
+        text += ": writes stop without " + format_node_list(needed, " or ");
+    if (const std::string reason = get_text(status, "survives_reason"); !reason.empty())
+        text += ", because " + reason;
+    return text + "\n";
+}
+
+std::string format_split_groups_warning(const Json& status) {
+    if (field_at(status, {"in_sync_for_all_groups"}) != Json::array()) return "";
+    return "ATTENTION:   no node is in sync for all groups and runs their applications, so no node "
+           "can continue alone. Run 'assentctl check'\n";
 }
 
 // Returns the line that reports network problems, or an empty string if corosync's ring is stable
@@ -247,6 +256,8 @@ std::string format_arbiter_remark(const Json& arbiter) {
     if (const std::string other = get_text(arbiter, "same_as"); !other.empty())
         return fmt::format(" (same arbiter as {})", escape_text(other));
     if (!get_flag(arbiter, "reachable")) return " (not responding)";
+    if (const std::string problem = get_text(arbiter, "problem"); !problem.empty())
+        return fmt::format(" (NOT USABLE: {})", problem);
     return get_flag(arbiter, "agrees") ? "" : " (not up to date)";
 }
 
@@ -380,6 +391,7 @@ std::string format_status(const Json& status, bool use_color) {
             format_cell(directory));
     text += format_divergence_warnings(status);
     text += format_rejection_warning(status);
+    text += format_split_groups_warning(status);
     text += format_slow_node_line(status);
     text += format_fault_tolerance_line(status);
     text += format_arbiter_lines(status);

@@ -1,5 +1,6 @@
 #include "programs/assentd/arbiter_connections.h"
 
+#include "base/clock.h"
 #include "base/log.h"
 #include "net/token_key.h"
 
@@ -10,6 +11,8 @@ namespace {
 constexpr size_t kKeyIdentityBytes = 16;
 // The maximum number of distinct errors that are logged during one outage of an arbiter.
 constexpr size_t kMaxLoggedErrors = 16;
+// All reports have this request ID, which no other request uses.
+constexpr uint64_t kReportRequestId = 0;
 
 std::string to_hex(std::string_view bytes) {
     static constexpr char digits[] = "0123456789abcdef";
@@ -34,11 +37,13 @@ std::string arbiter_key_line(const std::string& key) {
 }
 
 ArbiterConnections::ArbiterConnections(Loop& loop, NodeId self, std::string cluster_name,
-                                       DeliverEventFn deliver_event)
+                                       MakeReportFn make_report, DeliverEventFn deliver_event)
     : loop_(loop), self_(self), cluster_name_(std::move(cluster_name)),
-      deliver_event_(std::move(deliver_event)) {}
+      make_report_(std::move(make_report)), deliver_event_(std::move(deliver_event)) {
+    send_reports_periodically();
+}
 
-ArbiterConnections::~ArbiterConnections() = default;
+ArbiterConnections::~ArbiterConnections() { loop_.cancel(report_timer_); }
 
 ports::Arbiters& ArbiterConnections::port(const std::string& group) {
     return ports_.try_emplace(group, *this, group).first->second;
@@ -75,7 +80,8 @@ void ArbiterConnections::set_group_addresses(const std::string& group,
         for (const std::string& address : addresses_by_group_[group]) {
             const auto arbiter = arbiters_.find(address);
             if (arbiter != arbiters_.end() && arbiter->second.id)
-                deliver_event_(group, event::ArbiterConnection{address, arbiter->second.id});
+                deliver_event_(group, event::ArbiterConnection{address, arbiter->second.id,
+                                                               arbiter->second.problem});
         }
     });
 }
@@ -123,17 +129,60 @@ void ArbiterConnections::on_connection_changed(const std::string& address, Arbit
     if (arbiter.id == id) return;
     arbiter.id = id;
     arbiter.pending_requests.clear();
+    arbiter.report.reset();
+    arbiter.problem = id ? "it has not reported the state of its disk yet" : "";
+    announce_to_groups(address);
+    // Whether a group is ready depends on the connections, so the other arbiters are affected too.
+    for (auto& [other_address, other] : arbiters_) send_report_if_due(other);
+}
+
+void ArbiterConnections::announce_to_groups(const std::string& address) {
+    const Arbiter& arbiter = arbiters_.at(address);
     for (const auto& [group, addresses] : addresses_by_group_) {
-        if (addresses.count(address)) deliver_event_(group, event::ArbiterConnection{address, id});
+        if (addresses.count(address))
+            deliver_event_(group, event::ArbiterConnection{address, arbiter.id, arbiter.problem});
     }
+}
+
+void ArbiterConnections::send_reports_periodically() {
+    for (auto& [address, arbiter] : arbiters_) send_report_if_due(arbiter);
+    report_timer_ = loop_.timer_once(kNodeReportCheckUs, [this] { send_reports_periodically(); });
+}
+
+// The connection fails if a report gets no response, so an arbiter that is connected has responded
+// recently.
+void ArbiterConnections::send_report_if_due(Arbiter& arbiter) {
+    if (!arbiter.id) return;
+    wire::ArbiterRequestFrame frame;
+    frame.id = kReportRequestId;
+    frame.report = make_report_();
+    const int64_t now_us = raw_now_us();
+    if (frame.report == arbiter.report && now_us - arbiter.report_sent_us < kNodeReportIntervalUs)
+        return;
+    if (!arbiter.connection->send_request(frame)) return;
+    arbiter.report = std::move(frame.report);
+    arbiter.report_sent_us = now_us;
+}
+
+void ArbiterConnections::handle_report_response(const std::string& address,
+                                                const std::string& problem) {
+    if (std::exchange(arbiters_.at(address).problem, problem) == problem) return;
+    if (!problem.empty()) {
+        ASSENT_WARNING("arbiter {} may be unable to vote: {}. Check the disk of that host", address,
+                       problem);
+    }
+    announce_to_groups(address);
 }
 
 void ArbiterConnections::send_request(const std::string& group, const ClusterId& cluster,
                                       const OutgoingArbiterRequest& request) {
     const auto found = arbiters_.find(request.address);
     if (found == arbiters_.end() || !found->second.id) return;
+    // The arbiter must judge the request by the current state of this node.
+    if (!std::holds_alternative<ArbiterQuery>(request.request)) send_report_if_due(found->second);
     const uint64_t id = ++last_request_id_;
-    if (found->second.connection->send_request({id, cluster, group, request.request}))
+    if (found->second.connection->send_request(
+            {id, cluster, group, request.request, /*probe_reply=*/0, request.is_overdue}))
         found->second.pending_requests[id] = {group, request.id};
 }
 
@@ -146,6 +195,8 @@ ports::ArbiterConflict ArbiterConnections::conflict(const std::string& address) 
 
 void ArbiterConnections::on_response(const std::string& address,
                                      const wire::ArbiterResponseFrame& response) {
+    if (response.id == kReportRequestId)
+        return handle_report_response(address, response.disk_problem);
     auto& pending = arbiters_.at(address).pending_requests;
     const auto found = pending.find(response.id);
     if (found == pending.end()) return;

@@ -5,6 +5,7 @@
 #include <functional>
 #include <map>
 #include <memory>
+#include <optional>
 #include <set>
 #include <string>
 #include <vector>
@@ -28,7 +29,9 @@ class ArbiterConnections {
   public:
     // Delivers an event to the named group.
     using DeliverEventFn = std::function<void(const std::string& group, Event)>;
-    ArbiterConnections(Loop& loop, NodeId self, std::string cluster_name,
+    // Returns the current state of all open groups (rule R21).
+    using MakeReportFn = std::function<NodeReport()>;
+    ArbiterConnections(Loop& loop, NodeId self, std::string cluster_name, MakeReportFn make_report,
                        DeliverEventFn deliver_event);
     ~ArbiterConnections();
     ArbiterConnections(const ArbiterConnections&) = delete;
@@ -55,6 +58,11 @@ class ArbiterConnections {
         // host name can have several addresses that fail in different ways.
         std::set<std::string> logged_errors;
         std::map<uint64_t, PendingRequest> pending_requests;
+        // The last report on this connection, and when it was sent.
+        std::optional<NodeReport> report;
+        int64_t report_sent_us = 0;
+        // If not empty, the reason why the connected arbiter may be unable to store a record.
+        std::string problem;
     };
     class Port : public ports::Arbiters {
       public:
@@ -81,6 +89,10 @@ class ArbiterConnections {
                       const OutgoingArbiterRequest& request);
     ports::ArbiterConflict conflict(const std::string& address) const;
     void update_connections();
+    void send_reports_periodically();
+    void send_report_if_due(Arbiter& arbiter);
+    void handle_report_response(const std::string& address, const std::string& problem);
+    void announce_to_groups(const std::string& address);
     void on_connection_changed(const std::string& address, ArbiterId id, const std::string& error);
     void on_response(const std::string& address, const wire::ArbiterResponseFrame& response);
 
@@ -88,7 +100,9 @@ class ArbiterConnections {
     const NodeId self_;
     const uint64_t process_id_ = net::new_process_id();
     const std::string cluster_name_;
+    const MakeReportFn make_report_;
     const DeliverEventFn deliver_event_;
+    Loop::TimerId report_timer_ = 0;
     std::string key_;
     std::map<std::string, Port> ports_;
     // The arbiter addresses that each group uses, by group name.

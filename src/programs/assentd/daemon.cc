@@ -163,11 +163,11 @@ void Daemon::open_groups() {
     server_->set_world_accessible(permissions_.has_additional_local_users());
     if (const std::string error = listen_for_clients(); !error.empty())
         ASSENT_WARNING("client_port: {}; retrying", error);
-    arbiters_ = std::make_unique<ArbiterConnections>(loop_, cluster_->local, cluster_->name,
-                                                     [this](const std::string& group, Event event) {
-                                                         if (HostedGroup* g = find_group(group))
-                                                             (*g)->on_event(std::move(event));
-                                                     });
+    arbiters_ = std::make_unique<ArbiterConnections>(
+        loop_, cluster_->local, cluster_->name, [this] { return make_node_report(); },
+        [this](const std::string& group, Event event) {
+            if (HostedGroup* g = find_group(group)) (*g)->on_event(std::move(event));
+        });
     has_bootstrap_file_ = ::access(bootstrap_file().c_str(), F_OK) == 0;
     for (const GroupConfig& group : config_->groups) {
         HostedGroupOptions options = make_group_options(group);
@@ -189,6 +189,25 @@ void Daemon::announce_arbiters_to_groups() {
     for (auto& [name, group] : groups_)
         (*group)->on_event(
             event::ArbitersConfigured{config_->arbiters, config_->last_man_standing});
+}
+
+NodeReport Daemon::make_node_report() const {
+    NodeReport report;
+    for (const auto& [name, group] : groups_) report.push_back((*group)->replica().readiness());
+    return report;
+}
+
+// Tells each group which nodes could take over all groups (rule R21). Groups without a known
+// in-sync set do not count.
+void Daemon::update_nodes_serving_all_groups() {
+    std::optional<std::vector<NodeId>> common;
+    for (const auto& [name, group] : groups_) {
+        const std::vector<NodeId> serving = (*group)->replica().list_serving_nodes();
+        if (serving.empty()) continue;
+        if (!common) common = serving;
+        std::erase_if(*common, [&](NodeId node) { return std::ranges::count(serving, node) == 0; });
+    }
+    for (auto& [name, group] : groups_) (*group)->set_nodes_serving_all_groups(common);
 }
 
 // All groups use the arbiter key that is stored in the ledger of the quorum group.
@@ -351,6 +370,7 @@ void Daemon::run_periodic_tasks() {
     set_peers();
     listen_for_clients();
     update_arbiter_key();
+    update_nodes_serving_all_groups();
     const pb::Hosts hosts = host_reports_->current_reports();
     StatusKeys keys;
     for (auto& [name, group] : groups_) {

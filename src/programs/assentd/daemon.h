@@ -102,6 +102,8 @@ class Daemon : private ports::Clients, private ports::Peers {
     void handle_arbiter_key_request(const net::SessionInfo& session, const pb::Request& request);
     void update_arbiter_key();
     void announce_arbiters_to_groups();
+    NodeReport make_node_report() const;
+    void update_nodes_serving_all_groups();
     void update_device_vote();
     void handle_sessions_request(const net::SessionInfo& session, const pb::Request& request);
     void handle_hosts_request(const net::SessionInfo& session, const pb::Request& request);

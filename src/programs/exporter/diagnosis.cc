@@ -114,6 +114,11 @@ void check_network(const StatusValue& status, Findings& findings) {
                          ring_changes),
              "The corosync log shows which node keeps leaving and rejoining."});
     }
+    if (const StatusValue nodes = status["in_sync_for_all_groups"];
+        nodes && nodes.items().empty()) {
+        findings.push_back({Severity::warning, "No node is in sync for all groups",
+                            "Start assentd and the applications of all groups on all nodes."});
+    }
     for (const StatusValue& arbiter : status["arbiters"].items()) {
         const std::string name = "Arbiter " + arbiter["address"].as_string();
         if (arbiter["refused_as_copy"].is_true())
@@ -132,6 +137,9 @@ void check_network(const StatusValue& status, Findings& findings) {
             findings.push_back(
                 {Severity::warning, name + " is not responding",
                  "Check that assent-arbiterd is running on that host and has this cluster's key."});
+        else if (const std::string problem = arbiter["problem"].as_string(); !problem.empty())
+            findings.push_back(
+                {Severity::warning, name + " may be unable to store a vote", to_sentence(problem)});
         else if (!arbiter["agrees"].is_true())
             findings.push_back(
                 {Severity::busy, name + " has not recorded the current in-sync set yet",
@@ -259,9 +267,12 @@ Diagnosis diagnose(const GroupSample& group) {
     check_network(group.status, findings);
     check_configuration(group.status, findings);
     if (findings.empty() && lacks_redundancy(group.status)) {
-        findings.push_back({Severity::warning, "The cluster has no redundancy",
-                            "A two-node cluster needs an arbiter; see assent-arbiterd(8). Run "
-                            "'assentctl check' for more advice."});
+        const std::string reason = group.status["survives_reason"].as_string();
+        findings.push_back(
+            {Severity::warning, "The cluster has no redundancy",
+             !reason.empty() ? to_sentence(reason)
+                             : "A two-node cluster needs an arbiter; see assent-arbiterd(8). Run "
+                               "'assentctl check' for more advice."});
     }
     std::ranges::stable_sort(findings, std::greater(), &Finding::severity);
     return {make_headline(group.status, findings), findings};

@@ -168,6 +168,13 @@ void write_availability_metrics(MetricsWriter& out) {
     out.add_field_metric("survivable_losses",
                          "Number of additional node failures that the cluster can tolerate.",
                          "survives");
+    out.add_group_metric(
+        "nodes_in_sync_for_all_groups",
+        "Number of nodes that are in sync for all groups and run their applications.",
+        [](const StatusValue& status) {
+            const StatusValue nodes = status["in_sync_for_all_groups"];
+            return nodes ? Number(nodes.items().size()) : Number();
+        });
     out.add_group_metric("is_master", "1 if this node is the master.",
                          [](const StatusValue& status) -> Number {
                              return status["state"].as_string() == "master";
@@ -386,6 +393,7 @@ void write_network_metrics(MetricsWriter& out) {
     out.add_field_metric("recent_ring_changes",
                          "Number of corosync ring changes in the last minute.", "view", "changes");
     write_arbiter_metric(out, "reachable", "1 if the arbiter responds to this node.");
+    write_arbiter_metric(out, "can_store", "1 if the arbiter responds and its disk works.");
     write_arbiter_metric(
         out, "agrees",
         "1 if the arbiter is eligible to vote and has recorded the latest in-sync set.");

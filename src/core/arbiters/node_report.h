@@ -1,0 +1,32 @@
+// The report in which a node tells the arbiters which groups it could serve (rule R21).
+//
+// Rule numbers refer to doc/internals/protocol.md.
+#pragma once
+
+#include <vector>
+
+#include "core/types.h"
+
+namespace assent {
+
+// The state of one open group on the reporting node.
+struct GroupReadiness {
+    ClusterId cluster;
+    LedgerId ledger;
+    // The node could become master and confirm writes, provided that it is in sync.
+    bool is_ready = false;
+    // The application prefers this node as master.
+    bool is_preferred = false;
+    bool operator==(const GroupReadiness&) const = default;
+};
+
+using NodeReport = std::vector<GroupReadiness>;
+
+// A node checks this often whether its report has changed.
+constexpr int64_t kNodeReportCheckUs = 250'000;
+// A node repeats an unchanged report at the first check after this time.
+constexpr int64_t kNodeReportIntervalUs = 900'000;
+// An arbiter considers a node lost when its last report is this old.
+constexpr int64_t kNodeReportLifetimeUs = 2'000'000;
+
+}  // namespace assent

@@ -1,0 +1,238 @@
+// Tests of rule R21: the arbiter's choice of a side, and the bids of a master.
+#include <gtest/gtest.h>
+
+#include "core/arbiters/winner_selector.h"
+#include "replica_bench.h"
+
+namespace assent {
+namespace {
+
+struct WinnerSelectorTest : testing::Test {
+    static constexpr ClusterId kKv{1, 1}, kEtcd{2, 2}, kOld{3, 3};
+
+    WinnerSelectorTest() {
+        set_in_sync(kKv, {kMember1, kMember2});
+        set_in_sync(kEtcd, {kMember1, kMember2});
+        advance(10'000'000);
+    }
+    void set_in_sync(const ClusterId& group, std::vector<Member> members) {
+        records[group].in_sync = {Epoch(1), 1, std::move(members)};
+    }
+    void report(const Member& member, const std::vector<ClusterId>& ready_groups) {
+        NodeReport groups;
+        for (const ClusterId& group : ready_groups)
+            groups.push_back({group, member.ledger, true, group == kEtcd && member == preferred});
+        selector.record_report(member.node, groups, now_us);
+    }
+    // Advances the time while both nodes keep reporting both groups.
+    void advance(int64_t us) {
+        now_us += us;
+        report(kMember1, {kKv, kEtcd});
+        report(kMember2, {kKv, kEtcd});
+    }
+    bool admit(const ClusterId& group, const ArbiterRequest& request) {
+        const auto find = [this](const ClusterId& id) {
+            return records.contains(id) ? &records.at(id) : nullptr;
+        };
+        return selector.admit_request(group, request, find, now_us);
+    }
+    bool bid(const ClusterId& group, const Member& member) {
+        return admit(group, ArbiterBid{{member}});
+    }
+
+    WinnerSelector selector;
+    std::map<ClusterId, ArbiterRecord> records;
+    // The node that the application of kEtcd prefers.
+    Member preferred;
+    int64_t now_us = 0;
+};
+
+TEST_F(WinnerSelectorTest, FirstBidReservesAllGroups) {
+    EXPECT_TRUE(bid(kKv, kMember1));
+    EXPECT_FALSE(bid(kEtcd, kMember2));
+    EXPECT_TRUE(bid(kEtcd, kMember1));
+    advance(2'000'000);
+    EXPECT_TRUE(bid(kEtcd, kMember2)) << "an unused reservation expires";
+}
+
+TEST_F(WinnerSelectorTest, LowerNodeIdResolvesLastingTie) {
+    for (int second = 0; second < 6; ++second) {
+        EXPECT_EQ(bid(kEtcd, kMember2), second <= 2) << second;
+        EXPECT_EQ(bid(kKv, kMember1), second >= 2) << second;
+        advance(1'000'000);
+    }
+}
+
+TEST_F(WinnerSelectorTest, LateSetCannotExcludeOnlyNodeWithAllGroups) {
+    set_in_sync(kKv, {kMember1});
+    EXPECT_FALSE(admit(kEtcd, InSyncSet{Epoch(1), 2, {kMember2}}));
+    EXPECT_TRUE(admit(kEtcd, InSyncSet{Epoch(1), 2, {kMember1}}));
+}
+
+TEST_F(WinnerSelectorTest, RetirementIsAlwaysAdmitted) {
+    set_in_sync(kKv, {kMember1});
+    EXPECT_TRUE(admit(kEtcd, InSyncSet{kAbandonedEpoch, 1, {kMember2}}));
+    EXPECT_TRUE(admit(kEtcd, ArbiterVoteRequest{kAbandonedEpoch, kMember2, {}, kAbandonedEpoch}));
+}
+
+TEST_F(WinnerSelectorTest, SilentOrDisconnectedNodeDoesNotBlockSurvivor) {
+    set_in_sync(kKv, {kMember1});
+    EXPECT_FALSE(bid(kEtcd, kMember2));
+    now_us += kNodeReportLifetimeUs;
+    report(kMember2, {kKv, kEtcd});
+    EXPECT_TRUE(bid(kEtcd, kMember2));
+    advance(0);
+    EXPECT_FALSE(bid(kEtcd, kMember2));
+    selector.forget_node(kMember1.node);
+    EXPECT_TRUE(bid(kEtcd, kMember2));
+}
+
+TEST_F(WinnerSelectorTest, RemovedAndRetiredGroupsDoNotCount) {
+    set_in_sync(kOld, {kMember1});
+    EXPECT_TRUE(bid(kKv, kMember2)) << "no node reports the removed group";
+    report(kMember1, {kKv, kEtcd, kOld});
+    EXPECT_FALSE(bid(kKv, kMember2));
+    records[kOld].ballot = kAbandonedEpoch;
+    EXPECT_TRUE(bid(kKv, kMember2));
+}
+
+TEST_F(WinnerSelectorTest, NodeWithNewLedgerIsNotInSync) {
+    set_in_sync(kKv, {kMember1});
+    report({kMember1.node, LedgerId(999)}, {kKv, kEtcd});
+    EXPECT_TRUE(bid(kEtcd, kMember2));
+}
+
+TEST_F(WinnerSelectorTest, StoppedApplicationIsExcludedDespiteReservation) {
+    EXPECT_TRUE(bid(kKv, kMember1));
+    report(kMember1, {kKv});
+    EXPECT_TRUE(bid(kEtcd, kMember2));
+}
+
+TEST_F(WinnerSelectorTest, RestartedArbiterWaitsBrieflyForOtherNode) {
+    selector = WinnerSelector(now_us);
+    report(kMember2, {kKv, kEtcd});
+    EXPECT_FALSE(bid(kKv, kMember2));
+    now_us += kNodeReportLifetimeUs;
+    report(kMember2, {kKv, kEtcd});
+    EXPECT_TRUE(bid(kKv, kMember2));
+}
+
+TEST_F(WinnerSelectorTest, PreferredNodeHasLimitedHeadStart) {
+    preferred = kMember2;
+    advance(0);
+    EXPECT_FALSE(bid(kKv, kMember1));
+    EXPECT_TRUE(bid(kEtcd, kMember2));
+    advance(10'000'000);
+    EXPECT_FALSE(bid(kKv, kMember1));
+    advance(1'000'000);
+    EXPECT_TRUE(bid(kKv, kMember1));
+}
+
+// Node 1 is the master of two nodes, which are both in sync.
+struct BiddingMasterTest : testing::Test {
+    void SetUp() override {
+        bench.connect_all_nodes();
+        bench.deliver(event::ArbiterConnection{"a", ArbiterId(7)});
+        receive_status(/*reaches_arbiters=*/true);
+        bench.run_with_arbiters(1'000'000, record);
+        const Epoch epoch = bench.view().state.ballot;
+        bench.receive(2, Vote{epoch, true, epoch, bench.view().last});
+        run_for(600'000, {2});
+        ASSERT_EQ(record.in_sync.members, both);
+    }
+    void receive_status(bool reaches_arbiters) {
+        Status status = bench.peer_status();
+        status.last = bench.view().last;
+        status.reaches_arbiters = reaches_arbiters;
+        bench.receive(2, status);
+    }
+    void run_for(int64_t us, const std::vector<uint32_t>& responding_nodes) {
+        for (; us > 0; us -= 50'000) {
+            bench.run_as_master(50'000, responding_nodes);
+            for (const OutgoingArbiterRequest& sent : bench.take_arbiter_requests()) {
+                const bool is_granted = (sent.is_overdue || admits(sent.request)) &&
+                                        apply_arbiter_request(record, sent.request);
+                if (!is_deaf)
+                    bench.deliver(event::ArbiterResponse{"a", sent.id, is_granted, record});
+            }
+        }
+    }
+    static bool is_exclusion(const ArbiterRequest& request) {
+        const auto* set = std::get_if<InSyncSet>(&request);
+        return set && set->members.size() == 1;
+    }
+    void favor_node_2() {
+        admits = [](const ArbiterRequest& request) {
+            return !std::holds_alternative<ArbiterBid>(request) && !is_exclusion(request);
+        };
+    }
+
+    Bench bench{2, Bench::member_state(1), Bench::ledger_with_arbiter(2, 1)};
+    const std::vector<Member> both{kMember1, kMember2};
+    ArbiterRecord record;
+    std::function<bool(const ArbiterRequest&)> admits = [](const ArbiterRequest&) { return true; };
+    bool is_deaf = false;
+};
+
+TEST_F(BiddingMasterTest, DeafMasterExcludesNoNode) {
+    is_deaf = true;
+    run_for(20'000'000, {});
+    EXPECT_EQ(record.in_sync.members, both);
+}
+
+TEST_F(BiddingMasterTest, ResponseToEarlierBidDoesNotCount) {
+    bench.run_as_master(700'000, {});
+    const OutgoingArbiterRequest earlier = bench.take_arbiter_requests().at(0);
+    is_deaf = true;
+    run_for(100'000, {2});
+    run_for(700'000, {});
+    bench.deliver(event::ArbiterResponse{"a", earlier.id, true, record});
+    run_for(500'000, {});
+    EXPECT_EQ(record.in_sync.members, both);
+}
+
+TEST_F(BiddingMasterTest, ContinuesIfFavoredNodeNeverTakesOver) {
+    favor_node_2();
+    run_for(9'000'000, {});
+    EXPECT_EQ(record.in_sync.members, both);
+    run_for(3'000'000, {});
+    EXPECT_EQ(record.in_sync.members, std::vector{kMember1});
+}
+
+TEST_F(BiddingMasterTest, RefusalsDuringSeparateFaultsDoNotAddUp) {
+    favor_node_2();
+    const InSyncSet before = record.in_sync;
+    for (int flap = 0; flap < 10; ++flap) {
+        run_for(3'000'000, {});
+        run_for(200'000, {2});
+    }
+    EXPECT_EQ(record.in_sync, before);
+}
+
+TEST_F(BiddingMasterTest, UnrecordedExclusionIsWithdrawnWhenNodeRecovers) {
+    const uint64_t generation = record.in_sync.generation;
+    admits = std::not_fn(is_exclusion);
+    run_for(1'000'000, {});
+    ASSERT_EQ(bench.status().in_sync, std::vector{NodeId(1)});
+    run_for(500'000, {2});
+    EXPECT_EQ(record.in_sync.generation, generation + 2);
+    EXPECT_EQ(record.in_sync.members, both);
+}
+
+TEST_F(BiddingMasterTest, SurvivesNoFailureWhileArbiterCannotStore) {
+    bench.deliver(event::ArbiterConnection{"a", ArbiterId(7), "its disk is full"});
+    EXPECT_EQ(bench.status().availability.tolerated_failures, 0u);
+    EXPECT_EQ(describe(bench.status().availability.tolerance_reason),
+              "node 1 cannot reach enough arbiters with a working disk");
+    bench.deliver(event::ArbiterConnection{"a", ArbiterId(7)});
+    EXPECT_EQ(bench.status().availability.tolerated_failures, 1u);
+}
+
+TEST_F(BiddingMasterTest, IsNeededWhileFollowerCannotReachArbiter) {
+    receive_status(/*reaches_arbiters=*/false);
+    EXPECT_EQ(bench.status().availability.tolerated_failures, 0u);
+    EXPECT_EQ(bench.status().availability.critical_nodes, std::vector{NodeId(1)});
+}
+
+}  // namespace
+}  // namespace assent
