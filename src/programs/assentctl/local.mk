@@ -13,6 +13,7 @@ ctl_sources = \
 	src/programs/assentctl/commands.cc src/programs/assentctl/commands.h \
 	src/programs/assentctl/confirmation.cc src/programs/assentctl/confirmation.h \
 	src/programs/assentctl/daemon_access.cc src/programs/assentctl/daemon_access.h \
+	src/programs/assentctl/drain.cc src/programs/assentctl/drain.h \
 	src/programs/assentctl/encoding.cc src/programs/assentctl/encoding.h \
 	src/programs/assentctl/exit_code.h \
 	src/programs/assentctl/findings.cc src/programs/assentctl/findings.h \

@@ -220,6 +220,11 @@ void OptionParser::add_cluster_commands() {
         ->check(positive_integer())
         ->type_name("");
 
+    CLI::App* node = app.add_subcommand("node", "prepare this node for maintenance")->fallthrough();
+    node->require_subcommand(1);
+    add_subcommand(node, Subcommand::node_drain, "drain",
+                   "move all masters away, unless stopping this node would stop a group");
+
     add_subcommand(Subcommand::members, "members", "list the voters and observers");
     add_subcommand(Subcommand::sessions, "sessions",
                    "list the clients of this node and the keys that they use");

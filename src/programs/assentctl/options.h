@@ -23,6 +23,7 @@ enum class Subcommand {
     outcome,
     master,
     move_master,
+    node_drain,
     members,
     sessions,
     report,

@@ -63,6 +63,8 @@ std::string advice_for_failure(ExitCode code, const CommandLine& options) {
         case ExitCode::no_majority:
         case ExitCode::no_master:
             if (options.subcommand == Subcommand::status) return "";
+            if (options.subcommand == Subcommand::node_drain)
+                return "Fix the cause, or wait longer with -t SECONDS";
             return fmt::format("Run '{} status' to see which nodes are missing",
                                make_command_prefix(options));
         case ExitCode::timed_out:

@@ -21,6 +21,7 @@
 #include "programs/assentctl/claims.h"
 #include "programs/assentctl/commands.h"
 #include "programs/assentctl/daemon_access.h"
+#include "programs/assentctl/drain.h"
 #include "programs/assentctl/ledger.h"
 #include "programs/assentctl/report.h"
 #include "programs/assentctl/setup/commands.h"
@@ -112,9 +113,9 @@ struct Invocation {
 
 CommandOutput dispatch_subcommand(const CommandLine& options, Invocation& invocation) {
     const TimePoint start_time = invocation.start_time, deadline = invocation.deadline;
-    const bool is_host_wide = options.subcommand == Subcommand::check ||
-                              options.subcommand == Subcommand::report ||
-                              options.subcommand == Subcommand::sessions;
+    const bool is_host_wide =
+        options.subcommand == Subcommand::node_drain || options.subcommand == Subcommand::check ||
+        options.subcommand == Subcommand::report || options.subcommand == Subcommand::sessions;
     assent::lib::Reactor reactor;
     // Host-wide subcommands connect without naming a group, so that assentd responds even if it has
     // not joined its cluster.
@@ -162,6 +163,7 @@ CommandOutput dispatch_subcommand(const CommandLine& options, Invocation& invoca
         case Subcommand::lease_list: return run_lease_list(options, context);
         case Subcommand::lease_renew:
         case Subcommand::lease_end: return run_lease_renew_or_end(options, context);
+        case Subcommand::node_drain: return run_drain(options, context, deadline);
         case Subcommand::try_cluster: return run_try(options);
         case Subcommand::report: return run_report(options, context);
         case Subcommand::check:

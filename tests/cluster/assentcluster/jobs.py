@@ -38,8 +38,9 @@ def write_key(host, file, line):
 
 
 def restart(operator, host, unit):
-    wait, assentd, corosync = operator.steps("Restart", 3)
+    drain, assentd, corosync, wait = operator.steps("Restart", 4)
     wait(host)
+    drain(host)
     (assentd if unit == "assentd" else corosync)(host)
     wait(host)
 

@@ -55,6 +55,27 @@ def restart(deployment, host):
     jobs.restart(deployment.operator, host, "corosync")
 
 
+def drain(deployment, host):
+    """Drains the master, which is refused while another voter is down, and cuts its power."""
+    drain_node = deployment.operator.steps("Restart", 4)[0]
+    other_voter = [*deployment.arbiters, *deployment.list_others(host)][0]
+    other_voter.daemon.kill()
+    deployment.wait(lambda: host.status()["survives"] == 0, "the loss of a voter to be noticed")
+    refusal = host.ctl("node", "drain", timeout=3, as_json=False, limit=DEADLINE_S)
+    assert refusal.rc == 106 and "would stop group kv" in refusal.err, str(refusal)
+    assert host.status()["master"] == host.node, "the refused command has moved the master"
+
+    deployment.start(*deployment.hosts)
+    with deployment.run_clients(deployment.hosts, deployment.add_key, interval_s=0.1):
+        for _ in range(2):
+            drain_node(host)
+            assert host.status()["master"] != host.node
+    deployment.cut_power(host)
+    write_without(deployment, host)
+    with deployment.watch_return(host):
+        deployment.start(host)
+
+
 def lose_application_directory(deployment, host):
     deployment.compact_ledgers()
     deployment.replicas[host].kill()
@@ -393,6 +414,7 @@ OPERATIONS = {
     operation.__name__: operation
     for operation in (
         restart,
+        drain,
         lose_application_directory,
         damage_file,
         lose_disk,
