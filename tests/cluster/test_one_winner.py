@@ -7,8 +7,9 @@ from contextlib import ExitStack, contextmanager
 
 import pytest
 
-from assentcluster import Cluster, etcd, wait_for
+from assentcluster import Cluster, etcd, jobs, wait_for
 from assentcluster.arbiters import FIRST, STATE, Arbiters
+from assentcluster.runbook import Operator
 from assentcluster.shim import SYNC_FAILS, SYNC_NORMAL, Shim
 from test_quorum import QUORUM, wait_all_votes
 from test_tie_breakers import move_master, wait_outages
@@ -186,6 +187,26 @@ def test_survivor_takes_the_groups_for_which_it_is_in_sync():
         site.servers[1, "etcd"].start()
         site.wait_text(1, "node 2 has the latest confirmed writes", "etcd")
         site.wait_text(1, "no node is in sync for all groups")
+
+
+def test_records_of_removed_and_restored_groups_do_not_block_failover():
+    with run_site("kv", "etcd") as site:
+        node2 = site.cluster[2]
+        operator = Operator(site.cluster)
+        jobs.adopt_cluster(operator)
+        site.servers[1, "etcd"].stop()
+        site.wait_write(2, "etcd")
+        site.servers[2, "etcd"].stop()
+        operator.run(node2, "assentctl group remove etcd --yes\nassentctl group add jobs\n")
+        site.groups = ("kv", "jobs")
+        site.wait_write(2, "jobs")
+        node2.restore(node2.back_up())
+        site.place_masters(2, 2)
+        records = site.arbiters[0].status()["clusters"][0]["groups"]
+        assert len(records) == 5, f"expected two current and three old records: {records}"
+        site.power_off(2)
+        for group in site.groups:
+            site.wait_write(1, group)
 
 
 def test_applications_stopped_on_different_nodes_are_reported():

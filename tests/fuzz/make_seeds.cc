@@ -523,7 +523,11 @@ void arbiter_seeds(Seeds& seeds) {
         return wire::encode({7, {1, 2}, "kv", request});
     };
     const InSyncSet set{Epoch(3), 1, {one, two}};
+    wire::ArbiterRequestFrame report;
+    report.id = 41;
+    report.report = NodeReport{{{1, 2}, one.ledger, true, false}, {{5, 6}, one.ledger, true, true}};
     seeds["fuzz_arbiter"] = {
+        pieces({wire::encode(report), encode_request(ArbiterBid{{one}}), encode_request(set)}),
         pieces({encode_request(ArbiterVoteRequest{Epoch(3), one, {one, two}, Epoch(2)}),
                 encode_request(set), encode_request(ArbiterQuery{}),
                 encode_request(ArbiterVoteRequest{Epoch(4), two, {two}, Epoch(3)})}),

@@ -7,6 +7,7 @@
 
 #include "base/crc32c.h"
 #include "proto/entry.pb.h"
+#include "wire/arbiter_codec.h"
 #include "wire/compaction_point_codec.h"
 #include "wire/entry_codec.h"
 #include "wire/message_codec.h"
@@ -90,7 +91,9 @@ WriteAvailability availability_with_reasons() {
             false,
             2,
             {NodeId(1), NodeId(3)},
-            {{NodeId(4), {ReasonCode::adding_voter}, reason}}};
+            {{NodeId(4), {ReasonCode::adding_voter}, reason}},
+            reason,
+            {NodeId(3)}};
 }
 
 CompactionPointPtr compaction_point() {
@@ -461,6 +464,22 @@ TEST(MessageCodec, SurvivesCorruptInputWithValidChecksum) {
         EXPECT_TRUE(wire::decode_message(
             wire::encode_message(decoded->group, decoded->header, decoded->message)));
     }
+}
+
+TEST(ArbiterCodec, PreservesAndBoundsBidsAndReports) {
+    wire::ArbiterRequestFrame frame{7, {1, 2}, "kv", ArbiterBid{{{NodeId(1), LedgerId(3)}}}};
+    frame.is_overdue = true;
+    const auto round_trip = [&frame] { return wire::decode_arbiter_request(wire::encode(frame)); };
+    EXPECT_EQ(round_trip()->request, frame.request);
+    EXPECT_TRUE(round_trip()->is_overdue);
+    frame.request = ArbiterBid{std::vector<Member>(wire::kMaxArbiterMembers + 1)};
+    EXPECT_FALSE(round_trip());
+
+    frame.report =
+        NodeReport{{{1, 2}, LedgerId(3), true, false}, {{4, 5}, LedgerId(6), false, true}};
+    EXPECT_EQ(round_trip()->report, frame.report);
+    frame.report->resize(wire::kMaxReportedGroups + 1);
+    EXPECT_FALSE(round_trip());
 }
 
 }  // namespace
