@@ -206,6 +206,19 @@ def test_absent_node_follows_the_removal_and_reuse_of_a_group(daemon_is_first):
             operator.systemctl(beta, "restart", "assentd")
 
 
+def test_repeated_commands_do_not_bootstrap_an_empty_disk():
+    with fresh_hosts(1) as (operator, _, alpha):
+        operator.ctl(alpha, "cluster create")
+        operator.ctl(alpha, "group add jobs")
+        alpha.daemon.stop()
+        alpha.run("mount", "-t", "tmpfs", "empty", "/var/lib/assent")
+        alpha.daemon.start()
+        wait_for(alpha.status, 30, "assentd to start")
+        operator.ctl(alpha, "cluster create")
+        assert "mounted" in operator.ctl(alpha, "group add jobs", 107)
+        assert not alpha.status()["cluster_id"]
+
+
 def test_node_that_is_cut_off_makes_no_change():
     with fresh_hosts(2) as (operator, arbiter, alpha, beta):
         set_up_pair(operator, arbiter)

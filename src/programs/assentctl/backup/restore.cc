@@ -173,7 +173,13 @@ void Restore::select_targets() {
                                       name),
                           kExitConfig);
         }
-        if (target.exists) check_application(target);
+        if (target.exists)
+            check_application(target);
+        else
+            target.risks.emplace_back(
+                "This cluster lacks the group, so the restore adds it, but cannot know who still "
+                "uses it. Stop every program that may hold one of its claims or leases, and every "
+                "unreachable host that has the group");
         pb::RestoreRequest& request = *target.request.mutable_restore();
         *request.mutable_snapshot() = describe_snapshot(saved.header);
         request.set_force(options_.force);

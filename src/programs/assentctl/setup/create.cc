@@ -134,7 +134,7 @@ std::string start_first_node(const CommandLine& options) {
     if (!options.setup.backup.empty())
         return fmt::format(
             "This node has the settings of the backup, but no data yet.\n{}"
-            "Next, run: assentctl restore {}",
+            "Next, run: assentctl restore --force {}",
             join_others, options.setup.backup);
     if (!others.empty()) {
         defer_bootstrap();

@@ -99,6 +99,12 @@ std::string add_group(const CommandLine& options) {
              ExitCode::compare_failed);
     if (list_open_groups().empty())
         fail("assentd is not ready on this node. See 'assentctl status'", ExitCode::unreachable);
+    const GroupState quorum_group = query_group_state(parse_config(read_settings()).quorum_group);
+    if (!quorum_group.is_bootstrapped && !options.force)
+        fail(fmt::format("this node has no data of group {}, so a new group could hide an existing "
+                         "one. Check that the data volumes are mounted, or use --force",
+                         quorum_group.name),
+             ExitCode::needs_force);
     const std::string absent = describe_absent_nodes(peers);
     if (!absent.empty() && !options.force && !query_group_state(name).is_bootstrapped)
         fail(fmt::format(

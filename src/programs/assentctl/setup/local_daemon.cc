@@ -67,8 +67,9 @@ GroupState parse_group_state(const std::string& json) try {
     for (const Json& arbiter : status.at("arbiters")) {
         const std::string address = arbiter.at("address");
         state.arbiters.insert(address);
-        if (arbiter.at("agrees") == true && arbiter.at("reachable") == true)
-            state.agreeing_arbiters.insert(address);
+        if (arbiter.at("reachable") != true) continue;
+        state.reachable_arbiters.insert(address);
+        if (arbiter.at("agrees") == true) state.agreeing_arbiters.insert(address);
     }
     return state;
 } catch (const Json::exception& error) {

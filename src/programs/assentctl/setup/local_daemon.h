@@ -28,7 +28,7 @@ struct GroupState {
     std::set<uint32_t> voters, healthy_voters, online_nodes;
     // The nodes without which the group could not write.
     std::set<uint32_t> needed_nodes;
-    std::set<std::string> arbiters, agreeing_arbiters;
+    std::set<std::string> arbiters, reachable_arbiters, agreeing_arbiters;
 };
 
 // Throws Failure if `json` is not a status.

@@ -166,7 +166,7 @@ Place plan_place(const Offer& offer, const SetupOptions& options) {
     return place;
 }
 
-// Fails unless every group can write, and could continue without the node `leaving`.
+// Fails unless every group can change its voters, and could continue without the node `leaving`.
 void require_writable(const std::vector<GroupState>& groups,
                       const std::optional<pb::NodeChange>& leaving) {
     for (const GroupState& group : groups) {
@@ -175,6 +175,12 @@ void require_writable(const std::vector<GroupState>& groups,
                      "group {} cannot change its voters, because it cannot write: {}. Repair "
                      "the group first, or see 'The majority is lost' in the runbook",
                      group.name, group.reason),
+                 ExitCode::no_majority);
+        if (!group.arbiters.empty() && 2 * group.reachable_arbiters.size() <= group.arbiters.size())
+            fail(fmt::format("group {} cannot change its voters without a majority of its arbiters "
+                             "({}). Start them, or first run 'assentctl arbiter add HOST TOKEN "
+                             "--replace OLD' or 'assentctl arbiter remove OLD' on a node",
+                             group.name, fmt::join(group.arbiters, ", ")),
                  ExitCode::no_majority);
         if (leaving && group.needed_nodes.contains(leaving->id()))
             fail(fmt::format("group {} could not write without {}. Start the missing nodes or "
