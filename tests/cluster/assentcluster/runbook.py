@@ -70,7 +70,7 @@ class Clipboard:
         self.token = "TOKEN"
 
     def copy_from(self, output):
-        if match := re.search(r"^(join|arbiter)-\w+:\S+$", output, flags=re.M):
+        if match := re.search(r"\b(join|arbiter)-[0-9a-f]{8}:\S+$", output, flags=re.M):
             self.token = match[0]
         return output
 
