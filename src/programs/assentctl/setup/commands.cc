@@ -39,11 +39,13 @@ std::string create_token(const CommandLine& options) {
 }
 
 std::string run_action(const CommandLine& options) {
+    if (options.socket != CommandLine().socket)
+        fail(
+            "this command can use only the default socket, because it configures this host's "
+            "services. Omit --socket",
+            ExitCode::unreachable);
     if (::geteuid() != 0)
         fail("this command changes files in /etc. Run it as root", ExitCode::not_permitted);
-    if (options.socket != CommandLine().socket)
-        fail("this command acts on the host on which it runs. Omit --socket and ASSENT_SOCKET",
-             ExitCode::usage);
     switch (options.setup.action) {
         case SetupAction::create: return create_cluster(options);
         case SetupAction::token: return create_token(options);

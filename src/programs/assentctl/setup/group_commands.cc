@@ -150,10 +150,9 @@ std::string remove_group(const CommandLine& options) {
     wait_for_daemons(name, false, peers, step_timeout(options));
     const bool is_attached = existing && existing->application == ApplicationKind::attached;
     return fmt::format("Removed group {}.{}", name,
-                       is_attached
-                           ? " Stop its application on every node, and move the application's "
-                             "own files away before you use the name again."
-                           : "");
+                       is_attached ? " Stop its application on every node. If you use the name "
+                                     "again, first move the application's own files away."
+                                   : "");
 }
 
 void add_group_from_backup(const std::string& group, const std::vector<HostFile>& backup_files) {
