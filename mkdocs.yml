@@ -31,6 +31,7 @@ nav:
       - how-to/pcs.md
       - how-to/patroni.md
       - how-to/postgresql-pacemaker.md
+      - how-to/pacemaker-resources.md
       - how-to/ctdb.md
       - how-to/kubernetes.md
       - how-to/etcd-migration.md
