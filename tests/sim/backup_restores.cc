@@ -94,7 +94,11 @@ void BackupRestores::inject_fault() {
         case 1: node.stop(); return node.boot_later(random.between(0, 2'000'000));
         case 2: return node.restart_application();
         case 3: return repair_faults();
-        case 4:
+        case 4: 
+            // A paused master does not notice the partition, so it keeps its read lease.
+            if (node.is_running()) node.pause(random.between(0, 6'000'000));
+            return world_.split(world_.isolating_partition(id));
+        case 5:
             for (size_t i = 0; i < world_.arbiters().size(); ++i)
                 world_.arbiters().cut(i, id, true);
             world_.schedule().after(random.between(0, 8'000'000),

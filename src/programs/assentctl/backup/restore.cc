@@ -198,7 +198,7 @@ void Restore::check_application(Target& target) {
                       kExitConfig);
     }
     // An interrupted restore has already saved the state that it replaced.
-    if (status["restoring"] == true) return;
+    if (status["restoring"] == true && status["can_write"] == false) return;
     target.has_state =
         status["index"]["applied"] != 0 &&
         (state == "healthy" || state == "behind" || state == "slow" || state == "inconsistent");
