@@ -23,7 +23,7 @@ TWO_GROUPS = "groups: kv,jobs\n"
 
 @contextmanager
 def start_pair():
-    """Yields two nodes with an arbiter and the quorum device, and a backup in which k is "saved"."""
+    """Yields two nodes with an arbiter and the quorum device, and a backup with k = "saved"."""
     with Cluster(2, Arbiters.conf(1), quorum=DEVICE) as cluster, Arbiters(cluster, 1) as arbiters:
         Operator(cluster).systemctl(arbiters[0], "start", "assent-arbiterd")
         arbiters[0].add(cluster.start().ctl("arbiter", "key", as_json=False).out)

@@ -388,6 +388,8 @@ def test_prometheus_scrapes_metrics_and_raises_alerts():
         promtool("check", "metrics", input=exposition)
         check_metric_names(exposition)
 
+        wait_for_samples('ALERTS{alertname="AssentBackupTooOld"}')
+        master.back_up()
         wait_for(lambda: not query("ALERTS"), 10, "no alert to be pending")
         [follower] = cluster.others(master.node)
         follower.daemon.kill()

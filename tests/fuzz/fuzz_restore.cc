@@ -27,7 +27,8 @@ void check_reports(fuzz::Input input) {
         if (report.ParseFromString(std::string(input.piece()))) survey.reports[node] = report;
     }
     const restore::Assessment assessment = restore::assess_restore(survey);
-    ASSENT_ASSERT(assessment.wait_us >= 0 && uint64_t(assessment.wait_us) < 2 * restore::kMaxHolderWaitUs);
+    ASSENT_ASSERT(assessment.wait_us >= 0 &&
+                  uint64_t(assessment.wait_us) < 2 * restore::kMaxHolderWaitUs);
     ASSENT_ASSERT(restore::contains(assessment.clusters, survey.snapshot_cluster));
     ASSENT_ASSERT(!assessment.live_clusters.empty() || !assessment.risks.empty());
 }

@@ -32,7 +32,8 @@ void put(std::string& file, size_t at, uint32_t value) {
 void repair_checksums(std::string& file) {
     if (file.size() < kFixedHeaderBytes + 4) return;
     const size_t name = uint8_t(file[52]) | size_t(uint8_t(file[53])) << 8;
-    const size_t checked = kFixedHeaderBytes + name + (file[8] == 2 ? kVersion2HistoryBytes : kHistoryBytes);
+    const size_t checked =
+        kFixedHeaderBytes + name + (file[8] == 2 ? kVersion2HistoryBytes : kHistoryBytes);
     if (file.size() < checked + 4) return;
     put(file, 48, crc32c(std::string_view(file).substr(checked + 4)));
     put(file, checked, crc32c(std::string_view(file).substr(0, checked)));
@@ -62,7 +63,8 @@ void check_accepted_file(const SnapshotReader& reader, const SnapshotHeader& hea
     ASSENT_ASSERT(header.group.size() <= kMaxGroupNameBytes);
     const std::string head = bytes.substr(0, bytes.size() - header.bytes);
     if (bytes[8] == kSnapshotVersion)
-        ASSENT_ASSERT(head == encode_snapshot_header(header) && head.size() == encoded_header_size(header));
+        ASSENT_ASSERT(head == encode_snapshot_header(header) &&
+                      head.size() == encoded_header_size(header));
     const auto state = reader.read(0, bytes.size());
     ASSENT_ASSERT(state && *state == bytes.substr(head.size()) &&
                   crc32c(*state) == header.checksum);

@@ -94,7 +94,7 @@ void BackupRestores::inject_fault() {
         case 1: node.stop(); return node.boot_later(random.between(0, 2'000'000));
         case 2: return node.restart_application();
         case 3: return repair_faults();
-        case 4: 
+        case 4:
             // A paused master does not notice the partition, so it keeps its read lease.
             if (node.is_running()) node.pause(random.between(0, 6'000'000));
             return world_.split(world_.isolating_partition(id));

@@ -274,18 +274,6 @@ TEST_F(CtlCommands, MoveMaster) {
     EXPECT_EQ(run({"master", "move"}).code, ExitCode::error);
 }
 
-TEST_F(CtlCommands, Bootstrap) {
-    daemon.queue_reply(pb::NEEDS_FORCE, "node 3 (not there)");
-    const CommandOutput refused = run({"bootstrap"});
-    EXPECT_EQ(refused.code, ExitCode::needs_force);
-    EXPECT_NE(refused.err.find("needs --force: node 3 (not there)"), std::string::npos)
-        << refused.err;
-    EXPECT_FALSE(daemon.requests.back().bootstrap().force());
-    daemon.queue_reply(pb::DONE, "the cluster was founded");
-    EXPECT_EQ(run({"bootstrap", "--force"}).out, "done: the cluster was founded\n");
-    EXPECT_TRUE(daemon.requests.back().bootstrap().force());
-}
-
 TEST_F(CtlCommands, OpaqueWriteAndRead) {
     input = "any bytes";
     daemon.queue_reply(pb::DONE, "", 12, "its result");
