@@ -39,10 +39,10 @@ tests_cluster_test_fabric_LDADD = $(GTEST_LIBS)
 EXTRA_DIST += tests/cluster/ageing tests/cluster/bench tests/cluster/bench-snapshot \
 	tests/cluster/test_adapters.py tests/cluster/test_arbiters.py \
 	tests/cluster/test_attached.py tests/cluster/test_tie_breakers.py \
-	tests/cluster/test_backup.py \
+	tests/cluster/test_backup.py tests/cluster/test_one_winner.py tests/cluster/test_setup.py \
 	tests/cluster/test_basic.py tests/cluster/test_check.py tests/cluster/test_claims.py \
 	tests/cluster/test_clients.py tests/cluster/test_compaction.py \
-	tests/cluster/test_recovery.py \
+	tests/cluster/test_claims_survive.py tests/cluster/test_recovery.py \
 	tests/cluster/test_ctdb.py tests/cluster/test_ctdb_faults.py tests/cluster/test_ocf_claim.py \
 	tests/cluster/test_device.py tests/cluster/test_ocf_postgresql.py \
 	tests/cluster/test_disk.py tests/cluster/test_tutorial.py \

@@ -131,6 +131,7 @@ def test_stale_node_refuses_requests_when_it_starts_alone():
         node_a.daemon.start()
         cluster.wait_master()
         assert node_b.get("color") == "green"
+        cluster.wait_converged()
         cluster.check_same_contents()
 
 

@@ -24,6 +24,8 @@ def mount(host, megabytes=64):
         host.run("mount", "-t", "tmpfs", "-o", f"size={megabytes}m", "tmpfs", STATE)
         kind = "tmpfs"
     host.run("chmod", "750", STATE)
+    # The mount hides the file that Host.permit_bootstrap() has created.
+    host.run("touch", f"{STATE}/bootstrap.once")
     return kind
 
 
