@@ -64,8 +64,7 @@ std::string describe_cluster_reason(const Reason& reason) {
         case ReasonCode::not_bootstrapped:
             return "this node has no data for the group. If the group has existed before, check "
                    "that the data volumes are mounted, or run 'assentctl restore FILE'. To create "
-                   "a "
-                   "new, empty group, run 'assentctl bootstrap'" +
+                   "a new, empty group, run 'assentctl bootstrap'" +
                    describe_details(reason, "; ");
         case ReasonCode::awaiting_restore:
             return "a restore has set this node's data aside. If 'assentctl restore' is no longer "

@@ -27,4 +27,14 @@ MaybeFault make_durable_directory(Env& env, const std::string& path, mode_t mode
     return is_mount ? MaybeFault() : env.sync_dir(parent);
 }
 
+MaybeFault replace_file_durably(Env& env, const std::string& path, std::string_view contents) {
+    const std::string temporary_path = path + ".new";
+    auto file = env.open(temporary_path, Env::Access::create);
+    if (!file) return Error{file.error()};
+    if (MaybeFault fault = (*file)->write_at(0, contents)) return fault;
+    if (MaybeFault fault = (*file)->sync()) return fault;
+    if (MaybeFault fault = env.rename(temporary_path, path)) return fault;
+    return env.sync_dir(path.substr(0, path.rfind('/')));
+}
+
 }  // namespace assent::ledger

@@ -29,17 +29,6 @@ int hex_digit_value(char c) {
     return -1;
 }
 
-std::optional<std::string> from_hex(std::string_view digits) {
-    std::string bytes;
-    if (digits.size() % 2 != 0) return std::nullopt;
-    for (size_t i = 0; i < digits.size(); i += 2) {
-        const int high = hex_digit_value(digits[i]), low = hex_digit_value(digits[i + 1]);
-        if (high < 0 || low < 0) return std::nullopt;
-        bytes.push_back(char(high << 4 | low));
-    }
-    return bytes;
-}
-
 std::string_view trimmed(std::string_view line) {
     const size_t begin = line.find_first_not_of(" \t\r");
     if (begin == std::string_view::npos) return {};
@@ -62,6 +51,23 @@ Error make_read_error(const std::string& path) {
 
 }  // namespace
 
+std::string encode_hex(std::string_view bytes) {
+    std::string digits;
+    for (const char byte : bytes) digits += fmt::format("{:02x}", uint8_t(byte));
+    return digits;
+}
+
+std::optional<std::string> decode_hex(std::string_view digits) {
+    std::string bytes;
+    if (digits.size() % 2 != 0) return std::nullopt;
+    for (size_t i = 0; i < digits.size(); i += 2) {
+        const int high = hex_digit_value(digits[i]), low = hex_digit_value(digits[i + 1]);
+        if (high < 0 || low < 0) return std::nullopt;
+        bytes.push_back(char(high << 4 | low));
+    }
+    return bytes;
+}
+
 Result<std::vector<TlsKey>> parse_keys(std::string_view text) {
     std::vector<TlsKey> keys;
     std::set<std::string> names;
@@ -75,7 +81,7 @@ Result<std::vector<TlsKey>> parse_keys(std::string_view text) {
             return Error{
                 fmt::format("line {} is not in the format IDENTITY:KEY that psktool writes",
                             number)};
-        std::optional<std::string> secret = from_hex(line.substr(colon + 1));
+        std::optional<std::string> secret = decode_hex(line.substr(colon + 1));
         if (!secret || secret->size() < kMinKeyBytes || secret->size() > kMaxKeyBytes)
             return Error{fmt::format(
                 "line {} has an invalid key: expected 32 to 128 hexadecimal digits after the colon",

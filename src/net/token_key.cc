@@ -10,12 +10,6 @@ namespace {
 constexpr size_t kTokenIdentityBytes = 4;
 constexpr size_t kTokenSecretBytes = 16;
 
-std::string format_hex_digits(std::string_view bytes) {
-    std::string text;
-    for (const char byte : bytes) text += fmt::format("{:02x}", uint8_t(byte));
-    return text;
-}
-
 }  // namespace
 
 std::string generate_secret(size_t size) {
@@ -26,12 +20,12 @@ std::string generate_secret(size_t size) {
 }
 
 TlsKey generate_token_key(std::string_view purpose) {
-    return {fmt::format("{}-{}", purpose, format_hex_digits(generate_secret(kTokenIdentityBytes))),
+    return {fmt::format("{}-{}", purpose, encode_hex(generate_secret(kTokenIdentityBytes))),
             generate_secret(kTokenSecretBytes)};
 }
 
 std::string format_key_line(const TlsKey& key) {
-    return key.identity + ":" + format_hex_digits(key.secret);
+    return key.identity + ":" + encode_hex(key.secret);
 }
 
 }  // namespace assent::net

@@ -1,10 +1,10 @@
 // Lets two operators restore a backup again and again, without --force, while nodes, arbiters and
 // links fail (rule R22). The operators abandon some attempts. The checks are:
 // - Once a restore has created a cluster, no earlier cluster holds a read lease or confirms a new
-// entry.
+//   entry.
 // - No two processes rely on a claim at once (I10).
 // - After the last restore, all nodes and applications have the backup's state without further
-// help.
+//   help.
 //
 // A restore loses confirmed writes, so the checks of the ledgers' contents end here.
 #pragma once

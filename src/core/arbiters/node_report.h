@@ -1,4 +1,4 @@
-// The report in which a node tells the arbiters which groups it could serve (rule R21).
+// A node's report to the arbiters, which lists the groups that the node could serve (rule R21).
 //
 // Rule numbers refer to doc/internals/protocol.md.
 #pragma once

@@ -37,8 +37,8 @@ std::string explain_possible_application(const WriteProgressByNode& replicas) {
     if (const std::string nodes = list_replicas(replicas, Progress::APPLIED); !nodes.empty()) {
         return fmt::format(
             "the write has been applied on {}. Keep the write by running 'assentctl snapshot save "
-            "--stale' "
-            "there, and 'assentctl snapshot restore' on each node whose application has stopped",
+            "--stale' there, and 'assentctl snapshot restore' on each node whose application has "
+            "stopped",
             nodes);
     }
     if (const std::string nodes = list_replicas(replicas, Progress::IN_PROGRESS); !nodes.empty()) {

@@ -63,7 +63,7 @@ bool wins_final_election(const Survey& survey, const Config& config, const Ledge
     });
 }
 
-// Returns whether a node has obeyed a restore whose coordinator cannot report the result.
+// Returns whether a node has taken part in a restore whose coordinator cannot report the result.
 bool has_unknown_successor(const Survey& survey) {
     for (const auto& [node, report] : survey.reports) {
         if (!is_awaiting_successor(report)) continue;

@@ -11,7 +11,7 @@
 
 namespace assent::restore {
 
-// What the coordinator of a restore has learned.
+// The reports and records that the coordinator of a restore has collected.
 struct Survey {
     // The cluster that the restore creates, and the cluster in which the snapshot was saved.
     ClusterId successor;
@@ -32,7 +32,7 @@ struct Assessment {
     std::map<ClusterId, Config> live_clusters;
     // All clusters that the nodes must retire.
     ClusterKeys clusters;
-    // What the restore cannot ensure, as sentences that tell an operator what to stop.
+    // The conditions that the restore cannot ensure, each with instructions for the operator.
     std::vector<std::string> risks;
     // The time from the retirement until all read leases and known holders have expired.
     int64_t wait_us = 0;

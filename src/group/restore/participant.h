@@ -1,6 +1,6 @@
 // Every node's part in a restore (rule R22 in doc/internals/protocol.md). The participant reports
-// the node's state, retires the node's cluster when it is told to, and passes the news on to nodes
-// that were away. It owns the node's retirement record. Not thread-safe.
+// the node's state, retires the node's cluster on request, and announces the restore to nodes that
+// were offline. It owns the node's retirement record. Not thread-safe.
 #pragma once
 
 #include <functional>
@@ -43,7 +43,7 @@ class Participant {
     void send(NodeId to, const pb::RestoreMessage& message) const;
     // Handles any message other than a report. `from` may be this node for a retirement.
     void handle_message(NodeId from, const pb::RestoreMessage& message);
-    // Tells `nodes` about the latest restore, at most once per second.
+    // Announces the latest restore to `nodes`, at most once per second.
     void announce_successor(const std::vector<NodeId>& nodes);
     // Records that this node has become the master of `epoch`.
     void record_mastership(Epoch epoch) { last_master_epoch_ = epoch; }

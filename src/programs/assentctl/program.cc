@@ -97,7 +97,7 @@ CommandOutput run_try(const CommandLine& options) {
                           options);
 }
 
-// What all attempts to run the subcommand share.
+// The state that all attempts to run the subcommand share.
 struct Invocation {
     TimePoint start_time;
     TimePoint deadline;

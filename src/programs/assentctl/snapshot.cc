@@ -260,15 +260,11 @@ pb::Reply load_snapshot(lib::Client& client, TransferDeadline& time_limit,
 
 CommandOutput run_snapshot(const CommandLine& options, lib::Client& client, TimePoint deadline) {
     TransferDeadline time_limit{deadline, options.has_timeout};
-    try {
-        if (options.subcommand == Subcommand::snapshot_save)
-            return run_snapshot_save(options, client, time_limit);
-        if (options.subcommand == Subcommand::snapshot_restore)
-            return run_snapshot_restore(options, client, time_limit);
-        return run_snapshot_inspect(options);
-    } catch (const Failure& failure) {
-        return format_failure(to_exit_code(failure.exit_code()), failure.what(), options);
-    }
+    if (options.subcommand == Subcommand::snapshot_save)
+        return run_snapshot_save(options, client, time_limit);
+    if (options.subcommand == Subcommand::snapshot_restore)
+        return run_snapshot_restore(options, client, time_limit);
+    return run_snapshot_inspect(options);
 }
 
 }  // namespace assent::ctl

@@ -39,7 +39,7 @@ pb::Reply load_snapshot(lib::Client& client, TransferDeadline& time_limit,
                         const SnapshotReader& reader, const SnapshotHeader& header);
 
 // Runs the selected snapshot subcommand. Unless --timeout was given, `deadline` applies only to
-// connecting, and a transfer fails only after a minute without progress.
+// connecting, and a transfer fails only after a minute without progress. Throws Failure.
 CommandOutput run_snapshot(const CommandLine& options, lib::Client& client, TimePoint deadline);
 
 }  // namespace assent::ctl

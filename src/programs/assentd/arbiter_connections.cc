@@ -14,21 +14,11 @@ constexpr size_t kMaxLoggedErrors = 16;
 // All reports have this request ID, which no other request uses.
 constexpr uint64_t kReportRequestId = 0;
 
-std::string to_hex(std::string_view bytes) {
-    static constexpr char digits[] = "0123456789abcdef";
-    std::string text;
-    for (const char c : bytes) {
-        text += digits[uint8_t(c) >> 4];
-        text += digits[uint8_t(c) & 15];
-    }
-    return text;
-}
-
 }  // namespace
 
 net::TlsKey arbiter_key(const std::string& key) {
     if (key.size() != kArbiterKeyBytes) return {};
-    return {to_hex(key.substr(0, kKeyIdentityBytes)), key.substr(kKeyIdentityBytes)};
+    return {net::encode_hex(key.substr(0, kKeyIdentityBytes)), key.substr(kKeyIdentityBytes)};
 }
 
 std::string arbiter_key_line(const std::string& key) {

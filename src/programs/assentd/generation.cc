@@ -10,6 +10,7 @@
 #include "base/clock.h"
 #include "base/failure.h"
 #include "base/log.h"
+#include "ledger/directory.h"
 
 namespace assent {
 namespace {
@@ -41,12 +42,7 @@ void advance_generation(ledger::Env& env, const std::string& group_directory, ui
         ASSENT_NOTICE("kept the data of a removed group as {}", target);
     }
     check(env.sync_dir(parent));
-    auto file = env.open(path + ".new", ledger::Env::Access::create);
-    if (!file) throw Failure(file.error() + ". Check the disk");
-    check((*file)->write_at(0, fmt::format("{}\n", generation)));
-    check((*file)->sync());
-    check(env.rename(path + ".new", path));
-    check(env.sync_dir(parent));
+    check(ledger::replace_file_durably(env, path, fmt::format("{}\n", generation)));
 }
 
 }  // namespace assent

@@ -117,7 +117,7 @@ class HostedGroup : private ports::Ledger, private ports::Multicast, private por
     // Null unless the application is built in.
     std::unique_ptr<ApplicationRunner> application_;
     std::unique_ptr<StepObserver> invariant_checker_;
-    // What the constructor has recovered from the disk. start() passes it to the Group.
+    // The state that the constructor has recovered from the disk. start() passes it to the Group.
     GroupOptions group_options_;
     TransportOptions transport_options_;
     std::unique_ptr<Replica> replica_;

@@ -12,6 +12,7 @@
 #include "base/scoped_signal_block.h"
 #include "corosync/config.h"
 #include "corosync/settings.h"
+#include "ledger/directory.h"
 
 namespace assent {
 
@@ -59,15 +60,10 @@ std::string advice_to_restore(const StoredState& stored) {
 // Replaces last-settings.conf atomically and durably. Returns an error message, or an empty string
 // on success.
 std::string write_record(ledger::Env& env, const StoredState& stored) {
-    const std::string path = stored.record_path();
-    auto file = env.open(path + ".new", ledger::Env::Access::create);
-    if (!file) return file.error();
-    ledger::MaybeFault fault =
-        (*file)->write_at(0, kRecordHeader +
-                                 format_assent_conf(stored.last_settings.value_or(Section())));
-    if (!fault) fault = (*file)->sync();
-    if (!fault) fault = env.rename(path + ".new", path);
-    if (!fault) fault = env.sync_dir(stored.directory);
+    const ledger::MaybeFault fault =
+        ledger::replace_file_durably(env, stored.record_path(),
+                                     kRecordHeader + format_assent_conf(
+                                                         stored.last_settings.value_or(Section())));
     return fault ? fault->text : "";
 }
 

@@ -13,6 +13,7 @@
 #include "base/failure.h"
 #include "base/log.h"
 #include "ledger/advice.h"
+#include "ledger/directory.h"
 #include "ledger/state_file.h"
 
 namespace assent {
@@ -88,10 +89,8 @@ void refuse_older_ledger(const std::string& dir) {
 }
 
 void request_quarantine(ledger::Env& env, const std::string& dir, const std::string& reason) {
-    write_synced_file(env, dir + kQuarantineMarkerFile + ".new",
-                      new_quarantine_name(dir) + "\n" + reason + "\n");
-    throw_on_fault(env.rename(dir + kQuarantineMarkerFile + ".new", dir + kQuarantineMarkerFile));
-    throw_on_fault(env.sync_dir(dir));
+    throw_on_fault(ledger::replace_file_durably(env, dir + kQuarantineMarkerFile,
+                                                new_quarantine_name(dir) + "\n" + reason + "\n"));
 }
 
 void request_retirement(ledger::Env& env, const std::string& dir, const std::string& record) {
@@ -101,10 +100,8 @@ void request_retirement(ledger::Env& env, const std::string& dir, const std::str
 }
 
 void store_retirement_record(ledger::Env& env, const std::string& dir, const std::string& record) {
-    const std::string file = dir + kRetirementFile;
-    write_synced_file(env, file + ".new", prepend_checksum(record));
-    throw_on_fault(env.rename(file + ".new", file));
-    throw_on_fault(env.sync_dir(dir));
+    throw_on_fault(
+        ledger::replace_file_durably(env, dir + kRetirementFile, prepend_checksum(record)));
 }
 
 pb::RetirementRecord load_retirement_record(const std::string& dir) {
@@ -119,8 +116,7 @@ pb::RetirementRecord load_retirement_record(const std::string& dir) {
     if (text != prepend_checksum(bytes) || !record.ParseFromString(bytes)) {
         throw Failure(
             fmt::format("{} is unreadable or damaged. Check the disk, then remove the file and "
-                        "restart assentd. "
-                        "The other nodes have the same information",
+                        "restart assentd. The other nodes have the same information",
                         path));
     }
     return record;
@@ -199,9 +195,7 @@ void store_invalid_from_index(ledger::Env& env, const std::string& dir, Index fr
             throw_on_fault(env.sync_dir(dir));
         return;
     }
-    write_synced_file(env, file + ".new", fmt::format("{}\n", from.value));
-    throw_on_fault(env.rename(file + ".new", file));
-    throw_on_fault(env.sync_dir(dir));
+    throw_on_fault(ledger::replace_file_durably(env, file, fmt::format("{}\n", from.value)));
 }
 
 Index load_invalid_from_index(const std::string& dir) {
@@ -213,14 +207,7 @@ Index load_invalid_from_index(const std::string& dir) {
 
 ledger::MaybeFault store_write_gap(ledger::Env& env, const std::string& dir, LedgerId ledger_id,
                                    const ports::WriteGap& gap) {
-    const std::string path = dir + kWriteGapFile;
-    auto file = env.open(path + ".new", ledger::Env::Access::create);
-    if (!file) return ledger::Fault(Error{file.error()});
-    if (ledger::MaybeFault fault = (*file)->write_at(0, encode_write_gap(ledger_id, gap)))
-        return fault;
-    if (ledger::MaybeFault fault = (*file)->sync()) return fault;
-    if (ledger::MaybeFault fault = env.rename(path + ".new", path)) return fault;
-    return env.sync_dir(dir);
+    return ledger::replace_file_durably(env, dir + kWriteGapFile, encode_write_gap(ledger_id, gap));
 }
 
 ports::WriteGap load_write_gap(ledger::Env& env, const std::string& dir, LedgerId ledger_id) {

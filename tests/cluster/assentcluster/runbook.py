@@ -125,11 +125,11 @@ class Operator:
         self._has_backup_directory = True
         return directory
 
-    def run(self, host, commands, allowed=(), deadline=60, while_running=None, words=None):
+    def run(self, host, commands, allowed=(), deadline=60, words=None):
         """Runs shell commands on a host and returns their output.
 
-        Each command must exit with 0 or with a code in `allowed`. `while_running()` is called after
-        the shell has started. `words` maps placeholders in the commands to their replacements.
+        Each command must exit with 0 or with a code in `allowed`. `words` maps placeholders in the
+        commands to their replacements.
         """
         for word, replacement in (words or {}).items():
             commands = commands.replace(word, replacement)
@@ -160,8 +160,6 @@ class Operator:
             os.close(ask)
             os.close(answer)
             try:
-                if while_running:
-                    while_running()
                 succeeded = (
                     self._serve(host, request_read_fd, reply_write_fd, time.monotonic() + deadline)
                     and shell.wait(10) == 0

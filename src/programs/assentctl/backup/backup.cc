@@ -13,6 +13,7 @@
 #include <set>
 
 #include "base/clock.h"
+#include "base/directory.h"
 #include "libassent/addresses.h"
 #include "programs/assentctl/backup/archive.h"
 #include "programs/assentctl/daemon_access.h"
@@ -139,7 +140,7 @@ SavedBackup save_backup(const CommandLine& options, const std::vector<std::strin
                                                   now_ms % 1000, manifest.is_stale ? ".stale" : "");
     write_archive(manifest, staging.path(), staging.path() / "backup.tar");
     fs::rename(staging.path() / "backup.tar", path);
-    if (::fsync(Fd(::open(directory.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC)).get()) != 0)
+    if (!sync_directory(directory))
         throw fs::filesystem_error("", std::error_code(errno, std::generic_category()));
     if (options.keep && !manifest.is_stale) remove_old_backups(path, stem, options.keep);
     time_limit.record_progress();

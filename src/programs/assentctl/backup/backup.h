@@ -18,8 +18,8 @@ struct SavedBackup {
 };
 
 // Saves `groups` in `options.directory`, which is created if necessary. The name of the new file
-// starts with `prefix`. A current backup replaces older ones with that prefix as `options.keep`
-// says.
+// starts with `prefix`. If the backup is current and `options.keep` is not 0, deletes the oldest
+// backups with that prefix until that number remains.
 SavedBackup save_backup(const CommandLine& options, const std::vector<std::string>& groups,
                         const std::string& prefix, TransferDeadline& time_limit);
 

@@ -3,13 +3,13 @@
 #include <fmt/ranges.h>
 #include <unistd.h>
 
-#include <charconv>
 #include <nlohmann/json.hpp>
 #include <set>
 #include <sstream>
 #include <thread>
 
 #include "corosync/conf_file.h"
+#include "net/key_file.h"
 #include "programs/assentctl/backup/archive.h"
 #include "programs/assentctl/backup/backup.h"
 #include "programs/assentctl/claims.h"
@@ -53,14 +53,9 @@ std::string decode_arbiter_key(const Manifest& manifest) {
         read_cluster_name(conf->contents) !=
             read_cluster_name(read_optional_file(kCorosyncConfPath).value_or("")))
         return {};
-    std::string digits = manifest.arbiter_key, key;
+    std::string digits = manifest.arbiter_key;
     std::erase(digits, ':');
-    for (size_t i = 0; i + 2 <= digits.size(); i += 2) {
-        uint8_t byte = 0;
-        std::from_chars(&digits[i], &digits[i] + 2, byte, 16);
-        key += char(byte);
-    }
-    return key;
+    return net::decode_hex(digits).value_or("");
 }
 
 // Returns what the restored group still lacks, or an empty string.
@@ -159,6 +154,7 @@ CommandOutput Restore::run() {
 void Restore::select_targets() {
     if (options_.has_group) archive_.require_group(options_.group);
     const std::vector<std::string> groups = list_groups(options_, time_limit_.end);
+    const std::string arbiter_key = decode_arbiter_key(archive_.manifest);
     for (const auto& [name, saved] : archive_.groups) {
         if (options_.has_group && name != options_.group) continue;
         Target& target = targets_.emplace_back(Target{name, saved});
@@ -184,7 +180,7 @@ void Restore::select_targets() {
         *request.mutable_snapshot() = describe_snapshot(saved.header);
         request.set_force(options_.force);
         request.set_min_fencing_number(options_.min_fencing_number);
-        request.set_arbiter_key(decode_arbiter_key(archive_.manifest));
+        request.set_arbiter_key(arbiter_key);
     }
 }
 

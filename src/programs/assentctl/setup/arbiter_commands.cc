@@ -5,6 +5,7 @@
 
 #include "corosync/conf_file.h"
 #include "corosync/config.h"
+#include "net/arbiter_client.h"
 #include "programs/assentctl/confirmation.h"
 #include "programs/assentctl/setup/commands.h"
 #include "programs/assentctl/setup/local_daemon.h"
@@ -14,12 +15,11 @@
 namespace assent::ctl::setup {
 namespace {
 
-constexpr uint16_t kDefaultArbiterPort = 5409;
 constexpr Seconds kArbiterTimeout(10);
 
 // Splits an address that parse_config() has accepted.
 std::pair<std::string, uint16_t> split_arbiter_address(std::string address) {
-    uint16_t port = kDefaultArbiterPort;
+    uint16_t port = net::kArbiterPort;
     if (const size_t colon = address.rfind(':');
         colon != std::string::npos && !address.ends_with(']')) {
         port = uint16_t(std::stoul(address.substr(colon + 1)));
@@ -60,8 +60,7 @@ std::string describe_device_change() {
     if (has_device == needs_quorum_device(conf, settings)) return "";
     if (has_device)
         return "\ncorosync no longer needs assent's quorum device. Remove it with your cluster "
-               "tool, "
-               "such as 'pcs quorum device remove'.";
+               "tool, such as 'pcs quorum device remove'.";
     return fmt::format(
         "\ncorosync.conf is unchanged. corosync keeps its quorum after the loss of a node "
         "only with assent's quorum device. {}.",

@@ -235,8 +235,7 @@ void check_installation(const Installation& installation) {
         !run_program({"corosync-cmapctl", "totem."}, Seconds(10)))
         fail(
             "corosync.conf describes an existing cluster, but corosync is not running on this "
-            "host. "
-            "Start it with your cluster tool, such as 'pcs cluster start'");
+            "host. Start it with your cluster tool, such as 'pcs cluster start'");
 }
 
 void install(const Installation& installation, const std::string& command) {

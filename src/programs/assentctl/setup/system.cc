@@ -29,8 +29,7 @@ constexpr size_t kMaxProgramOutputBytes = 1u << 20;
 }
 
 void sync_parent(const std::filesystem::path& path) {
-    const Fd directory = open_directory(path.parent_path());
-    if (!directory || ::fsync(directory.get()) != 0) fail_on_path("sync", path.parent_path());
+    if (!sync_directory(path.parent_path())) fail_on_path("sync", path.parent_path());
 }
 
 void create_public_directories(const std::filesystem::path& path) {
