@@ -41,6 +41,8 @@ class ArbiterClient {
     bool is_majority_connected() const;
     // Like is_majority_connected(), but counts only arbiters that report a working disk.
     bool is_majority_working() const;
+    // Returns whether the arbiter `id` is connected and its record is less than `max_age_us` old.
+    bool has_recent_record(ArbiterId id, int64_t max_age_us) const;
     // Returns the state of this node's bid (rule R21).
     const BidTracker& bids() const { return bids_; }
     // Returns the arbiters listed in the configuration file.
@@ -101,8 +103,6 @@ class ArbiterClient {
     void forget_records() { sessions_.forget_records(); }
 
   private:
-    // Returns whether the arbiter `id` is connected and its record is less than `max_age_us` old.
-    bool has_recent_record(ArbiterId id, int64_t max_age_us) const;
     // Sends `request` to the arbiter at `address`. The request applies to `cluster`, or to this
     // node's cluster if `cluster` is zero.
     void send_to(const std::string& address, const ArbiterRequest& request,

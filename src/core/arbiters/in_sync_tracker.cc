@@ -68,10 +68,17 @@ void InSyncTracker::review() {
     send_newest_set();
     // If the quorum has been silent, check whether the arbiters have elected another master. The
     // responses to a bid show that too.
-    if (!is_bidding && heartbeats_.quorum_silence_us() >= options_.master_timeout_us) {
-        arbiters_.send_request(ArbiterQuery{},
-                               [&](ArbiterId id) { return !is_missing_newest_set(id); });
-    }
+    if (is_bidding) return;
+    const bool is_quorum_silent = heartbeats_.quorum_silence_us() >= options_.master_timeout_us;
+    // A minority that decides alone learns of a forced restore only from the arbiters (rule R22).
+    constexpr int64_t kRetirementCheckUs = 1'000'000;
+    const bool is_minority =
+        !required_members_.empty() && 2 * required_members_.size() <= log_.config().voters.size();
+    if (!is_quorum_silent && !is_minority) return;
+    arbiters_.send_request(ArbiterQuery{}, [&](ArbiterId id) {
+        return !is_missing_newest_set(id) &&
+               (is_quorum_silent || !arbiters_.has_recent_record(id, kRetirementCheckUs));
+    });
 }
 
 // The previous set is the only evidence of which inherited entries an earlier master may have
@@ -327,7 +334,7 @@ void InSyncTracker::handle_arbiter_response(ArbiterId id, const ArbiterRequest& 
     }
     update_required_members();
 
-    if (!response.granted) {
+    if (!response.granted || response.record.is_retired()) {
         // The arbiters may have voted in a higher epoch, or hold a newer set that this node
         // created before it was rolled back. They will accept sets from this node again only in a
         // higher epoch (rule R13). A refusal under rule R21 is no reason to step down.
