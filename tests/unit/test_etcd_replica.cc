@@ -181,6 +181,12 @@ TEST(Entries, ObsoleteAndMalformedEntriesAreRefused) {
     EXPECT_FALSE(parse_entry(entry.SerializeAsString(), entry).is_ok());
 }
 
+// `assentctl put` reported success, although it had stored nothing.
+TEST(Entries, WriteForTheKeyValueStoreIsRefused) {
+    pb::Entry entry;
+    EXPECT_FALSE(parse_entry("\x0a\x06\x0a\x01k\x12\x01v", entry).is_ok());
+}
+
 TEST(Entries, MalformedResultIsAnError) {
     pb::CommandResult result;
     for (const char* data : {"", "{}", "\x08\x7f"})

@@ -12,18 +12,20 @@ Status parse_entry(std::string_view data, pb::Entry& entry) {
                 "the write has the format of assent-etcd 0.9.0, which is no longer supported. "
                 "See OLD DATA in assent-etcd(8)"};
     }
+    // The parser also accepts the writes of other applications, which have neither of these fields.
     bool is_valid = entry.ParseFromArray(data.data(), int(data.size())) &&
-                    (!entry.wants_result() || entry.commands_size() == 1);
+                    (entry.wants_result() ? entry.commands_size() == 1 : entry.origin() != 0);
     for (const pb::Command& command : entry.commands())
         is_valid = is_valid && command.kind_case() != pb::Command::KIND_NOT_SET;
     if (is_valid) return {};
     return {Code::invalid_argument,
-            "this version does not know the write. Run the same assent-etcd on all nodes"};
+            "assent-etcd does not know the write. Use an etcd client to change this store, and run "
+            "the same version of assent-etcd on all nodes"};
 }
 
 std::string encode_no_op_entry() {
     pb::Entry entry;
-    // The origin is arbitrary. It only keeps the encoded entry from being empty.
+    // The origin is arbitrary. It only makes the entry valid.
     entry.set_origin(1);
     return entry.SerializeAsString();
 }
