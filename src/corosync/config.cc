@@ -449,4 +449,18 @@ DaemonConfig parse_config(const Section& section, const std::string& file_name) 
     return ConfigParser(section, file_name).parse();
 }
 
+std::vector<std::string> list_critical_arbiters(const std::vector<std::string>& arbiters,
+                                                const std::vector<std::string>& host_addresses) {
+    std::vector<std::string> on_host;
+    for (const std::string& arbiter : arbiters) {
+        const auto is_its_host = [&arbiter](const std::string& address) {
+            return arbiter == address || arbiter.starts_with(address + ":") ||
+                   arbiter.starts_with("[" + address + "]");
+        };
+        if (std::ranges::any_of(host_addresses, is_its_host)) on_host.push_back(arbiter);
+    }
+    if (2 * on_host.size() < arbiters.size()) on_host.clear();
+    return on_host;
+}
+
 }  // namespace assent

@@ -97,4 +97,9 @@ struct DaemonConfig {
 DaemonConfig parse_config(const std::map<std::string, std::string>& section,
                           const std::string& file_name = "corosync.conf");
 
+// Returns those of `arbiters` that run on the host with `host_addresses`, provided that the
+// remaining ones are no majority. Otherwise returns none. Names are not resolved.
+std::vector<std::string> list_critical_arbiters(const std::vector<std::string>& arbiters,
+                                                const std::vector<std::string>& host_addresses);
+
 }  // namespace assent

@@ -1,5 +1,8 @@
 #include "corosync/query.h"
 
+#include <future>
+#include <thread>
+
 #include <corosync/corotypes.h>
 
 #include "corosync/addresses.h"
@@ -36,6 +39,24 @@ CorosyncInfo query_corosync() {
     VoteCounts counts;
     if (votequorum.open() == CS_OK && votequorum.read_counts(counts) == CS_OK) info.votes = counts;
     return info;
+}
+
+std::optional<CorosyncInfo> query_corosync_until(std::chrono::steady_clock::time_point deadline) {
+    std::packaged_task<CorosyncInfo()> task(query_corosync);
+    std::future<CorosyncInfo> result = task.get_future();
+    std::thread(std::move(task)).detach();
+    if (result.wait_until(deadline) != std::future_status::ready) return std::nullopt;
+    return result.get();
+}
+
+bool has_excessive_quorum(const Section& keys, const VoteCounts& votes) {
+    const Cluster cluster = parse_nodelist(section_of(keys, "nodelist"), section_of(keys, "totem"));
+    if (cluster.nodes.empty() || !cluster.unidentified.empty() ||
+        keys.contains("quorum.expected_votes"))
+        return false;
+    uint32_t total = keys.contains("quorum.device.model") ? votes.device_votes : 0;
+    for (const Node& node : cluster.nodes) total += node.votes;
+    return votes.quorum > total / 2 + 1;
 }
 
 }  // namespace assent

@@ -1,6 +1,7 @@
 // A one-time query of the running corosync, for short-lived programs such as assentctl.
 #pragma once
 
+#include <chrono>
 #include <optional>
 #include <string>
 #include <vector>
@@ -24,5 +25,12 @@ struct CorosyncInfo {
 
 // Reads the state of the local corosync. Blocks indefinitely if corosync does not respond.
 CorosyncInfo query_corosync();
+// Like query_corosync(), but returns nothing at `deadline`. A thread then remains blocked until
+// corosync responds.
+std::optional<CorosyncInfo> query_corosync_until(std::chrono::steady_clock::time_point deadline);
+
+// Returns whether corosync requires more votes than a majority of those that its running
+// configuration `keys` assigns to the nodes and the quorum device.
+bool has_excessive_quorum(const Section& keys, const VoteCounts& votes);
 
 }  // namespace assent

@@ -90,8 +90,7 @@ std::string describe_cluster_reason(const Reason& reason) {
                    "continue without it. Stop assentd and corosync on this node, or add it back to "
                    "the nodelist on all nodes";
         case ReasonCode::arbiters_not_usable:
-            return fmt::format("{} cannot reach enough arbiters with a working disk",
-                               describe(reason.nodes));
+            return fmt::format("{} cannot reach enough usable arbiters", describe(reason.nodes));
         case ReasonCode::in_sync_set_not_recorded:
             return "the arbiters have not recorded the in-sync set yet";
         case ReasonCode::arbiters_unreachable:

@@ -73,13 +73,15 @@ pb::LeaseHolders LeaseKeeper::list_holders() const {
     pb::LeaseHolders holders;
     for (const auto& [id, tracked] : leases_) {
         const Lease& lease = tracked.lease;
-        if (!lease.fencing_number) continue;
         const bool needs_renewals =
             lease.scope == LeaseScope::session || lease.scope == LeaseScope::process;
+        // A lease without a claim counts too, because its keys can serve as locks.
         restore::add_holder(
             holders, needs_renewals ? uint64_t(lease.ttl_us) : UINT64_MAX,
-            fmt::format("the holder of the claim with the number {} on node {}, which {}",
-                        lease.fencing_number, lease.node.value,
+            fmt::format("the holder of the {} {} on node {}, which {}",
+                        lease.fencing_number ? "claim with the number" : "lease with the index",
+                        lease.fencing_number ? lease.fencing_number : lease.id.value,
+                        lease.node.value,
                         needs_renewals ? fmt::format("has a TTL of {} s", lease.ttl_us / 1'000'000)
                                        : "lasts as long as its host"));
     }

@@ -135,6 +135,8 @@ struct LedgerStats {
     bool is_space_low = false;
     // The directories of quarantined data, oldest first.
     std::vector<std::string> quarantined{};
+    // The directories of the data that restores have replaced, oldest first.
+    std::vector<std::string> replaced{};
 };
 
 // A range of decided entries, (after, upto], that contains no confirmed write. An application that

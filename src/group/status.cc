@@ -368,6 +368,7 @@ std::string status_json(const GroupStatus& status) {
                                  ? status.config_problem
                                  : describe_foreign_cluster(view.foreign_node);
     json["set_aside"] = status.ledger.quarantined;
+    json["replaced_data"] = status.ledger.replaced;
     json["mismatch"] = mismatch_json(status.mismatch);
     json["voters"] = member_list_json(status, true);
     json["observers"] = member_list_json(status, false);

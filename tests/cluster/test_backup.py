@@ -131,6 +131,16 @@ def test_restore_waits_for_claim_holders():
         holder.kill()
 
 
+def test_restore_respects_lease_without_claim():
+    """Its keys can serve as locks."""
+    with Cluster(1) as cluster:
+        host = cluster.start()
+        backup = host.back_up()
+        assert host.ctl("put", "--lease", 3600, "lock", "mine").rc == 0
+        refused = host.try_restore(backup)
+        assert refused.rc == 107 and "TTL of 3600 s" in refused.err, str(refused)
+
+
 def test_restore_that_fails_while_loading_serves_nothing_and_can_be_repeated():
     with Cluster() as cluster:
         host = cluster.start()
@@ -148,7 +158,9 @@ def test_restore_that_fails_while_loading_serves_nothing_and_can_be_repeated():
         host.daemon.kill()
         host.daemon.start()
         wait_for(lambda: len(host.status()["view"]["members"]) == 3, 30, "assentd to start")
-        cluster.others(host.node)[0].restore(backup)
+        other = cluster.others(host.node)[0]
+        repeated = other.ctl("restore", "--yes", backup, timeout=90, as_json=False)
+        assert repeated.rc == 0 and f"/replaced-node{host.node}-" in repeated.out, str(repeated)
         assert [entry["key"] for entry in cluster.check_same_contents()] == ["k"]
 
 
@@ -192,7 +204,33 @@ def test_absent_node_cannot_continue_with_the_arbiter():
         assert cluster[2].put("k", "old history").rc != 0
         cluster.switch.heal()
         wait_redundant(cluster)
-        assert cluster[2].get("k") == "saved" and cluster[2].status()["set_aside"]
+        assert cluster[2].get("k") == "saved" and not cluster[2].status()["set_aside"]
+        [replaced] = cluster[2].status()["replaced_data"]
+        assert int(cluster[2].run("du", "-sm", replaced).stdout.split()[0]) < 20
+
+
+def test_master_that_continues_alone_stops_after_a_forced_restore():
+    with start_pair() as (cluster, _, backup):
+        cluster[1].daemon.kill()
+        put(cluster[2], "old history")
+        cluster.switch.cut(1, peer=2)
+        shutil.rmtree(f"{cluster[1].state_directory}/kv")
+        cluster[1].daemon.start()
+        wait_alone(cluster[1])
+        assert cluster[1].try_restore(backup, "--force").rc == 0
+        wait_for(lambda: not cluster[2].status()["can_read"], 20, "the old master to stop")
+        assert cluster[2].put("k", "later").rc != 0
+
+
+def test_backup_saves_the_other_groups_if_an_application_is_absent():
+    with Cluster(1, "groups: kv,app\napp {\napplication: attached\n}\n") as cluster:
+        host = cluster.start()
+        for _ in range(2):
+            result = host.ctl("backup", "/run/backups", "--keep", 1, as_json=False)
+            assert result.rc == 1 and "group app is missing" in result.err, str(result)
+        [file] = host.run("ls", "/run/backups").stdout.split()
+        assert "partial" in file and host.status()["last_backup_ms"] == 0
+        host.restore(f"/run/backups/{file}")
 
 
 def test_last_machine_is_restored_without_quorum():

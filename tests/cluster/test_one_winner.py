@@ -235,7 +235,7 @@ def test_idle_cluster_notices_arbiter_that_cannot_store():
         def wait_reported(remark, finding):
             for host in site.cluster:
                 site.wait_text(host.node, remark)
-                site.wait_text(host.node, "cannot reach enough arbiters with a working disk")
+                site.wait_text(host.node, "cannot reach enough usable arbiters")
                 wait_outages(host, finding)
 
         arbiter.namespaces.run(["cp", "/dev/zero", "/var/lib/filler"], check=False)

@@ -10,6 +10,7 @@ import pytest
 
 from assentcluster import Cluster, jobs, wait_for
 from assentcluster.arbiters import Arbiters
+from assentcluster.process import Process
 from assentcluster.runbook import Operator
 
 pytestmark = pytest.mark.time_limit(240)
@@ -115,7 +116,11 @@ def test_third_node_joins_and_nodes_and_arbiter_are_removed():
         assert [host.expected_votes() for host in (alpha, beta, gamma)] == [3, 3, 3]
         for _ in range(2):
             operator.ctl(beta, "cluster remove node3 --yes")
+        assert [host.expected_votes() for host in (alpha, beta)] == [3, 3]
+        assert "model:" not in gamma.read_conf()
         operator.systemctl(gamma, "disable", "--now", "assent-agent", "assentd", "corosync")
+        assert "not in the cluster's nodelist" in operator.ctl(gamma, "group add x --force", 77)
+        assert "no node in corosync.conf" in operator.ctl(gamma, "check", 1)
         wait_no_findings(alpha, beta)
         operator.ctl(beta, f"arbiter remove {arbiter.address} --yes")
         assert not beta.status()["arbiters"] and "model:" not in alpha.read_conf()
@@ -125,6 +130,39 @@ def test_third_node_joins_and_nodes_and_arbiter_are_removed():
         operator.join(gamma, "--yes")
         assert glob.glob(f"{gamma.state_directory}/kv.replaced-*/state-a")
         wait_no_findings(alpha, beta, gamma)
+
+
+def test_join_through_a_firewall_is_undone_and_can_be_repeated():
+    with fresh_hosts(2) as (operator, _, alpha, beta):
+        operator.ctl(alpha, "cluster create")
+        rule = "udp dport 5405 drop"
+        beta.run("nft", f"table ip t {{ chain c {{ type filter hook input priority 0; {rule}; }}; }}")
+        assert "Open UDP port 5405" in operator.join(beta, code=69)
+        wait_for(lambda: alpha.put("color", "green").rc == 0, 30, "the cluster to write again")
+        beta.run("nft", "delete table ip t")
+        operator.ctl(beta, "cluster join --yes TOKEN")
+        assert beta.get("color") == "green"
+
+
+def test_arbiter_on_a_node_does_not_count():
+    with fresh_hosts(2) as (operator, _, alpha, beta):
+        operator.ctl(alpha, "cluster create")
+        operator.join(beta)
+        options = ["--state-dir", "/run/arbiter"]
+        alpha.run("mkdir", "/run/arbiter", "/run/assent-arbiter")
+        argv = [alpha.build.program("assent-arbiterd"), "-f", *options]
+        arbiter = Process("the arbiter", alpha.namespaces, argv, f"{alpha.directory}/log/arbiter")
+        arbiter.start()
+        wait_for(lambda: alpha.run("ss", "-Hltn", "sport = 5409").stdout, 20, "the arbiter")
+        operator.run(alpha, "assent-arbiterctl token\n")
+        add = f"arbiter add {alpha.address} TOKEN"
+        assert "fail together" in operator.ctl(beta, add, 107)
+        operator.ctl(beta, f"{add} --force")
+        wait_for(lambda: len(alpha.status()["in_sync"] + beta.status()["in_sync"]) > 1, 30, "a set")
+        assert "together with node 1" in beta.status()["arbiters"][0]["problem"]
+        operator.ctl(alpha, "-t 2 node drain", 106)
+        assert alpha.status()["survives"] == 0
+        arbiter.kill()
 
 
 @pytest.mark.ci

@@ -223,7 +223,7 @@ TEST_F(BiddingMasterTest, SurvivesNoFailureWhileArbiterCannotStore) {
     bench.deliver(event::ArbiterConnection{"a", ArbiterId(7), "its disk is full"});
     EXPECT_EQ(bench.status().availability.tolerated_failures, 0u);
     EXPECT_EQ(describe(bench.status().availability.tolerance_reason),
-              "node 1 cannot reach enough arbiters with a working disk");
+              "node 1 cannot reach enough usable arbiters");
     bench.deliver(event::ArbiterConnection{"a", ArbiterId(7)});
     EXPECT_EQ(bench.status().availability.tolerated_failures, 1u);
 }

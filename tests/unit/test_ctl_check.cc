@@ -256,8 +256,9 @@ Json group_status(const char* name, uint32_t master, const std::vector<uint32_t>
 
 Ids group_ids(const TestFacts& observed, const std::vector<Json>& groups) {
     Ids all;
+    // The findings of a single group are omitted, because these statuses are incomplete.
     for (const Finding& finding : find_problems(observed, observed.status, groups))
-        all.push_back(finding.id);
+        if (finding.group.empty()) all.push_back(finding.id);
     return all;
 }
 
@@ -367,6 +368,26 @@ TEST_F(Check, ReportsUnresponsiveDaemonButNotDeniedPermission) {
     output = run({"check"}, local_facts());
     EXPECT_EQ(output.code, ExitCode::error);
     EXPECT_NE(output.out.find("no-assentd"), std::string::npos) << output.out;
+}
+
+TEST_F(Check, ReportsGroupWithoutStatus) {
+    daemon.queue_reply(pb::BAD_REQUEST, "unknown group 'kv'");
+    daemon.queue_reply(pb::DONE, "");
+    const CommandOutput output = run({"check"}, local_facts());
+    EXPECT_EQ(output.code, ExitCode::error);
+    EXPECT_TRUE(output.out.starts_with("outage: no-status: ")) << output.out;
+}
+
+TEST(Findings, CoverEveryGroupAndListSharedProblemsOnce) {
+    const Json healthy{{"group", "kv"}, {"can_write", true}};
+    Json stopped{{"group", "jobs"}, {"can_write", false}, {"reason", "no master"}};
+    const Json first_stopped = stopped;
+    stopped["group"] = "pool";
+    const std::vector<Finding> findings =
+        find_problems(local_facts(), healthy, {first_stopped, stopped});
+    ASSERT_EQ(findings.size(), 1u);
+    EXPECT_EQ(findings[0].id, "no-writes");
+    EXPECT_EQ(findings[0].group, "jobs");
 }
 
 }  // namespace

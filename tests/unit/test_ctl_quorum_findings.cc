@@ -170,6 +170,12 @@ TEST(Findings, ReportsQuorumDeviceThatDoesNotVote) {
     EXPECT_EQ(finding_ids(observed), Ids());
 }
 
+TEST(Findings, ReportsQuorumThatRemainsFromLargerCluster) {
+    TestFacts observed = healthy_cluster();
+    observed.votes = VoteCounts{3, 3, 3, 3};
+    EXPECT_EQ(finding_ids(observed), Ids{"expected-votes"});
+}
+
 TEST(Findings, ReportsExpectedVotesThatDifferFromNodelist) {
     TestFacts observed = healthy_cluster();
     // The file of another node expects 5 votes.

@@ -91,20 +91,20 @@ TEST(Status, ReportsOverdueCheckpoint) {
 TEST(Status, JsonHasDocumentedFields) {
     Json j = Json::parse(status_json(sample()));
     EXPECT_EQ(keys_of(j), (std::vector<std::string>{
-                              "application",    "arbiters",        "can_read",
-                              "can_write",      "cluster_id",      "config_problem",
-                              "dead_paths",     "epoch",           "fencing_number",
-                              "foreign",        "group",           "history_id",
-                              "holds_up",       "in_sync",         "in_sync_for_all_groups",
-                              "index",          "last_backup_ms",  "latency",
-                              "ledger",         "links",           "master",
-                              "master_changes", "mismatch",        "needed",
-                              "node",           "observers",       "quorate",
-                              "reads",          "reason",          "replication",
-                              "restoring",      "schema",          "sessions",
-                              "set_aside",      "state",           "steps",
-                              "survives",       "survives_reason", "view",
-                              "voters",         "writes"}));
+                              "application",    "arbiters",       "can_read",
+                              "can_write",      "cluster_id",     "config_problem",
+                              "dead_paths",     "epoch",          "fencing_number",
+                              "foreign",        "group",          "history_id",
+                              "holds_up",       "in_sync",        "in_sync_for_all_groups",
+                              "index",          "last_backup_ms", "latency",
+                              "ledger",         "links",          "master",
+                              "master_changes", "mismatch",       "needed",
+                              "node",           "observers",      "quorate",
+                              "reads",          "reason",         "replaced_data",
+                              "replication",    "restoring",      "schema",
+                              "sessions",       "set_aside",      "state",
+                              "steps",          "survives",       "survives_reason",
+                              "view",           "voters",         "writes"}));
     EXPECT_EQ(j["schema"], 1);
     EXPECT_EQ(j["group"], "kv");
     EXPECT_EQ(j["cluster_id"], "00000000000000010000000000abcdef");

@@ -184,10 +184,12 @@ std::string status_text(const pb::ArbiterStatus& status, int64_t now_ms) {
              entry.nodes_size() > 0 ? "now" : format_age(entry.cluster().heard_ms(), now_ms)});
         for (const auto& record : entry.groups()) {
             const bool abandoned = is_abandoned(record);
-            groups.push_back({escape_text(record.name()), display_name(entry.cluster()),
+            ctl::TableRow row{escape_text(record.name()), display_name(entry.cluster()),
                               abandoned ? "-" : format_node_ids(record.in_sync().members()),
                               abandoned ? "-" : std::to_string(record.in_sync().epoch()),
-                              describe_effect_of_stop(entry, record)});
+                              describe_effect_of_stop(entry, record)};
+            // Each restore of a group leaves one abandoned record.
+            if (!abandoned || !std::ranges::count(groups, row)) groups.push_back(std::move(row));
         }
     }
     text += "\n" + ctl::format_table(clusters);

@@ -4,6 +4,7 @@
 #include <fmt/format.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <cerrno>
 #include <cstring>
 #include <fstream>
@@ -17,6 +18,7 @@
 #include "corosync/addresses.h"
 #include "corosync/conf_file.h"
 #include "corosync/settings.h"
+#include "programs/assentctl/setup/system.h"
 #include "programs/assentctl/split_findings.h"
 
 namespace assent::ctl {
@@ -68,17 +70,12 @@ void read_settings(const std::string& path, Facts& facts) {
 }
 
 void read_corosync(TimePoint deadline, Facts& facts) {
-    std::promise<CorosyncInfo> promise;
-    std::future<CorosyncInfo> future = promise.get_future();
-    // If corosync hangs, the thread is abandoned. That is harmless, because the program exits soon.
-    std::thread([promise = std::move(promise)]() mutable {
-        promise.set_value(query_corosync());
-    }).detach();
-    if (future.wait_until(deadline) != std::future_status::ready) {
+    std::optional<CorosyncInfo> response = query_corosync_until(deadline);
+    if (!response) {
         facts.unchecked_sources.push_back("corosync: it did not respond in time and may be hung");
         return;
     }
-    CorosyncInfo snapshot = future.get();
+    CorosyncInfo& snapshot = *response;
     facts.corosync_missing = snapshot.not_running;
     if (!snapshot.problem.empty()) {
         if (!snapshot.not_running)
@@ -125,6 +122,16 @@ void resolve_addresses(TimePoint deadline, Facts& facts) {
     }
 }
 
+// Returns whether the nodelist has only addresses of other hosts.
+bool lacks_local_address(const Facts& facts) {
+    const auto is_remote = [](const auto& item) {
+        const std::optional<std::string>& ip = item.second;
+        return ip && !ip->starts_with("127.") && *ip != "::1" && !setup::is_local_host(*ip);
+    };
+    return !facts.resolved_addresses.empty() &&
+           std::ranges::all_of(facts.resolved_addresses, is_remote);
+}
+
 // If the request for `subject` failed, records the reason in `facts`. Returns true if it is worth
 // sending further requests to assentd.
 bool record_reply_error(const pb::Reply& reply, const char* subject, Facts& facts) {
@@ -135,6 +142,12 @@ bool record_reply_error(const pb::Reply& reply, const char* subject, Facts& fact
         facts.unchecked_sources.push_back(fmt::format("{}: {}", subject, reply.reason()));
     }
     return !is_unreachable && reply.code() != pb::NOT_PERMITTED;
+}
+
+// A group without a status is a finding, because exit code 0 requires evidence.
+void record_missing_status(const pb::Reply& reply, Facts& facts) {
+    if (reply.code() != pb::NOT_PERMITTED && !facts.corosync_missing)
+        facts.status_errors.push_back(reply.reason());
 }
 
 void fetch_daemon_status(const CommandLine& options, CommandContext& context, Facts& facts,
@@ -149,6 +162,8 @@ void fetch_daemon_status(const CommandLine& options, CommandContext& context, Fa
     if (reply.code() == pb::DONE) {
         status = parse_reply_json(reply.json());
         facts.checked_sources.push_back(fmt::format("the status of group {}", options.group));
+    } else {
+        record_missing_status(reply, facts);
     }
     reply = context.send_request(std::move(hosts_request));
     pb::Hosts reported;
@@ -184,10 +199,11 @@ std::vector<Json> fetch_other_groups(const CommandLine& options, CommandContext&
         if (reply.code() != pb::DONE) {
             facts.unchecked_sources.push_back(
                 fmt::format("the status of group {}: {}", report.group(), reply.reason()));
+            record_missing_status(reply, facts);
             continue;
         }
         statuses.push_back(parse_reply_json(reply.json()));
-        facts.checked_sources.push_back(fmt::format("the voters of group {}", report.group()));
+        facts.checked_sources.push_back(fmt::format("the status of group {}", report.group()));
     }
     return statuses;
 }
@@ -204,12 +220,14 @@ std::string terminate_sentence(const std::string& text) {
     return line.ends_with('?') || line.ends_with('.') ? line : line + ".";
 }
 
-std::string format_findings_text(const std::vector<Finding>& findings, const Facts& facts) {
+std::string format_findings_text(const std::vector<Finding>& findings, const Facts& facts,
+                                 bool has_several_groups) {
     std::string text;
     for (const Finding& finding : findings) {
-        text += fmt::format("{}: {}: {}: {} To fix it: {}\n", severity_name(finding.severity),
-                            finding.id, finding.consequence, terminate_sentence(finding.cause),
-                            finding.remedy);
+        const bool names_group = has_several_groups && !finding.group.empty();
+        text += fmt::format("{}: {}: {}{}: {} To fix it: {}\n", severity_name(finding.severity),
+                            finding.id, names_group ? "group " + finding.group + ": " : "",
+                            finding.consequence, terminate_sentence(finding.cause), finding.remedy);
         std::istringstream configuration(finding.configuration);
         for (std::string line; std::getline(configuration, line);) text += "    " + line + "\n";
     }
@@ -233,6 +251,7 @@ std::string format_findings_json(const std::vector<Finding>& findings, bool has_
                                     {"what", finding.consequence},
                                     {"why", finding.cause},
                                     {"remedy", finding.remedy}});
+        if (!finding.group.empty()) json["findings"].back()["group"] = finding.group;
         if (!finding.configuration.empty())
             json["findings"].back()["configuration"] = finding.configuration;
     }
@@ -252,6 +271,7 @@ Facts collect_host_facts(const std::string& corosync_conf, const std::string& as
     read_settings(assent_conf, facts);
     read_corosync(deadline, facts);
     resolve_addresses(deadline, facts);
+    facts.is_unlisted = facts.corosync_missing && lacks_local_address(facts);
     facts.tools = detect_cluster_tools("/");
     return facts;
 }
@@ -274,7 +294,7 @@ CommandOutput run_check(const CommandLine& options, CommandContext& context, Fac
     const bool wants_json = options.format == OutputFormat::json;
     return {has_serious_finding ? ExitCode::error : ExitCode::done,
             wants_json ? format_findings_json(findings, has_serious_finding, facts)
-                       : format_findings_text(findings, facts),
+                       : format_findings_text(findings, facts, !other_groups.empty()),
             ""};
 }
 

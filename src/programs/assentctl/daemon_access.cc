@@ -88,6 +88,22 @@ std::vector<std::string> select_groups(const CommandLine& options, TimePoint dea
     return options.has_group ? std::vector{options.group} : list_groups(options, deadline);
 }
 
+std::string describe_other_groups(const CommandLine& options,
+                                  const std::vector<std::string>& groups, TimePoint deadline) {
+    pb::Request request;
+    request.mutable_status();
+    std::string text;
+    for (const std::string& group : groups) {
+        if (group == options.group) continue;
+        const pb::Reply reply = send_once(options, group, request, deadline);
+        const char* state = reply.code() != pb::DONE         ? "status unavailable"
+                            : reply.write_code() == pb::DONE ? "can write"
+                                                             : "CANNOT WRITE";
+        text += fmt::format("  {}: {}\n", escape_text(group), state);
+    }
+    return text.empty() ? "" : "\nother groups (select one with -g GROUP):\n" + text;
+}
+
 CommandOutput run_bootstrap(const CommandLine& options, TimePoint deadline) {
     CommandOutput output;
     Json results;

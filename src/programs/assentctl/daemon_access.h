@@ -24,6 +24,11 @@ std::vector<std::string> list_groups(const CommandLine& options, TimePoint deadl
 // Returns the group of -g, or all groups without that option. Throws like list_groups().
 std::vector<std::string> select_groups(const CommandLine& options, TimePoint deadline);
 
+// Returns lines that state whether each of `groups` other than the selected one can write, or an
+// empty string if there is no other group.
+std::string describe_other_groups(const CommandLine& options,
+                                  const std::vector<std::string>& groups, TimePoint deadline);
+
 // Runs `bootstrap` for the selected groups.
 CommandOutput run_bootstrap(const CommandLine& options, TimePoint deadline);
 

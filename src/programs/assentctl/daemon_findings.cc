@@ -22,14 +22,26 @@ namespace assent::ctl {
 void ProblemFinder::check_daemon() {
     if (facts_.corosync_missing)
         add("no-corosync", Severity::outage, "this host is not participating in the cluster",
-            "corosync is not running on this host",
-            "run: systemctl start corosync. The corosync log shows why it stopped");
+            facts_.is_unlisted ? "corosync cannot start, because no node in corosync.conf has an "
+                                 "address of this host"
+                               : "corosync is not running on this host",
+            facts_.is_unlisted ? "check the host's addresses. If the node was removed or replaced, "
+                                 "see 'Reuse a host' in the runbook"
+                               : "run: systemctl start corosync. The corosync log shows why it "
+                                 "stopped");
     if (!facts_.assentd_error.empty())
         add("no-assentd", Severity::outage,
             "this host is not replicating writes, serving clients or voting as a quorum device",
             facts_.assentd_error,
             "run: systemctl start assentd. If that fails, run: systemctl status assentd");
+    if (!facts_.status_errors.empty())
+        add("no-status", Severity::outage, "a group is not available on this node",
+            join_list(facts_.status_errors), "see the log of assentd: journalctl -u assentd");
+}
+
+void ProblemFinder::check_group() {
     if (!status_.is_object()) return;
+    const size_t first_finding = findings_.size();
     check_foreign_cluster();
     check_divergence();
     check_rejected_settings();
@@ -53,6 +65,9 @@ void ProblemFinder::check_daemon() {
                 : "the reason is unknown",
             remedy_for_refused_writes());
     if (!check_missing_voters()) check_fault_tolerance();
+    const Json group = status_.value("group", Json());
+    for (size_t i = first_finding; i < findings_.size() && group.is_string(); ++i)
+        findings_[i].group = escape_text(group.get<std::string>());
 }
 
 // Returns true if `node` is in corosync's membership, or if the membership is unknown. cmap
@@ -98,6 +113,9 @@ std::string ProblemFinder::remedy_for_refused_writes() const {
     if (quorate && has_finding("disk-full"))
         return "free space on those disks. If writes are still refused, run: assentctl status";
     if (quorate) return "run 'assentctl status' to see which nodes or applications are missing";
+    if (has_finding("arbiter-missing"))
+        return "start the arbiters or the other nodes. If they are permanently lost, run: "
+               "assentctl recover plan";
     return "start corosync on the other nodes. If it is running, check that its UDP port (5405) is "
            "open and that /etc/corosync/authkey is the same on all nodes. If the nodes are "
            "permanently lost, run: assentctl recover plan";
@@ -217,7 +235,7 @@ void ProblemFinder::check_arbiter_disks() {
         problems.push_back(
             fmt::format("{} ({})", address.get<std::string>(), problem.get<std::string>()));
     }
-    if (problems.empty()) return;
+    if (problems.empty() || has_finding("arbiter-on-node")) return;
     const bool has_majority = 2 * working_count > arbiter_list.size();
     add("arbiter-disk", has_majority ? Severity::advice : Severity::outage,
         has_majority ? "if another arbiter fails, too few may remain"

@@ -130,7 +130,7 @@ CommandOutput format_drained_groups(const Drain& drain, const CommandLine& optio
         text += fmt::format("group {}: the master is node {}\n", escape_text(group),
                             get_master_id(status));
     }
-    text += "done: no group needs this node, so you can stop it now\n";
+    text += "done: no group needs this node, so you can stop it now. Keep the others running\n";
     return {ExitCode::done, options.format == OutputFormat::json ? dump_json(json) + "\n" : text,
             ""};
 }

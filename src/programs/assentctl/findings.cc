@@ -5,6 +5,7 @@
 #include <nlohmann/json.hpp>
 #include <numeric>
 #include <set>
+#include <span>
 
 #include "base/failure.h"
 #include "corosync/addresses.h"
@@ -74,9 +75,26 @@ std::vector<Finding> ProblemFinder::run(const std::vector<Json>& other_groups) {
         check_unapplied_changes(*facts_.file_conf, *facts_.running_conf);
     check_host_differences();
     check_daemon();
+    check_group();
+    for (const Json& status : other_groups) check_other_group(status);
     std::stable_sort(findings_.begin(), findings_.end(),
                      [](const Finding& a, const Finding& b) { return a.severity < b.severity; });
     return std::move(findings_);
+}
+
+// Adds the findings of another group, except those that it shares with an earlier group.
+void ProblemFinder::check_other_group(const Json& status) {
+    ProblemFinder other(facts_, status);
+    other.findings_ = findings_;
+    std::erase_if(other.findings_, [](const Finding& finding) { return !finding.group.empty(); });
+    const size_t host_finding_count = other.findings_.size();
+    other.check_group();
+    for (Finding& finding : std::span(other.findings_).subspan(host_finding_count)) {
+        const auto is_same = [&finding](const Finding& known) {
+            return known.id == finding.id && known.cause == finding.cause;
+        };
+        if (std::ranges::none_of(findings_, is_same)) findings_.push_back(std::move(finding));
+    }
 }
 
 void ProblemFinder::add(const char* id, Severity severity, std::string consequence,

@@ -32,6 +32,8 @@ struct Facts {
     std::optional<Section> running_conf;
     // True if corosync is not running.
     bool corosync_missing = false;
+    // True if corosync is not running, and no address in the nodelist belongs to this host.
+    bool is_unlisted = false;
     std::optional<VoteCounts> votes;
     // The nodes of the running configuration, with the addresses that corosync is using.
     std::vector<Node> running_nodes;
@@ -41,6 +43,8 @@ struct Facts {
     ClusterTools tools;
     // The error message if this host's assentd is unreachable or did not respond.
     std::string assentd_error;
+    // Why assentd has refused the status of a group, unless the user lacks the permission.
+    std::vector<std::string> status_errors;
     // The information that each assentd reports about its host. The local host is first.
     std::vector<pb::Host> hosts;
     PacemakerPolicy pacemaker;
@@ -80,6 +84,8 @@ struct Finding {
     std::string remedy{};
     // The lines of corosync.conf that the remedy refers to, if any.
     std::string configuration{};
+    // The first group whose status shows the problem, or empty if the problem concerns the host.
+    std::string group{};
 };
 
 const char* severity_name(Severity severity);
@@ -87,8 +93,8 @@ const char* severity_name(Severity severity);
 // Returns all findings, the most severe first. `status` is the status of one group, or null if none
 // is available.
 std::vector<Finding> find_problems(const Facts& facts, const Json& status);
-// Like the overload above, but also compares the groups with each other. `other_groups` holds the
-// status of each remaining group.
+// Like the overload above, but also checks the remaining groups, whose statuses are in
+// `other_groups`, and compares the groups with each other.
 std::vector<Finding> find_problems(const Facts& facts, const Json& status,
                                    const std::vector<Json>& other_groups);
 

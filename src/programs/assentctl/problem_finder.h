@@ -28,7 +28,7 @@ std::vector<Node> list_all_nodes(const Section& keys);
 Section effective_conf(const Facts& facts);
 
 // Runs the checks in a fixed order, because later checks omit findings that earlier ones explain.
-// `facts` and `status` must outlive the object.
+// `facts` and `status` must outlive the object. `status` is that of one group, or null.
 class ProblemFinder {
   public:
     ProblemFinder(const Facts& facts, const Json& status)
@@ -39,6 +39,7 @@ class ProblemFinder {
     std::vector<Finding> run(const std::vector<Json>& other_groups);
 
   private:
+    void check_other_group(const Json& status);
     void add(const char* id, Severity severity, std::string consequence, std::string cause,
              std::string remedy);
     bool has_finding(const std::string& id) const;
@@ -79,6 +80,7 @@ class ProblemFinder {
 
     // These functions are defined in daemon_findings.cc.
     void check_daemon();
+    void check_group();
     bool is_member(const std::string& node) const;
     bool check_missing_voters();
     std::string remedy_for_refused_writes() const;

@@ -173,6 +173,13 @@ CommandOutput dispatch_subcommand(const CommandLine& options, Invocation& invoca
                                  ? collect_host_facts(options.corosync_conf, options.assent_conf,
                                                       start_time + (deadline - start_time) / 2)
                                  : make_remote_host_facts(options.socket));
+        case Subcommand::status:
+        case Subcommand::recover_apply: {
+            CommandOutput output = run_subcommand(options, context);
+            if (options.format == OutputFormat::text && !output.out.empty())
+                output.out += describe_other_groups(options, client.requests.groups(), deadline);
+            return output;
+        }
         default: return run_subcommand(options, context);
     }
 }
@@ -185,14 +192,21 @@ CommandOutput run_attempt(const CommandLine& options, Invocation& invocation) {
     }
 }
 
+// Returns whether the subcommand changes nothing and points to the other groups, so that any group
+// can be its default.
+bool is_overview(Subcommand subcommand) {
+    return subcommand == Subcommand::status || subcommand == Subcommand::check;
+}
+
 // The group kv is tried first, so that the usual case needs only one session. If assentd does not
-// have that group, it has refused the session, and the attempt has had no effect.
+// have that group, it has refused the request, and the attempt has had no effect.
 CommandOutput run_in_default_group(CommandLine options, Invocation& invocation) {
     const CommandOutput output = run_attempt(options, invocation);
-    if (options.has_group || output.err.find("unknown group 'kv'") == std::string::npos)
-        return output;
+    const std::string& text = options.subcommand == Subcommand::check ? output.out : output.err;
+    if (options.has_group || text.find("unknown group 'kv'") == std::string::npos) return output;
     const std::vector<std::string> groups = list_groups(options, invocation.deadline);
-    if (groups.size() != 1 || groups.front() == options.group) return output;
+    if (groups.front() == options.group || (groups.size() > 1 && !is_overview(options.subcommand)))
+        return output;
     options.group = groups.front();
     return run_attempt(options, invocation);
 }

@@ -239,8 +239,18 @@ void ProblemFinder::check_expected_votes() {
          {"last_man_standing", "allow_downscale", "expected_votes_tracking"}) {
         if (get_number(conf_, std::string("quorum.") + dynamic_option)) return;
     }
-    if (nodes_.empty() || !get_value(conf_, "quorum.device.model").empty()) return;
     const uint32_t node_votes = sum_node_votes(nodes_);
+    const std::string model = get_value(conf_, "quorum.device.model");
+    if (facts_.votes && has_excessive_quorum(conf_, *facts_.votes) &&
+        (model.empty() ? facts_.votes->highest_expected_votes == node_votes : model == "assent")) {
+        return add("expected-votes", Severity::outage,
+                   "corosync may lose its quorum after a single failure",
+                   fmt::format("corosync requires {} votes, which is more than a majority, because "
+                               "it has kept the quorum of an earlier nodelist",
+                               facts_.votes->quorum),
+                   "while all nodes are up, run: corosync-cfgtool -R");
+    }
+    if (nodes_.empty() || !model.empty()) return;
     uint32_t expected = facts_.votes ? facts_.votes->expected : node_votes;
     if (facts_.votes && expected == node_votes) expected = facts_.votes->highest_expected_votes;
     const uint32_t configured =
@@ -333,16 +343,9 @@ void ProblemFinder::check_arbiter_placement() {
             addresses.push_back(configured);
             if (const auto used = address_in_use(node.id, link)) addresses.push_back(*used);
         }
-        std::vector<std::string> colocated;
-        for (const std::string& arbiter : config.arbiters) {
-            const bool is_on_node =
-                std::any_of(addresses.begin(), addresses.end(), [&](const std::string& address) {
-                    return arbiter == address || arbiter.starts_with(address + ":") ||
-                           arbiter.starts_with("[" + address + "]");
-                });
-            if (is_on_node) colocated.push_back(arbiter);
-        }
-        if (colocated.empty() || 2 * colocated.size() < config.arbiters.size()) continue;
+        const std::vector<std::string> colocated =
+            list_critical_arbiters(config.arbiters, addresses);
+        if (colocated.empty()) continue;
         add("arbiter-on-node", Severity::outage,
             fmt::format("if node {} fails, at least half of the arbiters will fail with it, so the "
                         "other nodes will be unable to continue",

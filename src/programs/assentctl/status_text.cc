@@ -275,8 +275,10 @@ std::string format_arbiter_lines(const Json& status) {
     const Json& in_sync = field_at(status, {"in_sync"});
     const bool is_unknown = !in_sync.is_array() || in_sync.empty();
     const uint32_t master = get_master_id(status);
-    const std::string placeholder =
-        master ? fmt::format("known only to the master (node {})", master) : "unknown on this node";
+    const std::string placeholder = !master ? "unknown on this node"
+                                    : field_at(status, {"node"}) == master
+                                        ? "not recorded yet"
+                                        : fmt::format("known only to the master (node {})", master);
     return fmt::format("in sync:     {}\narbiters:    {}\n",
                        is_unknown ? placeholder : format_node_list(in_sync, ", "), text);
 }
@@ -429,6 +431,9 @@ std::string format_status(const Json& status, bool use_color) {
                         format_cell(reads, {"master"}), format_cell(reads, {"forwarded"}),
                         format_cell(reads, {"local"}));
     text += fmt::format("cluster:     {}\n", format_cell(status, {"cluster_id"}));
+    for (const Json& directory : field_at(status, {"replaced_data"}))
+        text += fmt::format("old data:    {} (replaced by a restore; you may remove it)\n",
+                            format_cell(directory));
     text += format_nodes_section(status, "voters", kStatusColumns) +
             format_nodes_section(status, "observers", kStatusColumns);
     text += format_latency_section(status) + format_membership_changes(status);

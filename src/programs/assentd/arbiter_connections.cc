@@ -70,8 +70,7 @@ void ArbiterConnections::set_group_addresses(const std::string& group,
         for (const std::string& address : addresses_by_group_[group]) {
             const auto arbiter = arbiters_.find(address);
             if (arbiter != arbiters_.end() && arbiter->second.id)
-                deliver_event_(group, event::ArbiterConnection{address, arbiter->second.id,
-                                                               arbiter->second.problem});
+                deliver_event_(group, describe_connection(address));
         }
     });
 }
@@ -126,11 +125,21 @@ void ArbiterConnections::on_connection_changed(const std::string& address, Arbit
     for (auto& [other_address, other] : arbiters_) send_report_if_due(other);
 }
 
-void ArbiterConnections::announce_to_groups(const std::string& address) {
+void ArbiterConnections::set_placement_problems(std::map<std::string, std::string> problems) {
+    if (std::exchange(placement_problems_, problems) == problems) return;
+    for (const auto& [address, arbiter] : arbiters_) announce_to_groups(address);
+}
+
+event::ArbiterConnection ArbiterConnections::describe_connection(const std::string& address) const {
     const Arbiter& arbiter = arbiters_.at(address);
+    const auto misplaced = placement_problems_.find(address);
+    const bool is_misplaced = arbiter.id && misplaced != placement_problems_.end();
+    return {address, arbiter.id, is_misplaced ? misplaced->second : arbiter.problem};
+}
+
+void ArbiterConnections::announce_to_groups(const std::string& address) {
     for (const auto& [group, addresses] : addresses_by_group_) {
-        if (addresses.count(address))
-            deliver_event_(group, event::ArbiterConnection{address, arbiter.id, arbiter.problem});
+        if (addresses.count(address)) deliver_event_(group, describe_connection(address));
     }
 }
 

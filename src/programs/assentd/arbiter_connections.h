@@ -45,6 +45,9 @@ class ArbiterConnections {
     // Sets the key that authenticates this cluster to the arbiters. Reconnects if the key has
     // changed.
     void set_key(const std::string& key);
+    // Names the arbiters that cannot help this node, because they fail together with another node.
+    // The groups receive the reason, by address, as the arbiter's problem.
+    void set_placement_problems(std::map<std::string, std::string> problems);
 
   private:
     struct PendingRequest {
@@ -92,6 +95,7 @@ class ArbiterConnections {
     void send_reports_periodically();
     void send_report_if_due(Arbiter& arbiter);
     void handle_report_response(const std::string& address, const std::string& problem);
+    event::ArbiterConnection describe_connection(const std::string& address) const;
     void announce_to_groups(const std::string& address);
     void on_connection_changed(const std::string& address, ArbiterId id, const std::string& error);
     void on_response(const std::string& address, const wire::ArbiterResponseFrame& response);
@@ -108,6 +112,7 @@ class ArbiterConnections {
     // The arbiter addresses that each group uses, by group name.
     std::map<std::string, std::set<std::string>> addresses_by_group_;
     std::map<std::string, Arbiter> arbiters_;  // by address
+    std::map<std::string, std::string> placement_problems_;
     uint64_t last_request_id_ = 0;
     std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);
 };

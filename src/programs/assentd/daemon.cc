@@ -186,9 +186,23 @@ void Daemon::open_groups() {
 void Daemon::announce_arbiters_to_groups() {
     has_announced_arbiters_ = mentions_arbiters(settings_);
     if (!has_announced_arbiters_) return;
+    check_arbiter_placement();
     for (auto& [name, group] : groups_)
         (*group)->on_event(
             event::ArbitersConfigured{config_->arbiters, config_->last_man_standing});
+}
+
+void Daemon::check_arbiter_placement() {
+    std::map<std::string, std::string> problems;
+    for (const Node& node : cluster_->nodes) {
+        if (node.id == cluster_->local) continue;
+        std::vector<std::string> addresses{node.name};
+        for (const auto& [link, address] : node.configured) addresses.push_back(address);
+        for (const auto& [link, address] : node.addresses) addresses.push_back(address);
+        for (const std::string& arbiter : list_critical_arbiters(config_->arbiters, addresses))
+            problems[arbiter] = fmt::format("it would fail together with node {}", node.id.value);
+    }
+    arbiters_->set_placement_problems(std::move(problems));
 }
 
 NodeReport Daemon::make_node_report() const {

@@ -331,6 +331,7 @@ void Daemon::on_cluster(const Cluster& cluster) {
 // Check the file as well as the running nodelist, because the other nodes may remove this node
 // before the corresponding reload reaches it.
 void Daemon::announce_nodelist_to_groups() {
+    if (groups_open_) check_arbiter_placement();
     for (auto& [name, group] : groups_)
         (*group)->on_nodelist(*cluster_, !is_in_nodelist_ || !host_reports_->is_in_conf_file());
 }

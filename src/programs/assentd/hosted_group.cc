@@ -159,7 +159,7 @@ HostedGroup::HostedGroup(Loop& loop, ledger::Env& env, const HostedGroupOptions&
     const std::string store = options_.state_dir + "/kv";
     std::unique_ptr<Application> built_in;
     if (!options_.attached) built_in = open_or_replace_store(env, store, options_);
-    quarantine_directories_ = list_quarantine_directories(options_.state_dir);
+    list_kept_directories();
     if (built_in) check_store(*built_in, store, options_, recovery_info);
 
     Options core = options_.core;
@@ -301,13 +301,18 @@ void HostedGroup::read(ports::Reader reader, Index from, Index upto, uint64_t ma
                   });
 }
 
+void HostedGroup::list_kept_directories() const {
+    quarantine_directories_ = list_quarantine_directories(options_.state_dir, kQuarantinePrefix);
+    replaced_directories_ = list_quarantine_directories(options_.state_dir, kReplacedDataPrefix);
+}
+
 ports::LedgerStats HostedGroup::stats() const {
     const ledger::LedgerStats stats = ledger_->stats();
-    if (!quarantine_directories_.empty())
-        quarantine_directories_ = list_quarantine_directories(options_.state_dir);
+    if (!quarantine_directories_.empty() || !replaced_directories_.empty()) list_kept_directories();
     return {stats.fsync_p99_us,          stats.kept_bytes,      options_.ledger_retain_bytes,
             options_.ledger_quota_bytes, stats.free_bytes,      stats.compaction_point,
-            stats.exceeds_retention,     stats.is_low_on_space, quarantine_directories_};
+            stats.exceeds_retention,     stats.is_low_on_space, quarantine_directories_,
+            replaced_directories_};
 }
 
 // The file is not synced. If a power failure erases it, the next digest comparison detects the

@@ -82,6 +82,7 @@ class HostedGroup : private ports::Ledger, private ports::Multicast, private por
     bool record_invalid_from(Index from) override;
     void record_gap(const ports::WriteGap& gap) override;
     ports::WriteGap recorded_gap() const override { return write_gap_; }
+    void list_kept_directories() const;
     void request_quarantine(const std::string& reason) override;
     void retire(const std::string& record) override { options_.retire(record); }
     void record_retirement(const std::string& record) override;
@@ -128,8 +129,10 @@ class HostedGroup : private ports::Ledger, private ports::Multicast, private por
     // The earliest time at which another undecodable CPG message is logged.
     int64_t next_drop_warning_us_ = 0;
     DiskSpace disk_space_ = DiskSpace::sufficient;
-    // The directories with quarantined data. New ones are created only by the constructor.
+    // The directories with quarantined data, and with the data that restores have replaced. New
+    // ones are created only by the constructor.
     mutable std::vector<std::string> quarantine_directories_;
+    mutable std::vector<std::string> replaced_directories_;
     Loop::HookId batch_end_hook_ = 0;
     Loop::TimerId timer_ = 0;
     // The cached ID of the application's user, once the lookup has succeeded.

@@ -1,6 +1,8 @@
 #include "programs/assentd/quarantine.h"
 
+#include <fcntl.h>
 #include <fmt/format.h>
+#include <unistd.h>
 
 #include <algorithm>
 #include <array>
@@ -11,6 +13,7 @@
 
 #include "base/crc32c.h"
 #include "base/failure.h"
+#include "base/fd.h"
 #include "base/log.h"
 #include "ledger/advice.h"
 #include "ledger/directory.h"
@@ -30,16 +33,15 @@ constexpr const char* kWriteGapFile = "/write-gap";
 constexpr const char* kRetirementFile = "/retirement";
 // The record that takes effect together with a pending quarantine.
 constexpr const char* kNextRetirementFile = "/retirement.next";
-constexpr std::string_view kQuarantinePrefix = "aside-";
 
 // Returns a name that does not exist in `dir` yet.
-std::string new_quarantine_name(const std::string& dir) {
+std::string new_quarantine_name(const std::string& dir, std::string_view prefix) {
     std::array<char, 32> text;
     const std::time_t now = std::time(nullptr);
     std::tm parts{};
     ::gmtime_r(&now, &parts);
-    const std::string first_choice(text.data(), std::strftime(text.data(), text.size(),
-                                                              "aside-%Y%m%dT%H%M%SZ", &parts));
+    std::strftime(text.data(), text.size(), "%Y%m%dT%H%M%SZ", &parts);
+    const std::string first_choice = fmt::format("{}{}", prefix, text.data());
     std::string name = first_choice;
     std::error_code ignored_error;
     for (int number = 2; fs::exists(dir + "/" + name, ignored_error); ++number)
@@ -75,6 +77,41 @@ std::string encode_write_gap(LedgerId ledger_id, const ports::WriteGap& gap) {
     return fmt::format("{} {}\n", text, crc32c(text.data(), text.size()));
 }
 
+void write_marker(ledger::Env& env, const std::string& dir, std::string_view prefix,
+                  const std::string& reason) {
+    throw_on_fault(
+        ledger::replace_file_durably(env, dir + kQuarantineMarkerFile,
+                                     new_quarantine_name(dir, prefix) + "\n" + reason + "\n"));
+}
+
+// Frees the blocks of the zeros at the end of a file, which keeps its size and contents.
+void deallocate_trailing_zeros(const fs::path& path) {
+    constexpr off_t kChunkBytes = 1 << 20;
+    const Fd file(::open(path.c_str(), O_RDWR | O_CLOEXEC));
+    const off_t size = ::lseek(file.get(), 0, SEEK_END);
+    const std::string zeros(kChunkBytes, '\0');
+    std::string chunk = zeros;
+    off_t end = size;
+    while (end >= kChunkBytes &&
+           ::pread(file.get(), chunk.data(), kChunkBytes, end - kChunkBytes) == kChunkBytes &&
+           chunk == zeros)
+        end -= kChunkBytes;
+    if (end < size)
+        ::fallocate(file.get(), FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, end, size - end);
+}
+
+// Frees the space that a ledger has reserved for future entries. Errors are ignored, because they
+// only leave that space in use.
+void release_reserved_space(const std::string& dir) {
+    std::error_code error, ignored_error;
+    for (fs::directory_iterator entry(dir, error), end; !error && entry != end;
+         entry.increment(error)) {
+        const std::string name = entry->path().filename();
+        if (name.starts_with("segment-")) deallocate_trailing_zeros(entry->path());
+        if (name == "new" || name.starts_with("spare-")) fs::remove(entry->path(), ignored_error);
+    }
+}
+
 }  // namespace
 
 void refuse_older_ledger(const std::string& dir) {
@@ -89,14 +126,14 @@ void refuse_older_ledger(const std::string& dir) {
 }
 
 void request_quarantine(ledger::Env& env, const std::string& dir, const std::string& reason) {
-    throw_on_fault(ledger::replace_file_durably(env, dir + kQuarantineMarkerFile,
-                                                new_quarantine_name(dir) + "\n" + reason + "\n"));
+    write_marker(env, dir, kQuarantinePrefix, reason);
 }
 
 void request_retirement(ledger::Env& env, const std::string& dir, const std::string& record) {
     write_synced_file(env, dir + kNextRetirementFile, prepend_checksum(record));
     throw_on_fault(env.sync_dir(dir));
-    request_quarantine(env, dir, "'assentctl restore' has replaced this data with a backup");
+    write_marker(env, dir, kReplacedDataPrefix,
+                 "'assentctl restore' has replaced this data with a backup");
 }
 
 void store_retirement_record(ledger::Env& env, const std::string& dir, const std::string& record) {
@@ -125,7 +162,8 @@ pb::RetirementRecord load_retirement_record(const std::string& dir) {
 void quarantine_if_requested(ledger::Env& env, const std::string& dir, bool attached) {
     std::string name;
     if (std::ifstream marker(dir + kQuarantineMarkerFile);
-        !marker || !std::getline(marker, name) || !name.starts_with(kQuarantinePrefix)) {
+        !marker || !std::getline(marker, name) ||
+        !(name.starts_with(kQuarantinePrefix) || name.starts_with(kReplacedDataPrefix))) {
         // A retirement that was interrupted before it wrote the marker has not happened.
         std::error_code ignored_error;
         fs::remove(dir + kNextRetirementFile, ignored_error);
@@ -153,6 +191,11 @@ void quarantine_if_requested(ledger::Env& env, const std::string& dir, bool atta
     } catch (const fs::filesystem_error& error) {
         throw Failure(fmt::format("cannot quarantine the group's data: {}", error.what()));
     }
+    if (name.starts_with(kReplacedDataPrefix)) {
+        release_reserved_space(quarantine_dir);
+        ASSENT_NOTICE("kept the data from before the restore in {}", quarantine_dir);
+        return;
+    }
     ASSENT_WARNING(
         "quarantined the data of {} in {} (see the file \"why\" for the reason). This node will "
         "resynchronize from the other nodes",
@@ -161,7 +204,7 @@ void quarantine_if_requested(ledger::Env& env, const std::string& dir, bool atta
 
 void quarantine_store(ledger::Env& env, const std::string& dir, const std::string& store,
                       const std::string& reason) {
-    const std::string quarantine_dir = dir + "/" + new_quarantine_name(dir);
+    const std::string quarantine_dir = dir + "/" + new_quarantine_name(dir, kQuarantinePrefix);
     try {
         fs::create_directory(quarantine_dir);
         write_synced_file(env, quarantine_dir + "/why", reason + "\n");
@@ -227,12 +270,13 @@ ports::WriteGap load_write_gap(ledger::Env& env, const std::string& dir, LedgerI
     return {};
 }
 
-std::vector<std::string> list_quarantine_directories(const std::string& dir) {
+std::vector<std::string> list_quarantine_directories(const std::string& dir,
+                                                     std::string_view prefix) {
     std::vector<std::string> directories;
     std::error_code error;
     for (fs::directory_iterator entry(dir, error), end; !error && entry != end;
          entry.increment(error)) {
-        if (entry->path().filename().string().starts_with(kQuarantinePrefix))
+        if (entry->path().filename().string().starts_with(prefix))
             directories.push_back(entry->path());
     }
     std::sort(directories.begin(), directories.end());

@@ -12,6 +12,11 @@
 
 namespace assent {
 
+// The names of quarantine directories start with the first prefix if their data is damaged or
+// conflicting, and with the second if a restore has replaced the data.
+constexpr std::string_view kQuarantinePrefix = "aside-";
+constexpr std::string_view kReplacedDataPrefix = "replaced-";
+
 // Throws Failure if the ledger in `dir` has an older format, whose files must be left in place.
 void refuse_older_ledger(const std::string& dir);
 
@@ -50,7 +55,9 @@ ledger::MaybeFault store_write_gap(ledger::Env& env, const std::string& dir, Led
 // Returns an empty gap if the file is missing, is damaged or belongs to another ledger.
 ports::WriteGap load_write_gap(ledger::Env& env, const std::string& dir, LedgerId ledger_id);
 
-// Returns the quarantine directories, oldest first. Only an administrator removes them.
-std::vector<std::string> list_quarantine_directories(const std::string& dir);
+// Returns the quarantine directories with `prefix`, oldest first. Only an administrator removes
+// them.
+std::vector<std::string> list_quarantine_directories(const std::string& dir,
+                                                     std::string_view prefix);
 
 }  // namespace assent

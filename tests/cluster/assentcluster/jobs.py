@@ -65,7 +65,9 @@ def adopt_cluster(operator):
 def reinstall_host(operator, host):
     """Stops a host's services, and deletes its configuration and data."""
     operator.use_private_etc()
-    operator.systemctl(host, "disable", "--now", "assent-agent", "assentd", "corosync")
+    [release] = operator.steps("Reuse a host", 1)
+    host.run("touch", "/etc/corosync/corosync.conf")
+    release(host)
     host.run(
         "sh", "-c", "rm -rf /etc/corosync/* /etc/assent/* /var/lib/assent/* /var/lib/corosync/*"
     )

@@ -179,6 +179,10 @@ Manifest parse_manifest(const std::string& text,
 Archive open_archive(const std::string& path) {
     Archive archive{path, {}, {}};
     if (!starts_with_manifest(path)) {
+        for (const char* suffix : {".gz", ".tgz", ".xz", ".bz2", ".zst"}) {
+            if (path.ends_with(suffix))
+                reject_archive(path + " is named like a compressed file. Decompress it first");
+        }
         SavedGroup group = open_snapshot(path, 0);
         const std::string name = group.header.group;
         archive.groups.emplace(name, std::move(group));

@@ -89,6 +89,21 @@ void remove_old_backups(const fs::path& newest, const std::string& stem, uint32_
     while (others.size() >= keep) fs::remove(others.extract(others.begin()).value());
 }
 
+// Saves one group in `file`. Returns whether a master has confirmed that the data is current.
+bool save_group(const CommandLine& options, const std::string& group, const fs::path& file,
+                TransferDeadline& time_limit) {
+    lib::Reactor reactor;
+    lib::Client client(reactor, make_client_options(options, group));
+    // The check must leave time for the other groups, and with --stale for the transfer.
+    TransferDeadline check_limit = time_limit;
+    check_limit.end -= (time_limit.end - Clock::now()) / 2;
+    if (options.allows_stale) check_limit = {Clock::now() + std::chrono::seconds(2), true};
+    const pb::Reply check = wait_until_current(client, check_limit);
+    if (!options.allows_stale) require_done(check, "cannot save group " + group);
+    save_snapshot(client, time_limit, file);
+    return check.code() == pb::DONE;
+}
+
 }  // namespace
 
 Json read_status(const CommandLine& options, const std::string& group, TimePoint deadline) {
@@ -122,20 +137,22 @@ SavedBackup save_backup(const CommandLine& options, const std::vector<std::strin
 
     const fs::path directory = fs::absolute(options.directory);
     const StagingDirectory staging(directory / (".assent-" + manifest.host));
+    std::map<std::string, std::string> missing_groups;
     for (const std::string& group : groups) {
-        lib::Reactor reactor;
-        lib::Client client(reactor, make_client_options(options, group));
-        // With --stale, the check must leave time for the transfer.
-        const TransferDeadline short_limit{Clock::now() + std::chrono::seconds(2), true};
-        const pb::Reply check =
-            wait_until_current(client, options.allows_stale ? short_limit : time_limit);
-        if (!options.allows_stale) require_done(check, "nothing was saved");
-        if (check.code() != pb::DONE) manifest.is_stale = true;
-        save_snapshot(client, time_limit, staging.path() / make_snapshot_path(group));
+        const fs::path file = staging.path() / make_snapshot_path(group);
+        try {
+            time_limit.record_progress();
+            if (!save_group(options, group, file, time_limit)) manifest.is_stale = true;
+        } catch (const Failure& failure) {
+            manifest.applications.erase(group);
+            if (manifest.applications.empty()) throw;
+            missing_groups[group] = failure.what();
+        }
     }
     if (wall_now_ms() - now_ms > 1000)
         fmt::print(stderr, "assentctl: writing and verifying the backup\n");
-    const std::string stem = prefix + "-" + manifest.host;
+    // A partial backup has another name, so that it never displaces a complete one.
+    const std::string stem = prefix + (missing_groups.empty() ? "-" : ".partial-") + manifest.host;
     const fs::path path = directory / fmt::format("{}-{:%Y%m%dT%H%M%S}.{:03}Z{}.tar", stem, time,
                                                   now_ms % 1000, manifest.is_stale ? ".stale" : "");
     write_archive(manifest, staging.path(), staging.path() / "backup.tar");
@@ -144,7 +161,7 @@ SavedBackup save_backup(const CommandLine& options, const std::vector<std::strin
         throw fs::filesystem_error("", std::error_code(errno, std::generic_category()));
     if (options.keep && !manifest.is_stale) remove_old_backups(path, stem, options.keep);
     time_limit.record_progress();
-    return {path, manifest.is_stale};
+    return {path, manifest.is_stale, missing_groups};
 } catch (const fs::filesystem_error& error) {
     throw Failure(
         fmt::format("cannot save a backup in {}: {}", options.directory, error.code().message()));
@@ -156,6 +173,11 @@ CommandOutput run_backup(const CommandLine& options, TimePoint deadline) {
     const SavedBackup backup =
         save_backup(options, groups, options.has_group ? "assent." + options.group : "assent",
                     time_limit);
+    if (!backup.missing_groups.empty()) {
+        throw Failure(fmt::format("the backup {} has the other groups, but group {} is missing: {}",
+                                  backup.path, backup.missing_groups.begin()->first,
+                                  backup.missing_groups.begin()->second));
+    }
     CommandOutput output;
     if (backup.is_stale) {
         output.err =

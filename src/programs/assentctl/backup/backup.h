@@ -1,6 +1,7 @@
 // Implements `assentctl backup`. All functions block, and throw Failure on errors.
 #pragma once
 
+#include <map>
 #include <string>
 #include <vector>
 
@@ -15,6 +16,8 @@ struct SavedBackup {
     std::string path;
     // No master has confirmed that the data is current, which requires `options.allows_stale`.
     bool is_stale = false;
+    // The groups that could not be saved, each with the reason.
+    std::map<std::string, std::string> missing_groups{};
 };
 
 // Saves `groups` in `options.directory`, which is created if necessary. The name of the new file

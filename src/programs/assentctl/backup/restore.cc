@@ -3,6 +3,7 @@
 #include <fmt/ranges.h>
 #include <unistd.h>
 
+#include <filesystem>
 #include <nlohmann/json.hpp>
 #include <set>
 #include <sstream>
@@ -25,6 +26,9 @@ constexpr std::chrono::milliseconds kPollInterval(100);
 constexpr std::chrono::seconds kNoticeInterval(2);
 // The command stops waiting for the other nodes after this time without progress.
 constexpr std::chrono::seconds kJoinTimeout(20);
+// The wait for an arbiter is shorter, because a lost arbiter must be replaced by the operator.
+constexpr std::chrono::seconds kArbiterReconnectTimeout(5);
+constexpr char kArbitersAreUnreachable[] = "too few arbiters respond";
 
 struct Target {
     std::string name;
@@ -33,6 +37,9 @@ struct Target {
     bool exists = true;
     // The application on this node has a state that can be saved.
     bool has_state = false;
+    // A cluster that was created anew has no arbiters. It gets a new key, because the arbiters
+    // could otherwise mistake it for a clone of the old cluster, whose hosts may return.
+    bool has_arbiters = false;
     std::vector<std::string> risks{};
     pb::Request request{};
     // The latest reply to `request`.
@@ -60,7 +67,15 @@ std::string decode_arbiter_key(const Manifest& manifest) {
 
 // Returns what the restored group still lacks, or an empty string.
 std::string describe_pending_work(Json& status) {
-    if (status["can_write"] != true) return status["reason"];
+    if (status["can_write"] != true)
+        return "waiting until the group can write (" + std::string(status["reason"]) + ")";
+    // The other nodes cannot become voters without a majority of the arbiters.
+    const Json& arbiters = status["arbiters"];
+    const auto is_unreachable = [](const Json& arbiter) { return arbiter["reachable"] != true; };
+    if (!arbiters.empty() &&
+        2 * size_t(std::count_if(arbiters.begin(), arbiters.end(), is_unreachable)) >=
+            arbiters.size())
+        return kArbitersAreUnreachable;
     const auto is_running = [&members = status["view"]["members"]](const Json& node) {
         return std::find(members.begin(), members.end(), node) != members.end();
     };
@@ -78,12 +93,27 @@ std::string describe_pending_work(Json& status) {
     }
     for (Json& step : status["steps"]) {
         if (step["node"].is_null() || is_running(step["node"]))
-            return fmt::format("{}: waiting for {}", std::string(step["change"]),
+            return fmt::format("{}; {}", std::string(step["change"]),
                                std::string(step["waits_for"]));
     }
     if (!status["arbiters"].empty() && status["voters"].size() > 1 && status["survives"] == 0)
         return "the arbiters have not recorded the restored group";
     return {};
+}
+
+// Returns the files in which the restores of the last day have saved the data that they replaced.
+std::set<std::string> list_recent_copies(const std::string& directory) {
+    namespace fs = std::filesystem;
+    const auto oldest = fs::file_time_type::clock::now() - std::chrono::days(1);
+    std::set<std::string> paths;
+    std::error_code error, ignored_error;
+    for (fs::directory_iterator entry(directory, error), end; !error && entry != end;
+         entry.increment(error)) {
+        if (entry->path().filename().string().starts_with("replaced-") &&
+            entry->last_write_time(ignored_error) > oldest)
+            paths.insert(entry->path());
+    }
+    return paths;
 }
 
 class Restore {
@@ -112,6 +142,8 @@ class Restore {
     std::vector<Target> targets_;
     // The backup of the replaced data, or empty if there is none.
     std::string saved_path_;
+    // The files in which earlier restores, which may have been interrupted, have saved that data.
+    std::set<std::string> earlier_saved_paths_;
     std::string warnings_;
     TimePoint next_notice_ = Clock::now() + kNoticeInterval;
 };
@@ -173,14 +205,15 @@ void Restore::select_targets() {
             check_application(target);
         else
             target.risks.emplace_back(
-                "This cluster lacks the group, so the restore adds it, but cannot know who still "
-                "uses it. Stop every program that may hold one of its claims or leases, and every "
-                "unreachable host that has the group");
+                "This cluster lacks the group, so check that the backup is from this cluster. The "
+                "restore adds the group, but cannot know who still uses it. Stop every program "
+                "that may hold one of its claims or leases, and every unreachable host that has "
+                "the group");
         pb::RestoreRequest& request = *target.request.mutable_restore();
         *request.mutable_snapshot() = describe_snapshot(saved.header);
         request.set_force(options_.force);
         request.set_min_fencing_number(options_.min_fencing_number);
-        request.set_arbiter_key(arbiter_key);
+        if (target.has_arbiters) request.set_arbiter_key(arbiter_key);
     }
 }
 
@@ -193,6 +226,7 @@ void Restore::check_application(Target& target) {
                                   target.name, target.saved.application, kind),
                       kExitConfig);
     }
+    target.has_arbiters = !status["arbiters"].empty();
     // An interrupted restore has already saved the state that it replaced.
     if (status["restoring"] == true && status["can_write"] == false) return;
     target.has_state =
@@ -204,7 +238,7 @@ void Restore::check_application(Target& target) {
         "The application on this node has no state that can be saved (status: {}), and the "
         "restore overwrites its files on all nodes. Copy those that you may still need, and make "
         "sure that the application is running on this node",
-        state));
+        state == "healthy" ? "empty" : state));
 }
 
 void Restore::add_risks(Target& target) const {
@@ -251,13 +285,20 @@ void Restore::save_current_state() {
     for (const Target& target : targets_) {
         if (target.has_state) groups.push_back(target.name);
     }
-    if (groups.empty()) return;
     CommandLine save_options = options_;
     save_options.allows_stale = save_options.omits_settings = true;
     if (options_.directory.empty())
         save_options.directory = std::filesystem::absolute(options_.file).parent_path();
+    earlier_saved_paths_ = list_recent_copies(save_options.directory);
+    if (groups.empty()) return;
     try {
-        saved_path_ = save_backup(save_options, groups, "replaced", time_limit_).path;
+        const SavedBackup saved = save_backup(save_options, groups, "replaced", time_limit_);
+        if (!saved.missing_groups.empty()) throw Failure(saved.missing_groups.begin()->second);
+        saved_path_ = saved.path;
+        if (saved.is_stale)
+            warnings_ +=
+                "assentctl: warning: the saved copy of the replaced data may lack recent writes, "
+                "because no master has confirmed this node's data\n";
     } catch (const Failure& failure) {
         throw Failure(
             fmt::format("nothing was changed, because the current data could not be saved: {}. "
@@ -321,7 +362,9 @@ void Restore::wait_for_other_nodes(Target& target) {
         const std::string work = describe_pending_work(status);
         if (work.empty()) return;
         if (seen_steps.insert(work).second)
-            end = std::min(time_limit_.end, Clock::now() + kJoinTimeout);
+            end = std::min(time_limit_.end, Clock::now() + (work == kArbitersAreUnreachable
+                                                                ? kArbiterReconnectTimeout
+                                                                : kJoinTimeout));
         print_progress(target, work);
         if (Clock::now() < end) continue;
         warnings_ += fmt::format(
@@ -364,9 +407,17 @@ CommandOutput Restore::summarize() {
             needs_force ? " --force" : "");
     }
     output.err.insert(0, describe_risks());
-    if (!saved_path_.empty())
+    if (!earlier_saved_paths_.empty()) {
+        output.out += fmt::format(
+            "To undo a restore, pass the file that its first attempt saved to 'assentctl "
+            "restore':\n"
+            "  {}\n{}",
+            fmt::join(earlier_saved_paths_, "\n  "),
+            saved_path_.empty() ? "" : "  " + saved_path_ + " (this attempt)\n");
+    } else if (!saved_path_.empty()) {
         output.out += fmt::format("To return to the replaced data, run 'assentctl restore {}'\n",
                                   saved_path_);
+    }
     if (options_.format == OutputFormat::json) {
         output.out =
             dump_json({{"schema", 1},

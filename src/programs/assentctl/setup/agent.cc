@@ -16,6 +16,7 @@
 #include "net/token_key.h"
 #include "net/listener.h"
 #include "programs/assentctl/setup/connection.h"
+#include "programs/assentctl/setup/installation.h"
 #include "programs/assentctl/setup/local_daemon.h"
 #include "programs/assentctl/setup/peers.h"
 #include "programs/assentctl/setup/state.h"
@@ -73,6 +74,7 @@ pb::SetupReply describe_cluster() {
         if (!status) fail(fmt::format("group {} is unavailable: {}", group.name, status.error()));
         reply.add_statuses(*status);
     }
+    reply.set_has_backup_timer(is_backup_timer_enabled());
     return reply;
 }
 

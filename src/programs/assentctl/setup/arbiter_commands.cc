@@ -1,5 +1,6 @@
 // Implements `assentctl arbiter add` and `assentctl arbiter remove`.
 #include <fmt/format.h>
+#include <fmt/ranges.h>
 
 #include <algorithm>
 
@@ -41,6 +42,31 @@ void require_master(const DaemonConfig& config) {
         fail(fmt::format("the arbiters can change only while group {} can write: {}", group.name,
                          group.reason),
              ExitCode::no_majority);
+}
+
+void require_independent_hosts(const std::vector<std::string>& arbiters) {
+    for (const pb::NodeChange& node : list_nodes(read_corosync_conf())) {
+        std::vector<std::string> addresses(node.addresses().begin(), node.addresses().end());
+        addresses.push_back(node.name());
+        if (list_critical_arbiters(arbiters, addresses).empty()) continue;
+        fail(fmt::format("at least half of the arbiters would run on {} and fail together with "
+                         "it. Use a host outside this cluster, or --force if more arbiters follow",
+                         describe_node(node)),
+             ExitCode::needs_force);
+    }
+}
+
+// Fails unless every group that can write now could also write without the arbiters.
+void require_node_majorities(const DaemonConfig& config) {
+    for (const GroupConfig& configured : config.groups) {
+        const GroupState group = query_group_state(configured.name);
+        if (group.can_write && 2 * group.healthy_voters.size() <= group.voters.size())
+            fail(
+                fmt::format("group {} could not write without the arbiter. Start its applications, "
+                            "and start or remove the missing nodes first",
+                            group.name),
+                ExitCode::no_majority);
+    }
 }
 
 std::string describe_device_setup(const DaemonConfig& config) {
@@ -137,10 +163,11 @@ std::string add_arbiter(const CommandLine& options, const Token& token) {
                 "nodes after a failure. First replace that setting with assent's quorum device. {}",
                 tie_breaker, describe_device_setup(config)),
             ExitCode::bad_configuration);
+    if (!options.force) require_independent_hosts(arbiters);
     require_master(config);
     send_key(address, token);
     publish_changes(changes, step_timeout(options));
-    wait_for_arbiters(address, step_timeout(options));
+    wait_for_arbiters(options.force ? "" : address, step_timeout(options));
     return fmt::format("Added the arbiter {}.{}{}", address,
                        arbiters.size() % 2
                            ? ""
@@ -155,17 +182,13 @@ std::string remove_arbiter(const CommandLine& options) {
     std::vector<std::string> arbiters = config.arbiters;
     if (!std::erase(arbiters, address)) {
         publish_changes({}, step_timeout(options));
-        return fmt::format("{} is not among the arbiters, so nothing was changed.", address);
+        return fmt::format("{} is not among the arbiters ({}), so nothing was changed.", address,
+                           arbiters.empty() ? "none" : fmt::to_string(fmt::join(arbiters, ", ")));
     }
     const Changes changes = plan_arbiters(arbiters);
     require_master(config);
     if (arbiters.empty()) {
-        const GroupState group = query_group_state(config.quorum_group);
-        if (2 * group.healthy_voters.size() <= group.voters.size())
-            fail(
-                "the cluster could not write without its arbiter. Start or remove the missing "
-                "nodes first",
-                ExitCode::no_majority);
+        require_node_majorities(config);
         require_confirmation("Without an arbiter, the cluster stops when half of its nodes fail.",
                              options.yes);
     }

@@ -8,6 +8,7 @@
 
 #include "programs/assentctl/setup/agent.h"
 #include "programs/assentctl/setup/group_commands.h"
+#include "programs/assentctl/setup/local_daemon.h"
 
 namespace assent::ctl::setup {
 namespace {
@@ -68,6 +69,7 @@ Seconds step_timeout(const CommandLine& options) {
 
 CommandOutput run_setup(const CommandLine& options) try {
     std::string text = run_action(options);
+    if (options.setup.action != SetupAction::token) wait_until_settled();
     if (options.format == OutputFormat::json)
         text =
             dump_json({{"schema", 1},

@@ -134,6 +134,7 @@ std::string start_first_node(const CommandLine& options) {
     if (!options.setup.backup.empty())
         return fmt::format(
             "This node has the settings of the backup, but no data yet.\n{}"
+            "To schedule backups, run 'systemctl enable --now assent-backup.timer' afterwards.\n"
             "Next, run: assentctl restore --force {}",
             join_others, options.setup.backup);
     if (!others.empty()) {
@@ -166,7 +167,8 @@ std::string create_cluster(const CommandLine& options) {
             (options.setup.with_etcd && !uses_etcd(read_settings())))
             fail(
                 "this node already belongs to a cluster. Use 'assentctl group add' to add a group, "
-                "or 'assentctl restore' to restore a backup",
+                "or 'assentctl restore' to restore a backup. To create a new cluster here, see "
+                "'Reuse a host' in the runbook",
                 ExitCode::compare_failed);
         if (phase == pb::SetupProgress::FINISHED)
             return "The cluster has already been created, so nothing was changed.";

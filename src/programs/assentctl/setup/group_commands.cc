@@ -5,6 +5,7 @@
 
 #include <algorithm>
 
+#include "base/users.h"
 #include "corosync/conf_file.h"
 #include "corosync/config.h"
 #include "corosync/settings.h"
@@ -105,8 +106,18 @@ std::string add_group(const CommandLine& options) {
                          "one. Check that the data volumes are mounted, or use --force",
                          quorum_group.name),
              ExitCode::needs_force);
+    if (query_group_state(name).is_restoring)
+        fail(fmt::format("a restore of group {} is incomplete. Run 'assentctl restore' again",
+                         name),
+             ExitCode::busy);
+    if (!wanted.user.empty() && !uid_of(wanted.user))
+        print_progress(
+            fmt::format("Warning: this host has no user {}, so only root can run the "
+                        "application. Create the user on every node.",
+                        wanted.user));
     const std::string absent = describe_absent_nodes(peers);
-    if (!absent.empty() && !options.force && !query_group_state(name).is_bootstrapped)
+    const bool has_existed = query_group_state(name).is_bootstrapped;
+    if (!absent.empty() && !options.force && !has_existed)
         fail(fmt::format(
                  "a new group needs all nodes, but {}. Start that node. If it is switched off "
                  "and has never had this group, use --force, and it will follow when it returns",
@@ -116,6 +127,7 @@ std::string add_group(const CommandLine& options) {
     wait_for_daemons(name, true, peers, timeout);
     wait_until("the bootstrap of group " + name, timeout,
                [&] { return try_bootstrap(name, options.force && !absent.empty()); });
+    if (has_existed) return fmt::format("Group {} already exists, and keeps its data.", name);
     if (wanted.application == ApplicationKind::attached)
         return fmt::format(
             "Added group {}. It accepts writes when you have started its application "

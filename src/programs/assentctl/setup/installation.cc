@@ -19,6 +19,7 @@ namespace assent::ctl::setup {
 namespace {
 
 constexpr Seconds kSystemctlTimeout(180);
+constexpr char kBackupTimer[] = "assent-backup.timer";
 
 void run_systemctl(std::vector<std::string> arguments) {
     arguments.insert(arguments.begin(), "systemctl");
@@ -162,6 +163,14 @@ bool uses_etcd(const Section& settings) {
     return std::ranges::count(parse_config(settings).groups, kEtcdUser, &GroupConfig::user) > 0;
 }
 
+// The link is examined directly, because the agent has no access to systemd.
+bool is_backup_timer_enabled() {
+    std::error_code error;
+    return std::filesystem::is_symlink(std::string("/etc/systemd/system/timers.target.wants/") +
+                                           kBackupTimer,
+                                       error);
+}
+
 std::vector<std::string> list_local_data() {
     std::vector<std::string> paths;
     std::error_code error;
@@ -267,6 +276,7 @@ void install(const Installation& installation, const std::string& command) {
         state.clear_unapplied();
         state.clear_tokens();
     });
+    if (installation.enables_backup_timer) run_systemctl({"enable", "--now", kBackupTimer});
     if (installation.configures_corosync) start_corosync();
     if (!section_of(parse_corosync_conf(read_corosync_conf()), "assent").empty())
         print_progress(
@@ -302,6 +312,9 @@ void wait_until_voter(Seconds timeout) {
          const auto& group : config.groups) {
         wait_until("group " + group.name, timeout, [&group]() -> std::string {
             const GroupState state = query_group_state(group.name);
+            if (state.node && !state.is_bootstrapped)
+                return "this node has not received the group from the other nodes. Check that UDP "
+                       "port 5405 and TCP port 5407 are open in both directions";
             const bool needs_operator =
                 group.application == ApplicationKind::attached && group.user != kEtcdUser;
             if (needs_operator && state.is_application_absent) {

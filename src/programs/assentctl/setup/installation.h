@@ -26,6 +26,7 @@ struct Installation {
     bool configures_corosync = false;
     // If true, any data of assentd and assent-etcd is set aside.
     bool starts_empty = false;
+    bool enables_backup_timer = false;
     std::string cluster_secret;
     // The changes that `files` already contain.
     Changes changes;
@@ -49,6 +50,7 @@ Installation adopt_files(std::vector<HostFile> files, const pb::NodeChange& loca
 void drop_corosync_files(Installation& installation);
 
 bool uses_etcd(const Section& settings);
+bool is_backup_timer_enabled();
 // Returns the paths of the data that Installation::starts_empty would set aside.
 std::vector<std::string> list_local_data();
 // Returns a node with the given name, or the host's name. Fails unless the addresses are local.

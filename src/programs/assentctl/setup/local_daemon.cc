@@ -4,14 +4,17 @@
 #include <sys/socket.h>
 #include <sys/un.h>
 
+#include <algorithm>
 #include <csignal>
 #include <cstring>
 #include <nlohmann/json.hpp>
+#include <thread>
 
 #include "base/fd.h"
 #include "programs/assentctl/daemon_access.h"
 #include "programs/assentctl/output.h"
 #include "programs/assentctl/setup/system.h"
+#include "proto/host.pb.h"
 
 namespace assent::ctl::setup {
 namespace {
@@ -48,6 +51,7 @@ GroupState parse_group_state(const std::string& json) try {
     state.node = status.at("node");
     state.is_bootstrapped = status.at("cluster_id") != "";
     state.can_write = status.at("can_write");
+    state.is_restoring = status.value("restoring", false) && !state.can_write;
     state.reason = status.at("reason");
     state.local_problem = describe_local_problem(status);
     state.is_application_absent = status.at("application").at("state") == "absent";
@@ -56,7 +60,7 @@ GroupState parse_group_state(const std::string& json) try {
     status.at("view").at("members").get_to(state.online_nodes);
     for (const Json& step : status.at("steps")) {
         if (step.at("node").is_null())
-            state.voter_change = step.value("change", "") + ": " + step.value("waits_for", "");
+            state.voter_change = step.value("change", "") + "; " + step.value("waits_for", "");
     }
     for (const Json& voter : status.at("voters")) {
         const uint32_t node = voter.at("node");
@@ -110,6 +114,27 @@ Result<std::string> query_arbiter_key() {
     const pb::Reply reply = call_daemon("", std::move(request));
     if (reply.code() != pb::DONE) return Error{reply.reason()};
     return reply.result();
+}
+
+void wait_until_settled() {
+    const auto is_settled = [] {
+        pb::Request request;
+        request.mutable_members();
+        pb::Hosts reports;
+        if (!reports.ParseFromString(call_daemon("", std::move(request)).result())) return true;
+        const auto has_local_files = [&reports](const pb::Host& host) {
+            return std::ranges::equal(host.conf(), reports.hosts(0).conf());
+        };
+        const auto reaches_arbiters = [](const std::string& group) {
+            const GroupState state = query_group_state(group);
+            return state.reachable_arbiters == state.arbiters;
+        };
+        return std::ranges::all_of(reports.hosts(), has_local_files) &&
+               std::ranges::all_of(list_open_groups(), reaches_arbiters);
+    };
+    const auto deadline = lib::Clock::now() + kDaemonTimeout;
+    while (!is_settled() && lib::Clock::now() < deadline)
+        std::this_thread::sleep_for(std::chrono::milliseconds(100));
 }
 
 std::string try_bootstrap(const std::string& group, bool without_absent_nodes) {

@@ -16,6 +16,7 @@ struct GroupState {
     std::string name;
     uint32_t node = 0;
     bool is_bootstrapped = false;
+    bool is_restoring = false;
     bool can_write = false;
     // Why the group cannot write, or why the status is unavailable.
     std::string reason;
@@ -36,6 +37,10 @@ GroupState parse_group_state(const std::string& json);
 Result<std::string> query_status_json(const std::string& group);
 // If the status is unavailable, returns a state that contains only the name and the reasons.
 GroupState query_group_state(const std::string& group);
+
+// Waits up to three seconds until all nodes report the same configuration and this node reaches all
+// arbiters, so that an `assentctl check` after a change does not report a passing state.
+void wait_until_settled();
 
 // Returns the groups that assentd has opened or is opening, or none if it is not running.
 std::vector<std::string> list_open_groups();

@@ -6,6 +6,7 @@
 
 #include "corosync/conf_file.h"
 #include "corosync/config.h"
+#include "corosync/query.h"
 #include "corosync/settings.h"
 #include "net/keys.h"
 #include "net/token_key.h"
@@ -27,6 +28,7 @@ struct Offer {
     std::vector<GroupState> groups;
     std::string cluster_secret;
     Changes changes;
+    bool has_backup_timer = false;
     // The address from which this host has reached that node.
     std::string local_ip;
 };
@@ -82,6 +84,7 @@ Offer fetch_offer(const Token& token, Seconds timeout) {
         fail(token.host + " has no nodelist or no group");
     offer.cluster_secret = reply.cluster_secret();
     offer.changes = reply.changes();
+    offer.has_backup_timer = reply.has_backup_timer();
     offer.local_ip = connection.local_ip();
     return offer;
 }
@@ -226,6 +229,7 @@ Installation plan_join(const Offer& offer, const Place& place, const SetupOption
     plan.starts_empty = configures_corosync || options.replaces_node;
     plan.cluster_secret = offer.cluster_secret;
     plan.changes = offer.changes;
+    plan.enables_backup_timer = offer.has_backup_timer;
     if (configures_corosync) {
         plan.put_file(kCorosyncConfPath, 0644,
                       apply_to_corosync_conf(offer.corosync_conf, place.changes, plan.settings));
@@ -238,12 +242,17 @@ Installation plan_join(const Offer& offer, const Place& place, const SetupOption
     return plan;
 }
 
-void confirm_join(const Installation& plan, const Place& place, bool is_confirmed) {
+void confirm_join(const Offer& offer, const Installation& plan, const Place& place,
+                  bool is_confirmed) {
     std::vector<std::string> consequences;
     if (place.replaced && !place.changes.empty() && place.replaced->name() != place.node.name())
         consequences.push_back(
             fmt::format("This host takes the place of {} ({}), which leaves the cluster.",
                         describe_node(*place.replaced), place.replaced->addresses(0)));
+    if (plan.starts_empty && std::ranges::any_of(offer.groups, [&place](const GroupState& group) {
+            return group.healthy_voters.contains(place.node.id());
+        }))
+        consequences.emplace_back("This host is currently a healthy node, and will stop serving.");
     const std::vector<std::string> data = list_local_data();
     if (plan.starts_empty && !data.empty())
         consequences.push_back(
@@ -262,6 +271,21 @@ void confirm_join(const Installation& plan, const Place& place, bool is_confirme
         require_confirmation(fmt::format("{}", fmt::join(consequences, "\n")), is_confirmed);
 }
 
+// Returns false if this host's corosync is still alone after several times the usual delay.
+bool wait_for_other_member() try {
+    constexpr Seconds kRingTimeout(20);
+    wait_until("corosync to reach the other nodes", kRingTimeout, [&] {
+        const auto corosync = query_corosync_until(deadline_after(kRingTimeout));
+        const Section members =
+            corosync ? section_of(corosync->keys, "runtime.members") : Section();
+        const auto is_joined = [](const auto& item) { return item.second == "joined"; };
+        return std::ranges::count_if(members, is_joined) > 1 ? "" : "check UDP port 5405";
+    });
+    return true;
+} catch (const Failure&) {
+    return false;
+}
+
 // Runs when this host's corosync is up, because the cluster counts its vote from this moment.
 void enter_nodelist(const Place& place, Seconds timeout) {
     exchange_changes(list_other_nodes(read_corosync_conf()));
@@ -271,6 +295,15 @@ void enter_nodelist(const Place& place, Seconds timeout) {
     print_progress(fmt::format("Adding {} ({}) to the nodelist as node {}", place.node.name(),
                                place.node.addresses(0), place.node.id()));
     publish_changes(place.changes, timeout);
+    if (place.replaced || wait_for_other_member()) return;
+    // The cluster may have lost its quorum, because it now expects this node's vote.
+    Changes removal;
+    add_removal(removal, place.node);
+    publish_changes(removal, timeout);
+    fail(
+        "corosync on this host cannot reach the other nodes, so this host was removed from the "
+        "nodelist again. Open UDP port 5405 in both directions, and repeat the command",
+        ExitCode::unreachable);
 }
 
 void install_node(const CommandLine& options, const Token& token,
@@ -299,7 +332,7 @@ void install_node(const CommandLine& options, const Token& token,
     if (plan.starts_empty && !options.force) require_writable(offer.groups, place.replaced);
     if (!place.changes.empty() && !options.force) require_all_agents(offer, place);
     check_installation(plan);
-    confirm_join(plan, place, options.yes);
+    confirm_join(offer, plan, place, options.yes);
     install(plan, token.key.identity);
     if (!place.changes.empty()) enter_nodelist(place, step_timeout(options));
 }

@@ -48,6 +48,10 @@ std::string activate_changes(const std::vector<Peer>& peers) {
     } catch (const Failure& failure) {
         return failure.what();
     }
+    // A corosync that is stopped reads the new file when it starts.
+    if (read_state().needs_corosync_reload() &&
+        run_program({"corosync-cmapctl", "totem."}, kHandshakeTimeout))
+        return "a removed node is still a member of corosync's ring";
     pb::SetupRequest request;
     request.set_should_reload_corosync(true);
     for (const Peer& peer : peers) {
@@ -111,6 +115,11 @@ std::vector<Peer> exchange_changes(const std::vector<pb::NodeChange>& nodes) {
 
 std::vector<Peer> prepare_change(bool force) {
     std::vector<Peer> peers = exchange_changes(list_other_nodes(read_corosync_conf()));
+    if (std::ranges::none_of(list_nodes(read_corosync_conf()), is_local_node))
+        fail(
+            "this host is not in the cluster's nodelist, so it may not change the cluster. Run the "
+            "command on a node, or see 'Reuse a host' in the runbook",
+            ExitCode::not_permitted);
     if (force) return peers;
     for (const Peer& peer : peers) {
         if (const std::string error = describe_peer_error(peer); !error.empty())

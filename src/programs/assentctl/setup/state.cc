@@ -9,9 +9,11 @@
 
 #include "base/directory.h"
 #include "corosync/conf_file.h"
+#include "corosync/query.h"
 #include "corosync/settings.h"
 #include "programs/assentctl/setup/connection.h"
 #include "programs/assentctl/setup/local_daemon.h"
+#include "programs/assentctl/setup/peers.h"
 #include "programs/assentctl/setup/system.h"
 
 namespace assent::ctl::setup {
@@ -50,8 +52,12 @@ EditedFiles edit_files(const Changes& changes) {
             "corosync.conf has an 'assent' section, which would contradict the change. "
             "/etc/assent/assent.conf replaces that section, so delete it on all nodes",
             ExitCode::bad_configuration);
-    if (is_owned_by_assent(files.corosync_conf))
-        files.corosync_conf = apply_to_corosync_conf(files.corosync_conf, changes, files.settings);
+    if (!is_owned_by_assent(files.corosync_conf)) return files;
+    files.corosync_conf = apply_to_corosync_conf(files.corosync_conf, changes, files.settings);
+    // A removed node gets no quorum device. Its corosync would add the device's votes to those of
+    // the old nodelist, and the remaining nodes would adopt that sum as their expected votes.
+    if (std::ranges::none_of(list_nodes(files.corosync_conf), is_local_node))
+        files.corosync_conf = apply_to_corosync_conf(files.corosync_conf, changes, Section());
     return files;
 }
 
@@ -74,6 +80,25 @@ bool has_loaded_conf(const std::string& cmap) {
 
 Result<std::string> read_cmap() {
     return run_program({"corosync-cmapctl", "nodelist.", "quorum."}, kCorosyncTimeout);
+}
+
+void reload_corosync() {
+    const auto output = run_program({"corosync-cfgtool", "-R"}, kCorosyncTimeout);
+    if (!output) fail(output.error());
+    // The exit code is not reliable (findings/failed-reload-exits-0.sh).
+    if (const auto cmap = read_cmap(); !cmap || !has_loaded_conf(*cmap))
+        fail("corosync has not loaded the new corosync.conf; see 'journalctl -u corosync'");
+}
+
+// Returns whether a node that has left the nodelist is still a member of corosync's ring.
+bool has_unlisted_member(const CorosyncInfo& corosync) {
+    const std::vector<pb::NodeChange> nodes = list_nodes(read_corosync_conf());
+    if (std::ranges::none_of(nodes, is_local_node)) return false;
+    Section members = section_of(corosync.keys, "runtime.members");
+    for (const pb::NodeChange& node : nodes) members.erase(fmt::format("{}.status", node.id()));
+    return std::ranges::any_of(members, [](const auto& item) {
+        return item.first.ends_with(".status") && item.second == "joined";
+    });
 }
 
 }  // namespace
@@ -163,13 +188,12 @@ void reload_corosync_if_needed() {
         const Result<std::string> before = read_cmap();
         // The flag stays set, because a corosync that is starting may have read the old file.
         if (!before) return;
-        if (!has_loaded_conf(*before)) {
-            const auto output = run_program({"corosync-cfgtool", "-R"}, kCorosyncTimeout);
-            if (!output) fail(output.error());
-            // The exit code is not reliable (findings/failed-reload-exits-0.sh).
-            if (const auto after = read_cmap(); !after || !has_loaded_conf(*after))
-                fail("corosync has not loaded the new corosync.conf; see 'journalctl -u corosync'");
-        }
+        if (!has_loaded_conf(*before)) reload_corosync();
+        // A departing node can raise the quorum, which only a reload lowers again.
+        const auto corosync = query_corosync_until(deadline_after(kCorosyncTimeout));
+        if (!corosync || has_unlisted_member(*corosync)) return;
+        if (corosync->votes && has_excessive_quorum(corosync->keys, *corosync->votes))
+            reload_corosync();
         state.set_needs_corosync_reload(false);
     });
 }
