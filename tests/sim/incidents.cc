@@ -88,7 +88,7 @@ void Incidents::run_crashing_write() {
     retry("the crashing write", [this] {
         if (!target_.index) {
             for (uint64_t count = 1 + world_.random().below(20); count > 0; --count)
-                send(world_.any_node(), make_write());
+                send_write_to_any_node();
             return false;
         }
         return are_all_nodes([this](Node& node) {
@@ -96,8 +96,7 @@ void Incidents::run_crashing_write() {
         });
     });
     // These writes separate the SKIP entry from its target, so that a node fetches them separately.
-    for (uint64_t count = world_.random().below(60); count > 0; --count)
-        send(world_.any_node(), make_write());
+    for (uint64_t count = world_.random().below(60); count > 0; --count) send_write_to_any_node();
     if (crashed_nodes_.size() == world_.size()) {
         retry("the lease clocks to stop", [this] {
             return are_all_nodes([](Node& node) { return !node.replica().can_accept_renewals(); });
@@ -119,7 +118,8 @@ void Incidents::skip_under_faults() {
     request.mutable_skip()->set_force(true);
     for (int i = 0; i < 12; ++i) {
         inject_fault();
-        send(world_.any_node(), world_.random().one_in(3) ? request : make_write());
+        const NodeId node = world_.any_node();
+        send(node, world_.random().one_in(3) ? request : make_write());
     }
     retry("every application to pass the skipped write", [&] {
         repair_faults();
@@ -251,6 +251,12 @@ void Incidents::repair_faults() {
         world_.boot(node);
         world_.node(node).set_application_enabled(true);
     }
+}
+
+// The node is drawn first, because compilers evaluate a call's arguments in different orders.
+void Incidents::send_write_to_any_node() {
+    const NodeId node = world_.any_node();
+    send(node, make_write());
 }
 
 pb::Request Incidents::make_write() {

@@ -46,6 +46,7 @@ class Incidents {
     void repair_faults();
 
     pb::Request make_write();
+    void send_write_to_any_node();
     // Sends a request. The result receives the reply, or NOT_REACHABLE if the session is lost.
     std::shared_ptr<std::optional<pb::Reply>> send(NodeId node, pb::Request request);
     pb::Reply call(NodeId node, const pb::Request& request);
