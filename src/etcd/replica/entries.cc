@@ -12,9 +12,10 @@ Status parse_entry(std::string_view data, pb::Entry& entry) {
                 "the write has the format of assent-etcd 0.9.0, which is no longer supported. "
                 "See OLD DATA in assent-etcd(8)"};
     }
-    // The parser also accepts the writes of other applications, which have neither of these fields.
+    // The parser also accepts the writes of other applications, which have no origin or commands.
     bool is_valid = entry.ParseFromArray(data.data(), int(data.size())) &&
-                    (entry.wants_result() ? entry.commands_size() == 1 : entry.origin() != 0);
+                    (entry.origin() != 0 || entry.commands_size() > 0) &&
+                    (!entry.wants_result() || entry.commands_size() == 1);
     for (const pb::Command& command : entry.commands())
         is_valid = is_valid && command.kind_case() != pb::Command::KIND_NOT_SET;
     if (is_valid) return {};
