@@ -314,6 +314,7 @@ def test_node_with_ledger_of_another_cluster_is_excluded():
                 os.path.join(cluster.directory, f"away{host.node}"),
             )
         for host in cluster:
+            host.permit_bootstrap()
             host.daemon.start()
         cluster.wait_master()
         cluster[3].daemon.kill()

@@ -82,6 +82,7 @@ def make_process(host, argv, env=None):
 class Kv(Application):
     directory = f"{LEDGER_DISK}/kv/kv"
     is_attached = False
+    counts_all_leases_as_locks = True
 
     def create_process(self, host):
         return host.daemon

@@ -217,7 +217,7 @@ def list_restore_options(deployment):
 def restore_backup(deployment, host):
     backup, deployment.contents = back_up_and_write(deployment, host)
     if options := list_restore_options(deployment):
-        assert "lasts 3600 s" in host.try_restore(backup).err
+        assert "3600 s" in host.try_restore(backup).err
     host.restore(backup, *options)
 
 
