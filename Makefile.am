@@ -98,11 +98,15 @@ include src/group/local.mk
 include src/programs/assentd/local.mk
 include src/programs/arbiterd/local.mk
 include src/libassent/local.mk
+include src/schema/local.mk
 include src/machine/local.mk
+include src/calls/local.mk
+include src/http/local.mk
 include src/programs/assentctl/local.mk
 include src/programs/arbiterctl/local.mk
 include src/programs/bench/local.mk
 include src/programs/exporter/local.mk
+include src/programs/gateway/local.mk
 include src/programs/try/local.mk
 if WITH_ETCD
 include src/etcd/local.mk
@@ -290,14 +294,14 @@ clean-local:
 init_substitute = $(AM_V_GEN)$(MKDIR_P) init && $(SED) -e 's,[@]sbindir[@],$(sbindir),g' -e \
 	's,[@]bindir[@],$(bindir),g' -e 's,[@]sysconfdir[@],$(sysconfdir),g' $< >$@
 init_templates = init/assent-arbiterd.service.in init/assent-exporter.service.in \
-	init/assent-agent.service.in init/assent-backup.service.in \
+	init/assent-agent.service.in init/assent-backup.service.in init/assent-gateway.service.in \
 	init/assent-report.service.in init/assentd.service.in init/assentd.sysv.in
 EXTRA_DIST += $(init_templates) init/assentd.default init/assent.sysusers init/assent.tmpfiles \
 	init/assent.uidgid init/assent-arbiterd.default init/assent-arbiter.sysusers \
 	init/assent-arbiter.tmpfiles init/assent-exporter.default init/assent-exporter.sysusers \
-	init/corosync-qdevice.conf
+	init/assent-gateway.default init/assent-gateway.sysusers init/corosync-qdevice.conf
 CLEANFILES += init/assent-arbiterd.service init/assent-exporter.service init/assent-report.service \
-	init/assent-agent.service init/assent-backup.service \
+	init/assent-agent.service init/assent-backup.service init/assent-gateway.service \
 	init/assentd.service init/assentd.sysv
 
 init/%.service: $(top_srcdir)/init/%.service.in Makefile
@@ -307,7 +311,7 @@ init/assentd.sysv: $(top_srcdir)/init/assentd.sysv.in Makefile
 
 if WITH_SYSTEMD
 nodist_systemdsystemunit_DATA = init/assent-arbiterd.service init/assent-exporter.service \
-	init/assent-agent.service \
+	init/assent-agent.service init/assent-gateway.service \
 	init/assentd.service init/assent-backup.service init/assent-report.service
 dist_systemdsystemunit_DATA = init/assent-backup.timer init/assent-report.timer
 if WITH_ETCD
@@ -344,7 +348,7 @@ install-exec-local: install-try
 
 install-data-local: install-etcd install-python
 	$(MKDIR_P) '$(DESTDIR)$(sysconfdir)/default'
-	for daemon in assentd assent-arbiterd assent-exporter; do \
+	for daemon in assentd assent-arbiterd assent-exporter assent-gateway; do \
 	    test -e '$(DESTDIR)$(sysconfdir)/default/'$$daemon || \
 	        $(INSTALL_DATA) $(top_srcdir)/init/$$daemon.default \
 	    '$(DESTDIR)$(sysconfdir)/default/'$$daemon || exit; \
@@ -360,8 +364,10 @@ if WITH_SYSTEMD
 	    $(INSTALL_DATA) $(top_srcdir)/init/$$name.tmpfiles \
 	    '$(DESTDIR)$(prefix)/lib/tmpfiles.d/'$$name.conf || exit; \
 	done
-	$(INSTALL_DATA) $(top_srcdir)/init/assent-exporter.sysusers \
-	    '$(DESTDIR)$(prefix)/lib/sysusers.d/assent-exporter.conf'
+	for name in assent-exporter assent-gateway; do \
+	    $(INSTALL_DATA) $(top_srcdir)/init/$$name.sysusers \
+	    '$(DESTDIR)$(prefix)/lib/sysusers.d/'$$name.conf || exit; \
+	done
 	$(MKDIR_P) '$(DESTDIR)$(qdevice_dropin_dir)'
 	$(INSTALL_DATA) $(top_srcdir)/init/corosync-qdevice.conf \
 	    '$(DESTDIR)$(qdevice_dropin_dir)/assent.conf'
@@ -376,8 +382,10 @@ uninstall-local: uninstall-etcd uninstall-python uninstall-try
 	rm -f '$(DESTDIR)$(sysconfdir)/default/assentd' \
 	    '$(DESTDIR)$(sysconfdir)/corosync/uidgid.d/assent'
 	rm -f '$(DESTDIR)$(sysconfdir)/default/assent-arbiterd'
-	rm -f '$(DESTDIR)$(sysconfdir)/default/assent-exporter' \
-	    '$(DESTDIR)$(prefix)/lib/sysusers.d/assent-exporter.conf'
+	for name in assent-exporter assent-gateway; do \
+	    rm -f '$(DESTDIR)$(sysconfdir)/default/'$$name \
+	    '$(DESTDIR)$(prefix)/lib/sysusers.d/'$$name.conf; \
+	done
 	rm -f '$(DESTDIR)$(prefix)/lib/sysusers.d/assent.conf' \
 	    '$(DESTDIR)$(prefix)/lib/tmpfiles.d/assent.conf'
 	rm -f '$(DESTDIR)$(prefix)/lib/sysusers.d/assent-arbiter.conf' \
@@ -397,7 +405,8 @@ EXTRA_DIST += debian/assent-arbiter.install debian/assent-arbiter.postinst debia
 	debian/libassent1.install debian/python3-assent.install debian/rules debian/source/format \
 	tests/package/run tests/package/units
 EXTRA_DIST += debian/assent-exporter.install debian/assent-exporter.lintian-overrides \
-	debian/assent-exporter.postinst
+	debian/assent-exporter.postinst debian/assent-gateway.install \
+	debian/assent-gateway.lintian-overrides debian/assent-gateway.postinst
 EXTRA_DIST += README.md CONTRIBUTING.md COPYING autogen.sh check demo .ci/run tools/install-deps \
 	tools/layers tools/mutants tests/sim/mutant-seeds tools/version NEWS tools/python-site-dir \
 	tools/check-fresh tools/restrict-programs tools/summarize-failure \

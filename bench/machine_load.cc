@@ -8,6 +8,7 @@
 #include <iostream>
 #include <iterator>
 #include <map>
+#include <semaphore>
 #include <sstream>
 #include <thread>
 
@@ -36,10 +37,21 @@ struct Map {
             values[fmt::format("bench/{:09}", key)].assign(value_bytes, char('a' + key % 26));
     }
 
+    void publish(api::Context& context, std::string key, std::string value) {
+        context.notify(key);
+        set(std::move(key), std::move(value));
+    }
+    std::string follow(const api::Context& context, std::string key) const {
+        context.depends_on(key);
+        return values.contains(key) ? values.at(key) : "";
+    }
+
     static void describe(api::Methods<Map>& methods) {
         methods.add("set", &Map::set);
         methods.add("get", &Map::get);
         methods.add("fill", &Map::fill);
+        methods.add("publish", &Map::publish);
+        methods.add("follow", &Map::follow);
     }
 };
 
@@ -202,6 +214,67 @@ int trace(const Arguments& arguments) {
     return requests.empty() ? 1 : 0;
 }
 
+// Holds watches on topics that nobody notifies, until the process is killed.
+[[noreturn]] void hold_watches(const std::string& group, size_t count) {
+    api::Client<Map> client(group);
+    std::vector<api::Watch> watches;
+    size_t pending = count;
+    while (watches.size() < count) {
+        watches.push_back(client.watch([&pending](auto) { --pending; }, &Map::follow,
+                                       fmt::format("idle/{}", watches.size())));
+    }
+    while (pending > 0) client.dispatch(std::chrono::seconds(1));
+    std::puts("watching");
+    std::fflush(stdout);
+    for (;;) client.dispatch(std::chrono::hours(1));
+}
+
+// Prints the median latency of lone writes without and with a watcher, and the median time from the
+// reply to the callback of the watcher, in microseconds. The last can be negative.
+int measure_watch(const std::string& group, const std::string& watcher_address) {
+    using Microseconds = std::chrono::duration<double, std::micro>;
+    constexpr size_t kCount = 1000;
+    api::Client<Map> writer(group), watcher(group, {.address = watcher_address});
+    std::array<std::vector<double>, 3> samples;
+    const auto write = [&writer](const char* key, std::vector<double>& latencies) {
+        const lib::Time start = lib::Clock::now();
+        writer.call(&Map::publish, key, std::to_string(to_nanoseconds(start)));
+        const lib::Time end = lib::Clock::now();
+        latencies.push_back(Microseconds(end - start).count());
+        return end;
+    };
+    std::counting_semaphore<> arrived(0);
+    lib::Time arrival;
+    const api::Watch watch = watcher.watch(
+        [&](auto) {
+            arrival = lib::Clock::now();
+            arrived.release();
+        },
+        &Map::follow, "watched");
+    const std::jthread dispatcher([&watcher](const std::stop_token& token) {
+        while (!token.stop_requested()) watcher.dispatch(std::chrono::milliseconds(100));
+    });
+    const auto wait_for_callback = [&arrived] {
+        if (!arrived.try_acquire_for(std::chrono::seconds(20)))
+            throw Failure("the watch is silent");
+    };
+    wait_for_callback();
+    // The pauses let the cluster become idle, so that each write is a lone one.
+    for (size_t i = 0; i < kCount; ++i) {
+        std::this_thread::sleep_for(std::chrono::milliseconds(2));
+        write("unwatched", samples[0]);
+        std::this_thread::sleep_for(std::chrono::milliseconds(2));
+        const lib::Time reply = write("watched", samples[1]);
+        wait_for_callback();
+        samples[2].push_back(Microseconds(arrival - reply).count());
+    }
+    for (std::vector<double>& each : samples) {
+        std::ranges::sort(each);
+        fmt::print("{:.0f}\n", each[kCount / 2]);
+    }
+    return 0;
+}
+
 }  // namespace
 }  // namespace assent::peers
 
@@ -211,9 +284,13 @@ int main(int argc, char** argv) try {
     if (mode == "serve" && argc >= 5) peers::serve({argv + 2, argv + argc});
     if (mode == "load") return bench::run({argv + 2, argv + argc}, peers::make_async_target);
     if (mode == "trace") return peers::trace({argv + 2, argv + argc});
+    if (mode == "idle" && argc == 4) peers::hold_watches(argv[2], std::stoul(argv[3]));
+    if (mode == "watch" && argc == 4) return peers::measure_watch(argv[2], argv[3]);
     std::fputs(
         "usage: machine-load serve GROUP DIRECTORY CHECKPOINT_BYTES [delegate]\n"
-        "       machine-load load|trace -g GROUP ASSENT-BENCH-ARGUMENTS\n",
+        "       machine-load load|trace -g GROUP ASSENT-BENCH-ARGUMENTS\n"
+        "       machine-load idle GROUP COUNT\n"
+        "       machine-load watch GROUP WATCHER-SOCKET\n",
         stderr);
     return 64;
 } catch (const std::exception& error) {

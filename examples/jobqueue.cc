@@ -1,15 +1,17 @@
-// A replicated job queue that shows members, events and timers. A job returns to the queue when its
-// worker leaves the group, for example because it was killed, or when its time limit has passed.
+// A replicated job queue that shows members, events, timers and watches. A job returns to the queue
+// when its worker leaves the group, for example because it was killed, or when its time limit has
+// passed.
 //
 //   jobqueue [-s SOCKET] [-g GROUP] serve DIRECTORY  run a replica
 //   jobqueue [-s SOCKET] [-g GROUP] add TEXT         add a job and print its number
-//   jobqueue [-s SOCKET] [-g GROUP] work SECONDS     take a job for at most SECONDS, print it, and
-//                                                    finish it after reading a line of input
+//   jobqueue [-s SOCKET] [-g GROUP] work SECONDS     wait for a job, take it for at most SECONDS,
+//                                                    print it, and finish it after a line of input
 //   jobqueue [-s SOCKET] [-g GROUP] list             print the number, state and text of each job
 #include <assent/machine.hpp>
 
 #include <unistd.h>
 
+#include <algorithm>
 #include <iostream>
 #include <map>
 
@@ -50,6 +52,9 @@ class Queue {
         context.cancel_timer(std::to_string(number));
     }
 
+    bool has_waiting_job() const {
+        return std::ranges::any_of(jobs_, [](const auto& entry) { return !entry.second.worker; });
+    }
     const std::map<uint64_t, Job>& list() const { return jobs_; }
 
     static void describe(assent::Methods<Queue>& methods) {
@@ -59,6 +64,7 @@ class Queue {
         });
         methods.add("take", &Queue::take);
         methods.add("finish", &Queue::finish);
+        methods.add("has_waiting_job", &Queue::has_waiting_job);
         methods.add("list", &Queue::list);
         methods.add("requeue", &Queue::requeue).internal();
         methods.on_client_left(&Queue::requeue_jobs_of);
@@ -79,6 +85,19 @@ class Queue {
     uint64_t last_number_ = 0;
     ASSENT_FIELDS(jobs_, last_number_)
 };
+
+// Another worker may take the job first, so the worker then waits again.
+static Job wait_for_job(assent::Client<Queue>& queue, std::chrono::seconds limit) {
+    for (;;) {
+        queue.wait_until(std::identity(), std::chrono::milliseconds::max(),
+                         &Queue::has_waiting_job);
+        try {
+            return queue.call(&Queue::take, limit);
+        } catch (const assent::Refused& refusal) {
+            if (refusal.name() != "NoJob") throw;
+        }
+    }
+}
 
 static int print_usage() {
     std::cerr << "usage: jobqueue [-s SOCKET] [-g GROUP] serve DIRECTORY | add TEXT | work SECONDS"
@@ -105,7 +124,7 @@ int main(int argc, char** argv) try {
     } else if (words.size() == 2 && words[0] == "work") {
         const std::chrono::seconds limit(std::stoi(words[1]));
         queue.join();
-        const Job job = queue.call(&Queue::take, limit);
+        const Job job = wait_for_job(queue, limit);
         std::cout << job.number << ' ' << job.text << std::endl;
         if (std::string line; std::getline(std::cin, line)) queue.call(&Queue::finish, job.number);
     } else if (words.size() == 1 && words[0] == "list") {

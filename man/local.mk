@@ -5,6 +5,7 @@ dist_man_MANS = \
 	man/assent-bench.1 \
 	man/assent-etcd.8 \
 	man/assent-exporter.8 \
+	man/assent-gateway.8 \
 	man/assent-try.1 \
 	man/assent.conf.5 \
 	man/assent_claims.7 \

@@ -110,6 +110,7 @@ class Level(enum.IntEnum):
     LOCAL = 1
     APPLIED_AFTER = 2
     BARRIER = 3
+    NEAREST = 4
 
 
 class Attachment(enum.IntEnum):
@@ -272,6 +273,8 @@ class _Entry(ctypes.Structure):
         ("fencing_number", c_uint64),
         ("skipped_steps", POINTER(c_uint32)),
         ("skipped_step_count", c_size_t),
+        ("principal", c_char_p),
+        ("is_privileged", c_int),
     ]
 
 

@@ -12,6 +12,8 @@ dist_assentmachine_DATA = bindings/python/assent_machine/__init__.py \
 	bindings/python/assent_machine/_native.py \
 	bindings/python/assent_machine/_perturb.py \
 	bindings/python/assent_machine/_replica.py \
+	bindings/python/assent_machine/_types.py \
+	bindings/python/assent_machine/_watch.py \
 	bindings/python/assent_machine/py.typed \
 	bindings/python/assent_machine/testing.py
 

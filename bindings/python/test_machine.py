@@ -25,7 +25,9 @@ import uuid
 from collections import defaultdict, deque
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
-from datetime import datetime
+from datetime import datetime, timedelta, timezone
+from decimal import Decimal
+from ipaddress import IPv4Address
 from time import time as get_time
 from typing import Any, Callable, ClassVar, Optional
 from unittest import mock
@@ -99,9 +101,9 @@ class CodecTest(unittest.TestCase):
         self.assertLess(max(map(len, pieces)), 100_000)
         self.assertEqual(decode(dict[str, list[bytes]], b"".join(pieces)), value)
 
-    def test_unknown_field_is_an_error_only_in_arguments(self) -> None:
-        data = encode(dict[str, int], {"x": 1, "z": 2})
-        self.assertEqual(decode(Point, data, Use.STATE), Point(1))
+    def test_unknown_field_is_ignored_only_in_results(self) -> None:
+        data = encode(dict[str, int], {"x": 1, "y": 0, "z": 2})
+        self.assertRaises(Mismatch, decode, Point, data, Use.STATE)
         self.assertEqual(decode(Point, data, Use.RESULT), Point(1))
         with self.assertRaisesRegex(Mismatch, "Point has no field 'z'"):
             decode(Point, data, Use.ARGUMENT)
@@ -128,15 +130,15 @@ class CodecTest(unittest.TestCase):
 
 class DefinitionTest(unittest.TestCase):
     def test_unsupported_types_are_reported(self) -> None:
-        for hint in (Any, list, int | str, datetime, set[list[int]], dict[Tree, int], Tree):
+        for hint in (Any, list, int | complex, set[list[int]], dict[Tree, int], Tree):
             with self.assertRaisesRegex(TypeError, "^test: "):
                 make_codec(hint, Use.STATE, "test")
 
     def test_method_is_checked_when_it_is_defined(self) -> None:
-        def schedule(self: Any, when: datetime) -> None:
+        def schedule(self: Any, when: complex) -> None:
             pass
 
-        with self.assertRaisesRegex(TypeError, "schedule, parameter 'when': the type datetime"):
+        with self.assertRaisesRegex(TypeError, "schedule, parameter 'when': the type complex"):
             command(schedule)
 
     def test_validator_is_checked_when_the_method_is_defined(self) -> None:
@@ -162,7 +164,7 @@ class DefinitionTest(unittest.TestCase):
         with self.assertRaises((TypeError, RuntimeError)) as raised:
 
             class Calendar:
-                start: datetime
+                start: complex
 
                 @query
                 def count(self) -> int:
@@ -398,11 +400,12 @@ class CallTest(unittest.TestCase):
         with self.assertRaisesRegex(am.ReplicaError, "timer command 'note'.*expected int"):
             self.bank.advance(1)
 
-    def test_dropped_field_is_logged(self) -> None:
-        self.bank.restart(1, machine=NewBank)
-        with self.assertLogs("assent_machine", logging.WARNING) as logs:
-            self.bank.restart(1, machine=Bank)
-        self.assertIn("Bank.frozen is dropped", logs.output[0])
+    def test_idempotency_key_belongs_to_its_principal(self) -> None:
+        other = self.bank.add_client(principal="key:web")
+        results = [c.call_idempotent("k", Bank.deposit, "ann") for c in (self.bank, other) * 2]
+        self.assertEqual(results, [1, 2, 1, 2])
+        self.assertRaises(am.Invalid, other.call_idempotent, "k", Bank.deposit, "bob")
+        self.assertRaises(am.Invalid, other.call_idempotent, "", Bank.deposit, "bob")
 
 
 class HostTest(unittest.TestCase):
@@ -412,7 +415,7 @@ class HostTest(unittest.TestCase):
         library, machine = _native.library(), ctypes.c_void_p()
         host.check(library.machine_create(host.type, None, machine))
         self.addCleanup(library.machine_destroy, machine)
-        request = Request(call[0], call[1:], {})
+        request = Request(call[0], call[1:], {}, 1)
         step = _native.Step(ctypes.sizeof(_native.Step), 1, 1, 1, call=ctypes.pointer(request.call))
         return _native.call_for_reply(library.machine_step, machine, step)
 
@@ -726,16 +729,20 @@ class KitTest(unittest.TestCase):
     def test_versions_that_behave_differently_are_named(self) -> None:
         bank = TestCluster(Bank)
         bank.restart(1, machine=EagerBank)
-        bank.call(Bank.deposit, "ann")
         with self.assertRaisesRegex(Divergence, r"(?s)balances\['vip'\].*context.version"):
             bank.call(Bank.deposit, "vip")
 
     def test_new_field_that_changes_during_an_upgrade_is_named(self) -> None:
         bank = TestCluster(Bank)
         bank.restart(1, machine=EagerBank)
-        bank.call(Bank.deposit, "ann")
         with self.assertRaisesRegex(Divergence, "(?s)self.deposits.*context.version"):
-            bank.restart(2, machine=EagerBank)
+            bank.call(Bank.deposit, "ann")
+
+    def test_history_that_a_new_version_cannot_repeat_is_named(self) -> None:
+        bank = TestCluster(Bank)
+        bank.call(Bank.deposit, "vip")
+        with self.assertRaisesRegex(Divergence, "^command 1, deposit.*was 1, but is 2 when Eager"):
+            bank.restart(1, machine=EagerBank)
 
     def test_correct_program_raises_no_alarm(self) -> None:
         sample, code = TestCluster(Sample), Sample.work_correctly.__code__
@@ -745,6 +752,153 @@ class KitTest(unittest.TestCase):
             self.assertRaises(Refused, sample.call, Sample.refuse)
             sample.restart(1 + number % 3)
         self.assertIs(Sample.work_correctly.__code__, code)
+
+
+@dataclass
+class Vm1:
+    cores: int
+
+
+@dataclass
+class Fleet1:
+    vms: list[Vm1] = field(default_factory=list)
+    notes: str = ""
+    quota: int = 4
+
+    @command
+    def create(self, context: Context, vm: Vm1, notifies: bool = True) -> Vm1:
+        if notifies:
+            context.notify("vms")
+        self.vms.append(vm)
+        self.notes = "changed"
+        return vm
+
+    @query
+    def count(self, context: Context) -> int:
+        context.depends_on("vms")
+        return len(self.vms)
+
+
+@dataclass
+class Vm2:
+    cpus: int = field(metadata=am.was("cores"))
+    gpus: int = 0
+
+
+@dataclass
+class ForgetfulFleet:
+    VERSION = 2
+    machines: list[Vm2] = field(default_factory=list, metadata=am.was("vms"))
+    quota: int = 4
+
+    @command
+    def create(self, vm: Vm2, notifies: bool = True) -> Vm2:
+        self.machines.append(vm)
+        return vm
+
+
+@dataclass
+class Fleet2(ForgetfulFleet):
+    DROPPED = ("notes",)
+
+    @am.on_upgrade(2)
+    def migrate(self) -> None:
+        self.quota += len(self.machines) + 1
+
+
+@dataclass
+class StingyFleet(Fleet2):
+    quota: int = 2
+
+
+@dataclass
+class UnversionedFleet(Fleet1):
+    extra: int = 0
+
+
+class UpgradeTest(unittest.TestCase):
+    def setUp(self) -> None:
+        self.fleet: TestCluster[Any] = TestCluster(Fleet1)
+        self.fleet.call(Fleet1.create, Vm1(1))
+
+    def test_fields_survive_a_rollback_and_the_migration_runs_once(self) -> None:
+        self.fleet.restart(1, machine=Fleet2)
+        self.fleet.call(Fleet1.create, Vm1(2))
+        self.assertRaisesRegex(am.Unsupported, "'cpus'", self.fleet.call, Fleet2.create, Vm2(3))
+        self.fleet.restart(1, machine=Fleet1)
+        self.assertEqual(self.fleet.state, Fleet1([Vm1(1), Vm1(2)], "changed"))
+        self.fleet.restart(machine=Fleet2)
+        self.fleet.restart()
+        self.assertEqual(self.fleet.call(Fleet2.create, Vm2(3, 1)), Vm2(3, 1))
+        self.assertRaisesRegex(am.NoResult, "renamed", self.fleet.call, Fleet1.create, Vm1(4))
+        self.assertEqual(self.fleet.state, Fleet2([Vm2(1), Vm2(2), Vm2(3, 1), Vm2(4)], 7))
+        self.assertEqual(TestCluster(Fleet2).state.quota, 5)
+
+    def test_mistakes_are_named(self) -> None:
+        for machine, error, pattern in (
+            (ForgetfulFleet, am.ReplicaError, "lacks the saved field ForgetfulFleet.notes"),
+            (UnversionedFleet, am.ReplicaError, "Raise the version of the application to 2"),
+            (StingyFleet, Divergence, "self.quota is 4 in the old version, but 2 in the new"),
+        ):
+            with self.assertRaisesRegex(error, pattern):
+                self.fleet.restart(1, machine=machine)
+
+    def test_watch_reports_the_latest_result_and_a_missing_notify(self) -> None:
+        with self.fleet.watch(Fleet1.count) as watch:
+            self.assertEqual([change.value for change in watch], [1])
+            self.assertIsNone(watch.get())
+            for _ in range(2):
+                self.fleet.call(Fleet1.create, Vm1(1))
+            self.assertEqual([change.value for change in watch], [3])
+        self.fleet.call(Fleet1.count)
+        with self.assertRaisesRegex(Divergence, r"(?s)from 3 to 4.*notify\('vms'\)"):
+            self.fleet.call(Fleet1.create, Vm1(1), False)
+
+
+class Percent:
+    def __init__(self, number: int) -> None:
+        if not 0 <= number <= 100:
+            raise ValueError(number)
+        self.number = number
+
+
+am.register_type(Percent, int, lambda value: value.number, Percent, format="percent")
+
+
+class TypeTest(unittest.TestCase):
+    def test_standard_types_and_unions_have_the_encodings_of_cpp(self) -> None:
+        time_zero = datetime(1970, 1, 1, tzinfo=timezone.utc)
+        for hint, value, data in (
+            (datetime, time_zero + timedelta(microseconds=5), b"\x05"),
+            (timedelta, timedelta(microseconds=-1), b"\xff"),
+            (Decimal, Decimal("1.10"), b"\xa41.10"),
+            (IPv4Address, IPv4Address("192.0.2.1"), b"\xa9192.0.2.1"),
+            (uuid.UUID, uuid.UUID(int=0), b"\xd9\x24" + str(uuid.UUID(int=0)).encode()),
+            (int | str | None, None, b"\xc0"),
+            (int | str | None, 5, b"\x81\xa3int\x05"),
+            (int | bool, True, b"\x81\xa4bool\xc3"),
+            (Vm1 | str, Vm1(2), b"\x81\xa3Vm1\x81\xa5cores\x02"),
+        ):
+            for use in Use:
+                self.assertEqual(encode(hint, value, use), data)
+                self.assertEqual(repr(decode(hint, data, use)), repr(value))
+
+    def test_invalid_values_are_refused(self) -> None:
+        self.assertEqual(decode(Percent, encode(Percent, Percent(7))).number, 7)
+        for hint, data in (
+            (Percent, b"\x65"),
+            (Decimal, b"\xa3NaN"),
+            (Decimal, b"\xa61e9999"),
+            (datetime, b"\xcf" + b"\xff" * 8),
+            (int | str, b"\x81\xa4bool\xc3"),
+            (int | str, b"\x05"),
+            (dict[int, int], b"\x82\x01\x01\x01\x02"),
+        ):
+            self.assertRaises(Mismatch, decode, hint, data, Use.ARGUMENT)
+        self.assertRaisesRegex(Mismatch, "no time zone", encode, datetime, datetime(2020, 1, 1))
+        local = datetime(2020, 1, 1, tzinfo=timezone(timedelta(hours=1)))
+        self.assertRaisesRegex(Mismatch, "utc", encode, datetime, local)
+        self.assertRaisesRegex(TypeError, "distinguished", encode, list[int] | set[int], [])
 
 
 class ExampleTest(unittest.TestCase):

@@ -103,6 +103,17 @@ typedef void (*assent_reply_fn_t)(assent_handle_t handle, const assent_reply_t* 
 
 /* ---- Options and callbacks of a handle ---- */
 
+/** The sender of a request, as the daemon has authenticated it. See ASSENT_NAME_CALLER. */
+typedef struct {
+    /**
+     * "user:NAME" for a Unix user in /etc/passwd, "uid:NUMBER" for another Unix user,
+     * "key:IDENTITY" for a remote client, or "" if the client has not asked to be named.
+     */
+    const char* principal;
+    /** 1 if the sender has admin permission or runs as the user of the group's application. */
+    int is_privileged;
+} assent_caller_t;
+
 /** A write, as passed to the `prepare`, `promised` and `confirm` callbacks. */
 typedef struct {
     uint64_t index;
@@ -154,6 +165,8 @@ typedef struct {
     /** The steps of this write that the application must omit. See assent_step_begin(). */
     const uint32_t* skipped_steps;
     size_t skipped_step_count;
+    /** The sender of a stamped write. It is equal on all nodes, and is also set in 'prepare'. */
+    assent_caller_t caller;
 } assent_entry_t;
 
 /** Whether a handle is attached as an application. */
@@ -196,7 +209,11 @@ enum assent_model_flag {
     ASSENT_LATE_DIGESTS = 2,
     ASSENT_STAMP_WRITES = 4,
     ASSENT_DELEGATE_LEASE = 8,
-    ASSENT_USE_DISK_RESERVE = 16
+    ASSENT_USE_DISK_RESERVE = 16,
+    ASSENT_NAME_CALLER = 32,
+    ASSENT_NAME_QUERIES = 64,
+    ASSENT_PREFER_SNAPSHOTS = 128,
+    ASSENT_COMMON_DIGESTS = 256
 };
 
 /** The options and callbacks of a handle. An option that is NULL or 0 has its default value. */
@@ -391,6 +408,13 @@ cs_error_t assent_initialize(assent_handle_t* handle, const char* address, const
  *   applications to each write of this handle.
  * - `ASSENT_DELEGATE_LEASE`: the application may answer linearizable reads itself while its node is
  *   master, at the price of a slower failover. See assent_read_index().
+ * - `ASSENT_NAME_CALLER`: the application learns who has sent the reads and the stamped writes of
+ *   this handle. See assent_query_caller_get().
+ * - `ASSENT_NAME_QUERIES`: the application calls assent_query_begin() around every query.
+ * - `ASSENT_PREFER_SNAPSHOTS`: an empty application receives a snapshot instead of replaying the
+ *   ledger, provided that another node has a healthy application.
+ * - `ASSENT_COMMON_DIGESTS`: the application's digests are comparable with those of its other
+ *   versions that set this flag. Newer versions never outvote an older one.
  * - `ASSENT_USE_DISK_RESERVE`: the writes of this handle are accepted even if the ledgers' disks
  *   are nearly full. See assent_disk_reserve_set().
  *
@@ -902,7 +926,9 @@ typedef enum {
     /** A local read that waits until the given index has been applied. */
     ASSENT_READ_APPLIED_AFTER = 2,
     /** Runs no query, but waits until this node's state is current. */
-    ASSENT_READ_BARRIER = 3
+    ASSENT_READ_BARRIER = 3,
+    /** A linearizable read, answered by this node if its application is healthy. */
+    ASSENT_READ_NEAREST = 4
 } assent_read_level_t;
 
 /**
@@ -930,6 +956,11 @@ typedef enum {
  *   the application on this node has applied every write that was confirmed before the read began.
  *   That application can then answer a linearizable read itself, provided that its `validity`
  *   callback has reported a valid state.
+ * - `ASSENT_READ_NEAREST`: like a barrier that is followed by a local read. If this node's
+ *   application is or becomes unavailable, the master's application answers instead. This level
+ *   suits queries that the application parks, and that the client repeats indefinitely. If an
+ *   application exits or hangs while it is running the query, no other application receives the
+ *   query, and the read fails with code 1 unless that node recovers within the timeout.
  *
  * The other levels ignore `index`.
  *
@@ -1924,6 +1955,81 @@ cs_error_t assent_applied(assent_handle_t handle, uint64_t index, uint64_t durab
  */
 cs_error_t assent_answer(assent_handle_t handle, uint64_t query, const char* error,
                          const void* data, size_t length);
+
+/**
+ * @brief Get the sender of a query.
+ *
+ * `caller->principal` remains valid until the query is answered or the `query` callback returns,
+ * whichever is earlier.
+ *
+ * @retval CS_OK Success.
+ * @retval CS_ERR_NOT_EXIST The query has already been answered, or the session has ended.
+ * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
+ */
+cs_error_t assent_query_caller_get(assent_handle_t handle, uint64_t query, assent_caller_t* caller);
+
+/**
+ * @brief Let a query wait for a change of the state.
+ *
+ * The daemon normally considers an application slow while a query is unanswered. After this call,
+ * the application may take as long as the read's timeout to call assent_answer(3). While a node has
+ * parked queries, it learns of each confirmed write without delay. Answer every parked query
+ * eventually, because the daemon closes a session that has more than 65536 of them.
+ *
+ * @retval CS_OK Success.
+ * @retval CS_ERR_NOT_EXIST The query has already been answered, or the session has ended.
+ * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
+ */
+cs_error_t assent_query_park(assent_handle_t handle, uint64_t query);
+
+/**
+ * @brief Name the query that the application is running.
+ *
+ * An application with the flag `ASSENT_NAME_QUERIES` calls this function before it runs a query,
+ * and again with 0 afterwards. If the application crashes, only the named query is suspected of
+ * being the cause, and its other queries are sent to another node. The call needs no system call.
+ *
+ * @retval CS_OK Success.
+ * @retval CS_ERR_NOT_EXIST The query has already been answered, or the session has ended.
+ * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
+ */
+cs_error_t assent_query_begin(assent_handle_t handle, uint64_t query);
+
+/** The counters of one kind of request, since the application started. */
+typedef struct {
+    /** At most 64 bytes. */
+    const char* name;
+    uint64_t calls;
+    /** The number of those calls that have failed. */
+    uint64_t errors;
+    /** The total duration of the calls. */
+    uint64_t duration_us;
+} assent_method_counters_t;
+
+/** The information that an application adds to the status of its node. */
+typedef struct {
+    /** Must be sizeof(assent_report_t). */
+    uint32_t size;
+    /** The version whose behaviour is in effect, or 0 if the application has no versions. */
+    uint32_t active_version;
+    /** 1 if an operator has held back the switch to a newer version. */
+    uint32_t is_upgrade_held;
+    /** The daemon uses at most the first 256. */
+    const assent_method_counters_t* methods;
+    size_t method_count;
+} assent_report_t;
+
+/**
+ * @brief Publish the application's counters.
+ *
+ * The daemon adds the report to its status, from which assent-exporter(8) derives metrics. It keeps
+ * the report until the next one or the end of the session. About one call per second is enough.
+ *
+ * @retval CS_OK Success, even if the application is not attached and the report was dropped.
+ * @retval CS_ERR_INVALID_PARAM `report` or one of its names is NULL, or `size` is wrong.
+ * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
+ */
+cs_error_t assent_report_set(assent_handle_t handle, const assent_report_t* report);
 
 /**
  * @brief Report that a snapshot has been written.

@@ -11,7 +11,8 @@
  * from any process. The runtime reaches assentd only through the functions of <assent/assent.h>.
  *
  * - Encoding: the arguments of a call are one MessagePack array, and its result is one MessagePack
- *   value. The runtime does not interpret either.
+ *   value. A schema describes their types and that of the state; see "Schemas" in
+ *   doc/reference/machine-format.md.
  * - Units: the suffix of a name gives its unit. Strings are null-terminated UTF-8.
  * - Ownership: arguments are copied before a function returns, unless stated otherwise. The
  *   arguments of a callback are valid until the callback returns. Callbacks must not throw.
@@ -44,9 +45,12 @@ typedef enum {
     ASSENT_CALL_REFUSED = 1,
     /** The validation step rejected the command, which did not run. Exit code 109. */
     ASSENT_CALL_REJECTED = 2,
-    /** The method is unknown or the arguments are malformed, so nothing ran. Exit code 65. */
+    /**
+     * The method is unknown, the arguments are malformed, or the idempotency key was used for
+     * another call, so nothing ran. Exit code 65.
+     */
     ASSENT_CALL_INVALID = 3,
-    /** The command needs a version that not all voters run, so it did not run. Exit code 78. */
+    /** The call needs a version to which the group has not switched, so nothing ran. Code 78. */
     ASSENT_CALL_UNSUPPORTED = 4,
     /** The method threw an exception. Changes that it made before then remain. Exit code 1. */
     ASSENT_CALL_FAILED = 5,
@@ -66,6 +70,14 @@ typedef enum {
     ASSENT_CALL_FATAL = 10
 } assent_call_status_t;
 
+/** The flags of a result of a watch. */
+enum assent_result_flag {
+    /** The group was restored or rolled back, so this result may be older than the previous one. */
+    ASSENT_RESULT_RESTORED = 1,
+    /** The watch has ended with this error. It must still be freed with assent_client_unwatch(). */
+    ASSENT_RESULT_FINAL = 2
+};
+
 /** The result of a call. */
 typedef struct {
     /** The size of this structure in the library. New fields are added only at the end. */
@@ -82,6 +94,10 @@ typedef struct {
     const char* error_name;
     /** A human-readable explanation; never NULL. */
     const char* message;
+    /** The watch that has produced this result, or 0. */
+    uint64_t watch;
+    /** A combination of the values of assent_result_flag. */
+    uint32_t flags;
 } assent_result_t;
 
 /** Receives the result of a call. The result is valid until the callback returns. */
@@ -135,7 +151,7 @@ typedef struct {
 typedef struct {
     /** The size of this structure in the library. New fields are added only at the end. */
     uint32_t size;
-    /** The highest version that all voters have run at the same time. It never decreases. */
+    /** The version to which the group has switched. It never decreases. */
     uint32_t version;
     /**
      * The master's wall-clock time since 1970. It stands still while the master's clock is up to a
@@ -156,6 +172,11 @@ typedef struct {
     /** The current members, sorted by client ID. */
     const assent_member_t* members;
     size_t member_count;
+    /**
+     * The authenticated caller, as in assent_caller_t, or "" in a timer, an event or an upgrade. If
+     * the caller acts for another user, a colon and that user's name follow.
+     */
+    const char* principal;
 } assent_context_t;
 
 typedef enum {
@@ -180,6 +201,9 @@ typedef struct {
     uint32_t version;
     const assent_method_t* methods;
     size_t method_count;
+    /** The encoded schema, which must list the methods in the same order. */
+    const void* schema;
+    size_t schema_length;
     /**
      * Decodes and validates the arguments of methods[method] before the command is confirmed. It
      * must not read the state, because earlier commands may not have run yet. Returns OK, INVALID,
@@ -199,14 +223,20 @@ typedef struct {
     assent_call_status_t (*handle_event)(void* object, assent_event_t event,
                                          const assent_context_t* context, assent_output_t* output);
     /**
+     * Migrates the state when the group switches from 'previous_version' to context->version, or is
+     * NULL. A new group starts at version 1. Any status other than OK stops the replica.
+     */
+    assent_call_status_t (*upgrade)(void* object, uint32_t previous_version,
+                                    const assent_context_t* context, assent_output_t* output);
+    /**
      * Writes the whole state to 'output', in pieces of any size. Equal states must produce equal
      * bytes, because replicas compare their digests. A replica calls this in a child process.
      */
     assent_call_status_t (*save)(void* object, assent_output_t* output);
     /**
      * Replaces the whole state with bytes that 'save' produced, possibly in another version of the
-     * application. After a failure, the object is not used again. If the callback sets a message
-     * but returns OK, the replica logs that message as a warning.
+     * application. The runtime has renamed and removed the fields that the schema declares as such,
+     * so an unknown field is an error. After a failure, the object is not used again.
      */
     assent_call_status_t (*load)(void* object, const void* data, size_t length,
                                  assent_output_t* output);
@@ -266,7 +296,29 @@ cs_error_t assent_timer_set(const assent_context_t* context, const char* name, s
 cs_error_t assent_timer_cancel(const assent_context_t* context, const char* name,
                                size_t name_length);
 
+/**
+ * @brief Declare that the result of the running query depends on a topic.
+ *
+ * A watch whose query has declared topics is repeated only after a command has passed one of them
+ * to assent_topic_notify(). Any other watch is repeated after every write. In both cases, the query
+ * is also repeated every 10 seconds. Outside a watch, the function does nothing.
+ */
+void assent_topic_depend(const assent_context_t* context, const char* topic, size_t length);
+
+/**
+ * @brief Repeat the watches that depend on a topic.
+ *
+ * The watches run after the current write. In a query, the function does nothing.
+ */
+void assent_topic_notify(const assent_context_t* context, const char* topic, size_t length);
+
 /* ---- Replicas ---- */
+
+/** A flag of a replica, in addition to ASSENT_DELEGATE_LEASE. */
+enum assent_replica_flag {
+    /** The replica sends READY=1 to systemd when it is first ready. See sd_notify(3). */
+    ASSENT_SIGNAL_READINESS = 1 << 16
+};
 
 typedef struct assent_replica assent_replica_t;
 
@@ -274,7 +326,7 @@ typedef struct assent_replica assent_replica_t;
 typedef struct {
     /** Must be sizeof(assent_replica_options_t). */
     uint32_t size;
-    /** ASSENT_DELEGATE_LEASE or 0. See assent_read_index(). */
+    /** ASSENT_DELEGATE_LEASE (see assent_read_index()) and ASSENT_SIGNAL_READINESS, or 0. */
     uint32_t flags;
     /** The name of the group; required. */
     const char* group;
@@ -298,6 +350,14 @@ typedef struct {
      * resource that the master's work changes.
      */
     void (*mastership)(void* object, uint64_t fencing_number);
+    /**
+     * Called when the state may be used: after the replay at startup, and again after a snapshot
+     * has replaced the state. Only assent_replica_dispatch() calls this callback and the next one.
+     * Both may read the state and use clients, but they delay the replica.
+     */
+    void (*ready)(void* object);
+    /** Called after one or more writes have been applied to a state that is ready. */
+    void (*changed)(void* object);
 } assent_replica_options_t;
 
 /**
@@ -310,7 +370,8 @@ typedef struct {
  *
  * @retval CS_OK Success.
  * @retval CS_ERR_BUSY Another process uses the directory.
- * @retval CS_ERR_NOT_SUPPORTED The checkpoint needs a newer version of the application.
+ * @retval CS_ERR_NOT_SUPPORTED The checkpoint needs a newer version of the application, or this
+ *   program would lose or misread a part of it.
  * @retval CS_ERR_LIBRARY The directory is unusable or belongs to another group, or the application
  *   cannot load the checkpoint.
  */
@@ -334,7 +395,8 @@ int assent_replica_get_fd(assent_replica_t* replica);
  *
  * @retval CS_OK Success, even if there was no work.
  * @retval CS_ERR_INTERRUPT assent_replica_stop() was called.
- * @retval CS_ERR_NOT_SUPPORTED The group's data needs a newer version of the application.
+ * @retval CS_ERR_NOT_SUPPORTED The group's data needs another version of the application, or the
+ *   replay has not reproduced the state from before the restart.
  * @retval CS_ERR_ACCESS The daemon refused the replica, for example because it has no such group.
  * @retval CS_ERR_LIBRARY The replica cannot continue for another reason.
  */
@@ -351,6 +413,7 @@ void assent_replica_stop(assent_replica_t* replica);
  * @brief Leave the group and free a replica.
  *
  * The function takes up to half a second to report the departure, and may run callbacks meanwhile.
+ * It then writes a checkpoint, so that the next program need not repeat any command.
  * Close the clients that refer to the replica first. No other thread may be using the replica.
  */
 void assent_replica_close(assent_replica_t* replica);
@@ -392,12 +455,21 @@ typedef struct {
     /** For a query: ASSENT_READ_MASTER, or ASSENT_READ_LOCAL if a stale result is acceptable. */
     assent_read_level_t level;
     /**
-     * For a command: the version that introduced it, or 0 if that is not known. An older replica
-     * then reports ASSENT_CALL_UNSUPPORTED instead of ASSENT_CALL_INVALID.
+     * The version of the application for which the caller was written, or 0 if that is not known.
+     * If an older replica does not understand the call, it then reports ASSENT_CALL_UNSUPPORTED
+     * instead of ASSENT_CALL_INVALID.
      */
-    uint32_t since;
+    uint32_t version;
     /** The flags of the method. With ASSENT_METHOD_UNSPECIFIED, a replica provides them instead. */
     uint32_t flags;
+    /**
+     * NULL, or 1 to 255 bytes that identify this command among those of the same principal. If the
+     * group has run a command with this key, the call returns that command's result instead of
+     * running. The group keeps a key for 24 hours, or for at least 10 minutes if it needs the space.
+     */
+    const char* idempotency_key;
+    /** NULL, or the name of the user for whom the caller acts: 1 to 64 printable ASCII characters. */
+    const char* on_behalf_of;
 } assent_call_t;
 
 /**
@@ -424,6 +496,7 @@ uint64_t assent_client_get_id(assent_client_t* client);
  * Queues the call. assent_client_dispatch() sends it, together with the other queued calls, and
  * later passes the result to `done`. The commands of one client run in the order in which they were
  * started. A query sees every command whose result any client had received when the query started.
+ * A local query sees at least the commands whose results this client had received.
  *
  * @retval CS_OK `done` will be called once, unless the client is closed first.
  * @retval CS_ERR_TRY_AGAIN 65536 calls or 64 MiB are outstanding. Dispatch the client and retry.
@@ -453,14 +526,53 @@ int assent_client_get_fd(assent_client_t* client);
 /**
  * @brief Send queued calls and deliver their results.
  *
- * Waits until a result has been delivered, no call is outstanding, or `timeout_ms` has passed. A
- * negative timeout sets no limit. The callbacks may start further calls, and may make blocking
- * ones.
+ * Waits until a result has been delivered, no call or watch with a callback is outstanding, or
+ * `timeout_ms` has passed. A negative timeout sets no limit. The callbacks may start further calls,
+ * and may make blocking ones.
  *
  * @retval CS_OK Success.
  * @retval CS_ERR_BUSY The client is already being dispatched.
  */
 cs_error_t assent_client_dispatch(assent_client_t* client, int timeout_ms);
+
+/**
+ * @brief Follow the result of a query.
+ *
+ * The first result is linearizable. Each later one differs from its predecessor, and comes from a
+ * newer state unless it has the flag `ASSENT_RESULT_RESTORED`. A receiver that is slow misses
+ * intermediate results, but always receives the latest one. Errors of the query are results too.
+ * The watch continues through outages and failovers, and ends only with `ASSENT_RESULT_FINAL`.
+ *
+ * If `changed` is not NULL, assent_client_dispatch() passes the results to it. Otherwise, fetch
+ * them with assent_client_watch_wait(). The ID of the watch is stored in `*watch`.
+ *
+ * @retval CS_OK Success.
+ * @retval CS_ERR_TRY_AGAIN The client has 4000 watches. One that was freed counts for up to 10
+ *   further seconds.
+ */
+cs_error_t assent_client_watch(assent_client_t* client, const assent_call_t* call,
+                               assent_result_fn_t changed, void* user, uint64_t* watch);
+
+/**
+ * @brief Wait for the next result of a watch that has no callback.
+ *
+ * Calls `done` in this thread before it returns. A negative timeout sets no limit.
+ *
+ * @retval CS_OK `done` has been called.
+ * @retval CS_ERR_TIMEOUT The result has not changed in time. The watch remains usable.
+ * @retval CS_ERR_NOT_EXIST The watch has ended or was freed, possibly by another thread.
+ * @retval CS_ERR_BAD_OPERATION The caller is a method or callback of a state machine.
+ */
+cs_error_t assent_client_watch_wait(assent_client_t* client, uint64_t watch, int timeout_ms,
+                                    assent_result_fn_t done, void* user);
+
+/**
+ * @brief Stop and free a watch.
+ *
+ * No callback starts afterwards, but one may still be running in another thread. An unknown ID is
+ * ignored.
+ */
+void assent_client_unwatch(assent_client_t* client, uint64_t watch);
 
 /**
  * @brief Make a client a member of the group.
@@ -507,7 +619,24 @@ typedef struct {
     uint32_t event;
     /** The call, or NULL. A step without a call or an event only runs the timers that are due. */
     const assent_call_t* call;
+    /** The principal of the caller, or NULL. */
+    const char* principal;
+    /**
+     * NULL, or a machine whose version and schema the step announces, as the join of its replica
+     * would. The group switches to a newer version in the first step after its announcement in
+     * which 'version' is high enough.
+     */
+    const assent_machine_t* announced;
 } assent_step_t;
+
+/** The position of a machine. */
+typedef struct {
+    /** The version to which the group has switched. */
+    uint32_t version;
+    /** The index and the time of the last write. */
+    uint64_t index;
+    uint64_t time_us;
+} assent_machine_position_t;
 
 /**
  * @brief Create a state machine that needs no daemon.
@@ -573,6 +702,30 @@ cs_error_t assent_machine_save(assent_machine_t* machine, assent_result_fn_t don
  * @retval CS_ERR_LIBRARY The bytes are malformed, or the `load` callback failed.
  */
 cs_error_t assent_machine_load(assent_machine_t* machine, const void* data, size_t length);
+
+/**
+ * @brief Replace the state of a machine with that of a production cluster.
+ *
+ * `path` is a backup, a snapshot file or a replica's checkpoint. `group` selects the group in a
+ * backup, and may be NULL if there is only one. To read any file other than a checkpoint, the
+ * function runs assentctl(8), which must be in the PATH.
+ *
+ * @retval CS_OK Success.
+ * @retval CS_ERR_NOT_SUPPORTED The state needs another version of the application.
+ * @retval CS_ERR_LIBRARY The file cannot be read, or the `load` callback failed.
+ */
+cs_error_t assent_machine_load_backup(assent_machine_t* machine, const char* path,
+                                      const char* group);
+
+/**
+ * @brief Get the version, the index and the time of a machine.
+ *
+ * A test kit needs these values to continue after assent_machine_load_backup().
+ *
+ * @retval CS_OK Success.
+ */
+cs_error_t assent_machine_get_position(assent_machine_t* machine,
+                                       assent_machine_position_t* position);
 
 /**
  * @brief Free a machine, but not its object.

@@ -41,14 +41,10 @@
 #include <string>
 #include <vector>
 
-// Lists the data members that make up the value of a class: the state of a state machine, or a
+// ASSENT_FIELDS(...) lists the data members that make up the value of a class: the state of a state machine, or a
 // struct that is used in a field, an argument or a result. Write it inside the class. The names are
-// stored in checkpoints, so you may add and reorder fields later, but must not rename them.
-#define ASSENT_FIELDS(...)                                                                      \
-    friend struct ::assent::detail::Fields;                                                     \
-    [[maybe_unused]] static constexpr const char* assent_field_names() { return #__VA_ARGS__; } \
-    [[maybe_unused]] auto assent_fields() { return std::tie(__VA_ARGS__); }                     \
-    [[maybe_unused]] auto assent_fields() const { return std::tie(__VA_ARGS__); }
+// stored in checkpoints, so a later version must declare the fields that it renames or drops;
+// see Methods::field().
 
 namespace assent {
 
@@ -59,6 +55,21 @@ using Time = std::chrono::sys_time<std::chrono::microseconds>;
 
 // Binary data, which Python receives as `bytes`.
 using Bytes = std::vector<std::byte>;
+
+// To use a type that cannot have ASSENT_FIELDS, specialize Converter before the type's first use:
+//
+//     template <> struct assent::Converter<Address> {
+//         static constexpr const char* format = "ipv4";   // optional: the meaning of the value
+//         static std::string encode(const Address&);      // may return any supported type
+//         static Address decode(const std::string&);      // throws if the value is invalid
+//     };
+//
+// An argument or a result of an enum type must be one of its enumerators. The library finds those
+// from -16 to 255 and the powers of two. If an enum has others, list all of them:
+//
+//     template <> struct assent::Converter<Status> {
+//         static constexpr Status values[] = {Status::kOk, Status::kNotFound};
+//     };
 
 // A replica, or a client that has called Client::join().
 struct Member {
@@ -97,8 +108,9 @@ class Random {
 // do not pass this parameter. The context is valid until the method returns.
 class Context {
   public:
-    Context(const assent_context_t& values, const detail::Description& description)
-        : values_(values), description_(description), random_(values.seed) {}
+    Context(const assent_context_t& values, const detail::Description& description,
+            detail::TopicLog* topic_log)
+        : values_(values), description_(description), topic_log_(topic_log), random_(values.seed) {}
     Context(const Context&) = delete;
 
     // Returns the master's time, which decreases only if a clock is corrected by more than a
@@ -106,13 +118,16 @@ class Context {
     Time now() const { return Time(std::chrono::microseconds(values_.time_us)); }
     // Returns the ID of the calling client, or 0 in a timer.
     uint64_t sender() const { return values_.client; }
+    // Returns the authenticated caller: "user:NAME" on the local socket, "key:ID" over TCP, or ""
+    // in a timer, an event or an upgrade. The gateway appends a colon and the name of its user.
+    std::string_view principal() const { return values_.principal; }
     // Returns the node through which the sender is connected, or 0 in a timer or a query.
     uint32_t sender_node() const { return values_.node; }
     // Returns whether the sender has joined, so that an event will report its departure.
     bool is_sender_member() const { return values_.is_member != 0; }
     // Returns the current members, sorted by ID.
     std::vector<Member> members() const;
-    // Returns the highest version of the application that all voters have run at the same time.
+    // Returns the version of the application to which the group has switched.
     uint32_t version() const { return values_.version; }
     // Returns the index of the write in the ledger. Several commands may share one write.
     uint64_t index() const { return values_.index; }
@@ -129,13 +144,19 @@ class Context {
     // Cancels a timer, and returns whether it was set.
     bool cancel_timer(std::string_view name);
 
+    // Topics are optional. A watch whose query has called depends_on() is repeated only after a
+    // command has called notify() with one of those topics, and not after every command.
+    void depends_on(std::string_view topic) const;
+    void notify(std::string_view topic);
+
   private:
     const assent_context_t& values_;
     const detail::Description& description_;
+    detail::TopicLog* topic_log_;
     Random random_;
 };
 
-// The settings of one command, as returned by Methods::add().
+// The settings of one method, as returned by Methods::add().
 template <detail::Method M> class MethodSettings {
   public:
     explicit MethodSettings(detail::MethodEntry& entry) : entry_(entry) {}
@@ -145,7 +166,9 @@ template <detail::Method M> class MethodSettings {
     // plain function or a lambda without captures. It cannot see the state, because earlier
     // commands may not have run yet; check the state in the command and throw Refused.
     template <typename Check> MethodSettings validate(Check check);
-    // Makes calls fail with Unsupported until all voters run at least `version`.
+    // Names the parameters, for callers that use JSON. The default names are arg1, arg2 and so on.
+    template <typename... Names> MethodSettings parameters(const Names&... names);
+    // Makes calls fail with Unsupported until the group has switched to at least `version`.
     MethodSettings since(uint32_t version);
     // Hides the command from clients, so that only timers can call it.
     MethodSettings internal();
@@ -155,6 +178,24 @@ template <detail::Method M> class MethodSettings {
 
   private:
     detail::MethodEntry& entry_;
+};
+
+// The settings of one field, as returned by Methods::field().
+class FieldSettings {
+  public:
+    FieldSettings(detail::FormerNames& former_names, const void* type, std::string_view name)
+        : former_names_(former_names), type_(type), name_(name) {}
+
+    // Declares that an earlier version saved this field under `former_name`.
+    FieldSettings was(std::string former_name) {
+        former_names_.names.push_back({type_, std::move(former_name), std::string(name_)});
+        return *this;
+    }
+
+  private:
+    detail::FormerNames& former_names_;
+    const void* type_;
+    std::string_view name_;
 };
 
 // The argument of `static void T::describe(Methods<T>&)`, which runs once per process.
@@ -184,6 +225,17 @@ template <typename T> class Methods {
     // rebuild members that are derived from the fields, such as an index.
     void on_load(void (T::*handler)());
 
+    // A replica refuses to start if it would lose a saved field of T or of any struct in T. Declare
+    // a renamed field with field(&Vm::cpus).was("cores"), and one that was removed with
+    // dropped<Vm>("notes"). Keep the declarations for as long as you keep older backups.
+    template <typename F, typename S> FieldSettings field(F S::*member);
+    template <typename S = T> void dropped(std::string name);
+
+    // Registers a method with the parameters () or (Context&) that migrates the state. It runs once
+    // on all replicas, between two commands, when the group switches to `version` or past it. A new
+    // group runs it too, on the initial state. If the method throws, the replicas stop.
+    template <detail::Method M> void on_upgrade(uint32_t version, M handler);
+
   private:
     template <typename M> void on(assent_event_t event, M handler);
 
@@ -205,7 +257,7 @@ struct ClientOptions {
     uint64_t fencing_number = 0;
 };
 
-// The outcome of an asynchronous call of a method that returns R.
+// The outcome of an asynchronous call of a method that returns R, or one result of a watch.
 template <typename R> class Result {
   public:
     Result(const assent_result_t& result, const detail::Description* description);
@@ -214,6 +266,11 @@ template <typename R> class Result {
     assent_call_status_t status() const { return status_; }
     // Returns the index of the write that carried the command or that the query saw, or 0.
     uint64_t index() const { return index_; }
+    // Returns whether the group was restored since the previous result of the watch, so that this
+    // result may be older.
+    bool is_restored() const { return flags_ & ASSENT_RESULT_RESTORED; }
+    // Returns whether the watch has ended with this error.
+    bool is_final() const { return flags_ & ASSENT_RESULT_FINAL; }
     // Returns the method's result, or throws the Error that a blocking call would have thrown.
     std::add_lvalue_reference_t<const R> value() const&;
     R value() &&;
@@ -221,8 +278,30 @@ template <typename R> class Result {
   private:
     assent_call_status_t status_;
     uint64_t index_;
+    uint32_t flags_;
     std::conditional_t<std::is_void_v<R>, bool, R> value_{};
     std::exception_ptr error_;
+};
+
+// Keeps a watch running until it is destroyed or cancelled. It may outlive its client.
+class [[nodiscard]] Watch {
+  public:
+    Watch() = default;
+    explicit Watch(std::function<void()> cancel) : cancel_(std::move(cancel)) {}
+    Watch(Watch&& other) noexcept { cancel_.swap(other.cancel_); }
+    Watch& operator=(Watch other) noexcept {
+        cancel_.swap(other.cancel_);
+        return *this;
+    }
+    ~Watch() { cancel(); }
+
+    // No callback starts afterwards, but one may still be running in another thread.
+    void cancel() {
+        if (const auto function = std::exchange(cancel_, nullptr)) function();
+    }
+
+  private:
+    std::function<void()> cancel_;
 };
 
 // A client of the state machine T. It connects and reconnects as needed, and runs each command at
@@ -241,6 +320,8 @@ template <typename T = void> class Client {
     // a delegated lease, it answers queries without the daemon.
     explicit Client(Replica<T>& replica, const ClientOptions& options = {})
         : Client(replica.handle(), "", options) {}
+    Client(Client&&) noexcept = default;
+    Client& operator=(Client&&) noexcept = default;
 
     // Calls a method, waits, and returns its result. Throws a class derived from Error. A query
     // sees every command that had completed when the query started.
@@ -250,7 +331,7 @@ template <typename T = void> class Client {
     R call(const std::string& method, const Arguments&... arguments);
 
     // Like call(), but runs a query on the replica of the connected node. That works without a
-    // master, but the result may be out of date.
+    // master. The result may be out of date, but it includes this client's completed commands.
     template <detail::MethodOf<T> M, typename... Arguments>
     detail::ResultOf<M> call_local(M query, const Arguments&... arguments);
     template <typename R = void, typename... Arguments>
@@ -264,8 +345,40 @@ template <typename T = void> class Client {
     template <typename R = void, typename Done, typename... Arguments>
     void call_async(Done done, const std::string& method, const Arguments&... arguments);
 
-    // Sends the queued calls, and runs callbacks until one has run, no call is outstanding, or
-    // `timeout` has passed. Rethrows the first exception of a callback; the client remains usable.
+    // Like call() and call_async(), but the group runs the command only once for each `key` (1 to
+    // 255 bytes) of a principal. A repetition returns the first result, even in another process, so
+    // it is safe after OutcomeUnknown. A repetition with other arguments throws Invalid. The group
+    // keeps a key for 24 hours, or for at least 10 minutes if it needs the space.
+    template <detail::MethodOf<T> M, typename... Arguments>
+    detail::ResultOf<M> call_idempotent(const std::string& key, M command,
+                                        const Arguments&... arguments);
+    template <typename R = void, typename... Arguments>
+    R call_idempotent(const std::string& key, const std::string& command,
+                      const Arguments&... arguments);
+    template <typename Done, detail::MethodOf<T> M, typename... Arguments>
+    void call_idempotent_async(const std::string& key, Done done, M command,
+                               const Arguments&... arguments);
+
+    // Makes dispatch() call `changed` with the Result of a query: first with the current one, and
+    // then whenever it changes. A slow receiver misses intermediate results, but never the latest.
+    // The watch continues through failovers. Throws NotDone if the client has 4000 watches.
+    template <typename Changed, detail::MethodOf<T> M, typename... Arguments>
+    Watch watch(Changed changed, M query, const Arguments&... arguments);
+    template <typename R, typename Changed, typename... Arguments>
+    Watch watch(Changed changed, const std::string& query, const Arguments&... arguments);
+
+    // Waits until `is_wanted` returns true for the result of a query, and returns that result.
+    // Throws the errors of the query, or NotDone with the exit code 124 after `timeout`.
+    template <typename Predicate, detail::MethodOf<T> M, typename... Arguments>
+    detail::ResultOf<M> wait_until(Predicate is_wanted, std::chrono::milliseconds timeout, M query,
+                                   const Arguments&... arguments);
+    template <typename R, typename Predicate, typename... Arguments>
+    R wait_until(Predicate is_wanted, std::chrono::milliseconds timeout, const std::string& query,
+                 const Arguments&... arguments);
+
+    // Sends the queued calls, and runs callbacks until one has run, there is no outstanding call
+    // and no watch, or `timeout` has passed. Rethrows the first exception of a callback; the client
+    // remains usable.
     void dispatch(std::chrono::milliseconds timeout = {});
     // Dispatches until no call is outstanding.
     void wait();
@@ -283,7 +396,7 @@ template <typename T = void> class Client {
   private:
     Client(assent_replica_t* replica, const std::string& group, const ClientOptions& options);
 
-    std::unique_ptr<detail::Connection> connection_;
+    std::shared_ptr<detail::Connection> connection_;
 };
 
 // ---- Running a state machine
@@ -305,6 +418,9 @@ struct ReplicaOptions {
     // Receives log messages with a syslog(3) priority, possibly from several threads at once. The
     // default writes to standard error.
     std::function<void(int priority, std::string_view message)> log{};
+    // Tells systemd when the replica is ready, as a unit with Type=notify expects. Turn this off if
+    // the program reports its readiness itself.
+    bool signal_readiness = true;
 };
 
 // One period in which this node is master, as seen by the task of Replica::while_master().
@@ -360,6 +476,13 @@ template <typename T> class Replica {
     // the exception and starts the task again after a second. Call this function at most once,
     // before run(). The task must reach the state only through Mastership::client().
     void while_master(std::function<void(Mastership<T>&)> task);
+
+    // Calls `handler` when the state may be used: after the replay at startup, and again after a
+    // snapshot has replaced the state. Rebuild everything that you derive from the state there.
+    void on_ready(std::function<void(const T&)> handler);
+    // Calls `handler` after one or more writes have been applied, but never during a replay. Both
+    // handlers run in dispatch(), which rethrows their exceptions, and they delay the replica.
+    void on_change(std::function<void(const T&)> handler);
 
     // Returns this replica's object, which may be out of date. The reference and the references to
     // its parts are valid only until the replica is dispatched again.

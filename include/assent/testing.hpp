@@ -33,7 +33,9 @@ class Divergence : public std::logic_error {
         kMissingField,
         kChangeBeforeRefusal,
         // The old and the new version of the application behave differently.
-        kVersion
+        kVersion,
+        // A command changed the result of a query without notifying one of the query's topics.
+        kMissingNotify
     };
 
     Divergence(Cause cause, const std::string& message) : logic_error(message), cause_(cause) {}
@@ -54,47 +56,72 @@ namespace assent {
 // would stop.
 template <typename T> class TestClient {
   public:
-    TestClient(detail::TestReplicas& replicas, uint32_t node)
-        : replicas_(&replicas), id_(replicas.make_client_id()), node_(node) {}
+    TestClient(detail::TestReplicas& replicas, uint32_t node, std::string principal)
+        : replicas_(&replicas), caller_{replicas.make_client_id(), node, std::move(principal)} {}
 
-    // Calls a method like Client::call(), with the same results and exceptions.
+    // These functions have the same results and exceptions as those of Client.
     template <detail::MethodOf<T> M, typename... Arguments>
     detail::ResultOf<M> call(M method, const Arguments&... arguments) {
-        return replicas_->call<detail::ResultOf<M>>(detail::make_call<T>(method, arguments...), id_,
-                                                    node_);
+        return replicas_->call<detail::ResultOf<M>>(detail::make_call<T>(method, arguments...),
+                                                    caller_);
     }
     template <typename R = void, typename... Arguments>
     R call(const std::string& method, const Arguments&... arguments) {
         return replicas_->call<R>({method.c_str(), ASSENT_METHOD_UNSPECIFIED,
                                    detail::encode_untyped(arguments...)},
-                                  id_, node_);
+                                  caller_);
+    }
+    template <detail::MethodOf<T> M, typename... Arguments>
+    detail::ResultOf<M> call_idempotent(const std::string& key, M command,
+                                        const Arguments&... arguments) {
+        return replicas_->call<detail::ResultOf<M>>(detail::make_idempotent_call<T>(key, command,
+                                                                                    arguments...),
+                                                    caller_);
+    }
+
+    // Calls `changed` with the current Result, and again at the end of each step that changes it.
+    template <typename Changed, detail::MethodOf<T> M, typename... Arguments>
+    Watch watch(Changed changed, M query, const Arguments&... arguments) {
+        return replicas_->watch<detail::ResultOf<M>>(detail::make_watched_call<T>(query,
+                                                                                  arguments...),
+                                                     caller_, std::move(changed));
     }
 
     // Reports that this client has joined or left. Throws the error of the event handler, if any.
-    void join() { replicas_->report_event(ASSENT_CLIENT_JOINED, id_, node_); }
-    void leave() { replicas_->report_event(ASSENT_CLIENT_LEFT, id_, node_); }
+    void join() { replicas_->report_event(ASSENT_CLIENT_JOINED, id(), caller_.node); }
+    void leave() { replicas_->report_event(ASSENT_CLIENT_LEFT, id(), caller_.node); }
 
-    uint64_t id() const { return id_; }
+    uint64_t id() const { return caller_.id; }
 
   private:
     detail::TestReplicas* replicas_;
-    uint64_t id_;
-    uint32_t node_;
+    detail::TestCaller caller_;
 };
 
-// Replicas of the state machine T in this process, with one client on node 1. The time starts on 1
+// Replicas of the state machine T in this process, with one client on node 1 whose principal is "user:test". The time starts on 1
 // January 2020 and changes only in advance(). The context's seeds are the same in every run.
 //
 // If Old is given, the cluster is in a rolling upgrade: one replica runs the earlier version Old
-// until finish_upgrade(), and each version must load the other's checkpoints.
+// until finish_upgrade(), and each version must load the other's checkpoints. The constructor
+// throws Divergence if T would lose a field of Old or has another initial state.
 template <typename T, typename Old = void>
 class TestCluster : private detail::TestReplicasOf<T, Old>, public TestClient<T> {
   public:
     explicit TestCluster(uint64_t seed = 1)
-        : detail::TestReplicasOf<T, Old>(seed), TestClient<T>(this->replicas, 1) {}
+        : detail::TestReplicasOf<T, Old>(seed), TestClient<T>(this->replicas, 1, "user:test") {}
 
     // Returns another client, which is connected through `node`.
-    TestClient<T> add_client(uint32_t node = 1) { return {this->replicas, node}; }
+    TestClient<T> add_client(uint32_t node = 1, std::string principal = "user:test") {
+        return {this->replicas, node, std::move(principal)};
+    }
+
+    // Replaces the state and the time with those in a backup, a snapshot file or a replica's
+    // checkpoint. `group` selects one of several groups in a backup. If the backup is from an
+    // earlier version, the upgrade handlers run now, or in finish_upgrade() if Old is given. Only a
+    // checkpoint can be read without assentctl in the PATH. Throws Fatal if the file is unreadable.
+    void load_backup(const std::string& path, const std::string& group = "") {
+        this->replicas.load_backup(path, group);
+    }
 
     // Advances the time and runs each timer when it is due. If a timer's command throws, the time
     // stops there and this function throws the error, which a real replica would only log.
@@ -111,7 +138,8 @@ class TestCluster : private detail::TestReplicasOf<T, Old>, public TestClient<T>
     // Restarts all replicas from their checkpoints.
     void restart() { this->replicas.restart_all(); }
 
-    // Upgrades the replica that runs Old, which enables the commands of T's version.
+    // Upgrades the replica that runs Old, and switches to T's version, which runs the upgrade
+    // handlers and enables the new commands.
     void finish_upgrade() {
         static_assert(!std::is_void_v<Old>, "this cluster has only one version");
         this->replicas.finish_upgrade();

@@ -13,7 +13,9 @@ struct SharedProgress {
     // The step within the write, or 0 if the application has started none.
     uint32_t step;
     // A description of the step. It ends with a null byte unless it fills the array.
-    char name[116];
+    char name[108];
+    // The ID of the query that is running, or 0.
+    uint64_t query;
 };
 
 static_assert(sizeof(SharedProgress) == 128);

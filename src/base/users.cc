@@ -4,6 +4,8 @@
 #include <pwd.h>
 
 #include <cerrno>
+#include <cstdio>
+#include <memory>
 #include <vector>
 
 namespace assent {
@@ -37,6 +39,17 @@ std::optional<uid_t> uid_of(const std::string& user) {
 std::optional<gid_t> gid_of(const std::string& name) {
     const auto entry = look_up_entry<group>(::getgrnam_r, name);
     return entry ? std::optional(entry->gr_gid) : std::nullopt;
+}
+
+std::string make_user_principal(uid_t uid) {
+    const std::unique_ptr<FILE, int (*)(FILE*)> file(std::fopen("/etc/passwd", "re"), std::fclose);
+    std::vector<char> buffer(16u << 10);
+    passwd entry{};
+    passwd* found = nullptr;
+    while (file && ::fgetpwent_r(file.get(), &entry, buffer.data(), buffer.size(), &found) == 0) {
+        if (entry.pw_uid == uid) return std::string("user:") + entry.pw_name;
+    }
+    return "uid:" + std::to_string(uid);
 }
 
 }  // namespace assent

@@ -13,4 +13,8 @@ namespace assent {
 std::optional<uid_t> uid_of(const std::string& user);
 std::optional<gid_t> gid_of(const std::string& group);
 
+// Returns "user:NAME" for a user in /etc/passwd, and otherwise "uid:NUMBER". This function does not
+// use a directory service, so it does not block for long.
+std::string make_user_principal(uid_t uid);
+
 }  // namespace assent

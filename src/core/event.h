@@ -133,6 +133,12 @@ struct ApplicationVersion {
     uint32_t version = 0;
 };
 
+// Whether clients of this node wait for changes, so that it should learn of each confirmation at
+// once.
+struct WaitingReaders {
+    bool are_present = false;
+};
+
 // Whether the application uses this node's read lease in its own process (rule R17).
 struct LeaseDelegation {
     bool is_wanted = false;
@@ -301,16 +307,15 @@ struct Tick {};
 
 namespace assent {
 
-using Event =
-    std::variant<event::Start, event::View, event::CpgLost, event::Quorum, event::NodeList,
-                 event::ArbitersConfigured, event::ArbiterConnection, event::ArbiterResponse,
-                 event::Connections, event::TransportReport, event::ProcessLeft,
-                 event::ConnectionClosed, event::ApplicationStateChanged, event::SnapshotProgress,
-                 event::DiskSpaceChanged, event::MessageReceived, event::Persisted,
-                 event::PrepareResults, event::ApplicationAttached, event::Applied,
-                 event::EntriesRead, event::Submit, event::Read, event::QueryOutcome,
-                 event::AbandonRequest, event::MoveMaster, event::Bootstrap, event::Recover,
-                 event::Flush, event::Tick, event::Preference, event::CpuWait,
-                 event::ApplicationVersion, event::LeaseDelegation, event::NewHistory, event::Skip>;
+using Event = std::variant<
+    event::Start, event::View, event::CpgLost, event::Quorum, event::NodeList,
+    event::ArbitersConfigured, event::ArbiterConnection, event::ArbiterResponse, event::Connections,
+    event::TransportReport, event::ProcessLeft, event::ConnectionClosed,
+    event::ApplicationStateChanged, event::SnapshotProgress, event::DiskSpaceChanged,
+    event::MessageReceived, event::Persisted, event::PrepareResults, event::ApplicationAttached,
+    event::Applied, event::EntriesRead, event::Submit, event::Read, event::QueryOutcome,
+    event::AbandonRequest, event::MoveMaster, event::Bootstrap, event::Recover, event::Flush,
+    event::Tick, event::Preference, event::CpuWait, event::ApplicationVersion,
+    event::LeaseDelegation, event::NewHistory, event::Skip, event::WaitingReaders>;
 
 }  // namespace assent

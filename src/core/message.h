@@ -106,6 +106,7 @@ struct Status {
     std::vector<Incarnation> dropped_incarnations{};
     uint32_t preference = 0;           // see event::Preference
     uint32_t application_version = 0;  // see LocalApplication::version()
+    bool has_waiting_readers = false;  // see event::WaitingReaders
 };
 
 // A candidate's request for votes (RequestVote in Raft).

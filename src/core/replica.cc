@@ -212,6 +212,9 @@ void Replica::Impl::dispatch_event(Event& event) {
             application.handle_snapshot_progress(snapshot.loading);
         },
         [&](event::ApplicationVersion& change) { application.set_version(change.version); },
+        [&](event::WaitingReaders& readers) {
+            application.set_waiting_readers(readers.are_present);
+        },
         [&](event::Preference& preference) { suitability.set_preference(preference.weight); },
         [&](event::CpuWait& wait) { suitability.set_cpu_wait_us(wait.us); },
         [&](event::LeaseDelegation& delegation) {
@@ -540,6 +543,9 @@ bool Replica::can_accept_renewals() const {
 }
 
 bool Replica::is_application_healthy() const { return impl_->application.is_responsive(); }
+bool Replica::has_healthy_peer_application() const {
+    return impl_->peers.has_healthy_application();
+}
 GroupReadiness Replica::readiness() const { return impl_->reporter.make_readiness(); }
 std::vector<NodeId> Replica::list_serving_nodes() const {
     return impl_->reporter.list_serving_nodes();

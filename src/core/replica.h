@@ -88,6 +88,8 @@ class Replica {
     // as the renewal of a lease.
     bool can_accept_renewals() const;
     bool is_application_healthy() const;
+    // Returns whether another node in the view reports a healthy application.
+    bool has_healthy_peer_application() const;
     // Returns this group's part of the node's report to the arbiters (rule R21).
     GroupReadiness readiness() const;
     // Returns the nodes that are in sync and run the application, in ascending order. If no node in

@@ -13,8 +13,8 @@
 namespace assent {
 
 // The lowest and highest protocol versions that this build supports.
-constexpr uint32_t kProtocolMin = 7;
-constexpr uint32_t kProtocolMax = 7;
+constexpr uint32_t kProtocolMin = 8;
+constexpr uint32_t kProtocolMax = 8;
 
 // A strongly typed integer. It converts to false if it is 0, which usually means "none".
 template <typename Tag, typename Rep> struct Number {
@@ -209,6 +209,9 @@ struct Stamp {
     uint32_t version = 0;
     // A lower bound for the time since the last stamped write of an earlier epoch (rule R18).
     uint64_t elapsed_us = 0;
+    // The sender of the write, if it has asked to be named. See Caller in proto/client.proto.
+    std::string principal{};
+    bool is_privileged = false;
     bool operator==(const Stamp&) const = default;
 };
 

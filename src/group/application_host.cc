@@ -60,8 +60,10 @@ void ApplicationHost::deliver_decided_entries() {
     while (target.can_deliver()) {
         const DecidedEntry* decided = feed_.front();
         if (!decided || (withheld && decided->entry->index >= withheld)) return;
-        if (decided->entry->kind == EntryKind::write && !decided->cancel)
+        if (decided->entry->kind == EntryKind::write && !decided->cancel) {
+            if (!admit_write(decided->entry->index)) return;
             apply_timer_.start(decided->entry->index, now_us);
+        }
         target.deliver(*decided, now_us);
         feed_.pop();
     }

@@ -96,6 +96,8 @@ class ApplicationHost : public Host {
 
     // Delivers decided entries until the session's window is full or no entry is available.
     void deliver_decided_entries();
+    // Returns whether the confirmed write at `index` may be delivered now.
+    virtual bool admit_write([[maybe_unused]] Index index) { return true; }
     // Notifies the core and the listener that a new application has attached, or that the
     // application's store has been replaced.
     void report_attached();

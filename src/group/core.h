@@ -20,6 +20,8 @@ class Core {
     // See Replica::can_accept_renewals().
     virtual bool can_accept_renewals() const { return availability().can_write; }
     virtual bool is_application_healthy() const = 0;
+    virtual bool has_healthy_peer_application() const { return false; }
+    virtual Index highest_known_confirmed() const { return {}; }
     virtual Index applied() const = 0;
     // See Replica::delegated_lease().
     virtual DelegatedLease delegated_lease() const { return {}; }

@@ -17,6 +17,7 @@ void Digests::append_digest(pb::Forwarded& forwarded, Index index, const Digest&
     sent.set_span(span_);
     sent.set_history(digest.history_digest);
     sent.set_version(digest.version);
+    sent.set_is_common(digest.is_common);
     sent.set_comparison_id(digest.comparison_id);
 }
 
@@ -26,12 +27,12 @@ void Digests::begin_comparison(Index index, uint64_t id) {
     comparison_ids_[index] = id;
 }
 
-std::string Digests::add_local(Index index, uint64_t value, uint32_t version) {
+std::string Digests::add_local(Index index, uint64_t value, uint32_t version, bool is_common) {
     const auto comparison = comparison_ids_.find(index);
     const uint64_t history_digest =
         core_.position_at(index).value_or(Position()).digest ^ compute_skip_digest(core_, index);
     const Digest digest{value, history_digest, version,
-                        comparison == comparison_ids_.end() ? 0 : comparison->second};
+                        comparison == comparison_ids_.end() ? 0 : comparison->second, is_common};
     store(self_, index, digest);
     pb::Forwarded forwarded;
     forwarded.set_group(group_);
@@ -48,7 +49,8 @@ std::string Digests::add_remote(NodeId from, const pb::Forwarded& forwarded) {
         // A different span means that the sender uses a different digest interval.
         if (digest.span() != span_) continue;
         store(from, Index(digest.index()),
-              {digest.value(), digest.history(), digest.version(), digest.comparison_id()});
+              {digest.value(), digest.history(), digest.version(), digest.comparison_id(),
+               digest.is_common()});
         if (divergence.empty()) divergence = check_divergence(Index(digest.index()));
     }
     return divergence;
@@ -95,16 +97,22 @@ std::optional<uint64_t> Digests::comparable_value(NodeId node, Index index) cons
     const Digest* own = find(self_);
     const Digest* other = find(node);
     if (!own || !other || !digests_agree(own->history_digest, other->history_digest)) return {};
-    if (own->version != other->version) return {};
+    if (own->version != other->version && !(own->is_common && other->is_common)) return {};
     return other->value;
+}
+
+std::optional<uint64_t> Digests::find_vote(NodeId node, Index index) const {
+    const std::optional<uint64_t> value = comparable_value(node, index);
+    const auto get_version = [&](NodeId owner) {
+        return digests_by_node_.at(owner).at(index).version;
+    };
+    return value && get_version(node) <= get_version(self_) ? value : std::nullopt;
 }
 
 std::optional<uint64_t> Digests::majority_value(Index index) const {
     for (const auto& item : digests_by_node_) {
         const std::optional<uint64_t> value = comparable_value(item.first, index);
-        const auto has_value = [&](const Voter& v) {
-            return comparable_value(v.node, index) == value;
-        };
+        const auto has_value = [&](const Voter& v) { return find_vote(v.node, index) == value; };
         if (value && is_majority(core_.config(), has_value)) return value;
     }
     return {};
@@ -118,7 +126,7 @@ std::string Digests::check_divergence(Index index) const {
         return digests_by_node_.at(node).at(index).comparison_id;
     };
     const auto is_witness = [&](const Voter& voter) {
-        return comparable_value(voter.node, index) == majority &&
+        return find_vote(voter.node, index) == majority &&
                get_comparison(voter.node) == get_comparison(self_);
     };
     if (!is_majority(core_.config(), is_witness)) return {};

@@ -5,7 +5,8 @@
 // restart remain valid, because confirmed entries never change within one history.
 //
 // An upgrade can change the digest function. Digests of different application versions are
-// therefore not compared. An idle group is compared at the same index repeatedly, and only digests
+// therefore compared only if both applications declare a common function. Even then, newer versions
+// cannot outvote an older one, because the upgrade is the likely fault. An idle group is compared at the same index repeatedly, and only digests
 // from the same comparison prove a divergence, because the programs may have been replaced in
 // between.
 #pragma once
@@ -36,7 +37,8 @@ class Digests {
     void begin_comparison(Index index, uint64_t id);
     // Records a digest of the local application and sends it to the connected nodes. Returns a
     // description of the divergence if a majority has a different digest, or an empty string.
-    std::string add_local(Index index, uint64_t value, uint32_t version = 0);
+    std::string add_local(Index index, uint64_t value, uint32_t version = 0,
+                          bool is_common = false);
     // Records the digests that another node has sent. The return value is that of add_local().
     std::string add_remote(NodeId from, const pb::Forwarded& forwarded);
     // Sets the list of connected nodes. Newly connected nodes receive all local digests, because
@@ -58,6 +60,7 @@ class Digests {
         uint64_t history_digest = 0;
         uint32_t version = 0;
         uint64_t comparison_id = 0;
+        bool is_common = false;
     };
     using DigestsByIndex = std::map<Index, Digest>;
 
@@ -65,8 +68,10 @@ class Digests {
     void store(NodeId node, Index index, const Digest& digest);
     std::string check_divergence(Index index) const;
     // Returns the digest that `node` computed at `index`. Returns nothing unless this node also has
-    // a digest at that index and both belong to the same history and application version.
+    // a digest at that index and both belong to the same history and digest function.
     std::optional<uint64_t> comparable_value(NodeId node, Index index) const;
+    // Like comparable_value(), but also returns nothing if `node` runs a newer version.
+    std::optional<uint64_t> find_vote(NodeId node, Index index) const;
     std::optional<uint64_t> majority_value(Index index) const;
 
     const uint64_t span_;

@@ -580,7 +580,8 @@ void Group::on_query_interrupted(Token token) {
 
 void Group::on_digest(Index index, uint64_t digest) {
     const uint32_t version = attached_ ? attached_->application_version() : 0;
-    record_divergence(digests_.add_local(index, digest, version));
+    const bool is_common = attached_ && attached_->has_common_digests();
+    record_divergence(digests_.add_local(index, digest, version, is_common));
 }
 
 void Group::on_results_digest(Index index, uint64_t digest) {

@@ -169,6 +169,10 @@ class Group : private Core, private HostListener {
     const WriteAvailability& availability() const override { return replica_->availability(); }
     bool can_accept_renewals() const override { return replica_->can_accept_renewals(); }
     bool is_application_healthy() const override { return replica_->is_application_healthy(); }
+    Index highest_known_confirmed() const override { return replica_->highest_known_confirmed(); }
+    bool has_healthy_peer_application() const override {
+        return replica_->has_healthy_peer_application();
+    }
     Index applied() const override { return replica_->applied(); }
     DelegatedLease delegated_lease() const override { return replica_->delegated_lease(); }
     const std::vector<NodeId>& members() const override { return replica_->members(); }

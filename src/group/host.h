@@ -2,6 +2,7 @@
 // as an attached process.
 #pragma once
 
+#include <memory>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -51,6 +52,8 @@ struct HostStatus {
     Index durable;
     // The application has not delivered a requested checkpoint in time.
     bool is_checkpoint_overdue = false;
+    // The attached application's last report, or null.
+    std::shared_ptr<const pb::ApplicationReport> report{};
 };
 
 class Host {
@@ -84,7 +87,13 @@ class Host {
     // `user_key` is the same for all queries of one user, so that slow queries can be scheduled
     // fairly among users.
     virtual void query(Token token, Index after, const std::string& request, uint64_t user_key) = 0;
-    // Returns whether an attached application has received the query and has not responded yet.
+    // Adds the sender to the query that query() has just started. `is_watch` marks a query that its
+    // client repeats automatically.
+    virtual void describe_query([[maybe_unused]] Token token,
+                                [[maybe_unused]] const pb::Caller& caller,
+                                [[maybe_unused]] bool is_watch) {}
+    // Returns whether an attached application has received the query and has neither answered nor
+    // parked it.
     virtual bool is_running_query([[maybe_unused]] Token token) const { return false; }
     // Looks up the result of the applied write at `index`, and reports it to the listener.
     virtual void look_up_result(Token token, Index index) = 0;

@@ -42,6 +42,8 @@ struct ApplicationStep {
     WriteStep position;
     // The application's description of the step, in printable ASCII. It may be empty.
     std::string name{};
+    // The ID of the query that the application is running, or 0.
+    uint64_t query = 0;
 };
 
 // The memory in which an attached application records its current step.

@@ -38,6 +38,10 @@ constexpr int64_t kFirstNoticeTimeoutUs = 500'000;
 
 bool is_barrier(const pb::Request& request) { return request.read().level() == pb::LEVEL_BARRIER; }
 
+bool is_read_for_other_node(const pb::Request& request) {
+    return request.read().level() == pb::LEVEL_LOCAL && request.read().node();
+}
+
 pb::Reply make_reply(const pb::Request& request, pb::Code code, const std::string& reason) {
     pb::Reply message;
     message.set_id(request.id());
@@ -141,9 +145,8 @@ void Requests::submit(const Origin& origin, pb::Request&& request) {
     // The index at which a write was confirmed is trusted only if it comes from another node.
     if (origin.kind == Origin::Kind::client && pending.request.has_outcome())
         pending.request.mutable_outcome()->clear_index();
-    if (pending.request.has_read() && pending.request.read().level() != pb::LEVEL_MASTER &&
-        !is_barrier(pending.request)) {
-        start_local_read(key, pending);
+    if (pending.request.has_read()) {
+        start_read(key, pending);
     } else if (origin.kind == Origin::Kind::peer && pending.request.outcome().index() != 0) {
         handle_confirmed(key, pending, Index(pending.request.outcome().index()), Epoch());
     } else if (pending.request.has_bootstrap() || pending.request.has_recover()) {
@@ -154,8 +157,35 @@ void Requests::submit(const Origin& origin, pb::Request&& request) {
     }
 }
 
+void Requests::start_read(uint64_t key, PendingRequest& pending) {
+    pb::ReadRequest& read = *pending.request.mutable_read();
+    const bool is_from_client = pending.origin.kind == Origin::Kind::client;
+    if (read.level() == pb::LEVEL_NEAREST) {
+        pending.is_nearest = true;
+        // The reply must reach the sender before its own deadline, after which it would retry even
+        // a query that has stopped an application.
+        pending.deadline_us -= (pending.deadline_us - pending.arrival_us) / 20;
+        if (is_from_client && !core_.is_master() && core_.is_application_healthy())
+            read.set_level(pb::LEVEL_BARRIER);
+    }
+    if (pending.is_nearest || read.level() == pb::LEVEL_MASTER || is_barrier(pending.request))
+        return route(key, pending);
+    const NodeId node(read.node());
+    if (!is_from_client || !is_read_for_other_node(pending.request) || node == options_.self)
+        return start_local_read(key, pending);
+    if (!forward_to_peer(key, pending, node)) handle_lost_reply(key, pending);
+}
+
+void Requests::leave_read_to_master(uint64_t key, PendingRequest& pending) {
+    pending.request.mutable_read()->set_level(pb::LEVEL_NEAREST);
+    pending.barrier_point.reset();
+    park(key, pending);
+}
+
 void Requests::query(uint64_t key, const PendingRequest& pending, Index after) {
     host_.query(Token(key), after, pending.request.read().query(), user_key_of(pending.origin));
+    if (pending.request.has_caller() || pending.is_nearest)
+        host_.describe_query(Token(key), pending.request.caller(), pending.is_nearest);
 }
 
 // Returns the key for fair scheduling of queries. It identifies a user on this node or on the
@@ -189,9 +219,11 @@ void Requests::await_index(uint64_t key, PendingRequest& pending, Index index) {
 }
 
 void Requests::run_local_read(uint64_t key, PendingRequest& pending, Index after) {
-    if (const std::string reason = host_.explain_invalid_state(); !reason.empty())
-        return finish(key, pb::BUSY, "local read refused: " + reason);
-    if (pending.barrier_point) {
+    const std::string reason = host_.explain_invalid_state();
+    if (pending.is_nearest && (!reason.empty() || !ledger_contains(core_, *pending.barrier_point)))
+        return leave_read_to_master(key, pending);
+    if (!reason.empty()) return finish(key, pb::BUSY, "local read refused: " + reason);
+    if (pending.barrier_point && !pending.is_nearest) {
         // After a restore from backup, this node can have the same index in another history.
         if (!ledger_contains(core_, *pending.barrier_point))
             return finish(key, pb::BUSY,
@@ -311,6 +343,11 @@ void Requests::handle_lost_reply(uint64_t key, PendingRequest& pending) {
             "mastership may have moved: run 'assentctl status' to see the current master");
     if (pending.request.has_new_history())
         return finish(key, pb::UNKNOWN, "the master was lost before it replied; try again");
+    if (is_read_for_other_node(pending.request))
+        return finish(key, pb::OTHER_ERROR,
+                      fmt::format("node {} is not reachable. Run 'assentctl status'",
+                                  pending.request.read().node()));
+    if (pending.is_nearest && pending.barrier_point) return leave_read_to_master(key, pending);
     if (!pending.request.has_write()) return park(key, pending);
     if (pending.origin.kind == Origin::Kind::peer) return reply_not_master(key, true);
     const Origin client = pending.origin;
@@ -421,7 +458,11 @@ std::optional<Stamp> Requests::make_stamp(const PendingRequest& pending) const {
     if (!wants_stamp(pending.request)) return std::nullopt;
     const bool is_forwarded = pending.origin.kind == Origin::Kind::peer;
     return Stamp{uint64_t(std::max<int64_t>(ports_.clock.wall_us(), 0)),
-                 is_forwarded ? NodeId(uint32_t(pending.origin.id)) : options_.self};
+                 is_forwarded ? NodeId(uint32_t(pending.origin.id)) : options_.self,
+                 0,
+                 0,
+                 pending.request.caller().principal(),
+                 pending.request.caller().is_privileged()};
 }
 
 void Requests::submit_to_core(uint64_t key, PendingRequest& pending) {
@@ -732,9 +773,10 @@ void Requests::on_application_response(uint64_t key, const Result<std::string>& 
 }
 
 void Requests::on_query_interrupted(uint64_t key) {
-    if (!pending_requests_.contains(key)) return;
-    // libassent does not retry a read with this code.
-    finish(key, pb::TIMED_OUT,
+    const auto found = pending_requests_.find(key);
+    if (found == pending_requests_.end()) return;
+    // libassent does not retry a read with either code. A watch continues after a timeout.
+    finish(key, found->second.is_nearest ? pb::OTHER_ERROR : pb::TIMED_OUT,
            fmt::format("the application on node {} exited while it was running this query. The "
                        "query was not sent to another node, because it may have caused the exit. "
                        "Check the application's log before you retry",
@@ -810,6 +852,13 @@ void Requests::finish(uint64_t key, pb::Code code, const std::string& reason,
 void Requests::expire(uint64_t key, PendingRequest& pending) {
     if (pending.is_expired && pending.stage == Stage::core) return;
     pending.is_expired = true;
+    if (pending.is_nearest && may_have_stopped_application(key, pending)) {
+        host_.forget(Token(key));
+        return finish(key, pb::OTHER_ERROR,
+                      "an application exited or hung while it was running this query, and has not "
+                      "recovered. The query was not sent to another node, because it may be the "
+                      "cause. Check the application's log before you retry");
+    }
     switch (pending.stage) {
         case Stage::core:
             // Only the core knows whether the write was proposed, so its response completes the
@@ -949,6 +998,21 @@ bool Requests::can_master_serve(uint64_t key, const PendingRequest& pending) con
            !host_.is_running_query(Token(key));
 }
 
+// Returns whether a read with LEVEL_NEAREST waits for an application or a node that has failed.
+bool Requests::is_stranded_nearest_read(uint64_t key, const PendingRequest& pending) const {
+    if (!pending.is_nearest ||
+        (pending.stage != Stage::application && pending.stage != Stage::awaiting_index))
+        return false;
+    const bool can_master_help = !core_.is_application_healthy() && !core_.is_master();
+    const bool is_cut_off = core_.availability().refuses_requests && !core_.master();
+    return (can_master_help || is_cut_off) && !host_.is_running_query(Token(key));
+}
+
+bool Requests::may_have_stopped_application(uint64_t key, const PendingRequest& pending) const {
+    return pending.stage == Stage::application && !core_.is_application_healthy() &&
+           host_.is_running_query(Token(key));
+}
+
 // Keeps the forwarding node from sending a slow query to the next master. The result remains
 // linearizable after a change of master, because the read index was fixed before the change.
 void Requests::maybe_send_running_notice(uint64_t key, PendingRequest& pending, int64_t now_us) {
@@ -980,7 +1044,9 @@ void Requests::fail_exhausted_read(uint64_t key) {
 // Returns whether to stop waiting for the node that is currently handling the request.
 bool Requests::is_overdue(const PendingRequest& pending, NodeId master, int64_t now_us) const {
     if (pending.result_node) return now_us >= pending.result_deadline_us;
-    if (pending.stage != Stage::peer || pending.peer == master) return false;
+    if (pending.stage != Stage::peer || pending.peer == master ||
+        is_read_for_other_node(pending.request))
+        return false;
     if (!pending.relayed) return now_us >= pending.retry_after_us;
     const bool has_new_master = master && master != pending.master_at_relay_time;
     return has_new_master || now_us - pending.relay_time_us >= kRelayTimeoutUs;
@@ -1000,7 +1066,8 @@ void Requests::tick() {
         if (overdue && pending.relayed) unresponsive_relay_ = pending.peer;
         if (now_us >= pending.deadline_us) {
             expired.push_back(key);
-        } else if (overdue || (should_use_master && can_master_serve(key, pending))) {
+        } else if (overdue || (should_use_master && can_master_serve(key, pending)) ||
+                   is_stranded_nearest_read(key, pending)) {
             unanswered.push_back(key);
         }
     }

@@ -150,11 +150,19 @@ class Requests {
         int64_t retry_after_us = 0;
         // The master's position that a read barrier waits for.
         std::unique_ptr<pb::HistoryPoint> barrier_point;
+        // The client has requested LEVEL_NEAREST. While this node's application is to answer, the
+        // level in `request` is LEVEL_BARRIER.
+        bool is_nearest = false;
     };
     using RequestTable = std::unordered_map<uint64_t, PendingRequest>;
 
     template <typename Fn> void for_each_pending(std::vector<uint64_t> keys, const Fn& fn);
     std::string validate(const pb::Request& request) const;
+    void start_read(uint64_t key, PendingRequest& pending);
+    // Lets the master answer a read with LEVEL_NEAREST that this node's application cannot answer.
+    void leave_read_to_master(uint64_t key, PendingRequest& pending);
+    bool is_stranded_nearest_read(uint64_t key, const PendingRequest& pending) const;
+    bool may_have_stopped_application(uint64_t key, const PendingRequest& pending) const;
     void query(uint64_t key, const PendingRequest& pending, Index after);
     bool reject_if_inadmissible(const Origin& origin, const pb::Request& request);
     void deliver(const Origin& to, const pb::Reply& reply);

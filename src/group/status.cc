@@ -116,6 +116,19 @@ Json member_list_json(const GroupStatus& status, bool voters) {
     return list;
 }
 
+void add_report(const pb::ApplicationReport& report, Json& application) {
+    if (report.active_version()) {
+        application["active_version"] = report.active_version();
+        application["upgrade_held"] = report.is_upgrade_held();
+    }
+    for (const pb::ApplicationReport::Method& method : report.methods()) {
+        application["methods"].push_back({{"name", method.name()},
+                                          {"calls", method.calls()},
+                                          {"errors", method.errors()},
+                                          {"duration_us", method.duration_us()}});
+    }
+}
+
 Json voter_changes_json(const GroupStatus& status) {
     Json list = Json::array();
     for (const VoterChange& step : status.view.availability.voter_changes) {
@@ -384,6 +397,7 @@ std::string status_json(const GroupStatus& status) {
                            {"durable", status.application.durable.value}};
     if (status.application_format) json["application"]["format"] = status.application_format;
     if (status.application.is_checkpoint_overdue) json["application"]["checkpoint_overdue"] = true;
+    if (status.application.report) add_report(*status.application.report, json["application"]);
     json["ledger"] = {{"bytes", status.ledger.kept_bytes},
                       {"retain_bytes", status.ledger.retain_bytes},
                       {"quota_bytes", status.ledger.quota_bytes},

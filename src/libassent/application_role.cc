@@ -29,6 +29,10 @@ std::string truncate_reason(const char* text) {
 
 const void* data_or_null(const std::string& s) { return s.empty() ? nullptr : s.data(); }
 
+assent_caller_t view_caller(const pb::Caller& caller) {
+    return {caller.principal().c_str(), caller.is_privileged()};
+}
+
 // Returns the view of a write that callbacks receive.
 assent_entry_t view_entry(const pb::ToApplication::Prepare& message, uint64_t token) {
     assent_entry_t entry{};
@@ -42,6 +46,7 @@ assent_entry_t view_entry(const pb::ToApplication::Prepare& message, uint64_t to
     entry.node = message.stamp().node();
     entry.version = message.stamp().version();
     entry.elapsed_us = message.stamp().elapsed_us();
+    entry.caller = view_caller(message.stamp().caller());
     return entry;
 }
 
@@ -121,6 +126,9 @@ void ApplicationRole::on_up() {
         attach.set_clock_us(LeaseReader::clock_sample_us());
     }
     attach.set_progress_page(true);
+    attach.set_names_queries(model_.flags & ASSENT_NAME_QUERIES);
+    attach.set_prefers_snapshots(model_.flags & ASSENT_PREFER_SNAPSHOTS);
+    attach.set_has_common_digests(model_.flags & ASSENT_COMMON_DIGESTS);
     attach.set_longest_lease_ms(longest_lease_ms_);
     session_.expect_descriptors();
     session_.push(frame);
@@ -451,15 +459,16 @@ void ApplicationRole::on_withdraw(uint64_t from) {
 }
 
 void ApplicationRole::on_query(pb::ToApplication::Query&& query, size_t bytes) {
-    const uint64_t token = ++last_token_, id = query.id();
+    const uint64_t token = ++last_token_;
+    const auto message = std::make_shared<const pb::ToApplication::Query>(std::move(query));
     queue_session_event(
-        [this, token, id] {
-            queries_[token] = id;
+        [this, token, message] {
+            queries_[token] = message;
             return true;
         },
-        [this, token, q = std::move(query)] {
-            model_.query(events_.owner.handle, token, data_or_null(q.data()), q.data().size(),
-                         events_.owner.context);
+        [this, token, message] {
+            model_.query(events_.owner.handle, token, data_or_null(message->data()),
+                         message->data().size(), events_.owner.context);
         },
         bytes);
 }
@@ -618,7 +627,7 @@ cs_error_t ApplicationRole::answer(uint64_t query, const char* error, const void
     // slow.
     if (too_long) error = "the query response exceeds 1 MiB";
     pb::FromApplication from;
-    from.mutable_answer()->set_id(it->second);
+    from.mutable_answer()->set_id(it->second->id());
     if (error) {
         from.mutable_answer()->set_code(pb::BAD_REQUEST);
         from.mutable_answer()->set_reason(truncate_reason(error));
@@ -628,6 +637,48 @@ cs_error_t ApplicationRole::answer(uint64_t query, const char* error, const void
     queries_.erase(it);
     send(std::move(from));
     return too_long ? CS_ERR_TOO_BIG : CS_OK;
+}
+
+cs_error_t ApplicationRole::get_query_caller(uint64_t query, assent_caller_t& caller) const {
+    const auto it = queries_.find(query);
+    if (it == queries_.end()) return CS_ERR_NOT_EXIST;
+    caller = view_caller(it->second->caller());
+    return CS_OK;
+}
+
+cs_error_t ApplicationRole::park_query(uint64_t query) {
+    const auto it = queries_.find(query);
+    if (it == queries_.end()) return CS_ERR_NOT_EXIST;
+    pb::FromApplication from;
+    from.set_parked_query(it->second->id());
+    send(std::move(from));
+    return CS_OK;
+}
+
+cs_error_t ApplicationRole::begin_query(uint64_t query) {
+    const auto it = queries_.find(query);
+    if (it == queries_.end()) return CS_ERR_NOT_EXIST;
+    progress_.set_query(it->second->id());
+    return CS_OK;
+}
+
+cs_error_t ApplicationRole::send_report(const assent_report_t& report) {
+    if (stage_ != Stage::attached) return CS_OK;
+    pb::FromApplication from;
+    pb::ApplicationReport& sent = *from.mutable_report();
+    sent.set_active_version(report.active_version);
+    sent.set_is_upgrade_held(report.is_upgrade_held);
+    constexpr size_t kMaxMethods = 256;
+    for (size_t i = 0; i < std::min(report.method_count, kMaxMethods); ++i) {
+        const assent_method_counters_t& counters = report.methods[i];
+        pb::ApplicationReport::Method& method = *sent.add_methods();
+        method.set_name(truncate_reason(counters.name));
+        method.set_calls(counters.calls);
+        method.set_errors(counters.errors);
+        method.set_duration_us(counters.duration_us);
+    }
+    send(std::move(from));
+    return CS_OK;
 }
 
 cs_error_t ApplicationRole::snapshot_saved(uint64_t snapshot, uint64_t index, const char* error) {

@@ -66,6 +66,10 @@ class ApplicationRole {
     cs_error_t reject(uint64_t token, const char* reason);
     cs_error_t applied(uint64_t index, uint64_t durable, const void* result, size_t length);
     cs_error_t answer(uint64_t query, const char* error, const void* data, size_t length);
+    cs_error_t get_query_caller(uint64_t query, assent_caller_t& caller) const;
+    cs_error_t park_query(uint64_t query);
+    cs_error_t begin_query(uint64_t query);
+    cs_error_t send_report(const assent_report_t& report);
     cs_error_t snapshot_saved(uint64_t snapshot, uint64_t index, const char* error);
     cs_error_t snapshot_loaded(uint64_t snapshot, const char* error, Time now);
     cs_error_t digest(uint64_t index, uint64_t value);
@@ -195,8 +199,8 @@ class ApplicationRole {
     pb::ClientFrame applied_frame_;
     // Delivered indexes that were cancelled. The daemon may still send a prepare for them.
     IndexRangeSet cancelled_indexes_;
-    // Maps the token of each unanswered query to the daemon's query ID.
-    std::map<uint64_t, uint64_t> queries_;
+    // The unanswered queries, by token. A running callback shares the ownership of its message.
+    std::map<uint64_t, std::shared_ptr<const pb::ToApplication::Query>> queries_;
     // The indexes for which a digest has been requested but the application has not provided it
     // yet.
     std::set<uint64_t> pending_digests_;

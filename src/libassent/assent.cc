@@ -88,7 +88,9 @@ const char* spool_directory(const char* configured) {
 // is valid.
 std::string apply_defaults_and_validate(assent_model_v1_data_t& model) {
     constexpr uint32_t kKnownFlags = ASSENT_FAIL_FAST | ASSENT_LATE_DIGESTS | ASSENT_STAMP_WRITES |
-                                     ASSENT_DELEGATE_LEASE | ASSENT_USE_DISK_RESERVE;
+                                     ASSENT_DELEGATE_LEASE | ASSENT_USE_DISK_RESERVE |
+                                     ASSENT_NAME_CALLER | ASSENT_NAME_QUERIES |
+                                     ASSENT_PREFER_SNAPSHOTS | ASSENT_COMMON_DIGESTS;
     if (model.flags & ~kKnownFlags)
         return "'flags' contains a flag that this version of libassent does not support";
     model.address = value_or_default(model.address, "/run/assent/assentd.sock");
@@ -184,7 +186,7 @@ cs_error_t call_simple_request(assent_handle_t handle, pb::Request (*request)(),
 }
 
 bool is_valid_read_level(assent_read_level_t level) {
-    return level >= ASSENT_READ_MASTER && level <= ASSENT_READ_BARRIER;
+    return level >= ASSENT_READ_MASTER && level <= ASSENT_READ_NEAREST;
 }
 
 bool is_valid_write_id(const assent_write_id_t* id) {
@@ -553,6 +555,42 @@ cs_error_t assent_longest_lease_set(assent_handle_t handle, uint64_t duration_ms
     return with_handle(handle, [&](Handle& self) {
         return self.with_application(
             [&](ApplicationRole& role) { return role.set_longest_lease(duration_ms); });
+    });
+}
+
+cs_error_t assent_query_caller_get(assent_handle_t handle, uint64_t query,
+                                   assent_caller_t* caller) {
+    if (!caller) return invalid_argument("'caller' is NULL");
+    return with_handle(handle, [&](Handle& self) {
+        return self.with_application(
+            [&](ApplicationRole& role) { return role.get_query_caller(query, *caller); });
+    });
+}
+
+cs_error_t assent_query_park(assent_handle_t handle, uint64_t query) {
+    return with_handle(handle, [&](Handle& self) {
+        return self.with_application([&](ApplicationRole& role) { return role.park_query(query); });
+    });
+}
+
+cs_error_t assent_query_begin(assent_handle_t handle, uint64_t query) {
+    return with_handle(handle, [&](Handle& self) {
+        if (query)
+            return self.with_application(
+                [&](ApplicationRole& role) { return role.begin_query(query); });
+        self.progress().set_query(0);
+        return CS_OK;
+    });
+}
+
+cs_error_t assent_report_set(assent_handle_t handle, const assent_report_t* report) {
+    if (!report || report->size != sizeof *report || (report->method_count && !report->methods))
+        return invalid_argument("'report' or its methods are NULL, or its size is wrong");
+    for (size_t i = 0; i < report->method_count; ++i)
+        if (!report->methods[i].name) return invalid_argument("the name of a method is NULL");
+    return with_handle(handle, [&](Handle& self) {
+        return self.with_application(
+            [&](ApplicationRole& role) { return role.send_report(*report); });
     });
 }
 

@@ -222,6 +222,8 @@ void Handle::finalize() {
 // handle's settings.
 void Handle::set_write_options(pb::Request& request) const {
     request.set_stamp(request.has_write() && (model_.flags & ASSENT_STAMP_WRITES));
+    if ((model_.flags & ASSENT_NAME_CALLER) && (request.has_write() || request.has_read()))
+        request.mutable_caller();
     request.set_may_use_disk_reserve(request.has_write() && may_use_disk_reserve_);
     request.set_ordered(request.has_write() && request.sequence() == 0);
 }

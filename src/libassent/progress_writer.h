@@ -43,6 +43,11 @@ class ProgressWriter {
         page_->index = index;
         ::memccpy(page_->name, name, 0, sizeof page_->name);
     }
+    // Records the daemon's ID of the query that is running, or 0 after the query.
+    void set_query(uint64_t id) {
+        const std::lock_guard lock(mutex_);
+        if (page_) page_->query = id;
+    }
     // Records that the application is no longer processing any write up to `index`.
     void finish_write(uint64_t index) {
         const std::lock_guard lock(mutex_);

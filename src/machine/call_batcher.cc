@@ -31,6 +31,32 @@ CallBatcher::CallBatcher(const Options& options, std::mutex& mutex,
     }
 }
 
+void CallBatcher::resolve_method(PendingCall& call) const {
+    if (call.kind != ASSENT_METHOD_UNSPECIFIED) return;
+    const auto found = methods_.find(call.call.method());
+    if (found == methods_.end()) return;
+    const bool is_query = found->second.kind() == ASSENT_METHOD_QUERY;
+    call.kind = is_query ? ASSENT_METHOD_QUERY : ASSENT_METHOD_COMMAND;
+    call.flags = found->second.flags();
+}
+
+assent_cluster_id_t CallBatcher::read_cluster() const {
+    assent_state_t state{};
+    state.size = sizeof state;
+    (void)assent_state_get(options_.handle, &state);
+    return state.cluster;
+}
+
+// A restored group may never reach the index.
+uint64_t CallBatcher::find_own_index() {
+    if (!own_index_) return 0;
+    const assent_cluster_id_t cluster = read_cluster();
+    const bool is_known = cluster.high || cluster.low;
+    if (is_known && (cluster.high != own_cluster_.high || cluster.low != own_cluster_.low))
+        own_index_ = 0;
+    return own_index_;
+}
+
 // ---- Sending
 
 CallBatcher::Lane& CallBatcher::select_lane(const PendingCall& call) {
@@ -95,12 +121,8 @@ void CallBatcher::encode_batch(const Lane& lane) {
     const auto encode = [&](auto& request, bool has_calls) {
         request.set_format(kFormat);
         request.set_client(options_.client);
-        for (size_t i = 0; has_calls && i < lane.sent.size(); ++i) {
-            pb::MachineCall& encoded = *request.add_calls();
-            encoded.set_method(lane.sent[i]->method);
-            encoded.set_arguments(lane.sent[i]->arguments);
-            if (lane.sent[i]->since > 1) encoded.set_since(lane.sent[i]->since);
-        }
+        for (size_t i = 0; has_calls && i < lane.sent.size(); ++i)
+            *request.add_calls() = lane.sent[i]->call;
         request.SerializeToString(&encoded_request_);
     };
     if (lane.type != kCommands) {
@@ -124,10 +146,12 @@ void CallBatcher::submit(Lane& lane, assent_read_level_t level, uint32_t timeout
     // handle is invalid, the request below reports that.
     if (lane.type == kCommands)
         (void)assent_disk_reserve_set(options_.handle, lane.sent.front()->may_use_disk_reserve());
+    const uint64_t index = lane.type == kLocalQueries ? find_own_index() : 0;
+    if (index) level = ASSENT_READ_APPLIED_AFTER;
     const cs_error_t error =
         lane.type == kCommands && !lane.confirmed_index
             ? assent_write(options_.handle, data, size, timeout_ms, on_reply, &lane)
-            : assent_read(options_.handle, level, 0, data, size, timeout_ms, on_reply, &lane);
+            : assent_read(options_.handle, level, index, data, size, timeout_ms, on_reply, &lane);
     if (error == CS_OK) return;
     fail_batch(lane, error == CS_ERR_TOO_BIG ? ASSENT_CALL_INVALID : ASSENT_CALL_NOT_DONE,
                assent_error_detail());
@@ -139,7 +163,10 @@ void CallBatcher::on_reply(assent_handle_t, const assent_reply_t* reply, void* u
     Lane& lane = *static_cast<Lane*>(user);
     CallBatcher& self = *lane.owner;
     const std::lock_guard lock(self.mutex_);
-    if (reply->outcome == ASSENT_CONFIRMED) lane.confirmed_index = reply->index;
+    if (reply->outcome == ASSENT_CONFIRMED) {
+        self.own_index_ = lane.confirmed_index = reply->index;
+        self.own_cluster_ = self.read_cluster();
+    }
     lane.last_failure = reply->error == CS_OK ? "" : reply->reason;
     if (reply->error != CS_OK) {
         self.handle_failure(lane, *reply);
@@ -195,7 +222,7 @@ void CallBatcher::handle_methods(Lane& lane) {
         } else {
             fail_call(call, ASSENT_CALL_INVALID,
                       fmt::format("the application has no method '{}'; its methods are: {}. {}",
-                                  call->method, fmt::join(names, ", "), kUpgradeHint));
+                                  call->call.method(), fmt::join(names, ", "), kUpgradeHint));
         }
     }
 }

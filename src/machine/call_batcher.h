@@ -27,9 +27,7 @@ namespace assent::machine {
 struct PendingCall {
     assent_method_kind_t kind = ASSENT_METHOD_COMMAND;
     assent_read_level_t level = ASSENT_READ_MASTER;
-    std::string method;
-    std::string arguments;
-    uint32_t since = 0;
+    pb::MachineCall call;
     uint32_t flags = 0;
     // If this is set, the call is a join or a leave, and is sent as this write.
     std::unique_ptr<pb::MachineWrite> control;
@@ -44,7 +42,10 @@ struct PendingCall {
     // The daemon's code for a request that failed, or 0.
     int daemon_code = 0;
 
-    size_t size() const { return method.size() + arguments.size(); }
+    size_t size() const {
+        return call.method().size() + call.arguments().size() + call.idempotency_key().size() +
+               call.on_behalf_of().size();
+    }
     bool may_use_disk_reserve() const { return flags & ASSENT_METHOD_USE_DISK_RESERVE; }
 };
 using CallPtr = std::shared_ptr<PendingCall>;
@@ -72,16 +73,11 @@ class CallBatcher {
     void send();
     // Makes later commands conditional on the client's membership.
     void mark_joined() { has_joined_ = true; }
-    // Fills in the kind and the flags of an assent_call_t or a PendingCall whose kind is
-    // unspecified, provided that a replica has described its method.
-    template <typename Call> void resolve_method(Call& call) const {
-        if (call.kind != ASSENT_METHOD_UNSPECIFIED) return;
-        const auto found = methods_.find(call.method);
-        if (found == methods_.end()) return;
-        const bool is_query = found->second.kind() == ASSENT_METHOD_QUERY;
-        call.kind = is_query ? ASSENT_METHOD_QUERY : ASSENT_METHOD_COMMAND;
-        call.flags = found->second.flags();
-    }
+    // Fills in the kind and the flags of a call whose kind is unspecified, provided that a replica
+    // has described its method.
+    void resolve_method(PendingCall& call) const;
+    // Returns the index that a local query must see, which is that of the client's last command.
+    uint64_t find_own_index();
 
   private:
     // The calls in the lane `kLookup` wait for the kinds of the methods.
@@ -102,6 +98,7 @@ class CallBatcher {
         bool can_send() const { return sent.empty() && !queued.empty(); }
     };
 
+    assent_cluster_id_t read_cluster() const;
     Lane& select_lane(const PendingCall& call);
     // Moves the calls for the next request to `lane.sent`, and fails those that have expired.
     void take_batch(Lane& lane, lib::Time now);
@@ -126,6 +123,9 @@ class CallBatcher {
     std::array<Lane, kLaneCount> lanes_;
     std::map<std::string, pb::MachineMethod, std::less<>> methods_;
     bool has_joined_ = false;
+    // The index of the client's last confirmed write, and the cluster in which it is valid.
+    uint64_t own_index_ = 0;
+    assent_cluster_id_t own_cluster_{};
     // A request takes no further calls beyond this size. The limit shrinks if the daemon's
     // max_write_bytes turns out to be lower.
     size_t max_batch_bytes_ = 256 << 10;

@@ -20,8 +20,6 @@ namespace assent::machine {
 
 namespace {
 
-constexpr std::string_view kMagic = "ASSENTCP";
-constexpr size_t kChecksumBytes = 8;
 constexpr size_t kBlockBytes = 128 << 10;
 constexpr const char* kCheckpointName = "checkpoint";
 constexpr const char* kStagedName = "checkpoint.new";
@@ -96,7 +94,7 @@ void create_directories_durably(const std::filesystem::path& path) {
 uint64_t write_checkpoint(int fd, const pb::CheckpointHeader& header,
                           const BodyWriter& write_body) {
     BlockWriter writer(fd);
-    writer.append(kMagic);
+    writer.append(kCheckpointMagic);
     writer.append(frame_message(header));
     write_body([&writer](std::string_view bytes) { writer.append(bytes); });
     return writer.finish();
@@ -114,9 +112,7 @@ MappedCheckpoint::MappedCheckpoint(int fd) {
     if (mapping == MAP_FAILED) throw_file_error("map", "the saved state");
     mapping_ = mapping;
     body_ = {static_cast<const char*>(mapping_), size_ - kChecksumBytes};
-    const bool has_magic = body_.starts_with(kMagic);
-    body_.remove_prefix(kMagic.size());
-    if (!has_magic || !take_message(body_, header_)) damage_ = "its header is invalid";
+    if (!take_checkpoint_header(body_, header_)) damage_ = "its header is invalid";
 }
 
 MappedCheckpoint::~MappedCheckpoint() {
@@ -125,7 +121,7 @@ MappedCheckpoint::~MappedCheckpoint() {
 
 // The file is read instead of mapped, because an unreadable sector would raise SIGBUS in a mapping.
 std::string MappedCheckpoint::verify_checksum(int fd) const {
-    if (size_ < kMagic.size() + kChecksumBytes) return "it is truncated";
+    if (size_ < kCheckpointMagic.size() + kChecksumBytes) return "it is truncated";
     const size_t covered_bytes = size_ - kChecksumBytes;
     std::string block(kBlockBytes, '\0');
     StreamHash hash;
@@ -194,6 +190,15 @@ void CheckpointDirectory::commit() const { rename_durably(kStagedName, kCheckpoi
 std::string CheckpointDirectory::keep_staged_as_refused() const {
     rename_durably(kStagedName, kRefusedName);
     return fmt::format("{}/{}", path_, kRefusedName);
+}
+
+// Some file systems lack O_TMPFILE.
+Fd CheckpointDirectory::open_unnamed_file() const {
+    constexpr const char* kName = "capture";
+    Fd file(::openat(fd_.get(), kName, O_RDWR | O_CREAT | O_TRUNC | O_CLOEXEC, 0600));
+    if (!file) throw_file_error("create a file in", path_);
+    ::unlinkat(fd_.get(), kName, 0);
+    return file;
 }
 
 void CheckpointDirectory::discard_staged() const { ::unlinkat(fd_.get(), kStagedName, 0); }

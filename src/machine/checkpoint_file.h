@@ -63,6 +63,8 @@ class CheckpointDirectory {
     void commit() const;
     // Gives the file that stage() wrote a name that is never loaded, and returns its new path.
     std::string keep_staged_as_refused() const;
+    // Creates an empty file that disappears when its descriptor is closed.
+    Fd open_unnamed_file() const;
     // Removes the temporary file, if it exists.
     void discard_staged() const;
     // Renames the checkpoint so that it is not loaded again, and returns its new path.

@@ -27,25 +27,19 @@ Checkpointer::Checkpointer(const assent_replica_options_t& options, assent_handl
                            StateMachine& machine, const Logger& logger)
     : group_(options.group), checkpoint_bytes_(options.checkpoint_bytes ? options.checkpoint_bytes
                                                                         : kDefaultCheckpointBytes),
-      handle_(handle), machine_(machine), logger_(logger), directory_(options.directory) {
-    load_checkpoint();
-}
+      handle_(handle), machine_(machine), logger_(logger), directory_(options.directory),
+      replay_check_(directory_.path(), load_checkpoint()) {}
 
-void Checkpointer::load_state(std::string_view bytes, uint64_t index) {
-    const std::string warning = machine_.load(bytes, index);
-    if (!warning.empty()) logger_.write(LOG_WARNING, "{}", warning);
-}
-
-void Checkpointer::load_checkpoint() {
+StateMachine& Checkpointer::load_checkpoint() {
     const Fd file = directory_.open_checkpoint();
-    if (!file) return;
+    if (!file) return machine_;
     const MappedCheckpoint checkpoint(file.get());
     if (!checkpoint.damage().empty()) {
         logger_.write(LOG_ERR,
                       "the checkpoint is damaged, because {}. It was renamed to {}, and the state "
                       "will be restored from the ledger or from another node",
                       checkpoint.damage(), directory_.quarantine());
-        return;
+        return machine_;
     }
     const pb::CheckpointHeader& header = checkpoint.header();
     if (header.group() != group_) {
@@ -57,9 +51,11 @@ void Checkpointer::load_checkpoint() {
     state_bytes_ = checkpoint.file_bytes();
     if (state_bytes_ >= kLargeStateBytes)
         logger_.write(LOG_INFO, "loading a checkpoint of {:.0f} MiB", to_mebibytes(state_bytes_));
-    load_state(checkpoint.body(), header.index());
+    machine_.load(checkpoint.body(), header.index());
     cluster_ = {header.cluster_high(), header.cluster_low()};
     durable_index_ = header.index();
+    has_checkpoint_ = true;
+    return machine_;
 }
 
 pb::CheckpointHeader Checkpointer::make_header(uint64_t index,
@@ -81,58 +77,83 @@ void Checkpointer::start_job(Job& job, uint64_t index, int fd, const ForkedJob::
 }
 
 void Checkpointer::tick(lib::Time now) {
+    replay_check_.record_results();
     if (now < next_tick_) return;
     if (const auto outcome = checkpoint_job_.take_outcome()) finish_checkpoint(*outcome, now);
-    // The following two calls fail if the daemon no longer needs the result, which is harmless.
+    // The following call fails if the daemon no longer needs the result, which is harmless.
     if (const auto outcome = snapshot_job_.take_outcome()) {
         const char* error = outcome->error.empty() ? nullptr : outcome->error.c_str();
         if (error) logger_.write(LOG_ERR, "cannot save a snapshot: {}", error);
         (void)assent_snapshot_saved(handle_, snapshot_token_, snapshot_job_.index, error);
     }
-    if (const auto outcome = digest_job_.take_outcome()) {
-        if (outcome->error.empty()) {
-            state_bytes_ = outcome->summary.bytes;
-            (void)assent_digest(handle_, digest_job_.index, outcome->summary.digest);
-        } else if (!std::exchange(has_logged_digest_failure_, true)) {
-            logger_.write(LOG_ERR, "cannot compute a digest, so a divergence may go unnoticed: {}",
-                          outcome->error);
-        }
-    }
+    if (const auto outcome = digest_job_.take_outcome()) finish_digest(*outcome, now);
+    tick_capture(now);
 
     if (is_checkpoint_due() && now >= retry_time_) start_checkpoint(now);
-    if (checkpoint_job_.process || snapshot_job_.process || digest_job_.process) {
+    if (is_digest_due() && now >= digest_pause_end_) start_digest_job(0);
+    if (checkpoint_job_.process || snapshot_job_.process || digest_job_.process ||
+        capture_job_.process) {
         next_tick_ = now + kJobPollInterval;
     } else {
-        next_tick_ = is_checkpoint_due() ? retry_time_ : lib::kNever;
+        next_tick_ = std::min({is_checkpoint_due() ? retry_time_ : lib::kNever,
+                               is_digest_due() ? digest_pause_end_ : lib::kNever, capture_.expiry});
     }
 }
 
 void Checkpointer::cancel_jobs() {
     checkpoint_job_.process.reset();
     digest_job_.process.reset();
+    capture_job_.process.reset();
     directory_.discard_staged();
     cancel_snapshot("the replica is stopping or replacing its state");
 }
 
 // ---- Checkpoints
 
-void Checkpointer::record_write(size_t bytes) {
+void Checkpointer::save_initial_state() {
+    // The initial state belongs to no cluster.
+    if (!std::exchange(has_checkpoint_, true)) save_synchronously({});
+}
+
+void Checkpointer::save_final_state() {
+    if (machine_.applied_index() <= durable_index_ || replay_check_.is_pending()) return;
+    if (state_bytes_ >= kLargeStateBytes)
+        logger_.write(LOG_INFO, "writing a checkpoint of about {:.0f} MiB before stopping",
+                      to_mebibytes(state_bytes_));
+    save_synchronously(cluster_);
+}
+
+void Checkpointer::save_synchronously(const assent_cluster_id_t& cluster) try {
+    directory_.stage(make_header(machine_.applied_index(), cluster),
+                     [this](const Sink& sink) { machine_.save(sink); });
+    directory_.commit();
+} catch (const std::exception& error) {
+    logger_.write(LOG_ERR,
+                  "cannot write a checkpoint: {}. No data is lost, but the next start replays more "
+                  "commands",
+                  error.what());
+}
+
+std::string Checkpointer::record_write(size_t bytes, bool is_own_write) {
     // The ledger stores about this much in addition to the data of a write.
     constexpr size_t kOverheadBytes = 96;
     unsaved_bytes_ += bytes + kOverheadBytes;
     pacer_.record_write(bytes + kOverheadBytes);
+    std::string difference = replay_check_.verify_write(is_own_write);
     if (is_checkpoint_due()) next_tick_ = std::min(next_tick_, retry_time_);
+    if (is_digest_due()) next_tick_ = std::min(next_tick_, digest_pause_end_);
+    return difference;
 }
 
 void Checkpointer::request_checkpoint(uint64_t index) {
-    requested_index_ = std::min(index, machine_.applied_index());
+    requested_index_ = std::max(requested_index_, std::min(index, machine_.applied_index()));
     if (is_checkpoint_due()) next_tick_ = std::min(next_tick_, retry_time_);
 }
 
 // A threshold that grows with the state limits checkpoints to a fixed share of the disk's work
 // (Ongaro's thesis, section 5.1.2).
 bool Checkpointer::is_checkpoint_due() const {
-    if (checkpoint_job_.process) return false;
+    if (checkpoint_job_.process || replay_check_.is_pending()) return false;
     return requested_index_ > durable_index_ ||
            unsaved_bytes_ >= std::max(checkpoint_bytes_, 2 * state_bytes_);
 }
@@ -190,12 +211,78 @@ void Checkpointer::save_refused_state() {
 
 // ---- Digests
 
+bool Checkpointer::is_digest_due() const {
+    return !digest_job_.process && !replay_check_.is_pending() &&
+           machine_.applied_index() > std::max(durable_index_, replay_check_.digest_index());
+}
+
+// A digest that the daemon has requested replaces one for the replay check, which it also serves.
 void Checkpointer::start_digest(uint64_t index) {
-    if (digest_job_.process || !machine_.has_group_version()) return;
-    start_job(digest_job_, index, STDERR_FILENO, [this] {
+    const bool is_busy = digest_job_.process && digest_job_.index;
+    if (is_busy || machine_.versions().digest_domain() || replay_check_.is_pending()) return;
+    start_digest_job(index);
+}
+
+void Checkpointer::start_digest_job(uint64_t requested_index) {
+    digest_mark_ = replay_check_.mark_position();
+    digest_start_ = lib::Clock::now();
+    start_job(digest_job_, requested_index, STDERR_FILENO, [this] {
         const StateMachine::Digest digest = machine_.compute_digest();
         return ForkedJob::Summary{digest.bytes, digest.value};
     });
+}
+
+// The pause limits the digests for the replay check to a small share of the CPU time.
+void Checkpointer::finish_digest(const ForkedJob::Outcome& outcome, lib::Time now) {
+    constexpr int kPausePerDigest = 50;
+    digest_pause_end_ = now + kPausePerDigest * (now - digest_start_);
+    if (outcome.error.empty()) {
+        state_bytes_ = outcome.summary.bytes;
+        digest_mark_.hash = outcome.summary.digest;
+        replay_check_.record_digest(digest_mark_);
+        // The call fails if the daemon no longer needs the result, which is harmless.
+        if (digest_job_.index) (void)assent_digest(handle_, digest_job_.index, digest_mark_.hash);
+    } else if (!std::exchange(has_logged_digest_failure_, true)) {
+        logger_.write(LOG_ERR, "cannot compute a digest, so a divergence may go unnoticed: {}",
+                      outcome.error);
+    }
+}
+
+// ---- Captures
+
+void Checkpointer::start_capture(uint64_t id) try {
+    constexpr std::chrono::minutes kLifetime{5};
+    capture_job_.process.reset();
+    capture_ = {id, directory_.open_unnamed_file(), 0, lib::Clock::now() + kLifetime};
+    const uint64_t index = machine_.applied_index();
+    start_job(capture_job_, index, capture_.file.get(), [this, index] {
+        return ForkedJob::Summary{
+            write_checkpoint(capture_.file.get(), make_header(index, cluster_),
+                             [this](const Sink& sink) { machine_.save(sink); })};
+    });
+} catch (const FatalError& error) {
+    logger_.write(LOG_ERR, "cannot capture the state: {}", error.what());
+}
+
+void Checkpointer::tick_capture(lib::Time now) {
+    if (const auto outcome = capture_job_.take_outcome()) {
+        capture_.bytes = outcome->summary.bytes;
+        if (!outcome->error.empty())
+            logger_.write(LOG_ERR, "cannot capture the state: {}", outcome->error);
+    }
+    if (now >= capture_.expiry) capture_ = {};
+}
+
+void Checkpointer::read_capture(const pb::MachineQuery::Captured& request,
+                                pb::MachineReply& reply) const {
+    constexpr uint64_t kMaxPartBytes = 512 << 10;
+    if (request.id() != capture_.id || request.offset() >= capture_.bytes) return;
+    std::string part(std::min(kMaxPartBytes, capture_.bytes - request.offset()), '\0');
+    if (::pread(capture_.file.get(), part.data(), part.size(), off_t(request.offset())) !=
+        ssize_t(part.size()))
+        return;
+    reply.set_captured(std::move(part));
+    reply.set_captured_bytes(capture_.bytes);
 }
 
 // ---- Snapshots
@@ -248,8 +335,10 @@ std::string Checkpointer::install_snapshot(int fd, uint64_t index,
     }
     // The old checkpoint is replaced only after the application has loaded the new state, so that a
     // snapshot which stops the replica does not also prevent its restart.
-    load_state(snapshot.body(), index);
+    machine_.load(snapshot.body(), index);
+    replay_check_.discard();
     directory_.commit();
+    has_checkpoint_ = true;
     cluster_ = cluster;
     durable_index_ = index;
     state_bytes_ = size;

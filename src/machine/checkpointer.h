@@ -13,6 +13,7 @@
 #include "machine/checkpoint_pacer.h"
 #include "machine/forked_job.h"
 #include "machine/logger.h"
+#include "machine/replay_check.h"
 #include "machine/state_machine.h"
 
 namespace assent::machine {
@@ -33,8 +34,16 @@ class Checkpointer {
 
     // Sets the cluster ID that later checkpoints record.
     void set_cluster(const assent_cluster_id_t& cluster) { cluster_ = cluster; }
-    // Counts an applied write of `bytes` towards the next checkpoint.
-    void record_write(size_t bytes);
+    // Writes a checkpoint of the initial state unless the directory has a checkpoint. A later
+    // program, whose default values may differ, then replays the commands from the same start.
+    void save_initial_state();
+    // Counts an applied write of `bytes` towards the next checkpoint. Returns the error message of
+    // ReplayCheck::verify_write(), or an empty string.
+    std::string record_write(size_t bytes, bool is_own_write);
+    // See ReplayCheck::is_pending().
+    bool is_replay_unverified() const { return replay_check_.is_pending(); }
+    // Writes a checkpoint in this process, for an orderly stop. Failures are logged.
+    void save_final_state();
     // Collects finished jobs and starts a checkpoint if one is due.
     void tick(lib::Time now);
     // Stops all jobs. This must precede finalizing the handle.
@@ -43,6 +52,11 @@ class Checkpointer {
     // Writes the state to a file that is never loaded, so that the operator can inspect a state
     // that has diverged. Does nothing if the checkpoint has the same state. Failures are logged.
     void save_refused_state();
+
+    // Saves the state under `id` for `assentctl machine diff`, and discards the previous capture.
+    void start_capture(uint64_t id);
+    // Stores a part of a captured state in `reply`, unless it is unknown or incomplete.
+    void read_capture(const pb::MachineQuery::Captured& request, pb::MachineReply& reply) const;
 
     // These functions handle the callbacks of assent_model_v1_data_t.
     void request_checkpoint(uint64_t index);
@@ -59,8 +73,23 @@ class Checkpointer {
         std::optional<ForkedJob::Outcome> take_outcome();
     };
 
-    void load_checkpoint();
-    void load_state(std::string_view bytes, uint64_t index);
+    struct Capture {
+        uint64_t id = 0;
+        Fd file{};
+        // The size of the file, or 0 while the job is running.
+        uint64_t bytes = 0;
+        lib::Time expiry = lib::kNever;
+    };
+
+    // Loads the checkpoint, if there is one, and returns `machine_`.
+    StateMachine& load_checkpoint();
+    // Replaces the checkpoint with the current state. Failures are logged.
+    void save_synchronously(const assent_cluster_id_t& cluster);
+    // Returns whether the writes since the last digest or checkpoint call for a digest.
+    bool is_digest_due() const;
+    void start_digest_job(uint64_t requested_index);
+    void finish_digest(const ForkedJob::Outcome& outcome, lib::Time now);
+    void tick_capture(lib::Time now);
     // Replaces the state with a snapshot. Returns why that was not possible, in which case nothing
     // has changed, or an empty string.
     std::string install_snapshot(int fd, uint64_t index, const assent_cluster_id_t& cluster);
@@ -89,10 +118,21 @@ class Checkpointer {
     uint64_t unsaved_bytes_ = 0;
     uint64_t bytes_being_saved_ = 0;
 
+    bool has_checkpoint_ = false;
+    // The initialization of this member loads the checkpoint into the members above.
+    ReplayCheck replay_check_;
+
     CheckpointPacer pacer_;
     Job checkpoint_job_;
     Job snapshot_job_;
+    // The index of this job is 0 if the daemon has not requested the digest.
     Job digest_job_;
+    ReplayCheck::Mark digest_mark_;
+    lib::Time digest_start_;
+    // No digest starts before this time unless the daemon requests it.
+    lib::Time digest_pause_end_;
+    Job capture_job_;
+    Capture capture_;
     uint64_t snapshot_token_ = 0;
     bool has_logged_digest_failure_ = false;
     lib::Time checkpoint_start_;

@@ -20,6 +20,8 @@ constexpr milliseconds kCancelledRetryDelay{5'000};
 // While a timer is set, the elapsed time is recorded in the ledger at least this often, because a
 // master that has restarted does not know how much time passed before its start.
 constexpr microseconds kMaxUnrecordedTime = std::chrono::seconds(30);
+// A replica's join can reach the master before the report of that replica's version does.
+constexpr milliseconds kUpgradeWriteDelay{250};
 
 }  // namespace
 
@@ -36,6 +38,7 @@ void Coordinator::set_role(bool is_master, uint64_t epoch) {
     own_fencing_number_ = 0;
     last_heard_.clear();
     last_contact_ = lib::Clock::now();
+    upgrade_write_time_ = last_contact_ + kUpgradeWriteDelay;
     if (is_master) keepalive_.not_before = lead_.not_before = timer_.not_before = last_contact_;
 }
 
@@ -44,9 +47,15 @@ void Coordinator::observe_write(const pb::MachineWrite& write, uint64_t epoch) {
     // A member that was removed and has joined again must get its full timeout.
     if (write.has_join()) last_heard_.erase(write.client());
     if (write.has_join() || write.has_leave()) report_longest_timeout();
+    if (write.has_program()) upgrade_write_time_ = last_write_time_ + kUpgradeWriteDelay;
     const bool has_won = write.has_lead() && write.client() == client_id_ &&
                          write.lead().epoch() == master_epoch_ && epoch == master_epoch_;
     if (has_won) own_fencing_number_ = machine_.fencing_number();
+}
+
+void Coordinator::handle_state_replaced() {
+    report_longest_timeout();
+    is_member_ = false;
 }
 
 void Coordinator::report_longest_timeout() {
@@ -67,6 +76,7 @@ lib::Time Coordinator::tick(lib::Time now) {
         pb::MachineWrite write;
         write.mutable_join()->set_replica(true);
         write.mutable_join()->set_timeout_ms(uint32_t(member_timeout_.count()));
+        *write.mutable_program() = machine_.versions().describe_program();
         submit_write(join_, std::move(write));
     }
     if (is_ready(keepalive_, now)) submit_keepalive(now);
@@ -162,6 +172,7 @@ void Coordinator::handle_keepalive_reply(const assent_reply_t& reply) {
 void Coordinator::run_master_duties(lib::Time now) {
     if (std::exchange(is_member_check_due_, false)) remove_silent_members();
     schedule_timer_write(now);
+    schedule_upgrade_write(now);
     if (!wants_fencing_number_) return;
     // A daemon that hangs cannot report the loss of mastership, so its silence ends the task too.
     const lib::Time contact_deadline = last_contact_ + member_timeout_;
@@ -186,6 +197,17 @@ void Coordinator::schedule_timer_write(lib::Time now) {
     if (now < due) {
         next_tick_ = std::min(next_tick_, due);
     } else if (is_ready(timer_, now)) {
+        submit_write(timer_, {});
+    }
+}
+
+// Any write switches the version, so this one matters only in an idle group.
+void Coordinator::schedule_upgrade_write(lib::Time now) {
+    if (!machine_.versions().is_upgrade_pending()) return;
+    if (now < upgrade_write_time_) {
+        next_tick_ = std::min(next_tick_, upgrade_write_time_);
+    } else if (is_ready(timer_, now)) {
+        upgrade_write_time_ = lib::kNever;
         submit_write(timer_, {});
     }
 }

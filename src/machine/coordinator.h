@@ -22,10 +22,13 @@ class Coordinator {
     Coordinator(const assent_replica_options_t& options, assent_handle_t handle,
                 const StateMachine& machine, const Logger& logger);
 
+    uint64_t client_id() const { return client_id_; }
     void set_attached(bool is_attached) { is_attached_ = is_attached; }
     void set_role(bool is_master, uint64_t epoch);
     // Restarts the master task with a new fencing number, because the group's history may be new.
     void handle_history_change() { own_fencing_number_ = 0; }
+    // Joins again, because a snapshot may lack this replica and the announcement of its program.
+    void handle_state_replaced();
     // Notes a write of `epoch` that the state machine has just applied.
     void observe_write(const pb::MachineWrite& write, uint64_t epoch);
     // Tells the daemon how long a member or a master task can outlast the group's last response.
@@ -67,6 +70,7 @@ class Coordinator {
 
     void run_master_duties(lib::Time now);
     void schedule_timer_write(lib::Time now);
+    void schedule_upgrade_write(lib::Time now);
     // See assent_lease_clock_get(3).
     std::chrono::microseconds read_lease_clock() const;
     void remove_silent_members();
@@ -92,6 +96,8 @@ class Coordinator {
     std::map<uint64_t, std::chrono::microseconds> last_heard_;
     // When the state machine last applied a write, and thereby advanced the clock of its timers.
     lib::Time last_write_time_;
+    // When the master writes so that the group can switch to a newer version.
+    lib::Time upgrade_write_time_ = lib::kNever;
     std::string logged_failure_;
     lib::Time next_tick_ = lib::kNever;
 

@@ -1,4 +1,4 @@
-// Length prefixes for the messages in a checkpoint.
+// The framing of a checkpoint. See doc/reference/machine-format.md.
 #pragma once
 
 #include <endian.h>
@@ -10,8 +10,12 @@
 #include <string_view>
 
 #include "machine/fatal_error.h"
+#include "proto/machine.pb.h"
 
 namespace assent::machine {
+
+constexpr std::string_view kCheckpointMagic = "ASSENTCP";
+constexpr size_t kChecksumBytes = 8;
 
 // Returns `value` as 8 little-endian bytes.
 inline std::string encode_u64(uint64_t value) {
@@ -44,6 +48,13 @@ inline bool take_message(std::string_view& bytes, google::protobuf::MessageLite&
     const bool is_valid = message.ParseFromArray(bytes.data(), int(length));
     bytes.remove_prefix(length);
     return is_valid;
+}
+
+// Like take_message(), for the magic number and the header with which a checkpoint starts.
+inline bool take_checkpoint_header(std::string_view& bytes, pb::CheckpointHeader& header) {
+    if (!bytes.starts_with(kCheckpointMagic)) return false;
+    bytes.remove_prefix(kCheckpointMagic.size());
+    return take_message(bytes, header);
 }
 
 }  // namespace assent::machine

@@ -5,7 +5,9 @@
 #include <cstring>
 
 #include "libassent/errors.h"
+#include "machine/backup_loader.h"
 #include "machine/framing.h"
+#include "machine/hash.h"
 #include "machine/machine_client.h"
 #include "machine/protocol.h"
 #include "machine/replica.h"
@@ -71,6 +73,8 @@ void require_call(const assent_call_t* call) {
     require_argument(uint32_t(call->kind) <= ASSENT_METHOD_QUERY, "the call's kind is invalid");
     require_argument(uint32_t(call->level) <= ASSENT_READ_LOCAL, "the call's level is invalid");
     require_argument(!(call->flags & ~kKnownMethodFlags), "the call has an unknown flag");
+    require_argument(!call->idempotency_key || *call->idempotency_key,
+                     "the idempotency key is empty");
 }
 
 void require_member_timeout(uint32_t timeout_ms) {
@@ -98,12 +102,9 @@ pb::MachineWrite make_step_write(const assent_step_t& step) {
     if (step.event == ASSENT_CLIENT_JOINED || step.event == ASSENT_NODE_JOINED)
         write.mutable_join()->set_replica(step.event == ASSENT_NODE_JOINED);
     if (step.event == ASSENT_CLIENT_LEFT || step.event == ASSENT_NODE_LEFT) write.mutable_leave();
-    if (step.call) {
-        pb::MachineCall& call = *write.add_calls();
-        call.set_method(step.call->method);
-        call.set_since(step.call->since);
-        call.set_arguments(std::string(view_bytes(step.call->arguments, step.call->length)));
-    }
+    if (step.call) *write.add_calls() = encode_call(*step.call);
+    if (step.announced)
+        *write.mutable_program() = step.announced->state.versions().describe_program();
     return write;
 }
 
@@ -118,16 +119,15 @@ bool is_query(const StateMachine& machine, const assent_call_t& call) {
 
 pb::MachineResult run_step(assent_machine& machine, const assent_step_t& step) {
     pb::MachineResult result;
+    const Sender sender{step.principal ? step.principal : "", true};
     if (step.call && is_query(machine.state, *step.call)) {
-        machine.state.run_query(step.call->method,
-                                view_bytes(step.call->arguments, step.call->length), step.client,
-                                result);
+        machine.state.run_query(encode_call(*step.call), step.client, sender, result);
         return result;
     }
     const pb::MachineWrite write = make_step_write(step);
     // With this elapsed time, the clock of the timers equals the simulated wall clock.
-    const WriteStamp stamp{step.index,   1,           step.time_us, step.seed, step.node,
-                           step.version, step.time_us};
+    const WriteStamp stamp{step.index,   1, step.time_us, step.seed, step.node, step.version,
+                           step.time_us, 0, {},           sender};
     if (const std::optional<std::string> reason = machine.state.validate(write, stamp)) {
         const CallRejection rejection = parse_rejection(*reason).value();
         set_failure(result, rejection.status, rejection.message);
@@ -172,6 +172,21 @@ cs_error_t assent_timer_cancel(const assent_context_t* context, const char* name
     return catch_exceptions([] { return set_error(CS_ERR_NOT_EXIST, "no timer has this name"); });
 }
 
+// A lack of memory only delays the watch until its next periodic run.
+void assent_topic_depend(const assent_context_t* context, const char* topic, size_t length) {
+    (void)run_api_call([&] {
+        if (Topics* topics = static_cast<const CallContext*>(context)->dependencies)
+            topics->push_back(hash_bytes({topic, length}));
+    });
+}
+
+void assent_topic_notify(const assent_context_t* context, const char* topic, size_t length) {
+    (void)run_api_call([&] {
+        if (StateMachine* machine = static_cast<const CallContext*>(context)->machine)
+            machine->notify_topic(hash_bytes({topic, length}));
+    });
+}
+
 // ---- Replicas
 
 cs_error_t assent_replica_open(const assent_replica_options_t* options,
@@ -184,7 +199,8 @@ cs_error_t assent_replica_open(const assent_replica_options_t* options,
         require_argument(options->group && *options->group, "a replica needs the name of a group");
         require_argument(options->directory && *options->directory,
                          "a replica needs a directory for its checkpoint");
-        require_argument(!(options->flags & ~uint32_t(ASSENT_DELEGATE_LEASE)),
+        require_argument(!(options->flags &
+                           ~(uint32_t(ASSENT_DELEGATE_LEASE) | ASSENT_SIGNAL_READINESS)),
                          "'flags' contains a flag that a replica does not support");
         require_member_timeout(options->member_timeout_ms);
         *replica = new assent_replica(*options, *type, object);
@@ -252,6 +268,27 @@ cs_error_t assent_client_dispatch(assent_client_t* client, int timeout_ms) {
     });
 }
 
+cs_error_t assent_client_watch(assent_client_t* client, const assent_call_t* call,
+                               assent_result_fn_t changed, void* user, uint64_t* watch) {
+    return run_api_call([&] {
+        require_pointers(client, watch);
+        require_call(call);
+        *watch = client->watch(*call, changed, user);
+    });
+}
+
+cs_error_t assent_client_watch_wait(assent_client_t* client, uint64_t watch, int timeout_ms,
+                                    assent_result_fn_t done, void* user) {
+    return run_api_call([&] {
+        require_pointers(client, done);
+        client->wait_for_change(watch, compute_deadline(timeout_ms), done, user);
+    });
+}
+
+void assent_client_unwatch(assent_client_t* client, uint64_t watch) {
+    (void)run_api_call([&] { client->unwatch(watch); });
+}
+
 cs_error_t assent_client_join(assent_client_t* client, uint32_t timeout_ms, assent_result_fn_t done,
                               void* user) {
     return run_api_call([&] {
@@ -294,7 +331,8 @@ cs_error_t assent_machine_get_next_timer(assent_machine_t* machine, uint64_t* du
         require_pointers(machine, due_us, method);
         const Timer* timer = machine->state.first_timer();
         if (!timer) throw FatalError("no timer is set", CS_ERR_NOT_EXIST);
-        *due_us = timer->due_us;
+        const pb::MachineClock& clock = machine->state.clock();
+        *due_us = timer->due_us - clock.timer_us() + clock.elapsed_us();
         *method = machine->state.method_name(timer->method).c_str();
     });
 }
@@ -324,6 +362,24 @@ cs_error_t assent_machine_load(assent_machine_t* machine, const void* data, size
         if (length < sizeof(uint64_t)) throw FatalError("the saved state is truncated");
         const std::string_view bytes = view_bytes(data, length);
         machine->state.load(bytes.substr(sizeof(uint64_t)), decode_u64(bytes.data()));
+    });
+}
+
+cs_error_t assent_machine_load_backup(assent_machine_t* machine, const char* path,
+                                      const char* group) {
+    return run_api_call([&] {
+        require_pointers(machine, path);
+        load_backup(path, group ? group : "", machine->state);
+        machine->state.adopt_test_clock();
+    });
+}
+
+cs_error_t assent_machine_get_position(assent_machine_t* machine,
+                                       assent_machine_position_t* position) {
+    return run_api_call([&] {
+        require_pointers(machine, position);
+        const StateMachine& state = machine->state;
+        *position = {state.versions().group_version(), state.applied_index(), state.time_us()};
     });
 }
 

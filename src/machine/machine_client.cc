@@ -18,7 +18,34 @@ void deliver_result(const PendingCall& call, assent_result_fn_t done, void* user
     done(&result, user);
 }
 
+void deliver_change(const ClientWatches::Change& change, assent_result_fn_t done, void* user) {
+    assent_result_t result = view_result(change.result, change.index);
+    if (change.daemon_code) result.exit_code = change.daemon_code;
+    result.watch = change.watch;
+    result.flags = change.flags;
+    done(&result, user);
+}
+
+CallPtr make_call(const assent_call_t& call) {
+    auto pending = std::make_shared<PendingCall>();
+    pending->kind = call.kind;
+    pending->level = call.level;
+    pending->flags = call.flags;
+    pending->call = encode_call(call);
+    return pending;
+}
+
 }  // namespace
+
+pb::MachineCall encode_call(const assent_call_t& call) {
+    pb::MachineCall encoded;
+    encoded.set_method(call.method);
+    encoded.set_arguments(std::string(view_bytes(call.arguments, call.length)));
+    if (call.version > 1) encoded.set_version(call.version);
+    if (call.idempotency_key) encoded.set_idempotency_key(call.idempotency_key);
+    if (call.on_behalf_of) encoded.set_on_behalf_of(call.on_behalf_of);
+    return encoded;
+}
 
 MachineClient::MachineClient(const assent_client_options_t& options, Replica* replica)
     : replica_(replica), group_(options.group ? options.group : replica->group()),
@@ -29,7 +56,8 @@ MachineClient::MachineClient(const assent_client_options_t& options, Replica* re
       timeout_(options.timeout_ms ? options.timeout_ms : kDefaultCallTimeoutMs),
       handle_(make_model(), nullptr),
       batcher_({handle_.get(), id_, options.fencing_number, timeout_ / 10}, mutex_,
-               [this](CallPtr call) { handle_finished(std::move(call)); }) {}
+               [this](CallPtr call) { handle_finished(std::move(call)); }),
+      watches_(handle_.get(), id_, mutex_) {}
 
 MachineClient::~MachineClient() {
     if (!keepalive_thread_) return;
@@ -52,33 +80,25 @@ assent_model_v1_data_t MachineClient::make_model() const {
     model.address = address_.c_str();
     model.key = key_.c_str();
     model.timeout_ms = uint32_t(timeout_.count());
+    model.max_outstanding = 4'096;
     return model;
 }
 
 // ---- Calls
 
-assent_call_t MachineClient::resolve_method(assent_call_t call) {
-    if (call.kind != ASSENT_METHOD_UNSPECIFIED) return call;
-    const Lock lock(mutex_);
-    batcher_.resolve_method(call);
-    return call;
-}
-
-std::optional<uint64_t> MachineClient::try_local_query(const assent_call_t& call,
-                                                       pb::MachineResult& result) {
-    if (!replica_ || call.kind != ASSENT_METHOD_QUERY) return std::nullopt;
-    return replica_->try_query(call, id_, result);
-}
-
-CallPtr MachineClient::make_call(const assent_call_t& call) const {
-    auto pending = std::make_shared<PendingCall>();
-    pending->kind = call.kind;
-    pending->level = call.level;
-    pending->since = call.since;
-    pending->flags = call.flags;
-    pending->method = call.method;
-    pending->arguments = view_bytes(call.arguments, call.length);
-    return pending;
+bool MachineClient::try_local_query(PendingCall& call) {
+    const bool is_local = replica_ && call.level == ASSENT_READ_LOCAL;
+    uint64_t min_index = 0;
+    if (call.kind == ASSENT_METHOD_UNSPECIFIED || is_local) {
+        const Lock lock(mutex_);
+        batcher_.resolve_method(call);
+        if (is_local) min_index = batcher_.find_own_index();
+    }
+    if (!replica_ || call.kind != ASSENT_METHOD_QUERY) return false;
+    const std::optional<uint64_t> index =
+        replica_->try_query(call.call, call.level, min_index, id_, call.result);
+    call.index = index.value_or(0);
+    return index.has_value();
 }
 
 void MachineClient::enqueue(CallPtr call) {
@@ -91,22 +111,19 @@ void MachineClient::handle_finished(CallPtr call) {
     if (call->done) finished_calls_.push_back(std::move(call));
 }
 
-void MachineClient::start_call(const assent_call_t& unresolved_call, assent_result_fn_t done,
-                               void* user) {
+void MachineClient::start_call(const assent_call_t& call, assent_result_fn_t done, void* user) {
     require_outside_callback();
-    const assent_call_t call = resolve_method(unresolved_call);
     CallPtr pending = make_call(call);
     pending->done = done;
     pending->user = user;
-    const std::optional<uint64_t> index = try_local_query(call, pending->result);
+    const bool has_result = try_local_query(*pending);
 
     const Lock lock(mutex_);
     if (outstanding_calls_ >= kMaxOutstandingCalls || outstanding_bytes_ >= kMaxOutstandingBytes)
         throw FatalError("too many calls are outstanding; dispatch the client and try again",
                          CS_ERR_TRY_AGAIN);
     const size_t size = pending->size();
-    if (index) {
-        pending->index = *index;
+    if (has_result) {
         handle_finished(std::move(pending));
     } else {
         enqueue(std::move(pending));
@@ -116,17 +133,10 @@ void MachineClient::start_call(const assent_call_t& unresolved_call, assent_resu
     announce_changes();
 }
 
-void MachineClient::call_and_wait(const assent_call_t& unresolved_call, assent_result_fn_t done,
-                                  void* user) {
+void MachineClient::call_and_wait(const assent_call_t& call, assent_result_fn_t done, void* user) {
     require_outside_callback();
-    const assent_call_t call = resolve_method(unresolved_call);
-    pb::MachineResult local_result;
-    if (const std::optional<uint64_t> index = try_local_query(call, local_result)) {
-        const assent_result_t result = view_result(local_result, *index);
-        return done(&result, user);
-    }
     const CallPtr pending = make_call(call);
-    complete_call(pending);
+    if (!try_local_query(*pending)) complete_call(pending);
     deliver_result(*pending, done, user);
 }
 
@@ -153,6 +163,54 @@ void MachineClient::complete_call(const CallPtr& call) {
     wait(lock, lib::kNever, [&call] { return call->is_finished; });
 }
 
+// ---- Watches
+
+uint64_t MachineClient::watch(const assent_call_t& call, assent_result_fn_t changed, void* user) {
+    require_outside_callback();
+    const Lock lock(mutex_);
+    const uint64_t id = watches_.add(encode_call(call), changed, user);
+    announce_changes();
+    return id;
+}
+
+void MachineClient::wait_for_change(uint64_t watch, lib::Time until, assent_result_fn_t done,
+                                    void* user) {
+    require_outside_callback();
+    Lock lock(mutex_);
+    watches_.request_change(watch);
+    wait(lock, until, [&] { return watches_.has_change(watch) || !watches_.is_active(watch); });
+    if (!watches_.is_active(watch)) throw FatalError("the watch has ended", CS_ERR_NOT_EXIST);
+    const std::optional<ClientWatches::Change> change = watches_.take_change(watch);
+    if (!change) {
+        const std::string outage = watches_.describe_outage(watch);
+        throw FatalError("the query had no new result in time" +
+                             (outage.empty() ? "" : ": " + outage),
+                         CS_ERR_TIMEOUT);
+    }
+    lock.unlock();
+    deliver_change(*change, done, user);
+}
+
+void MachineClient::unwatch(uint64_t watch) {
+    const Lock lock(mutex_);
+    watches_.remove(watch);
+    announce_changes();
+}
+
+// Watches that become due during these callbacks are left for the next dispatch.
+void MachineClient::deliver_changes(Lock& lock) {
+    std::deque<uint64_t>& due = watches_.due_callbacks();
+    for (size_t count = due.size(); count > 0; --count) {
+        const std::optional<ClientWatches::Change> change = watches_.take_change(due.front());
+        due.pop_front();
+        if (!change) continue;
+        lock.unlock();
+        deliver_change(*change, change->callback, change->user);
+        lock.lock();
+        watches_.request_change(change->watch);
+    }
+}
+
 // ---- Waiting and dispatching
 
 template <typename Predicate>
@@ -174,8 +232,12 @@ void MachineClient::wait(Lock& lock, lib::Time until, Predicate is_done) {
         } else {
             changed_.wait_until(lock, until);
         }
-        if (until != lib::kNever && lib::Clock::now() >= until) return;
+        if (until != lib::kNever && lib::Clock::now() >= until) break;
     }
+    if (!replica_ || !replica_->needs_this_thread()) return;
+    lock.unlock();
+    replica_->wake_for_callbacks();
+    lock.lock();
 }
 
 void MachineClient::poll(Lock& lock, lib::Time until) {
@@ -201,7 +263,8 @@ void MachineClient::announce_changes() {
     if (is_polling_) poller_wakeup_.signal();
     // A dispatch updates the descriptor once, when it ends.
     if (reactor_ && !is_dispatching_)
-        reactor_->set_readable(!finished_calls_.empty() || batcher_.can_send());
+        reactor_->set_readable(!finished_calls_.empty() || !watches_.due_callbacks().empty() ||
+                               batcher_.can_send());
 }
 
 void MachineClient::dispatch(lib::Time until) {
@@ -220,7 +283,8 @@ void MachineClient::dispatch(lib::Time until) {
     is_dispatching_ = true;
 
     const auto has_nothing_to_await = [this] {
-        return !finished_calls_.empty() || outstanding_calls_ == 0;
+        return !finished_calls_.empty() || !watches_.due_callbacks().empty() ||
+               (outstanding_calls_ == 0 && !watches_.has_callbacks());
     };
     if (!has_nothing_to_await()) {
         wait(lock, until, has_nothing_to_await);
@@ -237,6 +301,7 @@ void MachineClient::dispatch(lib::Time until) {
         deliver_result(*call, call->done, call->user);
         lock.lock();
     }
+    deliver_changes(lock);
     // Sending only now lets the calls that the callbacks have started share one request.
     batcher_.send();
 }

@@ -13,11 +13,15 @@
 
 #include "base/event_fd.h"
 #include "machine/call_batcher.h"
+#include "machine/client_watches.h"
 #include "machine/keepalive_thread.h"
 #include "machine/owned_handle.h"
 #include "machine/replica.h"
 
 namespace assent::machine {
+
+// Returns the message for `call`, whose pointers must be valid.
+pb::MachineCall encode_call(const assent_call_t& call);
 
 class MachineClient {
   public:
@@ -31,16 +35,17 @@ class MachineClient {
     void call_and_wait(const assent_call_t& call, assent_result_fn_t done, void* user);
     void dispatch(lib::Time until);
     void join(uint32_t timeout_ms, assent_result_fn_t done, void* user);
+    uint64_t watch(const assent_call_t& call, assent_result_fn_t changed, void* user);
+    void wait_for_change(uint64_t watch, lib::Time until, assent_result_fn_t done, void* user);
+    void unwatch(uint64_t watch);
 
   private:
     using Lock = std::unique_lock<std::mutex>;
 
     assent_model_v1_data_t make_model() const;
-    // Returns `call` with its kind and its flags filled in, if they are known.
-    assent_call_t resolve_method(assent_call_t call);
-    // Runs `call` on the replica in this process if that is possible. See Replica::try_query().
-    std::optional<uint64_t> try_local_query(const assent_call_t& call, pb::MachineResult& result);
-    CallPtr make_call(const assent_call_t& call) const;
+    // Fills in the kind and the flags of `call` if they are known, and runs a query on the replica
+    // in this process if that is possible. Returns whether the call has its result.
+    bool try_local_query(PendingCall& call);
     void enqueue(CallPtr call);
     void handle_finished(CallPtr call);
     // Sends `call` and waits until it is finished.
@@ -50,6 +55,7 @@ class MachineClient {
     template <typename Predicate> void wait(Lock& lock, lib::Time until, Predicate is_done);
     // Waits until `until` for I/O and performs it. No other thread may be polling.
     void poll(Lock& lock, lib::Time until);
+    void deliver_changes(Lock& lock);
     // Wakes the waiting threads and updates the descriptor, after calls have started or finished.
     void announce_changes();
 
@@ -64,6 +70,7 @@ class MachineClient {
     // Protects the members below.
     std::mutex mutex_;
     CallBatcher batcher_;
+    ClientWatches watches_;
     // The asynchronous calls whose results have not been delivered yet.
     std::deque<CallPtr> finished_calls_;
     // The number and size of the asynchronous calls, including those in `finished_calls_`.

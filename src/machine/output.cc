@@ -1,5 +1,7 @@
 #include "machine/output.h"
 
+#include <algorithm>
+
 #include "machine/fatal_error.h"
 #include "machine/protocol.h"
 
@@ -16,6 +18,14 @@ std::string truncate_text(const char* text, size_t max_bytes) {
     size_t end = std::min(whole.size(), max_bytes);
     while (end > 0 && end < whole.size() && (uint8_t(whole[end]) & 0xc0) == 0x80) --end;
     return std::string(whole.substr(0, end));
+}
+
+std::string make_printable(std::string_view text) {
+    constexpr size_t kMaxPrintedBytes = 80;
+    std::string printable(text.substr(0, kMaxPrintedBytes));
+    std::ranges::replace_if(
+        printable, [](char byte) { return byte < ' ' || byte > '~'; }, '?');
+    return printable;
 }
 
 void set_failure(pb::MachineResult& result, assent_call_status_t status, std::string message) {

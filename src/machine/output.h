@@ -17,6 +17,9 @@ using Sink = std::function<void(std::string_view bytes)>;
 // Returns at most `max_bytes` of `text`, ending at a UTF-8 character boundary.
 std::string truncate_text(const char* text, size_t max_bytes);
 
+// Returns a short text from a client in a form that is safe to show in a message.
+std::string make_printable(std::string_view text);
+
 // Replaces the contents of `result` with an error.
 void set_failure(pb::MachineResult& result, assent_call_status_t status, std::string message);
 

@@ -13,13 +13,22 @@
 namespace assent::machine {
 
 // The value of the `format` fields.
-constexpr uint32_t kFormat = 1;
+constexpr uint32_t kFormat = 2;
+// The oldest format of a saved state that can be restored.
+constexpr uint32_t kMinStateFormat = 1;
 // The maximum number of calls in one write or read. It bounds the time for which one request
 // occupies a replica.
 constexpr int kMaxCallsPerRequest = 256;
 // The maximum size of a MachineReply, which libassent imposes on all results.
 constexpr size_t kMaxReplyBytes = 1 << 20;
 constexpr size_t kMaxNameBytes = 64;
+constexpr size_t kMaxIdempotencyKeyBytes = 255;
+// The error name of a call that reuses an idempotency key with another method or other arguments.
+constexpr char kKeyReusedError[] = "IdempotencyKeyReused";
+// A replica answers a watch after this time even if its result has not changed.
+constexpr uint32_t kMaxWatchWaitMs = 10'000;
+// The timeout of a watch's read. It leaves time for a replica to restart after a crash.
+constexpr uint32_t kWatchReadTimeoutMs = 30'000;
 constexpr uint32_t kKnownMethodFlags = ASSENT_METHOD_USE_DISK_RESERVE;
 // The range and the default of the time after which the master removes a silent member.
 constexpr uint32_t kMinMemberTimeoutMs = 500;
@@ -39,6 +48,7 @@ constexpr int exit_code_of(assent_call_status_t status) {
         case ASSENT_CALL_REJECTED: return 109;
         case ASSENT_CALL_INVALID: return 65;
         case ASSENT_CALL_UNSUPPORTED: return 78;
+        case ASSENT_CALL_NOT_DONE: return 75;
         case ASSENT_CALL_UNKNOWN: return 112;
         default: return 1;
     }
@@ -46,7 +56,12 @@ constexpr int exit_code_of(assent_call_status_t status) {
 
 // Converts MachineResult.status. A status that no replica sends counts as ASSENT_CALL_FAILED.
 constexpr assent_call_status_t parse_status(uint32_t number) {
-    return number <= ASSENT_CALL_FENCED ? assent_call_status_t(number) : ASSENT_CALL_FAILED;
+    return number <= ASSENT_CALL_NOT_DONE ? assent_call_status_t(number) : ASSENT_CALL_FAILED;
+}
+
+// Returns whether a watch continues after a read has failed with this exit code of assentctl(8).
+constexpr bool is_temporary_failure(int code) {
+    return code == 69 || code == 75 || code == 106 || code == 114 || code == 124;
 }
 
 // A replica's reason for rejecting a write because of one of its calls. The reason travels as text,

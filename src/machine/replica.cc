@@ -3,6 +3,9 @@
 #include <poll.h>
 
 #include "base/failure.h"
+#include "base/service_manager.h"
+#include "base/users.h"
+#include "machine/hash.h"
 #include "machine/protocol.h"
 
 namespace assent::machine {
@@ -36,12 +39,12 @@ WriteStamp read_stamp(const assent_entry_t& entry) {
             entry.version,
             entry.elapsed_us,
             entry.fencing_number,
-            {entry.skipped_steps, entry.skipped_steps + entry.skipped_step_count}};
+            {entry.skipped_steps, entry.skipped_steps + entry.skipped_step_count},
+            {entry.caller.principal, entry.caller.is_privileged != 0}};
 }
 
-// A response fails with CS_ERR_NOT_EXIST if the request has been withdrawn, which is harmless.
-void require_response_sent(cs_error_t error) {
-    if (error != CS_ERR_NOT_EXIST) require_ok(error);
+uint64_t hash_history(const assent_cluster_id_t& history) {
+    return hash_number(history.high, history.low);
 }
 
 }  // namespace
@@ -57,14 +60,16 @@ void require_outside_callback() {
 Replica::Replica(const assent_replica_options_t& options, const assent_machine_type_t& type,
                  void* object)
     : group_(options.group), address_(options.address ? options.address : ""), object_(object),
-      on_mastership_(options.mastership), logger_(options, object),
+      on_mastership_(options.mastership), on_ready_(options.ready), on_changed_(options.changed),
+      logger_(options, object), own_sender_{make_user_principal(::geteuid()), true},
       machine_(type, object,
                [this](std::string_view source, const pb::MachineResult& result) {
                    log_failure(source, result);
                }),
       handle_(make_model(options, machine_.type().version), this),
       checkpointer_(options, handle_.get(), machine_, logger_),
-      coordinator_(options, handle_.get(), machine_, logger_) {
+      coordinator_(options, handle_.get(), machine_, logger_), watches_(handle_.get(), machine_),
+      should_signal_readiness_(options.flags & ASSENT_SIGNAL_READINESS) {
     machine_.set_step_listener([this](uint64_t index, uint32_t step, const char* name) {
         require_ok(assent_step_begin(handle_.get(), index, step, name));
     });
@@ -83,6 +88,7 @@ Replica::~Replica() {
         wait_readable(handle_.fd(), deadline);
     checkpointer_.cancel_jobs();
     handle_.finalize();
+    if (is_state_valid_) run_locked([this] { checkpointer_.save_final_state(); });
 }
 
 template <auto Handler, typename... Args> void Replica::invoke(void* replica, Args... args) {
@@ -104,7 +110,9 @@ assent_model_v1_data_t Replica::make_model(const assent_replica_options_t& optio
     assent_model_v1_data_t model{};
     // Only the Coordinator writes through this handle. Timers, members and the master's task must
     // keep working on nearly full disks, because they release resources.
-    model.flags = options.flags | ASSENT_LATE_DIGESTS | ASSENT_USE_DISK_RESERVE;
+    model.flags = (options.flags & ASSENT_DELEGATE_LEASE) | ASSENT_LATE_DIGESTS |
+                  ASSENT_USE_DISK_RESERVE | ASSENT_NAME_QUERIES | ASSENT_PREFER_SNAPSHOTS |
+                  ASSENT_COMMON_DIGESTS;
     model.address = options.address;
     model.group = options.group;
     model.spool = options.directory;
@@ -134,7 +142,7 @@ assent_model_v1_data_t Replica::make_model(const assent_replica_options_t& optio
         invoke_checkpointer<&Checkpointer::start_digest>(self, index);
     };
     model.snapshot_save = [](assent_handle_t, uint64_t token, int fd, void* self) {
-        invoke_checkpointer<&Checkpointer::start_snapshot>(self, token, fd);
+        invoke<&Replica::start_snapshot>(self, token, fd);
     };
     model.snapshot_load = [](assent_handle_t, uint64_t token, int fd, uint64_t, uint64_t index,
                              const assent_cluster_id_t* cluster, void* self) {
@@ -169,6 +177,7 @@ void Replica::dispatch(lib::Time until) {
     loop_thread_ = std::this_thread::get_id();
     wait_readable(fd(), until);
     process();
+    report_changes();
     // `error_` does not change once `has_stopped_` is set.
     if (has_stopped_) throw *error_;
     if (is_stop_requested_) throw FatalError("the replica was asked to stop", CS_ERR_INTERRUPT);
@@ -187,9 +196,13 @@ void Replica::process() noexcept {
             reactor_.run_ready();
             reactor_deadline_ = lib::kNever;
         }
+        const lib::Time next_watch_tick = watches_.tick(now);
         checkpointer_.tick(now);
+        if (is_ready() && !was_ready_) is_ready_due_ = true;
+        was_ready_ = is_ready();
         reactor_deadline_ =
-            std::min({reactor_deadline_, checkpointer_.next_tick(), coordinator_.tick(now)});
+            std::min({reactor_deadline_, checkpointer_.next_tick(), coordinator_.tick(now),
+                      next_watch_tick, publish_report(now)});
         reactor_.wake_at(reactor_deadline_);
         fencing_number = coordinator_.fencing_number();
     });
@@ -201,6 +214,40 @@ void Replica::report_mastership(uint64_t fencing_number) {
     if (!on_mastership_ || previous == fencing_number) return;
     if (previous) on_mastership_(object_, 0);
     if (fencing_number) on_mastership_(object_, fencing_number);
+}
+
+void Replica::report_changes() {
+    if (has_stopped_) return;
+    const bool has_changed = is_change_due_.exchange(false);
+    if (is_ready_due_.exchange(false)) {
+        if (on_ready_) on_ready_(object_);
+        if (std::exchange(should_signal_readiness_, false)) notify_service_manager("READY=1");
+    } else if (has_changed) {
+        on_changed_(object_);
+    }
+}
+
+void Replica::wake_for_callbacks() noexcept {
+    if (!is_ready_due_ && !is_change_due_) return;
+    const std::lock_guard lock(dispatch_mutex_);
+    run_locked([this] { reactor_.wake_at(reactor_deadline_ = lib::Clock::now()); });
+}
+
+lib::Time Replica::publish_report(lib::Time now) {
+    if (now < next_report_) return next_report_;
+    const Versions& versions = machine_.versions();
+    uint64_t hash = hash_number(versions.group_version(), versions.is_upgrade_held());
+    std::vector<assent_method_counters_t> methods;
+    for (const StateMachine::Counters& counters : machine_.counters()) {
+        methods.push_back({machine_.method_name(methods.size()).c_str(), counters.calls,
+                           counters.errors, uint64_t(counters.duration.count() / 1000)});
+        hash += counters.calls;
+    }
+    const assent_report_t report{sizeof report, versions.group_version(),
+                                 versions.is_upgrade_held(), methods.data(), methods.size()};
+    if (std::exchange(report_hash_, hash) != hash)
+        require_ok(assent_report_set(handle_.get(), &report));
+    return next_report_ = now + std::chrono::seconds(1);
 }
 
 void Replica::stop() {
@@ -234,6 +281,10 @@ void Replica::handle_prepare(const assent_entry_t* entry) {
 void Replica::handle_confirm(const assent_entry_t* entry) {
     constexpr size_t kMinDeferredBytes = 2'048;
     const std::string_view payload = view_bytes(entry->data, entry->length);
+    // A replay also passes through earlier histories.
+    const uint64_t history = hash_history(entry->history);
+    if (std::exchange(write_history_, history) != history && is_state_valid_)
+        watches_.set_history(history);
     if (deferred_writes_.empty() && payload.size() < kMinDeferredBytes)
         return apply_write(read_stamp(*entry), payload);
     deferred_writes_.push_back({read_stamp(*entry), std::string(payload)});
@@ -247,13 +298,37 @@ void Replica::apply_deferred_writes() {
 void Replica::apply_write(const WriteStamp& stamp, std::string_view payload) {
     parse_write(payload);
     reply_.Clear();
+    checkpointer_.save_initial_state();
+    const uint32_t previous_version = machine_.versions().group_version();
     machine_.apply(write_, stamp, reply_);
+    const std::string difference =
+        checkpointer_.record_write(payload.size(), write_.has_join() &&
+                                                       write_.client() == coordinator_.client_id());
+    if (!difference.empty()) {
+        // The write counts as applied, because the daemon would otherwise suggest skipping it.
+        (void)assent_applied(handle_.get(), stamp.index, checkpointer_.durable_index(), nullptr,
+                             ASSENT_NO_RESULT);
+        throw FatalError(difference, CS_ERR_NOT_SUPPORTED);
+    }
     coordinator_.observe_write(write_, stamp.epoch);
-    checkpointer_.record_write(payload.size());
+    watches_.observe_write();
+    if (was_ready_ && on_changed_) is_change_due_ = true;
+    if (machine_.versions().group_version() != previous_version)
+        handle_version_change(previous_version);
+    if (write_.has_hold_upgrade()) next_report_ = {};
+    if (write_.has_capture() && is_state_valid_) checkpointer_.start_capture(write_.capture());
     result_cache_.split_reply(stamp.index, reply_);
     reply_.SerializeToString(&encoded_reply_);
     require_ok(assent_applied(handle_.get(), stamp.index, checkpointer_.durable_index(),
                               encoded_reply_.data(), encoded_reply_.size()));
+}
+
+void Replica::handle_version_change(uint32_t previous_version) {
+    logger_.write(LOG_NOTICE, "the group has switched from version {} to version {} at index {}",
+                  previous_version, machine_.versions().group_version(), machine_.applied_index());
+    checkpointer_.request_checkpoint(machine_.applied_index());
+    watches_.schedule_all();
+    next_report_ = {};
 }
 
 void Replica::log_failure(std::string_view source, const pb::MachineResult& result) const {
@@ -264,63 +339,109 @@ void Replica::log_failure(std::string_view source, const pb::MachineResult& resu
 // ---- Queries
 
 void Replica::handle_query(uint64_t token, const void* data, size_t length) {
-    if (!query_.ParseFromArray(data, int(length)) || query_.format() != kFormat ||
-        query_.calls_size() > kMaxCallsPerRequest) {
-        const char* error = "the read is not a request to a state machine; use 'assentctl call'";
-        return require_response_sent(assent_answer(handle_.get(), token, error, nullptr, 0));
-    }
+    assent_caller_t caller{"", 0};
+    require_response_sent(assent_query_caller_get(handle_.get(), token, &caller));
+    Sender sender{caller.principal, caller.is_privileged != 0};
+    const char* error = nullptr;
     reply_.Clear();
-    if (query_.describe()) {
-        machine_.describe(reply_);
-    } else if (query_.keepalive()) {
-        reply_.set_is_member(coordinator_.handle_keepalive(query_.client()));
-    } else if (query_.has_results()) {
-        result_cache_.copy_results(query_.results().index(), query_.results().first(), reply_);
+    if (!query_.ParseFromArray(data, int(length)) || query_.format() != kFormat ||
+        query_.calls_size() > kMaxCallsPerRequest ||
+        (query_.has_watch() && query_.calls_size() != 1)) {
+        error =
+            "the read is not a request to a state machine; use 'assentctl call' or upgrade the "
+            "client's libassent";
+    } else if (query_.has_watch()) {
+        return watches_.start(token, query_, std::move(sender));
+    } else if (query_.control_case() != pb::MachineQuery::CONTROL_NOT_SET) {
+        error = run_control_query(sender);
     } else {
-        run_queries(query_);
+        const QueryScope scope(handle_.get(), token);
+        run_queries(sender);
     }
     reply_.SerializeToString(&encoded_reply_);
     require_response_sent(
-        assent_answer(handle_.get(), token, nullptr, encoded_reply_.data(), encoded_reply_.size()));
+        assent_answer(handle_.get(), token, error, encoded_reply_.data(), encoded_reply_.size()));
+}
+
+const char* Replica::run_control_query(const Sender& sender) {
+    if ((query_.has_captured() || query_.has_checkpoint()) && !sender.is_privileged)
+        return "the request needs admin permission for the group";
+    if (query_.has_keepalive())
+        reply_.set_is_member(coordinator_.handle_keepalive(query_.client()));
+    if (query_.has_results())
+        result_cache_.copy_results(query_.results().index(), query_.results().first(), reply_);
+    if (query_.has_captured()) checkpointer_.read_capture(query_.captured(), reply_);
+    if (query_.has_checkpoint()) checkpointer_.request_checkpoint(machine_.applied_index());
+    if (query_.has_describe()) machine_.describe(reply_);
+    if (query_.has_describe() || query_.has_checkpoint()) describe_replica();
+    return nullptr;
+}
+
+void Replica::describe_replica() {
+    pb::MachineReplicaInfo& info = *reply_.mutable_replica();
+    *info.mutable_program() = machine_.versions().describe_program();
+    info.set_group_version(machine_.versions().group_version());
+    info.set_is_upgrade_held(machine_.versions().is_upgrade_held());
+    info.set_applied_index(machine_.applied_index());
+    info.set_checkpoint_index(checkpointer_.durable_index());
 }
 
 // The client repeats the queries that get no result, so slow ones take turns with other work.
-void Replica::run_queries(const pb::MachineQuery& query) {
+void Replica::run_queries(const Sender& sender) {
     const lib::Time deadline = lib::Clock::now() + std::chrono::milliseconds(20);
     size_t bytes = 0;
-    for (const pb::MachineCall& call : query.calls()) {
+    for (const pb::MachineCall& call : query_.calls()) {
         pb::MachineResult& result = *reply_.add_results();
-        machine_.run_query(call.method(), call.arguments(), query.client(), result);
+        machine_.run_query(call, query_.client(), sender, result);
         bytes += measure_result(result);
         if (bytes > kMaxReplyBytes) return reply_.mutable_results()->RemoveLast();
         if (lib::Clock::now() >= deadline) return;
     }
 }
 
-std::optional<uint64_t> Replica::try_query(const assent_call_t& call, uint64_t client,
+std::optional<uint64_t> Replica::try_query(const pb::MachineCall& call, assent_read_level_t level,
+                                           uint64_t min_index, uint64_t client,
                                            pb::MachineResult& result) {
-    uint64_t read_index = 0;
-    if (call.level != ASSENT_READ_LOCAL && assent_read_index(handle_.get(), &read_index) != CS_OK)
+    if (level != ASSENT_READ_LOCAL && assent_read_index(handle_.get(), &min_index) != CS_OK)
         return std::nullopt;
     const CallbackScope scope;
     const std::lock_guard lock(state_mutex_);
-    if (error_ || !is_state_valid_ || machine_.applied_index() < read_index) return std::nullopt;
-    machine_.run_query(call.method, view_bytes(call.arguments, call.length), client, result);
+    if (error_ || !is_state_valid_ || machine_.applied_index() < min_index) return std::nullopt;
+    machine_.run_query(call, client, own_sender_, result);
     return machine_.applied_index();
 }
 
 // ---- Attachment
 
+void Replica::handle_validity(bool is_valid) {
+    // The writes that precede the report belong to the replay.
+    apply_deferred_writes();
+    is_state_valid_ = is_valid;
+    if (!is_valid) was_ready_ = is_ready_due_ = is_change_due_ = false;
+}
+
+void Replica::start_snapshot(uint64_t token, int fd) {
+    apply_deferred_writes();
+    if (is_state_valid_ || !checkpointer_.is_replay_unverified())
+        return checkpointer_.start_snapshot(token, fd);
+    (void)assent_snapshot_saved(handle_.get(), token, 0, "the replica is replaying its ledger");
+}
+
 void Replica::load_snapshot(uint64_t token, int fd, uint64_t index, assent_cluster_id_t cluster) {
     apply_deferred_writes();
     checkpointer_.load_snapshot(token, fd, index, cluster);
-    coordinator_.report_longest_timeout();
+    coordinator_.handle_state_replaced();
+    watches_.schedule_all();
+    was_ready_ = false;
     // After a restore, the same indexes belong to other writes.
     result_cache_ = {};
 }
 
 void Replica::handle_attachment(const assent_application_state_t* state) {
     coordinator_.set_attached(state->state == ASSENT_ATTACHED);
+    if (state->state != ASSENT_ATTACHED) watches_.clear();
+    report_hash_ = 0;
+    next_report_ = {};
     if (state->state == ASSENT_REFUSED) {
         // The daemon uses this code if the state has diverged.
         if (state->code == kExitConfig) checkpointer_.save_refused_state();
@@ -333,6 +454,7 @@ void Replica::handle_attachment(const assent_application_state_t* state) {
     } else if (state->cluster.high || state->cluster.low) {
         checkpointer_.set_cluster(state->cluster);
         coordinator_.handle_history_change();
+        watches_.set_history(hash_history(state->history));
         logger_.write(LOG_INFO,
                       "attached to assentd with version {} at index {}; any later commands are "
                       "replayed from the ledger",

@@ -17,6 +17,7 @@
 #include "machine/coordinator.h"
 #include "machine/logger.h"
 #include "machine/owned_handle.h"
+#include "machine/parked_watches.h"
 #include "machine/result_cache.h"
 #include "machine/state_machine.h"
 
@@ -47,9 +48,12 @@ class Replica {
     bool needs_this_thread() const;
     // Performs the pending work without waiting. An error is kept for the next dispatch().
     void process() noexcept;
-    // Runs a query if this replica's state is recent enough for the call's read level. Returns the
-    // applied index, or nothing if the query must go through the daemon.
-    std::optional<uint64_t> try_query(const assent_call_t& call, uint64_t client,
+    // Makes the descriptor readable if process() has left callbacks for the next dispatch().
+    void wake_for_callbacks() noexcept;
+    // Runs a query if this replica's state is recent enough for `level` and has `min_index`. Returns
+    // the applied index, or nothing if the query must go through the daemon.
+    std::optional<uint64_t> try_query(const pb::MachineCall& call, assent_read_level_t level,
+                                      uint64_t min_index, uint64_t client,
                                       pb::MachineResult& result);
 
   private:
@@ -68,25 +72,40 @@ class Replica {
     template <auto Handler, typename... Args>
     static void invoke_checkpointer(void* replica, Args... args);
     void report_mastership(uint64_t fencing_number);
+    // Calls the author's `ready` and `changed` callbacks if they are due. No lock may be held.
+    void report_changes();
+    // Publishes the versions and the counters. Returns when it must be called again.
+    lib::Time publish_report(lib::Time now);
+    bool is_ready() const { return is_state_valid_ && !checkpointer_.is_replay_unverified(); }
 
     void handle_prepare(const assent_entry_t* entry);
     void handle_confirm(const assent_entry_t* entry);
     void handle_query(uint64_t token, const void* data, size_t length);
     void load_snapshot(uint64_t token, int fd, uint64_t index, assent_cluster_id_t cluster);
     void handle_attachment(const assent_application_state_t* state);
-    void handle_validity(bool is_valid) { is_state_valid_ = is_valid; }
+    void handle_validity(bool is_valid);
+    void start_snapshot(uint64_t token, int fd);
     // Parses `payload` into `write_`, which is left empty if the payload is malformed.
     void parse_write(std::string_view payload);
     void apply_write(const WriteStamp& stamp, std::string_view payload);
     void apply_deferred_writes();
-    void run_queries(const pb::MachineQuery& query);
+    // Reports a switch of the version, and saves the state in its new form.
+    void handle_version_change(uint32_t previous_version);
+    // Fills `reply_`, or returns why the query is refused.
+    const char* run_control_query(const Sender& sender);
+    void run_queries(const Sender& sender);
+    void describe_replica();
     void log_failure(std::string_view source, const pb::MachineResult& result) const;
 
     const std::string group_;
     const std::string address_;
     void* const object_;
     void (*const on_mastership_)(void*, uint64_t);
+    void (*const on_ready_)(void*);
+    void (*const on_changed_)(void*);
     const Logger logger_;
+    // The sender of the queries that do not pass through the daemon.
+    const Sender own_sender_;
 
     // Held while the replica performs work, but not while it waits for work.
     std::mutex dispatch_mutex_;
@@ -102,6 +121,18 @@ class Replica {
     Checkpointer checkpointer_;
     Coordinator coordinator_;
     ResultCache result_cache_;
+    ParkedWatches watches_;
+    // The history of the last confirmed write.
+    uint64_t write_history_ = 0;
+    // Whether the state has been ready since it was last invalid or replaced.
+    bool was_ready_ = false;
+    // Whether the `ready` and `changed` callbacks are due.
+    std::atomic<bool> is_ready_due_ = false;
+    std::atomic<bool> is_change_due_ = false;
+    bool should_signal_readiness_;
+    lib::Time next_report_;
+    // A hash of the last report in this session.
+    uint64_t report_hash_ = 0;
     // The confirmed writes that process() applies after it has sent its acceptances. The daemon's
     // window bounds their size.
     std::vector<DeferredWrite> deferred_writes_;

@@ -1,6 +1,7 @@
 #include "machine/state_machine.h"
 
 #include <algorithm>
+#include <ctime>
 
 #include "machine/fatal_error.h"
 #include "machine/framing.h"
@@ -13,12 +14,39 @@ namespace {
 
 constexpr size_t kMaxMembers = 16'384;
 
-// Returns a method name from a client in a form that is safe to show in a message.
-std::string make_printable(std::string_view name) {
-    std::string printable(name.substr(0, kMaxNameBytes));
-    std::ranges::replace_if(
-        printable, [](char byte) { return byte < ' ' || byte > '~'; }, '?');
-    return printable;
+// The C++ test kit would attribute a reading of any other clock to the author's method.
+std::chrono::nanoseconds read_stopwatch() {
+    timespec now{};
+    ::clock_gettime(CLOCK_MONOTONIC_RAW, &now);
+    return std::chrono::seconds(now.tv_sec) + std::chrono::nanoseconds(now.tv_nsec);
+}
+
+// Returns the principal of `call`. `buffer` stores it if it differs from the sender's.
+const std::string& select_principal(const pb::MachineCall& call, const Sender& sender,
+                                    std::string& buffer) {
+    if (call.on_behalf_of().empty()) return sender.principal;
+    return buffer = sender.principal + ':' + make_printable(call.on_behalf_of());
+}
+
+// Returns why the options of a call are invalid, or null.
+const char* check_call_options(const pb::MachineCall& call) {
+    if (call.idempotency_key().size() > kMaxIdempotencyKeyBytes)
+        return "the idempotency key exceeds 255 bytes";
+    const std::string& user = call.on_behalf_of();
+    if (!user.empty() && (user.size() > kMaxNameBytes || make_printable(user) != user))
+        return "the name of the user must consist of at most 64 printable ASCII characters";
+    return nullptr;
+}
+
+// Returns why a control operation is not acceptable, or an empty string.
+std::string check_control(const pb::MachineWrite& write, const Sender& sender) try {
+    if ((write.has_program() || write.has_hold_upgrade() || write.has_capture()) &&
+        !sender.is_privileged)
+        return "the request needs admin permission for the group";
+    if (write.has_program()) schema::Schema{write.program().schema()};
+    return {};
+} catch (const schema::EncodingError& error) {
+    return fmt::format("the announced schema is invalid: {}", make_printable(error.what()));
 }
 
 // Runs a callback of `type`, and returns its status.
@@ -36,18 +64,22 @@ void require_parameter(bool is_valid, const std::string& message) {
 }
 
 void set_unsupported(pb::MachineResult& result, std::string_view name, uint32_t since,
-                     uint32_t version) {
+                     const Versions& versions) {
     set_failure(result, ASSENT_CALL_UNSUPPORTED,
-                fmt::format("the command '{}' needs version {} of the application, but the "
-                            "group is at version {}. Start the new version on all voters",
-                            make_printable(name), since, version));
+                fmt::format("the call of '{}' needs version {} of the application, but the group "
+                            "is at version {}. {}",
+                            make_printable(name), since, versions.group_version(),
+                            versions.is_upgrade_held()
+                                ? "Permit the switch with 'assentctl machine upgrade'"
+                                : "Start the new version on all voters"));
 }
 
 }  // namespace
 
 StateMachine::StateMachine(const assent_machine_type_t& type, void* object,
                            FailureListener on_failure)
-    : type_(type), object_(object), on_failure_(std::move(on_failure)) {
+    : type_(type), object_(object), on_failure_(std::move(on_failure)), versions_(type),
+      counters_(type.method_count) {
     type_.version = std::max(type.version, 1u);
     type_.methods = nullptr;
     require_parameter(type.validate && type.execute && type.save && type.load &&
@@ -99,7 +131,7 @@ std::optional<size_t> StateMachine::resolve_call(std::string_view name, assent_m
                     fmt::format("the method '{}' is not a {}", name,
                                 kind == ASSENT_METHOD_QUERY ? "query" : "command"));
     } else if (methods_[*method].since() > version) {
-        set_unsupported(result, name, methods_[*method].since(), version);
+        set_unsupported(result, name, methods_[*method].since(), versions_);
     } else {
         return method;
     }
@@ -112,19 +144,17 @@ void StateMachine::describe(pb::MachineReply& reply) const {
     }
 }
 
-void StateMachine::require_version(uint32_t version) const {
-    if (version <= type_.version) return;
-    throw FatalError(fmt::format("the group's data needs version {} of the application, but this "
-                                 "program is version {}. Start the newer program; the data is "
-                                 "intact",
-                                 version, type_.version),
-                     CS_ERR_NOT_SUPPORTED);
+void StateMachine::blame_version(const pb::MachineCall& call, uint32_t version,
+                                 pb::MachineResult& result) const {
+    if (result.status() == ASSENT_CALL_INVALID && call.version() > version)
+        set_unsupported(result, call.method(), call.version(), versions_);
 }
 
 CallContext StateMachine::make_context(uint64_t client, uint32_t node) const {
     CallContext context{};
     context.size = sizeof(assent_context_t);
-    context.version = version_;
+    context.version = versions_.group_version();
+    context.principal = "";
     context.time_us = time_us_;
     context.index = applied_index_;
     context.client = client;
@@ -145,44 +175,55 @@ CallContext StateMachine::make_command_context(uint64_t client, uint32_t node) {
 
 void StateMachine::execute(size_t method, std::string_view arguments, const CallContext& context,
                            pb::MachineResult& result) {
+    const std::chrono::nanoseconds start = read_stopwatch();
+    const std::optional<std::string> imported = versions_.import_arguments(method, arguments);
+    if (imported) arguments = *imported;
     assent_output output(result);
     output.finish(run_callback(type_, type_.execute, object_, method, arguments.data(),
                                arguments.size(), &context, &output));
+    Counters& counters = counters_[method];
+    ++counters.calls;
+    if (result.status() != ASSENT_CALL_OK) {
+        ++counters.errors;
+    } else if (auto exported = versions_.export_result(method, result.value())) {
+        result.set_value(std::move(*exported));
+    }
+    counters.duration += read_stopwatch() - start;
 }
 
-void StateMachine::run_query(std::string_view name, std::string_view arguments, uint64_t client,
-                             pb::MachineResult& result) {
+void StateMachine::run_query(const pb::MachineCall& call, uint64_t client, const Sender& sender,
+                             pb::MachineResult& result, Topics* dependencies) {
+    if (const char* problem = check_call_options(call))
+        return set_failure(result, ASSENT_CALL_INVALID, problem);
     // A query cannot make the replicas differ, so it need not wait for the other voters' versions.
-    const auto method = resolve_call(name, ASSENT_METHOD_QUERY, type_.version, result);
-    if (!method) return;
-    CallContext context = make_context(client, 0);
-    uint64_t seed_state = time_us_ ^ client;
-    context.seed = next_random(seed_state);
-    execute(*method, arguments, context, result);
+    if (const auto method =
+            resolve_call(call.method(), ASSENT_METHOD_QUERY, type_.version, result)) {
+        CallContext context = make_context(client, 0);
+        std::string buffer;
+        context.principal = select_principal(call, sender, buffer).c_str();
+        context.dependencies = dependencies;
+        uint64_t seed_state = time_us_ ^ client;
+        context.seed = next_random(seed_state);
+        execute(*method, call.arguments(), context, result);
+    }
+    blame_version(call, type_.version, result);
 }
 
 // ---- Writes
 
 std::optional<std::string> StateMachine::validate(const pb::MachineWrite& write,
                                                   const WriteStamp& stamp) {
-    require_version(stamp.version);
     if (write.format() != kFormat || write.calls_size() > kMaxCallsPerRequest)
-        return "the write is not a request to a state machine; use 'assentctl call'";
+        return "the write is not a request to a state machine; use 'assentctl call' or upgrade the "
+               "client's libassent";
     if (!stamp.time_us) return "the write has no time stamp; upgrade assentd on all nodes";
-    // This replica may not have applied all earlier writes yet. The version can only rise with
-    // them, so a command that is supported now is also supported when it is applied.
-    const uint32_t version = std::max(version_, stamp.version);
+    if (std::string problem = check_control(write, stamp.sender); !problem.empty()) return problem;
+    // This replica may not have applied all earlier writes yet, so the version is only a forecast.
+    // If it is too high, run_command() reports the call as unsupported on all replicas.
+    const uint32_t version = versions_.choose_version(stamp.version);
     pb::MachineResult result;
     for (int i = 0; i < write.calls_size(); ++i) {
-        const pb::MachineCall& call = write.calls(i);
-        if (call.since() > type_.version && !find_method(call.method())) {
-            set_unsupported(result, call.method(), call.since(), version);
-        } else if (const auto method =
-                       resolve_call(call.method(), ASSENT_METHOD_COMMAND, version, result)) {
-            assent_output output(result);
-            output.finish(run_callback(type_, type_.validate, object_, *method,
-                                       call.arguments().data(), call.arguments().size(), &output));
-        }
+        validate_call(write.calls(i), version, result);
         if (result.status() == ASSENT_CALL_OK) continue;
         // The daemon would cut a longer reason in the middle of a character.
         constexpr size_t kMaxReasonBytes = 256;
@@ -192,24 +233,75 @@ std::optional<std::string> StateMachine::validate(const pb::MachineWrite& write,
     return std::nullopt;
 }
 
+void StateMachine::validate_call(const pb::MachineCall& call, uint32_t version,
+                                 pb::MachineResult& result) {
+    if (const char* problem = check_call_options(call))
+        return set_failure(result, ASSENT_CALL_INVALID, problem);
+    const auto method = resolve_call(call.method(), ASSENT_METHOD_COMMAND, version, result);
+    if (method) {
+        const std::optional<std::string> imported =
+            versions_.import_arguments(*method, call.arguments());
+        const std::string& arguments = imported ? *imported : call.arguments();
+        assent_output output(result);
+        output.finish(run_callback(type_, type_.validate, object_, *method, arguments.data(),
+                                   arguments.size(), &output));
+    }
+    blame_version(call, type_.version, result);
+    if (result.status() == ASSENT_CALL_OK && version == versions_.group_version()) {
+        std::string reason =
+            versions_.explain_unsupported(call.method(), method, call.arguments(), false);
+        if (!reason.empty()) set_failure(result, ASSENT_CALL_UNSUPPORTED, std::move(reason));
+    }
+    if (!method || result.status() == ASSENT_CALL_OK) return;
+    ++counters_[*method].calls;
+    ++counters_[*method].errors;
+}
+
 void StateMachine::apply(const pb::MachineWrite& write, const WriteStamp& stamp,
                          pb::MachineReply& reply) {
     if (write.format() != kFormat || !stamp.time_us) {
         throw FatalError(
-            fmt::format("the confirmed write at index {} is not a request that this "
-                        "library can apply. Check that the group belongs to this "
-                        "application, and that libassent is up to date",
+            fmt::format("the confirmed write at index {} is not a request that this library can "
+                        "apply. Check that the group belongs to this application, and see NEWS "
+                        "if you have changed the version of libassent",
                         stamp.index));
     }
-    require_version(stamp.version);
-    version_ = std::max(version_, stamp.version);
     advance_clocks(stamp);
     applied_index_ = stamp.index;
     seed_state_ = stamp.seed;
     step_count_ = 0;
     skipped_steps_ = stamp.skipped_steps;
-    run_due_timers();
+    notified_topics_.clear();
+    history_.input_hash = hash_number(stamp.seed, hash_number(stamp.index, history_.input_hash));
+    for (const uint32_t step : skipped_steps_)
+        history_.input_hash = hash_number(step, history_.input_hash);
 
+    // These two operations precede the switch, because they decide whether it happens.
+    if (write.has_program()) versions_.announce(write.program());
+    if (write.has_hold_upgrade()) versions_.set_upgrade_held(write.hold_upgrade());
+    switch_version(versions_.choose_version(stamp.version));
+    kept_results_.expire(clock_.timer_us());
+    run_due_timers();
+    apply_control(write, stamp, reply);
+
+    constexpr size_t kMaxBytesOfAllResults = 32 << 20;
+    const char* const fence = check_fence(write, stamp.epoch);
+    size_t result_bytes = 0;
+    for (const pb::MachineCall& call : write.calls()) {
+        pb::MachineResult& result = *reply.add_results();
+        apply_call(call, write.client(), stamp, fence, result);
+        record_result(result);
+        if (result_bytes + result.value().size() > kMaxBytesOfAllResults) {
+            set_failure(result, ASSENT_CALL_NO_RESULT,
+                        "the command ran, but the results of the client's outstanding commands "
+                        "exceed 32 MiB. Start fewer such commands at a time");
+        }
+        result_bytes += result.value().size();
+    }
+}
+
+void StateMachine::apply_control(const pb::MachineWrite& write, const WriteStamp& stamp,
+                                 pb::MachineReply& reply) {
     if (write.has_join()) add_member(write, stamp.node, *reply.add_results());
     if (write.has_leave()) handle_leave(write, stamp.epoch);
     // The daemon forwards a write to whichever node is master by then. The epoch therefore shows
@@ -219,24 +311,13 @@ void StateMachine::apply(const pb::MachineWrite& write, const WriteStamp& stamp,
         fencing_number_ = std::max(fencing_number_ + 1, stamp.fencing_number);
         fencing_epoch_ = stamp.epoch;
     }
+}
 
-    constexpr size_t kMaxBytesOfAllResults = 32 << 20;
-    const char* const fence = check_fence(write, stamp.epoch);
-    size_t result_bytes = 0;
-    for (const pb::MachineCall& call : write.calls()) {
-        pb::MachineResult& result = *reply.add_results();
-        if (fence) {
-            set_failure(result, ASSENT_CALL_FENCED, fence);
-        } else {
-            run_command(call, write.client(), stamp.node, result);
-        }
-        if (result_bytes + result.value().size() > kMaxBytesOfAllResults) {
-            set_failure(result, ASSENT_CALL_NO_RESULT,
-                        "the command ran, but the results of the client's outstanding commands "
-                        "exceed 32 MiB. Start fewer such commands at a time");
-        }
-        result_bytes += result.value().size();
-    }
+// The message is left out, because a new version may reword it.
+void StateMachine::record_result(const pb::MachineResult& result) {
+    history_.result_hash =
+        hash_bytes(result.status() == ASSENT_CALL_OK ? result.value() : result.error_name(),
+                   history_.result_hash + result.status());
 }
 
 const char* StateMachine::check_fence(const pb::MachineWrite& write, uint64_t epoch) const {
@@ -274,21 +355,90 @@ bool StateMachine::run_step(std::string_view kind, const char* name, pb::Machine
     }
 }
 
-// A majority of the applications has accepted the command, so they can run it. Skipping it would
-// silently leave this replica with a different state.
-void StateMachine::run_command(const pb::MachineCall& call, uint64_t client, uint32_t node,
+void StateMachine::apply_call(const pb::MachineCall& call, uint64_t client, const WriteStamp& stamp,
+                              const char* fence, pb::MachineResult& result) {
+    std::string buffer;
+    const std::string& principal = select_principal(call, stamp.sender, buffer);
+    const std::string& key = call.idempotency_key();
+    const uint64_t call_hash =
+        key.empty() ? 0 : hash_bytes(call.arguments(), hash_bytes(call.method()));
+    if (const auto* kept = key.empty() ? nullptr : kept_results_.find(principal, key)) {
+        if (kept->call_hash() == call_hash) return void(result = kept->result());
+        set_failure(result, ASSENT_CALL_INVALID,
+                    "the idempotency key was already used for another method or other arguments. "
+                    "Use a new key for each operation");
+        return result.set_error_name(kKeyReusedError);
+    }
+    if (fence) return set_failure(result, ASSENT_CALL_FENCED, fence);
+    if (!key.empty() && !kept_results_.make_room(principal, clock_.timer_us())) {
+        return set_failure(result, ASSENT_CALL_NOT_DONE,
+                           "the command did not run, because the idempotency keys of the last 10 "
+                           "minutes have used up their space. Retry later");
+    }
+    CallContext context = make_command_context(client, stamp.node);
+    context.principal = principal.c_str();
+    if (!run_command(call, context, result) || key.empty()) return;
+    KeptResults::Entry entry;
+    entry.set_principal(principal);
+    entry.set_key(key);
+    entry.set_call_hash(call_hash);
+    entry.set_time_us(clock_.timer_us());
+    *entry.mutable_result() = result;
+    kept_results_.add(std::move(entry));
+}
+
+// All replicas know the group's schema, so they agree on the calls that it does not support. Any
+// other command must run, because skipping it would silently leave this replica with another state.
+bool StateMachine::run_command(const pb::MachineCall& call, const CallContext& context,
                                pb::MachineResult& result) {
-    const CallContext context = make_command_context(client, node);
-    run_step("command", call.method().c_str(), result, [&] {
-        const auto method = resolve_call(call.method(), ASSENT_METHOD_COMMAND, version_, result);
-        if (method) execute(*method, call.arguments(), context, result);
+    std::optional<size_t> method;
+    std::string unsupported;
+    const bool has_run = run_step("command", call.method().c_str(), result, [&] {
+        method = resolve_call(call.method(), ASSENT_METHOD_COMMAND, context.version, result);
+        if (!method) return;
+        unsupported = versions_.explain_unsupported(call.method(), method, call.arguments(), false);
+        if (unsupported.empty()) execute(*method, call.arguments(), context, result);
     });
-    if (result.status() != ASSENT_CALL_INVALID && result.status() != ASSENT_CALL_UNSUPPORTED)
-        return;
+    const bool has_failed =
+        result.status() == ASSENT_CALL_INVALID || result.status() == ASSENT_CALL_UNSUPPORTED;
+    if (has_failed)
+        unsupported = versions_.explain_unsupported(call.method(), method, call.arguments(), true);
+    if (!unsupported.empty()) {
+        set_failure(result, ASSENT_CALL_UNSUPPORTED, std::move(unsupported));
+        return false;
+    }
+    if (!has_failed) return has_run;
     throw FatalError(fmt::format("this program cannot run the confirmed command at index {}: {}. "
                                  "Start the same version of the application as on the other nodes",
                                  applied_index_, result.message()),
                      CS_ERR_NOT_SUPPORTED);
+}
+
+// ---- Upgrades
+
+// The object passes through the old schema. Its new fields then have their default values on every
+// replica, whether or not that replica has been restarted since it first ran the new program.
+void StateMachine::switch_version(uint32_t version) {
+    const uint32_t previous = versions_.group_version();
+    if (version == previous) return;
+    versions_.require_program_version(version);
+    const std::optional<std::string> exported =
+        versions_.converts_state() ? std::optional(export_object()) : std::nullopt;
+    versions_.switch_to(version);
+    if (exported) load_object(*exported);
+    timers_.change_arguments([this](size_t method, std::string& arguments) {
+        arguments = versions_.import_arguments(method, arguments).value_or(arguments);
+        arguments = versions_.export_arguments(method, arguments).value_or(arguments);
+    });
+    // The context is created even without a handler, because it consumes a seed and a step.
+    const CallContext context = make_command_context(0, 0);
+    if (!type_.upgrade) return;
+    pb::MachineResult result;
+    run_step("upgrade to", fmt::format("version {}", version).c_str(), result, [&] {
+        assent_output output(result);
+        output.finish(run_callback(type_, type_.upgrade, object_, previous, &context, &output));
+        if (result.status() != ASSENT_CALL_OK) throw FatalError(result.message());
+    });
 }
 
 // ---- Timers
@@ -308,20 +458,31 @@ void StateMachine::advance_clocks(const WriteStamp& stamp) {
     clock_.set_elapsed_us(stamp.elapsed_us);
 }
 
+void StateMachine::adopt_test_clock() {
+    clock_.set_epoch(1);
+    clock_.set_elapsed_us(time_us_);
+}
+
 void StateMachine::set_timer(std::string_view name, uint64_t delay_us, std::string_view command,
                              std::string_view arguments) {
     const std::optional<size_t> method = find_method(command);
+    const uint32_t version = versions_.group_version();
     if (!method || methods_[*method].kind() == ASSENT_METHOD_QUERY ||
-        methods_[*method].since() > version_) {
+        methods_[*method].since() > version) {
         throw FatalError(fmt::format("cannot set a timer, because '{}' is not a command in the "
                                      "group's version {}",
-                                     make_printable(command), version_),
+                                     make_printable(command), version),
                          CS_ERR_INVALID_PARAM);
     }
+    std::string exported =
+        versions_.export_arguments(*method, arguments).value_or(std::string(arguments));
+    if (const std::string reason = versions_.explain_unsupported(command, method, exported, false);
+        !reason.empty())
+        throw FatalError("cannot set a timer, because " + reason, CS_ERR_INVALID_PARAM);
     // The minimum delay defers the timer to a later write, so that a timer which sets itself again
     // cannot keep run_due_timers() from returning.
     const uint64_t due_us = clock_.timer_us() + std::clamp<uint64_t>(delay_us, 1, INT64_MAX);
-    timers_.set(name, {due_us, *method, std::string(arguments)});
+    timers_.set(name, {due_us, *method, std::move(exported)});
 }
 
 void StateMachine::run_due_timers() {
@@ -335,6 +496,7 @@ void StateMachine::run_due_timers() {
             if (result.status() == ASSENT_CALL_INVALID)
                 throw FatalError(result.message(), CS_ERR_NOT_SUPPORTED);
         });
+        record_result(result);
         if (has_run && result.status() != ASSENT_CALL_OK)
             on_failure_(fmt::format("the timer command '{}'", name), result);
     }
@@ -411,7 +573,7 @@ void StateMachine::update_member_views() {
 
 // ---- Saving and loading
 
-pb::MachineState StateMachine::export_tables() const {
+pb::MachineState StateMachine::export_tables(bool includes_results) const {
     pb::MachineState state;
     for (const auto& [client, member] : members_) *state.add_members() = member;
     for (const auto& [name, timer] : timers_.by_name()) {
@@ -421,11 +583,14 @@ pb::MachineState StateMachine::export_tables() const {
         saved.mutable_call()->set_method(method_name(timer.method));
         saved.mutable_call()->set_arguments(timer.arguments);
     }
+    for (const KeptResults::Entry& entry : kept_results_.entries()) {
+        KeptResults::Entry& saved = *state.add_kept_results() = entry;
+        if (!includes_results) saved.clear_result();
+    }
     return state;
 }
 
-void StateMachine::save_with(const pb::MachineState& state, const Sink& sink) {
-    sink(frame_message(state));
+void StateMachine::save_object(const Sink& sink) {
     pb::MachineResult result;
     assent_output output(result, &sink);
     output.finish(run_callback(type_, type_.save, object_, &output));
@@ -433,10 +598,30 @@ void StateMachine::save_with(const pb::MachineState& state, const Sink& sink) {
         throw FatalError("the application cannot save its state: " + result.message());
 }
 
+std::string StateMachine::export_object() try {
+    std::string bytes;
+    save_object([&bytes](std::string_view piece) { bytes += piece; });
+    return versions_.export_state(bytes);
+} catch (const schema::EncodingError& error) {
+    throw FatalError(fmt::format("the application has saved a malformed state: {}", error.what()));
+}
+
+void StateMachine::save_with(const pb::MachineState& state, const Sink& sink) {
+    sink(frame_message(state));
+    if (!versions_.converts_state()) return save_object(sink);
+    // The sink may pace its writes, so it receives pieces.
+    constexpr size_t kPieceBytes = 64 << 10;
+    const std::string bytes = export_object();
+    for (size_t offset = 0; offset < bytes.size(); offset += kPieceBytes)
+        sink(std::string_view(bytes).substr(offset, kPieceBytes));
+}
+
 void StateMachine::save(const Sink& sink) {
-    pb::MachineState state = export_tables();
+    pb::MachineState state = export_tables(true);
     state.set_format(kFormat);
-    state.set_version(version_);
+    versions_.save(state);
+    state.set_input_hash(history_.input_hash);
+    state.set_result_hash(history_.result_hash);
     state.set_time_us(time_us_);
     *state.mutable_clock() = clock_;
     state.set_fencing_number(fencing_number_);
@@ -447,18 +632,18 @@ void StateMachine::save(const Sink& sink) {
 StateMachine::Digest StateMachine::compute_digest() {
     StreamHash hash;
     uint64_t size = 0;
-    save_with(export_tables(), [&](std::string_view bytes) {
+    save_with(export_tables(false), [&](std::string_view bytes) {
         hash.add(bytes);
         size += bytes.size();
     });
     return {hash.value(), size};
 }
 
-std::string StateMachine::load(std::string_view bytes, uint64_t index) {
+void StateMachine::load(std::string_view bytes, uint64_t index) {
     pb::MachineState state;
-    if (!take_message(bytes, state) || state.format() != kFormat)
+    if (!take_message(bytes, state) || state.format() < kMinStateFormat || state.format() > kFormat)
         throw FatalError("the saved state has an unknown format. Upgrade libassent");
-    require_version(state.version());
+    versions_.load(state);
     timers_ = Timers();
     for (const pb::MachineState::Timer& timer : state.timers()) {
         const std::optional<size_t> method = find_method(timer.call().method());
@@ -474,25 +659,34 @@ std::string StateMachine::load(std::string_view bytes, uint64_t index) {
     for (const pb::MachineState::Member& member : state.members())
         members_[member.client()] = member;
     update_member_views();
-    version_ = state.version();
+    kept_results_ = KeptResults();
+    for (KeptResults::Entry& entry : *state.mutable_kept_results())
+        kept_results_.add(std::move(entry));
+    history_ = {state.input_hash(), state.result_hash()};
     time_us_ = state.time_us();
     clock_ = state.clock();
     if (!state.has_clock()) clock_.set_timer_us(time_us_);
     fencing_number_ = state.fencing_number();
     fencing_epoch_ = state.fencing_epoch();
     applied_index_ = index;
+    load_object(bytes);
+}
 
+void StateMachine::load_object(std::string_view bytes) try {
+    const std::optional<std::string> imported = versions_.import_state(bytes);
+    if (imported) bytes = *imported;
     pb::MachineResult result;
     assent_output output(result);
     output.finish(run_callback(type_, type_.load, object_, bytes.data(), bytes.size(), &output));
-    if (result.status() != ASSENT_CALL_OK) {
-        throw FatalError(
-            fmt::format("the application cannot load the saved state: {}. Check that "
-                        "this program's fields are compatible with those of the "
-                        "program that saved it",
-                        result.message()));
-    }
-    return result.message();
+    if (result.status() == ASSENT_CALL_OK) return;
+    throw FatalError(
+        fmt::format("the application cannot load the saved state: {}. Check that this program's "
+                    "fields are compatible with those of the program that saved it, and that it "
+                    "declares renamed and dropped fields",
+                    result.message()),
+        CS_ERR_NOT_SUPPORTED);
+} catch (const schema::EncodingError& error) {
+    throw FatalError(fmt::format("the saved state is malformed: {}", error.what()));
 }
 
 }  // namespace assent::machine

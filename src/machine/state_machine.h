@@ -1,6 +1,7 @@
-// The deterministic part of a replica: the author's object, and the time, version, timers, members
-// and fencing number that the library replicates with it. The class reads no clock and performs no
-// I/O, so the test kits run the same code as a real replica. It is not thread-safe.
+// The deterministic part of a replica: the author's object, and the time, version, timers, members,
+// idempotency keys and fencing number that the library replicates with it. The class performs no
+// I/O and reads a clock only for its counters, so the test kits run the same code as a real
+// replica. It is not thread-safe.
 //
 // Any function that runs a callback throws FatalError if the replica must stop. The state is then
 // undefined.
@@ -8,17 +9,29 @@
 
 #include <assent/machine.h>
 
+#include <chrono>
 #include <functional>
 #include <map>
 #include <optional>
 #include <string>
 #include <vector>
 
+#include "machine/kept_results.h"
 #include "machine/output.h"
 #include "machine/timers.h"
+#include "machine/versions.h"
 #include "proto/machine.pb.h"
 
 namespace assent::machine {
+
+// The authenticated sender of a request. See assent_caller_t.
+struct Sender {
+    std::string principal;
+    bool is_privileged = false;
+};
+
+// The hashes of topics. A collision only causes an unnecessary query.
+using Topics = std::vector<uint64_t>;
 
 // The values that the master has fixed for one write. See assent_entry_t.
 struct WriteStamp {
@@ -31,6 +44,7 @@ struct WriteStamp {
     uint64_t elapsed_us = 0;
     uint64_t fencing_number = 0;
     std::vector<uint32_t> skipped_steps{};
+    Sender sender{};
 };
 
 class StateMachine;
@@ -39,6 +53,8 @@ class StateMachine;
 struct CallContext : assent_context_t {
     // The machine whose timers the callback may change, or null in a query.
     StateMachine* machine = nullptr;
+    // Collects the topics on which a watch depends, or is null.
+    Topics* dependencies = nullptr;
 };
 
 class StateMachine {
@@ -47,6 +63,17 @@ class StateMachine {
         uint64_t value = 0;
         // The number of bytes that were hashed.
         uint64_t bytes = 0;
+    };
+    // Running hashes that identify the applied writes, and the results of their steps.
+    struct History {
+        uint64_t input_hash = 0;
+        uint64_t result_hash = 0;
+    };
+    // The calls of one method on this replica since it started.
+    struct Counters {
+        uint64_t calls = 0;
+        uint64_t errors = 0;
+        std::chrono::nanoseconds duration{};
     };
     using Members = std::map<uint64_t, pb::MachineState::Member>;
     // Receives a skipped step, or the failure of a timer or an event handler, for which no client
@@ -67,9 +94,10 @@ class StateMachine {
     std::optional<std::string> validate(const pb::MachineWrite& write, const WriteStamp& stamp);
     // Applies a confirmed write, and appends one result per call, or one for a join, to `reply`.
     void apply(const pb::MachineWrite& write, const WriteStamp& stamp, pb::MachineReply& reply);
-    // Runs a query of `client`, and stores the outcome in the empty `result`.
-    void run_query(std::string_view method, std::string_view arguments, uint64_t client,
-                   pb::MachineResult& result);
+    // Runs a query of `client`, and stores the outcome in the empty `result`. Appends the topics on
+    // which the query depends to `dependencies`, unless that is null.
+    void run_query(const pb::MachineCall& call, uint64_t client, const Sender& sender,
+                   pb::MachineResult& result, Topics* dependencies = nullptr);
     // Appends the methods that clients may call to `reply`.
     void describe(pb::MachineReply& reply) const;
 
@@ -81,27 +109,36 @@ class StateMachine {
     void set_timer(std::string_view name, uint64_t delay_us, std::string_view method,
                    std::string_view arguments);
     bool cancel_timer(std::string_view name) { return timers_.cancel(name); }
+    // Implements assent_topic_notify().
+    void notify_topic(uint64_t topic) { notified_topics_.push_back(topic); }
+    // Returns the topics that the last write has notified.
+    const Topics& notified_topics() const { return notified_topics_; }
 
     // ---- Saving and loading
 
-    // Writes the whole state. Equal states produce equal bytes.
+    // Writes the whole state, in the schema of the group's version.
     void save(const Sink& sink);
     // Replaces the state with the output of save(), which includes the writes up to `index`.
-    // Returns the application's warning, or an empty string.
-    std::string load(std::string_view bytes, uint64_t index);
-    // Returns a hash of the object, the timers and the members.
+    void load(std::string_view bytes, uint64_t index);
+    // Returns a hash of the object, the timers, the members and the idempotency keys. See
+    // Versions::digest_domain().
     Digest compute_digest();
+    // Makes the clock of the timers follow the wall clock, as it does in the steps of a test kit.
+    void adopt_test_clock();
 
     // ---- Accessors
 
     const assent_machine_type_t& type() const { return type_; }
-    // Returns whether this program has exactly the group's version. Only such replicas can compare
-    // digests, because a newer program may have additional fields.
-    bool has_group_version() const { return version_ == type_.version; }
+    const Versions& versions() const { return versions_; }
+    const History& history() const { return history_; }
+    // Returns the counters in the order of the methods.
+    const std::vector<Counters>& counters() const { return counters_; }
+    uint64_t time_us() const { return time_us_; }
     // Returns the index of the last applied write.
     uint64_t applied_index() const { return applied_index_; }
     // Returns the reading of the clock to which Timer::due_us refers.
     uint64_t timer_clock_us() const { return clock_.timer_us(); }
+    const pb::MachineClock& clock() const { return clock_; }
     uint64_t fencing_number() const { return fencing_number_; }
     const Members& members() const { return members_; }
     const Timer* first_timer() const { return timers_.first(); }
@@ -113,8 +150,11 @@ class StateMachine {
     // Otherwise, stores the error in `result`.
     std::optional<size_t> resolve_call(std::string_view name, assent_method_kind_t kind,
                                        uint32_t version, pb::MachineResult& result) const;
-    // Throws FatalError if this program is older than `version`.
-    void require_version(uint32_t version) const;
+    // Stores the reason for rejecting a command in `result`, if there is one.
+    void validate_call(const pb::MachineCall& call, uint32_t version, pb::MachineResult& result);
+    // Reports an invalid call as unsupported if its sender was written for a later version.
+    void blame_version(const pb::MachineCall& call, uint32_t version,
+                       pb::MachineResult& result) const;
     // Returns why the calls of `write` must not run, or null.
     const char* check_fence(const pb::MachineWrite& write, uint64_t epoch) const;
 
@@ -128,8 +168,16 @@ class StateMachine {
     template <typename Work>
     bool run_step(std::string_view kind, const char* name, pb::MachineResult& result,
                   const Work& work);
-    void run_command(const pb::MachineCall& call, uint64_t client, uint32_t node,
+    void apply_control(const pb::MachineWrite& write, const WriteStamp& stamp,
+                       pb::MachineReply& reply);
+    // Runs a call unless its idempotency key is known or `fence` is set.
+    void apply_call(const pb::MachineCall& call, uint64_t client, const WriteStamp& stamp,
+                    const char* fence, pb::MachineResult& result);
+    // Returns whether the command has run.
+    bool run_command(const pb::MachineCall& call, const CallContext& context,
                      pb::MachineResult& result);
+    void record_result(const pb::MachineResult& result);
+    void switch_version(uint32_t version);
     void advance_clocks(const WriteStamp& stamp);
     void run_due_timers();
 
@@ -139,9 +187,14 @@ class StateMachine {
     void report_event(assent_event_t event, uint64_t client, uint32_t node);
     void update_member_views();
 
-    // Returns the members and timers.
-    pb::MachineState export_tables() const;
+    // Returns the members, the timers and the idempotency keys.
+    pb::MachineState export_tables(bool includes_results) const;
+    // Writes the object in the program's schema.
+    void save_object(const Sink& sink);
+    // Returns the object in the group's schema. Versions::converts_state() must be true.
+    std::string export_object();
     void save_with(const pb::MachineState& state, const Sink& sink);
+    void load_object(std::string_view bytes);
 
     assent_machine_type_t type_;
     void* const object_;
@@ -151,13 +204,15 @@ class StateMachine {
     std::map<std::string, size_t, std::less<>> methods_by_name_;
 
     // The replicated state. See MachineState in proto/machine.proto.
-    uint32_t version_ = 1;
+    Versions versions_;
     uint64_t time_us_ = 0;
     pb::MachineClock clock_;
     uint64_t fencing_number_ = 0;
     uint64_t fencing_epoch_ = 0;
     Members members_;
     Timers timers_;
+    KeptResults kept_results_;
+    History history_;
 
     uint64_t applied_index_ = 0;
     // The members in the form that a context exposes.
@@ -168,6 +223,8 @@ class StateMachine {
     uint32_t step_count_ = 0;
     // The steps of the current write that an operator has skipped.
     std::vector<uint32_t> skipped_steps_;
+    Topics notified_topics_;
+    std::vector<Counters> counters_;
 };
 
 }  // namespace assent::machine

@@ -52,6 +52,10 @@ class Timers {
         return by_time_.empty() ? nullptr : &by_name_.find(by_time_.begin()->second)->second;
     }
     const ByName& by_name() const { return by_name_; }
+    // Calls `change` with the method and a reference to the arguments of each timer.
+    template <typename Change> void change_arguments(const Change& change) {
+        for (auto& [name, timer] : by_name_) change(timer.method, timer.arguments);
+    }
 
   private:
     ByName by_name_;

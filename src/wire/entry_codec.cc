@@ -99,6 +99,8 @@ void fill(const Entry& entry, pb::Entry& head) {
         stamp->set_node(entry.stamp->node.value);
         stamp->set_version(entry.stamp->version);
         stamp->set_elapsed_us(entry.stamp->elapsed_us);
+        if (!entry.stamp->principal.empty()) stamp->set_principal(entry.stamp->principal);
+        stamp->set_is_privileged(entry.stamp->is_privileged);
     }
     if (entry.cancel != CancelTarget{}) {
         pb::CancelTarget* cancel = head.mutable_cancel();
@@ -124,7 +126,7 @@ bool is_unknown_field(uint32_t field, std::string_view value) {
     if (field == pb::Entry::kCancelFieldNumber)
         return has_field_above(pb::CancelTarget::kSequenceFieldNumber);
     if (field == pb::Entry::kStampFieldNumber)
-        return has_field_above(pb::Stamp::kElapsedUsFieldNumber);
+        return has_field_above(pb::Stamp::kIsPrivilegedFieldNumber);
     return field > pb::Entry::kSkipStepFieldNumber;
 }
 
@@ -177,8 +179,8 @@ EntryPtr entry_of(const pb::Entry& head, std::string_view data) {
     entry->skip = {Index(head.skip_index()), head.skip_step()};
     if (head.has_stamp()) {
         const pb::Stamp& stamp = head.stamp();
-        entry->stamp =
-            Stamp{stamp.time_us(), NodeId(stamp.node()), stamp.version(), stamp.elapsed_us()};
+        entry->stamp = Stamp{stamp.time_us(),    NodeId(stamp.node()), stamp.version(),
+                             stamp.elapsed_us(), stamp.principal(),    stamp.is_privileged()};
     }
     if (head.has_cancel()) {
         const pb::CancelTarget& c = head.cancel();

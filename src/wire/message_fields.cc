@@ -145,6 +145,7 @@ struct BodyEncoder {
         body.set_application_healthy(can_accept_writes(message.application));
         body.set_preference(message.preference);
         body.set_application_version(message.application_version);
+        body.set_has_waiting_readers(message.has_waiting_readers);
         body.set_priority(message.priority);
         body.set_sync_us(uint64_t(message.sync_us));
         for (const ListedNode& node : message.nodelist) {
@@ -304,6 +305,7 @@ Result<Message> status_of(const pb::Status& body) {
     message.application = parse_app_state(body.application_state(), body.application_healthy());
     message.preference = body.preference();
     message.application_version = body.application_version();
+    message.has_waiting_readers = body.has_waiting_readers();
     message.priority = body.priority();
     message.sync_us = clamp_duration_us(body.sync_us());
     for (const pb::ListedNode& n : body.nodelist())

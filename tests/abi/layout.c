@@ -54,6 +54,18 @@ static void model(void) {
     FIELD(assent_entry_t, fencing_number);
     FIELD(assent_entry_t, skipped_steps);
     FIELD(assent_entry_t, skipped_step_count);
+    FIELD(assent_entry_t, caller);
+    SIZE(assent_caller_t);
+    FIELD(assent_caller_t, is_privileged);
+    SIZE(assent_method_counters_t);
+    FIELD(assent_method_counters_t, calls);
+    FIELD(assent_method_counters_t, errors);
+    FIELD(assent_method_counters_t, duration_us);
+    SIZE(assent_report_t);
+    FIELD(assent_report_t, active_version);
+    FIELD(assent_report_t, is_upgrade_held);
+    FIELD(assent_report_t, methods);
+    FIELD(assent_report_t, method_count);
     SIZE(assent_application_state_t);
     FIELD(assent_application_state_t, state);
     FIELD(assent_application_state_t, code);
@@ -84,6 +96,11 @@ static void model(void) {
     NUMBER(ASSENT_DELEGATE_LEASE);
     NUMBER(ASSENT_USE_DISK_RESERVE);
     NUMBER(ASSENT_READ_BARRIER);
+    NUMBER(ASSENT_READ_NEAREST);
+    NUMBER(ASSENT_NAME_CALLER);
+    NUMBER(ASSENT_NAME_QUERIES);
+    NUMBER(ASSENT_PREFER_SNAPSHOTS);
+    NUMBER(ASSENT_COMMON_DIGESTS);
 }
 
 static void claims(void) {
@@ -129,6 +146,8 @@ static void machines(void) {
     FIELD(assent_result_t, length);
     FIELD(assent_result_t, error_name);
     FIELD(assent_result_t, message);
+    FIELD(assent_result_t, watch);
+    FIELD(assent_result_t, flags);
     SIZE(assent_method_t);
     FIELD(assent_method_t, kind);
     FIELD(assent_method_t, since);
@@ -147,13 +166,17 @@ static void machines(void) {
     FIELD(assent_context_t, is_member);
     FIELD(assent_context_t, members);
     FIELD(assent_context_t, member_count);
+    FIELD(assent_context_t, principal);
     SIZE(assent_machine_type_t);
     FIELD(assent_machine_type_t, version);
     FIELD(assent_machine_type_t, methods);
     FIELD(assent_machine_type_t, method_count);
+    FIELD(assent_machine_type_t, schema);
+    FIELD(assent_machine_type_t, schema_length);
     FIELD(assent_machine_type_t, validate);
     FIELD(assent_machine_type_t, execute);
     FIELD(assent_machine_type_t, handle_event);
+    FIELD(assent_machine_type_t, upgrade);
     FIELD(assent_machine_type_t, save);
     FIELD(assent_machine_type_t, load);
     FIELD(assent_machine_type_t, fork);
@@ -167,6 +190,8 @@ static void machines(void) {
     FIELD(assent_replica_options_t, member_timeout_ms);
     FIELD(assent_replica_options_t, log);
     FIELD(assent_replica_options_t, mastership);
+    FIELD(assent_replica_options_t, ready);
+    FIELD(assent_replica_options_t, changed);
     SIZE(assent_client_options_t);
     FIELD(assent_client_options_t, timeout_ms);
     FIELD(assent_client_options_t, group);
@@ -180,8 +205,10 @@ static void machines(void) {
     FIELD(assent_call_t, arguments);
     FIELD(assent_call_t, length);
     FIELD(assent_call_t, level);
-    FIELD(assent_call_t, since);
+    FIELD(assent_call_t, version);
     FIELD(assent_call_t, flags);
+    FIELD(assent_call_t, idempotency_key);
+    FIELD(assent_call_t, on_behalf_of);
     SIZE(assent_step_t);
     FIELD(assent_step_t, version);
     FIELD(assent_step_t, time_us);
@@ -191,6 +218,14 @@ static void machines(void) {
     FIELD(assent_step_t, node);
     FIELD(assent_step_t, event);
     FIELD(assent_step_t, call);
+    FIELD(assent_step_t, principal);
+    FIELD(assent_step_t, announced);
+    SIZE(assent_machine_position_t);
+    FIELD(assent_machine_position_t, index);
+    FIELD(assent_machine_position_t, time_us);
+    NUMBER(ASSENT_RESULT_RESTORED);
+    NUMBER(ASSENT_RESULT_FINAL);
+    NUMBER(ASSENT_SIGNAL_READINESS);
     NUMBER(ASSENT_MAX_RESULT_BYTES);
     NUMBER(ASSENT_CALL_OK);
     NUMBER(ASSENT_CALL_REFUSED);

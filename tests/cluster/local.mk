@@ -67,7 +67,8 @@ EXTRA_DIST += tests/cluster/ageing tests/cluster/bench tests/cluster/bench-snaps
 	tests/cluster/test_links.py \
 	tests/cluster/test_lock.py \
 	tests/cluster/test_machine_faults.py \
-	tests/cluster/test_machine_python.py \
+	tests/cluster/test_machine_python.py tests/cluster/test_machine_upgrades.py \
+	tests/cluster/test_machine_watches.py tests/cluster/test_gateway.py \
 	tests/cluster/test_matrix.py \
 	tests/cluster/test_nemesis.py tests/cluster/test_quorum.py \
 	tests/cluster/test_reload.py \

@@ -12,6 +12,9 @@
 //       Calls "stamp" through a daemon's client port.
 //   assent-test-machine threads GROUP THREADS COMMANDS
 //       Appends "THREAD NUMBER" from several threads that share one client.
+//   assent-test-machine watch GROUP LINE
+//       Reports each last line of the journal until that is LINE, and then appends "seen" twice with
+//       one idempotency key.
 //
 // The program reports events as lines on the standard output.
 #include <assent/machine.hpp>
@@ -157,6 +160,10 @@ template <typename T> void serve(const std::vector<std::string>& words) {
     assent::Replica<T> replica(
         {.group = words.at(1), .directory = words.at(2), .member_timeout = kMemberTimeout});
     replica.while_master(run_master_task<T>);
+    replica.on_ready([](const T& state) { report("ready " + to_string(state.lines.size())); });
+    replica.on_change([](const T& state) {
+        if (!state.lines.empty() && state.lines.back() == "seen") report("changed to seen");
+    });
     words[0] == "poll" ? run_own_loop(replica) : replica.run_until_signal();
 }
 
@@ -192,6 +199,26 @@ void run_threads(assent::Client<Journal>& client, int thread_count, int command_
     }
 }
 
+void run_watch(assent::Client<Journal>& client, const std::string& last_line) {
+    using Lines = std::vector<std::string>;
+    std::string current;
+    const assent::Watch watch = client.watch(
+        [&current](assent::Result<Lines> lines) {
+            report("watched " + (current = lines.value().back()));
+        },
+        &Journal::get_lines);
+    while (current != last_line) client.dispatch(1h);
+    const size_t position = client.call_idempotent("once", &Journal::append, "seen");
+    const Lines lines =
+        client.wait_until([position](const Lines& all) { return all.size() > position; }, 20s,
+                          &Journal::get_lines);
+    client.call_idempotent_async(
+        "once",
+        [&](assent::Result<size_t> again) { report("repeated " + lines.at(again.value())); },
+        &Journal::append, "seen");
+    client.wait();
+}
+
 }  // namespace
 
 int main(int argc, char** argv) try {
@@ -207,6 +234,8 @@ int main(int argc, char** argv) try {
                                     .timeout = 20s});
     if (is_remote) {
         report("stamped on node " + to_string(client.call(&Journal::stamp).node));
+    } else if (words[0] == "watch") {
+        run_watch(client, words.at(2));
     } else if (words[0] == "member") {
         run_member(client, 1ms * std::stoi(words.at(2)));
     } else {

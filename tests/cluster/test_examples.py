@@ -3,6 +3,7 @@ test_examples_killed.py tests the same programs under SIGKILL.
 """
 
 import asyncio
+import concurrent.futures
 import contextlib
 import json
 import os
@@ -76,6 +77,25 @@ def test_jobqueue_requeues_jobs_of_failed_workers_and_survives_hangs():
             wait_listed("in hand")
             expected += "4 waiting in hand\n"
         assert queue.client(master, "list").stdout == expected
+
+
+@pytest.mark.time_limit(120)
+def test_jobqueue_workers_wait_for_jobs():
+    with example.attached_cluster() as cluster, example.jobqueue(cluster) as queue:
+        master = cluster.start()
+        queue.wait_healthy()
+
+        def count_calls(host) -> int:
+            methods = host.status()["application"].get("methods", [])
+            return sum(method["calls"] for method in methods if method["name"] == "has_waiting_job")
+
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            hosts = cluster.others(master.node)
+            workers = [pool.submit(queue.client, host, "work", "600", timeout=60) for host in hosts]
+            wait_for(lambda: all(map(count_calls, hosts)), 30, "both workers to wait")
+            assert queue.client(master, "add", "late").returncode == 0
+            # The first worker exits without finishing the job, which then goes to the other.
+            assert [worker.result().stdout for worker in workers] == ["1 late\n"] * 2
 
 
 @pytest.mark.time_limit(300)

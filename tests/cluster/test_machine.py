@@ -182,11 +182,26 @@ def test_calls_events_and_timers():
         check_large_results(service)
         check_mistyped_group(service)
         check_other_kinds_of_clients(service)
+        check_watch_in_cpp(service)
         check_client_events(service)
         check_idle_group_does_not_write(service)
         followers = service.cluster.others(service.wait_settled().node)
         check_members_survive_outage(service, [host.daemon for host in followers])
         assert all(count_logged(replica, " start: ") == 1 for replica in service.replicas.values())
+
+
+def check_watch_in_cpp(service):
+    host = service.cluster.others(service.wait_settled().node)[0]
+    watcher = service.start_program(host, "watcher", "watch", GROUP, "second")
+    wait_output(watcher, "watched ")
+    for line in ("first", "second"):
+        service.call(host, "append", line)
+        wait_output(watcher, f"watched {line}")
+    assert watcher.wait_exit(DEADLINE_S) == 0 and find_output(watcher, "repeated seen")
+    assert service.read_equal().count("seen") == 1
+    for replica in service.replicas.values():
+        wait_output(replica, "changed to seen")
+        assert find_output(replica, "ready ")
 
 
 def check_context(service):
@@ -478,7 +493,6 @@ def check_rolling_upgrade(service):
     )
     assert result == 1
 
-    # The old program has no checkpoint, so it meets the new version in the ledger.
     host = cluster.others(service.wait_settled().node)[0]
     check_stops(service.restart(host, "1"), 78, "needs version 2", "this program is version 1")
     assert service.call(host, "count") == 2
@@ -488,12 +502,12 @@ def check_rolling_upgrade(service):
 def check_requested_checkpoints(service):
     """The replicas would take no checkpoint of their own before 64 MiB."""
     master = service.wait_settled()
-    assert not any(count_logged(replica, "checkpoint") for replica in service.replicas.values())
+    earlier = {node: count_logged(r, "starting a checkpoint") for node, r in service.replicas.items()}
     results = service.call_batch(master, [("ignore", "x" * 50_000)] * 80)
     assert results == [None] * 80
     for host in service.cluster:
         wait_for(lambda host=host: host.indexes()["first"] > 1, DEADLINE_S, "a compaction")
-        assert count_logged(service.replicas[host.node], "starting a checkpoint")
+        assert count_logged(service.replicas[host.node], "starting a checkpoint") > earlier[host.node]
 
 
 def check_damaged_checkpoint_is_replaced(service):

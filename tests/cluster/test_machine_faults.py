@@ -171,7 +171,9 @@ def test_local_query_sees_no_state_from_the_middle_of_a_replay():
             host.daemon.kill()
         follower.daemon.start()
         service.replicas.by_node[follower.node].start()
-        assert client.call_local("get_count") == 200
+        # The first client would wait for its own last command, which no master can confirm again.
+        with service.api.Client(object, "kv", address=follower.unix_socket, timeout=20) as other:
+            assert other.call_local("get_count") == 200
 
 
 @pytest.mark.time_limit(180)

@@ -214,6 +214,9 @@ os._exit(0)"""
         departed = wait_for(lambda: client.call(Store.summarize)[2], 20, "a departure")
         assert client.id not in departed
 
+        # A replica with a checkpoint replays the ledger instead of loading a peer's snapshot.
+        assert all(host.ctl("machine", "checkpoint").rc == 0 for host in cluster)
+
         # The three commands share a write, and the second one raises RecursionError.
         async def start_commands():
             with am.AsyncClient(Store, "kv", address=address, timeout=TIMEOUT_S) as sender:

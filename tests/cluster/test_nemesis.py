@@ -11,6 +11,7 @@ import pytest
 from assentcluster.allocator_episode import AllocatorEpisode
 from assentcluster.claims_episode import ClaimsEpisode
 from assentcluster.episode import Episode
+from assentcluster.watch_episode import WatchEpisode
 
 pytestmark = pytest.mark.nemesis
 
@@ -62,3 +63,9 @@ def test_claims_survive_random_faults():
 def test_allocator_survives_faults_and_rolling_upgrade(language):
     """For longer runs, use tests/cluster/allocator-nemesis."""
     print(f"# {AllocatorEpisode(choose_seed('allocator'), 12, language).run()}")
+
+
+@pytest.mark.time_limit(400)
+def test_watches_and_idempotency_keys_survive_faults():
+    """For longer runs, use `tests/cluster/allocator-nemesis --watches`."""
+    print(f"# {WatchEpisode(choose_seed('watches'), 12).run()}")

@@ -9,6 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from assentcluster import wait_for
+from assentcluster.etcd import logged
 from test_machine_faults import start_service
 
 pytestmark = pytest.mark.time_limit(150)
@@ -64,12 +65,14 @@ def restart_and_expect(service, count, nodes=None):
 
 
 @pytest.mark.ci
-def test_skip_omits_only_the_named_command_and_binds_later_replicas():
+def test_skip_omits_only_the_named_command_and_later_replicas_agree():
     with start_service() as service:
         cluster = service.cluster
         for _ in range(20):
             service.clients[1].call("add")
         follower = service.find_follower()
+        # A replica with a checkpoint replays the ledger instead of loading a peer's snapshot.
+        assert all(host.ctl("machine", "checkpoint").rc == 0 for host in cluster)
         send_in_one_write(service, "add", "exit_in_command", "add")
         (target,) = {find_target(host) for host in cluster}
         index, step = map(int, target.split("."))
@@ -93,7 +96,8 @@ def test_skip_omits_only_the_named_command_and_binds_later_replicas():
         shutil.rmtree(f"{cluster[3].state_directory}/kv")
         cluster[3].daemon.start()
         restart_and_expect(service, 22)
-        assert len(service.search_logs("it was skipped")) == 4
+        assert len(service.search_logs("it was skipped")) == 3
+        assert "loading a snapshot" in logged(service.replicas.by_node[3])
 
 
 @pytest.mark.parametrize("remedy", ["snapshot", "force"])
@@ -122,7 +126,7 @@ def test_skip_is_refused_if_a_replica_has_applied_the_command(remedy):
             with ThreadPoolExecutor() as pool:
                 restore = pool.submit(host.ctl, "snapshot", "restore", backup, timeout=30)
                 wait_for(
-                    lambda h=host: "another snapshot" in h.ctl("snapshot", "save", backup).err,
+                    lambda h=host: "another snapshot" in h.ctl("snapshot", "save", "--stale", backup).err,
                     20,
                     "the restore to wait for the application",
                 )

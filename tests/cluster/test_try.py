@@ -7,6 +7,7 @@ import pathlib
 import re
 import shutil
 import signal
+import socket
 import subprocess
 import tempfile
 
@@ -276,6 +277,25 @@ def test_counter_in_user_namespaces():
     require_user_namespaces()
     with install() as installation:
         check_python_counter(installation, "user-namespaces")
+
+
+@pytest.mark.ci
+@pytest.mark.time_limit(180)
+def test_printed_command_reaches_the_gateway():
+    with install() as installation, socket.socket() as probe:
+        probe.bind(("127.0.0.1", 0))
+        port = str(probe.getsockname()[1])
+        argv = ("assentctl", "-g", "pool", "try", "--nodes", "1", "--gateway", port)
+        occupied = installation.run(CURRENT_USER, *argv)
+        assert occupied.returncode == 1 and "cannot listen" in occupied.stderr, occupied
+        probe.close()
+        allocator = f"{installation.prefix}/share/doc/assent/examples/allocator/allocator.py"
+        serve = ("python3", allocator, "-s", "{socket}", "serve", "{dir}")
+        cluster = TrialCluster(installation, CURRENT_USER, *argv, "--", *serve)
+        (command,) = re.findall(r"^  (curl .*)", cluster.read_log(), flags=re.M)
+        assert '"/v1/pool/allocate"' in installation.run(CURRENT_USER, "sh", "-c", command).stdout
+        cluster.stop(signal.SIGTERM)
+        installation.wait_until_no_process_is_left()
 
 
 @pytest.mark.time_limit(240)

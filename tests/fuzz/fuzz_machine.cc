@@ -26,7 +26,8 @@ struct Item {
     assent::Bytes data;
     std::deque<std::pair<int8_t, bool>> flags;
     std::set<std::string> tags;
-    ASSENT_FIELDS(weight, data, flags, tags)
+    std::variant<std::monostate, int, assent::Member> owner;
+    ASSENT_FIELDS(weight, data, flags, tags, owner)
 };
 
 struct Inventory {
@@ -46,6 +47,8 @@ struct Inventory {
         methods.add("put", &Inventory::put);
         methods.add("erase", &Inventory::erase);
         methods.add("get", &Inventory::get);
+        methods.field(&Item::tags).was("labels");
+        methods.dropped<Item>("notes");
         methods.on_client_left(&Inventory::record_departure);
     }
 };
@@ -86,7 +89,10 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) try {
             apply_write(original.machine, write, index);
         } else if (action == 2) {
             assent::pb::MachineResult result;
-            original.machine.run_query("get", bytes, 1, result);
+            assent::pb::MachineCall call;
+            call.set_method("get");
+            call.set_arguments(std::string(bytes));
+            original.machine.run_query(call, 1, {}, result);
         } else if (action == 3) {
             has_loaded_input = true;
             original.machine.load(bytes, index);

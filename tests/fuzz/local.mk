@@ -4,6 +4,7 @@ fuzz_programs = \
 	tests/fuzz/fuzz_arbiter \
 	tests/fuzz/fuzz_attached \
 	tests/fuzz/fuzz_ballot \
+	tests/fuzz/fuzz_calls \
 	tests/fuzz/fuzz_client \
 	tests/fuzz/fuzz_cmap \
 	tests/fuzz/fuzz_config \
@@ -86,6 +87,12 @@ tests_fuzz_fuzz_config_CPPFLAGS = $(fuzz_cppflags)
 tests_fuzz_fuzz_config_LDFLAGS = $(fuzz_ldflags)
 tests_fuzz_fuzz_config_LDADD = $(src_programs_assentd_assentd_LDADD)
 
+tests_fuzz_fuzz_calls_SOURCES = tests/fuzz/fuzz_calls.cc
+tests_fuzz_fuzz_calls_CPPFLAGS = $(fuzz_cppflags)
+tests_fuzz_fuzz_calls_LDFLAGS = $(fuzz_ldflags)
+tests_fuzz_fuzz_calls_LDADD = src/programs/gateway/libassent_gateway.a \
+	$(src_programs_assentctl_assentctl_LDADD) src/http/libassent_http.a $(MICROHTTPD_LIBS)
+
 tests_fuzz_fuzz_ctl_SOURCES = tests/fuzz/fuzz_ctl.cc
 tests_fuzz_fuzz_ctl_CPPFLAGS = $(fuzz_cppflags)
 tests_fuzz_fuzz_ctl_LDFLAGS = $(fuzz_ldflags)
@@ -155,7 +162,8 @@ tests_fuzz_fuzz_link_LDADD = src/net/libassent_net.a src/net/libassent_channel.l
 tests_fuzz_fuzz_machine_SOURCES = tests/fuzz/fuzz_machine.cc
 tests_fuzz_fuzz_machine_CPPFLAGS = $(fuzz_cppflags)
 tests_fuzz_fuzz_machine_LDFLAGS = $(fuzz_ldflags)
-tests_fuzz_fuzz_machine_LDADD = src/machine/libassent_machine.la src/libassent/libassent_client.la \
+tests_fuzz_fuzz_machine_LDADD = src/machine/libassent_machine.la src/schema/libassent_schema.la \
+	src/libassent/libassent_client.la \
 	src/libassent/libassent.la src/net/libassent_channel.la proto/libmachine.la $(fuzz_libs)
 
 tests_fuzz_fuzz_message_SOURCES = tests/fuzz/fuzz_message.cc

@@ -19,6 +19,7 @@
 #include "proto/kv.pb.h"
 #include "proto/peer.pb.h"
 #include "proto/setup.pb.h"
+#include "support/sample_machine.h"
 #include "wire/arbiter_codec.h"
 #include "wire/entry_codec.h"
 #include "wire/message_codec.h"
@@ -559,12 +560,17 @@ void machine_seeds(Seeds& seeds) {
         "\x84\xa6weight\x01\xa4"
         "data\xc4\x01x\xa5"
         "flags\x91\x92\x01\xc3\xa4tags\x91\xa1t";
-    const std::string join = "\x08\x01\x32\x00"s, leave = "\x08\x01\x3a\x00"s;
+    const std::string join = "\x08\x02\x32\x00"s, leave = "\x08\x02\x3a\x00"s;
     const std::string state = "\x04\0\0\0\0\0\0\0\x08\x01\x10\x01\x81\xa5items\x81\xa1k"s + item;
     seeds["fuzz_machine"] = {'\0' + pieces({"\x93\xa1k" + item + "\x7f"}) + '\2' +
                                  pieces({"\x91\xa1k"}) + '\1' + pieces({join}) + '\1' +
                                  pieces({leave}),
                              '\3' + pieces({state})};
+    const std::string spec =
+        R"({"disks":{"1":{"key":{"bytes_b64":"AA=="}}},"links":[[[1,true],""]],)"
+        R"("phase":"kRunning","source":{"int":"5"},"children":[{"weight":"NaN"}]})";
+    seeds["fuzz_calls"] = {pieces({"", spec, item}),
+                           pieces({sample::encode_schema(), "[1]", state})};
 }
 
 }  // namespace

@@ -1,12 +1,12 @@
 check_PROGRAMS += tests/unit/test_ctl
-tests_unit_test_ctl_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS)
+tests_unit_test_ctl_CPPFLAGS = $(AM_CPPFLAGS) -I$(top_srcdir)/tests $(PROTOBUF_CFLAGS)
 nodist_tests_unit_test_ctl_SOURCES = tests/unit/test_ctl.parts.cc
 EXTRA_tests_unit_test_ctl_SOURCES = tests/unit/test_ctl_call.cc tests/unit/test_ctl_check.cc \
 	tests/unit/test_ctl_commands.cc tests/unit/test_ctl_format.cc \
 	tests/unit/test_ctl_ledger.cc tests/unit/test_ctl_snapshot.cc tests/unit/ctl_support.h \
 	tests/unit/ctl_check_support.h \
 	tests/unit/test_ctl_quorum_findings.cc \
-	tests/unit/test_ctl_setup.cc \
+	tests/unit/test_ctl_setup.cc tests/unit/test_ctl_json.cc tests/support/sample_machine.h \
 	tests/unit/test_ctl_config_findings.cc \
 	tests/unit/test_ctl_daemon_findings.cc
 tests_unit_test_ctl_LDADD = $(ctl_libs) \

@@ -2,7 +2,8 @@
 check_PROGRAMS += tests/unit/test_machine_cpp
 nodist_tests_unit_test_machine_cpp_SOURCES = tests/unit/test_machine_cpp.parts.cc
 EXTRA_tests_unit_test_machine_cpp_SOURCES = tests/unit/test_machine_kit.cc \
-	tests/unit/test_machine_methods.cc examples/allocator/pool_test.cc
+	tests/unit/test_machine_methods.cc tests/unit/test_machine_upgrades.cc \
+	examples/allocator/pool_test.cc
 tests_unit_test_machine_cpp_LDADD = src/libassent/libassent.la $(GTEST_LIBS)
 
 # The encoding has its own program, which is small enough to be built with the sanitizers too.

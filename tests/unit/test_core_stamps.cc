@@ -96,8 +96,8 @@ TEST(StampDigest, CoversEveryFieldAndLeavesUnstampedEntriesUnchanged) {
     Entry entry = *steady_state_write(3);
     std::set<uint64_t> digests{compute_digest(1, entry)};
     EXPECT_EQ(*digests.begin(), 3075119063622258725u) << "the digest is part of the ledger format";
-    for (const Stamp stamp : {Stamp{}, Stamp{1, NodeId(), 0}, Stamp{0, NodeId(1), 0},
-                              Stamp{0, NodeId(), 1}, Stamp{0, NodeId(), 0, 1}}) {
+    for (const Stamp& stamp : {Stamp{}, Stamp{1, NodeId(), 0}, Stamp{0, NodeId(1), 0},
+                               Stamp{0, NodeId(), 1}, Stamp{0, NodeId(), 0, 1}}) {
         entry.stamp = stamp;
         EXPECT_TRUE(digests.insert(compute_digest(1, entry)).second);
     }

@@ -1,54 +1,11 @@
-// Tests `assentctl call` against a fake daemon, and its conversions between JSON and MessagePack.
+// Tests `assentctl call` against a fake daemon.
 #include "assent/machine.h"
 #include "ctl_support.h"
-#include "programs/assentctl/message_pack.h"
 #include "proto/machine.pb.h"
+#include "support/sample_machine.h"
 
 namespace assent::ctl {
 namespace {
-
-using namespace std::string_literals;
-
-std::string text_or_error(const Result<std::string>& result) {
-    return result ? *result : "error: " + result.error();
-}
-
-TEST(CtlMessagePack, WrapsValueThatIsNotAnArray) {
-    EXPECT_EQ(text_or_error(encode_arguments(R"(["a", -1])")), "\x92\xa1\x61\xff");
-    EXPECT_EQ(text_or_error(encode_arguments(R"({"a": true})")), "\x91\x81\xa1\x61\xc3");
-    EXPECT_EQ(text_or_error(encode_arguments("null")), "\x91\xc0");
-}
-
-TEST(CtlMessagePack, PrintsValuesThatJsonLacks) {
-    const std::pair<std::string, std::string> cases[] = {
-        {"\x82\xa1\x62\x92\xc2\xff\xa1\x61\x80", R"({"b":[false,-1],"a":{}})"},
-        {"\x82\x01\xc0\xff\xa1\x1b", R"({"1":null,"-1":"\u001b"})"},
-        {"\x82\x01\x02\xa1\x31\x03", R"([[1,2],["1",3]])"},
-        {"\x81\x92\x01\x02\x03", "[[[1,2],3]]"},
-        {"\x81\xa1\xff\x01", R"([[{"bytes_b64":"/w=="},1]])"},
-        {"\xc4\x02hi", R"({"bytes_b64":"aGk="})"},
-        {"\xd4\x05\x61", R"({"extension":5,"bytes_b64":"YQ=="})"},
-        {"\xcf" + std::string(8, '\xff'), "18446744073709551615"},
-        {"\xca\x3f\xc0\0\0"s, "1.5"},
-        {"\xca\xff\x80\0\0"s, R"("-Infinity")"}};
-    for (const auto& [bytes, text] : cases)
-        EXPECT_EQ(text_or_error(format_message_pack(bytes)), text);
-}
-
-TEST(CtlMessagePack, RejectsMalformedResults) {
-    for (const char* bytes : {"", "\x92\x01", "\x01\x01", "\xc1", "\xdc\x01\x01"})
-        EXPECT_FALSE(format_message_pack(bytes));
-}
-
-TEST(CtlMessagePack, LimitsDepthInBothDirections) {
-    for (const size_t depth : {kMaxValueDepth, kMaxValueDepth + 1}) {
-        const std::string text = std::string(depth, '[') + "1" + std::string(depth, ']');
-        const std::string bytes = std::string(depth, '\x91') + "\x01";
-        const std::string error = "error: more than 64 levels of nesting";
-        EXPECT_EQ(text_or_error(encode_arguments(text)), depth > kMaxValueDepth ? error : bytes);
-        EXPECT_EQ(text_or_error(format_message_pack(bytes)), depth > kMaxValueDepth ? error : text);
-    }
-}
 
 struct CtlCall : ::testing::Test {
     FakeDaemon daemon;
@@ -72,14 +29,19 @@ struct CtlCall : ::testing::Test {
     void queue_methods() {
         queue_status("attached");
         pb::MachineReply reply;
+        std::vector<detail::SchemaNode> nodes;
         for (const auto& [name, kind] :
-             {std::pair("release", ASSENT_METHOD_COMMAND), std::pair("get", ASSENT_METHOD_QUERY),
-              std::pair("expire", ASSENT_METHOD_INTERNAL)}) {
+             {std::pair("release", ASSENT_METHOD_COMMAND), std::pair("get", ASSENT_METHOD_QUERY)}) {
             pb::MachineMethod& method = *reply.add_methods();
             method.set_name(name);
             method.set_kind(kind);
             method.set_signature("(str)");
+            nodes.push_back(detail::SchemaNode().set_text("name", name).set("result", 0));
         }
+        const detail::FormerNames former_names;
+        detail::SchemaBuilder builder(former_names);
+        reply.mutable_replica()->mutable_program()->set_schema(
+            builder.finish(builder.add_type<sample::Disk>(builder), nodes));
         reply.mutable_methods(0)->set_since(2);
         daemon.queue_reply(pb::DONE, "", 1, reply.SerializeAsString());
     }
@@ -115,7 +77,7 @@ TEST_F(CtlCall, SendsCommandAsStampedWrite) {
         EXPECT_TRUE(daemon.requests.back().stamp());
         pb::MachineWrite write;
         ASSERT_TRUE(write.ParseFromString(daemon.requests.back().write().data()));
-        EXPECT_EQ(write.format(), 1u);
+        EXPECT_EQ(write.format(), 2u);
         EXPECT_NE(write.client(), 0u);
         ASSERT_EQ(write.calls_size(), 1);
         EXPECT_EQ(write.calls(0).method(), "release");
@@ -136,10 +98,9 @@ TEST_F(CtlCall, SendsQueryAtRequestedLevel) {
 TEST_F(CtlCall, ListsMethods) {
     queue_methods();
     EXPECT_EQ(run({}).out,
-              "  method   kind      version  signature\n"
-              "  release  command         2  (str)\n"
-              "  get      query           1  (str)\n"
-              "  expire   internal        1  (str)\n");
+              "  method   kind     version  signature\n"
+              "  release  command        2  (str)\n"
+              "  get      query          1  (str)\n");
 }
 
 TEST_F(CtlCall, ReportsRefusalWithItsName) {
@@ -169,6 +130,7 @@ TEST_F(CtlCall, MapsWriteRepliesToExitCodes) {
 }
 
 TEST_F(CtlCall, ExplainsMistakesWithoutWriting) {
+    queue_methods();
     expect_failure({"release", "alice"}, 65, "cannot parse the arguments: parse error at line 1");
     for (const char* method : {"relaese", "expire", ""}) {
         queue_methods();

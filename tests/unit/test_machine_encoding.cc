@@ -10,6 +10,26 @@
 #include <unordered_set>
 
 namespace encoding_test {
+enum class Status { kOk = 200, kNotFound = 404 };
+struct Even {
+    int half = 0;
+};
+}  // namespace encoding_test
+
+template <> struct assent::Converter<encoding_test::Status> {
+    static constexpr std::array values = {encoding_test::Status::kOk,
+                                          encoding_test::Status::kNotFound};
+};
+
+template <> struct assent::Converter<encoding_test::Even> {
+    static int encode(encoding_test::Even value) { return 2 * value.half; }
+    static encoding_test::Even decode(int number) {
+        if (number % 2) throw std::invalid_argument("the number is odd");
+        return {number / 2};
+    }
+};
+
+namespace encoding_test {
 
 using namespace std::string_literals;
 using assent::detail::to_bytes;
@@ -111,11 +131,53 @@ TEST(MachineEncoding, UnorderedContainersHaveCanonicalOrder) {
     EXPECT_EQ(to_bytes(first), to_bytes(second));
 }
 
-TEST(MachineEncoding, IgnoresUnknownFieldsAndKeepsDefaultsOfMissingOnes) {
-    const auto settings =
-        decode<Settings>("\x82\xa3new" + to_bytes(kEverything) + "\xa4list\x91\x09");
-    EXPECT_EQ(settings.kept, 7);
-    EXPECT_EQ(settings.list, std::vector{9});
+TEST(MachineEncoding, ResultMayHaveMoreOrFewerFieldsButNotBoth) {
+    const std::string extra = "\xa3new" + to_bytes(kEverything), list = "\xa4list\x91\x09";
+    EXPECT_EQ(decode<Settings>("\x81" + list).kept, 7);
+    EXPECT_EQ(decode<Settings>("\x83\xa4kept\x01" + extra + list).list, std::vector{9});
+    EXPECT_EQ(decoding_error<Settings>("\x82" + extra + list),
+              "a field of Settings is missing, and may have been renamed to 'new'");
+}
+
+TEST(MachineEncoding, VariantNamesItsAlternative) {
+    using Value = std::variant<std::monostate, int, std::string, Settings, Colour>;
+    EXPECT_EQ(to_bytes(Value()), "\xc0");
+    EXPECT_EQ(to_bytes(Value(5)), "\x81\xa3int\x05");
+    EXPECT_EQ(to_bytes(Value(Settings())), "\x81\xa8Settings" + to_bytes(Settings()));
+    for (const Value& value :
+         {Value(), Value(5), Value("x"), Value(Settings()), Value(Colour::kBlue)})
+        EXPECT_EQ(decode<Value>(to_bytes(value)).index(), value.index());
+    EXPECT_EQ(decoding_error<Value>("\x81\xa3new\x05"),
+              "alternative 'new': the variant has no such alternative");
+    EXPECT_NE(decoding_error<Value>("\x81\xa3nil\xc0"), "no error");
+}
+
+TEST(MachineEncoding, ConverterEncodesAndValidatesOwnType) {
+    EXPECT_EQ(to_bytes(std::vector<Even>{{3}}), "\x91\x06");
+    EXPECT_EQ(decode<Even>("\x06").half, 3);
+    EXPECT_EQ(decoding_error<std::vector<Even>>("\x91\x07"), "element 1: the number is odd");
+}
+
+template <typename E> bool is_accepted_as_argument(int64_t number) try {
+    assent::detail::decode_arguments<std::tuple<E>>("f", "\x91" + to_bytes(number));
+    return true;
+} catch (const assent::detail::MalformedArguments&) {
+    return false;
+}
+
+TEST(MachineEncoding, ArgumentMustBeAnEnumerator) {
+    enum Plain { kLow = -2, kHigh = 1024 };
+    enum class Id : uint64_t {};
+    EXPECT_TRUE(is_accepted_as_argument<Colour>(1));
+    EXPECT_FALSE(is_accepted_as_argument<Colour>(99));
+    EXPECT_TRUE(is_accepted_as_argument<Plain>(kLow) && is_accepted_as_argument<Plain>(kHigh));
+    EXPECT_FALSE(is_accepted_as_argument<Plain>(0));
+    EXPECT_TRUE(is_accepted_as_argument<Status>(404));
+    EXPECT_FALSE(is_accepted_as_argument<Status>(403));
+    EXPECT_TRUE(is_accepted_as_argument<Id>(123456));
+    EXPECT_EQ(assent::detail::list_enumerators<Status>().at(1).name, "kNotFound");
+    // A saved state is never refused for this reason.
+    EXPECT_EQ(decoding_error<Colour>("\x63"), "no error");
 }
 
 TEST(MachineEncoding, ErrorsNamePlaceAndExpectation) {
@@ -154,7 +216,7 @@ TEST(MachineEncoding, BoundsNestingInBothDirections) {
     deep += "\x80";
     EXPECT_TRUE(decoding_error<Tree>(deep).ends_with("nested too deeply"));
     // An unknown field is skipped without recursion.
-    EXPECT_EQ(decoding_error<Settings>(deep), "no error");
+    EXPECT_EQ(decoding_error<Settings>("\x83\xa4kept\x01\xa4list\x90\xa1x" + deep), "no error");
 
     Tree root;
     Tree* leaf = &root;

@@ -276,6 +276,22 @@ TEST_F(MachineWithoutDaemon, DestroyedClientFreesItsCallbacks) {
     EXPECT_EQ(captured.use_count(), 1);
 }
 
+TEST_F(MachineWithoutDaemon, WatchWaitsForTheDaemonAndMayOutliveItsClient) {
+    const auto captured = std::make_shared<int>();
+    assent::Watch watch;
+    {
+        assent::Client<Journal> client("g", {.address = address});
+        watch = client.watch([captured](auto) { ADD_FAILURE(); }, &Journal::get_size);
+        EXPECT_EQ(catch_error<assent::NotDone>([&] {
+                      client.wait_until([](size_t) { return true; }, 20ms, &Journal::get_size);
+                  }),
+                  "124 the query 'get_size' did not return the expected result within 20 ms");
+        client.dispatch();
+    }
+    EXPECT_EQ(captured.use_count(), 1);
+    watch.cancel();
+}
+
 TEST_F(MachineWithoutDaemon, ReplicaLocksDirectoryAndStops) {
     assent::Replica<Journal> replica(options);
     EXPECT_THROW(assent::Replica<Journal>{options}, assent::Fatal);
@@ -287,10 +303,10 @@ TEST_F(MachineWithoutDaemon, ReplicaLocksDirectoryAndStops) {
     EXPECT_EQ(replica.state().lines, Lines{});
 }
 
-TEST(MachineFields, LoadingNamesUnknownField) {
+TEST(MachineFields, LoadingRefusesUnknownField) {
     const std::map<std::string, Lines> saved = {{"lines", {"kept"}}, {"renamed", {"lost"}}};
     const std::string bytes = assent::detail::to_bytes(saved);
-    EXPECT_EQ(assent::detail::InstanceOf<Journal>().load(bytes), "renamed");
+    EXPECT_THROW(assent::detail::InstanceOf<Journal>().load(bytes), assent::detail::EncodingError);
 }
 
 // ---- The master's task

@@ -266,7 +266,8 @@ TEST(EntryCodec, RejectsInvalidEntries) {
 
 TEST(EntryCodec, KeepsTheStampOfAWrite) {
     Entry entry = *write_entry(3, "data");
-    for (const Stamp stamp : {Stamp{}, Stamp{UINT64_MAX, NodeId(UINT32_MAX), 7, UINT64_MAX}}) {
+    for (const Stamp& stamp :
+         {Stamp{}, Stamp{UINT64_MAX, NodeId(UINT32_MAX), 7, UINT64_MAX, "user:a", true}}) {
         entry.stamp = stamp;
         const auto decoded = wire::decode_entry(encoded(entry));
         ASSERT_TRUE(decoded);
@@ -279,7 +280,7 @@ TEST(EntryCodec, KeepsTheStampOfAWrite) {
 TEST(EntryCodec, RefusesStampFieldsOfALaterVersion) {
     const std::string entry = encoded(*write_entry(3, ""));
     EXPECT_TRUE(wire::decode_entry(entry + "\x6a\x02\x18\x01"));   // stamp.version: 1
-    EXPECT_FALSE(wire::decode_entry(entry + "\x6a\x02\x28\x01"));  // field 5 of the stamp: 1
+    EXPECT_FALSE(wire::decode_entry(entry + "\x6a\x02\x38\x01"));  // field 7 of the stamp: 1
 }
 
 TEST(EntryCodec, RefusesFieldsOfALaterVersion) {

@@ -26,8 +26,9 @@ if sys.version_info < (3, 11):
     )
 
 from ._client import AsyncClient, Client
+from ._codec import was
 from ._context import Context, Member
-from ._definition import Event, command, on_event, query
+from ._definition import Event, command, on_event, on_upgrade, query
 from ._errors import (
     CallError,
     Error,
@@ -43,10 +44,14 @@ from ._errors import (
     Unsupported,
 )
 from ._replica import Mastership, Replica
+from ._types import register_type
+from ._watch import AsyncWatch, Change, Watch
 
 __all__ = [
     "AsyncClient",
+    "AsyncWatch",
     "CallError",
+    "Change",
     "Client",
     "Context",
     "Error",
@@ -64,7 +69,11 @@ __all__ = [
     "Replica",
     "ReplicaError",
     "Unsupported",
+    "Watch",
     "command",
     "on_event",
+    "on_upgrade",
     "query",
+    "register_type",
+    "was",
 ]

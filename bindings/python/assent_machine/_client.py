@@ -4,9 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import ctypes
+import functools
 import itertools
 import os
 import threading
+import time
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Callable, Concatenate, Generic, ParamSpec, TypeVar, overload
 
 import assent
@@ -14,9 +17,10 @@ import assent
 from . import _native
 from ._codec import Codec, Mismatch, Untyped, Use, parse
 from ._context import Context
-from ._definition import get_method
+from ._definition import get_method, get_version
 from ._errors import Invalid, NoResult, NotDone, OutcomeUnknown, make_error
 from ._native import Kind, Reply, Status
+from ._watch import AsyncWatch, Mailbox, Watch
 
 if TYPE_CHECKING:
     from ._replica import Replica
@@ -26,52 +30,87 @@ _R = TypeVar("_R")
 _S = TypeVar("_S")
 _Self = TypeVar("_Self", bound="Connection[Any]")
 
+_CALL_SIZE = ctypes.sizeof(_native.Call)
+# Reading a member of an enumeration takes as long as calling a function.
+_INTERNAL, _RESULT = Kind.INTERNAL, Use.RESULT
+
 
 class Request:
     """An encoded call, which knows how to decode its reply."""
 
     def __init__(
-        self, method: Any, args: tuple[Any, ...], kwargs: dict[str, Any], local: bool = False
+        self, method: Any, args: tuple[Any, ...], kwargs: dict[str, Any], version: int
     ) -> None:
-        self._result: Codec = Untyped()
-        since = flags = 0
-        self._module = None if isinstance(method, str) else method.__module__
+        """`version` is that of the caller's class."""
+        self._method = method
+        self._result: Codec
         try:
             if isinstance(method, str):
-                self.name, kind = method, Kind.QUERY if local else Kind.UNSPECIFIED
+                self.name, self._result = method, Untyped()
+                kind, version, flags = Kind.UNSPECIFIED, 0, 0
                 if kwargs or "\0" in method:
                     raise Mismatch("a call by name takes a name and positional arguments")
-                arguments = Untyped().encode(args, Use.ARGUMENT)
+                data = self._result.encode(args, Use.ARGUMENT)
             else:
                 target = get_method(method)
-                self.name, kind, self._result = target.name, target.kind, target.signature.result
-                arguments = target.signature.encode_arguments(args, kwargs)
-                since, flags = target.since, target.flags
+                self.name, self._result = target.name, target.signature.result
+                kind, version, flags = target.kind, max(version, target.since), target.flags
+                data = target.signature.encode_arguments(args, kwargs)
         except Mismatch as error:
             raise Invalid(f"invalid arguments for {self.name}: {error}") from None
-        if kind is Kind.INTERNAL:
+        if kind is _INTERNAL:
             raise Invalid(f"cannot call {self.name}, because it is internal")
-        if local and kind is not Kind.QUERY:
-            raise Invalid(f"cannot call {self.name} locally, because it is not a query")
-        level = assent.Level.LOCAL if local else assent.Level.MASTER
-        self.call = _native.Call(
-            ctypes.sizeof(_native.Call), kind, self.name.encode(), arguments, len(arguments), level
-        )
-        self.call.since, self.call.flags = since, flags
+        name = self.name.encode()
+        self.call = _native.Call(_CALL_SIZE, kind, name, data, len(data), 0, version, flags)
+
+    def make_local(self) -> Request:
+        self._require_query(f"call {self.name} locally")
+        self.call.level = assent.Level.LOCAL
+        return self
+
+    def make_watched(self) -> Request:
+        self._require_query(f"watch {self.name}")
+        return self
+
+    def make_idempotent(self, key: str) -> Request:
+        if not isinstance(key, str) or not 1 <= len(key.encode()) <= 255 or "\0" in key:
+            raise Invalid("an idempotency key must be a str of 1 to 255 bytes, none of which is 0")
+        self.call.idempotency_key = key.encode()
+        return self
+
+    def _require_query(self, action: str) -> None:
+        if self.call.kind == Kind.COMMAND:
+            raise Invalid(f"cannot {action}, because it is not a query")
+        self.call.kind = Kind.QUERY
 
     def decode(self, reply: Reply) -> Any:
         if reply.status != Status.OK:
-            raise make_error(reply, self._module)
+            raise make_error(reply, getattr(self._method, "__module__", None))
+        return self.decode_value(reply.data)
+
+    def decode_value(self, data: bytes) -> Any:
         try:
-            return self._result.read(parse(reply.data, Use.RESULT))
+            return self._result.read(parse(data, _RESULT))
         except Mismatch as error:
             raise NoResult(f"{self.name} ran, but its result is invalid: {error}") from None
+
+
+def _make_timeout_error(method: Any, timeout: float) -> NotDone:
+    name = getattr(method, "__name__", method)
+    error = NotDone(f"the query '{name}' did not return the expected result within {timeout} s")
+    error.exit_code = 124
+    return error
 
 
 class Caller(Generic[_S]):
     """The typed blocking calls that Client and the test kit share."""
 
+    _version: int
+
     def _perform(self, request: Request) -> Any:
+        raise NotImplementedError
+
+    def _watch(self, request: Request) -> Watch[Any]:
         raise NotImplementedError
 
     @overload
@@ -100,7 +139,7 @@ class Caller(Generic[_S]):
         A command runs at most once. A query sees every command whose result any client had received
         when the query started. Raises a CallError.
         """
-        return self._perform(Request(method, args, kwargs))
+        return self._perform(Request(method, args, kwargs, self._version))
 
     @overload
     def call_local(
@@ -123,8 +162,121 @@ class Caller(Generic[_S]):
         ...
 
     def call_local(self, method: Any, /, *args: Any, **kwargs: Any) -> Any:
-        """Calls a query on the connected node, which needs no master. The result may be stale."""
-        return self._perform(Request(method, args, kwargs, local=True))
+        """Calls a query on the connected node, which needs no master. The result may be stale, but
+        it includes this client's completed commands.
+        """
+        return self._perform(Request(method, args, kwargs, self._version).make_local())
+
+    @overload
+    def call_idempotent(
+        self,
+        key: str,
+        method: Callable[Concatenate[_S, Context, _P], _R],
+        /,
+        *args: _P.args,
+        **kwargs: _P.kwargs,
+    ) -> _R:
+        ...
+
+    @overload
+    def call_idempotent(
+        self,
+        key: str,
+        method: Callable[Concatenate[_S, _P], _R],
+        /,
+        *args: _P.args,
+        **kwargs: _P.kwargs,
+    ) -> _R:
+        ...
+
+    @overload
+    def call_idempotent(self, key: str, method: str, /, *args: object) -> Any:
+        ...
+
+    def call_idempotent(self, key: str, method: Any, /, *args: Any, **kwargs: Any) -> Any:
+        """Like call(), but the group runs the command only once for each `key` of a principal.
+
+        A repetition returns the first result, even in another process, so it is safe after
+        OutcomeUnknown. A repetition with other arguments raises Invalid. The group keeps a key for
+        24 hours, or for at least 10 minutes if it needs the space.
+        """
+        return self._perform(Request(method, args, kwargs, self._version).make_idempotent(key))
+
+    @overload
+    def watch(
+        self,
+        method: Callable[Concatenate[_S, Context, _P], _R],
+        /,
+        *args: _P.args,
+        **kwargs: _P.kwargs,
+    ) -> Watch[_R]:
+        ...
+
+    @overload
+    def watch(
+        self, method: Callable[Concatenate[_S, _P], _R], /, *args: _P.args, **kwargs: _P.kwargs
+    ) -> Watch[_R]:
+        ...
+
+    @overload
+    def watch(self, method: str, /, *args: object) -> Watch[Any]:
+        ...
+
+    def watch(self, method: Any, /, *args: Any, **kwargs: Any) -> Watch[Any]:
+        """Starts following the result of a query. Raises NotDone beyond 4000 watches."""
+        return self._watch(Request(method, args, kwargs, self._version).make_watched())
+
+    @overload
+    def wait_until(
+        self,
+        is_wanted: Callable[[_R], object],
+        timeout: float,
+        method: Callable[Concatenate[_S, Context, _P], _R],
+        /,
+        *args: _P.args,
+        **kwargs: _P.kwargs,
+    ) -> _R:
+        ...
+
+    @overload
+    def wait_until(
+        self,
+        is_wanted: Callable[[_R], object],
+        timeout: float,
+        method: Callable[Concatenate[_S, _P], _R],
+        /,
+        *args: _P.args,
+        **kwargs: _P.kwargs,
+    ) -> _R:
+        ...
+
+    @overload
+    def wait_until(
+        self, is_wanted: Callable[[Any], object], timeout: float, method: str, /, *args: object
+    ) -> Any:
+        ...
+
+    def wait_until(
+        self,
+        is_wanted: Callable[[Any], object],
+        timeout: float,
+        method: Any,
+        /,
+        *args: Any,
+        **kwargs: Any,
+    ) -> Any:
+        """Waits until `is_wanted` is true for the result of a query, and returns that result.
+
+        Raises the errors of the query, or NotDone with the exit code 124 after `timeout` seconds.
+        """
+        deadline = time.monotonic() + timeout
+        with self.watch(method, *args, **kwargs) as watch:
+            while change := watch.get(deadline - time.monotonic()):
+                if is_wanted(change.value):
+                    return change.value
+                if time.monotonic() > deadline:
+                    break
+        raise _make_timeout_error(method, timeout)
 
 
 class Connection(Generic[_S]):
@@ -154,6 +306,7 @@ class Connection(Generic[_S]):
         if not isinstance(machine, type):
             raise TypeError(f"expected the class of a state machine or 'object', got {machine!r}")
         self._library = _native.library()
+        self._version = get_version(machine)
         self._replica = replica
         self._process = os.getpid()
         self._changed = threading.Condition()
@@ -183,12 +336,16 @@ class Connection(Generic[_S]):
         """The number that Context.sender has in this client's commands."""
         return self._id
 
-    def _use_handle(self, function: Callable[..., _R], *arguments: Any) -> _R:
+    def _require_open(self) -> None:
         if os.getpid() != self._process:
             raise NotDone("a child of fork() cannot use its parent's client; open a new client")
+        if self._is_closing:
+            raise NotDone("the client is closed")
+
+    def _use_handle(self, function: Callable[..., _R], *arguments: Any) -> _R:
+        self._require_open()  # In a child of fork(), the lock may never be released.
         with self._changed:
-            if self._is_closing:
-                raise NotDone("the client is closed")
+            self._require_open()
             self._user_count += 1
         try:
             return function(self._handle, *arguments)
@@ -204,6 +361,17 @@ class Connection(Generic[_S]):
         if reply is None:
             raise OutcomeUnknown("the result was lost, because copying it raised an exception")
         return reply
+
+    def _start_watch(self, request: Request, callback: Any) -> int:
+        watch = ctypes.c_uint64()
+        arguments = (self._library.client_watch, request.call, callback, None, watch)
+        if _native.call_deferring_signals(self._use_handle, *arguments) != assent.OK:
+            raise NotDone(_native.get_error_detail())
+        return watch.value
+
+    def _stop_watch(self, watch: int) -> None:
+        with suppress(NotDone):
+            self._use_handle(self._library.client_unwatch, watch)
 
     def _join(self, timeout: float) -> None:
         timeout_ms = _native.to_milliseconds(timeout)
@@ -251,6 +419,28 @@ class Client(Connection[_S], Caller[_S]):
         )
         return request.decode(reply)
 
+    def _watch(self, request: Request) -> Watch[Any]:
+        watch = self._start_watch(request, _native.ResultFn())
+        cancel = functools.partial(self._stop_watch, watch)
+        return Watch(request.decode, cancel, functools.partial(self._fetch_change, watch))
+
+    def _fetch_change(self, watch: int, timeout: float) -> Reply | None:
+        wait = functools.partial(_native.call_for_reply, self._library.client_watch_wait)
+        reply: Reply | None
+        try:
+            error, reply = _native.call_deferring_signals(
+                self._use_handle, wait, watch, round(timeout * 1000)
+            )
+        except NotDone:
+            if self._is_closing:
+                raise EOFError from None
+            raise
+        if error == assent.Error.NOT_EXIST:
+            raise EOFError
+        if error not in (assent.OK, assent.Error.TIMEOUT):
+            raise NotDone(_native.get_error_detail())
+        return reply
+
     def join(self, timeout: float = 3.0) -> None:
         """Makes the client a member, and returns after the replicas have handled CLIENT_JOINED.
 
@@ -273,33 +463,52 @@ class AsyncClient(Connection[_S]):
         self._tokens = itertools.count(1)
         self._pending: dict[int, tuple[Request, asyncio.Future[Any]]] = {}
         self._receive_callback = _native.ResultFn(self._receive)
+        self._mailboxes: dict[int, Mailbox] = {}
+        self._change_callback = _native.ResultFn(self._receive_change)
         super()._open(options)
         self._fd = self._library.client_get_fd(self._handle)
         self._loop.add_reader(self._fd, self._dispatch)
 
     def _dispatch(self) -> None:
         if not self._is_closing:
-            function = self._library.client_dispatch
+            library = self._library
+            function = library.client_dispatch_keeping_lock
+            function = library.client_dispatch if self._replica else function
             assent._check(_native.call_deferring_signals(self._use_handle, function, 0))
 
-    def _receive(self, result: Any, token: int) -> None:
+    def _receive(self, pointer: Any, token: int) -> None:
         request, future = self._pending.pop(token)
         if not future.cancelled():
             try:
-                future.set_result(request.decode(_native.copy_result(result[0])))
+                result = pointer[0]
+                if result.status:
+                    request.decode(_native.copy_result(result))
+                future.set_result(request.decode_value(result.data[: result.length]))
             except BaseException as error:
                 future.set_exception(error)
+
+    def _receive_change(self, pointer: Any, _user: None) -> None:
+        if mailbox := self._mailboxes.get(pointer[0].watch):
+            mailbox.put(_native.copy_result(pointer[0]))
+
+    def _stop_watch(self, watch: int) -> None:
+        super()._stop_watch(watch)
+        if mailbox := self._mailboxes.pop(watch, None):
+            mailbox.close()
 
     def _start(self, request: Request) -> asyncio.Future[Any]:
         token, future = next(self._tokens), self._loop.create_future()
         self._pending[token] = (request, future)
         try:
-            arguments = (self._library.client_call, request.call, self._receive_callback, token)
-            # A replica in this process may answer a query at once.
+            arguments = (request.call, self._receive_callback, token)
             if self._replica is None:
-                error = self._use_handle(*arguments)
+                # Only the thread of the loop closes such a client.
+                self._require_open()
+                error = self._library.client_call_keeping_lock(self._handle, *arguments)
             else:
-                error = _native.call_deferring_signals(self._use_handle, *arguments)
+                # The replica may answer a query at once.
+                function = self._library.client_call
+                error = _native.call_deferring_signals(self._use_handle, function, *arguments)
             if error != assent.OK:
                 raise NotDone(_native.get_error_detail())
         except NotDone as failure:
@@ -329,7 +538,7 @@ class AsyncClient(Connection[_S]):
 
     def call(self, method: Any, /, *args: Any, **kwargs: Any) -> asyncio.Future[Any]:
         """Starts a command or a query. See Client.call()."""
-        return self._start(Request(method, args, kwargs))
+        return self._start(Request(method, args, kwargs, self._version))
 
     @overload
     def call_local(
@@ -353,7 +562,114 @@ class AsyncClient(Connection[_S]):
 
     def call_local(self, method: Any, /, *args: Any, **kwargs: Any) -> asyncio.Future[Any]:
         """Starts a query whose result may be stale. See Client.call_local()."""
-        return self._start(Request(method, args, kwargs, local=True))
+        return self._start(Request(method, args, kwargs, self._version).make_local())
+
+    @overload
+    def call_idempotent(
+        self,
+        key: str,
+        method: Callable[Concatenate[_S, Context, _P], _R],
+        /,
+        *args: _P.args,
+        **kwargs: _P.kwargs,
+    ) -> asyncio.Future[_R]:
+        ...
+
+    @overload
+    def call_idempotent(
+        self,
+        key: str,
+        method: Callable[Concatenate[_S, _P], _R],
+        /,
+        *args: _P.args,
+        **kwargs: _P.kwargs,
+    ) -> asyncio.Future[_R]:
+        ...
+
+    @overload
+    def call_idempotent(self, key: str, method: str, /, *args: object) -> asyncio.Future[Any]:
+        ...
+
+    def call_idempotent(
+        self, key: str, method: Any, /, *args: Any, **kwargs: Any
+    ) -> asyncio.Future[Any]:
+        """Starts a command that runs only once for `key`. See Client.call_idempotent()."""
+        return self._start(Request(method, args, kwargs, self._version).make_idempotent(key))
+
+    @overload
+    def watch(
+        self,
+        method: Callable[Concatenate[_S, Context, _P], _R],
+        /,
+        *args: _P.args,
+        **kwargs: _P.kwargs,
+    ) -> AsyncWatch[_R]:
+        ...
+
+    @overload
+    def watch(
+        self, method: Callable[Concatenate[_S, _P], _R], /, *args: _P.args, **kwargs: _P.kwargs
+    ) -> AsyncWatch[_R]:
+        ...
+
+    @overload
+    def watch(self, method: str, /, *args: object) -> AsyncWatch[Any]:
+        ...
+
+    def watch(self, method: Any, /, *args: Any, **kwargs: Any) -> AsyncWatch[Any]:
+        """Starts following the result of a query. Raises NotDone beyond 4000 watches."""
+        request = Request(method, args, kwargs, self._version).make_watched()
+        watch = self._start_watch(request, self._change_callback)
+        mailbox = self._mailboxes[watch] = Mailbox()
+        return AsyncWatch(request.decode, functools.partial(self._stop_watch, watch), mailbox)
+
+    @overload
+    async def wait_until(
+        self,
+        is_wanted: Callable[[_R], object],
+        timeout: float,
+        method: Callable[Concatenate[_S, Context, _P], _R],
+        /,
+        *args: _P.args,
+        **kwargs: _P.kwargs,
+    ) -> _R:
+        ...
+
+    @overload
+    async def wait_until(
+        self,
+        is_wanted: Callable[[_R], object],
+        timeout: float,
+        method: Callable[Concatenate[_S, _P], _R],
+        /,
+        *args: _P.args,
+        **kwargs: _P.kwargs,
+    ) -> _R:
+        ...
+
+    @overload
+    async def wait_until(
+        self, is_wanted: Callable[[Any], object], timeout: float, method: str, /, *args: object
+    ) -> Any:
+        ...
+
+    async def wait_until(
+        self,
+        is_wanted: Callable[[Any], object],
+        timeout: float,
+        method: Any,
+        /,
+        *args: Any,
+        **kwargs: Any,
+    ) -> Any:
+        """Waits for a result of a query. See Client.wait_until()."""
+        with suppress(TimeoutError), self.watch(method, *args, **kwargs) as watch:
+            async with asyncio.timeout(timeout):
+                async for change in watch:
+                    if is_wanted(change.value):
+                        return change.value
+            raise NotDone("the client is closed")
+        raise _make_timeout_error(method, timeout)
 
     async def join(self, timeout: float = 3.0) -> None:
         """Makes the client a member. See Client.join()."""
@@ -370,3 +686,5 @@ class AsyncClient(Connection[_S]):
                 message = f"the client was closed before {request.name} returned"
                 future.set_exception(OutcomeUnknown(message))
         self._pending.clear()
+        while self._mailboxes and not self._loop.is_closed():
+            self._mailboxes.popitem()[1].close()

@@ -7,18 +7,25 @@ from __future__ import annotations
 
 import dataclasses
 import enum
+import functools
 import inspect
-import logging
 import sys
+import threading
 import types
 import typing
 from collections import deque
-from datetime import datetime, timedelta
 from typing import Any, Callable, Iterable
 
 import msgpack  # type: ignore[import]
 
+from ._types import Conversion, conversions
+
 _PIECE_BYTES = 1 << 16
+# Whatever lengths such a short input announces, the parser allocates at most 11 MiB for it.
+_MAX_UNSCANNED_BYTES = 2048
+_FORMER_NAMES = "assent_former_names"
+# The names that std::variant gives to the corresponding types of C++.
+_TIME_TAGS = {"datetime": "time", "timedelta": "duration"}
 # The extension type of an integer in the state that needs more than 64 bits.
 _BIG_INTEGER = 1
 
@@ -29,6 +36,14 @@ class Use(enum.Enum):
     RESULT = enum.auto()
     # Values keep their exact types, because a restored replica must behave like the others.
     STATE = enum.auto()
+
+
+def was(*former_names: str) -> dict[str, Any]:
+    """Returns the metadata for a field that earlier versions saved under another name:
+
+    machines: list[str] = field(default_factory=list, metadata=was("vms"))
+    """
+    return {_FORMER_NAMES: former_names}
 
 
 class Mismatch(Exception):
@@ -68,6 +83,16 @@ def _unpack_extension(code: int, data: bytes) -> Any:
     return msgpack.ExtType(code, data)
 
 
+class _Packers(threading.local):
+    """A packer is expensive to create, and is not thread-safe."""
+
+    def __init__(self) -> None:
+        self.strict = msgpack.Packer()
+
+
+packers = _Packers()
+
+
 class Writer:
     """Collects encoded bytes. With a `sink`, passes them on in pieces of about 64 KiB."""
 
@@ -78,7 +103,7 @@ class Writer:
         if use is Use.STATE:
             self.packer = msgpack.Packer(default=_pack_big_integer, unicode_errors="surrogatepass")
         else:
-            self.packer = msgpack.Packer()
+            self.packer = packers.strict
 
     def flush(self) -> None:
         if self._sink:
@@ -86,23 +111,42 @@ class Writer:
             self.buffer.clear()
 
 
+_STATE = Use.STATE
+_unpack = functools.partial(
+    msgpack.unpackb, use_list=False, object_pairs_hook=list, strict_map_key=False
+)
+
+
 def parse(data: bytes, use: Use) -> Any:
     """Parses one value. Arrays become tuples, and maps become lists of pairs."""
-    options: dict[str, Any] = {}
     try:
-        if use is Use.STATE:
-            options = {"ext_hook": _unpack_extension, "unicode_errors": "surrogatepass"}
-        else:
+        if use is _STATE:
+            return _unpack(data, ext_hook=_unpack_extension, unicode_errors="surrogatepass")
+        if len(data) > _MAX_UNSCANNED_BYTES:
             # The parser allocates an array as soon as it has read the length. Skipping allocates
             # nothing, and proves that the input contains all the elements that it announces.
             scanner = msgpack.Unpacker(max_buffer_size=len(data) + 1)
             scanner.feed(data)
             scanner.skip()
-        return msgpack.unpackb(
-            data, use_list=False, object_pairs_hook=list, strict_map_key=False, **options
-        )
+        return _unpack(data)
     except (ValueError, OverflowError, msgpack.UnpackException):
         raise Mismatch("the data is not one valid MessagePack value") from None
+
+
+class SchemaBuilder:
+    """Collects the types of a schema. See "Schemas" in doc/reference/machine-format.md."""
+
+    def __init__(self) -> None:
+        self.types: list[dict[str, Any]] = []
+        self._positions: dict[str, int] = {}
+
+    def add(self, codec: Codec) -> int:
+        """Returns the position of the codec's type."""
+        node = codec.describe(self)
+        position = self._positions.setdefault(repr(node), len(self.types))
+        if position == len(self.types):
+            self.types.append(node)
+        return position
 
 
 class Codec:
@@ -110,6 +154,12 @@ class Codec:
 
     name = ""
     is_hashable = True
+    # The class of the values, and the name under which a union stores them.
+    cls: Any = object
+    tag = ""
+
+    def describe(self, schema: SchemaBuilder) -> dict[str, Any]:
+        return {"kind": self.tag}
 
     def write(self, value: Any, out: Writer) -> None:
         raise NotImplementedError
@@ -127,7 +177,8 @@ class Codec:
 class _Scalar(Codec):
     def __init__(self, cls: type, use: Use) -> None:
         self.name = "None" if cls is type(None) else cls.__name__
-        self._cls = cls
+        self.cls, self._use = cls, use
+        self.tag = "nil" if cls is type(None) else cls.__name__
         # The types that pass unchanged, and the types that are converted.
         self._exact: tuple[type, ...] = (cls,)
         self._convertible: tuple[type, ...] = ()
@@ -141,22 +192,100 @@ class _Scalar(Codec):
             if type(value) not in self._exact:
                 if not isinstance(value, self._convertible):
                     raise _wrong_value(self.name, value)
-                if self._cls is not str:
-                    value = self._cls(value)
+                if self.cls is not str:
+                    value = self.cls(value)
             out.buffer += out.packer.pack(value)
         except OverflowError:
             raise Mismatch("the number does not fit in 64 bits") from None
         except UnicodeError:
             raise Mismatch("the string cannot be encoded as UTF-8") from None
 
+    def encode(self, value: Any, use: Use) -> bytes:
+        return b"\xc0" if value is None and self.tag == "nil" else super().encode(value, use)
+
     def read(self, data: Any) -> Any:
         if type(data) in self._exact:
             return data
-        if self._cls is float and type(data) is int:
+        if self.cls is float and type(data) is int:
             return float(data)
-        if self._cls is bytes and type(data) is str:  # JSON has no other way to express bytes
+        if self.cls is bytes and type(data) is str:  # JSON has no other way to express bytes
             return data.encode(errors="surrogatepass")
+        if self.cls is bytes and type(data) is tuple:
+            if all(type(item) is int and 0 <= item < 256 for item in data):
+                return bytes(data)
+        # C++ permits strings that are not UTF-8, and encodes them as bytes.
+        if self.cls is str and type(data) is bytes and self._use is not Use.ARGUMENT:
+            return data.decode(errors="surrogateescape")
         raise _wrong_data(self.name, data)
+
+
+class _Converted(Codec):
+    def __init__(self, cls: type, conversion: Conversion, inner: Codec, use: Use) -> None:
+        self.name, self.cls = cls.__name__, cls
+        self.tag = _TIME_TAGS.get(cls.__name__) or conversion.format or cls.__name__
+        self.is_hashable = cls.__hash__ not in (None, object.__hash__)
+        self._conversion, self._inner, self._use = conversion, inner, use
+
+    def describe(self, schema: SchemaBuilder) -> dict[str, Any]:
+        format = self._conversion.format
+        return self._inner.describe(schema) | ({"format": format} if format else {})
+
+    def write(self, value: Any, out: Writer) -> None:
+        if not isinstance(value, self.cls):
+            raise _wrong_value(self.name, value)
+        try:
+            encoded = self._conversion.encode(value)
+        except ValueError as error:
+            raise Mismatch(f"invalid {self.name}: {error}") from None
+        if self._use is Use.STATE and not self._conversion.survives(value):
+            raise Mismatch("a datetime in the state must have the time zone datetime.timezone.utc")
+        self._inner.write(encoded, out)
+
+    def read(self, data: Any) -> Any:
+        encoded = self._inner.read(data)
+        try:
+            value = self._conversion.decode(encoded)
+        except (ValueError, ArithmeticError):
+            # The text of the exception may depend on the version of Python.
+            raise Mismatch(f"{data!r:.40} is not a valid {self.name}") from None
+        if self._use is Use.ARGUMENT and not self._conversion.is_safe(value):
+            raise Mismatch(f"{data!r:.40} is outside of the range of an argument")
+        return value
+
+
+class _Union(Codec):
+    """Encodes a value as a map with one entry, whose key names the alternative."""
+
+    def __init__(self, alternatives: list[Codec]) -> None:
+        self.name = " | ".join(codec.name for codec in alternatives)
+        self.is_hashable = all(codec.is_hashable for codec in alternatives)
+        self._by_tag = {codec.tag: codec for codec in alternatives}
+        self._by_class = {codec.cls: codec for codec in alternatives}
+        if "" in self._by_tag or min(len(self._by_tag), len(self._by_class)) < len(alternatives):
+            raise TypeError(
+                f"the alternatives of {self.name} cannot be distinguished. Wrap them in dataclasses."
+            )
+
+    def describe(self, schema: SchemaBuilder) -> dict[str, Any]:
+        fields = [{"name": tag, "type": schema.add(codec)} for tag, codec in self._by_tag.items()]
+        return {"kind": "variant", "fields": fields}
+
+    def write(self, value: Any, out: Writer) -> None:
+        # Type checkers accept an int for a float.
+        classes = (*type(value).__mro__, *((float,) if isinstance(value, int) else ()))
+        codec = next((self._by_class[cls] for cls in classes if cls in self._by_class), None)
+        if codec is None:
+            raise _wrong_value(self.name, value)
+        out.buffer += out.packer.pack_map_header(1) + out.packer.pack(codec.tag)
+        codec.write(value, out)
+
+    def read(self, data: Any) -> Any:
+        if type(data) is not list or len(data) != 1 or type(data[0][0]) is not str:
+            raise _wrong_data(f"a map with one of the keys {', '.join(self._by_tag)}", data)
+        tag, item = data[0]
+        if tag not in self._by_tag:
+            raise Mismatch(f"{self.name} has no alternative {tag!r:.40}")
+        return self._by_tag[tag].read(item)
 
 
 class _Optional(Codec):
@@ -164,6 +293,9 @@ class _Optional(Codec):
         self.name = f"{inner.name} | None"
         self.is_hashable = inner.is_hashable
         self._inner = inner
+
+    def describe(self, schema: SchemaBuilder) -> dict[str, Any]:
+        return {"kind": "optional", "items": [schema.add(self._inner)]}
 
     def write(self, value: Any, out: Writer) -> None:
         if value is None:
@@ -179,11 +311,17 @@ class _Enum(Codec):
     def __init__(self, cls: type[enum.Enum]) -> None:
         if any(type(member.value) not in (int, str) for member in cls):
             raise TypeError(f"the values of {cls.__name__} must be integers or strings")
-        self.name = cls.__name__
-        self._cls = cls
+        self.name = self.tag = cls.__name__
+        self.cls = cls
+
+    def describe(self, schema: SchemaBuilder) -> dict[str, Any]:
+        if issubclass(self.cls, enum.Flag):
+            return {"kind": "int"}
+        values = [{"name": member.name, "value": member.value} for member in self.cls]
+        return {"kind": "enum", "name": self.name, "values": values}
 
     def write(self, value: Any, out: Writer) -> None:
-        if not isinstance(value, self._cls):
+        if not isinstance(value, self.cls):
             raise _wrong_value(self.name, value)
         out.buffer += out.packer.pack(value.value)
 
@@ -191,7 +329,7 @@ class _Enum(Codec):
         if type(data) not in (int, str):
             raise _wrong_data(self.name, data)
         try:
-            return self._cls(data)
+            return self.cls(data)
         except ValueError:
             raise Mismatch(f"{data!r:.40} is not a value of {self.name}") from None
 
@@ -199,17 +337,22 @@ class _Enum(Codec):
 class _Collection(Codec):
     """A list, a set, a frozenset, a deque, or a tuple of any length."""
 
+    tag = "list"
+
     def __init__(self, cls: Any, element: Codec, use: Use) -> None:
         self.name = f"{cls.__name__}[{element.name}{', ...' if cls is tuple else ''}]"
         self.is_hashable = cls in (tuple, frozenset) and element.is_hashable
-        self._cls, self._element, self._use = cls, element, use
+        self.cls, self._element, self._use = cls, element, use
         self._is_set = cls in (set, frozenset)
         self._keeps_maxlen = cls is deque and use is Use.STATE
         if self._is_set and not element.is_hashable:
             raise TypeError(f"the elements of {self.name} are not hashable")
 
+    def describe(self, schema: SchemaBuilder) -> dict[str, Any]:
+        return {"kind": "list", "items": [schema.add(self._element)]}
+
     def write(self, value: Any, out: Writer) -> None:
-        _check_class(self, self._cls, value, self._use)
+        _check_class(self, self.cls, value, self._use)
         if self._keeps_maxlen and value.maxlen is not None:
             out.buffer += out.packer.pack_map_header(1) + out.packer.pack(value.maxlen)
         out.buffer += out.packer.pack_array_header(len(value))
@@ -247,14 +390,19 @@ class _Collection(Codec):
                 items.append(self._element.read(item))
         except Mismatch as error:
             raise error.within(f"[{len(items)}]")
-        return items if self._cls is list else self._cls(items)
+        return items if self.cls is list else self.cls(items)
 
 
 class _Tuple(Codec):
+    cls, tag = tuple, "tuple"
+
     def __init__(self, elements: list[Codec], use: Use) -> None:
         self.name = f"tuple[{', '.join(element.name for element in elements)}]"
         self.is_hashable = all(element.is_hashable for element in elements)
         self._elements, self._use = elements, use
+
+    def describe(self, schema: SchemaBuilder) -> dict[str, Any]:
+        return {"kind": "tuple", "items": [schema.add(element) for element in self._elements]}
 
     def _check_length(self, items: tuple[Any, ...]) -> None:
         if len(items) != len(self._elements):
@@ -284,6 +432,7 @@ class _Tuple(Codec):
 
 
 class _Dict(Codec):
+    cls, tag = dict, "map"
     is_hashable = False
 
     def __init__(self, key: Codec, item: Codec, use: Use) -> None:
@@ -291,6 +440,9 @@ class _Dict(Codec):
         self._key, self._item, self._use = key, item, use
         if not key.is_hashable:
             raise TypeError(f"the keys of {self.name} are not hashable")
+
+    def describe(self, schema: SchemaBuilder) -> dict[str, Any]:
+        return {"kind": "map", "items": [schema.add(self._key), schema.add(self._item)]}
 
     @staticmethod
     def _describe_key(key: Any) -> str:
@@ -317,6 +469,8 @@ class _Dict(Codec):
                 result[self._key.read(key)] = self._item.read(item)
             except Mismatch as error:
                 raise error.within(self._describe_key(key))
+        if len(result) < len(data) and self._use is Use.ARGUMENT:
+            raise Mismatch("the map has a duplicate key")
         return result
 
 
@@ -327,9 +481,17 @@ class Record(Codec):
         if cls in enclosing:
             raise TypeError(f"{cls.__name__} contains itself; store such objects in a dict by ID")
         self.name = cls.__name__
-        self._cls, self._use = cls, use
+        self.cls, self._use = cls, use
         self._fields = dataclasses.fields(cls)
-        self._dropped_names: set[str] = set()
+        self.tag = vars(cls).get("ASSENT_NAME", cls.__name__)
+        self._dropped_names = getattr(cls, "DROPPED", ())
+        if isinstance(self._dropped_names, str):
+            raise TypeError(f"{self.name}.DROPPED must be a tuple of names, not a string")
+        self._current_names = {
+            name: field.name
+            for field in self._fields
+            for name in field.metadata.get(_FORMER_NAMES, ())
+        }
         hints = get_field_hints(cls)
         self._codecs = {
             field.name: make_codec(
@@ -341,8 +503,22 @@ class Record(Codec):
             codec.is_hashable for codec in self._codecs.values()
         )
 
+    def describe(self, schema: SchemaBuilder) -> dict[str, Any]:
+        fields = [
+            {
+                "name": field.name,
+                "type": schema.add(self._codecs[field.name]),
+                "was": list(field.metadata.get(_FORMER_NAMES, ())),
+                "has_default": field.default is not dataclasses.MISSING
+                or field.default_factory is not dataclasses.MISSING,
+            }
+            for field in self._fields
+        ]
+        dropped = sorted(self._dropped_names)
+        return {"kind": "struct", "name": self.tag, "fields": fields, "dropped": dropped}
+
     def write(self, value: Any, out: Writer) -> None:
-        _check_class(self, self._cls, value, self._use)
+        _check_class(self, self.cls, value, self._use)
         out.buffer += out.packer.pack_map_header(len(self._codecs))
         for name, codec in self._codecs.items():
             out.buffer += out.packer.pack(name)
@@ -355,31 +531,32 @@ class Record(Codec):
         """Returns the values of the known fields that `data` contains."""
         if type(data) is not list:
             raise _wrong_data(self.name, data)
-        values = {}
+        values, unknown_name = {}, None
         for name, item in data:
             if type(name) is not str:
                 raise _wrong_data(f"the name of a field of {self.name}", name)
+            name = self._current_names.get(name, name)
             if name in self._codecs:
                 try:
                     values[name] = self._codecs[name].read(item)
                 except Mismatch as error:
                     raise error.within(f".{name}")
-            elif self._use is Use.ARGUMENT:
+            elif self._use is not Use.RESULT:
                 raise Mismatch(f"{self.name} has no field {name!r:.40}")
-            elif self._use is Use.STATE and name not in self._dropped_names:
-                self._dropped_names.add(name)
-                logging.getLogger("assent_machine").warning(
-                    "the saved field %s.%s is dropped, because this program lacks it. If the field "
-                    "was renamed, stop the replica before its next checkpoint and restore the name",
-                    self.name,
-                    name,
-                )
+            elif name not in self._dropped_names:
+                unknown_name = name
+        # The default of a renamed field must not pass for the result.
+        if unknown_name is not None and len(values) < len(self._codecs):
+            raise Mismatch(
+                f"a field of {self.name} is missing, and may have been renamed to "
+                f"{unknown_name!r:.40}"
+            )
         return values
 
     def read(self, data: Any) -> Any:
         values = self.read_fields(data)
         # As in pickle, the constructor does not run, because it may not be idempotent.
-        result = object.__new__(self._cls)
+        result = object.__new__(self.cls)
         for field in self._fields:
             if field.name in values:
                 value = values[field.name]
@@ -397,6 +574,8 @@ class Untyped(Codec):
     """Converts the arguments and the result of a method that is called by name."""
 
     def write(self, value: Any, out: Writer) -> None:
+        if conversion := conversions.get(type(value)):
+            return _Converted(type(value), conversion, self, Use.ARGUMENT).write(value, out)
         if dataclasses.is_dataclass(value):
             value = {field.name: getattr(value, field.name) for field in dataclasses.fields(value)}
         if isinstance(value, enum.Enum):
@@ -406,7 +585,7 @@ class Untyped(Codec):
         elif isinstance(value, (list, tuple, set, frozenset, deque)):
             _Collection(type(value), self, Use.ARGUMENT).write(value, out)
         else:
-            cls = next((cls for cls in _SCALARS if isinstance(value, cls)), None)
+            cls = next((cls for cls in SCALARS if isinstance(value, cls)), None)
             if cls is None:
                 raise Mismatch(f"the type {type(value).__name__} is not supported")
             _Scalar(cls, Use.ARGUMENT).write(value, out)
@@ -424,7 +603,7 @@ class Untyped(Codec):
             raise Mismatch("a key contains a map, so the call needs a typed method") from None
 
 
-_SCALARS = (type(None), bool, int, float, str, bytes)
+SCALARS = (type(None), bool, int, float, str, bytes)
 
 
 def _check_class(codec: Codec, cls: type, value: Any, use: Use) -> None:
@@ -444,17 +623,20 @@ def make_codec(hint: Any, use: Use, where: str, enclosing: tuple[type, ...] = ()
 
     def make(hint: Any) -> Codec:
         origin, arguments = typing.get_origin(hint), typing.get_args(hint)
-        if hint is None or hint in _SCALARS:
+        if hint is None or hint in SCALARS:
             return _Scalar(hint or type(None), use)
+        if isinstance(hint, type) and (conversion := conversions.get(hint)):
+            return _Converted(hint, conversion, make(conversion.encoded_type), use)
         if hasattr(hint, "__supertype__"):
             return make(hint.__supertype__)
         if isinstance(hint, type) and issubclass(hint, enum.Enum):
             return _Enum(hint)
         if isinstance(hint, type) and dataclasses.is_dataclass(hint):
             return Record(hint, use, enclosing)
-        if origin in (typing.Union, types.UnionType) and len(arguments) == 2:
-            if type(None) in arguments:
-                return _Optional(make(arguments[arguments[0] is type(None)]))
+        if origin in (typing.Union, types.UnionType):
+            present = [make(argument) for argument in arguments if argument is not type(None)]
+            inner = present[0] if len(present) == 1 else _Union(present)
+            return inner if len(present) == len(arguments) else _Optional(inner)
         if origin in (list, set, frozenset, deque) and len(arguments) == 1:
             return _Collection(origin, make(arguments[0]), use)
         if origin is tuple and arguments[1:] == (...,):
@@ -463,15 +645,10 @@ def make_codec(hint: Any, use: Use, where: str, enclosing: tuple[type, ...] = ()
             return _Tuple([make(argument) for argument in arguments], use)
         if origin is dict and len(arguments) == 2:
             return _Dict(make(arguments[0]), make(arguments[1]), use)
-        if hint in (datetime, timedelta):
-            raise TypeError(
-                f"the type {hint.__module__}.{hint.__name__} is not supported, because its unit "
-                "would be ambiguous in other languages. Use an int or a float, such as seconds."
-            )
         raise TypeError(
             f"the type {inspect.formatannotation(hint)} is not supported. Use None, bool, int, "
-            "float, str, bytes, an enum, a dataclass, X | None, or a list, tuple, set, frozenset, "
-            "deque or dict with its element types."
+            "float, str, bytes, an enum, a dataclass, a union, or a list, tuple, set, frozenset, "
+            "deque or dict with its element types. For another class, call register_type()."
         )
 
     try:

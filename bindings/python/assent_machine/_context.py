@@ -5,22 +5,23 @@ from __future__ import annotations
 import functools
 import random
 from dataclasses import dataclass
-from datetime import timedelta
+from datetime import datetime, timedelta
 from typing import Any, Callable, Concatenate, ParamSpec, TypeVar, overload
 
 import assent
 
 from . import _native
 from ._codec import Mismatch
+from ._types import EPOCH
 
 _P = ParamSpec("_P")
 _S = TypeVar("_S")
 
 
-def _encode_timer_name(name: str) -> bytes:
+def _encode_name(name: str, kind: str = "timer") -> bytes:
     if not isinstance(name, str):
         raise TypeError(
-            f"the name of a timer must be a str, not {type(name).__name__}. Convert it with str()."
+            f"the name of a {kind} must be a str, not {type(name).__name__}. Convert it with str()."
         )
     return name.encode()
 
@@ -45,6 +46,8 @@ class Context:
         self._address = address
         # The timers that the method has set, or cancelled (None). The test kit compares them.
         self._timer_changes: dict[str, tuple[int, str, bytes] | None] = {}
+        # The topics that the method has used, also for the test kit.
+        self._topics: set[str] = set()
 
     def _get_address(self) -> int:
         if not self._address:
@@ -60,6 +63,18 @@ class Context:
         more than a minute. In a query, it is the time of the last write.
         """
         return int(self._get_values().time_us) / 1_000_000
+
+    @property
+    def time(self) -> datetime:
+        """The same time as `now`, as a datetime in UTC."""
+        return EPOCH + timedelta(microseconds=self._get_values().time_us)
+
+    @property
+    def principal(self) -> str:
+        """The authenticated caller: "user:NAME" on the local socket, "key:ID" over TCP, or "" in a
+        timer, an event or an upgrade. The gateway appends a colon and the name of its user.
+        """
+        return assent._text(self._get_values().principal)
 
     @property
     def sender(self) -> int:
@@ -88,7 +103,7 @@ class Context:
 
     @property
     def version(self) -> int:
-        """The highest version of the application that all voters have run at the same time."""
+        """The version of the application to which the group has switched."""
         return int(self._get_values().version)
 
     @property
@@ -137,7 +152,7 @@ class Context:
         """
         from ._definition import get_method  # that module imports this one
 
-        key, target = _encode_timer_name(name), get_method(method)
+        key, target = _encode_name(name), get_method(method)
         try:
             arguments = target.signature.encode_arguments(args, kwargs)
             # Arguments that cannot be decoded would stop the replicas when the timer is due.
@@ -156,13 +171,27 @@ class Context:
 
     def cancel_timer(self, name: str) -> bool:
         """Cancels a timer, and returns whether it was set. Raises RuntimeError in a query."""
-        key = _encode_timer_name(name)
+        key = _encode_name(name)
         error = _native.library().timer_cancel(self._get_address(), key, len(key))
         if error == assent.Error.NOT_EXIST:
             return False
         self._check(error)
         self._timer_changes[name] = None
         return True
+
+    def depends_on(self, topic: str) -> None:
+        """Makes a watch repeat this query only after a command has passed one of the query's topics
+        to notify(). A query without topics is repeated after every command.
+        """
+        key = _encode_name(topic, "topic")
+        _native.library().topic_depend(self._get_address(), key, len(key))
+        self._topics.add(topic)
+
+    def notify(self, topic: str) -> None:
+        """Repeats the watches whose queries depend on `topic`, after this command."""
+        key = _encode_name(topic, "topic")
+        _native.library().topic_notify(self._get_address(), key, len(key))
+        self._topics.add(topic)
 
     @staticmethod
     def _check(error: int) -> None:

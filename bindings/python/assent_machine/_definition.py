@@ -8,14 +8,17 @@ import functools
 import inspect
 import typing
 from contextlib import suppress
-from typing import Any, Callable, NoReturn, TypeVar, cast, overload
+from typing import Any, Callable, NoReturn, Sequence, TypeVar, cast, overload
 
-from ._codec import Codec, Mismatch, Record, Use, Writer, get_field_hints, make_codec, parse
+from ._codec import SCALARS, Codec, Mismatch, Record, SchemaBuilder, Use, Writer
+from ._codec import get_field_hints, make_codec, packers, parse
 from ._context import Context
 from ._native import Kind, MethodFlag
 
 _F = TypeVar("_F", bound=Callable[..., Any])
 _Handler = TypeVar("_Handler", bound=Callable[[Any, Context], None])
+
+_ARGUMENT = Use.ARGUMENT
 
 
 class Event(enum.IntEnum):
@@ -47,6 +50,10 @@ class Signature:
             if hints[parameter.name] is Context:
                 raise TypeError(f"{place}: the context must be the first parameter after self")
             self._codecs.append(make_codec(hints[parameter.name], Use.ARGUMENT, place))
+        # If all arguments are scalars of exactly these types, they need no conversion.
+        self._scalar_types = [hints[parameter.name] for parameter in self._parameters]
+        if not all(hint in SCALARS for hint in self._scalar_types):
+            self._scalar_types = [None]
         if "return" not in hints:
             raise TypeError(f"{where}: the result has no type hint. Add one, such as '-> None'.")
         self.result = make_codec(hints["return"], Use.RESULT, f"{where}, result")
@@ -64,6 +71,15 @@ class Signature:
         names = (f"{p.name}: {codec.name}" for p, codec in zip(self._parameters, self._codecs))
         return f"({', '.join(names)}) -> {self.result.name}"
 
+    def describe(self, schema: SchemaBuilder) -> dict[str, Any]:
+        parameters = [
+            {"name": p.name, "type": schema.add(codec), "has_default": p.default is not p.empty}
+            for p, codec in zip(self._parameters, self._codecs)
+        ]
+        for parameter, default in zip(reversed(parameters), reversed(self._defaults)):
+            parameter["default"] = default
+        return {"parameters": parameters, "result": schema.add(self.result)}
+
     def check_validator(self, validate: Callable[..., object], where: str) -> None:
         """Raises TypeError unless `validate` can be called with one argument per parameter."""
         names = [parameter.name for parameter in self._parameters]
@@ -78,6 +94,11 @@ class Signature:
             ) from None
 
     def encode_arguments(self, values: tuple[Any, ...], keywords: dict[str, Any]) -> bytes:
+        if not keywords and [*map(type, values)] == self._scalar_types:
+            try:
+                return packers.strict.pack(values)  # type: ignore[no-any-return]
+            except (OverflowError, UnicodeError):
+                pass  # The codecs explain the error.
         if keywords or len(values) != len(self._codecs):
             try:
                 bound = self._signature.bind(*values, **keywords)
@@ -98,10 +119,12 @@ class Signature:
                 raise error.within(parameter.name)
         return bytes(out.buffer)
 
-    def decode_arguments(self, encoded: bytes) -> list[Any]:
-        data = parse(encoded, Use.ARGUMENT)
+    def decode_arguments(self, encoded: bytes) -> Sequence[Any]:
+        data = parse(encoded, _ARGUMENT)
         if type(data) is not tuple:
             raise Mismatch("the arguments are not an array")
+        if [*map(type, data)] == self._scalar_types:
+            return data
         missing = len(self._codecs) - len(data)
         if not 0 <= missing <= len(self._defaults):
             raise Mismatch(f"expected {len(self._codecs)} arguments, got {len(data)}")
@@ -118,7 +141,7 @@ class Signature:
 
 @dataclasses.dataclass
 class Method:
-    """A command, a query or an event handler."""
+    """A command, a query, an event handler or an upgrade handler."""
 
     function: Callable[..., Any]
     kind: Kind
@@ -126,8 +149,10 @@ class Method:
     validate: Callable[..., object] | None = None
     event: Event | None = None
     flags: int = 0
+    # Whether the method migrates the state to the version `since`.
+    is_upgrade: bool = False
 
-    @property
+    @functools.cached_property
     def name(self) -> str:
         return self.function.__name__
 
@@ -169,8 +194,8 @@ def _mark(function: _F, kind: Kind, **options: Any) -> _F:
         inspect.CO_COROUTINE | inspect.CO_GENERATOR | inspect.CO_ASYNC_GENERATOR
     ):
         raise TypeError(
-            f"cannot mark {function!r}: expected a plain method with one of @command, @query and "
-            "@on_event, and without async or yield"
+            f"cannot mark {function!r}: expected a plain method with one of @command, @query, "
+            "@on_event and @on_upgrade, and without async or yield"
         )
     method = Method(function, kind, **options)
     with suppress(NameError):
@@ -233,6 +258,29 @@ def on_event(event: Event, /) -> Callable[[_Handler], _Handler]:
     return lambda function: _mark(function, Kind.INTERNAL, event=event)
 
 
+def on_upgrade(version: int, /) -> Callable[[_F], _F]:
+    """Marks the method that migrates the state to `version`. Its only parameter is an optional
+    Context. It runs once on all replicas, between two commands, when the group switches to that
+    version or past it. A new group runs it too, on the initial state. If the method raises an
+    exception, the replicas stop.
+    """
+    if not isinstance(version, int) or not 2 <= version < 2**32:
+        raise ValueError(f"invalid version {version!r}: write @on_upgrade(2) or a higher number")
+    return lambda function: _mark(function, Kind.INTERNAL, since=version, is_upgrade=True)
+
+
+def _list_marked_members(cls: type) -> list[tuple[str, Any]]:
+    return inspect.getmembers(cls, lambda member: hasattr(member, "_assent_method"))
+
+
+def _find_newest_version(cls: type) -> int:
+    return max((get_method(member).since for _, member in _list_marked_members(cls)), default=1)
+
+
+def get_version(cls: type) -> int:
+    return getattr(cls, "VERSION", None) or _find_newest_version(cls)
+
+
 class Definition:
     """The checked description of a state machine class."""
 
@@ -242,9 +290,10 @@ class Definition:
         self.cls = cls
         self.methods: list[Method] = []
         self.handlers: dict[int, Method] = {}
+        self.upgrades: dict[int, Method] = {}
         try:
             self.state = Record(cls, Use.STATE)
-            for name, member in inspect.getmembers(cls, lambda m: hasattr(m, "_assent_method")):
+            for name, member in _list_marked_members(cls):
                 self._add_method(name, member)
         except NameError as error:
             raise TypeError(
@@ -259,7 +308,7 @@ class Definition:
                     f"{cls.__name__}.{name} would be missing from checkpoints. Add @dataclass to "
                     "the class that declares it."
                 )
-        newest = max((method.since for method in self.methods), default=1)
+        newest = _find_newest_version(cls)
         self.version: int = getattr(cls, "VERSION", newest)
         if not newest <= self.version < 2**32:
             raise TypeError(f"{cls.__name__}.VERSION must be at least {newest} and fit in 32 bits")
@@ -269,7 +318,12 @@ class Definition:
         if method.name != name or member is not method.function:
             raise TypeError(f"{where} is an alias or a wrapper of the marked method {method.name}")
         takes_context = method.signature.takes_context
-        if method.event is None:
+        if method.is_upgrade:
+            if len(inspect.signature(member).parameters) != 1 + takes_context:
+                raise TypeError(f"{where}: an upgrade handler takes only self and a Context")
+            if self.upgrades.setdefault(method.since, method) is not method:
+                raise TypeError(f"{where}: version {method.since} already has an upgrade handler")
+        elif method.event is None:
             self.methods.append(method)
         elif not takes_context or len(inspect.signature(member).parameters) != 2:
             raise TypeError(
@@ -277,6 +331,19 @@ class Definition:
             )
         elif self.handlers.setdefault(method.event, method) is not method:
             raise TypeError(f"{where}: {method.event.name} already has a handler")
+
+    def _describe(self) -> dict[str, Any]:
+        schema = SchemaBuilder()
+        state = schema.add(self.state)
+        methods = [{"name": m.name, **m.signature.describe(schema)} for m in self.methods]
+        return {"types": schema.types, "state": state, "methods": methods}
+
+    def encode_schema(self) -> bytes:
+        return bytes(packers.strict.pack(self._describe()))
+
+    @property
+    def drops_fields(self) -> bool:
+        return any(node.get("dropped") for node in self._describe()["types"])
 
     def create_object(self) -> Any:
         try:

@@ -6,7 +6,7 @@ import ctypes
 import gc
 import logging
 import os
-from typing import Any, Callable
+from typing import Any, Callable, Sequence
 
 import assent
 
@@ -15,7 +15,7 @@ from ._codec import Mismatch, Use, Writer, parse
 from ._context import Context
 from ._definition import Definition, Method
 from ._errors import Refused, ReplicaError
-from ._native import Kind, Status, copy_bytes, encode_text
+from ._native import Kind, Status, encode_text
 
 logger = logging.getLogger("assent_machine")
 
@@ -24,6 +24,8 @@ logger = logging.getLogger("assent_machine")
 _LOCAL_ERRORS = (MemoryError, RecursionError)
 # A method raises SystemExit like any other exception, because signal handlers are postponed.
 _METHOD_ERRORS = (Exception, SystemExit)
+# Reading a member of an enumeration takes as long as calling a function.
+_OK, _QUERY, _RESULT = int(Status.OK), Kind.QUERY, Use.RESULT
 
 
 class Failure(Exception):
@@ -83,14 +85,18 @@ class Host:
             _native.Method(m.name.encode(), m.kind, m.since, str(m.signature).encode(), m.flags)
             for m in definition.methods
         ]
+        schema = definition.encode_schema()
         self.type = _native.MachineType(
             size=ctypes.sizeof(_native.MachineType),
             version=definition.version,
             methods=(_native.Method * len(methods))(*methods),
             method_count=len(methods),
+            schema=schema,
+            schema_length=len(schema),
             validate=_native.ValidateFn(self._guard(self._validate)),
             execute=_native.ExecuteFn(self._guard(self._execute)),
             handle_event=_native.EventFn(self._guard(self._handle_event)),
+            upgrade=_native.UpgradeFn(self._guard(self._upgrade)),
             save=_native.SaveFn(self._guard(self._save)),
             load=_native.LoadFn(self._guard(self._load)),
             fork=_native.ForkFn(_fork),
@@ -116,7 +122,7 @@ class Host:
             try:
                 try:
                     callback(*arguments)
-                    status = Status.OK
+                    status = _OK
                 except Failure as failure:
                     name, message = encode_text(failure.name), encode_text(failure.message)
                     self._library.output_set_error(arguments[-1], name, message)
@@ -130,11 +136,9 @@ class Host:
 
         return run
 
-    def _decode_arguments(
-        self, method: Method, data: int, length: int, is_confirmed: bool
-    ) -> list[Any]:
+    def _decode_arguments(self, method: Method, data: bytes, is_confirmed: bool) -> Sequence[Any]:
         try:
-            return method.signature.decode_arguments(copy_bytes(data, length))
+            return method.signature.decode_arguments(data)
         except Mismatch as error:
             message = f"invalid arguments for {method.name}{method.signature}: {error}"
         except _METHOD_ERRORS as error:  # from the author's __hash__, _missing_ or default factory
@@ -143,34 +147,44 @@ class Host:
             message = f"decoding the arguments for {method.name} raised {type(error).__name__}"
         raise Failure(Status.INVALID, message)
 
-    def _validate(self, number: int, data: int, length: int, _output: int) -> None:
+    def _validate(self, number: int, data: Any, length: int, _output: int) -> None:
         method = self.definition.methods[number]
-        arguments = self._decode_arguments(method, data, length, is_confirmed=False)
+        arguments = self._decode_arguments(method, data[:length], False)
         if method.validate:
             try:
                 _check_verdict(method, method.validate(*arguments))
             except _METHOD_ERRORS as error:
                 raise Failure(Status.REJECTED, str(error) or type(error).__name__) from error
 
-    def _execute(self, number: int, data: int, length: int, context: int, output: int) -> None:
+    def _execute(self, number: int, data: Any, length: int, context: int, output: int) -> None:
         method = self.definition.methods[number]
-        arguments = self._decode_arguments(method, data, length, method.kind is not Kind.QUERY)
-        result = self.run(method, arguments, Context(context))
+        arguments = self._decode_arguments(method, data[:length], method.kind is not _QUERY)
+        result = self.run(method, arguments, context)
         self._library.output_write(output, result, len(result))
 
     def _handle_event(self, event: int, context: int, _output: int) -> None:
         if method := self.definition.handlers.get(event):
-            self.run(method, [], Context(context))
+            self.run(method, [], context)
 
-    def run(self, method: Method, arguments: list[Any], context: Context) -> bytes:
+    def _upgrade(self, previous_version: int, context: int, _output: int) -> None:
+        for version, method in sorted(self.definition.upgrades.items()):
+            if previous_version < version <= Context(context).version:
+                self.run(method, [], context)
+
+    def make_context(self, address: int) -> Context:
+        return Context(address)
+
+    def run(self, method: Method, arguments: Sequence[Any], context_address: int) -> bytes:
         """Runs a method and returns its encoded result, or raises Failure."""
+        signature, context = method.signature, None
         try:
             try:
-                if method.signature.takes_context:
-                    value = getattr(self.object, method.name)(context, *arguments)
+                if signature.takes_context:
+                    context = self.make_context(context_address)
+                    value = method.function(self.object, context, *arguments)
                 else:
-                    value = getattr(self.object, method.name)(*arguments)
-                return method.signature.result.encode(value, Use.RESULT)
+                    value = method.function(self.object, *arguments)
+                return signature.result.encode(value, _RESULT)
             except Refused as refusal:
                 name, message = refusal.name, str(refusal) or refusal.name
         except _METHOD_ERRORS as error:
@@ -183,7 +197,8 @@ class Host:
                 message = f"{method.name} returned an invalid result: {error}"
             raise Failure(Status.FAILED, message) from error
         finally:
-            context._address = 0
+            if context:
+                context._address = 0
         raise Failure(Status.REFUSED, message, name)
 
     def report_exception(self, method: Method, error: BaseException) -> None:
@@ -204,10 +219,10 @@ class Host:
 
         self.write_state(write_piece)
 
-    def _load(self, data: int, length: int, _output: int) -> None:
+    def _load(self, data: Any, length: int, _output: int) -> None:
         self.object = self.definition.create_object()
         try:
-            values = self.definition.state.read_fields(parse(copy_bytes(data, length), Use.STATE))
+            values = self.definition.state.read_fields(parse(data[:length], Use.STATE))
         except Mismatch as error:
             error.within(self.definition.cls.__name__)
             raise Failure(Status.FAILED, f"cannot load the state: {error}") from None

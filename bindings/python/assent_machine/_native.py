@@ -18,7 +18,12 @@ from typing import Any, NamedTuple
 import assent
 
 DELEGATE_LEASE = 8
+SIGNAL_READINESS = 1 << 16
+RESULT_RESTORED = 1
+RESULT_FINAL = 2
 ERROR_INTERRUPT = 16
+# Slicing such a pointer copies the bytes.
+Bytes = POINTER(ctypes.c_char)
 
 
 class Status(enum.IntEnum):
@@ -52,10 +57,12 @@ class Result(ctypes.Structure):
         ("status", c_int),
         ("exit_code", c_int32),
         ("index", c_uint64),
-        ("data", c_void_p),
+        ("data", Bytes),
         ("length", c_size_t),
         ("error_name", c_char_p),
         ("message", c_char_p),
+        ("watch", c_uint64),
+        ("flags", c_uint32),
     ]
 
 
@@ -85,18 +92,21 @@ class Context(ctypes.Structure):
         ("is_member", c_uint32),
         ("members", POINTER(Member)),
         ("member_count", c_size_t),
+        ("principal", c_char_p),
     ]
 
 
 ResultFn = CFUNCTYPE(None, POINTER(Result), c_void_p)
-ValidateFn = CFUNCTYPE(c_int, c_void_p, c_size_t, c_void_p, c_size_t, c_void_p)
-ExecuteFn = CFUNCTYPE(c_int, c_void_p, c_size_t, c_void_p, c_size_t, c_void_p, c_void_p)
+ValidateFn = CFUNCTYPE(c_int, c_void_p, c_size_t, Bytes, c_size_t, c_void_p)
+ExecuteFn = CFUNCTYPE(c_int, c_void_p, c_size_t, Bytes, c_size_t, c_void_p, c_void_p)
 EventFn = CFUNCTYPE(c_int, c_void_p, c_int, c_void_p, c_void_p)
+UpgradeFn = CFUNCTYPE(c_int, c_void_p, c_uint32, c_void_p, c_void_p)
 SaveFn = CFUNCTYPE(c_int, c_void_p, c_void_p)
-LoadFn = CFUNCTYPE(c_int, c_void_p, c_void_p, c_size_t, c_void_p)
+LoadFn = CFUNCTYPE(c_int, c_void_p, Bytes, c_size_t, c_void_p)
 ForkFn = CFUNCTYPE(c_int, use_errno=True)
 LogFn = CFUNCTYPE(None, c_void_p, c_int, c_char_p)
 MastershipFn = CFUNCTYPE(None, c_void_p, c_uint64)
+StateFn = CFUNCTYPE(None, c_void_p)
 
 
 class MachineType(ctypes.Structure):
@@ -105,9 +115,12 @@ class MachineType(ctypes.Structure):
         ("version", c_uint32),
         ("methods", POINTER(Method)),
         ("method_count", c_size_t),
+        ("schema", c_char_p),
+        ("schema_length", c_size_t),
         ("validate", ValidateFn),
         ("execute", ExecuteFn),
         ("handle_event", EventFn),
+        ("upgrade", UpgradeFn),
         ("save", SaveFn),
         ("load", LoadFn),
         ("fork", ForkFn),
@@ -126,6 +139,8 @@ class ReplicaOptions(ctypes.Structure):
         ("member_timeout_ms", c_uint32),
         ("log", LogFn),
         ("mastership", MastershipFn),
+        ("ready", StateFn),
+        ("changed", StateFn),
     ]
 
 
@@ -149,8 +164,10 @@ class Call(ctypes.Structure):
         ("arguments", c_char_p),
         ("length", c_size_t),
         ("level", c_int),
-        ("since", c_uint32),
+        ("version", c_uint32),
         ("flags", c_uint32),
+        ("idempotency_key", c_char_p),
+        ("on_behalf_of", c_char_p),
     ]
 
 
@@ -165,7 +182,13 @@ class Step(ctypes.Structure):
         ("node", c_uint32),
         ("event", c_uint32),
         ("call", POINTER(Call)),
+        ("principal", c_char_p),
+        ("announced", c_void_p),
     ]
+
+
+class Position(ctypes.Structure):
+    _fields_ = [("version", c_uint32), ("index", c_uint64), ("time_us", c_uint64)]
 
 
 @functools.cache
@@ -180,6 +203,8 @@ def library() -> SimpleNamespace:
         "output_set_error": (None, pointer, text, text),
         "timer_set": (c_int, pointer, text, size, c_uint64, text, text, size),
         "timer_cancel": (c_int, pointer, text, size),
+        "topic_depend": (None, pointer, text, size),
+        "topic_notify": (None, pointer, text, size),
         "replica_open": (c_int, POINTER(ReplicaOptions), POINTER(MachineType), pointer, out),
         "replica_get_fd": (c_int, pointer),
         "replica_dispatch": (c_int, pointer, c_int),
@@ -191,6 +216,9 @@ def library() -> SimpleNamespace:
         "client_call_wait": (c_int, pointer, POINTER(Call), *done),
         "client_get_fd": (c_int, pointer),
         "client_dispatch": (c_int, pointer, c_int),
+        "client_watch": (c_int, pointer, POINTER(Call), *done, POINTER(c_uint64)),
+        "client_watch_wait": (c_int, pointer, c_uint64, c_int, *done),
+        "client_unwatch": (None, pointer, c_uint64),
         "client_join": (c_int, pointer, c_uint32, *done),
         "client_close": (None, pointer),
         "machine_create": (c_int, POINTER(MachineType), pointer, out),
@@ -198,25 +226,26 @@ def library() -> SimpleNamespace:
         "machine_get_next_timer": (c_int, pointer, POINTER(c_uint64), POINTER(text)),
         "machine_save": (c_int, pointer, *done),
         "machine_load": (c_int, pointer, text, size),
+        "machine_load_backup": (c_int, pointer, text, text),
+        "machine_get_position": (c_int, pointer, POINTER(Position)),
         "machine_destroy": (None, pointer),
     }
     functions = SimpleNamespace()
     for name, prototype in prototypes.items():
         # These functions take no locks. They keep the interpreter's lock, because regaining it from
         # a busy thread takes milliseconds.
-        keeps_lock = name.startswith(("output_", "timer_"))
+        keeps_lock = name.startswith(("output_", "timer_", "topic_"))
         declare: Any = ctypes.PYFUNCTYPE if keeps_lock else CFUNCTYPE
         setattr(functions, name, declare(*prototype)(("assent_" + name, assent._library())))
+    # A client without a replica never waits for a thread that runs Python code.
+    for name in ("client_call", "client_dispatch"):
+        function = ctypes.PYFUNCTYPE(*prototypes[name])(("assent_" + name, assent._library()))
+        setattr(functions, name + "_keeping_lock", function)
     return functions
 
 
 def get_error_detail() -> str:
     return assent._text(library().error_detail())
-
-
-def copy_bytes(address: int | None, length: int) -> bytes:
-    # ctypes.string_at() is limited to 2 GiB.
-    return (ctypes.c_char * length).from_address(address).raw if address else b""
 
 
 def encode_text(text: str) -> bytes:
@@ -237,12 +266,14 @@ class Reply(NamedTuple):
     data: bytes
     error_name: str
     message: str
+    write_index: int
+    flags: int
 
 
 def copy_result(result: Result) -> Reply:
-    data = copy_bytes(result.data, result.length)
     name, message = assent._text(result.error_name), assent._text(result.message)
-    return Reply(result.status, result.exit_code, data, name, message)
+    data = result.data[: result.length]
+    return Reply(result.status, result.exit_code, data, name, message, result.index, result.flags)
 
 
 _tokens = itertools.count(1)

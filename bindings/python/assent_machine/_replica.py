@@ -103,6 +103,9 @@ class Replica(Generic[_S]):
         *,
         address: str | None = None,
         master_task: Callable[[Mastership[_S]], object] | None = None,
+        on_ready: Callable[[_S], object] | None = None,
+        on_change: Callable[[_S], object] | None = None,
+        signal_readiness: bool = True,
         delegate_lease: bool = False,
         checkpoint_bytes: int = 64 << 20,
         member_timeout: float = 3.0,
@@ -114,6 +117,11 @@ class Replica(Generic[_S]):
         queries of clients in this process without the daemon, but a failover takes longer. A
         checkpoint starts after `checkpoint_bytes` of commands. The master reports NODE_LEFT for a
         replica that is silent for `member_timeout` seconds. Raises ReplicaError.
+
+        `on_ready` receives the object when it may be used: after the replay at startup, and again
+        after a snapshot has replaced it. `on_change` receives it after one or more writes, but never
+        during a replay. Both must not change the object. They delay the replica, and their
+        exceptions stop it. With `signal_readiness`, the replica tells systemd when it is ready.
         """
         self._machine = machine
         self._host = Host(machine)
@@ -128,7 +136,8 @@ class Replica(Generic[_S]):
         self._runner = _TaskRunner(self, master_task) if master_task else None
         self._options = _native.ReplicaOptions(
             size=ctypes.sizeof(_native.ReplicaOptions),
-            flags=_native.DELEGATE_LEASE if delegate_lease else 0,
+            flags=_native.DELEGATE_LEASE * delegate_lease
+            | _native.SIGNAL_READINESS * signal_readiness,
             group=group.encode(),
             directory=os.fsencode(directory),
             address=os.fsencode(address) if address else None,
@@ -139,6 +148,10 @@ class Replica(Generic[_S]):
         if self._runner:
             callback = self._guard(self._runner.set_fencing_number)
             self._options.mastership = _native.MastershipFn(callback)
+        if on_ready:
+            self._options.ready = self._make_state_callback(on_ready)
+        if on_change:
+            self._options.changed = self._make_state_callback(on_change)
         self._handle = ctypes.c_void_p()
         try:
             self._host.check(
@@ -154,7 +167,7 @@ class Replica(Generic[_S]):
             self.close()
             raise
 
-    def _guard(self, callback: Callable[..., None]) -> Callable[..., None]:
+    def _guard(self, callback: Callable[..., object]) -> Callable[..., None]:
         """Makes an exception in a callback that returns no status stop the replica."""
 
         def run(_object: int, *arguments: Any) -> None:
@@ -165,6 +178,9 @@ class Replica(Generic[_S]):
                 self.stop()
 
         return run
+
+    def _make_state_callback(self, handler: Callable[[_S], object]) -> Any:
+        return _native.StateFn(self._guard(lambda: handler(self._host.object)))
 
     @staticmethod
     def _log(priority: int, message: bytes) -> None:

@@ -16,6 +16,7 @@ import copy
 import ctypes
 import dataclasses
 import enum
+import os
 import random
 import weakref
 from collections import deque
@@ -27,13 +28,14 @@ import assent
 
 from . import _native
 from ._client import Caller, Request
-from ._codec import Mismatch, Use, parse
+from ._codec import Mismatch, Untyped, Use, parse
 from ._context import Context
 from ._definition import Event, Method
 from ._errors import Failed, NotDone
 from ._host import Failure, Host
 from ._native import Kind, Reply, Status
 from ._perturb import Environment
+from ._watch import Mailbox, Watch
 
 __all__ = ["Divergence", "TestClient", "TestCluster"]
 
@@ -42,11 +44,16 @@ __tracebackhide__ = True
 
 _S = TypeVar("_S")
 _MAX_TIMER_STEPS = 100_000
+_MAX_CHECKED_QUERIES = 32
 _CONTAINERS = (list, tuple, deque, set, frozenset, dict)
 _ABSENT = "absent"
 _GENERAL_CAUSES = (
     "the method depends on something other than the state, its arguments and the context, such as "
     "the clock, a random number, an address, a global variable or a file"
+)
+_VERSION_CAUSE = (
+    "the new version behaves differently before the switch (test context.version before you change "
+    "a command or a new field, keep all defaults, and set new values in an @on_upgrade method)"
 )
 
 
@@ -166,6 +173,11 @@ class _Replica(Host):
         with self.environment.activate(cls, now):
             super().__init__(cls)
         self.executions: list[_Execution] = []
+        # The topics that the last step has notified, or on which it depends.
+        self.topics: set[str] = set()
+        # A real replica does not validate the commands that it replays.
+        self.is_replaying = False
+        self._context = Context(0)
         self.handle = ctypes.c_void_p()
         self.check(self._library.machine_create(self.type, None, self.handle))
         weakref.finalize(self, self._library.machine_destroy, self.handle)
@@ -184,13 +196,22 @@ class _Replica(Host):
     def report_exception(self, method: Method, error: BaseException) -> None:
         """Logs nothing, because the test receives the exception as the cause of Failed."""
 
-    def run(self, method: Method, arguments: list[Any], context: Context) -> bytes:
+    def _validate(self, *arguments: Any) -> None:
+        if not self.is_replaying:
+            super()._validate(*arguments)
+
+    def make_context(self, address: int) -> Context:
+        self._context = Context(address)
+        return self._context
+
+    def run(self, method: Method, arguments: Sequence[Any], context_address: int) -> bytes:
+        self._context = Context(0)
         title = f"{method.name}({', '.join(_shorten(_describe(value)) for value in arguments)})"
         before, class_before = self.take_image(), self._describe_class()
         self.environment.uses = []
         result, failure = b"", None
         try:
-            result = super().run(method, arguments, context)
+            result = super().run(method, arguments, context_address)
             value = method.signature.result.read(parse(result, Use.RESULT))
             outcome = {"the outcome": "success", **_Image(value, (), "result").values}
         except Failure as error:
@@ -198,8 +219,9 @@ class _Replica(Host):
             outcome = {"the outcome": error.name or "Failed", "the message": repr(error.message)}
         timers = {
             f"the timer {name!r}": _describe_timer(timer)
-            for name, timer in context._timer_changes.items()
+            for name, timer in self._context._timer_changes.items()
         }
+        self.topics |= self._context._topics
         self.executions.append(
             _Execution(
                 title,
@@ -218,7 +240,7 @@ class _Replica(Host):
         return result
 
     def step(self, step: _native.Step) -> Reply:
-        self.executions = []
+        self.executions, self.topics = [], set()
         with self.environment.activate(self.cls, step.time_us / 1e6):
             return self._call(self._library.machine_step, step)
 
@@ -228,6 +250,16 @@ class _Replica(Host):
     def load(self, checkpoint: bytes, now: float) -> None:
         with self.environment.activate(self.cls, now):
             self.check(self._library.machine_load(self.handle, checkpoint, len(checkpoint)))
+
+    def load_backup(self, path: str | os.PathLike[str], group: str | None, now: float) -> None:
+        name = group.encode() if group else None
+        with self.environment.activate(self.cls, now):
+            self.check(self._library.machine_load_backup(self.handle, os.fsencode(path), name))
+
+    def get_position(self) -> _native.Position:
+        position = _native.Position()
+        self.check(self._library.machine_get_position(self.handle, position))
+        return position
 
     def _call(self, function: Any, *arguments: Any) -> Reply:
         error, reply = _native.call_for_reply(function, self.handle, *arguments)
@@ -248,11 +280,46 @@ def _describe_timer(timer: tuple[int, str, bytes] | None) -> str:
     return f"{method}{_describe(parse(arguments, Use.ARGUMENT))} in {delay_us / 1e6} s"
 
 
+@dataclasses.dataclass
+class _Write:
+    """A confirmed step, which a new version must be able to repeat."""
+
+    step: _native.Step
+    title: str
+    reply: Reply
+    # The replica to which `step.announced` points.
+    announced: _Replica | None
+
+
+@dataclasses.dataclass(eq=False)
+class _WatchedQuery:
+    """A query that is repeated after each write. It has no mailbox if the test did not watch it,
+    and then only serves to check the query's topics.
+    """
+
+    request: Request
+    client: TestClient[Any]
+    reply: Reply
+    topics: set[str]
+    mailbox: Mailbox | None = None
+
+
+def _get_outcome(reply: Reply) -> tuple[int, bytes, str]:
+    return reply.status, reply.data, reply.error_name
+
+
+def _describe_reply(reply: Reply) -> str:
+    if reply.status != Status.OK:
+        return reply.error_name or repr(reply.message)
+    return _shorten(_describe(Untyped().read(parse(reply.data, Use.RESULT))))
+
+
 class TestCluster(Caller[_S]):
     """Several replicas of a state machine, with a simulated clock. Use it in one thread only.
 
-    call() and call_local() work as in Client, and act for a client on node 1. The replicas are
-    numbered from 1. The last replica is restarted from a checkpoint after every step.
+    The calls work as in Client, and act for the principal "user:test" on node 1. A watch never
+    waits, so its iteration ends when it has no new result. The replicas are numbered from 1. The
+    last replica is restarted from a checkpoint after every step.
     """
 
     # Tells pytest that this class contains no tests, despite its name.
@@ -282,8 +349,15 @@ class TestCluster(Caller[_S]):
         self._replicas = [
             _Replica(machine, number, self._caches, now) for number in range(1, replicas + 1)
         ]
+        self._version = self._replicas[0].definition.version
+        self._watches: list[_WatchedQuery] = []
+        # A checkpoint from the start of the group's version, and the writes since then.
+        self._checkpoint = b""
+        self._writes: list[_Write] = []
         self._client = self.add_client()
         self._compare_states("the initial state")
+        self._step(announced=self._replicas[0])
+        self._start_history()
 
     @property
     def now(self) -> float:
@@ -296,10 +370,27 @@ class TestCluster(Caller[_S]):
         state: _S = copy.deepcopy(self._replicas[0].object)
         return state
 
-    def add_client(self, node: int = 1) -> TestClient[_S]:
+    def add_client(self, node: int = 1, principal: str = "user:test") -> TestClient[_S]:
         """Returns a client with a new ID that is connected through `node`."""
         self._client_count += 1
-        return TestClient(self, self._client_count, node)
+        return TestClient(self, self._client_count, node, principal)
+
+    def load_backup(self, path: str | os.PathLike[str], group: str | None = None) -> None:
+        """Replaces the state and the time with those in a backup, a snapshot file or a replica's
+        checkpoint. `group` selects one of several groups in a backup. If the backup is from an
+        earlier version, the upgrade handlers run. Only a checkpoint can be read without assentctl in
+        the PATH. Raises ReplicaError.
+        """
+        source = min(self._replicas, key=lambda replica: replica.definition.version)
+        source.load_backup(path, group, self.now)
+        position, checkpoint = source.get_position(), source.save()
+        self._index, self._time_us = position.index, position.time_us or self._time_us
+        for replica in self._replicas:
+            replica.load(checkpoint, self.now)
+        self._repeat_watches("the backup", None, _native.RESULT_RESTORED)
+        self._start_history()
+        for replica in {replica.cls: replica for replica in self._replicas}.values():
+            self._step(announced=replica)
 
     def advance(self, seconds: float | timedelta) -> None:
         """Advances the time, and runs each timer at the time at which it is due. Raises Failed if
@@ -335,57 +426,175 @@ class TestCluster(Caller[_S]):
 
     def restart(self, replica: int | None = None, *, machine: type | None = None) -> None:
         """Restarts one replica, or all, from a checkpoint. With `machine`, the replica then runs
-        that class, as in a rolling upgrade. Raises ReplicaError if it cannot load the checkpoint.
+        that class, as in a rolling upgrade or a rollback. A new class must have the same initial
+        state, and must reproduce all commands of the current version. The group switches to its
+        version when all replicas run it. Raises ReplicaError if the class cannot load the
+        checkpoint, for example because it would lose a field.
         """
         if replica is not None and not 1 <= replica <= len(self._replicas):
             raise ValueError(f"invalid replica {replica}: expected 1 to {len(self._replicas)}")
         for number in range(1, len(self._replicas) + 1) if replica is None else [replica]:
             old = self._replicas[number - 1]
-            new = _Replica(machine or old.cls, number, self._caches, self.now)
-            new.load(old.save(), self.now)
+            new = self._make_replica(machine or old.cls, number, old.save())
+            is_new_class = all(other.cls is not new.cls for other in self._replicas)
+            if is_new_class and new.definition.version >= old.definition.version:
+                self._check_history(old, new)
             self._replicas[number - 1] = new
+            self._version = max(other.definition.version for other in self._replicas)
             self._compare_states(f"the restart of replica {number}")
+            if new.cls is not old.cls:
+                self._step(announced=new)
+
+    def _make_replica(self, cls: type, number: int, checkpoint: bytes | None = None) -> _Replica:
+        replica = _Replica(cls, number, self._caches, self.now)
+        if checkpoint is not None:
+            replica.load(checkpoint, self.now)
+        return replica
 
     def _perform(self, request: Request) -> Any:
         return self._client._perform(request)
 
-    def _step(
-        self, client: int = 0, node: int = 0, *, event: int = 0, request: Request | None = None
-    ) -> Any:
+    def _watch(self, request: Request) -> Watch[Any]:
+        return self._client._watch(request)
+
+    # ---- Steps
+
+    def _make_step(self, client: int, node: int) -> _native.Step:
         if self._divergence:
             raise self._divergence
-        self._index += 1
-        step = _native.Step(
+        return _native.Step(
             size=ctypes.sizeof(_native.Step),
             version=min(replica.definition.version for replica in self._replicas),
             time_us=self._time_us,
             index=self._index,
-            seed=self._random.getrandbits(64),
             client=client,
             node=node,
-            event=event,
         )
-        replicas = self._replicas
-        if request:
-            step.call = ctypes.pointer(request.call)
-            # As in a cluster, a query needs only one replica that has the method.
-            answering = [replica for replica in replicas if _has_query(replica, request.name)]
-            if answering:
-                replicas, step.index = answering, self._index - 1
-                self._index -= 1
+
+    def _step(
+        self, client: int = 0, node: int = 0, *, event: int = 0, announced: _Replica | None = None
+    ) -> None:
+        """Runs a step without a call. An announcement does what the join of a real replica does."""
+        step = self._make_step(client, node)
+        step.event = event
+        step.announced = announced.handle if announced else None
+        self._run_write(step, announced)
+
+    def _call(self, request: Request, client: TestClient[Any]) -> Any:
+        step = self._make_step(client.id, client._node)
+        step.call, step.principal = ctypes.pointer(request.call), client._principal.encode()
+        # As in a cluster, a query needs only one replica that has the method.
+        answering = [replica for replica in self._replicas if _has_query(replica, request.name)]
+        if not answering:
+            return request.decode(self._run_write(step, None))
+        _, reply = self._run_step(step, answering)
+        _raise_failure(answering[0].executions)
+        if answering[0].topics and len(self._watches) < _MAX_CHECKED_QUERIES:
+            self._watches.append(self._observe(request, client))
+        return request.decode(reply)
+
+    def _run_step(self, step: _native.Step, replicas: list[_Replica]) -> tuple[str, Reply]:
         replies = [replica.step(step) for replica in replicas]
         if title := self._check_step(replicas, replies):
+            self._compare_versions(title)
             self._check_checkpoint(title)
-        executions = replicas[0].executions
         # The newest version gives the best explanation for a command that did not run.
-        reply = max(zip(replicas, replies), key=lambda pair: pair[0].definition.version)[1]
-        for execution in executions:
-            if execution.failure and execution.failure.status == Status.FAILED:
-                cause = execution.failure.__cause__
-                if isinstance(cause, Mismatch):
-                    raise Failed(execution.failure.message)
-                raise Failed(f"{execution.title} raised {cause!r}") from cause
-        return request.decode(reply) if request else None
+        return title, max(zip(replicas, replies), key=lambda pair: pair[0].definition.version)[1]
+
+    def _run_write(self, step: _native.Step, announced: _Replica | None) -> Reply:
+        first = self._replicas[0]
+        version = first.get_position().version
+        if not announced:
+            self._index += 1
+            step.index, step.seed = self._index, self._random.getrandbits(64)
+        title, reply = self._run_step(step, self._replicas)
+        executions, notified = first.executions, first.topics
+        has_switched = first.get_position().version != version
+        if has_switched:
+            self._start_history()
+        elif first.get_position().index == step.index:
+            self._writes.append(_Write(step, title, reply, announced))
+        self._repeat_watches(title, None if announced or has_switched else notified)
+        _raise_failure(executions)
+        return reply
+
+    # ---- Watches
+
+    def _observe(self, request: Request, client: TestClient[Any]) -> _WatchedQuery:
+        step = self._make_step(client.id, 0)
+        step.call, step.principal = ctypes.pointer(request.call), client._principal.encode()
+        replica = max(self._replicas, key=lambda replica: _has_query(replica, request.name))
+        return _WatchedQuery(request, client, replica.step(step), replica.topics)
+
+    def _add_watch(self, request: Request, client: TestClient[Any]) -> Watch[Any]:
+        query = self._observe(request, client)
+        mailbox = query.mailbox = Mailbox()
+        mailbox.put(query.reply)
+        self._watches.append(query)
+
+        def fetch(_timeout: float) -> Reply:
+            if reply := mailbox.take():
+                return reply
+            raise EOFError
+
+        return Watch(request.decode, lambda: self._watches.remove(query), fetch)
+
+    def _repeat_watches(self, title: str, notified: set[str] | None, flags: int = 0) -> None:
+        """`notified` is None if a real replica would repeat every watch."""
+        for query in list(self._watches):
+            current = self._observe(query.request, query.client)
+            has_changed = _get_outcome(current.reply) != _get_outcome(query.reply)
+            if has_changed and notified is not None and query.topics and not query.topics & notified:
+                problem = (
+                    f"a watch would miss it. The result of {query.request.name} changed from "
+                    f"{_describe_reply(query.reply)} to {_describe_reply(current.reply)}"
+                )
+                cause = f"the command does not call context.notify({min(query.topics)!r})"
+                self._fail(title, problem, [cause])
+            query.reply, query.topics = current.reply, current.topics
+            if query.mailbox and (has_changed or flags):
+                query.mailbox.put(current.reply._replace(flags=flags))
+
+    # ---- Versions
+
+    def _start_history(self) -> None:
+        self._checkpoint, self._writes = self._replicas[0].save(), []
+
+    def _check_history(self, old: _Replica, new: _Replica) -> None:
+        """Repeats what `new` would do if it had no recent checkpoint, and compares it with `old`."""
+        name = new.cls.__name__
+        self._require_equal_versions(
+            f"the initial state of {name}",
+            self._make_replica(old.cls, old.number),
+            self._make_replica(new.cls, old.number),
+        )
+        replaying = self._make_replica(new.cls, old.number, self._checkpoint)
+        replaying.is_replaying = True
+        for write in self._writes:
+            reply = replaying.step(write.step)
+            # The runtime removes new fields from a result, but cannot restore dropped ones.
+            if _get_outcome(reply) != _get_outcome(write.reply) and not (
+                reply.status == write.reply.status == Status.OK and new.definition.drops_fields
+            ):
+                problem = (
+                    f"its result was {_describe_reply(write.reply)}, but is "
+                    f"{_describe_reply(reply)} when {name} replays it"
+                )
+                self._fail(write.title or "a step", problem, [_VERSION_CAUSE])
+        self._require_equal_versions(f"the replay by {name}", old, replaying)
+
+    def _compare_versions(self, title: str) -> None:
+        ordered = sorted(self._replicas, key=lambda replica: replica.definition.version)
+        if ordered[0].definition.version < ordered[-1].definition.version:
+            self._require_equal_versions(title, ordered[0], ordered[-1])
+
+    def _require_equal_versions(self, title: str, old: _Replica, new: _Replica) -> None:
+        upgraded = self._make_replica(new.cls, new.number, old.save())
+        if difference := _find_difference(upgraded.take_image().values, new.take_image().values):
+            problem = "{} is {} in the old version, but {} in the new version".format(*difference)
+            self._fail(title, problem, new.environment.uses[:1] or [_VERSION_CAUSE])
+
+    # ---- Checks
 
     def _fail(self, title: str, problem: str, causes: Sequence[str]) -> None:
         lines = [f"{title}: {problem}.", *(f"Likely cause: {cause}." for cause in causes)]
@@ -487,6 +696,15 @@ class TestCluster(Caller[_S]):
             self._fail(title, problem, [cause])
 
 
+def _raise_failure(executions: list[_Execution]) -> None:
+    for execution in executions:
+        if execution.failure and execution.failure.status == Status.FAILED:
+            cause = execution.failure.__cause__
+            if isinstance(cause, Mismatch):
+                raise Failed(execution.failure.message)
+            raise Failed(f"{execution.title} raised {cause!r}") from cause
+
+
 def _has_query(replica: _Replica, name: str) -> bool:
     return any(m.name == name and m.kind is Kind.QUERY for m in replica.definition.methods)
 
@@ -496,16 +714,23 @@ class TestClient(Caller[_S]):
 
     __test__ = False
 
-    def __init__(self, cluster: TestCluster[_S], client_id: int, node: int) -> None:
+    def __init__(self, cluster: TestCluster[_S], client_id: int, node: int, principal: str) -> None:
         self.id = client_id
-        self._cluster, self._node = cluster, node
+        self._cluster, self._node, self._principal = cluster, node, principal
         self._is_member = False
         self._is_closed = False
+
+    @property
+    def _version(self) -> int:  # type: ignore[override]
+        return self._cluster._version
 
     def _perform(self, request: Request) -> Any:
         if self._is_closed:
             raise NotDone("the client is closed")
-        return self._cluster._step(self.id, self._node, request=request)
+        return self._cluster._call(request, self)
+
+    def _watch(self, request: Request) -> Watch[Any]:
+        return self._cluster._add_watch(request, self)
 
     def join(self) -> None:
         """Delivers CLIENT_JOINED."""

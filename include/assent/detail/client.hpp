@@ -48,30 +48,64 @@ struct Call {
     assent_method_kind_t kind;
     std::string arguments;
     assent_read_level_t level = ASSENT_READ_MASTER;
-    uint32_t since = 0;
+    uint32_t version = 0;
     uint32_t flags = 0;
+    const char* idempotency_key = nullptr;
 
     assent_call_t view() const {
-        return {sizeof(assent_call_t), kind,  method, arguments.data(),
-                arguments.size(),      level, since,  flags};
+        return {sizeof(assent_call_t), kind,   method,  arguments.data(),
+                arguments.size(),      level,  version, flags,
+                idempotency_key,       nullptr};
+    }
+    // `key` must outlive the call.
+    Call with_key(const std::string& key) && {
+        if (key.empty() || key.size() > 255 || key.find('\0') != std::string::npos)
+            throw Invalid("an idempotency key must have 1 to 255 bytes, none of which is 0");
+        idempotency_key = key.c_str();
+        return std::move(*this);
     }
 };
 
 template <typename T, Method M, typename... Arguments>
 Call make_call(M method, const Arguments&... arguments) {
-    const MethodEntry* entry = description_of<T>().find(method);
+    const Description& description = description_of<T>();
+    const MethodEntry* entry = description.find(method);
     if (!entry)
         throw Invalid("the method is not registered. Add it in describe() with methods.add().");
     return {entry->name.c_str(),
             Signature<M>::kIsQuery ? ASSENT_METHOD_QUERY : ASSENT_METHOD_COMMAND,
             detail::encode_for<M>(arguments...),
             ASSENT_READ_MASTER,
-            entry->since,
+            description.version,
             entry->flags};
 }
 
-// Owns an assent_client_t and the callbacks of its outstanding calls.
-class Connection {
+template <typename T, Method M, typename... Arguments>
+Call make_watched_call(M query, const Arguments&... arguments) {
+    static_assert(Signature<M>::kIsQuery, "only a const method can be watched");
+    return detail::make_call<T>(query, arguments...);
+}
+
+template <typename T, Method M, typename... Arguments>
+Call make_idempotent_call(const std::string& key, M command, const Arguments&... arguments) {
+    static_assert(!Signature<M>::kIsQuery, "a const method needs no idempotency key");
+    return detail::make_call<T>(command, arguments...).with_key(key);
+}
+
+using ResultCallback = std::function<void(const assent_result_t&)>;
+
+// `description` may be null.
+template <typename R, typename Changed>
+ResultCallback make_watch_callback(Changed changed, const Description* description) {
+    static_assert(std::is_invocable_v<Changed&, Result<R>>,
+                  "the callback must take an assent::Result of the query's result type");
+    // The callback may be move-only, which std::function does not permit.
+    return [shared = std::make_shared<Changed>(std::move(changed)), description](
+               const assent_result_t& result) { (*shared)(Result<R>(result, description)); };
+}
+
+// Owns an assent_client_t and the callbacks of its outstanding calls and its watches.
+class Connection : public std::enable_shared_from_this<Connection> {
   public:
     Connection(assent_replica_t* replica, const std::string& group, const ClientOptions& options,
                const Description* description)
@@ -111,6 +145,36 @@ class Connection {
             error != CS_OK) {
             const std::unique_ptr<Pending> unused = remove_pending(*pending);
             check(error);
+        }
+    }
+
+    template <typename R, typename Changed> Watch watch(const Call& call, Changed changed) {
+        return add_watch(call, make_watch_callback<R>(std::move(changed), description_));
+    }
+
+    template <typename R, typename Predicate>
+    R wait_until(const Call& call, Predicate& is_wanted, std::chrono::milliseconds timeout) {
+        using Clock = std::chrono::steady_clock;
+        const Clock::time_point start = Clock::now();
+        const assent_call_t view = call.view();
+        uint64_t id = 0;
+        check(assent_client_watch(handle_, &view, nullptr, nullptr, &id));
+        const Watch owner([this, id] { assent_client_unwatch(handle_, id); });
+        for (auto remaining = timeout;;) {
+            Waiter<R> waiter{description_};
+            const cs_error_t error = assent_client_watch_wait(handle_, id, clamp_ms(remaining, 0),
+                                                              &Waiter<R>::receive, &waiter);
+            if (error != CS_ERR_TIMEOUT) {
+                check(error);
+                if (R value = waiter.take(); is_wanted(std::as_const(value))) return value;
+            }
+            remaining =
+                timeout - std::chrono::ceil<std::chrono::milliseconds>(Clock::now() - start);
+            if (remaining.count() > 0) continue;
+            throw NotDone("the query '" + std::string(call.method) +
+                              "' did not return the expected result within " +
+                              std::to_string(timeout.count()) + " ms",
+                          124);
         }
     }
 
@@ -189,11 +253,46 @@ class Connection {
         }
     }
 
+    Watch add_watch(const Call& call, ResultCallback callback) {
+        const assent_call_t view = call.view();
+        uint64_t id = 0;
+        // The lock makes a thread that already has the first result wait for the callback.
+        const std::lock_guard lock(mutex_);
+        check(assent_client_watch(handle_, &view, &report_change, this, &id));
+        watches_[id] = std::move(callback);
+        return Watch([connection = weak_from_this(), id] {
+            if (const auto self = connection.lock()) self->remove_watch(id);
+        });
+    }
+
+    // Returns the callback, because its destructor may cancel another watch and needs the lock.
+    ResultCallback remove_watch(uint64_t id) {
+        assent_client_unwatch(handle_, id);
+        const std::lock_guard lock(mutex_);
+        return std::move(watches_.extract(id).mapped());
+    }
+
+    ResultCallback find_watch(uint64_t id) {
+        const std::lock_guard lock(mutex_);
+        const auto found = watches_.find(id);
+        return found == watches_.end() ? nullptr : found->second;
+    }
+
+    static void report_change(const assent_result_t* result, void* user) noexcept {
+        Connection& self = *static_cast<Connection*>(user);
+        try {
+            if (const ResultCallback callback = self.find_watch(result->watch)) callback(*result);
+        } catch (...) {
+            if (!self.callback_error_) self.callback_error_ = std::current_exception();
+        }
+    }
+
     const Description* description_;
     assent_client_t* handle_ = nullptr;
-    // Protects `pending_`.
+    // Protects `pending_` and `watches_`.
     std::mutex mutex_;
     std::list<std::unique_ptr<Pending>> pending_;
+    std::map<uint64_t, ResultCallback> watches_;
     // Only the thread that dispatches uses this field.
     std::exception_ptr callback_error_;
 };
@@ -202,12 +301,13 @@ class Connection {
 
 template <typename R>
 Result<R>::Result(const assent_result_t& result, const detail::Description* description)
-    : status_(result.status), index_(result.index) {
+    : status_(result.status), index_(result.index), flags_(result.flags) {
     if (status_ != ASSENT_CALL_OK) {
         error_ = detail::make_error(result, description);
     } else if constexpr (!std::is_void_v<R>) {
         try {
-            detail::from_bytes({static_cast<const char*>(result.data), result.length}, value_);
+            detail::from_bytes({static_cast<const char*>(result.data), result.length}, value_,
+                               description ? &description->former_names : nullptr);
         } catch (const detail::EncodingError& error) {
             status_ = ASSENT_CALL_NO_RESULT;
             error_ = std::make_exception_ptr(NoResult(
@@ -231,7 +331,7 @@ Client<T>::Client(assent_replica_t* replica, const std::string& group,
                   const ClientOptions& options) {
     const detail::Description* description = nullptr;
     if constexpr (!std::is_void_v<T>) description = &detail::description_of<T>();
-    connection_ = std::make_unique<detail::Connection>(replica, group, options, description);
+    connection_ = std::make_shared<detail::Connection>(replica, group, options, description);
 }
 
 template <typename T>
@@ -276,6 +376,66 @@ void Client<T>::call_async(Done done, const std::string& method, const Arguments
     connection_->call_async<R>({method.c_str(), ASSENT_METHOD_UNSPECIFIED,
                                 detail::encode_untyped(arguments...)},
                                std::move(done));
+}
+
+template <typename T>
+template <detail::MethodOf<T> M, typename... Arguments>
+detail::ResultOf<M> Client<T>::call_idempotent(const std::string& key, M command,
+                                               const Arguments&... arguments) {
+    return connection_->call<detail::ResultOf<M>>(
+        detail::make_idempotent_call<T>(key, command, arguments...));
+}
+
+template <typename T>
+template <typename R, typename... Arguments>
+R Client<T>::call_idempotent(const std::string& key, const std::string& command,
+                             const Arguments&... arguments) {
+    return connection_->call<R>(detail::Call{command.c_str(), ASSENT_METHOD_UNSPECIFIED,
+                                             detail::encode_untyped(arguments...)}
+                                    .with_key(key));
+}
+
+template <typename T>
+template <typename Done, detail::MethodOf<T> M, typename... Arguments>
+void Client<T>::call_idempotent_async(const std::string& key, Done done, M command,
+                                      const Arguments&... arguments) {
+    connection_->call_async<detail::ResultOf<M>>(detail::make_idempotent_call<T>(key, command,
+                                                                                 arguments...),
+                                                 std::move(done));
+}
+
+template <typename T>
+template <typename Changed, detail::MethodOf<T> M, typename... Arguments>
+Watch Client<T>::watch(Changed changed, M query, const Arguments&... arguments) {
+    return connection_->watch<detail::ResultOf<M>>(detail::make_watched_call<T>(query,
+                                                                                arguments...),
+                                                   std::move(changed));
+}
+
+template <typename T>
+template <typename R, typename Changed, typename... Arguments>
+Watch Client<T>::watch(Changed changed, const std::string& query, const Arguments&... arguments) {
+    return connection_->watch<R>({query.c_str(), ASSENT_METHOD_QUERY,
+                                  detail::encode_untyped(arguments...)},
+                                 std::move(changed));
+}
+
+template <typename T>
+template <typename Predicate, detail::MethodOf<T> M, typename... Arguments>
+detail::ResultOf<M> Client<T>::wait_until(Predicate is_wanted, std::chrono::milliseconds timeout,
+                                          M query, const Arguments&... arguments) {
+    return connection_->wait_until<detail::ResultOf<M>>(detail::make_watched_call<T>(query,
+                                                                                     arguments...),
+                                                        is_wanted, timeout);
+}
+
+template <typename T>
+template <typename R, typename Predicate, typename... Arguments>
+R Client<T>::wait_until(Predicate is_wanted, std::chrono::milliseconds timeout,
+                        const std::string& query, const Arguments&... arguments) {
+    return connection_->wait_until<R>({query.c_str(), ASSENT_METHOD_QUERY,
+                                       detail::encode_untyped(arguments...)},
+                                      is_wanted, timeout);
 }
 
 template <typename T> void Client<T>::dispatch(std::chrono::milliseconds timeout) {

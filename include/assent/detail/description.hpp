@@ -3,13 +3,15 @@
 #ifndef ASSENT_DETAIL_DESCRIPTION_HPP
 #define ASSENT_DETAIL_DESCRIPTION_HPP
 
-#include <assent/detail/encoding.hpp>
+#include <assent/detail/schema.hpp>
 #include <assent/errors.hpp>
 
 #include <any>
 #include <exception>
 #include <functional>
+#include <map>
 #include <memory>
+#include <set>
 
 namespace assent {
 class Context;
@@ -120,7 +122,7 @@ Arguments decode_arguments(const std::string& method, std::string_view bytes) {
     constexpr size_t kCount = std::tuple_size_v<Arguments>;
     Arguments arguments{};
     Reader reader(bytes);
-    reader.rejects_unknown_fields = true;
+    reader.rejects_unknown_fields = reader.rejects_unknown_enumerators = true;
     // The lower limit leaves room for a state that stores the argument, so that it can be saved.
     reader.depth = kMaxDepth / 2;
     size_t position = 0;
@@ -143,12 +145,24 @@ Arguments decode_arguments(const std::string& method, std::string_view bytes) {
 
 // ---- The description
 
+struct Parameter {
+    std::string name;
+    SchemaBuilder::AddType add_type;
+};
+
+template <typename... Types> std::vector<Parameter> list_parameters(const std::tuple<Types...>*) {
+    [[maybe_unused]] int number = 0;
+    return {{"arg" + std::to_string(++number), &SchemaBuilder::add_type<Types>}...};
+}
+
 struct MethodEntry {
     std::string name;
     std::string signature;
     assent_method_kind_t kind = ASSENT_METHOD_COMMAND;
     uint32_t since = 1;
     uint32_t flags = 0;
+    std::vector<Parameter> parameters;
+    SchemaBuilder::AddType add_result_type = nullptr;
     // The pointer to the member function.
     std::any pointer;
     // Both functions throw MalformedArguments, or the exception of the author's code.
@@ -170,6 +184,9 @@ struct Description {
     // Indexed by assent_event_t.
     std::array<std::function<void(void* object, Context&, const Member&)>, 5> event_handlers;
     std::function<void(void* object)> load_handler;
+    // Indexed by the version that the handler introduces.
+    std::map<uint32_t, std::function<void(void* object, Context&)>> upgrade_handlers;
+    FormerNames former_names;
 
     // Returns null if the method is not registered.
     template <Method M> const MethodEntry* find(M method) const {
@@ -179,7 +196,26 @@ struct Description {
         }
         return nullptr;
     }
+
+    std::string encode_schema(SchemaBuilder::AddType add_state_type) const {
+        SchemaBuilder builder(former_names);
+        const size_t state = add_state_type(builder);
+        std::vector<SchemaNode> nodes;
+        for (const auto& entry : methods) {
+            std::vector<SchemaNode> fields;
+            for (const Parameter& parameter : entry->parameters)
+                fields.push_back(builder.make_field(parameter.name, parameter.add_type(builder)));
+            nodes.push_back(SchemaNode()
+                                .set("name", entry->name)
+                                .set_nodes("parameters", fields)
+                                .set("result", entry->add_result_type(builder)));
+        }
+        return builder.finish(state, nodes);
+    }
 };
+
+// The topics that a method has used. Only the test kit collects them.
+using TopicLog = std::set<std::string, std::less<>>;
 
 }  // namespace assent::detail
 

@@ -2,6 +2,7 @@
 #ifndef ASSENT_DETAIL_ENCODING_HPP
 #define ASSENT_DETAIL_ENCODING_HPP
 
+#include <assent/detail/names.hpp>
 #include <assent/detail/wire.hpp>
 
 #include <algorithm>
@@ -13,7 +14,15 @@
 #include <tuple>
 #include <type_traits>
 #include <utility>
+#include <variant>
 #include <vector>
+
+// <assent/machine.hpp> explains this macro.
+#define ASSENT_FIELDS(...)                                                                      \
+    friend struct ::assent::detail::Fields;                                                     \
+    [[maybe_unused]] static constexpr const char* assent_field_names() { return #__VA_ARGS__; } \
+    [[maybe_unused]] auto assent_fields() { return std::tie(__VA_ARGS__); }                     \
+    [[maybe_unused]] auto assent_fields() const { return std::tie(__VA_ARGS__); }
 
 namespace assent::detail {
 
@@ -43,6 +52,37 @@ template <typename T, template <typename...> class Template> inline constexpr bo
 template <template <typename...> class Template, typename... Arguments>
 inline constexpr bool kIsA<Template<Arguments...>, Template> = true;
 
+// The address of this variable identifies a type.
+template <typename T> inline char type_key = 0;
+
+// A name that a field of a struct had in an earlier version.
+struct FormerName {
+    const void* type;
+    std::string name;
+    // Empty if the field was dropped.
+    std::string current;
+};
+
+struct FormerNames {
+    std::vector<FormerName> names;
+
+    const FormerName* find(const void* type, std::string_view name) const {
+        for (const FormerName& former : names)
+            if (former.type == type && former.name == name) return &former;
+        return nullptr;
+    }
+};
+
+template <typename T>
+concept Converted = requires(const T& value) {
+    Converter<T>::encode(value);
+};
+template <typename T>
+using ConvertedTo = std::remove_cvref_t<decltype(Converter<T>::encode(std::declval<const T&>()))>;
+template <typename T>
+concept Nil = std::is_same_v<T, std::monostate>;
+template <typename T>
+concept Variant = kIsA<T, std::variant>;
 template <typename T>
 concept Struct = requires(T& value) {
     Fields::tie(value);
@@ -95,8 +135,55 @@ template <typename T> constexpr void reject_type() {
         "Store the value itself, a std::optional, or a key that identifies the value.");
     static_assert(is_pointer,
                   "assent cannot encode this type. Add ASSENT_FIELDS(...) to a struct of your own, "
-                  "and otherwise use a number, an enum, std::string, std::optional, std::pair, "
-                  "std::tuple, a std::chrono type or a standard container.");
+                  "specialize assent::Converter, or use a number, an enum, std::string, "
+                  "std::optional, std::variant, std::pair, std::tuple, a std::chrono type or a "
+                  "standard container.");
+}
+
+// Returns the name under which a variant stores an alternative of the type T.
+template <typename T> constexpr std::string_view name_alternative() {
+    if constexpr (requires { Converter<T>::format; }) {
+        return Converter<T>::format;
+    } else if constexpr (Converted<T> || Struct<T> || std::is_enum_v<T>) {
+        return name_class<T>();
+    } else if constexpr (Duration<T> || TimePoint<T>) {
+        return Duration<T> ? "duration" : "time";
+    } else if constexpr (std::is_arithmetic_v<T>) {
+        return Integer<T> ? "int" : Floating<T> ? "float" : "bool";
+    } else if constexpr (String<T> || ByteVector<T>) {
+        return String<T> ? "str" : "bytes";
+    } else {
+        return Nil<T> ? "nil" : Tuple<T> ? "tuple" : Map<T> ? "map" : "list";
+    }
+}
+
+template <typename T> inline constexpr bool kCanBeNil = Nil<T> || Optional<T>;
+template <typename... Types>
+inline constexpr bool kCanBeNil<std::variant<Types...>> = (Nil<Types> || ...);
+
+template <typename... Types> constexpr void check_alternatives(const std::variant<Types...>*) {
+    constexpr auto count_name = [](std::string_view name) {
+        return (size_t{name_alternative<Types>() == name} + ...);
+    };
+    static_assert((count_name(name_alternative<Types>()) + ...) == sizeof...(Types),
+                  "two alternatives of a variant have the same name, for example two integer "
+                  "types. Wrap each in a struct of its own.");
+    static_assert(!((Variant<Types> || Optional<Types>) || ...),
+                  "an alternative of a variant must not be a variant or an optional. Use "
+                  "std::monostate for an absent value.");
+}
+
+// Other languages cannot represent a value that is not an enumerator.
+template <typename E> void require_enumerator(E value) {
+    const auto& enumerators = list_enumerators<E>();
+    for (const Enumerator<E>& enumerator : enumerators)
+        if (enumerator.value == value) return;
+    if (enumerators.empty()) return;
+    const auto number = +static_cast<std::underlying_type_t<E>>(value);
+    const bool was_searched = std::cmp_greater_equal(number, -16) && std::cmp_less(number, 256);
+    throw EncodingError(std::to_string(number) + " is not an enumerator of " +
+                        std::string(name_class<E>()) +
+                        (was_searched ? "" : ", or assent::Converter does not list it"));
 }
 
 // ---- Encoding
@@ -148,8 +235,28 @@ template <typename T> void encode_container(Writer& writer, const T& container) 
     }
 }
 
+template <Variant T> void encode_variant(Writer& writer, const T& value) {
+    check_alternatives(static_cast<T*>(nullptr));
+    std::visit(
+        [&writer]<typename A>(const A& alternative) {
+            const Nesting nesting(writer.depth);
+            if constexpr (!Nil<A>) {
+                writer.begin_map(1);
+                writer.write_string(name_alternative<A>());
+            }
+            detail::encode(writer, alternative);
+        },
+        value);
+}
+
 template <typename T> void encode(Writer& writer, const T& value) {
-    if constexpr (Struct<T>) {
+    if constexpr (Converted<T>) {
+        detail::encode(writer, Converter<T>::encode(value));
+    } else if constexpr (Nil<T>) {
+        writer.write_nil();
+    } else if constexpr (Variant<T>) {
+        detail::encode_variant(writer, value);
+    } else if constexpr (Struct<T>) {
         const Nesting nesting(writer.depth);
         writer.begin_map(kFieldNames<T>.size());
         std::apply(
@@ -167,6 +274,7 @@ template <typename T> void encode(Writer& writer, const T& value) {
     } else if constexpr (Floating<T>) {
         writer.write_double(value);
     } else if constexpr (std::is_enum_v<T>) {
+        if (writer.rejects_unknown_enumerators) detail::require_enumerator(value);
         detail::encode(writer, static_cast<std::underlying_type_t<T>>(value));
     } else if constexpr (String<T>) {
         writer.write_string(value);
@@ -174,7 +282,7 @@ template <typename T> void encode(Writer& writer, const T& value) {
         writer.write_bytes({reinterpret_cast<const char*>(value.data()), value.size()});
     } else if constexpr (Optional<T>) {
         static_assert(
-            !Optional<typename T::value_type>,
+            !kCanBeNil<typename T::value_type>,
             "assent cannot encode nested optionals, because both would be encoded as nil");
         value ? detail::encode(writer, *value) : writer.write_nil();
     } else if constexpr (Duration<T>) {
@@ -230,25 +338,73 @@ template <Floating T> T decode_floating(Reader& reader) {
     return static_cast<T>(value);
 }
 
+// Returns false, and reads nothing, if T has no field called `name`.
+template <Struct T> bool decode_field(Reader& reader, T& value, std::string_view name) {
+    return std::apply(
+        [&reader, name](auto&... fields) {
+            [[maybe_unused]] auto candidate = kFieldNames<T>.begin();
+            return ((*candidate++ == name && (detail::decode(reader, fields), true)) || ...);
+        },
+        Fields::tie(value));
+}
+
+// A result may have more or fewer fields than T. If it has both, a field was probably renamed, and
+// its default value must not pass for the result.
 template <Struct T> void decode_struct(Reader& reader, T& value) {
     const Nesting nesting(reader.depth);
+    size_t known_count = 0;
+    std::string_view unknown_name;
     for (size_t count = reader.read_size(Item::kMap); count > 0; --count) {
         const std::string_view name = reader.read_string();
+        const FormerName* former =
+            reader.former_names ? reader.former_names->find(&type_key<T>, name) : nullptr;
         try {
-            const bool is_known = std::apply(
-                [&reader, name](auto&... fields) {
-                    [[maybe_unused]] auto candidate = kFieldNames<T>.begin();
-                    return ((*candidate++ == name && (detail::decode(reader, fields), true)) ||
-                            ...);
-                },
-                Fields::tie(value));
-            if (is_known) continue;
+            if (detail::decode_field(reader, value, former ? former->current : name)) {
+                ++known_count;
+                continue;
+            }
             if (reader.rejects_unknown_fields) throw EncodingError("the struct has no such field");
-            reader.ignored_field = name;
+            if (!former) unknown_name = name;
             reader.skip();
         } catch (const EncodingError& error) {
             error.throw_within("field '" + std::string(name.substr(0, 64)) + "'");
         }
+    }
+    if (!unknown_name.empty() && known_count < kFieldNames<T>.size())
+        throw EncodingError("a field of " + std::string(name_class<T>()) +
+                            " is missing, and may have been renamed to '" +
+                            std::string(unknown_name.substr(0, 64)) + "'");
+}
+
+template <typename... Types> void decode_variant(Reader& reader, std::variant<Types...>& value) {
+    check_alternatives(static_cast<std::variant<Types...>*>(nullptr));
+    if constexpr ((Nil<Types> || ...)) {
+        if (reader.peek_type() == Item::kNil)
+            return detail::decode(reader, value.template emplace<std::monostate>());
+    }
+    const Nesting nesting(reader.depth);
+    if (reader.read_size(Item::kMap) != 1)
+        throw EncodingError("expected a map with one entry, whose key names the alternative");
+    const std::string_view name = reader.read_string();
+    try {
+        if (!((!Nil<Types> && name_alternative<Types>() == name &&
+               (detail::decode(reader, value.template emplace<Types>()), true)) ||
+              ...))
+            throw EncodingError("the variant has no such alternative");
+    } catch (const EncodingError& error) {
+        error.throw_within("alternative '" + std::string(name.substr(0, 64)) + "'");
+    }
+}
+
+template <Converted T> void decode_converted(Reader& reader, T& value) {
+    ConvertedTo<T> encoded{};
+    detail::decode(reader, encoded);
+    try {
+        value = Converter<T>::decode(std::move(encoded));
+    } catch (const std::bad_alloc&) {
+        throw;
+    } catch (const std::exception& error) {
+        throw EncodingError(error.what());
     }
 }
 
@@ -285,7 +441,13 @@ template <typename T> void decode_container(Reader& reader, T& container) {
 
 template <typename T> void decode(Reader& reader, T& value) {
     static_assert(!std::is_const_v<T>, "assent cannot load a const field. Remove the const.");
-    if constexpr (Struct<T>) {
+    if constexpr (Converted<T>) {
+        detail::decode_converted(reader, value);
+    } else if constexpr (Nil<T>) {
+        if (const Item item = reader.read(); item.type != Item::kNil) item.throw_mismatch("nil");
+    } else if constexpr (Variant<T>) {
+        detail::decode_variant(reader, value);
+    } else if constexpr (Struct<T>) {
         detail::decode_struct(reader, value);
     } else if constexpr (std::is_same_v<T, bool>) {
         const Item item = reader.read();
@@ -299,6 +461,7 @@ template <typename T> void decode(Reader& reader, T& value) {
         std::underlying_type_t<T> number{};
         detail::decode(reader, number);
         value = static_cast<T>(number);
+        if (reader.rejects_unknown_enumerators) detail::require_enumerator(value);
     } else if constexpr (String<T>) {
         value = reader.read_string();
     } else if constexpr (ByteVector<T>) {
@@ -344,12 +507,13 @@ template <typename T> std::string to_bytes(const T& value) {
     return std::move(writer.buffer());
 }
 
-// Returns the name of an unknown field that was ignored, or an empty string.
-template <typename T> std::string_view from_bytes(std::string_view bytes, T& value) {
+// Decodes a result, which may come from another version of the application.
+template <typename T>
+void from_bytes(std::string_view bytes, T& value, const FormerNames* former_names = nullptr) {
     Reader reader(bytes);
+    reader.former_names = former_names;
     detail::decode(reader, value);
     reader.require_end();
-    return reader.ignored_field;
 }
 
 // ---- Names of types, in the notation of Python, for the signatures that assentctl shows
@@ -378,9 +542,25 @@ template <typename Period> std::string name_unit() {
     return "units of " + std::to_string(Period::num) + '/' + std::to_string(Period::den) + " s";
 }
 
+template <TimePoint T> std::string name_time_unit() {
+    constexpr bool kIsUnixTime = std::is_same_v<typename T::clock, std::chrono::system_clock>;
+    return name_unit<typename T::period>() + (kIsUnixTime ? " since 1970" : " since epoch");
+}
+
+template <typename... Types> std::string name_alternatives(const std::variant<Types...>*) {
+    std::string list;
+    (list.append(list.empty() ? "" : " | ").append(Nil<Types> ? "None" : name_alternative<Types>()),
+     ...);
+    return list;
+}
+
 template <typename T> std::string name_type() {
-    if constexpr (std::is_void_v<T>) {
+    if constexpr (std::is_void_v<T> || Nil<T>) {
         return "None";
+    } else if constexpr (Converted<T>) {
+        return name_type<ConvertedTo<T>>();
+    } else if constexpr (Variant<T>) {
+        return name_alternatives(static_cast<T*>(nullptr));
     } else if constexpr (Struct<T>) {
         std::string list;
         for (const std::string_view name : kFieldNames<T>) append_to_list(list, name);
@@ -398,8 +578,7 @@ template <typename T> std::string name_type() {
     } else if constexpr (Duration<T>) {
         return name_type<typename T::rep>() + ' ' + name_unit<typename T::period>();
     } else if constexpr (TimePoint<T>) {
-        constexpr bool is_unix_time = std::is_same_v<typename T::clock, std::chrono::system_clock>;
-        return name_type<typename T::duration>() + (is_unix_time ? " since 1970" : " since epoch");
+        return name_type<typename T::rep>() + ' ' + name_time_unit<T>();
     } else if constexpr (Tuple<T>) {
         return "tuple[" + name_types(static_cast<T*>(nullptr)) + "]";
     } else if constexpr (Map<T>) {

@@ -79,6 +79,26 @@ inline bool Context::cancel_timer(std::string_view name) {
     return true;
 }
 
+inline void Context::depends_on(std::string_view topic) const {
+    if (topic_log_) topic_log_->emplace(topic);
+    assent_topic_depend(&values_, topic.data(), topic.size());
+}
+
+inline void Context::notify(std::string_view topic) {
+    if (topic_log_) topic_log_->emplace(topic);
+    assent_topic_notify(&values_, topic.data(), topic.size());
+}
+
+template <detail::Method M>
+template <typename... Names>
+MethodSettings<M> MethodSettings<M>::parameters(const Names&... names) {
+    static_assert(sizeof...(Names) == std::tuple_size_v<detail::ArgumentsOf<M>>,
+                  "parameters() takes one name for each parameter except the Context");
+    [[maybe_unused]] auto parameter = entry_.parameters.begin();
+    (((parameter++)->name = names), ...);
+    return *this;
+}
+
 template <detail::Method M>
 template <typename Check>
 MethodSettings<M> MethodSettings<M>::validate(Check check) {
@@ -136,6 +156,8 @@ MethodSettings<M> Methods<T>::add(std::string name, M method) {
     entry.signature = '(' + detail::name_types(static_cast<Arguments*>(nullptr)) + ") -> " +
                       detail::name_type<R>();
     entry.kind = Signature::kIsQuery ? ASSENT_METHOD_QUERY : ASSENT_METHOD_COMMAND;
+    entry.parameters = detail::list_parameters(static_cast<Arguments*>(nullptr));
+    entry.add_result_type = &detail::SchemaBuilder::add_type<R>;
     entry.pointer = method;
     entry.validate = &detail::decode_arguments<Arguments>;
     entry.execute = [method](const std::string& method_name, void* object, std::string_view bytes,
@@ -203,6 +225,51 @@ template <typename T> void Methods<T>::on_load(void (T::*handler)()) {
     description_.load_handler = [handler](void* object) { (static_cast<T*>(object)->*handler)(); };
 }
 
+template <typename T>
+template <typename F, typename S>
+FieldSettings Methods<T>::field(F S::*member) {
+    // The pointer to an inherited member has the type of the base class.
+    using Owner = std::conditional_t<std::is_base_of_v<S, T>, T, S>;
+    static_assert(detail::Struct<Owner>, "the member belongs to a class without ASSENT_FIELDS");
+    const auto sample = std::make_unique<Owner>();
+    const void* const address = std::addressof((*sample).*member);
+    size_t position = 0;
+    const bool is_listed = std::apply(
+        [address, &position](const auto&... fields) {
+            return ((std::addressof(fields) == address || (++position, false)) || ...);
+        },
+        detail::Fields::tie(*sample));
+    if (!is_listed) throw std::logic_error("the member passed to field() is not in ASSENT_FIELDS");
+    return {description_.former_names, &detail::type_key<Owner>,
+            detail::kFieldNames<Owner>[position]};
+}
+
+template <typename T> template <typename S> void Methods<T>::dropped(std::string name) {
+    static_assert(detail::Struct<S>, "dropped() takes a class with ASSENT_FIELDS");
+    description_.former_names.names.push_back({&detail::type_key<S>, std::move(name), ""});
+}
+
+template <typename T>
+template <detail::Method M>
+void Methods<T>::on_upgrade(uint32_t version, M handler) {
+    static_assert(std::tuple_size_v<detail::ArgumentsOf<M>> == 0,
+                  "an upgrade handler takes () or (assent::Context&)");
+    if (version < 2 || version > description_.version)
+        throw std::logic_error(
+            "on_upgrade() takes a version from 2 to that of the class. Declare "
+            "or raise `static constexpr uint32_t version`");
+    if (description_.upgrade_handlers.contains(version))
+        throw std::logic_error("describe() registers two upgrade handlers for the same version");
+    description_.upgrade_handlers[version] = [handler](void* object,
+                                                       [[maybe_unused]] Context& context) {
+        if constexpr (detail::Signature<M>::kTakesContext) {
+            (static_cast<T*>(object)->*handler)(context);
+        } else {
+            (static_cast<T*>(object)->*handler)();
+        }
+    };
+}
+
 namespace detail {
 
 template <typename T> const Description& description_of() {
@@ -221,6 +288,12 @@ template <typename T> const Description& description_of() {
     return description;
 }
 
+template <typename T> const std::string& schema_of() {
+    static const std::string schema =
+        description_of<T>().encode_schema(&SchemaBuilder::add_type<T>);
+    return schema;
+}
+
 // Returns the message of the exception that is being handled. It is valid until the handler ends.
 inline const char* current_exception_message() noexcept {
     try {
@@ -236,13 +309,24 @@ inline const char* current_exception_message() noexcept {
 // `object` argument of the callbacks is a pointer to the Instance.
 class Instance {
   public:
-    explicit Instance(const Description& description) : description_(description) {
+    // Both arguments must outlive the instance.
+    Instance(const Description& description, const std::string& schema)
+        : description_(description) {
         for (const auto& entry : description.methods)
             methods_.push_back({entry->name.c_str(), entry->kind, entry->since,
                                 entry->signature.c_str(), entry->flags});
-        type_ = {sizeof type_, description.version, methods_.data(), methods_.size(), &on_validate,
-                 &on_execute,  &on_event,           &on_save,        &on_load,        nullptr,
-                 nullptr};
+        type_.size = sizeof type_;
+        type_.version = description.version;
+        type_.methods = methods_.data();
+        type_.method_count = methods_.size();
+        type_.schema = schema.data();
+        type_.schema_length = schema.size();
+        type_.validate = &on_validate;
+        type_.execute = &on_execute;
+        type_.handle_event = &on_event;
+        type_.upgrade = &on_upgrade;
+        type_.save = &on_save;
+        type_.load = &on_load;
     }
     Instance(const Instance&) = delete;
     virtual ~Instance() = default;
@@ -251,12 +335,12 @@ class Instance {
 
     virtual void* object() = 0;
     virtual void save(Writer& writer) = 0;
-    // Replaces the object with a new one that has the fields in `bytes`. Returns the name of an
-    // unknown field that was ignored, or an empty string.
-    virtual std::string_view load(std::string_view bytes) = 0;
+    // Replaces the object with a new one that has the fields in `bytes`.
+    virtual void load(std::string_view bytes) = 0;
 
     // The Server that owns this instance, if any.
     Server* server = nullptr;
+    TopicLog* topic_log = nullptr;
 
   protected:
     const Description& description_;
@@ -304,8 +388,9 @@ class Instance {
         const MethodEntry& entry = *instance.description_.methods[method];
         const std::string_view bytes(static_cast<const char*>(arguments), length);
         const auto work = [&instance, &entry, bytes, values, output] {
-            Context context(*values, instance.description_);
+            Context context(*values, instance.description_, instance.topic_log);
             Writer result(output);
+            result.rejects_unknown_enumerators = true;
             entry.execute(entry.name, instance.object(), bytes, context, result);
             result.flush();
         };
@@ -319,9 +404,21 @@ class Instance {
         if (static_cast<size_t>(event) >= handlers.size() || !handlers[event])
             return ASSENT_CALL_OK;
         return guard(output, ASSENT_CALL_FAILED, true, [&instance, &handlers, event, values] {
-            Context context(*values, instance.description_);
+            Context context(*values, instance.description_, instance.topic_log);
             const bool is_replica = event == ASSENT_NODE_JOINED || event == ASSENT_NODE_LEFT;
             handlers[event](instance.object(), context, {values->client, values->node, is_replica});
+        });
+    }
+
+    static assent_call_status_t on_upgrade(void* self, uint32_t previous_version,
+                                           const assent_context_t* values,
+                                           assent_output_t* output) {
+        Instance& instance = *static_cast<Instance*>(self);
+        return guard(output, ASSENT_CALL_FAILED, true, [&instance, previous_version, values] {
+            Context context(*values, instance.description_, instance.topic_log);
+            for (const auto& [version, handler] : instance.description_.upgrade_handlers)
+                if (version > previous_version && version <= values->version)
+                    handler(instance.object(), context);
         });
     }
 
@@ -335,20 +432,13 @@ class Instance {
 
     static assent_call_status_t on_load(void* self, const void* data, size_t length,
                                         assent_output_t* output) {
-        return guard(output, ASSENT_CALL_FAILED, true, [self, data, length, output] {
-            const std::string field(
-                static_cast<Instance*>(self)->load({static_cast<const char*>(data), length}));
-            if (field.empty()) return;
-            const std::string warning =
-                "the saved field '" + field +
-                "' is dropped, because this program lacks it. If the field was renamed, stop the "
-                "replica before its next checkpoint and restore the name";
-            assent_output_set_error(output, nullptr, warning.c_str());
+        return guard(output, ASSENT_CALL_FAILED, true, [self, data, length] {
+            static_cast<Instance*>(self)->load({static_cast<const char*>(data), length});
         });
     }
 
     std::vector<assent_method_t> methods_;
-    assent_machine_type_t type_;
+    assent_machine_type_t type_{};
 };
 
 template <typename T> class InstanceOf final : public Instance {
@@ -358,15 +448,17 @@ template <typename T> class InstanceOf final : public Instance {
                   "from the same state. Pass settings to it in a command.");
 
   public:
-    InstanceOf() : Instance(description_of<T>()) { object_.emplace(); }
+    InstanceOf() : Instance(description_of<T>(), schema_of<T>()) { object_.emplace(); }
 
     void* object() override { return &*object_; }
     void save(Writer& writer) override { detail::encode(writer, *object_); }
-    std::string_view load(std::string_view bytes) override {
+    void load(std::string_view bytes) override {
+        Reader reader(bytes);
+        reader.rejects_unknown_fields = true;
         // The old object is destroyed first, so that two large states never exist at once.
-        const std::string_view ignored_field = detail::from_bytes(bytes, object_.emplace());
+        detail::decode(reader, object_.emplace());
+        reader.require_end();
         if (description_.load_handler) description_.load_handler(object());
-        return ignored_field;
     }
 
   private:

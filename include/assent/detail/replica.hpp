@@ -107,14 +107,17 @@ class Server {
         instance_->server = this;
         const assent_replica_options_t converted = {
             sizeof converted,
-            options_.delegate_lease ? uint32_t{ASSENT_DELEGATE_LEASE} : 0,
+            (options_.delegate_lease ? uint32_t{ASSENT_DELEGATE_LEASE} : 0) |
+                (options_.signal_readiness ? uint32_t{ASSENT_SIGNAL_READINESS} : 0),
             options_.group.c_str(),
             options_.directory.c_str(),
             null_if_empty(options_.address),
             options_.checkpoint_bytes,
             static_cast<uint32_t>(clamp_ms(options_.member_timeout, 1)),
             options_.log ? &on_log : nullptr,
-            &on_mastership};
+            &on_mastership,
+            &run_handler<&Server::ready_handler>,
+            &run_handler<&Server::change_handler>};
         check(assent_replica_open(&converted, &instance_->type(), instance_.get(), &handle_));
     }
     Server(const Server&) = delete;
@@ -128,6 +131,7 @@ class Server {
 
     bool dispatch(int timeout_ms) {
         const cs_error_t error = assent_replica_dispatch(handle_, timeout_ms);
+        if (handler_error_) std::rethrow_exception(std::exchange(handler_error_, nullptr));
         if (error == CS_OK) return true;
         if (supervisor_) supervisor_->finish();
         if (error != CS_ERR_INTERRUPT) check(error);
@@ -149,6 +153,9 @@ class Server {
     }
 
     void end_task() { supervisor_.reset(); }
+
+    std::function<void()> ready_handler;
+    std::function<void()> change_handler;
 
   private:
     // The priorities of syslog(3), whose macros would collide with names in the author's code.
@@ -186,11 +193,21 @@ class Server {
         if (self.supervisor_) self.supervisor_->set_fencing_number(fencing_number);
     }
 
+    template <auto kHandler> static void run_handler(void* instance) noexcept {
+        Server& self = *static_cast<Instance*>(instance)->server;
+        try {
+            if (self.*kHandler) (self.*kHandler)();
+        } catch (...) {
+            if (!self.handler_error_) self.handler_error_ = std::current_exception();
+        }
+    }
+
     ReplicaOptions options_;
     std::unique_ptr<Instance> instance_;
     assent_replica_t* handle_ = nullptr;
     uint64_t fencing_number_ = 0;
     std::unique_ptr<TaskSupervisor> supervisor_;
+    std::exception_ptr handler_error_;
 };
 
 // Stops a server at SIGINT or SIGTERM for as long as this object exists.
@@ -266,6 +283,14 @@ template <typename T> void Replica<T>::while_master(std::function<void(Mastershi
             Mastership<T> mastership(*this, number, token);
             task(mastership);
         });
+}
+
+template <typename T> void Replica<T>::on_ready(std::function<void(const T&)> handler) {
+    server_->ready_handler = [this, handler = std::move(handler)] { handler(state()); };
+}
+
+template <typename T> void Replica<T>::on_change(std::function<void(const T&)> handler) {
+    server_->change_handler = [this, handler = std::move(handler)] { handler(state()); };
 }
 
 template <typename T> const T& Replica<T>::state() const {

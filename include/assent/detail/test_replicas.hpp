@@ -44,8 +44,8 @@ struct StepResult {
     }
     assent_result_t view(uint64_t index) const {
         return {
-            sizeof(assent_result_t), status,         exit_code, index, value.data(), value.size(),
-            error_name.c_str(),      message.c_str()};
+            sizeof(assent_result_t), status,          exit_code, index, value.data(), value.size(),
+            error_name.c_str(),      message.c_str(), 0,         0};
     }
     std::string print() const {
         return status == ASSENT_CALL_OK ? print_value(value) : "the error \"" + message + '"';
@@ -56,6 +56,7 @@ struct StepResult {
 class TestMachine {
   public:
     explicit TestMachine(const TestedType& type) : instance_(type.make_instance()) {
+        instance_->topic_log = &topics;
         check(assent_machine_create(&instance_->type(), instance_.get(), &handle_));
     }
     TestMachine(const TestMachine&) = delete;
@@ -75,9 +76,17 @@ class TestMachine {
     __attribute__((noinline)) StepResult run(const assent_step_t& step, size_t stack_bytes = 0) {
         volatile char* const padding = static_cast<char*>(alloca(stack_bytes + 1));
         *padding = 0;
+        topics.clear();
         StepResult result;
         check(assent_machine_step(handle_, &step, &StepResult::receive, &result));
         return result;
+    }
+
+    assent_machine_position_t load_backup(const std::string& path, const std::string& group) {
+        assent_machine_position_t position{};
+        check(assent_machine_load_backup(handle_, path.c_str(), null_if_empty(group)));
+        check(assent_machine_get_position(handle_, &position));
+        return position;
     }
 
     uint64_t compute_digest() const {
@@ -93,6 +102,9 @@ class TestMachine {
     assent_machine_t* handle() const { return handle_; }
     void* object() const { return instance_->object(); }
 
+    // The topics that the last step has notified, or on which it depends.
+    TopicLog topics;
+
   private:
     static void check(cs_error_t error) {
         if (error != CS_OK) throw Fatal(assent_error_detail());
@@ -102,6 +114,12 @@ class TestMachine {
     assent_machine_t* handle_ = nullptr;
 };
 
+struct TestCaller {
+    uint64_t id = 0;
+    uint32_t node = 0;
+    std::string principal{};
+};
+
 class TestReplicas {
   public:
     // `old_type` is null unless one replica runs an earlier version.
@@ -109,6 +127,7 @@ class TestReplicas {
         : type_(type), old_type_(old_type), random_(seed) {
         for (auto& machine : machines_) machine = std::make_unique<TestMachine>(type);
         if (old_type) old_machine_ = std::make_unique<TestMachine>(*old_type);
+        announce_versions();
     }
     TestReplicas(const TestReplicas&) = delete;
 
@@ -117,9 +136,18 @@ class TestReplicas {
     // The IDs of clients differ from those of replicas, which are the IDs of their nodes.
     uint64_t make_client_id() { return random_() | uint64_t{1} << 32; }
 
-    template <typename R> R call(const Call& call, uint64_t client, uint32_t node) {
-        const StepResult result = run_call(call, client, node);
+    template <typename R> R call(const Call& call, const TestCaller& caller) {
+        const StepResult result = run_call(call, caller);
         return Result<R>(result.view(index_), &type_.description()).value();
+    }
+
+    template <typename R, typename Changed>
+    Watch watch(const Call& call, const TestCaller& caller, Changed changed) {
+        const auto watched = observe_query(call, caller);
+        watched->callback = make_watch_callback<R>(std::move(changed), &type_.description());
+        watched->callback(watched->result.view(index_));
+        watches_.push_back(watched);
+        return Watch([watched] { watched->is_cancelled = true; });
     }
 
     void report_event(assent_event_t event, uint64_t client, uint32_t node) {
@@ -151,26 +179,91 @@ class TestReplicas {
         if (old_machine_) old_machine_ = old_machine_->restart_as(*old_type_);
     }
 
+    void load_backup(const std::string& path, const std::string& group) {
+        TestMachine source(old_machine_ ? *old_type_ : type_);
+        const assent_machine_position_t position = source.load_backup(path, group);
+        index_ = position.index;
+        if (position.time_us) time_us_ = position.time_us;
+        if (old_machine_) old_machine_ = source.restart_as(*old_type_);
+        for (auto& machine : machines_) machine = upgrade_machine(source);
+        announce_versions();
+        repeat_watches(nullptr, ASSENT_RESULT_RESTORED);
+    }
+
     // check_versions() has already shown that the upgraded replica would equal the others.
-    void finish_upgrade() { old_machine_.reset(); }
+    void finish_upgrade() {
+        old_machine_.reset();
+        const uint32_t version = type_.description().version;
+        if (version == old_type_->description().version) return;
+        is_switching_ = true;
+        throw_if_failed(
+            run_write(make_step(0, 0), "the switch to version " + std::to_string(version)));
+    }
 
   private:
     // Each replica differs from the reference in one way, so that a difference indicates its cause.
     enum Role { kReference, kTwin, kOtherClock, kAscending, kDescending, kRestarted, kRoleCount };
     using Results = std::array<StepResult, kRoleCount>;
 
+    // A query that is repeated after each write. It has no callback if the test did not watch it,
+    // and then only serves to check the query's topics.
+    struct WatchedQuery {
+        std::string method;
+        std::string arguments;
+        TestCaller caller;
+        StepResult result{};
+        TopicLog topics{};
+        ResultCallback callback{};
+        bool is_cancelled = false;
+    };
+
     assent_step_t make_step(uint64_t client, uint32_t node) {
+        assent_step_t step = make_unseeded_step();
+        step.index = index_ + 1;
+        step.seed = random_();
+        step.client = client;
+        step.node = node;
+        return step;
+    }
+
+    assent_step_t make_unseeded_step() const {
         if (divergence_) throw *divergence_;
-        const uint32_t version = (old_machine_ ? *old_type_ : type_).description().version;
-        return {sizeof(assent_step_t),
-                version,
-                time_us_,
-                index_ + 1,
-                random_(),
-                client,
-                node,
-                0,
-                nullptr};
+        assent_step_t step{};
+        step.size = sizeof step;
+        step.version = (old_machine_ ? *old_type_ : type_).description().version;
+        step.time_us = time_us_;
+        step.index = index_;
+        return step;
+    }
+
+    // Does what the joins of real replicas do. The steps have no numbers of their own.
+    void announce_versions() {
+        assent_step_t step = make_unseeded_step();
+        if (old_machine_) {
+            step.announced = old_machine_->handle();
+            old_machine_->run(step);
+            for (auto& machine : machines_) report_refusal([&] { machine->run(step); });
+        }
+        step.announced = machines_[kReference]->handle();
+        if (old_machine_) old_machine_->run(step);
+        const Results results = run_on_all(step);
+        compare_replicas(results);
+        if (old_machine_) compare_versions();
+    }
+
+    // Runs `work`, in which a replica of the new version may refuse the data of the old one.
+    template <typename Work> void report_refusal(const Work& work) try {
+        work();
+    } catch (const Fatal& error) {
+        divergence_.emplace(Divergence::kVersion,
+                            std::string("the upgrade would fail: ") + error.what() + '.');
+        throw *divergence_;
+    }
+
+    std::unique_ptr<TestMachine> upgrade_machine(const TestMachine& old) {
+        std::unique_ptr<TestMachine> upgraded;
+        report_refusal([&] { upgraded = old.restart_as(type_); });
+        return upgraded;
     }
 
     void throw_if_failed(const StepResult& result) const {
@@ -182,17 +275,69 @@ class TestReplicas {
         return call.method + ('(' + list.substr(1, list.size() - 2) + ')');
     }
 
-    StepResult run_call(const Call& call, uint64_t client, uint32_t node) {
+    StepResult run_call(const Call& call, const TestCaller& caller) {
         assent_call_t view = call.view();
         view.kind = ASSENT_METHOD_COMMAND;
         for (const auto& entry : type_.description().methods)
             if (entry->name == call.method && entry->kind == ASSENT_METHOD_QUERY)
                 view.kind = entry->kind;
-        assent_step_t step = make_step(client, node);
+        assent_step_t step = make_step(caller.id, caller.node);
         step.call = &view;
+        step.principal = caller.principal.c_str();
         if (view.kind == ASSENT_METHOD_COMMAND) return run_write(step, print_call(call));
-        return run_query(step, print_call(call));
+        const StepResult result = run_query(step, print_call(call));
+        constexpr size_t kMaxCheckedQueries = 32;
+        if (!machines_[kReference]->topics.empty() && watches_.size() < kMaxCheckedQueries)
+            watches_.push_back(observe_query(call, caller));
+        return result;
     }
+
+    // ---- Watches
+
+    std::shared_ptr<WatchedQuery> observe_query(const Call& call, const TestCaller& caller) {
+        auto query =
+            std::make_shared<WatchedQuery>(WatchedQuery{call.method, call.arguments, caller});
+        const assent_call_t view = call.view();
+        assent_step_t step = make_unseeded_step();
+        step.call = &view;
+        step.client = caller.id;
+        step.principal = caller.principal.c_str();
+        query->result = machines_[kReference]->run(step);
+        query->topics = machines_[kReference]->topics;
+        return query;
+    }
+
+    // `notified` is null if a real replica would repeat every watch.
+    void repeat_watches(const TopicLog* notified, uint32_t flags) {
+        std::erase_if(watches_, [](const auto& query) { return query->is_cancelled; });
+        std::vector<std::shared_ptr<WatchedQuery>> changed;
+        for (const auto& query : watches_) {
+            const Call call{query->method.c_str(), ASSENT_METHOD_QUERY, query->arguments};
+            const auto current = observe_query(call, query->caller);
+            const bool is_repeated =
+                !notified || query->topics.empty() ||
+                std::any_of(query->topics.begin(), query->topics.end(),
+                            [notified](const auto& topic) { return notified->contains(topic); });
+            if (current->result != query->result && !is_repeated)
+                fail(Divergence::kMissingNotify,
+                     "the result of " + print_call(call) + " changed from " +
+                         query->result.print() + " to " + current->result.print() +
+                         ", but its topic '" + *query->topics.begin() + "' was not notified");
+            if (query->callback && (flags || current->result != query->result))
+                changed.push_back(query);
+            query->result = current->result;
+            query->topics = current->topics;
+        }
+        // A callback may make further calls, and may start or cancel watches.
+        for (const auto& query : changed) {
+            const StepResult result = query->result;
+            assent_result_t view = result.view(index_);
+            view.flags = flags;
+            if (!query->is_cancelled) query->callback(view);
+        }
+    }
+
+    // ---- Steps
 
     Results run_on_all(const assent_step_t& step) {
         constexpr size_t kStackBytesPerRole = 4160;
@@ -213,32 +358,43 @@ class TestReplicas {
         const uint64_t digest_before = reference.compute_digest();
         const std::string fields_before = reference.encode_fields();
         const std::string unlisted_before = type_.copy_unlisted_bytes(object());
-        step_name_ = "step " + std::to_string(++index_) + ", " + what;
+        step_name_ = "step " + std::to_string(++step_count_) + ", " + what;
+        ++index_;
 
         const Results results = run_on_all(step);
         const StepResult& result = results[kReference];
+        const TopicLog notified = reference.topics;
         machines_[kRestarted] = machines_[kRestarted]->restart_as(type_);
         if (type_.copy_unlisted_bytes(object()) != unlisted_before) unlisted_change_ = step_name_;
 
-        const uint64_t digest = reference.compute_digest();
-        if (step.call && result.status == ASSENT_CALL_REFUSED && digest != digest_before)
+        // A refusal with an idempotency key changes the digest, because the result is kept.
+        if (step.call && result.status == ASSENT_CALL_REFUSED &&
+            (step.call->idempotency_key ? reference.encode_fields() != fields_before
+                                        : reference.compute_digest() != digest_before))
             fail(Divergence::kChangeBeforeRefusal,
                  compare_fields(fields_before, reference.encode_fields(), "before", "after").text);
+        compare_replicas(results);
+        if (old_machine_) check_versions(step, result);
+        run_probes(step);
+        repeat_watches(std::exchange(is_switching_, false) ? nullptr : &notified, 0);
+        return result;
+    }
+
+    void compare_replicas(const Results& results) {
+        const TestMachine& reference = *machines_[kReference];
+        const uint64_t digest = reference.compute_digest();
         for (size_t role = kTwin; role < kRoleCount; ++role) {
             Finding finding;
             if (machines_[role]->compute_digest() != digest) {
                 finding =
                     compare_fields(reference.encode_fields(), machines_[role]->encode_fields());
-            } else if (results[role] != result) {
-                finding = compare_results(result, results[role]);
+            } else if (results[role] != results[kReference]) {
+                finding = compare_results(results[kReference], results[role]);
             } else {
                 continue;
             }
             fail(guess_cause(role, finding), finding.text);
         }
-        if (old_machine_) check_versions(step, result);
-        run_probes(step);
-        return result;
     }
 
     // A query runs on one replica, so it may depend on the clock, on chance or on the order of a
@@ -273,29 +429,43 @@ class TestReplicas {
         }
     }
 
+    // ---- Versions
+
+    bool has_dropped_fields() const {
+        const auto& names = type_.description().former_names.names;
+        return std::any_of(names.begin(), names.end(),
+                           [](const FormerName& former) { return former.current.empty(); });
+    }
+
     void check_versions(const assent_step_t& step, const StepResult& result) {
-        const TestMachine& reference = *machines_[kReference];
         // The new replicas are the majority, so a command that they did not accept is cancelled.
         if (result.status == ASSENT_CALL_REJECTED || result.status == ASSENT_CALL_INVALID ||
             result.status == ASSENT_CALL_UNSUPPORTED)
             return;
         const StepResult old_result = old_machine_->run(step);
-        // A new version may reword messages and add fields to results.
+        // A new version may reword messages. The runtime has removed new fields from the result.
         if (old_result.status != result.status || old_result.error_name != result.error_name ||
-            find_difference(old_result.value, result.value, "result", true))
+            find_difference(old_result.value, result.value, "result", has_dropped_fields()))
             fail(Divergence::kVersion, "the result is " + old_result.print() +
                                            " in the old version and " + result.print() +
                                            " in the new version");
-        require_equal_versions(*old_machine_->restart_as(type_), reference);
-        require_equal_versions(*old_machine_, *reference.restart_as(*old_type_));
+        compare_versions();
     }
 
-    void require_equal_versions(const TestMachine& from_old, const TestMachine& from_new) {
-        if (from_old.compute_digest() == from_new.compute_digest()) return;
-        fail(Divergence::kVersion,
-             compare_fields(from_old.encode_fields(), from_new.encode_fields(),
-                            "in the old version", "in the new version")
-                 .text);
+    // The fields are compared in the new version's form, because a new field must keep its default
+    // value until the switch. The digests also cover the timers, and are in the old version's form.
+    void compare_versions() {
+        const TestMachine& reference = *machines_[kReference];
+        const std::string upgraded = upgrade_machine(*old_machine_)->encode_fields();
+        std::unique_ptr<TestMachine> rolled_back;
+        report_refusal([&] { rolled_back = reference.restart_as(*old_type_); });
+        if (upgraded == reference.encode_fields() &&
+            (has_dropped_fields() ||
+             rolled_back->compute_digest() == old_machine_->compute_digest()))
+            return;
+        fail(Divergence::kVersion, compare_fields(upgraded, reference.encode_fields(),
+                                                  "in the old version", "in the new version")
+                                       .text);
     }
 
     // ---- Reporting
@@ -366,17 +536,22 @@ class TestReplicas {
                        "first. Note that operator[] of a map inserts the key.";
             case Divergence::kVersion:
                 return "new behaviour while the old version still runs. Mark new commands with "
-                       "since(), and change existing ones only if Context::version() is high "
-                       "enough.";
+                       "since(), and change existing ones or use new fields only if "
+                       "Context::version() is high enough. Leave default values as they are, and "
+                       "set the new values in a handler for Methods::on_upgrade().";
+            case Divergence::kMissingNotify:
+                return "a command that does not call Context::notify() for a topic that it "
+                       "affects.";
         }
         return "";
     }
 
     [[noreturn]] void fail(Divergence::Cause cause, const std::string& finding) {
-        const bool is_refusal = cause == Divergence::kChangeBeforeRefusal;
-        divergence_.emplace(cause, (is_refusal ? "the state changed in the refused "
-                                               : "the replicas diverged after ") +
-                                       step_name_ + ": " + finding + ".\nThe likely cause is " +
+        const char* start = cause == Divergence::kChangeBeforeRefusal
+                                ? "the state changed in the refused "
+                            : cause == Divergence::kMissingNotify ? "a watch would miss "
+                                                                  : "the replicas diverged after ";
+        divergence_.emplace(cause, start + step_name_ + ": " + finding + ".\nThe likely cause is " +
                                        explain(cause));
         throw *divergence_;
     }
@@ -387,8 +562,11 @@ class TestReplicas {
     std::unique_ptr<TestMachine> old_machine_;
     Random random_;
     uint64_t time_us_ = 1'577'836'800'000'000;  // 2020-01-01
-    // The number of steps so far, not counting queries, and the description of the last one.
     uint64_t index_ = 0;
+    bool is_switching_ = false;
+    std::vector<std::shared_ptr<WatchedQuery>> watches_;
+    // The number of steps so far, not counting queries, and the description of the last one.
+    uint64_t step_count_ = 0;
     std::string step_name_ = "their start";
     // The last step that changed the object outside of its fields.
     std::string unlisted_change_;

@@ -136,12 +136,14 @@ template <typename T> bool reorder_containers(T& value, bool is_descending) {
         static_cast<void>(is_descending);
         ((found |= detail::reorder_containers(parts, is_descending)), ...);
     };
-    if constexpr (std::is_const_v<T> || String<T> || ByteVector<T>) {
+    if constexpr (std::is_const_v<T> || Converted<T> || String<T> || ByteVector<T>) {
         return false;
     } else if constexpr (Struct<T>) {
         std::apply(visit_all, Fields::tie(value));
     } else if constexpr (Optional<T>) {
         if (value) visit_all(*value);
+    } else if constexpr (Variant<T>) {
+        std::visit(visit_all, value);
     } else if constexpr (Tuple<T>) {
         std::apply(visit_all, value);
     } else if constexpr (Array<T> || Sequence<T> || Associative<T>) {

@@ -79,7 +79,8 @@ inline bool is_utf8(std::string_view text) {
 // holds a large state in memory.
 class Writer {
   public:
-    explicit Writer(assent_output_t* output = nullptr) : output_(output) {}
+    Writer() = default;
+    explicit Writer(assent_output_t* output) : output_(output), write_(&assent_output_write) {}
 
     void write_nil() { packer().pack_nil(); }
     void write_bool(bool value) { value ? packer().pack_true() : packer().pack_false(); }
@@ -110,17 +111,18 @@ class Writer {
     void write(const char* data, size_t length) {
         if (output_ && buffer_.size() + length > kPieceBytes) {
             flush();
-            if (length > kPieceBytes) return assent_output_write(output_, data, length);
+            if (length > kPieceBytes) return write_(output_, data, length);
         }
         buffer_.append(data, length);
     }
     void flush() {
-        assent_output_write(output_, buffer_.data(), buffer_.size());
+        write_(output_, buffer_.data(), buffer_.size());
         buffer_.clear();
     }
     std::string& buffer() { return buffer_; }
 
     int depth = 0;
+    bool rejects_unknown_enumerators = false;
 
   private:
     static constexpr size_t kPieceBytes = 64 * 1024;
@@ -132,7 +134,9 @@ class Writer {
         return static_cast<uint32_t>(size);
     }
 
-    assent_output_t* output_;
+    assent_output_t* output_ = nullptr;
+    // A program that never passes an output need not link with libassent.
+    decltype(&assent_output_write) write_ = nullptr;
     std::string buffer_;
 };
 
@@ -172,6 +176,8 @@ struct Item {
         throw EncodingError("expected " + expected + ", but got " + kNames[type]);
     }
 };
+
+struct FormerNames;
 
 // Reads items from untrusted input. The parser of msgpack-cxx is not used, because it either builds
 // a tree of the whole input or drives a visitor, and neither can fill a typed object in place.
@@ -244,8 +250,9 @@ class Reader {
 
     int depth = 0;
     bool rejects_unknown_fields = false;
-    // The name of the last unknown field that was ignored. It is part of the input.
-    std::string_view ignored_field{};
+    bool rejects_unknown_enumerators = false;
+    // The declarations of renamed and dropped fields, or null.
+    const FormerNames* former_names = nullptr;
 
   private:
     [[noreturn]] static void throw_truncated() { throw EncodingError("the input is truncated"); }

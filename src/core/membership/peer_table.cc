@@ -182,6 +182,18 @@ uint32_t PeerTable::lowest_application_version() const {
     return lowest;
 }
 
+bool PeerTable::has_waiting_readers() const {
+    return std::any_of(latest_statuses_.begin(), latest_statuses_.end(), [this](const auto& item) {
+        return item.second.has_waiting_readers && view_.contains(item.first);
+    });
+}
+
+bool PeerTable::has_healthy_application() const {
+    return std::any_of(latest_statuses_.begin(), latest_statuses_.end(), [this](const auto& item) {
+        return item.second.application == AppState::healthy && view_.contains(item.first);
+    });
+}
+
 std::vector<PeerObservation> PeerTable::summarize_reports() const {
     std::vector<PeerObservation> summaries;
     for (const auto& [node, peer] : peers_by_node_) {

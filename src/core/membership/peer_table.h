@@ -51,6 +51,10 @@ class PeerTable {
     uint32_t application_version(NodeId node) const;
     // Returns the lowest application_version() of all voters, including the outgoing ones.
     uint32_t lowest_application_version() const;
+    // Returns whether another node in the view reports event::WaitingReaders.
+    bool has_waiting_readers() const;
+    // Returns whether another node in the view reports a healthy application.
+    bool has_healthy_application() const;
     // Returns what each node in the view has reported about its ledger, for inclusion in a STATUS.
     std::vector<PeerObservation> summarize_reports() const;
     // Returns the highest compaction index reported by any follower that needs a snapshot.

@@ -53,6 +53,11 @@ void LocalApplication::handle_state_change(AppState state) {
     availability_.invalidate();
 }
 
+void LocalApplication::set_waiting_readers(bool are_present) {
+    if (has_waiting_readers_ != are_present) status_sender_.mark_changed();
+    has_waiting_readers_ = are_present;
+}
+
 void LocalApplication::set_version(uint32_t version) {
     if (version_ != version) status_sender_.mark_changed();
     version_ = version;

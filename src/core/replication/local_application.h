@@ -61,6 +61,9 @@ class LocalApplication {
     void handle_state_change(AppState state);
     // Records the version of an attached application, and announces a change to the other nodes.
     void set_version(uint32_t version);
+    // See event::WaitingReaders.
+    void set_waiting_readers(bool are_present);
+    bool has_waiting_readers() const { return has_waiting_readers_; }
     // Records the progress of an incoming snapshot, which other nodes display.
     void handle_snapshot_progress(const LoadProgress& progress);
     // Records the application's responses to prepare requests.
@@ -103,6 +106,7 @@ class LocalApplication {
     AppState state_ = AppState::healthy;
     LoadProgress snapshot_progress_;
     uint32_t version_ = options_.application_version;
+    bool has_waiting_readers_ = false;
     uint64_t attach_count_ = 0;
     Index accepted_index_;
     Index applied_index_;

@@ -121,8 +121,8 @@ void ProgressTracker::advance_confirm_index(Index accepted) {
     outcomes_.advance({new_confirm, stored});
     // Announce a cancellation without delay, because the followers that rejected the write cannot
     // accept later ones until they learn its outcome.
-    heartbeats_.schedule_confirm_announcement(includes_cancelled_write ? 0
-                                                                       : options_.confirm_delay_us);
+    const bool is_urgent = includes_cancelled_write || peers_.has_waiting_readers();
+    heartbeats_.schedule_confirm_announcement(is_urgent ? 0 : options_.confirm_delay_us);
 }
 
 const FollowerProgress* ProgressTracker::find_node(NodeId node) const {

@@ -69,6 +69,7 @@ Status StatusSender::make_status() const {
     status.preference = suitability_.preference();
     status.priority = options_.priority;
     status.application_version = application_.version();
+    status.has_waiting_readers = application_.has_waiting_readers();
     status.protocol_max = options_.protocol_max;
     return status;
 }

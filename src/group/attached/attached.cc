@@ -46,6 +46,9 @@ std::string describe_overdue_checkpoint(Index durable) {
         CheckpointSchedule::kTimeoutUs / 1'000'000, durable);
 }
 
+// An empty store replays the ledger if no peer has had a healthy application for this long.
+constexpr int64_t kPeerWaitUs = 3'000'000;
+
 bool is_snapshot_message(const pb::FromApplication& message) {
     return message.has_snapshot_chunk() || message.has_snapshot_end() ||
            message.has_snapshot_taken() || message.has_snapshot_loaded();
@@ -101,6 +104,13 @@ void AttachedHost::attach(const AttachingProcess& process, const pb::Attach& att
     if (std::exchange(version_, attach.version()) != attach.version())
         core_.run(event::ApplicationVersion{version_});
     longest_lease_ms_ = attach.longest_lease_ms();
+    has_common_digests_ = attach.has_common_digests();
+    names_queries_ = attach.names_queries();
+    const bool wants_snapshot =
+        attach.prefers_snapshots() && attach.snapshots() && !highest_store_index(attach);
+    initial_source_ = wants_snapshot ? InitialSource::undecided : InitialSource::ledger;
+    first_live_write_ = Index();
+    peer_deadline_us_ = 0;
     supports_checkpoints_ = attach.checkpoints();
     if (!supports_checkpoints_) checkpoints_ = {};
     checkpoints_.begin_session();
@@ -349,6 +359,7 @@ void AttachedHost::end_session(bool has_crashed) {
     // The session has already ended if its last digest revealed a divergence.
     if (!session_) return;
     if (session_->last_write() >= last_stop_.index) last_stop_ = {};
+    queries_.merge(parked_queries_);
     if (has_crashed) attribute_crash_to_write();
     if (has_crashed) interrupt_running_queries();
     if (session_->ignored_response_count()) {
@@ -361,6 +372,7 @@ void AttachedHost::end_session(bool has_crashed) {
     max_store_index_ = std::max(max_store_index_, session_->last_write());
     last_durable_index_ = session_->durable();
     progress_page_.reset();
+    report_.reset();
     session_.reset();
     max_delivered_index_ = std::max(max_delivered_index_, core_.durable());
     set_preference(0);
@@ -373,13 +385,41 @@ void AttachedHost::end_session(bool has_crashed) {
     report_health(ports_.clock.raw_us());
 }
 
-// Any of the queries that the application has received may have caused the crash, because the
-// application batches its responses.
+// Unless the application names its running query, any of those that it has received may have caused
+// the crash, because it batches its responses. A watch gets a second attempt on this node, because
+// the application may have been killed for another reason.
 void AttachedHost::interrupt_running_queries() {
-    std::erase_if(queries_, [this](const auto& item) {
-        if (item.second.is_sent) interrupted_queries_.push_back(item.first);
-        return item.second.is_sent;
-    });
+    const uint64_t current_id = read_current_query();
+    for (auto it = queries_.begin(); it != queries_.end();) {
+        auto& [token, query] = *it;
+        const bool was_running =
+            query.is_sent && (query.id == current_id || !names_queries_ || !progress_page_);
+        if (!was_running || (query.is_watch && !std::exchange(query.is_suspect, true))) {
+            ++it;
+            continue;
+        }
+        interrupted_queries_.push_back(token);
+        it = queries_.erase(it);
+    }
+}
+
+uint64_t AttachedHost::read_current_query() const {
+    return progress_page_ ? progress_page_->read().query : 0;
+}
+
+// The limits keep the status small, because the nodes exchange it.
+void AttachedHost::store_report(const pb::ApplicationReport& report) {
+    constexpr int kMaxMethods = 256;
+    constexpr size_t kMaxNameBytes = 64;
+    const auto stored = std::make_shared<pb::ApplicationReport>(report);
+    while (stored->methods_size() > kMaxMethods) stored->mutable_methods()->RemoveLast();
+    for (pb::ApplicationReport::Method& method : *stored->mutable_methods()) {
+        std::string name = method.name().substr(0, kMaxNameBytes);
+        std::ranges::replace_if(
+            name, [](char byte) { return byte < ' ' || byte > '~'; }, '?');
+        method.set_name(std::move(name));
+    }
+    report_ = stored;
 }
 
 void AttachedHost::handle_message(uint64_t session, const pb::FromApplication& message) {
@@ -394,6 +434,7 @@ void AttachedHost::handle_message(uint64_t session, const pb::FromApplication& m
     }
     if (message.has_preference()) return set_preference(message.preference().weight());
     if (message.has_longest_lease_ms()) return void(longest_lease_ms_ = message.longest_lease_ms());
+    if (message.has_report()) return store_report(message.report());
     if (lease_ && message.pong().clock_us())
         lease_->record_clocks(message.pong().clock_us(), ports_.clock.now());
     // Responses that are based on an invalid store are ignored.
@@ -515,6 +556,7 @@ AttachedHost::Refusal AttachedHost::check_restore(Snapshots::Restore& restore) c
 }
 
 void AttachedHost::on_loaded(Index index) {
+    initial_source_ = InitialSource::ledger;
     handle_store_replaced();
     max_store_index_ = index;
     role_barrier_index_ = cache_.last();
@@ -548,6 +590,7 @@ bool AttachedHost::withdraw_for_restore() {
 // Queries in flight must be sent again, because a response could come from either the old state or
 // the restored one, which may be older.
 void AttachedHost::requeue_queries() {
+    queries_.merge(parked_queries_);
     for (auto& [token, pending_query] : queries_) {
         if (std::exchange(pending_query.is_sent, false)) session_->forget(token);
     }
@@ -555,7 +598,37 @@ void AttachedHost::requeue_queries() {
 
 bool AttachedHost::needs_snapshot() const {
     if (!session_ || !is_active_ || !divergence_.empty()) return false;
-    return is_store_invalid_ || ApplicationHost::needs_snapshot();
+    return is_store_invalid_ || initial_source_ == InitialSource::snapshot ||
+           ApplicationHost::needs_snapshot();
+}
+
+// Decides at the first write whether an empty store replays the ledger. A replay is the last
+// resort, because a newer program could give the old writes another meaning.
+bool AttachedHost::admit_write(Index index) {
+    if (initial_source_ != InitialSource::undecided) return true;
+    if (!first_live_write_ || index < first_live_write_) {
+        const int64_t now_us = ports_.clock.raw_us();
+        if (!peer_deadline_us_) peer_deadline_us_ = now_us + kPeerWaitUs;
+        if (core_.has_healthy_peer_application()) {
+            initial_source_ = InitialSource::snapshot;
+            peer_deadline_us_ = now_us + kPeerWaitUs;
+            return false;
+        }
+        // The reports of the peers may not have arrived yet, especially without a master.
+        if (now_us < peer_deadline_us_ - (core_.master() ? kPeerWaitUs * 5 / 6 : 0)) return false;
+    }
+    initial_source_ = InitialSource::ledger;
+    return true;
+}
+
+void AttachedHost::review_wait_for_snapshot(int64_t now_us) {
+    if (!session_ || initial_source_ != InitialSource::snapshot) return;
+    if (core_.has_healthy_peer_application() || snapshots_.is_loading())
+        peer_deadline_us_ = now_us + kPeerWaitUs;
+    if (now_us < peer_deadline_us_) return;
+    initial_source_ = InitialSource::ledger;
+    ASSENT_NOTICE("group {}: no node can send a snapshot, so the empty store replays the ledger",
+                  group_);
 }
 
 bool AttachedHost::contains_invalid_entries(Index applied) const {
@@ -666,10 +739,33 @@ void AttachedHost::query(Token token, Index after, const std::string& request, u
     queries_[token] = {after, request};
 }
 
+void AttachedHost::describe_query(Token token, const pb::Caller& caller, bool is_watch) {
+    PendingQuery& query = queries_.at(token);
+    query.caller = caller;
+    query.is_watch = is_watch;
+}
+
 bool AttachedHost::is_running_query(Token token) const {
+    if (const auto parked = parked_queries_.find(token); parked != parked_queries_.end())
+        return !core_.is_application_healthy() && parked->second.id == read_current_query();
     const auto found = queries_.find(token);
-    if (found != queries_.end()) return found->second.is_sent;
-    return std::count(interrupted_queries_.begin(), interrupted_queries_.end(), token) != 0;
+    if (found == queries_.end())
+        return std::count(interrupted_queries_.begin(), interrupted_queries_.end(), token) != 0;
+    const PendingQuery& query = found->second;
+    if (query.is_sent && query.is_watch && names_queries_ && !core_.is_application_healthy())
+        return query.id == read_current_query();
+    return query.is_sent || query.is_suspect;
+}
+
+// A watch is parked again after each change, so the report outlasts the last parked query.
+void AttachedHost::report_waiting_readers(int64_t now_us) {
+    constexpr int64_t kLingerUs = 2'000'000;
+    if (!parked_queries_.empty()) {
+        if (!std::exchange(last_parked_us_, now_us)) core_.run(event::WaitingReaders{true});
+    } else if (last_parked_us_ && now_us - last_parked_us_ >= kLingerUs) {
+        last_parked_us_ = 0;
+        core_.run(event::WaitingReaders{false});
+    }
 }
 
 void AttachedHost::look_up_result(Token token, Index index) {
@@ -688,6 +784,7 @@ void AttachedHost::look_up_result(Token token, Index index) {
 
 void AttachedHost::forget(Token token) {
     queries_.erase(token);
+    parked_queries_.erase(token);
     if (session_) session_->forget(token);
 }
 
@@ -750,8 +847,11 @@ void AttachedHost::process_replies() {
         listener_.on_digest_duration(digest.duration_us);
         listener_.on_digest(digest.index, digest.value);
     }
+    for (const Token token : replies.parked_queries)
+        parked_queries_.insert(queries_.extract(token));
+    if (!replies.parked_queries.empty()) report_waiting_readers(ports_.clock.raw_us());
     for (const auto& reply : replies.responses) {
-        if (queries_.erase(reply.token))
+        if (queries_.erase(reply.token) || parked_queries_.erase(reply.token))
             listener_.on_query_response(reply.token, reply.response, reply.applied);
     }
 }
@@ -850,6 +950,8 @@ void AttachedHost::send_prepares() {
                                    entry->index <= crash_tracker_.last_isolated_index()))
             return;
         prepare_timer_.start(entry->index, now);
+        if (!first_live_write_ && entry->index > core_.highest_known_confirmed())
+            first_live_write_ = entry->index;
         session_->send_prepare(entry, entry->index <= last_promised_index_, now);
         unsent_prepares_.erase(unsent_prepares_.begin());
     }
@@ -865,7 +967,7 @@ void AttachedHost::send_queries() {
         if (is_master_ && !sent_role_->first && is_in_current_epoch(pending_query.after)) continue;
         if (!session_->can_query(now)) return;
         pending_query.is_sent = true;
-        session_->query(token, pending_query.request, now);
+        pending_query.id = session_->query(token, pending_query.request, now, pending_query.caller);
     }
 }
 
@@ -882,6 +984,8 @@ void AttachedHost::tick(int64_t now_us) {
     if (!attach_times_us_.empty() && now_us - attach_times_us_.back() > kRestartWindowUs)
         is_in_restart_loop_ = false;
     maybe_record_gap(now_us);
+    report_waiting_readers(now_us);
+    review_wait_for_snapshot(now_us);
     ApplicationHost::tick(now_us);
 }
 
@@ -902,6 +1006,7 @@ HostStatus AttachedHost::status(int64_t now_us) const {
     status.durable = snapshots_.releasable_index(
         std::min(skip_gap(session_->durable()), session_->delivered_index()));
     status.is_checkpoint_overdue = checkpoints_.is_overdue();
+    status.report = report_;
     const int64_t ping_sent_us = session_->ping_sent_us();
     const int64_t busy_since_us = session_->busy_since_us();
     if (ping_sent_us && now_us - ping_sent_us >= options_.hang_timeout_us) {

@@ -109,6 +109,7 @@ class AttachedHost final : public ApplicationHost {
     void prepare(std::vector<EntryPtr> entries) override;
     void on_decided(Index upto) override;
     void query(Token token, Index after, const std::string& request, uint64_t user_key) override;
+    void describe_query(Token token, const pb::Caller& caller, bool is_watch) override;
     bool is_running_query(Token token) const override;
     void look_up_result(Token token, Index index) override;
     void forget(Token token) override;
@@ -116,6 +117,8 @@ class AttachedHost final : public ApplicationHost {
     void compare_at(Index index) override;
     // Returns Attach.version of the most recent session.
     uint32_t application_version() const { return version_; }
+    // Returns Attach.has_common_digests of the most recent session.
+    bool has_common_digests() const { return has_common_digests_; }
     // Returns the value of assent_longest_lease_set(3) in the latest session.
     uint64_t longest_lease_ms() const { return longest_lease_ms_; }
     void flush() override;
@@ -129,6 +132,13 @@ class AttachedHost final : public ApplicationHost {
         Index after;
         std::string request;
         bool is_sent = false;
+        // The ID under which the query was sent.
+        uint64_t id = 0;
+        pb::Caller caller{};
+        bool is_watch = false;
+        // The application has crashed while it was running this watch. The query then waits for
+        // this node's next application, because it must not reach another replica.
+        bool is_suspect = false;
     };
 
     // ---- ApplicationHost
@@ -182,6 +192,12 @@ class AttachedHost final : public ApplicationHost {
     void attribute_crash_to_write();
     void record_stop(const ports::ApplicationStep& step);
     void interrupt_running_queries();
+    // Returns the ID of the query that the application names in its progress page, or 0.
+    uint64_t read_current_query() const;
+    void report_waiting_readers(int64_t now_us);
+    bool admit_write(Index index) override;
+    void review_wait_for_snapshot(int64_t now_us);
+    void store_report(const pb::ApplicationReport& report);
     void announce_session();
     void process_replies();
     void record_prepare_latency(const Replies& replies);
@@ -224,6 +240,17 @@ class AttachedHost final : public ApplicationHost {
     uint64_t longest_lease_ms_ = 0;
     // The application version that was last reported to the core.
     uint32_t version_ = 0;
+    bool has_common_digests_ = false;
+    bool names_queries_ = false;
+    std::shared_ptr<const pb::ApplicationReport> report_;
+
+    // How an empty store with Attach.prefers_snapshots obtains the writes that it has missed.
+    enum class InitialSource { ledger, undecided, snapshot };
+    InitialSource initial_source_ = InitialSource::ledger;
+    // The first write that this session was offered before the group had confirmed it.
+    Index first_live_write_;
+    // The time until which that store waits for a peer with a healthy application.
+    int64_t peer_deadline_us_ = 0;
     bool is_master_ = false;
     Epoch epoch_;
     int64_t last_ping_us_ = 0;
@@ -285,6 +312,10 @@ class AttachedHost final : public ApplicationHost {
     uint64_t result_bytes_ = 0;
 
     std::map<Token, PendingQuery> queries_;
+    // The queries that the application has parked. They are separate, because they can be many.
+    std::map<Token, PendingQuery> parked_queries_;
+    // When a query was last parked, or 0 if the core has been told that no readers are waiting.
+    int64_t last_parked_us_ = 0;
     // Responses that the host produced itself, such as cached results, and has not reported yet.
     std::vector<Replies::QueryResponse> local_responses_;
     // The queries that a crash has interrupted and that have not been reported yet.

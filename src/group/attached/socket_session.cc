@@ -24,6 +24,9 @@ template <typename Message> void copy_stamp(const Entry& entry, Message& message
     stamp.set_version(entry.stamp->version);
     stamp.set_elapsed_us(entry.stamp->elapsed_us);
     stamp.set_seed(derive_seed(entry));
+    if (entry.stamp->principal.empty()) return;
+    stamp.mutable_caller()->set_principal(entry.stamp->principal);
+    stamp.mutable_caller()->set_is_privileged(entry.stamp->is_privileged);
 }
 
 }  // namespace
@@ -178,13 +181,16 @@ bool SocketSession::can_query(int64_t now_us) const {
            clients_.queued_bytes(id_) < limits_.max_queued_bytes;
 }
 
-void SocketSession::query(Token token, const std::string& request, int64_t now_us) {
+uint64_t SocketSession::query(Token token, const std::string& request, int64_t now_us,
+                              const pb::Caller& caller) {
     queries_.emplace(++last_query_id_, token);
     mark_busy(now_us);
     pb::ToApplication message;
     message.mutable_query()->set_id(last_query_id_);
     message.mutable_query()->set_data(request);
+    if (!caller.principal().empty()) *message.mutable_query()->mutable_caller() = caller;
     send(std::move(message));
+    return last_query_id_;
 }
 
 // The query keeps its slot in the window until the application has responded.
@@ -221,6 +227,9 @@ std::string SocketSession::handle_message(const pb::FromApplication& message, in
         case pb::FromApplication::kReject: violation = handle_message(message.reject()); break;
         case pb::FromApplication::kApplied: violation = handle_message(message.applied()); break;
         case pb::FromApplication::kAnswer: violation = handle_message(message.answer()); break;
+        case pb::FromApplication::kParkedQuery:
+            violation = park_query(message.parked_query());
+            break;
         case pb::FromApplication::kDigest:
             violation = handle_message(message.digest(), now_us);
             break;
@@ -331,16 +340,26 @@ std::string SocketSession::handle_message(const pb::FromApplication::Applied& me
     return {};
 }
 
+std::string SocketSession::park_query(uint64_t id) {
+    if (parked_queries_.size() >= limits_.max_parked_queries)
+        return "the application has parked too many queries";
+    if (auto query = queries_.extract(id)) {
+        replies_.parked_queries.push_back(query.mapped());
+        parked_queries_.insert(std::move(query));
+    }
+    return {};
+}
+
 std::string SocketSession::handle_message(const pb::FromApplication::QueryAnswer& message) {
     if (message.id() == 0 || message.id() > last_query_id_)
         return "the application responded to a query that was not sent";
-    const auto query = queries_.find(message.id());
-    if (query == queries_.end()) {
+    auto query = queries_.extract(message.id());
+    if (!query) query = parked_queries_.extract(message.id());
+    if (!query) {
         ++ignored_response_count_;
         return {};
     }
-    const Token token = query->second;
-    queries_.erase(query);
+    const Token token = query.mapped();
     if (!token) return {};
     if (message.code() == pb::DONE) {
         replies_.responses.push_back({token, message.data(), applied()});

@@ -27,6 +27,8 @@ struct SessionLimits {
     // The upper limit for Attach.max_pending.
     size_t max_pending = 4096;
     size_t max_queries = 256;
+    // The maximum number of parked queries, which do not count towards `max_queries`.
+    size_t max_parked_queries = 65'536;
     // No further work is sent while at least this many bytes are queued on the socket.
     size_t max_queued_bytes = 4 << 20;
     // The maximum number of outstanding digest requests. Older requests are abandoned.
@@ -45,6 +47,7 @@ struct Replies {
         Index applied;
     };
     std::vector<QueryResponse> responses;
+    std::vector<Token> parked_queries;
     struct Digest {
         Index index;
         uint64_t value = 0;
@@ -81,7 +84,9 @@ class SocketSession final : public ApplicationSession {
     // Withdraws the prepare requests for index `from` and above, and discards their results.
     void withdraw(Index from);
     bool can_query(int64_t now_us) const;
-    void query(Token token, const std::string& request, int64_t now_us);
+    // Sends a query, and returns its ID. `caller` is omitted if it has no principal.
+    uint64_t query(Token token, const std::string& request, int64_t now_us,
+                   const pb::Caller& caller = {});
     // Discards the response to the query with this token when it arrives.
     void forget(Token token);
     // Sends a Ping, unless one is outstanding. See Ping.lease_clock_run_us.
@@ -158,6 +163,7 @@ class SocketSession final : public ApplicationSession {
     std::string handle_message(const pb::FromApplication::Reject& reject);
     std::string handle_message(const pb::FromApplication::Applied& applied);
     std::string handle_message(const pb::FromApplication::QueryAnswer& response);
+    std::string park_query(uint64_t id);
     std::string handle_message(const pb::FromApplication::Digest& digest, int64_t now_us);
     void send_decided_entry(const DecidedEntry& decided, int64_t now_us);
     std::string record_acceptance(uint64_t index, uint64_t request_id);
@@ -197,6 +203,8 @@ class SocketSession final : public ApplicationSession {
     size_t unanswered_prepare_count_ = 0;
     // The outstanding queries by query ID.
     std::map<uint64_t, Token> queries_;
+    // The queries that wait for a change of the state, and therefore do not count as work.
+    std::map<uint64_t, Token> parked_queries_;
     uint64_t last_query_id_ = 0;
     // The indexes of the confirmed writes that were not yet applied at begin_save() or have been
     // delivered since then. At most kMaxTrackedWrites are added.

@@ -57,22 +57,6 @@ bool is_utf8(std::string_view bytes) {
     return true;
 }
 
-std::string encode_base64(std::string_view bytes) {
-    static constexpr char kDigits[] =
-        "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    std::string text;
-    text.reserve((bytes.size() + 2) / 3 * 4);
-    for (size_t i = 0; i < bytes.size(); i += 3) {
-        uint32_t group = 0;
-        size_t group_size = std::min<size_t>(3, bytes.size() - i);
-        for (size_t k = 0; k < 3; k++)
-            group = group << 8 | (k < group_size ? static_cast<uint8_t>(bytes[i + k]) : 0);
-        for (size_t k = 0; k < 4; k++)
-            text += k <= group_size ? kDigits[group >> (18 - 6 * k) & 63] : '=';
-    }
-    return text;
-}
-
 void add_bytes(Json& object, const std::string& name, std::string_view bytes) {
     if (is_utf8(bytes)) {
         object[name] = bytes;

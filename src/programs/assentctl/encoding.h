@@ -7,6 +7,8 @@
 #include <string>
 #include <string_view>
 
+#include "base/base64.h"
+
 namespace assent::ctl {
 
 using Json = nlohmann::ordered_json;
@@ -14,7 +16,6 @@ using Json = nlohmann::ordered_json;
 // Returns true if `bytes` is well-formed UTF-8, as JSON requires: no overlong forms, no surrogates
 // and no code points above U+10FFFF.
 bool is_utf8(std::string_view bytes);
-std::string encode_base64(std::string_view bytes);
 // Stores `bytes` in `object[name]` if they are valid UTF-8, and otherwise stores their base64
 // encoding in `object[name + "_b64"]`.
 void add_bytes(Json& object, const std::string& name, std::string_view bytes);

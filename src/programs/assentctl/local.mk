@@ -27,7 +27,8 @@ ctl_sources = \
 	src/programs/assentctl/input.cc \
 	src/programs/assentctl/job_control.cc src/programs/assentctl/job_control.h \
 	src/programs/assentctl/ledger.cc src/programs/assentctl/ledger.h \
-	src/programs/assentctl/message_pack.cc src/programs/assentctl/message_pack.h \
+	src/programs/assentctl/machine/commands.cc src/programs/assentctl/machine/commands.h \
+	src/programs/assentctl/machine/document.cc src/programs/assentctl/machine/document.h \
 	src/programs/assentctl/once_per.cc src/programs/assentctl/once_per.h \
 	src/programs/assentctl/output.cc src/programs/assentctl/output.h \
 	src/programs/assentctl/process_tree.cc src/programs/assentctl/process_tree.h \
@@ -75,7 +76,7 @@ EXTRA_src_programs_assentctl_libassent_setup_a_SOURCES = $(setup_sources)
 endif
 # Each of the two libraries calls the other.
 ctl_libs = src/programs/assentctl/libassent_ctl.a src/programs/assentctl/libassent_setup.a \
-	./src/programs/assentctl/libassent_ctl.a
+	./src/programs/assentctl/libassent_ctl.a $(calls_libs)
 
 # The option parsers of assentctl and assent-bench are compiled together, because CLI11 takes longer
 # to compile than the rest of both programs.

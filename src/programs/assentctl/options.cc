@@ -141,6 +141,7 @@ struct OptionParser {
     void add_kv_commands();
     void add_claim_commands();
     void add_call_command();
+    void add_machine_commands();
     void add_cluster_commands();
     // Converts the parsed strings into `options`. Throws CLI::ValidationError if options conflict.
     void finish();
@@ -158,6 +159,7 @@ OptionParser::OptionParser() {
     add_kv_commands();
     add_claim_commands();
     add_call_command();
+    add_machine_commands();
     CLI::App* try_command =
         add_subcommand(Subcommand::try_cluster, "try",
                        "run a temporary cluster on this machine to test an application");
@@ -170,6 +172,10 @@ OptionParser::OptionParser() {
         ->check(one_of({"auto", "namespaces", "user-namespaces", "loopback"}))
         ->capture_default_str()
         ->type_name("MODE");
+    try_command
+        ->add_option("--gateway", options.gateway_port, "start an HTTP gateway on this local port")
+        ->check(positive_integer())
+        ->type_name("PORT");
     try_command
         ->add_option("COMMAND", options.command, "the application to start on each node (after --)")
         ->type_name("");
@@ -560,10 +566,68 @@ void OptionParser::add_call_command() {
             "METHOD", [this](const std::string& name) { options.method = name; },
             "a command or a query (default: list the methods)")
         ->type_name("");
-    call->add_option("JSON", options.arguments,
-                     "the array of arguments, a single argument, or \"-\" for standard input")
+    call->add_option(
+            "JSON", options.arguments,
+            "an array or an object of arguments, a single argument, or \"-\" for standard input")
         ->type_name("");
     add_level_option(call);
+    CLI::Option* watch =
+        call->add_flag("--watch", options.follows, "print the query's result whenever it changes")
+            ->needs("METHOD")
+            ->excludes("--level");
+    call->add_option("--limit", options.limit, "with --watch, exit after N results")
+        ->check(positive_integer())
+        ->needs(watch)
+        ->type_name("N");
+    call->add_option("--idempotency-key", options.idempotency_key,
+                     "run the command only once for KEY, and print the same result again")
+        ->check(
+            make_validator([](std::string& key) { return key.empty() ? "the key is empty" : ""; }))
+        ->type_name("KEY");
+}
+
+void OptionParser::add_machine_commands() {
+    CLI::App* machine =
+        app.add_subcommand("machine", "inspect or upgrade the state machine of a group")
+            ->fallthrough();
+    machine->require_subcommand(1);
+    CLI::App* log = add_subcommand(machine, Subcommand::machine_log, "log",
+                                   "print the confirmed commands with their arguments");
+    log->add_option("--from", options.from, "start at this index (default: the last 100)")
+        ->check(make_validator([](std::string& argument) {
+            return positive_integer()(argument).empty() && lib::WatchPosition::parse(argument)
+                       ? ""
+                       : "invalid index: expected a positive integer";
+        }))
+        ->type_name("INDEX");
+    log->add_option("--limit", options.limit, "exit after N writes")
+        ->check(positive_integer())
+        ->type_name("N");
+    log->add_flag("--follow", options.follows, "keep printing new commands");
+
+    const char* source_help =
+        "a node ID, a backup, a snapshot, or a replica's directory or checkpoint";
+    CLI::App* dump = add_subcommand(machine, Subcommand::machine_dump, "dump",
+                                    "print the state of this node or of SOURCE as JSON");
+    dump->add_option("SOURCE", options.sources[0], source_help)->type_name("");
+    dump->add_flag("--raw", options.raw, "print the undecoded checkpoint");
+
+    CLI::App* diff = add_subcommand(machine, Subcommand::machine_diff, "diff",
+                                    "compare two states; exits with code 1 if they differ");
+    diff->add_option("FIRST", options.sources[0], source_help)->required()->type_name("");
+    diff->add_option("SECOND", options.sources[1], "another such source")
+        ->required()
+        ->type_name("");
+    diff->add_option("--limit", options.limit, "print at most N differences (default: 100)")
+        ->check(positive_integer())
+        ->type_name("N");
+
+    add_subcommand(machine, Subcommand::machine_checkpoint, "checkpoint",
+                   "make this node's replica write a checkpoint, and wait for it");
+    add_subcommand(machine, Subcommand::machine_hold, "hold",
+                   "keep the current version even if all nodes run a newer program");
+    add_subcommand(machine, Subcommand::machine_upgrade, "upgrade",
+                   "permit the switch to a newer version, which cannot be undone");
 }
 
 void OptionParser::finish() {

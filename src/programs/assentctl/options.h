@@ -1,6 +1,7 @@
 // Parses the command line of assentctl into a plain structure.
 #pragma once
 
+#include <array>
 #include <cstdint>
 #include <optional>
 #include <string>
@@ -20,6 +21,12 @@ enum class Subcommand {
     write,
     read,
     call,
+    machine_log,
+    machine_dump,
+    machine_diff,
+    machine_checkpoint,
+    machine_hold,
+    machine_upgrade,
     outcome,
     master,
     move_master,
@@ -99,6 +106,11 @@ struct CommandLine {
     std::optional<std::string> method;
     // The arguments for `call` as JSON text, or "-" for standard input.
     std::string arguments = "[]";
+    std::string idempotency_key;
+    // Set by `call --watch` and `machine log --follow`.
+    bool follows = false;
+    // The nodes or files whose states `machine dump` and `machine diff` read.
+    std::array<std::string, 2> sources;
     // The snapshot, report or transaction file, or the directory of a ledger.
     std::string file;
     // The client ID for `outcome`, not yet parsed.
@@ -140,6 +152,8 @@ struct CommandLine {
     uint32_t nodes = 3;
     // The isolation mode that `try` passes to assent-try.
     std::string isolation = "auto";
+    // The port of the gateway that `try` starts, or 0.
+    uint16_t gateway_port = 0;
     SetupOptions setup;
 };
 

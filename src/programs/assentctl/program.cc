@@ -17,12 +17,14 @@
 #include "programs/assentctl/argv.h"
 #include "programs/assentctl/backup/backup.h"
 #include "programs/assentctl/backup/restore.h"
+#include "programs/assentctl/call.h"
 #include "programs/assentctl/check.h"
 #include "programs/assentctl/claims.h"
 #include "programs/assentctl/commands.h"
 #include "programs/assentctl/daemon_access.h"
 #include "programs/assentctl/drain.h"
 #include "programs/assentctl/ledger.h"
+#include "programs/assentctl/machine/commands.h"
 #include "programs/assentctl/report.h"
 #include "programs/assentctl/setup/commands.h"
 #include "programs/assentctl/snapshot.h"
@@ -86,6 +88,8 @@ CommandOutput run_try(const CommandLine& options) {
     std::vector<std::string> arguments{find_try_program(), "--group", options.group, "--isolation",
                                        options.isolation};
     arguments.insert(arguments.end(), {"--nodes", std::to_string(options.nodes)});
+    if (options.gateway_port)
+        arguments.insert(arguments.end(), {"--gateway", std::to_string(options.gateway_port)});
     if (!options.command.empty()) arguments.push_back("--");
     arguments.insert(arguments.end(), options.command.begin(), options.command.end());
     const std::vector<char*> argv = make_argv(arguments);
@@ -126,24 +130,30 @@ CommandOutput dispatch_subcommand(const CommandLine& options, Invocation& invoca
                            },
                            should_use_color(options),
                            [&invocation] { return invocation.read_input(); }};
+    const TimePoint watch_deadline = options.has_timeout ? deadline : TimePoint::max();
+    const auto emit = [](const std::string& text) { return write_all(STDOUT_FILENO, text); };
     switch (options.subcommand) {
-        case Subcommand::watch:
-            return run_watch(options, client, options.has_timeout ? deadline : TimePoint::max(),
-                             [](const std::string& text) {
-                                 return write_all(STDOUT_FILENO, text);
-                             });
+        case Subcommand::watch: return run_watch(options, client, watch_deadline, emit);
+        case Subcommand::call:
+            return options.follows ? run_call_watch(options, context, client, watch_deadline, emit)
+                                   : run_subcommand(options, context);
+        case Subcommand::machine_log:
+        case Subcommand::machine_dump:
+        case Subcommand::machine_diff:
+        case Subcommand::machine_checkpoint:
+        case Subcommand::machine_hold:
+        case Subcommand::machine_upgrade:
+            return inspection::run_machine_command(options, context, client, deadline, emit);
         case Subcommand::ledger_verify:
         case Subcommand::ledger_dump: {
             TimePoint last_progress_time = start_time;
-            return run_ledger(
-                options, [](const std::string& text) { return write_all(STDOUT_FILENO, text); },
-                [&last_progress_time](uint64_t bytes) {
-                    if (!::isatty(STDERR_FILENO) ||
-                        Clock::now() - last_progress_time < std::chrono::seconds(2))
-                        return;
-                    last_progress_time = Clock::now();
-                    write_all(STDERR_FILENO, fmt::format("assentctl: {} MiB read\n", bytes >> 20));
-                });
+            return run_ledger(options, emit, [&last_progress_time](uint64_t bytes) {
+                if (!::isatty(STDERR_FILENO) ||
+                    Clock::now() - last_progress_time < std::chrono::seconds(2))
+                    return;
+                last_progress_time = Clock::now();
+                write_all(STDERR_FILENO, fmt::format("assentctl: {} MiB read\n", bytes >> 20));
+            });
         }
         case Subcommand::snapshot_save:
         case Subcommand::snapshot_restore:
@@ -152,10 +162,7 @@ CommandOutput dispatch_subcommand(const CommandLine& options, Invocation& invoca
         case Subcommand::backup: return backup::run_backup(options, deadline);
         case Subcommand::restore: return backup::run_restore(options, deadline);
         case Subcommand::claim:
-        case Subcommand::lease_grant:
-            return run_claim(options, reactor, client, deadline, [](const std::string& text) {
-                return write_all(STDOUT_FILENO, text);
-            });
+        case Subcommand::lease_grant: return run_claim(options, reactor, client, deadline, emit);
         case Subcommand::lock:
             return run_lock(options, reactor, client, deadline, invocation.libexec_directory);
         case Subcommand::claims: return run_claims(options, context);

@@ -194,6 +194,28 @@ pb::Reply wait_until_current(lib::Client& client, const TransferDeadline& time_l
     return reply;
 }
 
+pb::Reply stream_snapshot(lib::Client& client, TransferDeadline& time_limit,
+                          const std::function<std::string(const std::string&)>& consume) {
+    pb::Request request;
+    request.mutable_snapshot_save();
+    uint64_t received_bytes = 0;
+    const pb::Reply reply =
+        run_transfer(client, std::move(request), time_limit, [&](const pb::ServerFrame& frame) {
+            const pb::SnapshotChunk& chunk = frame.snapshot_chunk();
+            if (!frame.has_snapshot_chunk()) return std::string();
+            if (chunk.offset() != received_bytes)
+                return std::string("received the snapshot chunks out of order");
+            std::string error = consume(chunk.data());
+            pb::ClientFrame ack;
+            ack.mutable_snapshot_taken()->set_id(chunk.id());
+            ack.mutable_snapshot_taken()->set_bytes(received_bytes += chunk.data().size());
+            client.session.push(ack);
+            return error;
+        });
+    require_done(reply, "cannot save group " + client.session.group());
+    return reply;
+}
+
 SnapshotHeader save_snapshot(lib::Client& client, TransferDeadline& time_limit,
                              const std::string& path) {
     const auto throw_on_error = [](const std::string& error) {
@@ -207,22 +229,9 @@ SnapshotHeader save_snapshot(lib::Client& client, TransferDeadline& time_limit,
         throw Failure(failed_action + ": this node is not part of a cluster yet", pb::BUSY);
     SnapshotWriter writer(path, client.session.group());
     throw_on_error(writer.open());
-    pb::Request request;
-    request.mutable_snapshot_save();
-    const pb::Reply reply =
-        run_transfer(client, std::move(request), time_limit, [&](const pb::ServerFrame& frame) {
-            const pb::SnapshotChunk& chunk = frame.snapshot_chunk();
-            if (!frame.has_snapshot_chunk()) return std::string();
-            if (chunk.offset() != writer.header().bytes)
-                return std::string("received the snapshot chunks out of order");
-            std::string error = writer.append(chunk.data());
-            pb::ClientFrame ack;
-            ack.mutable_snapshot_taken()->set_id(chunk.id());
-            ack.mutable_snapshot_taken()->set_bytes(writer.header().bytes);
-            client.session.push(ack);
-            return error;
-        });
-    require_done(reply, failed_action);
+    const pb::Reply reply = stream_snapshot(client, time_limit, [&writer](const std::string& data) {
+        return writer.append(data);
+    });
     const SnapshotHistory history{reply.point().epoch(), reply.point().digest(),
                                   reply.point().epoch_digest(), reply.point().skip_digest(),
                                   reply.point().fencing_number()};

@@ -422,6 +422,12 @@ std::string format_status(const Json& status, bool use_color) {
                         format_cell(application, {"state"}), format_cell(application, {"applied"}));
     if (!get_text(application, "reason").empty())
         text += fmt::format("             {}\n", format_cell(application, {"reason"}));
+    if (field_at(application, {"active_version"}).is_number()) {
+        text += fmt::format("version:     {}{}\n", format_cell(application, {"active_version"}),
+                            field_at(application, {"upgrade_held"}) == true
+                                ? ", held until 'assentctl machine upgrade'"
+                                : "");
+    }
     const Json& writes = field_at(status, {"writes"});
     text += fmt::format("writes:      {} confirmed, {} cancelled, {} unknown\n",
                         format_cell(writes, {"confirmed"}), format_cell(writes, {"cancelled"}),

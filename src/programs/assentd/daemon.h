@@ -107,6 +107,7 @@ class Daemon : private ports::Clients, private ports::Peers {
     NodeReport make_node_report() const;
     void update_nodes_serving_all_groups();
     void update_device_vote();
+    pb::Caller identify_caller(const net::SessionInfo& session, HostedGroup& group);
     void handle_sessions_request(const net::SessionInfo& session, const pb::Request& request);
     void handle_hosts_request(const net::SessionInfo& session, const pb::Request& request);
     void on_closed(net::SessionId session);
@@ -236,6 +237,8 @@ class Daemon : private ports::Clients, private ports::Peers {
     int64_t last_lookup_us_ = 0;
     // The group of each session that belongs to an attached application.
     std::map<net::SessionId, HostedGroup*> applications_;
+    // The principal of each session that has asked to be named.
+    std::map<net::SessionId, std::string> principals_;
     // See register_flush_hook().
     Loop::HookId flush_hook_ = 0;
     bool quorate_ = false;

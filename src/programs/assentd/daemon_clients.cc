@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include "base/log.h"
+#include "base/users.h"
 #include "base/version.h"
 #include "programs/assentd/daemon.h"
 #include "programs/assentd/memfd_lease_page.h"
@@ -133,8 +134,21 @@ void Daemon::on_request(const net::SessionInfo& session, pb::Request&& request) 
                        describe_missing_permission(session, needed, request.group()));
     } else {
         hosted->sessions().insert(session.id);
+        if (request.has_caller()) *request.mutable_caller() = identify_caller(session, *hosted);
         (*hosted)->on_request(session.id, std::move(request));
     }
+}
+
+pb::Caller Daemon::identify_caller(const net::SessionInfo& session, HostedGroup& group) {
+    const auto [principal, is_new] = principals_.try_emplace(session.id, "anonymous");
+    if (is_new && session.local) principal->second = make_user_principal(session.uid);
+    if (is_new && !session.identity.empty()) principal->second = "key:" + session.identity;
+    pb::Caller caller;
+    caller.set_principal(principal->second);
+    caller.set_is_privileged(permissions_.permission_of(session, group->name()) >=
+                                 Permission::admin ||
+                             (session.local && group.application_user() == session.uid));
+    return caller;
 }
 
 void Daemon::handle_arbiter_key_request(const net::SessionInfo& session,
@@ -246,6 +260,7 @@ std::unique_ptr<ports::ProgressPage> Daemon::share_progress_page(uint64_t sessio
 
 void Daemon::on_closed(net::SessionId session) {
     applications_.erase(session);
+    principals_.erase(session);
     for (auto& [name, group] : groups_) {
         group->sessions().erase(session);
         (*group)->on_session_closed(session);

@@ -28,7 +28,7 @@ ports::ApplicationStep MemfdProgressPage::read() const {
     std::string name(page.name, ::strnlen(page.name, sizeof page.name));
     std::ranges::replace_if(
         name, [](char byte) { return byte < ' ' || byte > '~'; }, '?');
-    return {{Index(page.index), page.step}, std::move(name)};
+    return {{Index(page.index), page.step}, std::move(name), page.query};
 }
 
 }  // namespace assent

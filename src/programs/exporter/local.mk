@@ -21,9 +21,8 @@ endif
 
 sbin_PROGRAMS += src/programs/exporter/assent-exporter
 src_programs_exporter_assent_exporter_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS) \
-	$(GNUTLS_CFLAGS) $(MICROHTTPD_CFLAGS)
+	$(GNUTLS_CFLAGS)
 exporter_program_sources = \
-	src/programs/exporter/http_server.cc src/programs/exporter/http_server.h \
 	src/programs/exporter/main.cc \
 	src/programs/exporter/poller.cc src/programs/exporter/poller.h
 nodist_src_programs_exporter_assent_exporter_SOURCES = src/programs/exporter/page_files.cc
@@ -36,6 +35,7 @@ EXTRA_src_programs_exporter_assent_exporter_SOURCES = $(exporter_program_sources
 endif
 src_programs_exporter_assent_exporter_LDADD = \
 	src/programs/exporter/libassent_exporter.a \
+	src/http/libassent_http.a \
 	src/libassent/libassent_client.la \
 	src/net/libassent_channel.la \
 	src/base/libassent_base.a \

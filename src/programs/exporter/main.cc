@@ -14,7 +14,7 @@
 #include "base/failure.h"
 #include "base/service_manager.h"
 #include "base/version.h"
-#include "programs/exporter/http_server.h"
+#include "http/server.h"
 #include "programs/exporter/metrics.h"
 #include "programs/exporter/page.h"
 #include "programs/exporter/poller.h"
@@ -22,6 +22,11 @@
 
 namespace assent::exporter {
 namespace {
+
+constexpr const char* kPlainText = "text/plain; charset=utf-8";
+constexpr const char* kContentSecurityPolicy =
+    "default-src 'none'; style-src 'self'; script-src 'self'; connect-src 'self'; img-src data:; "
+    "base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 
 struct Arguments {
     std::string listen = "127.0.0.1";
@@ -102,15 +107,16 @@ class StatusSite {
         sample_ = std::move(sample);
     }
 
-    HttpResponse handle_request(const HttpRequest& request) {
+    http::Response handle_request(const http::Request& request) {
         if (request.path == "/page.css") return {200, "text/css; charset=utf-8", kPageCss};
         if (request.path == "/page.js") return {200, "text/javascript; charset=utf-8", kPageJs};
         const std::lock_guard lock(mutex_);
         if (request.path == "/")
-            return {200, "text/html; charset=utf-8", render_page(sample_, history_, request.group)};
-        if (request.path != "/metrics")
-            return {404, "text/plain; charset=utf-8", "Not found: try / or /metrics.\n"};
-        if (request.accept.find("application/openmetrics-text") == std::string::npos)
+            return {200, "text/html; charset=utf-8",
+                    render_page(sample_, history_, request.find_parameter("group").value_or(""))};
+        if (request.path != "/metrics") return {404, kPlainText, "Not found: try / or /metrics.\n"};
+        if (request.find_header("accept").value_or("").find("application/openmetrics-text") ==
+            std::string::npos)
             return {200, "text/plain; version=0.0.4; charset=utf-8",
                     render_metrics(sample_, software_version(), Format::prometheus)};
         return {200, "application/openmetrics-text; version=1.0.0; charset=utf-8",
@@ -122,6 +128,31 @@ class StatusSite {
     Sample sample_;
     History history_;
 };
+
+// The server accepts only GET and HEAD, and serves one request per connection.
+http::Server::Options make_server_options(const Arguments& arguments, StatusSite& site) {
+    return {.address = arguments.listen,
+            .port = arguments.port,
+            .max_connections = 128,
+            .max_connections_per_address = 32,
+            .timeout_s = 10,
+            .has_own_thread = true,
+            .headers = {{"Content-Security-Policy", kContentSecurityPolicy},
+                        {"Allow", "GET, HEAD"},
+                        {"Connection", "close"}},
+            .screen = [](const http::Request& request) -> std::optional<http::Response> {
+                if (request.method == "GET" || request.method == "HEAD") return std::nullopt;
+                return http::Response{405, kPlainText, "Method not allowed: use GET or HEAD.\n"};
+            },
+            .handle =
+                [&site](const auto& exchange) {
+                    exchange->respond(site.handle_request(exchange->request()));
+                },
+            .describe_error =
+                [](unsigned status, const std::string& message) {
+                    return http::Response{status, kPlainText, message + "\n"};
+                }};
+}
 
 void serve(const Arguments& arguments) {
     sigset_t stop_signals;
@@ -136,8 +167,7 @@ void serve(const Arguments& arguments) {
     // Poll before listening, because otherwise the first scrape after a restart would report that
     // assentd is down.
     site.update(poller.poll());
-    HttpServer server(arguments.listen, arguments.port,
-                      [&site](const HttpRequest& request) { return site.handle_request(request); });
+    http::Server server(make_server_options(arguments, site));
     log_line(fmt::format("version {} is listening on {} port {}", software_version(),
                          arguments.listen, arguments.port));
     notify_service_manager("READY=1");

@@ -351,6 +351,33 @@ void write_arbiter_metric(MetricsWriter& out, const char* key, const char* help)
     });
 }
 
+void write_method_counter(MetricsWriter& out, const char* name, const char* help,
+                          Number (*value)(const StatusValue& method)) {
+    out.declare(name, help);
+    out.for_each_group([&](const StatusValue& status) {
+        for (const StatusValue& method : status["application"]["methods"].items())
+            out.add_value(value(method), format_label("method", method["name"].as_string()));
+    });
+}
+
+void write_machine_metrics(MetricsWriter& out) {
+    out.add_field_metric("machine_version", "The version to which the state machine has switched.",
+                         "application", "active_version");
+    out.add_field_metric("machine_upgrade_held",
+                         "1 if the operator holds back the switch to a newer version.",
+                         "application", "upgrade_held");
+    write_method_counter(out, "machine_calls_total", "Calls of a method on this node's replica.",
+                         [](const StatusValue& method) { return method["calls"].as_number(); });
+    write_method_counter(out, "machine_errors_total",
+                         "Calls of a method that were rejected, were refused or failed.",
+                         [](const StatusValue& method) { return method["errors"].as_number(); });
+    write_method_counter(out, "machine_duration_seconds_total",
+                         "Time that this node's replica has spent in a method.",
+                         [](const StatusValue& method) {
+                             return to_seconds(method["duration_us"]);
+                         });
+}
+
 void write_replication_counters(MetricsWriter& out, const char* key, const char* help,
                                 const char* label_name, std::initializer_list<const char*> values) {
     out.declare(std::string("replication_") + key + "_total", help);
@@ -410,6 +437,7 @@ std::string render_metrics(const Sample& sample, const std::string& version, For
     write_member_metrics(out);
     write_network_metrics(out);
     write_replication_metrics(out);
+    write_machine_metrics(out);
     return out.finish();
 }
 

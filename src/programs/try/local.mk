@@ -11,7 +11,8 @@ generate_try = $(SED) -e 's|[@]program_path[@]|$1|' -e \
 	's|[@]loopback_library[@]|$2/try-loopback.so|' \
 	$(top_srcdir)/src/programs/try/assent-try.in >'$3.new' && chmod 755 '$3.new' && mv \
 	'$3.new' '$3'
-built_programs = $(abs_top_builddir)/src/programs/assentd:$(abs_top_builddir)/src/programs/assentctl
+programs_dir = $(abs_top_builddir)/src/programs
+built_programs = $(programs_dir)/assentd:$(programs_dir)/assentctl:$(programs_dir)/gateway
 
 noinst_SCRIPTS = src/programs/try/assent-try
 EXTRA_DIST += src/programs/try/assent-try.in

@@ -42,6 +42,9 @@ MAX_FAULT_S = 4
 
 
 class AllocatorEpisode(Episode):
+    # The last argument of a replica before and after its upgrade.
+    RELEASES = ("1", "2")
+
     def __init__(self, seed, seconds, language="c++", **options):
         super().__init__(seed, 3, seconds, **options)
         self.language = language
@@ -186,7 +189,7 @@ class AllocatorEpisode(Episode):
         self._wait(lambda: replica.has_handler(signal.SIGTERM), f"{replica.name} to start")
         self.upgraded_us = time.monotonic_ns() // 1000
         assert replica.stop() == 0, replica.log_tail(5)
-        replica.argv[-1] = "2"
+        replica.argv[-1] = self.RELEASES[1]
         replica.start()
 
     # ---- Faults

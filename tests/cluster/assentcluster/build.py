@@ -16,6 +16,7 @@ DIRECTORIES = (
     "src/programs/arbiterd",
     "src/programs/arbiterctl",
     "src/programs/exporter",
+    "src/programs/gateway",
     "src/programs/etcd",
     "tests/cluster",
     "bench",

@@ -1,0 +1,155 @@
+"""The watches of the blocking client and of the client for asyncio."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+import time
+from typing import Callable, Generic, TypeVar
+
+from . import _native
+from ._errors import CallError
+from ._native import Reply
+
+_R = TypeVar("_R")
+
+# Signal handlers and close() in other threads wait for the library, so each wait there is short.
+_WAIT_SECONDS = 0.2
+
+
+class Change(Generic[_R]):
+    """One result of a watch."""
+
+    def __init__(self, reply: Reply, decode: Callable[[Reply], _R]) -> None:
+        # The index of the last write that the query saw.
+        self.index = reply.write_index
+        # Whether the group was restored since the previous result, so that this one may be older.
+        self.is_restored = bool(reply.flags & _native.RESULT_RESTORED)
+        # The error of the query, or None.
+        self.error: CallError | None = None
+        try:
+            self._value = decode(reply)
+        except CallError as error:
+            self.error = error
+
+    @property
+    def value(self) -> _R:
+        """The result of the query. Raises `error` if the query failed."""
+        if self.error is not None:
+            raise self.error
+        return self._value
+
+
+class _BaseWatch(Generic[_R]):
+    def __init__(self, decode: Callable[[Reply], _R], cancel: Callable[[], object]) -> None:
+        self._decode, self._cancel = decode, cancel
+        self._is_closed = False
+
+    def _make_change(self, reply: Reply) -> Change[_R]:
+        change = Change(reply, self._decode)
+        if reply.flags & _native.RESULT_FINAL and change.error is not None:
+            self.close()
+            raise change.error
+        return change
+
+    def close(self) -> None:
+        """Ends the watch and its iteration."""
+        if not self._is_closed:
+            self._is_closed = True
+            self._cancel()
+
+    def __del__(self) -> None:
+        self.close()
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+
+class Watch(_BaseWatch[_R]):
+    """Iterates over the results of a query: first the current one, and then each changed one.
+
+    A slow reader misses intermediate results, but never the latest one. The watch continues through
+    failovers. The iteration ends when any thread closes the watch or its client, and raises a
+    CallError if the watch cannot continue.
+    """
+
+    def __init__(
+        self,
+        decode: Callable[[Reply], _R],
+        cancel: Callable[[], object],
+        fetch: Callable[[float], Reply | None],
+    ) -> None:
+        """`fetch` waits for the given seconds, and raises EOFError if no reply can follow."""
+        super().__init__(decode, cancel)
+        self._fetch = fetch
+
+    def get(self, timeout: float = math.inf) -> Change[_R] | None:
+        """Returns the next result, or None after `timeout` seconds or at the end of the watch."""
+        deadline = time.monotonic() + timeout
+        while not self._is_closed:
+            try:
+                reply = self._fetch(min(max(deadline - time.monotonic(), 0), _WAIT_SECONDS))
+            except EOFError:
+                break
+            if reply is not None:
+                return self._make_change(reply)
+            if time.monotonic() >= deadline:
+                break
+        return None
+
+    def __iter__(self) -> Watch[_R]:
+        return self
+
+    def __next__(self) -> Change[_R]:
+        if change := self.get():
+            return change
+        raise StopIteration
+
+    def __enter__(self) -> Watch[_R]:
+        return self
+
+
+class Mailbox:
+    """Holds the latest reply of a watch until it is taken."""
+
+    def __init__(self) -> None:
+        self.reply: Reply | None = None
+        self.is_closed = False
+        self.changed = asyncio.Event()
+
+    def put(self, reply: Reply) -> None:
+        missed_flags = self.reply.flags if self.reply else 0
+        self.reply = reply._replace(flags=reply.flags | missed_flags)
+        self.changed.set()
+
+    def take(self) -> Reply | None:
+        reply, self.reply = self.reply, None
+        self.changed.clear()
+        return reply
+
+    def close(self) -> None:
+        self.is_closed = True
+        self.changed.set()
+
+
+class AsyncWatch(_BaseWatch[_R]):
+    """Like Watch, but for `async for` in the event loop of its client."""
+
+    def __init__(
+        self, decode: Callable[[Reply], _R], cancel: Callable[[], object], mailbox: Mailbox
+    ) -> None:
+        super().__init__(decode, cancel)
+        self._mailbox = mailbox
+
+    def __aiter__(self) -> AsyncWatch[_R]:
+        return self
+
+    async def __anext__(self) -> Change[_R]:
+        while not self._mailbox.is_closed:
+            if reply := self._mailbox.take():
+                return self._make_change(reply)
+            await self._mailbox.changed.wait()
+        raise StopAsyncIteration
+
+    def __enter__(self) -> AsyncWatch[_R]:
+        return self

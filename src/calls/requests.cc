@@ -1,0 +1,202 @@
+#include "calls/requests.h"
+
+#include <fmt/format.h>
+#include <fmt/ranges.h>
+#include <sys/random.h>
+
+#include <algorithm>
+#include <cerrno>
+
+#include "calls/json.h"
+#include "machine/protocol.h"
+
+namespace assent::calls {
+namespace {
+
+// Returns the outcome of a call that a replica has executed.
+Outcome decode_result(const pb::Reply& reply, const Method& method) {
+    pb::MachineReply decoded;
+    if (!decoded.ParseFromString(reply.result()) || decoded.results_size() != 1) {
+        return make_failure(ASSENT_CALL_NO_RESULT,
+                            "the call was delivered, but the application's reply is malformed");
+    }
+    const pb::MachineResult& result = decoded.results(0);
+    Outcome outcome = make_failure(machine::parse_status(result.status()), result.message());
+    outcome.error_name = result.error_name();
+    if (outcome.status != ASSENT_CALL_OK) return outcome;
+    Result<std::string> text = format_value(result.value(), method.types->result);
+    if (!text) {
+        return make_failure(ASSENT_CALL_NO_RESULT,
+                            "the method ran, but its result cannot be printed: " + text.error());
+    }
+    outcome.result = std::move(*text);
+    return outcome;
+}
+
+Outcome decode_command_failure(const pb::Reply& reply) {
+    if (reply.no_result() || (reply.code() == pb::UNKNOWN && reply.index() != 0)) {
+        return make_failure(ASSENT_CALL_NO_RESULT,
+                            "the command is confirmed, but its result is no longer known, or the "
+                            "replica stopped while running it. Use a query to check its effect");
+    }
+    if (reply.code() == pb::UNKNOWN) return make_failure(ASSENT_CALL_UNKNOWN, reply.reason());
+    if (reply.code() == pb::CANCELLED) {
+        if (const auto rejection = machine::parse_rejection(reply.reason()))
+            return make_failure(rejection->status, rejection->message);
+    }
+    return make_not_done(reply);
+}
+
+}  // namespace
+
+Outcome make_failure(assent_call_status_t status, std::string message) {
+    return {status, machine::exit_code_of(status), std::move(message)};
+}
+
+Outcome make_not_done(const pb::Reply& reply) {
+    return {ASSENT_CALL_NOT_DONE, reply.code(), reply.reason()};
+}
+
+const char* name_status(assent_call_status_t status) {
+    switch (status) {
+        case ASSENT_CALL_OK: return "ok";
+        case ASSENT_CALL_REFUSED: return "refused";
+        case ASSENT_CALL_REJECTED: return "rejected";
+        case ASSENT_CALL_INVALID: return "invalid";
+        case ASSENT_CALL_UNSUPPORTED: return "unsupported";
+        case ASSENT_CALL_NO_RESULT: return "no_result";
+        case ASSENT_CALL_FENCED: return "fenced";
+        case ASSENT_CALL_NOT_DONE: return "not_done";
+        case ASSENT_CALL_UNKNOWN: return "unknown";
+        default: return "failed";
+    }
+}
+
+const Method* Description::find_method(std::string_view name) const {
+    const auto found = std::ranges::find_if(methods, [name](const Method& method) {
+        return method.properties.name() == name;
+    });
+    return found == methods.end() ? nullptr : &*found;
+}
+
+Outcome Description::explain_unknown_method(std::string_view group, std::string_view name) const {
+    std::vector<std::string_view> names;
+    for (const Method& method : methods) names.push_back(method.properties.name());
+    return make_failure(ASSENT_CALL_INVALID,
+                        fmt::format("group '{}' has no method '{}' that clients can call "
+                                    "(available: {}). {}",
+                                    group, name.substr(0, machine::kMaxNameBytes),
+                                    fmt::join(names, ", "), machine::kUpgradeHint));
+}
+
+// ---- Requests
+
+uint64_t generate_id() {
+    uint64_t id = 0;
+    while (id == 0) {
+        if (::getrandom(&id, sizeof id, 0) < 0 && errno != EINTR)
+            throw Failure("cannot generate a client ID: getrandom() failed");
+    }
+    return id;
+}
+
+pb::Request make_query_request(pb::MachineQuery query, pb::ReadLevel level) {
+    query.set_format(machine::kFormat);
+    if (!query.client()) query.set_client(generate_id());
+    pb::Request request;
+    request.mutable_caller();
+    request.mutable_read()->set_query(query.SerializeAsString());
+    request.mutable_read()->set_level(level);
+    return request;
+}
+
+pb::Request make_write_request(pb::MachineWrite write) {
+    write.set_format(machine::kFormat);
+    write.set_client(generate_id());
+    pb::Request request;
+    request.mutable_caller();
+    request.mutable_write()->set_data(write.SerializeAsString());
+    request.set_stamp(true);
+    return request;
+}
+
+pb::Request make_describe_request(pb::ReadLevel level) {
+    pb::MachineQuery query;
+    query.set_describe(true);
+    return make_query_request(std::move(query), level);
+}
+
+pb::Request make_call_request(pb::MachineCall call, const Method& method, pb::ReadLevel level) {
+    if (method.is_query()) {
+        pb::MachineQuery query;
+        *query.add_calls() = std::move(call);
+        return make_query_request(std::move(query), level);
+    }
+    pb::MachineWrite write;
+    *write.add_calls() = std::move(call);
+    pb::Request request = make_write_request(std::move(write));
+    request.set_may_use_disk_reserve(method.properties.flags() & ASSENT_METHOD_USE_DISK_RESERVE);
+    return request;
+}
+
+// ---- Replies
+
+std::variant<Description, Outcome> decode_description(const pb::Reply& reply,
+                                                      std::string_view group) try {
+    if (reply.code() != pb::DONE) return make_not_done(reply);
+    pb::MachineReply decoded;
+    if (!decoded.ParseFromString(reply.result()) || !decoded.has_replica())
+        throw schema::EncodingError("it does not list any methods");
+    Description description;
+    description.replica = decoded.replica();
+    description.schema = std::make_shared<schema::Schema>(decoded.replica().program().schema());
+    for (const pb::MachineMethod& properties : decoded.methods()) {
+        if (const schema::Method* types = description.schema->find_method(properties.name()))
+            description.methods.push_back({properties, {description.schema, types}});
+    }
+    return description;
+} catch (const schema::EncodingError& error) {
+    return make_failure(ASSENT_CALL_INVALID,
+                        fmt::format("the application of group '{}' is not a state machine, because "
+                                    "{}. Use 'assentctl write' and 'assentctl read' to send raw "
+                                    "requests",
+                                    group, error.what()));
+}
+
+Outcome decode_call_reply(const pb::Reply& reply, const Method& method) {
+    Outcome outcome = reply.code() == pb::DONE && !reply.no_result() ? decode_result(reply, method)
+                      : method.is_query()                            ? make_not_done(reply)
+                                          : decode_command_failure(reply);
+    if (reply.code() != pb::CANCELLED) outcome.index = reply.index();
+    return outcome;
+}
+
+// ---- Watches
+
+WatchCursor::WatchCursor(pb::MachineCall call, Method method) : method_(std::move(method)) {
+    query_.set_client(generate_id());
+    query_.mutable_watch();
+    *query_.add_calls() = std::move(call);
+}
+
+pb::Request WatchCursor::make_request() const {
+    return make_query_request(query_, pb::LEVEL_NEAREST);
+}
+
+std::optional<WatchCursor::Change> WatchCursor::consume_reply(const pb::Reply& reply) {
+    if (reply.code() != pb::DONE) {
+        if (history_ && machine::is_temporary_failure(reply.code())) return std::nullopt;
+        return Change{make_not_done(reply), false, true};
+    }
+    pb::MachineReply decoded;
+    const bool is_valid = decoded.ParseFromString(reply.result()) && decoded.result_hash();
+    if (is_valid && decoded.results().empty()) return std::nullopt;
+    query_.mutable_watch()->set_known_hash(decoded.result_hash());
+    Change change{decode_call_reply(reply, method_)};
+    change.is_restored = is_valid && history_.value_or(decoded.history()) != decoded.history();
+    change.is_final = !is_valid || change.outcome.status == ASSENT_CALL_INVALID;
+    history_ = decoded.history();
+    return change;
+}
+
+}  // namespace assent::calls

@@ -1,0 +1,93 @@
+// The requests with which a program that lacks the class of a state machine calls its methods, and
+// the meaning of their replies. See proto/machine.proto. The module performs no I/O.
+#pragma once
+
+#include <assent/machine.h>
+
+#include <memory>
+#include <optional>
+#include <string>
+#include <variant>
+#include <vector>
+
+#include "proto/client.pb.h"
+#include "proto/machine.pb.h"
+#include "schema/schema.h"
+
+namespace assent::calls {
+
+struct Outcome {
+    assent_call_status_t status = ASSENT_CALL_OK;
+    // The exit code of assentctl(8).
+    int code = 0;
+    std::string message{};
+    std::string error_name{};
+    // With ASSENT_CALL_OK, the result as JSON text.
+    std::string result = "null";
+    uint64_t index = 0;
+};
+
+Outcome make_failure(assent_call_status_t status, std::string message);
+// Returns the outcome of a request that the daemon has not passed to a replica.
+Outcome make_not_done(const pb::Reply& reply);
+// Returns the name of a status in JSON output.
+const char* name_status(assent_call_status_t status);
+
+// A method that clients may call.
+struct Method {
+    pb::MachineMethod properties;
+    // Keeps its schema alive.
+    std::shared_ptr<const schema::Method> types;
+
+    bool is_query() const { return properties.kind() == ASSENT_METHOD_QUERY; }
+};
+
+struct Description {
+    std::vector<Method> methods;
+    std::shared_ptr<const schema::Schema> schema;
+    pb::MachineReplicaInfo replica;
+
+    // Returns null if there is no such method.
+    const Method* find_method(std::string_view name) const;
+    Outcome explain_unknown_method(std::string_view group, std::string_view name) const;
+};
+
+// These functions set the format and a random client ID. They throw Failure if the kernel provides
+// no random numbers.
+pb::Request make_query_request(pb::MachineQuery query, pb::ReadLevel level);
+pb::Request make_write_request(pb::MachineWrite write);
+pb::Request make_describe_request(pb::ReadLevel level);
+// `level` applies only to a query.
+pb::Request make_call_request(pb::MachineCall call, const Method& method, pb::ReadLevel level);
+uint64_t generate_id();
+
+std::variant<Description, Outcome> decode_description(const pb::Reply& reply,
+                                                      std::string_view group);
+Outcome decode_call_reply(const pb::Reply& reply, const Method& method);
+
+// The position of a watch, which is a series of reads. Send each read with the timeout
+// machine::kWatchReadTimeoutMs, and only after the previous reply has been consumed.
+class WatchCursor {
+  public:
+    struct Change {
+        Outcome outcome;
+        // The group was restored, so the outcome may be older than the previous one.
+        bool is_restored = false;
+        // The watch cannot continue.
+        bool is_final = false;
+    };
+
+    WatchCursor(pb::MachineCall call, Method method);
+
+    pb::Request make_request() const;
+    // Returns nothing if the result is unchanged, or if a later read may succeed where this one has
+    // failed. The failure of the first read is always final.
+    std::optional<Change> consume_reply(const pb::Reply& reply);
+
+  private:
+    const Method method_;
+    pb::MachineQuery query_;
+    std::optional<uint64_t> history_;
+};
+
+}  // namespace assent::calls

@@ -1,0 +1,232 @@
+#include "machine/versions.h"
+
+#include <fmt/format.h>
+
+#include "machine/fatal_error.h"
+#include "machine/output.h"
+
+namespace assent::machine {
+
+namespace {
+
+using schema::EncodingError;
+
+std::unique_ptr<const schema::Schema> parse_program_schema(const assent_machine_type_t& type) try {
+    auto parsed = std::make_unique<const schema::Schema>(
+        std::string_view(static_cast<const char*>(type.schema),
+                         type.schema ? type.schema_length : 0));
+    if (parsed->methods().size() != type.method_count)
+        throw EncodingError("it does not list all methods");
+    return parsed;
+} catch (const EncodingError& error) {
+    throw FatalError(fmt::format("the state machine's schema is invalid: {}", error.what()),
+                     CS_ERR_INVALID_PARAM);
+}
+
+// The application's decoder reports a malformed value.
+template <typename Convert> std::optional<std::string> try_conversion(const Convert& convert) try {
+    return convert();
+} catch (const EncodingError&) {
+    return std::nullopt;
+}
+
+}  // namespace
+
+Versions::Versions(const assent_machine_type_t& type)
+    : program_version_(std::max(type.version, 1u)), program_schema_(parse_program_schema(type)) {
+    adopt_schema({});
+}
+
+pb::MachineVersion Versions::describe_program() const {
+    pb::MachineVersion program;
+    program.set_version(program_version_);
+    program.set_schema(program_schema_->bytes());
+    return program;
+}
+
+// ---- The replicated state
+
+// A later announcement replaces an earlier one, so that the author can correct a version on trial.
+void Versions::announce(const pb::MachineVersion& program) {
+    constexpr size_t kMaxAnnouncedVersions = 8;
+    if (program.version() == group_version_ && !group_schema_) adopt_schema(program.schema());
+    if (program.version() <= group_version_) return;
+    announced_[program.version()] = program.schema();
+    if (announced_.size() > kMaxAnnouncedVersions) announced_.erase(announced_.begin());
+}
+
+// A new group has no schema yet. It switches without an announcement, because its first command may
+// precede the joins of the replicas.
+uint32_t Versions::choose_version(uint32_t voters_version) const {
+    if (is_held_ || voters_version <= group_version_) return group_version_;
+    return !group_schema_ || announced_.contains(voters_version) ? voters_version : group_version_;
+}
+
+void Versions::switch_to(uint32_t version) {
+    require_program_version(version);
+    group_version_ = version;
+    const std::string bytes = std::move(announced_[version]);
+    announced_.erase(announced_.begin(), announced_.upper_bound(version));
+    adopt_schema(bytes);
+}
+
+void Versions::require_program_version(uint32_t version) const {
+    if (version <= program_version_) return;
+    throw FatalError(fmt::format("the group's data needs version {} of the application, but this "
+                                 "program is version {}. Start the newer program; the data is "
+                                 "intact",
+                                 version, program_version_),
+                     CS_ERR_NOT_SUPPORTED);
+}
+
+void Versions::save(pb::MachineState& state) const {
+    state.set_version(group_version_);
+    state.set_is_upgrade_held(is_held_);
+    if (group_schema_) state.set_schema(group_schema_->bytes());
+    for (const auto& [version, bytes] : announced_) {
+        pb::MachineVersion& saved = *state.add_announced();
+        saved.set_version(version);
+        saved.set_schema(bytes);
+    }
+}
+
+void Versions::load(const pb::MachineState& state) {
+    require_program_version(state.version());
+    group_version_ = state.version();
+    is_held_ = state.is_upgrade_held();
+    announced_.clear();
+    for (const pb::MachineVersion& saved : state.announced())
+        announced_[saved.version()] = saved.schema();
+    adopt_schema(state.schema());
+}
+
+void Versions::adopt_schema(std::string_view bytes) try {
+    group_schema_ = bytes.empty() ? nullptr : std::make_unique<const schema::Schema>(bytes);
+    plans_.clear();
+    for (const schema::Method& method : program_schema_->methods()) {
+        MethodPlan& plan = plans_.emplace_back();
+        plan.has_former_names = schema::has_former_names(method.parameters);
+        plan.in_group = group_schema_ ? group_schema_->find_method(method.name) : nullptr;
+        if (!plan.in_group) continue;
+        plan.has_other_parameters =
+            !schema::compare_types(plan.in_group->parameters, method.parameters, "").is_identical;
+        plan.has_other_result =
+            !schema::compare_types(*plan.in_group->result, *method.result, "").is_identical;
+    }
+    const schema::Type& state = program_schema_->state();
+    state_comparison_ = group_schema_
+                            ? schema::compare_types(group_schema_->state(), state, state.name)
+                            : schema::Comparison();
+    require_compatible_state();
+} catch (const EncodingError& error) {
+    throw FatalError(
+        fmt::format("the group's schema is unreadable: {}. Upgrade libassent", error.what()));
+}
+
+void Versions::require_compatible_state() const {
+    const schema::Comparison& comparison = state_comparison_;
+    if (!comparison.conflict.empty()) {
+        throw FatalError(
+            fmt::format("this program would damage the data of version {}, because {}. Declare the "
+                        "former name of a renamed field, or declare the field as dropped. To "
+                        "change a type, add a new field and fill it in an upgrade handler. The "
+                        "data is intact",
+                        group_version_, comparison.conflict),
+            CS_ERR_NOT_SUPPORTED);
+    }
+    if (!comparison.changed_field.empty() && program_version_ == group_version_) {
+        throw FatalError(
+            fmt::format("the field {} differs between this program and the group's, although both "
+                        "are version {}. Raise the version of the application to {}. The data is "
+                        "intact",
+                        comparison.changed_field, group_version_, group_version_ + 1),
+            CS_ERR_NOT_SUPPORTED);
+    }
+}
+
+// ---- Values
+
+std::string Versions::explain_unsupported(std::string_view name, std::optional<size_t> method,
+                                          std::string_view arguments, bool is_suspect) const {
+    if (!group_schema_) return {};
+    const schema::Method* in_group =
+        method ? plans_[*method].in_group : group_schema_->find_method(name);
+    if (in_group && method && !is_suspect && !plans_[*method].has_other_parameters) return {};
+    std::string part = "that command";
+    if (in_group) {
+        part = try_conversion([&] {
+                   return schema::find_unknown_part(arguments, in_group->parameters);
+               }).value_or("");
+    }
+    if (part.empty()) return {};
+    const char* remedy = is_held_ ? "Permit the switch with 'assentctl machine upgrade'"
+                         : program_version_ > group_version_ || is_suspect
+                             ? "Start the new version on all voters"
+                             : "Raise the version of the application";
+    return fmt::format("the call of '{}' needs {}, which the group's version {} lacks. {}",
+                       make_printable(name), make_printable(part), group_version_, remedy);
+}
+
+std::optional<std::string> Versions::import_arguments(size_t method,
+                                                      std::string_view arguments) const {
+    if (!plans_[method].has_former_names) return std::nullopt;
+    return try_conversion([&] {
+        return schema::convert_to_newer(arguments, program_schema_->methods()[method].parameters);
+    });
+}
+
+std::optional<std::string> Versions::export_arguments(size_t method,
+                                                      std::string_view arguments) const {
+    const MethodPlan& plan = plans_[method];
+    if (!plan.has_other_parameters) return std::nullopt;
+    return try_conversion([&] {
+        return schema::convert_to_older(arguments, program_schema_->methods()[method].parameters,
+                                        plan.in_group->parameters);
+    });
+}
+
+std::optional<std::string> Versions::export_result(size_t method, std::string_view result) const {
+    const MethodPlan& plan = plans_[method];
+    if (!plan.has_other_result) return std::nullopt;
+    return try_conversion([&] {
+        return schema::convert_to_older(result, *program_schema_->methods()[method].result,
+                                        *plan.in_group->result);
+    });
+}
+
+uint32_t Versions::digest_domain() const {
+    const bool matches_group =
+        program_version_ == group_version_ || (group_schema_ && !state_comparison_.drops_fields);
+    return matches_group ? 0 : program_version_;
+}
+
+std::optional<std::string> Versions::import_state(std::string_view state) {
+    const schema::Type& type = program_schema_->state();
+    retained_fields_.clear();
+    if (!schema::has_former_names(type)) return std::nullopt;
+    detail::Reader reader(state);
+    for (size_t count = reader.read_size(detail::Item::kMap); count > 0; --count) {
+        const std::string name(reader.read_string());
+        const std::string_view value = reader.skip();
+        if (type.has_dropped(name) && group_schema_ && group_schema_->state().find_field(name))
+            retained_fields_[name] = value;
+    }
+    return schema::convert_to_newer(state, type);
+}
+
+std::string Versions::export_state(std::string_view state) const {
+    detail::Writer extended;
+    if (!retained_fields_.empty()) {
+        detail::Reader reader(state);
+        extended.begin_map(reader.read_size(detail::Item::kMap) + retained_fields_.size());
+        extended.buffer() += reader.rest();
+        for (const auto& [name, value] : retained_fields_) {
+            extended.write_string(name);
+            extended.buffer() += value;
+        }
+        state = extended.buffer();
+    }
+    return schema::convert_to_older(state, program_schema_->state(), group_schema_->state());
+}
+
+}  // namespace assent::machine

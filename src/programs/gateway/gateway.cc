@@ -1,0 +1,133 @@
+#include "programs/gateway/gateway.h"
+
+#include <fmt/format.h>
+#include <fmt/ranges.h>
+#include <gnutls/gnutls.h>
+#include <strings.h>
+
+#include <cerrno>
+#include <cstring>
+#include <fstream>
+
+#include "programs/gateway/responses.h"
+
+namespace assent::gateway {
+namespace {
+
+constexpr unsigned kMaxConnections = 2048;
+constexpr unsigned kMaxConnectionsPerAddress = 512;
+// Leaves room for the rest of a write, whose limit is 1 MiB.
+constexpr size_t kMaxBodyBytes = 1'000'000;
+
+std::string read_pem_file(const std::string& path) {
+    if (path.empty()) return {};
+    std::ifstream file(path);
+    if (!file)
+        throw Failure(fmt::format("cannot read {}: {}", path, std::strerror(errno)), kExitConfig);
+    std::string text;
+    if (!std::getline(file, text, '\0') || text.empty())
+        throw Failure(fmt::format("{} is empty or is not a file", path), kExitConfig);
+    return text;
+}
+
+}  // namespace
+
+Gateway::Gateway(const Settings& settings, lib::Reactor& reactor)
+    : timeout_(settings.timeout), keys_(settings.key_file), server_(make_server_options(settings)) {
+    for (const std::string& group : settings.groups)
+        groups_.try_emplace(group, reactor, settings.socket, group);
+    reactor.add_without_source(server_.fd());
+    keys_.refresh();
+}
+
+http::Server::Options Gateway::make_server_options(const Settings& settings) {
+    const bool is_loopback = http::Server::is_loopback(settings.listen);
+    if (!is_loopback && settings.certificate_file.empty()) {
+        throw Failure(
+            fmt::format(
+                "cannot listen on {} without TLS, because the keys would cross the network "
+                "in clear text. Add --certificate and --private-key, or listen on 127.0.0.1",
+                settings.listen),
+            kExitConfig);
+    }
+    if (const auto keys = net::read_keys(settings.key_file); !keys)
+        throw Failure(fmt::format("{}. See CREDENTIALS in assent-gateway(8)", keys.error()),
+                      kExitConfig);
+    return {.address = settings.listen,
+            .port = settings.port,
+            .certificate = read_pem_file(settings.certificate_file),
+            .private_key = read_pem_file(settings.private_key_file),
+            .max_connections = kMaxConnections,
+            .max_connections_per_address =
+                is_loopback ? kMaxConnections : kMaxConnectionsPerAddress,
+            .max_body_bytes = kMaxBodyBytes,
+            .timeout_s = 30,
+            .screen = [this](const http::Request& request) { return screen(request); },
+            .handle = [this](const auto& exchange) { handle(exchange); },
+            .describe_error = make_refusal};
+}
+
+lib::Time Gateway::run() {
+    const lib::Time now = lib::Clock::now();
+    lib::Time next = now + std::chrono::milliseconds(server_.run());
+    for (auto& [name, group] : groups_) next = std::min(next, group.tick(now));
+    // A request that has timed out has produced a response.
+    return server_.has_unsent_responses() ? now : next;
+}
+
+const std::string& Gateway::maintain() {
+    server_.close_expired_connections();
+    keys_.refresh();
+    return keys_.last_error();
+}
+
+bool Gateway::is_busy() const {
+    return std::ranges::any_of(groups_, [](const auto& group) { return group.second.is_busy(); });
+}
+
+std::optional<std::string> Gateway::authenticate(const http::Request& request) const {
+    constexpr std::string_view kScheme = "Bearer ";
+    const std::string header = request.find_header("authorization").value_or("");
+    const size_t colon = header.rfind(':');
+    if (::strncasecmp(header.c_str(), kScheme.data(), kScheme.size()) != 0 ||
+        colon == std::string::npos)
+        return std::nullopt;
+    const std::string user = header.substr(kScheme.size(), colon - kScheme.size());
+    const std::optional<std::string> offered = net::decode_hex(header.substr(colon + 1));
+    const std::string* secret = keys_.secret_of(user);
+    const bool is_valid = secret && offered && secret->size() == offered->size() &&
+                          gnutls_memcmp(secret->data(), offered->data(), secret->size()) == 0;
+    return is_valid ? std::optional(user) : std::nullopt;
+}
+
+std::optional<http::Response> Gateway::screen(const http::Request& request) const {
+    if (!authenticate(request))
+        return make_refusal(
+            401, "the request has no valid key. Add the header 'Authorization: Bearer NAME:KEY'");
+    if (request.method == "GET" || request.method == "POST") return std::nullopt;
+    http::Response response = make_refusal(405, "the method of the request must be GET or POST");
+    response.headers.emplace_back("Allow", "GET, POST");
+    return response;
+}
+
+void Gateway::handle(const std::shared_ptr<http::Exchange>& exchange) {
+    // The key may have been revoked while the body arrived.
+    if (auto refusal = screen(exchange->request())) return exchange->respond(std::move(*refusal));
+    if (is_stopping_) return exchange->respond(make_refusal(503, "the gateway is stopping. Retry"));
+    const std::string user = *authenticate(exchange->request());
+    const std::string& path = exchange->request().path;
+    std::vector<std::string> prefixes;
+    for (auto& [name, group] : groups_) {
+        const std::string& prefix = prefixes.emplace_back(fmt::format("/v1/{}/", name));
+        if (!path.starts_with(prefix)) continue;
+        const auto is_permitted = [this, user, generation = keys_.generation_of(user)] {
+            return keys_.generation_of(user) == generation;
+        };
+        return group.serve({exchange, path.substr(prefix.size()), user, is_permitted,
+                            lib::Clock::now() + timeout_});
+    }
+    exchange->respond(
+        make_refusal(404, fmt::format("the path must start with {}", fmt::join(prefixes, " or "))));
+}
+
+}  // namespace assent::gateway

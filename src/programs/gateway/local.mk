@@ -1,0 +1,28 @@
+# Everything except main(), for the program and its tests.
+noinst_LIBRARIES += src/programs/gateway/libassent_gateway.a
+src_programs_gateway_libassent_gateway_a_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS) \
+	$(GNUTLS_CFLAGS)
+gateway_sources = \
+	src/programs/gateway/gateway.cc src/programs/gateway/gateway.h \
+	src/programs/gateway/group_service.cc src/programs/gateway/group_service.h \
+	src/programs/gateway/openapi.cc src/programs/gateway/openapi.h \
+	src/programs/gateway/responses.cc src/programs/gateway/responses.h
+if SINGLE_FILES
+src_programs_gateway_libassent_gateway_a_SOURCES = $(gateway_sources)
+else
+nodist_src_programs_gateway_libassent_gateway_a_SOURCES = \
+	src/programs/gateway/libassent_gateway_a.parts.cc
+EXTRA_src_programs_gateway_libassent_gateway_a_SOURCES = $(gateway_sources)
+endif
+gateway_libs = src/programs/gateway/libassent_gateway.a $(calls_libs) src/http/libassent_http.a \
+	src/libassent/libassent_client.la src/net/libassent_channel.la src/base/libassent_base.a \
+	proto/libclient.la proto/libkv.la proto/libmachine.la $(PROTOBUF_LIBS) $(MICROHTTPD_LIBS) \
+	$(QB_LIBS) $(GNUTLS_LIBS)
+
+sbin_PROGRAMS += src/programs/gateway/assent-gateway
+src_programs_gateway_assent_gateway_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS) $(GNUTLS_CFLAGS)
+src_programs_gateway_assent_gateway_SOURCES = src/programs/gateway/main.cc
+src_programs_gateway_assent_gateway_LDADD = $(gateway_libs)
+
+# CLI11 takes long to optimize, and runs only once.
+src/programs/gateway/assent_gateway-main.$(OBJEXT): CXXFLAGS := $(CXXFLAGS:-O2=-O1)

@@ -1,0 +1,71 @@
+#include "programs/gateway/responses.h"
+
+#include <fmt/format.h>
+
+#include "calls/json.h"
+#include "machine/protocol.h"
+
+namespace assent::gateway {
+namespace {
+
+unsigned select_status_code(const calls::Outcome& outcome) {
+    switch (outcome.status) {
+        case ASSENT_CALL_OK: return 200;
+        case ASSENT_CALL_INVALID: return outcome.error_name == machine::kKeyReusedError ? 422 : 400;
+        case ASSENT_CALL_REFUSED:
+        case ASSENT_CALL_FENCED: return 409;
+        case ASSENT_CALL_REJECTED: return 422;
+        case ASSENT_CALL_UNSUPPORTED: return 501;
+        case ASSENT_CALL_NO_RESULT: return 502;
+        case ASSENT_CALL_NOT_DONE:
+            return outcome.code == pb::NOT_PERMITTED ? 403
+                   : outcome.code == pb::BAD_REQUEST ? 400
+                                                     : 503;
+        case ASSENT_CALL_UNKNOWN: return 504;
+        default: return 500;
+    }
+}
+
+std::string format_error(const calls::Outcome& outcome) {
+    return fmt::format(R"({{"status":"{}","error_name":{},"message":{}}})",
+                       calls::name_status(outcome.status),
+                       outcome.error_name.empty() ? "null" : calls::quote_text(outcome.error_name),
+                       calls::quote_text(outcome.message));
+}
+
+http::Response make_json_response(unsigned status, const calls::Outcome& outcome) {
+    http::Response response{status, kJsonType,
+                            (outcome.status == ASSENT_CALL_OK ? outcome.result
+                                                              : format_error(outcome)) +
+                                "\n"};
+    if (outcome.index) response.headers.emplace_back("Assent-Index", std::to_string(outcome.index));
+    if (status == 503) response.headers.emplace_back("Retry-After", "1");
+    if (status == 401) response.headers.emplace_back("WWW-Authenticate", "Bearer");
+    return response;
+}
+
+}  // namespace
+
+http::Response make_response(const calls::Outcome& outcome) {
+    return make_json_response(select_status_code(outcome), outcome);
+}
+
+// After an internal error, the gateway cannot know whether it has sent the command.
+http::Response make_refusal(unsigned status, const std::string& message) {
+    const assent_call_status_t kind = status == 500                    ? ASSENT_CALL_UNKNOWN
+                                      : status == 401 || status == 503 ? ASSENT_CALL_NOT_DONE
+                                                                       : ASSENT_CALL_INVALID;
+    return make_json_response(status, calls::make_failure(kind, message));
+}
+
+// A failure is not called "error", because EventSource uses that event for connection errors.
+std::string format_events(const calls::WatchCursor::Change& change) {
+    const calls::Outcome& outcome = change.outcome;
+    std::string text = change.is_restored ? "event: restored\ndata: null\n\n" : "";
+    if (outcome.index) text += fmt::format("id: {}\n", outcome.index);
+    return text + (outcome.status == ASSENT_CALL_OK
+                       ? fmt::format("data: {}\n\n", outcome.result)
+                       : fmt::format("event: failure\ndata: {}\n\n", format_error(outcome)));
+}
+
+}  // namespace assent::gateway

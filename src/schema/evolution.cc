@@ -1,0 +1,318 @@
+#include "schema/evolution.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <deque>
+#include <set>
+#include <tuple>
+
+namespace assent::schema {
+
+namespace {
+
+using detail::Item;
+using detail::Nesting;
+using detail::Reader;
+using detail::Writer;
+
+const Type& unwrap_optional(const Type& type) {
+    return type.kind == Kind::optional ? *type.items[0] : type;
+}
+
+// Returns the type of the element at `position` in a list or a tuple, or null.
+const Type* find_element_type(const Type& type, size_t position) {
+    if (type.kind == Kind::list) return type.items[0];
+    return type.kind == Kind::tuple && position < type.items.size() ? type.items[position]
+                                                                    : nullptr;
+}
+
+// ---- Comparing types
+
+// Returns whether a decoder for `newer` reads the values of `older`, or rejects them with an error.
+bool can_change_kind(Kind older, Kind newer) {
+    const auto is_pair = [=](Kind first, Kind second) {
+        return (older == first && newer == second) || (older == second && newer == first);
+    };
+    return (older == Kind::integer && newer == Kind::floating) ||
+           is_pair(Kind::string, Kind::bytes) || is_pair(Kind::enumeration, Kind::integer) ||
+           is_pair(Kind::enumeration, Kind::string);
+}
+
+// Visits each pair of corresponding types once, because types can be recursive.
+class Comparer {
+  public:
+    Comparison compare(const Type& older, const Type& newer, const std::string& path) {
+        add_pair(older, newer, path);
+        for (; !pending_.empty(); pending_.pop_front()) {
+            const auto& [pair_older, pair_newer, pair_path] = pending_.front();
+            compare_pair(*pair_older, *pair_newer, pair_path);
+        }
+        return result_;
+    }
+
+  private:
+    void add_pair(const Type& older, const Type& newer, const std::string& path) {
+        constexpr size_t kMaxPathBytes = 200;
+        if (visited_.emplace(&older, &newer).second)
+            pending_.emplace_back(&older, &newer, path.substr(0, kMaxPathBytes));
+    }
+    void record_conflict(const std::string& conflict) {
+        result_.is_identical = false;
+        if (result_.conflict.empty()) result_.conflict = conflict;
+    }
+    void record_changed_field(const std::string& path) {
+        result_.is_identical = false;
+        if (result_.changed_field.empty()) result_.changed_field = path;
+    }
+
+    void compare_pair(const Type& older, const Type& newer, const std::string& path) {
+        if (older.kind != newer.kind || older.min != newer.min || older.max != newer.max ||
+            older.items.size() != newer.items.size() || older.fields.size() != newer.fields.size())
+            result_.is_identical = false;
+        if (older.kind == Kind::optional || newer.kind == Kind::optional)
+            return add_pair(unwrap_optional(older), unwrap_optional(newer), path);
+        if (older.kind != newer.kind && !can_change_kind(older.kind, newer.kind)) {
+            return record_conflict(fmt::format("the type of {} has changed from {} to {}", path,
+                                               name_kind(older.kind), name_kind(newer.kind)));
+        }
+        if (!older.format.empty() && !newer.format.empty() && older.format != newer.format) {
+            return record_conflict(fmt::format("the meaning of {} has changed from {} to {}", path,
+                                               older.format, newer.format));
+        }
+        for (size_t i = 0; i < std::min(older.items.size(), newer.items.size()); ++i)
+            add_pair(*older.items[i], *newer.items[i], path + "[]");
+        if (older.kind == Kind::enumeration) compare_enumerators(older, newer, path);
+        if (older.kind == Kind::structure || older.kind == Kind::variant)
+            compare_fields(older, newer, path);
+    }
+
+    void compare_enumerators(const Type& older, const Type& newer, const std::string& path) {
+        if (older.enumerators.size() != newer.enumerators.size()) result_.is_identical = false;
+        for (const Enumerator& enumerator : older.enumerators) {
+            const auto found =
+                std::ranges::find(newer.enumerators, enumerator.name, &Enumerator::name);
+            if (found == newer.enumerators.end()) {
+                result_.is_identical = false;
+            } else if (found->value != enumerator.value) {
+                record_conflict(fmt::format("the enumerator '{}' of {} has another value",
+                                            enumerator.name, path));
+            }
+        }
+    }
+
+    void compare_fields(const Type& older, const Type& newer, const std::string& path) {
+        const bool is_structure = older.kind == Kind::structure;
+        for (size_t i = 0; i < older.fields.size(); ++i) {
+            const std::string& name = older.fields[i].name;
+            const std::string inner_path = path + "." + name;
+            const Field* field = newer.find_field(name);
+            if (!field || field != newer.fields.data() + std::min(i, newer.fields.size()))
+                result_.is_identical = false;
+            if (field) add_pair(*older.fields[i].type, *field->type, inner_path);
+            if (!is_structure || (field && field->name == name)) continue;
+            record_changed_field(inner_path);
+            if (field) continue;
+            result_.drops_fields = true;
+            if (!newer.has_dropped(name))
+                record_conflict(fmt::format("the program lacks the saved field {}", inner_path));
+        }
+        for (const Field& field : newer.fields) {
+            if (is_structure && !std::ranges::count(older.fields, field.name, &Field::name))
+                record_changed_field(path + "." + field.name);
+        }
+    }
+
+    std::deque<std::tuple<const Type*, const Type*, std::string>> pending_;
+    std::set<std::pair<const Type*, const Type*>> visited_;
+    Comparison result_;
+};
+
+// ---- Checking values
+
+bool is_in_range(const Item& item, const Type& type) {
+    if (item.type == Item::kUnsigned) return !type.max || item.number <= *type.max;
+    return item.type != Item::kNegative || !type.min || int64_t(item.number) >= *type.min;
+}
+
+bool is_enumerator(const Item& item, const Type& type) {
+    return std::ranges::any_of(type.enumerators, [&item](const Enumerator& enumerator) {
+        const Item known = Reader(enumerator.value).read();
+        return known.type == item.type && known.number == item.number && known.bytes == item.bytes;
+    });
+}
+
+// Reads one value, unless it returns a part.
+std::string find_unknown_part(Reader& reader, const Type& declared) {
+    const Type& type = unwrap_optional(declared);
+    const Reader start = reader;
+    const Item item = reader.read();
+    if (item.type == Item::kNil)
+        return declared.kind == Kind::optional || type.kind == Kind::nil ? "" : "a null value";
+    if (type.kind == Kind::integer && !is_in_range(item, type)) return "a wider integer";
+    if (type.kind == Kind::integer && item.type == Item::kFloat) return "a fraction";
+    if (type.kind == Kind::enumeration && !is_enumerator(item, type)) return "a new enumerator";
+    const bool has_names = type.kind == Kind::structure || type.kind == Kind::variant;
+    const bool is_sequence = type.kind == Kind::list || type.kind == Kind::tuple;
+    if (item.type == Item::kArray
+            ? !is_sequence
+            : item.type != Item::kMap || !(has_names || type.kind == Kind::map)) {
+        (reader = start).skip();
+        return {};
+    }
+    const Nesting nesting(reader.depth);
+    std::string part;
+    for (size_t i = 0; i < item.number && part.empty(); ++i) {
+        const Type* inner = find_element_type(type, i);
+        if (has_names) {
+            const std::string_view name = reader.read_string();
+            const Field* field = type.find_field(name);
+            if (!field && !type.has_dropped(name)) return fmt::format("the field '{:.64}'", name);
+            inner = field ? field->type : nullptr;
+        } else if (type.kind == Kind::map) {
+            if (part = find_unknown_part(reader, *type.items[0]); !part.empty()) return part;
+            inner = type.items[1];
+        } else if (!inner) {
+            return fmt::format("more than {} elements", i);
+        }
+        inner ? void(part = find_unknown_part(reader, *inner)) : void(reader.skip());
+    }
+    return part;
+}
+
+// ---- Converting values
+
+// Converts to the names of `newer` if `older` is null, and otherwise to those of `older`.
+class Converter {
+  public:
+    std::string convert(std::string_view value, const Type& newer, const Type* older) {
+        Reader reader(value);
+        convert_value(reader, newer, older);
+        reader.require_end();
+        return std::move(writer_.buffer());
+    }
+
+  private:
+    void copy_value(Reader& reader) {
+        const std::string_view value = reader.skip();
+        writer_.write(value.data(), value.size());
+    }
+
+    void convert_value(Reader& reader, const Type& declared, const Type* older) {
+        const Type& newer = unwrap_optional(declared);
+        if (older) older = &unwrap_optional(*older);
+        const Item::Type item_type = reader.peek_type();
+        if ((item_type != Item::kArray && item_type != Item::kMap) ||
+            (older && older->kind != newer.kind))
+            return copy_value(reader);
+        const Nesting nesting(depth_);
+        if (item_type == Item::kArray) return convert_array(reader, newer, older);
+        if (newer.kind == Kind::structure || newer.kind == Kind::variant)
+            return older ? restore_fields(reader, newer, *older) : rename_fields(reader, newer);
+        if (newer.kind != Kind::map && newer.kind != Kind::list) return copy_value(reader);
+        // A list in the state can be wrapped in a map, whose key is the list's maximum length.
+        const bool is_map = newer.kind == Kind::map;
+        const size_t count = reader.read_size(Item::kMap);
+        writer_.begin_map(count);
+        for (size_t i = 0; i < 2 * count; ++i) {
+            convert_value(reader, is_map ? *newer.items[i % 2] : newer,
+                          is_map && older ? older->items[i % 2] : older);
+        }
+    }
+
+    void convert_array(Reader& reader, const Type& newer, const Type* older) {
+        const size_t count = reader.read_size(Item::kArray);
+        writer_.begin_array(count);
+        for (size_t i = 0; i < count; ++i) {
+            const Type* inner = find_element_type(newer, i);
+            const Type* older_inner = older ? find_element_type(*older, i) : nullptr;
+            inner && (!older || older_inner) ? convert_value(reader, *inner, older_inner)
+                                             : copy_value(reader);
+        }
+    }
+
+    using EncodedFields = std::vector<std::pair<std::string_view, std::string_view>>;
+
+    static EncodedFields split_fields(Reader& reader) {
+        EncodedFields fields;
+        for (size_t count = reader.read_size(Item::kMap); count > 0; --count) {
+            const std::string_view name = reader.read_string();
+            fields.emplace_back(name, reader.skip());
+        }
+        return fields;
+    }
+
+    void rename_fields(Reader& reader, const Type& newer) {
+        EncodedFields fields = split_fields(reader);
+        std::erase_if(fields,
+                      [&newer](const auto& field) { return newer.has_dropped(field.first); });
+        writer_.begin_map(fields.size());
+        for (const auto& [name, value] : fields) {
+            const Field* field = newer.find_field(name);
+            Reader inner(value);
+            writer_.write_string(field ? field->name : name);
+            field ? convert_value(inner, *field->type, nullptr) : copy_value(inner);
+        }
+    }
+
+    // A field that `newer` has dropped is kept if the value has it, and so is a new alternative.
+    void restore_fields(Reader& reader, const Type& newer, const Type& older) {
+        const Reader start = reader;
+        const EncodedFields fields = split_fields(reader);
+        std::vector<std::tuple<const Field*, const Field*, std::string_view>> kept;
+        for (const Field& older_field : older.fields) {
+            const Field* field = newer.find_field(older_field.name);
+            const auto found = std::ranges::find(fields, field ? field->name : older_field.name,
+                                                 &EncodedFields::value_type::first);
+            if (found != fields.end()) kept.emplace_back(&older_field, field, found->second);
+        }
+        if (kept.empty() && newer.kind == Kind::variant) return copy_value(reader = start);
+        writer_.begin_map(kept.size());
+        for (const auto& [older_field, field, value] : kept) {
+            Reader inner(value);
+            writer_.write_string(older_field->name);
+            field ? convert_value(inner, *field->type, older_field->type) : copy_value(inner);
+        }
+    }
+
+    Writer writer_;
+    int depth_ = 0;
+};
+
+}  // namespace
+
+Comparison compare_types(const Type& older, const Type& newer, const std::string& path) {
+    return Comparer().compare(older, newer, path);
+}
+
+bool has_former_names(const Type& type) {
+    std::set<const Type*> visited{&type};
+    for (std::vector<const Type*> pending{&type}; !pending.empty();) {
+        const Type& current = *pending.back();
+        pending.pop_back();
+        if (!current.dropped_names.empty()) return true;
+        std::vector<const Type*> parts = current.items;
+        for (const Field& field : current.fields) {
+            if (!field.former_names.empty()) return true;
+            parts.push_back(field.type);
+        }
+        for (const Type* part : parts)
+            if (visited.insert(part).second) pending.push_back(part);
+    }
+    return false;
+}
+
+std::string find_unknown_part(std::string_view value, const Type& older) {
+    Reader reader(value);
+    return find_unknown_part(reader, older);
+}
+
+std::string convert_to_newer(std::string_view value, const Type& newer) {
+    return Converter().convert(value, newer, nullptr);
+}
+
+std::string convert_to_older(std::string_view value, const Type& newer, const Type& older) {
+    return Converter().convert(value, newer, &older);
+}
+
+}  // namespace assent::schema

@@ -1,0 +1,111 @@
+// The types of a state machine's state, arguments and results, in a form that is independent of its
+// programming language. See "Schemas" in doc/reference/machine-format.md.
+#pragma once
+
+#include <assent/detail/wire.hpp>
+
+#include <optional>
+#include <string>
+#include <string_view>
+#include <vector>
+
+namespace assent::schema {
+
+using detail::EncodingError;
+
+enum class Kind {
+    nil,
+    boolean,
+    integer,
+    floating,
+    string,
+    bytes,
+    enumeration,
+    optional,
+    list,
+    tuple,
+    map,
+    structure,
+    variant
+};
+
+struct Type;
+
+// A field of a structure, an alternative of a variant, or a parameter of a method.
+struct Field {
+    std::string name;
+    const Type* type = nullptr;
+    // The earlier names of a field.
+    std::vector<std::string> former_names{};
+    // The input may omit the field or the parameter, because it has a default value.
+    bool has_default = false;
+    // The encoded default value of a parameter, or empty.
+    std::string default_value{};
+};
+
+struct Enumerator {
+    std::string name;
+    // The encoded integer or string.
+    std::string value;
+};
+
+struct Type {
+    Kind kind = Kind::nil;
+    // The author's name for a structure or an enumeration, or empty.
+    std::string name;
+    // The meaning of a number or a string, such as "uuid" or "seconds", or empty.
+    std::string format;
+    // The range of an integer, if the language limits it.
+    std::optional<int64_t> min;
+    std::optional<uint64_t> max;
+    // The inner type of an optional or a list, the parts of a tuple, or the key and value of a map.
+    std::vector<const Type*> items;
+    // The fields of a structure, or the alternatives of a variant.
+    std::vector<Field> fields;
+    // The fields of earlier versions whose data the author has given up.
+    std::vector<std::string> dropped_names;
+    std::vector<Enumerator> enumerators;
+
+    // Returns the field that has or once had `field_name`, or null.
+    const Field* find_field(std::string_view field_name) const;
+    bool has_dropped(std::string_view field_name) const;
+};
+
+struct Method {
+    std::string name;
+    // A tuple of the parameters' types, whose `fields` describe the same parameters.
+    Type parameters;
+    const Type* result = nullptr;
+};
+
+// An immutable schema. The pointers in it are valid for its lifetime.
+class Schema {
+  public:
+    // Parses untrusted input. Throws EncodingError.
+    explicit Schema(std::string_view bytes);
+    Schema(const Schema&) = delete;
+
+    // Returns the input of the constructor.
+    const std::string& bytes() const { return bytes_; }
+    const Type& state() const { return *state_; }
+    const std::vector<Type>& types() const { return types_; }
+    const std::vector<Method>& methods() const { return methods_; }
+    // Returns null if there is no such method.
+    const Method* find_method(std::string_view name) const;
+
+  private:
+    const Type* read_reference(detail::Reader& reader) const;
+    Field read_field(detail::Reader& reader) const;
+    void read_type(detail::Reader& reader, Type& type) const;
+    Method read_method(detail::Reader& reader) const;
+
+    const std::string bytes_;
+    std::vector<Type> types_;
+    const Type* state_ = nullptr;
+    std::vector<Method> methods_;
+};
+
+// Returns the name of `kind` in an encoded schema.
+std::string_view name_kind(Kind kind);
+
+}  // namespace assent::schema

@@ -1,0 +1,178 @@
+"""Several releases of a state machine, for the tests of upgrades, watches and the gateway.
+
+Usage: tenant_service.py DIRECTORY CLASS
+"""
+
+import enum
+import logging
+import os
+import sys
+from dataclasses import dataclass, field
+from datetime import datetime
+from decimal import Decimal
+from ipaddress import IPv4Address
+from uuid import UUID
+
+from assent_machine import Context, Error, Refused, Replica, command, on_upgrade, query, was
+
+
+class QuotaExceeded(Refused):
+    pass
+
+
+class Phase(enum.Enum):
+    PENDING, RUNNING = range(2)
+
+
+@dataclass
+class Disk:
+    gib: int
+
+
+@dataclass
+class Order:
+    id: UUID
+    created: datetime
+    price: Decimal
+    address: IPv4Address
+    phase: Phase
+    source: Disk | str | None
+    disks: dict[int, Disk]
+    key: bytes = b""
+
+
+@dataclass
+class Common:
+    counts: dict[str, int] = field(default_factory=dict)
+
+    @command(validate=lambda name, step: step > 0)
+    def add(self, context: Context, name: str, step: int = 1) -> int:
+        context.notify(name)
+        self.counts[name] = self.counts.get(name, 0) + step
+        return self.counts[name]
+
+    @command
+    def echo(self, order: Order) -> Order:
+        return order
+
+    @command
+    def fail(self) -> None:
+        raise KeyError
+
+    @command
+    def identify(self, context: Context) -> str:
+        return context.principal
+
+    @query
+    def get(self, context: Context, name: str) -> int:
+        context.depends_on(name)
+        return self.counts.get(name, 0)
+
+    @query
+    def total(self) -> int:
+        return sum(self.counts.values())
+
+    @query
+    def pad(self, prefix: str = "", size: int = 0) -> str:
+        return f"{prefix}{self.total()}".ljust(size)
+
+    @query
+    def exit_above(self, limit: int) -> int:
+        if self.total() > limit:
+            os._exit(3)
+        return os.getpid()
+
+
+@dataclass
+class Vm1:
+    name: str
+
+
+@dataclass
+class Release1(Common):
+    quota: int = 4
+    vms: list[Vm1] = field(default_factory=list)
+    notes: str = ""
+
+    @command
+    def create(self, vm: Vm1) -> int:
+        if len(self.vms) >= self.quota:
+            raise QuotaExceeded("the quota is used up")
+        self.vms.append(vm)
+        self.notes = "changed"
+        return len(self.vms)
+
+    @query
+    def list_names(self) -> list[str]:
+        return [vm.name for vm in self.vms]
+
+
+@dataclass
+class LowerDefault(Release1):
+    VERSION = 2
+    quota: int = 2
+
+
+@dataclass
+class OtherBehaviour(Release1):
+    """The author has forgotten to raise the version, and the results are the same."""
+
+    @command
+    def create(self, vm: Vm1) -> int:
+        return super().create(Vm1(vm.name.upper()))
+
+
+@dataclass
+class OtherResult(Release1):
+    @command
+    def create(self, vm: Vm1) -> int:
+        return super().create(vm) - 1
+
+
+@dataclass
+class Vm2:
+    name: str
+    gpus: int = 0
+
+
+@dataclass
+class Undeclared(Common):
+    VERSION = 2
+    quota: int = 4
+    machines: list[Vm2] = field(default_factory=list, metadata=was("vms"))
+
+    @command
+    def create(self, vm: Vm2) -> int:
+        if len(self.machines) >= self.quota:
+            raise QuotaExceeded("the quota is used up")
+        self.machines.append(vm)
+        return len(self.machines)
+
+    @query
+    def list_names(self) -> list[str]:
+        return [vm.name for vm in self.machines]
+
+
+@dataclass
+class Release2(Undeclared):
+    DROPPED = ("notes",)
+
+    @on_upgrade(2)
+    def migrate(self) -> None:
+        self.quota *= 2
+
+
+if __name__ == "__main__":
+    logging.basicConfig(level=logging.INFO, format="%(levelname)s %(message)s")
+    try:
+        Replica(
+            globals()[sys.argv[2]],
+            "kv",
+            sys.argv[1],
+            on_ready=lambda state: logging.info("ready with %d", state.total()),
+            on_change=lambda state: logging.info("changed to %d", state.total()),
+            checkpoint_bytes=int(os.environ.get("CHECKPOINT_BYTES", 64 << 20)),
+        ).run()
+    except Error as error:
+        logging.error("%s", error)
+        sys.exit(error.exit_code)

@@ -1,0 +1,185 @@
+// Tests the conversions between JSON and MessagePack, and the inspection of checkpoints and writes.
+#include <gtest/gtest.h>
+
+#include <cmath>
+
+#include "calls/json.h"
+#include "machine/framing.h"
+#include "machine/hash.h"
+#include "programs/assentctl/machine/commands.h"
+#include "programs/assentctl/machine/document.h"
+#include "support/sample_machine.h"
+
+namespace assent::json_test {
+
+using namespace std::string_literals;
+using calls::format_value;
+using detail::to_bytes;
+
+std::string get_text(const Result<std::string>& result) {
+    return result ? *result : "error: " + result.error();
+}
+
+struct CallsJson : ::testing::Test {
+    const schema::Schema types{sample::encode_schema()};
+
+    // Returns the encoded arguments as JSON.
+    template <typename Input = std::string_view>
+    std::string convert(const char* method, const Input& input) {
+        const Result<std::string> bytes =
+            calls::encode_arguments(input, *types.find_method(method));
+        return get_text(bytes ? format_value(*bytes) : bytes);
+    }
+};
+
+TEST_F(CallsJson, AcceptsItsOwnOutput) {
+    const sample::Disk disk{"\xff", {std::byte{0}, std::byte{200}}};
+    const sample::Spec spec{UINT64_MAX,
+                            -HUGE_VAL,
+                            sample::Phase::kRunning,
+                            {{-1, disk}, {10, {}}},
+                            {{{1, true}, "up"}},
+                            {"7"},
+                            disk,
+                            {{}}};
+    const Result<std::string> printed = format_value(to_bytes(spec), &types.state());
+    ASSERT_TRUE(printed);
+    EXPECT_NE(printed->find(R"("disks":{},"links":[])"), std::string::npos) << *printed;
+    for (const std::string& text :
+         {*printed, "[" + *printed + "]", "{\"spec\":" + *printed + "}"}) {
+        const Result<std::string> arguments =
+            calls::encode_arguments(text, *types.find_method("create"));
+        ASSERT_TRUE(arguments) << arguments.error();
+        std::tuple<sample::Spec> decoded;
+        detail::from_bytes(*arguments, decoded);
+        EXPECT_EQ(to_bytes(decoded), to_bytes(std::tuple(spec)));
+    }
+}
+
+TEST_F(CallsJson, TakesArgumentsByPositionOrByName) {
+    EXPECT_EQ(convert("find", R"(["7", "8", "kRunning"])"), R"(["7",8,1])");
+    EXPECT_EQ(convert("find", R"({"limit": 2, "name": "a"})"), R"(["a",2,null])");
+    EXPECT_EQ(convert("find", R"("a")"), R"(["a"])");
+    EXPECT_EQ(convert("count", "{}"), "[]");
+    EXPECT_EQ(convert("create", "{}"), "[{}]");
+    EXPECT_EQ(convert("find", R"({"name": "a"})"),
+              R"(error: find(name, limit, phase) needs the parameter "limit")");
+    EXPECT_EQ(convert("count", R"({"x": 1})"), R"(error: count() has no parameter "x")");
+}
+
+TEST_F(CallsJson, TakesArgumentsFromAUrl) {
+    using Text = calls::TextArguments;
+    EXPECT_EQ(convert("find", Text{{"name", "null"}, {"limit", "-3"}, {"phase", "1"}}),
+              R"(["null",-3,1])");
+    EXPECT_EQ(convert("create", Text{{"spec", R"({"id":1})"}}), R"([{"id":1}])");
+    EXPECT_TRUE(convert("find", Text{{"name", "a"}, {"name", "b"}}).ends_with("twice"));
+}
+
+TEST_F(CallsJson, LeavesWrongTypesToTheReplicas) {
+    EXPECT_EQ(convert("find", R"([1, "x", [2], true])"), R"([1,"x",[2],true])");
+    EXPECT_EQ(convert("create", R"({"disks": {"1": {"key": {"bytes_b64": "?"}}}})"),
+              "error: the value of bytes_b64 is not base64");
+}
+
+TEST_F(CallsJson, PrintsValuesThatJsonLacks) {
+    const std::pair<std::string, std::string> cases[] = {
+        {"\x82\xa1\x62\x92\xc2\xff\xa1\x61\x80", R"({"b":[false,-1],"a":{}})"},
+        {"\x82\x01\xc0\xff\xa1\x1b", R"({"1":null,"-1":"\u001b"})"},
+        {"\x82\x01\x02\xa1\x31\x03", R"([[1,2],["1",3]])"},
+        {"\x81\x92\x01\x02\x03", "[[[1,2],3]]"},
+        {"\x81\xa1\xff\x01", R"([[{"bytes_b64":"/w=="},1]])"},
+        {"\xc4\x02hi", R"({"bytes_b64":"aGk="})"},
+        {"\xd4\x05\x61", R"({"extension":5,"bytes_b64":"YQ=="})"},
+        {"\xcf" + std::string(8, '\xff'), "18446744073709551615"},
+        {"\xca\x3f\xc0\0\0"s, "1.5"},
+        {"\xca\xff\x80\0\0"s, R"("-Infinity")"}};
+    for (const auto& [bytes, text] : cases) EXPECT_EQ(get_text(format_value(bytes)), text);
+}
+
+TEST_F(CallsJson, RejectsMalformedResults) {
+    for (const char* bytes : {"", "\x92\x01", "\x01\x01", "\xc1", "\xdc\x01\x01"})
+        EXPECT_FALSE(format_value(bytes));
+}
+
+TEST_F(CallsJson, LimitsDepthInBothDirections) {
+    const auto nest = [](size_t depth) {
+        return std::string(depth, '[') + "1" + std::string(depth, ']');
+    };
+    EXPECT_EQ(convert("count", nest(64)), nest(64));
+    EXPECT_EQ(convert("count", nest(65)), "error: more than 64 levels of nesting");
+    EXPECT_EQ(get_text(format_value(std::string(200, '\x91') + "\x01")), nest(200));
+    EXPECT_FALSE(format_value(std::string(201, '\x91') + "\x01"));
+}
+
+// ---- assentctl machine
+
+template <typename State> std::string make_checkpoint(const State& object) {
+    pb::CheckpointHeader header;
+    header.set_index(9);
+    pb::MachineState state;
+    state.set_format(2);
+    pb::MachineState::Timer& timer = *state.add_timers();
+    timer.set_name("t");
+    timer.set_due_us(5);
+    timer.mutable_call()->set_method("expire");
+    timer.mutable_call()->set_arguments("\x91\x01");
+    const std::string bytes = std::string(machine::kCheckpointMagic) +
+                              machine::frame_message(header) + machine::frame_message(state) +
+                              to_bytes(object);
+    return bytes + machine::encode_u64(machine::hash_bytes(bytes));
+}
+
+template <typename State> std::string list_differences(const State& first, const State& second) {
+    using namespace ctl::inspection;
+    const auto differences = compare_documents(*make_document(make_checkpoint(first)),
+                                               *make_document(make_checkpoint(second)), 3);
+    std::string text;
+    for (const Difference& each : *differences)
+        text += each.path + ' ' + each.first + '|' + each.second + '\n';
+    return text;
+}
+
+TEST(CtlMachine, DecodesOnlyAnIntactCheckpoint) {
+    std::string checkpoint = make_checkpoint(sample::Disk{"ssd", {}});
+    const std::string text = *format_value(*ctl::inspection::make_document(checkpoint));
+    EXPECT_TRUE(text.ends_with(R"("timers":{"t":{"delay_us":5,"method":"expire","arguments":[1]}},)"
+                               R"("state":{"pool":"ssd","key":{"bytes_b64":""}}})"))
+        << text;
+    for (size_t size = 0; size < checkpoint.size(); ++size)
+        EXPECT_FALSE(ctl::inspection::make_document(checkpoint.substr(0, size)));
+    checkpoint[checkpoint.find("ssd")] = 'h';
+    EXPECT_EQ(get_text(ctl::inspection::make_document(checkpoint)), "error: its checksum is wrong");
+}
+
+TEST(CtlMachine, NamesEachDifference) {
+    sample::Spec first, second;
+    first.disks = {{1, {"ssd", {}}}};
+    second.disks = {{1, {"hdd", {}}}};
+    second.tags = {"a", "b", "c"};
+    EXPECT_EQ(list_differences(first, first), "");
+    EXPECT_EQ(list_differences(first, second),
+              ".state.tags[0] |\"a\"\n.state.tags[1] |\"b\"\n.state.tags[2] |\"c\"\n");
+    second.tags.clear();
+    EXPECT_EQ(list_differences(first, second), ".state.disks[1].pool \"ssd\"|\"hdd\"\n");
+}
+
+TEST(CtlMachine, PrintsEachCommandOfAWrite) {
+    pb::MachineWrite write;
+    write.set_format(2);
+    const auto print = [&write] {
+        return ctl::inspection::format_machine_write(7, write.SerializeAsString(), {});
+    };
+    EXPECT_EQ(print(), "");
+    for (const char* arguments : {"\x91\x01", "\x90"}) {
+        pb::MachineCall& call = *write.add_calls();
+        call.set_method("a\n");
+        call.set_arguments(arguments);
+    }
+    EXPECT_EQ(print(), "7\ta\\n\t[1]\n7\ta\\n\t[]\n");
+    write.clear_calls();
+    write.mutable_join()->set_replica(true);
+    write.mutable_program()->set_version(3);
+    EXPECT_EQ(print(), "7\t(replica joined with version 3)\n");
+}
+
+}  // namespace assent::json_test
