@@ -118,11 +118,21 @@ void ProgressTracker::advance_confirm_index(Index accepted) {
     const Index epoch_entry = mastership_.epoch_entry_index();
     if (old_confirm < epoch_entry && new_confirm >= epoch_entry)
         update_.log(LogEvent::epoch_confirmed, {.index = new_confirm});
+    const int64_t delay_us = choose_announcement_delay_us(old_confirm);
     outcomes_.advance({new_confirm, stored});
     // Announce a cancellation without delay, because the followers that rejected the write cannot
     // accept later ones until they learn its outcome.
-    const bool is_urgent = includes_cancelled_write || peers_.has_waiting_readers();
-    heartbeats_.schedule_confirm_announcement(is_urgent ? 0 : options_.confirm_delay_us);
+    heartbeats_.schedule_confirm_announcement(includes_cancelled_write ? 0 : delay_us);
+}
+
+// The next proposal usually carries the confirm index. Readers that wait on a follower should not
+// wait for that, unless the writes are so large that they have taken about as long themselves.
+int64_t ProgressTracker::choose_announcement_delay_us(Index old_confirm) const {
+    constexpr uint64_t kSmallBytes = 4096, kBytesPerUs = 16;
+    if (!peers_.has_waiting_readers()) return options_.confirm_delay_us;
+    const uint64_t bytes = log_.bytes_after(old_confirm);
+    return bytes < kSmallBytes ? 0
+                               : std::min(options_.confirm_delay_us, int64_t(bytes / kBytesPerUs));
 }
 
 const FollowerProgress* ProgressTracker::find_node(NodeId node) const {
