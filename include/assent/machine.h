@@ -465,10 +465,11 @@ typedef struct {
     /**
      * NULL, or 1 to 255 bytes that identify this command among those of the same principal. If the
      * group has run a command with this key, the call returns that command's result instead of
-     * running. The group keeps a key for 24 hours, or for at least 10 minutes if it needs the space.
+     * running. The group keeps a key for 24 hours, or for at least 10 minutes if it needs the
+     * space.
      */
     const char* idempotency_key;
-    /** NULL, or the name of the user for whom the caller acts: 1 to 64 printable ASCII characters. */
+    /** NULL, or the user for whom the caller acts: 1 to 64 printable ASCII characters. */
     const char* on_behalf_of;
 } assent_call_t;
 

@@ -41,10 +41,10 @@
 #include <string>
 #include <vector>
 
-// ASSENT_FIELDS(...) lists the data members that make up the value of a class: the state of a state machine, or a
-// struct that is used in a field, an argument or a result. Write it inside the class. The names are
-// stored in checkpoints, so a later version must declare the fields that it renames or drops;
-// see Methods::field().
+// ASSENT_FIELDS(...) lists the data members that make up the value of a class: the state of a state
+// machine, or a struct that is used in a field, an argument or a result. Write it inside the class.
+// The names are stored in checkpoints, so a later version must declare the fields that it renames
+// or drops; see Methods::field().
 
 namespace assent {
 

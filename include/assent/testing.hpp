@@ -98,8 +98,9 @@ template <typename T> class TestClient {
     detail::TestCaller caller_;
 };
 
-// Replicas of the state machine T in this process, with one client on node 1 whose principal is "user:test". The time starts on 1
-// January 2020 and changes only in advance(). The context's seeds are the same in every run.
+// Replicas of the state machine T in this process, with one client on node 1 whose principal is
+// "user:test". The time starts on 1 January 2020 and changes only in advance(). The context's seeds
+// are the same in every run.
 //
 // If Old is given, the cluster is in a rolling upgrade: one replica runs the earlier version Old
 // until finish_upgrade(), and each version must load the other's checkpoints. The constructor

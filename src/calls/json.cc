@@ -83,7 +83,8 @@ class JsonEncoder {
     }
 
   private:
-    // A number can be a string, because JSON has no other keys and JavaScript has no 64-bit integers.
+    // A number can be a string, because JSON has no other keys and JavaScript has no 64-bit
+    // integers.
     void write_text(const std::string& text, const Type* type) {
         if (has_kind(type, Kind::bytes)) return writer_.write_bytes(text);
         if (has_kind(type, Kind::enumeration) && try_enumerator(text, *type)) return;

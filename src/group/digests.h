@@ -6,9 +6,9 @@
 //
 // An upgrade can change the digest function. Digests of different application versions are
 // therefore compared only if both applications declare a common function. Even then, newer versions
-// cannot outvote an older one, because the upgrade is the likely fault. An idle group is compared at the same index repeatedly, and only digests
-// from the same comparison prove a divergence, because the programs may have been replaced in
-// between.
+// cannot outvote an older one, because the upgrade is the likely fault. An idle group is compared
+// at the same index repeatedly, and only digests from the same comparison prove a divergence,
+// because the programs may have been replaced in between.
 #pragma once
 
 #include <map>

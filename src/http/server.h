@@ -51,8 +51,8 @@ class Exchange {
     bool is_open() const { return connection_; }
 
     void respond(Response response);
-    // Like respond(), but the body continues. `on_sent` is called whenever everything has been sent,
-    // and must lead to a call of append() or finish(). It is released when the exchange ends.
+    // Like respond(), but the body continues. `on_sent` is called whenever everything has been
+    // sent, and must lead to a call of append() or finish(). It is released when the exchange ends.
     void start_stream(Response response, std::function<void()> on_sent);
     void append(std::string_view bytes);
     void finish(std::string_view bytes);

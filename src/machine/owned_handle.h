@@ -51,7 +51,8 @@ inline uint64_t generate_client_id() {
 
 class OwnedHandle {
   public:
-    // Opens a handle whose requests are stamped and name their caller. Throws FatalError if an option is invalid.
+    // Opens a handle whose requests are stamped and name their caller. Throws FatalError if an
+    // option is invalid.
     OwnedHandle(assent_model_v1_data_t model, void* context) {
         model.model = ASSENT_MODEL_V1;
         model.size = sizeof model;

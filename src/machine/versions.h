@@ -59,8 +59,8 @@ class Versions {
 
     // Returns whether the program's encoding of the state differs from the group's.
     bool converts_state() const { return !state_comparison_.is_identical; }
-    // Returns 0 if export_state() produces the same bytes as the group's version does, and otherwise
-    // the program's version. Digests are comparable only if this number is equal.
+    // Returns 0 if export_state() produces the same bytes as the group's version does, and
+    // otherwise the program's version. Digests are comparable only if this number is equal.
     uint32_t digest_domain() const;
     // These two functions throw EncodingError. Until the switch, the data of a dropped field of the
     // top level passes from import_state() to export_state(), so that a rollback still finds it.

@@ -13,8 +13,8 @@
 //   assent-test-machine threads GROUP THREADS COMMANDS
 //       Appends "THREAD NUMBER" from several threads that share one client.
 //   assent-test-machine watch GROUP LINE
-//       Reports each last line of the journal until that is LINE, and then appends "seen" twice with
-//       one idempotency key.
+//       Reports each last line of the journal until that is LINE, and then appends "seen" twice
+//       with one idempotency key.
 //
 // The program reports events as lines on the standard output.
 #include <assent/machine.hpp>

@@ -38,7 +38,9 @@ class Gateway:
         self.key_file = os.path.join(self.host.directory, "gateway.keys")
         write_keys(self.key_file, KEYS)
         program = self.host.build.program("assent-gateway")
-        self.process = tenants.start_process(node, "gateway", program, "--keys", self.key_file, *options, "kv")
+        self.process = tenants.start_process(
+            node, "gateway", program, "--keys", self.key_file, *options, "kv"
+        )
         wait_for(lambda: "listening" in "".join(self.process.log_tail()), DEADLINE_S, "the gateway")
 
     @staticmethod
@@ -125,10 +127,14 @@ def test_calls_errors_watches_and_credentials():
         for count in range(20):
             wait_event(watches[0], f"data: {count}\n\n")
             gateway.post("add", ["w"])
-        expect_error(gateway.request("get?name=1&x=2", "-H", "Accept: text/event-stream"), 400, "invalid")
+        expect_error(
+            gateway.request("get?name=1&x=2", "-H", "Accept: text/event-stream"), 400, "invalid"
+        )
 
         write_keys(gateway.key_file, {"alice": KEYS["alice"]})
-        wait_for(lambda: gateway.request("total", user="bob")[0] == 401, DEADLINE_S, "the revocation")
+        wait_for(
+            lambda: gateway.request("total", user="bob")[0] == 401, DEADLINE_S, "the revocation"
+        )
         gateway.post("add", ["w"])
         assert watches[1].wait_exit(DEADLINE_S) == 0
         wait_event(watches[1], "the key has been revoked")
@@ -156,7 +162,11 @@ def test_tls_and_slow_clients():
         silent = gateway.connect()
         url = f"https://{host.address}:5411/v1/kv/"
         watch = tenants.start_process(
-            2, "watch", *gateway.make_curl("total", "-N", "-H", "Accept: text/event-stream", "--cacert", certificate, url=url)
+            2,
+            "watch",
+            *gateway.make_curl(
+                "total", "-N", "-H", "Accept: text/event-stream", "--cacert", certificate, url=url
+            ),
         )
         wait_event(watch, "data: 0\n")
         assert host.run(*gateway.make_curl("total"), check=False).returncode != 0

@@ -502,12 +502,16 @@ def check_rolling_upgrade(service):
 def check_requested_checkpoints(service):
     """The replicas would take no checkpoint of their own before 64 MiB."""
     master = service.wait_settled()
-    earlier = {node: count_logged(r, "starting a checkpoint") for node, r in service.replicas.items()}
+    earlier = {
+        node: count_logged(r, "starting a checkpoint") for node, r in service.replicas.items()
+    }
     results = service.call_batch(master, [("ignore", "x" * 50_000)] * 80)
     assert results == [None] * 80
     for host in service.cluster:
         wait_for(lambda host=host: host.indexes()["first"] > 1, DEADLINE_S, "a compaction")
-        assert count_logged(service.replicas[host.node], "starting a checkpoint") > earlier[host.node]
+        assert (
+            count_logged(service.replicas[host.node], "starting a checkpoint") > earlier[host.node]
+        )
 
 
 def check_damaged_checkpoint_is_replaced(service):

@@ -135,6 +135,8 @@ def test_replay_that_changes_only_the_state_is_detected():
         wait_names(tenants, "ab")
         for node in (2, 3):
             wait_digest(tenants, node)
-            tenants.expect_refusal(node, "OtherBehaviour", "has produced another state", crashes=True)
+            tenants.expect_refusal(
+                node, "OtherBehaviour", "has produced another state", crashes=True
+            )
             tenants.deploy(node, "Release1")
         wait_names(tenants, "ab")

@@ -17,7 +17,9 @@ def follow(watch, last):
     changes = []
     while not changes or changes[-1].value != last:
         changes.append(watch.get(DEADLINE_S))
-        assert changes[-1], f"the watch did not reach {last} after {[c.value for c in changes[:-1]]}"
+        assert changes[
+            -1
+        ], f"the watch did not reach {last} after {[c.value for c in changes[:-1]]}"
     return changes
 
 
@@ -28,11 +30,24 @@ def test_watch_survives_failures_and_reports_a_restore():
         cluster, api = tenants.cluster, tenants.api
         master, follower = cluster.wait_master(), tenants.find_follower()
         client = tenants.open_client(follower.node)
-        watch, slow, other = client.watch("get", "a"), client.watch("total"), client.watch("get", "b")
+        watch, slow, other = (
+            client.watch("get", "a"),
+            client.watch("total"),
+            client.watch("get", "b"),
+        )
         assert [each.get(DEADLINE_S).value for each in (watch, slow, other)] == [0, 0, 0]
         ctl = cluster.build.program("assentctl")
         shell = tenants.start_process(
-            follower.node, "shell", ctl, "-o", "json", "call", "kv", "get", "--watch", '{"name":"a"}'
+            follower.node,
+            "shell",
+            ctl,
+            "-o",
+            "json",
+            "call",
+            "kv",
+            "get",
+            "--watch",
+            '{"name":"a"}',
         )
 
         def list_shell_results():
@@ -44,8 +59,12 @@ def test_watch_survives_failures_and_reports_a_restore():
             assert watch.get(DEADLINE_S).value == count
         assert follow(slow, 3)[0].value == 3, "a slow watcher receives only the latest result"
         assert other.get(0.1) is None
-        calls = lambda host: {m["name"]: m["calls"] for m in host.status()["application"]["methods"]}
-        wait_for(lambda: calls(follower)["total"] == 2, DEADLINE_S, "the follower to serve the watch")
+        calls = lambda host: {
+            m["name"]: m["calls"] for m in host.status()["application"]["methods"]
+        }
+        wait_for(
+            lambda: calls(follower)["total"] == 2, DEADLINE_S, "the follower to serve the watch"
+        )
         assert calls(master)["total"] == 0
         backup = master.back_up()
 
@@ -86,7 +105,10 @@ def test_watch_survives_failures_and_reports_a_restore():
 def test_watch_costs_at_most_one_replica(is_restarted):
     with start_tenants() as tenants:
         follower = tenants.find_follower()
-        client, replica = tenants.open_client(follower.node), tenants.replicas.by_node[follower.node]
+        client, replica = (
+            tenants.open_client(follower.node),
+            tenants.replicas.by_node[follower.node],
+        )
         watch = client.watch("exit_above", 0)
         assert watch.get(DEADLINE_S).value == replica.pid
         assert watch.get(0.1) is None
@@ -96,7 +118,9 @@ def test_watch_costs_at_most_one_replica(is_restarted):
             replica.start()
         with pytest.raises(tenants.api.NotDone, match="while it was running this query"):
             watch.get(2 * DEADLINE_S)
-        assert all(tenants.replicas.by_node[h.node].alive for h in tenants.cluster.others(follower.node))
+        assert all(
+            tenants.replicas.by_node[h.node].alive for h in tenants.cluster.others(follower.node)
+        )
 
 
 @pytest.mark.ci

@@ -262,7 +262,9 @@ def test_master_reports_follower_without_arbiter():
     with run_site("kv") as site:
         site.place_masters(1)
         site.cluster.switch.cut(2, peer=FIRST)
-        site.wait_text(1, "writes stop without node 1, because node 2 cannot reach enough usable arbiters")
+        site.wait_text(
+            1, "writes stop without node 1, because node 2 cannot reach enough usable arbiters"
+        )
         wait_outages(site.cluster[1], "no-spare")
 
 

@@ -136,7 +136,9 @@ def test_join_through_a_firewall_is_undone_and_can_be_repeated():
     with fresh_hosts(2) as (operator, _, alpha, beta):
         operator.ctl(alpha, "cluster create")
         rule = "udp dport 5405 drop"
-        beta.run("nft", f"table ip t {{ chain c {{ type filter hook input priority 0; {rule}; }}; }}")
+        beta.run(
+            "nft", f"table ip t {{ chain c {{ type filter hook input priority 0; {rule}; }}; }}"
+        )
         assert "Open UDP port 5405" in operator.join(beta, code=69)
         wait_for(lambda: alpha.put("color", "green").rc == 0, 30, "the cluster to write again")
         beta.run("nft", "delete table ip t")

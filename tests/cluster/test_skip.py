@@ -126,7 +126,8 @@ def test_skip_is_refused_if_a_replica_has_applied_the_command(remedy):
             with ThreadPoolExecutor() as pool:
                 restore = pool.submit(host.ctl, "snapshot", "restore", backup, timeout=30)
                 wait_for(
-                    lambda h=host: "another snapshot" in h.ctl("snapshot", "save", "--stale", backup).err,
+                    lambda h=host: "another snapshot"
+                    in h.ctl("snapshot", "save", "--stale", backup).err,
                     20,
                     "the restore to wait for the application",
                 )

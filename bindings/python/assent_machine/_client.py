@@ -420,7 +420,7 @@ class Client(Connection[_S], Caller[_S]):
         return request.decode(reply)
 
     def _watch(self, request: Request) -> Watch[Any]:
-        watch = self._start_watch(request, _native.ResultFn())
+        watch = self._start_watch(request, _native.ResultFn(0))
         cancel = functools.partial(self._stop_watch, watch)
         return Watch(request.decode, cancel, functools.partial(self._fetch_change, watch))
 

@@ -223,7 +223,7 @@ class _Converted(Codec):
     def __init__(self, cls: type, conversion: Conversion, inner: Codec, use: Use) -> None:
         self.name, self.cls = cls.__name__, cls
         self.tag = _TIME_TAGS.get(cls.__name__) or conversion.format or cls.__name__
-        self.is_hashable = cls.__hash__ not in (None, object.__hash__)
+        self.is_hashable = self.cls.__hash__ not in (None, object.__hash__)
         self._conversion, self._inner, self._use = conversion, inner, use
 
     def describe(self, schema: SchemaBuilder) -> dict[str, Any]:
@@ -263,7 +263,8 @@ class _Union(Codec):
         self._by_class = {codec.cls: codec for codec in alternatives}
         if "" in self._by_tag or min(len(self._by_tag), len(self._by_class)) < len(alternatives):
             raise TypeError(
-                f"the alternatives of {self.name} cannot be distinguished. Wrap them in dataclasses."
+                f"the alternatives of {self.name} cannot be distinguished. "
+                "Wrap them in dataclasses."
             )
 
     def describe(self, schema: SchemaBuilder) -> dict[str, Any]:

@@ -119,8 +119,8 @@ class Replica(Generic[_S]):
         replica that is silent for `member_timeout` seconds. Raises ReplicaError.
 
         `on_ready` receives the object when it may be used: after the replay at startup, and again
-        after a snapshot has replaced it. `on_change` receives it after one or more writes, but never
-        during a replay. Both must not change the object. They delay the replica, and their
+        after a snapshot has replaced it. `on_change` receives it after one or more writes, but
+        never during a replay. Neither may change the object. They delay the replica, and their
         exceptions stop it. With `signal_readiness`, the replica tells systemd when it is ready.
         """
         self._machine = machine

@@ -71,7 +71,7 @@ conversions[datetime] = Conversion(
     _encode_datetime,
     lambda count: EPOCH + count * _MICROSECOND,
     "microseconds since 1970",
-    survives=lambda value: value.tzinfo == timezone.utc,
+    survives=lambda value: bool(value.tzinfo == timezone.utc),
 )
 conversions[timedelta] = Conversion(
     int, lambda value: value // _MICROSECOND, lambda count: count * _MICROSECOND, "microseconds"

@@ -378,8 +378,8 @@ class TestCluster(Caller[_S]):
     def load_backup(self, path: str | os.PathLike[str], group: str | None = None) -> None:
         """Replaces the state and the time with those in a backup, a snapshot file or a replica's
         checkpoint. `group` selects one of several groups in a backup. If the backup is from an
-        earlier version, the upgrade handlers run. Only a checkpoint can be read without assentctl in
-        the PATH. Raises ReplicaError.
+        earlier version, the upgrade handlers run. Only a checkpoint can be read without assentctl
+        in the PATH. Raises ReplicaError.
         """
         source = min(self._replicas, key=lambda replica: replica.definition.version)
         source.load_backup(path, group, self.now)
@@ -544,7 +544,12 @@ class TestCluster(Caller[_S]):
         for query in list(self._watches):
             current = self._observe(query.request, query.client)
             has_changed = _get_outcome(current.reply) != _get_outcome(query.reply)
-            if has_changed and notified is not None and query.topics and not query.topics & notified:
+            if (
+                has_changed
+                and notified is not None
+                and query.topics
+                and not query.topics & notified
+            ):
                 problem = (
                     f"a watch would miss it. The result of {query.request.name} changed from "
                     f"{_describe_reply(query.reply)} to {_describe_reply(current.reply)}"
@@ -561,7 +566,7 @@ class TestCluster(Caller[_S]):
         self._checkpoint, self._writes = self._replicas[0].save(), []
 
     def _check_history(self, old: _Replica, new: _Replica) -> None:
-        """Repeats what `new` would do if it had no recent checkpoint, and compares it with `old`."""
+        """Repeats what `new` would do without a recent checkpoint, and compares it with `old`."""
         name = new.cls.__name__
         self._require_equal_versions(
             f"the initial state of {name}",

@@ -23,7 +23,9 @@ class Tenants:
 
     def open_client(self, node, cls=object, timeout=DEADLINE_S):
         address = self.cluster[node].unix_socket
-        return self.stack.enter_context(self.api.Client(cls, "kv", address=address, timeout=timeout))
+        return self.stack.enter_context(
+            self.api.Client(cls, "kv", address=address, timeout=timeout)
+        )
 
     def find_follower(self):
         return self.cluster.others(self.cluster.wait_master().node)[0]

@@ -48,7 +48,9 @@ class WatchEpisode(AllocatorEpisode):
     RELEASES = ("Release1", "Release2")
 
     def command(self):
-        return f"tests/cluster/allocator-nemesis --watches --seconds {self.seconds} --seed {self.seed}"
+        return (
+            f"tests/cluster/allocator-nemesis --watches --seconds {self.seconds} --seed {self.seed}"
+        )
 
     def _start_program(self, host, name, program, *arguments):
         process = Process(
@@ -67,7 +69,9 @@ class WatchEpisode(AllocatorEpisode):
         self.context = FaultContext(self.cluster, self.shims, self.log)
         for host in self.cluster:
             arguments = (self._directory(host.node), self.RELEASES[0])
-            self.replicas[host.node] = self._start_program(host, "replica", "tenant_service.py", *arguments)
+            self.replicas[host.node] = self._start_program(
+                host, "replica", "tenant_service.py", *arguments
+            )
         self.cluster.start(deadline=90)
         for host in self.cluster:
             arguments = (str(host.node), f"{self.seed}/{host.node}")

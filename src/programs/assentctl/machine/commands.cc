@@ -61,7 +61,8 @@ std::string read_checkpoint_file(std::string path, const CommandLine& options) {
 
 // ---- Running replicas
 
-// The requests of one command. Each that succeeds extends the time limit, unless --timeout was given.
+// The requests of one command. Each that succeeds extends the time limit, unless --timeout was
+// given.
 class ReplicaAccess {
   public:
     ReplicaAccess(const CommandLine& options, CommandContext& context, lib::Client& client,
