@@ -396,9 +396,8 @@ class CallTest(unittest.TestCase):
 
     def test_timer_that_a_new_version_cannot_decode_stops_the_replica(self) -> None:
         self.bank.call(Bank.remind, "a", 1)
-        self.bank.restart(machine=IncompatibleBank)
-        with self.assertRaisesRegex(am.ReplicaError, "timer command 'note'.*expected int"):
-            self.bank.advance(1)
+        with self.assertRaisesRegex(am.ReplicaError, "saved timer.*expected int"):
+            self.bank.restart(machine=IncompatibleBank)
 
     def test_idempotency_key_belongs_to_its_principal(self) -> None:
         other = self.bank.add_client(principal="key:web")
@@ -770,7 +769,7 @@ class Fleet1:
         if notifies:
             context.notify("vms")
         self.vms.append(vm)
-        self.notes = "changed"
+        self.notes += "."
         return vm
 
     @query
@@ -816,7 +815,85 @@ class UnversionedFleet(Fleet1):
     extra: int = 0
 
 
+Access1 = enum.Flag("Access1", "READ WRITE")
+Access2 = enum.Flag("Access2", "READ WRITE RUN")
+
+
+@dataclass
+class Calls1:
+    @command
+    def grant(self, access: Access1) -> None:
+        pass
+
+    @command
+    def label(self, value: int) -> None:
+        pass
+
+    @command
+    def create(self, vm: Vm1) -> None:
+        pass
+
+    @command
+    def remind(self, context: Context) -> None:
+        context.set_timer("", 5, Calls1.label, 1)
+
+    @query
+    def probe(self) -> None:
+        pass
+
+
+@dataclass
+class VmWithDefault:
+    cores: int = 1
+
+
+@dataclass
+class Calls2(Calls1):
+    VERSION = 2
+
+    @command
+    def grant(self, access: Access2) -> None:  # type: ignore[override]
+        pass
+
+    @command
+    def label(self, value: int | str) -> None:
+        pass
+
+    @command
+    def create(self, vm: VmWithDefault) -> None:  # type: ignore[override]
+        pass
+
+
+@dataclass
+class OtherBuild(Calls2):
+    extra: int = 0
+
+
 class UpgradeTest(unittest.TestCase):
+    def test_calls_that_the_old_version_cannot_decode_are_unsupported(self) -> None:
+        cluster: TestCluster[Any] = TestCluster(Calls1)
+        cluster.restart(1, machine=Calls2)
+        for call, part in (
+            (("grant", Access2.RUN | Access2.READ), "a new flag"),
+            (("label", {"str": "text"}), "another type in place of int"),
+            (("create", {}), "a default for 'cores'"),
+        ):
+            self.assertRaisesRegex(am.Unsupported, part, cluster.call, *call)
+
+    def test_timer_that_the_new_version_cannot_run_is_refused_at_the_start(self) -> None:
+        cluster: TestCluster[Any] = TestCluster(Calls1)
+        cluster.call(Calls1.remind)
+        with self.assertRaisesRegex(am.ReplicaError, "cannot run a saved timer"):
+            cluster.restart(1, machine=Calls2)
+
+    def test_switch_waits_until_all_replicas_run_the_same_build(self) -> None:
+        cluster: TestCluster[Any] = TestCluster(Calls1)
+        for replica, machine in enumerate((Calls2, Calls2, OtherBuild), 1):
+            cluster.restart(replica, machine=machine)
+        self.assertRaises(am.Unsupported, cluster.call, "create", {})
+        cluster.restart(machine=OtherBuild)
+        cluster.call("create", {})
+
     def setUp(self) -> None:
         self.fleet: TestCluster[Any] = TestCluster(Fleet1)
         self.fleet.call(Fleet1.create, Vm1(1))
@@ -826,7 +903,7 @@ class UpgradeTest(unittest.TestCase):
         self.fleet.call(Fleet1.create, Vm1(2))
         self.assertRaisesRegex(am.Unsupported, "'cpus'", self.fleet.call, Fleet2.create, Vm2(3))
         self.fleet.restart(1, machine=Fleet1)
-        self.assertEqual(self.fleet.state, Fleet1([Vm1(1), Vm1(2)], "changed"))
+        self.assertEqual(self.fleet.state, Fleet1([Vm1(1), Vm1(2)], ".."))
         self.fleet.restart(machine=Fleet2)
         self.fleet.restart()
         self.assertEqual(self.fleet.call(Fleet2.create, Vm2(3, 1)), Vm2(3, 1))

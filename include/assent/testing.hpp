@@ -62,21 +62,18 @@ template <typename T> class TestClient {
     // These functions have the same results and exceptions as those of Client.
     template <detail::MethodOf<T> M, typename... Arguments>
     detail::ResultOf<M> call(M method, const Arguments&... arguments) {
-        return replicas_->call<detail::ResultOf<M>>(detail::make_call<T>(method, arguments...),
-                                                    caller_);
+        return call_as<detail::ResultOf<M>>(detail::make_call<T>(method, arguments...));
     }
     template <typename R = void, typename... Arguments>
     R call(const std::string& method, const Arguments&... arguments) {
-        return replicas_->call<R>({method.c_str(), ASSENT_METHOD_UNSPECIFIED,
-                                   detail::encode_untyped(arguments...)},
-                                  caller_);
+        return call_as<R>(
+            {method.c_str(), ASSENT_METHOD_UNSPECIFIED, detail::encode_untyped(arguments...)});
     }
     template <detail::MethodOf<T> M, typename... Arguments>
     detail::ResultOf<M> call_idempotent(const std::string& key, M command,
                                         const Arguments&... arguments) {
-        return replicas_->call<detail::ResultOf<M>>(detail::make_idempotent_call<T>(key, command,
-                                                                                    arguments...),
-                                                    caller_);
+        return call_as<detail::ResultOf<M>>(
+            detail::make_idempotent_call<T>(key, command, arguments...));
     }
 
     // Calls `changed` with the current Result, and again at the end of each step that changes it.
@@ -94,6 +91,10 @@ template <typename T> class TestClient {
     uint64_t id() const { return caller_.id; }
 
   private:
+    template <typename R> R call_as(const detail::Call& call) {
+        return replicas_->call<R>(call, caller_, detail::description_of<T>());
+    }
+
     detail::TestReplicas* replicas_;
     detail::TestCaller caller_;
 };
@@ -113,6 +114,12 @@ class TestCluster : private detail::TestReplicasOf<T, Old>, public TestClient<T>
 
     // Returns another client, which is connected through `node`.
     TestClient<T> add_client(uint32_t node = 1, std::string principal = "user:test") {
+        return {this->replicas, node, std::move(principal)};
+    }
+
+    // Returns a client that was built with Old, and so calls the methods of that class.
+    TestClient<Old> add_old_client(uint32_t node = 1, std::string principal = "user:test") {
+        static_assert(!std::is_void_v<Old>, "this cluster has only one version");
         return {this->replicas, node, std::move(principal)};
     }
 

@@ -95,6 +95,12 @@ class JsonEncoder {
         }
         if (double number = 0; has_kind(type, Kind::floating) && parse_number(text, number))
             return writer_.write_double(number);
+        if (has_kind(type, Kind::enumeration) && !type->enumerators.empty()) {
+            std::vector<std::string_view> names;
+            for (const schema::Enumerator& known : type->enumerators) names.push_back(known.name);
+            throw EncodingError(fmt::format("{} is not one of {}", quote_text(text.substr(0, 64)),
+                                            fmt::join(names, ", ")));
+        }
         writer_.write_string(text);
     }
 

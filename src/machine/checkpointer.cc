@@ -41,6 +41,36 @@ StateMachine& Checkpointer::load_checkpoint() {
                       checkpoint.damage(), directory_.quarantine());
         return machine_;
     }
+    const pb::MachineState tables = StateMachine::read_tables(checkpoint.body());
+    if (!machine_.versions().explain_missing_fields(tables).empty() && load_rollback_checkpoint())
+        return machine_;
+    load_file(checkpoint);
+    prepare_rollback(tables);
+    return machine_;
+}
+
+// The replay then gives the dropped fields the values that they would have had without the trial.
+bool Checkpointer::load_rollback_checkpoint() {
+    const Fd file = directory_.open_rollback_checkpoint();
+    if (!file) return false;
+    const MappedCheckpoint checkpoint(file.get());
+    if (!checkpoint.damage().empty()) return false;
+    logger_.write(LOG_NOTICE,
+                  "a newer program has dropped fields from the checkpoint, so the replica returns "
+                  "to index {} and repeats the later commands",
+                  checkpoint.header().index());
+    load_file(checkpoint);
+    return true;
+}
+
+void Checkpointer::prepare_rollback(const pb::MachineState& loaded) const {
+    if (!machine_.versions().digest_domain())
+        directory_.discard_rollback_checkpoint();
+    else if (loaded.missing_fields().empty())
+        directory_.keep_for_rollback();
+}
+
+void Checkpointer::load_file(const MappedCheckpoint& checkpoint) {
     const pb::CheckpointHeader& header = checkpoint.header();
     if (header.group() != group_) {
         throw FatalError(
@@ -55,7 +85,6 @@ StateMachine& Checkpointer::load_checkpoint() {
     cluster_ = {header.cluster_high(), header.cluster_low()};
     durable_index_ = header.index();
     has_checkpoint_ = true;
-    return machine_;
 }
 
 pb::CheckpointHeader Checkpointer::make_header(uint64_t index,
@@ -186,6 +215,7 @@ void Checkpointer::finish_checkpoint(const ForkedJob::Outcome& outcome, lib::Tim
         retry_time_ = now + kCheckpointRetryDelay;
         return;
     }
+    if (!machine_.versions().digest_domain()) directory_.discard_rollback_checkpoint();
     durable_index_ = checkpoint_job_.index;
     state_bytes_ = outcome.summary.bytes;
     unsaved_bytes_ -= bytes_being_saved_;
@@ -322,6 +352,9 @@ std::string Checkpointer::install_snapshot(int fd, uint64_t index,
     const MappedCheckpoint snapshot(fd);
     if (!snapshot.damage().empty())
         return "the snapshot is damaged or is not from a state machine: " + snapshot.damage();
+    const pb::MachineState tables = StateMachine::read_tables(snapshot.body());
+    if (std::string problem = machine_.versions().explain_missing_fields(tables); !problem.empty())
+        return problem;
     logger_.write(LOG_NOTICE, "loading a snapshot of {:.1f} MiB at index {}",
                   to_mebibytes(snapshot.file_bytes()), index);
     // A running checkpoint would later replace the new state on disk with the old one.
@@ -337,7 +370,9 @@ std::string Checkpointer::install_snapshot(int fd, uint64_t index,
     // snapshot which stops the replica does not also prevent its restart.
     machine_.load(snapshot.body(), index);
     replay_check_.discard();
+    directory_.discard_rollback_checkpoint();
     directory_.commit();
+    prepare_rollback(tables);
     has_checkpoint_ = true;
     cluster_ = cluster;
     durable_index_ = index;

@@ -14,9 +14,9 @@ uint64_t ClientWatches::add(const pb::MachineCall& call, assent_result_fn_t call
     pb::MachineQuery query;
     query.set_format(kFormat);
     query.set_client(client_);
-    query.mutable_watch();
-    *query.add_calls() = call;
     const uint64_t id = ++last_id_;
+    query.mutable_watch()->set_id(id);
+    *query.add_calls() = call;
     Watch& watch = watches_[id] = {this, id, std::move(query), callback, user};
     if (callback) {
         ++callback_count_;
@@ -29,8 +29,16 @@ void ClientWatches::remove(uint64_t id) {
     const auto found = watches_.find(id);
     if (found == watches_.end()) return;
     end(found->second);
-    found->second.is_removed = true;
-    if (!found->second.is_reading) watches_.erase(found);
+    if (!found->second.is_reading) return void(watches_.erase(found));
+    if (std::exchange(found->second.is_removed, true)) return;
+    pb::MachineQuery query;
+    query.set_format(kFormat);
+    query.set_client(client_);
+    query.set_cancel_watch(id);
+    const std::string bytes = query.SerializeAsString();
+    // After a failure, the parked read occupies its place until it expires.
+    (void)assent_read(handle_, ASSENT_READ_NEAREST, 0, bytes.data(), bytes.size(), 0, nullptr,
+                      nullptr);
 }
 
 void ClientWatches::end(Watch& watch) {

@@ -26,6 +26,7 @@ uint64_t hash_result(const pb::MachineResult& result, uint64_t history) {
 void ParkedWatches::start(uint64_t token, const pb::MachineQuery& query, Sender sender) {
     Watch watch{query.calls(0),
                 query.client(),
+                query.watch().id(),
                 std::move(sender),
                 query.watch().known_hash(),
                 lib::Clock::now() + std::chrono::milliseconds(kMaxWatchWaitMs),
@@ -37,7 +38,20 @@ void ParkedWatches::start(uint64_t token, const pb::MachineQuery& query, Sender 
     }
     require_response_sent(assent_query_park(handle_, token));
     total_bytes_ += watch.bytes;
+    tokens_[{watch.client, watch.id}] = token;
     subscribe(token, watches_[token] = std::move(watch));
+}
+
+void ParkedWatches::cancel(uint64_t client, uint64_t id) {
+    if (const auto found = tokens_.find({client, id}); found != tokens_.end())
+        answer_unchanged(watches_.find(found->second));
+}
+
+void ParkedWatches::answer_unchanged(std::map<uint64_t, Watch>::iterator watch) {
+    pb::MachineReply reply;
+    reply.set_result_hash(watch->second.known_hash);
+    send_reply(watch->first, reply);
+    remove(watch);
 }
 
 bool ParkedWatches::run_query(uint64_t token, Watch& watch) {
@@ -73,6 +87,7 @@ void ParkedWatches::unsubscribe(uint64_t token, const Watch& watch) {
 
 void ParkedWatches::remove(std::map<uint64_t, Watch>::iterator watch) {
     unsubscribe(watch->first, watch->second);
+    tokens_.erase({watch->second.client, watch->second.id});
     total_bytes_ -= watch->second.bytes;
     watches_.erase(watch);
 }
@@ -104,11 +119,8 @@ void ParkedWatches::clear() {
 }
 
 lib::Time ParkedWatches::tick(lib::Time now) {
-    for (; !watches_.empty() && watches_.begin()->second.expiry <= now; remove(watches_.begin())) {
-        pb::MachineReply reply;
-        reply.set_result_hash(watches_.begin()->second.known_hash);
-        send_reply(watches_.begin()->first, reply);
-    }
+    while (!watches_.empty() && watches_.begin()->second.expiry <= now)
+        answer_unchanged(watches_.begin());
     if (now >= pause_end_) run_scheduled(now);
     const lib::Time expiry = watches_.empty() ? lib::kNever : watches_.begin()->second.expiry;
     return scheduled_.empty() && !is_general_outdated_ ? expiry : std::min(expiry, pause_end_);

@@ -23,6 +23,8 @@ class ParkedWatches {
 
     // Answers or parks the read `token`, whose `query` has one call.
     void start(uint64_t token, const pb::MachineQuery& query, Sender sender);
+    // Answers the read of a watch that its client has removed, if that read is parked.
+    void cancel(uint64_t client, uint64_t id);
     // Schedules the watches that the machine's last write may have affected.
     void observe_write();
     // Schedules all watches, because the state was replaced or migrated.
@@ -38,6 +40,7 @@ class ParkedWatches {
     struct Watch {
         pb::MachineCall call;
         uint64_t client = 0;
+        uint64_t id = 0;
         Sender sender;
         uint64_t known_hash = 0;
         lib::Time expiry;
@@ -50,6 +53,7 @@ class ParkedWatches {
     // Runs the query. Returns true if the result has changed, in which case the read is answered.
     bool run_query(uint64_t token, Watch& watch);
     void send_reply(uint64_t token, const pb::MachineReply& reply) const;
+    void answer_unchanged(std::map<uint64_t, Watch>::iterator watch);
     void schedule(uint64_t token);
     void subscribe(uint64_t token, const Watch& watch);
     void unsubscribe(uint64_t token, const Watch& watch);
@@ -62,6 +66,8 @@ class ParkedWatches {
 
     // By token. Tokens grow, so the first watch expires first.
     std::map<uint64_t, Watch> watches_;
+    // The tokens by client and ID.
+    std::map<std::pair<uint64_t, uint64_t>, uint64_t> tokens_;
     size_t total_bytes_ = 0;
     // Pairs of a topic and a token.
     std::set<std::pair<uint64_t, uint64_t>> subscriptions_;

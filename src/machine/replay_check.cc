@@ -49,7 +49,10 @@ bool ReplayCheck::is_at(const Mark& mark) const {
 std::string ReplayCheck::verify_write(bool is_own_write) {
     if (!is_pending_) return {};
     const char* difference = nullptr;
-    if (is_at(record_.results) && record_.results.hash != machine_.history().result_hash) {
+    // The results of a program on trial lack the fields that it has dropped.
+    const bool is_rollback = record_.results.domain > machine_.versions().program_version();
+    if (is_at(record_.results) && !is_rollback &&
+        record_.results.hash != machine_.history().result_hash) {
         difference = "other results";
     } else if (is_at(record_.digest) &&
                record_.digest.domain == machine_.versions().digest_domain() &&

@@ -365,7 +365,8 @@ void Replica::handle_query(uint64_t token, const void* data, size_t length) {
 
 const char* Replica::run_control_query(const Sender& sender) {
     if ((query_.has_captured() || query_.has_checkpoint()) && !sender.is_privileged)
-        return "the request needs admin permission for the group";
+        return kNeedsAdminPermission;
+    if (query_.has_cancel_watch()) watches_.cancel(query_.client(), query_.cancel_watch());
     if (query_.has_keepalive())
         reply_.set_is_member(coordinator_.handle_keepalive(query_.client()));
     if (query_.has_results())
@@ -381,6 +382,9 @@ void Replica::describe_replica() {
     pb::MachineReplicaInfo& info = *reply_.mutable_replica();
     *info.mutable_program() = machine_.versions().describe_program();
     info.set_group_version(machine_.versions().group_version());
+    if (const Versions& versions = machine_.versions();
+        versions.has_group_schema() && versions.group_version() < versions.program_version())
+        info.set_group_schema(versions.group_schema().bytes());
     info.set_is_upgrade_held(machine_.versions().is_upgrade_held());
     info.set_applied_index(machine_.applied_index());
     info.set_checkpoint_index(checkpointer_.durable_index());

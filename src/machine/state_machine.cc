@@ -21,11 +21,14 @@ std::chrono::nanoseconds read_stopwatch() {
     return std::chrono::seconds(now.tv_sec) + std::chrono::nanoseconds(now.tv_nsec);
 }
 
-// Returns the principal of `call`. `buffer` stores it if it differs from the sender's.
+// Returns the principal of `call`. `buffer` stores it if it differs from the sender's. A sender who
+// has not asked to be named must not pass for a timer, whose principal is empty.
 const std::string& select_principal(const pb::MachineCall& call, const Sender& sender,
                                     std::string& buffer) {
-    if (call.on_behalf_of().empty()) return sender.principal;
-    return buffer = sender.principal + ':' + make_printable(call.on_behalf_of());
+    static const std::string kAnonymous = "anonymous";
+    const std::string& principal = sender.principal.empty() ? kAnonymous : sender.principal;
+    if (call.on_behalf_of().empty()) return principal;
+    return buffer = principal + ':' + make_printable(call.on_behalf_of());
 }
 
 // Returns why the options of a call are invalid, or null.
@@ -40,9 +43,11 @@ const char* check_call_options(const pb::MachineCall& call) {
 
 // Returns why a control operation is not acceptable, or an empty string.
 std::string check_control(const pb::MachineWrite& write, const Sender& sender) try {
-    if ((write.has_program() || write.has_hold_upgrade() || write.has_capture()) &&
+    const bool is_from_replica = write.has_program() || write.join().replica() ||
+                                 write.has_lead() || write.leave().epoch() != 0;
+    if ((is_from_replica || write.has_hold_upgrade() || write.has_capture()) &&
         !sender.is_privileged)
-        return "the request needs admin permission for the group";
+        return kNeedsAdminPermission;
     if (write.has_program()) schema::Schema{write.program().schema()};
     return {};
 } catch (const schema::EncodingError& error) {
@@ -277,7 +282,7 @@ void StateMachine::apply(const pb::MachineWrite& write, const WriteStamp& stamp,
         history_.input_hash = hash_number(step, history_.input_hash);
 
     // These two operations precede the switch, because they decide whether it happens.
-    if (write.has_program()) versions_.announce(write.program());
+    if (write.has_program()) versions_.announce(write.program(), stamp.node);
     if (write.has_hold_upgrade()) versions_.set_upgrade_held(write.hold_upgrade());
     switch_version(versions_.choose_version(stamp.version));
     kept_results_.expire(clock_.timer_us());
@@ -303,7 +308,7 @@ void StateMachine::apply(const pb::MachineWrite& write, const WriteStamp& stamp,
 void StateMachine::apply_control(const pb::MachineWrite& write, const WriteStamp& stamp,
                                  pb::MachineReply& reply) {
     if (write.has_join()) add_member(write, stamp.node, *reply.add_results());
-    if (write.has_leave()) handle_leave(write, stamp.epoch);
+    if (write.has_leave()) handle_leave(write, stamp);
     // The daemon forwards a write to whichever node is master by then. The epoch therefore shows
     // whether the sender's node was still master when the write entered the ledger.
     if (write.has_lead() && write.lead().epoch() == stamp.epoch) {
@@ -365,8 +370,9 @@ void StateMachine::apply_call(const pb::MachineCall& call, uint64_t client, cons
     if (const auto* kept = key.empty() ? nullptr : kept_results_.find(principal, key)) {
         if (kept->call_hash() == call_hash) return void(result = kept->result());
         set_failure(result, ASSENT_CALL_INVALID,
-                    "the idempotency key was already used for another method or other arguments. "
-                    "Use a new key for each operation");
+                    "a command with this idempotency key has already run, but with another method "
+                    "or differently encoded arguments. Repeat a call exactly, and give each "
+                    "operation its own key");
         return result.set_error_name(kKeyReusedError);
     }
     if (fence) return set_failure(result, ASSENT_CALL_FENCED, fence);
@@ -534,12 +540,14 @@ void StateMachine::add_member(const pb::MachineWrite& write, uint32_t node,
 }
 
 // A deposed master no longer receives keepalives, so its opinion counts only in its own epoch.
-void StateMachine::handle_leave(const pb::MachineWrite& write, uint64_t epoch) {
+void StateMachine::handle_leave(const pb::MachineWrite& write, const WriteStamp& stamp) {
     const pb::MachineWrite::Leave& leave = write.leave();
     const auto member = members_.find(write.client());
-    if (member == members_.end()) return;
+    if (member == members_.end() || (member->second.replica() && !stamp.sender.is_privileged))
+        return;
     const bool is_voluntary = leave.epoch() == 0;
-    if (is_voluntary || (leave.epoch() == epoch && leave.joined_at() == member->second.joined_at()))
+    if (is_voluntary ||
+        (leave.epoch() == stamp.epoch && leave.joined_at() == member->second.joined_at()))
         remove_member(member);
 }
 
@@ -639,6 +647,11 @@ StateMachine::Digest StateMachine::compute_digest() {
     return {hash.value(), size};
 }
 
+pb::MachineState StateMachine::read_tables(std::string_view bytes) {
+    pb::MachineState state;
+    return take_message(bytes, state) ? state : pb::MachineState();
+}
+
 void StateMachine::load(std::string_view bytes, uint64_t index) {
     pb::MachineState state;
     if (!take_message(bytes, state) || state.format() < kMinStateFormat || state.format() > kFormat)
@@ -653,6 +666,7 @@ void StateMachine::load(std::string_view bytes, uint64_t index) {
                                          make_printable(timer.call().method())),
                              CS_ERR_NOT_SUPPORTED);
         }
+        require_valid_timer(*method, timer.call().arguments());
         timers_.set(timer.name(), {timer.due_us(), *method, timer.call().arguments()});
     }
     members_.clear();
@@ -670,6 +684,22 @@ void StateMachine::load(std::string_view bytes, uint64_t index) {
     fencing_epoch_ = state.fencing_epoch();
     applied_index_ = index;
     load_object(bytes);
+}
+
+// The mistake would otherwise stop all replicas at once when the timer is due.
+void StateMachine::require_valid_timer(size_t method, std::string_view arguments) {
+    if (!versions_.has_other_parameters(method)) return;
+    const std::optional<std::string> imported = versions_.import_arguments(method, arguments);
+    if (imported) arguments = *imported;
+    pb::MachineResult result;
+    assent_output output(result);
+    output.finish(run_callback(type_, type_.validate, object_, method, arguments.data(),
+                               arguments.size(), &output));
+    if (result.status() != ASSENT_CALL_INVALID) return;
+    throw FatalError(fmt::format("this program cannot run a saved timer: {}. Add a new command "
+                                 "instead of changing the parameters of '{}'. The data is intact",
+                                 result.message(), method_name(method)),
+                     CS_ERR_NOT_SUPPORTED);
 }
 
 void StateMachine::load_object(std::string_view bytes) try {

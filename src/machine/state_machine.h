@@ -120,6 +120,9 @@ class StateMachine {
     void save(const Sink& sink);
     // Replaces the state with the output of save(), which includes the writes up to `index`.
     void load(std::string_view bytes, uint64_t index);
+    // Returns the part of the output of save() that precedes the object, or an empty message if
+    // the bytes are malformed.
+    static pb::MachineState read_tables(std::string_view bytes);
     // Returns a hash of the object, the timers, the members and the idempotency keys. See
     // Versions::digest_domain().
     Digest compute_digest();
@@ -182,7 +185,7 @@ class StateMachine {
     void run_due_timers();
 
     void add_member(const pb::MachineWrite& write, uint32_t node, pb::MachineResult& result);
-    void handle_leave(const pb::MachineWrite& write, uint64_t epoch);
+    void handle_leave(const pb::MachineWrite& write, const WriteStamp& stamp);
     void remove_member(Members::iterator member);
     void report_event(assent_event_t event, uint64_t client, uint32_t node);
     void update_member_views();
@@ -194,6 +197,7 @@ class StateMachine {
     // Returns the object in the group's schema. Versions::converts_state() must be true.
     std::string export_object();
     void save_with(const pb::MachineState& state, const Sink& sink);
+    void require_valid_timer(size_t method, std::string_view arguments);
     void load_object(std::string_view bytes);
 
     assent_machine_type_t type_;

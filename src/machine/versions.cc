@@ -30,6 +30,17 @@ template <typename Convert> std::optional<std::string> try_conversion(const Conv
     return std::nullopt;
 }
 
+bool has_same_fields(const std::string& first_schema, const std::string& second_schema) {
+    const schema::Comparison comparison =
+        schema::compare_types(schema::Schema(first_schema).state(),
+                              schema::Schema(second_schema).state(), "");
+    return comparison.conflict.empty() && comparison.changed_field.empty();
+}
+
+void remove_node(google::protobuf::RepeatedField<uint32_t>& nodes, uint32_t node) {
+    nodes.erase(std::remove(nodes.begin(), nodes.end(), node), nodes.end());
+}
+
 }  // namespace
 
 Versions::Versions(const assent_machine_type_t& type)
@@ -47,11 +58,23 @@ pb::MachineVersion Versions::describe_program() const {
 // ---- The replicated state
 
 // A later announcement replaces an earlier one, so that the author can correct a version on trial.
-void Versions::announce(const pb::MachineVersion& program) {
+// The switch then waits for the nodes that run the earlier build, because it would stop them.
+void Versions::announce(const pb::MachineVersion& program, uint32_t node) {
     constexpr size_t kMaxAnnouncedVersions = 8;
     if (program.version() == group_version_ && !group_schema_) adopt_schema(program.schema());
+    for (auto& [version, announced] : announced_) {
+        remove_node(*announced.mutable_nodes(), node);
+        remove_node(*announced.mutable_differing_nodes(), node);
+    }
     if (program.version() <= group_version_) return;
-    announced_[program.version()] = program.schema();
+    pb::MachineVersion& announced = announced_[program.version()];
+    if (!announced.nodes().empty() && !has_same_fields(announced.schema(), program.schema())) {
+        announced.mutable_differing_nodes()->MergeFrom(announced.nodes());
+        announced.clear_nodes();
+    }
+    announced.set_version(program.version());
+    announced.set_schema(program.schema());
+    announced.add_nodes(node);
     if (announced_.size() > kMaxAnnouncedVersions) announced_.erase(announced_.begin());
 }
 
@@ -59,13 +82,15 @@ void Versions::announce(const pb::MachineVersion& program) {
 // precede the joins of the replicas.
 uint32_t Versions::choose_version(uint32_t voters_version) const {
     if (is_held_ || voters_version <= group_version_) return group_version_;
-    return !group_schema_ || announced_.contains(voters_version) ? voters_version : group_version_;
+    const auto found = announced_.find(voters_version);
+    const bool is_agreed = found != announced_.end() && found->second.differing_nodes().empty();
+    return !group_schema_ || is_agreed ? voters_version : group_version_;
 }
 
 void Versions::switch_to(uint32_t version) {
     require_program_version(version);
     group_version_ = version;
-    const std::string bytes = std::move(announced_[version]);
+    const std::string bytes = announced_[version].schema();
     announced_.erase(announced_.begin(), announced_.upper_bound(version));
     adopt_schema(bytes);
 }
@@ -83,21 +108,38 @@ void Versions::save(pb::MachineState& state) const {
     state.set_version(group_version_);
     state.set_is_upgrade_held(is_held_);
     if (group_schema_) state.set_schema(group_schema_->bytes());
-    for (const auto& [version, bytes] : announced_) {
-        pb::MachineVersion& saved = *state.add_announced();
-        saved.set_version(version);
-        saved.set_schema(bytes);
-    }
+    for (const std::string& field : state_comparison_.dropped_fields)
+        state.add_missing_fields(field);
+    for (const auto& [version, announced] : announced_) *state.add_announced() = announced;
 }
 
 void Versions::load(const pb::MachineState& state) {
     require_program_version(state.version());
+    if (const std::string problem = explain_missing_fields(state); !problem.empty())
+        throw FatalError(problem, CS_ERR_NOT_SUPPORTED);
     group_version_ = state.version();
     is_held_ = state.is_upgrade_held();
     announced_.clear();
-    for (const pb::MachineVersion& saved : state.announced())
-        announced_[saved.version()] = saved.schema();
+    for (const pb::MachineVersion& saved : state.announced()) announced_[saved.version()] = saved;
     adopt_schema(state.schema());
+}
+
+std::string Versions::explain_missing_fields(const pb::MachineState& state) const try {
+    if (state.missing_fields().empty()) return {};
+    const std::vector<std::string> dropped =
+        schema::compare_types(schema::Schema(state.schema()).state(), program_schema_->state(), "")
+            .dropped_fields;
+    for (const std::string& field : state.missing_fields()) {
+        if (std::ranges::count(dropped, field)) continue;
+        return fmt::format(
+            "the saved state lacks the field {}, because a newer program has "
+            "dropped it. Start the newer program, or get the state from a node or "
+            "a backup that still has the field",
+            make_printable(field));
+    }
+    return {};
+} catch (const EncodingError& error) {
+    return fmt::format("the saved schema is unreadable: {}. Upgrade libassent", error.what());
 }
 
 void Versions::adopt_schema(std::string_view bytes) try {
@@ -134,6 +176,18 @@ void Versions::require_compatible_state() const {
                         group_version_, comparison.conflict),
             CS_ERR_NOT_SUPPORTED);
     }
+    // A skipped version may have had to move the data of a field that this program drops.
+    const uint32_t oldest = program_schema_->oldest_version()   ? program_schema_->oldest_version()
+                            : comparison.dropped_fields.empty() ? 1
+                                                                : program_version_ - 1;
+    if (group_schema_ && group_version_ < oldest) {
+        throw FatalError(
+            fmt::format("this program is version {} and cannot upgrade the data of version {}. "
+                        "Upgrade to version {} first. If the program drops a field, but still has "
+                        "all migrations, declare its oldest version instead. The data is intact",
+                        program_version_, group_version_, oldest),
+            CS_ERR_NOT_SUPPORTED);
+    }
     if (!comparison.changed_field.empty() && program_version_ == group_version_) {
         throw FatalError(
             fmt::format("the field {} differs between this program and the group's, although both "
@@ -151,6 +205,7 @@ std::string Versions::explain_unsupported(std::string_view name, std::optional<s
     if (!group_schema_) return {};
     const schema::Method* in_group =
         method ? plans_[*method].in_group : group_schema_->find_method(name);
+    if (in_group && in_group->is_query) in_group = nullptr;
     if (in_group && method && !is_suspect && !plans_[*method].has_other_parameters) return {};
     std::string part = "that command";
     if (in_group) {
@@ -195,37 +250,18 @@ std::optional<std::string> Versions::export_result(size_t method, std::string_vi
 }
 
 uint32_t Versions::digest_domain() const {
-    const bool matches_group =
-        program_version_ == group_version_ || (group_schema_ && !state_comparison_.drops_fields);
+    const bool matches_group = program_version_ == group_version_ ||
+                               (group_schema_ && state_comparison_.dropped_fields.empty());
     return matches_group ? 0 : program_version_;
 }
 
-std::optional<std::string> Versions::import_state(std::string_view state) {
+std::optional<std::string> Versions::import_state(std::string_view state) const {
     const schema::Type& type = program_schema_->state();
-    retained_fields_.clear();
     if (!schema::has_former_names(type)) return std::nullopt;
-    detail::Reader reader(state);
-    for (size_t count = reader.read_size(detail::Item::kMap); count > 0; --count) {
-        const std::string name(reader.read_string());
-        const std::string_view value = reader.skip();
-        if (type.has_dropped(name) && group_schema_ && group_schema_->state().find_field(name))
-            retained_fields_[name] = value;
-    }
     return schema::convert_to_newer(state, type);
 }
 
 std::string Versions::export_state(std::string_view state) const {
-    detail::Writer extended;
-    if (!retained_fields_.empty()) {
-        detail::Reader reader(state);
-        extended.begin_map(reader.read_size(detail::Item::kMap) + retained_fields_.size());
-        extended.buffer() += reader.rest();
-        for (const auto& [name, value] : retained_fields_) {
-            extended.write_string(name);
-            extended.buffer() += value;
-        }
-        state = extended.buffer();
-    }
     return schema::convert_to_older(state, program_schema_->state(), group_schema_->state());
 }
 

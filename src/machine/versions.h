@@ -29,14 +29,15 @@ class Versions {
     pb::MachineVersion describe_program() const;
     bool is_upgrade_held() const { return is_held_; }
     bool has_group_schema() const { return group_schema_ != nullptr; }
+    const schema::Schema& group_schema() const { return *group_schema_; }
     // Returns whether the group would switch as soon as all voters run a newer version.
     bool is_upgrade_pending() const { return !is_held_ && !announced_.empty(); }
 
     // ---- The replicated state. A function that changes it throws FatalError with
     // CS_ERR_NOT_SUPPORTED if this program cannot serve the group's new version.
 
-    // Records the program of a replica, whose schema must be valid.
-    void announce(const pb::MachineVersion& program);
+    // Records the program of the replica on `node`. The schema must be valid.
+    void announce(const pb::MachineVersion& program, uint32_t node);
     void set_upgrade_held(bool is_held) { is_held_ = is_held; }
     // Returns the version under which a write runs if all voters run at least `voters_version`.
     uint32_t choose_version(uint32_t voters_version) const;
@@ -45,6 +46,9 @@ class Versions {
     void require_program_version(uint32_t version) const;
     void save(pb::MachineState& state) const;
     void load(const pb::MachineState& state);
+    // Returns why this program cannot use a state from which another one has dropped fields, or an
+    // empty string.
+    std::string explain_missing_fields(const pb::MachineState& state) const;
 
     // ---- Values. `method` is a position in the program's table. The functions that return an
     // optional return nothing if the value needs no conversion or is malformed.
@@ -53,6 +57,7 @@ class Versions {
     // the arguments are examined only if the program's parameters differ from the group's.
     std::string explain_unsupported(std::string_view name, std::optional<size_t> method,
                                     std::string_view arguments, bool is_suspect) const;
+    bool has_other_parameters(size_t method) const { return plans_[method].has_other_parameters; }
     std::optional<std::string> import_arguments(size_t method, std::string_view arguments) const;
     std::optional<std::string> export_arguments(size_t method, std::string_view arguments) const;
     std::optional<std::string> export_result(size_t method, std::string_view result) const;
@@ -62,9 +67,8 @@ class Versions {
     // Returns 0 if export_state() produces the same bytes as the group's version does, and
     // otherwise the program's version. Digests are comparable only if this number is equal.
     uint32_t digest_domain() const;
-    // These two functions throw EncodingError. Until the switch, the data of a dropped field of the
-    // top level passes from import_state() to export_state(), so that a rollback still finds it.
-    std::optional<std::string> import_state(std::string_view state);
+    // These two functions throw EncodingError.
+    std::optional<std::string> import_state(std::string_view state) const;
     std::string export_state(std::string_view state) const;
 
   private:
@@ -86,14 +90,12 @@ class Versions {
     uint32_t group_version_ = 1;
     // Null until a replica of the group's version has announced its program.
     std::unique_ptr<const schema::Schema> group_schema_;
-    // The schemas of newer versions.
-    std::map<uint32_t, std::string> announced_;
+    // The newer versions that replicas have announced.
+    std::map<uint32_t, pb::MachineVersion> announced_;
     bool is_held_ = false;
 
     std::vector<MethodPlan> plans_;
     schema::Comparison state_comparison_;
-    // The encoded values of the group's fields that the program has dropped, by name.
-    std::map<std::string, std::string> retained_fields_;
 };
 
 }  // namespace assent::machine

@@ -96,6 +96,8 @@ struct ClientServer::Session {
 
     // Returns the request class and the reply reservation for a request of `bytes` bytes.
     PendingRequest classify_request(const pb::Request& request, size_t bytes) const {
+        // An application may park such a read, whose reservation would then block all other reads.
+        if (request.read().level() == pb::LEVEL_NEAREST) return {bytes, &Session::reads};
         switch (request.what_case()) {
             case pb::Request::kWrite:
                 return {bytes, &Session::writes, writes.estimated_reply_bytes, true};

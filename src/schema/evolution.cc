@@ -29,14 +29,26 @@ const Type* find_element_type(const Type& type, size_t position) {
 
 // ---- Comparing types
 
-// Returns whether a decoder for `newer` reads the values of `older`, or rejects them with an error.
+// Returns whether a decoder for `newer` reads the values of `older`, or rejects them with an error,
+// and whether the reverse also holds, which a rollback needs.
 bool can_change_kind(Kind older, Kind newer) {
     const auto is_pair = [=](Kind first, Kind second) {
         return (older == first && newer == second) || (older == second && newer == first);
     };
-    return (older == Kind::integer && newer == Kind::floating) ||
-           is_pair(Kind::string, Kind::bytes) || is_pair(Kind::enumeration, Kind::integer) ||
+    return is_pair(Kind::string, Kind::bytes) || is_pair(Kind::enumeration, Kind::integer) ||
            is_pair(Kind::enumeration, Kind::string);
+}
+
+// A decoder rejects a string that does not have its format, but accepts a number in any unit, and
+// turns any list into a set.
+bool changes_meaning(const Type& older, const Type& newer) {
+    const bool is_checked = older.kind == Kind::string || older.kind == Kind::bytes;
+    return older.format != newer.format &&
+           (!is_checked || (!older.format.empty() && !newer.format.empty()));
+}
+
+std::string name_format(const Type& type) {
+    return type.format.empty() ? fmt::format("a plain {}", name_kind(type.kind)) : type.format;
 }
 
 // Visits each pair of corresponding types once, because types can be recursive.
@@ -68,7 +80,12 @@ class Comparer {
 
     void compare_pair(const Type& older, const Type& newer, const std::string& path) {
         if (older.kind != newer.kind || older.min != newer.min || older.max != newer.max ||
-            older.items.size() != newer.items.size() || older.fields.size() != newer.fields.size())
+            older.mask != newer.mask || older.items.size() != newer.items.size() ||
+            older.fields.size() != newer.fields.size())
+            result_.is_identical = false;
+        if (older.kind == Kind::tuple &&
+            !std::ranges::equal(older.fields, newer.fields, {}, &Field::has_default,
+                                &Field::has_default))
             result_.is_identical = false;
         if (older.kind == Kind::optional || newer.kind == Kind::optional)
             return add_pair(unwrap_optional(older), unwrap_optional(newer), path);
@@ -76,9 +93,9 @@ class Comparer {
             return record_conflict(fmt::format("the type of {} has changed from {} to {}", path,
                                                name_kind(older.kind), name_kind(newer.kind)));
         }
-        if (!older.format.empty() && !newer.format.empty() && older.format != newer.format) {
+        if (changes_meaning(older, newer)) {
             return record_conflict(fmt::format("the meaning of {} has changed from {} to {}", path,
-                                               older.format, newer.format));
+                                               name_format(older), name_format(newer)));
         }
         for (size_t i = 0; i < std::min(older.items.size(), newer.items.size()); ++i)
             add_pair(*older.items[i], *newer.items[i], path + "[]");
@@ -107,13 +124,14 @@ class Comparer {
             const std::string& name = older.fields[i].name;
             const std::string inner_path = path + "." + name;
             const Field* field = newer.find_field(name);
-            if (!field || field != newer.fields.data() + std::min(i, newer.fields.size()))
+            if (!field || field != newer.fields.data() + std::min(i, newer.fields.size()) ||
+                field->has_default != older.fields[i].has_default)
                 result_.is_identical = false;
             if (field) add_pair(*older.fields[i].type, *field->type, inner_path);
             if (!is_structure || (field && field->name == name)) continue;
             record_changed_field(inner_path);
             if (field) continue;
-            result_.drops_fields = true;
+            result_.dropped_fields.push_back(older.name + "." + name);
             if (!newer.has_dropped(name))
                 record_conflict(fmt::format("the program lacks the saved field {}", inner_path));
         }
@@ -135,6 +153,30 @@ bool is_in_range(const Item& item, const Type& type) {
     return item.type != Item::kNegative || !type.min || int64_t(item.number) >= *type.min;
 }
 
+// Returns whether the decoders accept such an item for a type of this kind.
+bool matches_kind(Item::Type item, Kind kind) {
+    switch (item) {
+        case Item::kBool: return kind == Kind::boolean;
+        case Item::kUnsigned:
+        case Item::kNegative:
+            return kind == Kind::integer || kind == Kind::floating || kind == Kind::enumeration;
+        case Item::kFloat: return kind == Kind::floating;
+        case Item::kArray: return kind == Kind::list || kind == Kind::tuple;
+        case Item::kMap:
+            return kind == Kind::map || kind == Kind::structure || kind == Kind::variant;
+        default: return kind == Kind::string || kind == Kind::bytes || kind == Kind::enumeration;
+    }
+}
+
+// Returns a field of a structure or a parameter that needs a value and is not among `given`.
+const Field* find_missing_field(const Type& type, const std::set<const Field*>& given) {
+    if (type.kind == Kind::variant) return nullptr;
+    const auto found = std::ranges::find_if(type.fields, [&given](const Field& field) {
+        return !field.has_default && !given.contains(&field);
+    });
+    return found == type.fields.end() ? nullptr : &*found;
+}
+
 bool is_enumerator(const Item& item, const Type& type) {
     return std::ranges::any_of(type.enumerators, [&item](const Enumerator& enumerator) {
         const Item known = Reader(enumerator.value).read();
@@ -145,21 +187,17 @@ bool is_enumerator(const Item& item, const Type& type) {
 // Reads one value, unless it returns a part.
 std::string find_unknown_part(Reader& reader, const Type& declared) {
     const Type& type = unwrap_optional(declared);
-    const Reader start = reader;
     const Item item = reader.read();
     if (item.type == Item::kNil)
         return declared.kind == Kind::optional || type.kind == Kind::nil ? "" : "a null value";
     if (type.kind == Kind::integer && !is_in_range(item, type)) return "a wider integer";
-    if (type.kind == Kind::integer && item.type == Item::kFloat) return "a fraction";
+    if (!matches_kind(item.type, type.kind))
+        return fmt::format("another type in place of {}", name_kind(type.kind));
+    if (type.mask && (item.number & ~*type.mask)) return "a new flag";
     if (type.kind == Kind::enumeration && !is_enumerator(item, type)) return "a new enumerator";
+    if (item.type != Item::kArray && item.type != Item::kMap) return {};
     const bool has_names = type.kind == Kind::structure || type.kind == Kind::variant;
-    const bool is_sequence = type.kind == Kind::list || type.kind == Kind::tuple;
-    if (item.type == Item::kArray
-            ? !is_sequence
-            : item.type != Item::kMap || !(has_names || type.kind == Kind::map)) {
-        (reader = start).skip();
-        return {};
-    }
+    std::set<const Field*> given;
     const Nesting nesting(reader.depth);
     std::string part;
     for (size_t i = 0; i < item.number && part.empty(); ++i) {
@@ -169,15 +207,19 @@ std::string find_unknown_part(Reader& reader, const Type& declared) {
             const Field* field = type.find_field(name);
             if (!field && !type.has_dropped(name)) return fmt::format("the field '{:.64}'", name);
             inner = field ? field->type : nullptr;
+            given.insert(field);
         } else if (type.kind == Kind::map) {
             if (part = find_unknown_part(reader, *type.items[0]); !part.empty()) return part;
             inner = type.items[1];
         } else if (!inner) {
             return fmt::format("more than {} elements", i);
+        } else if (i < type.fields.size()) {
+            given.insert(&type.fields[i]);
         }
         inner ? void(part = find_unknown_part(reader, *inner)) : void(reader.skip());
     }
-    return part;
+    const Field* missing = part.empty() ? find_missing_field(type, given) : nullptr;
+    return missing ? fmt::format("a default for '{:.64}'", missing->name) : part;
 }
 
 // ---- Converting values
@@ -255,15 +297,16 @@ class Converter {
         }
     }
 
-    // A field that `newer` has dropped is kept if the value has it, and so is a new alternative.
+    // A new alternative is kept.
     void restore_fields(Reader& reader, const Type& newer, const Type& older) {
         const Reader start = reader;
         const EncodedFields fields = split_fields(reader);
         std::vector<std::tuple<const Field*, const Field*, std::string_view>> kept;
         for (const Field& older_field : older.fields) {
             const Field* field = newer.find_field(older_field.name);
-            const auto found = std::ranges::find(fields, field ? field->name : older_field.name,
-                                                 &EncodedFields::value_type::first);
+            if (!field) continue;
+            const auto found =
+                std::ranges::find(fields, field->name, &EncodedFields::value_type::first);
             if (found != fields.end()) kept.emplace_back(&older_field, field, found->second);
         }
         if (kept.empty() && newer.kind == Kind::variant) return copy_value(reader = start);
@@ -271,7 +314,7 @@ class Converter {
         for (const auto& [older_field, field, value] : kept) {
             Reader inner(value);
             writer_.write_string(older_field->name);
-            field ? convert_value(inner, *field->type, older_field->type) : copy_value(inner);
+            convert_value(inner, *field->type, older_field->type);
         }
     }
 

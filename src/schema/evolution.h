@@ -14,7 +14,8 @@ struct Comparison {
     std::string conflict;
     // The path of the first field that was added, renamed or dropped, or empty.
     std::string changed_field;
-    bool drops_fields = false;
+    // The fields that the newer type lacks, each as STRUCT.FIELD with the older names.
+    std::vector<std::string> dropped_fields;
     // Both types have the same values with the same encodings.
     bool is_identical = true;
 };
@@ -26,7 +27,7 @@ Comparison compare_types(const Type& older, const Type& newer, const std::string
 bool has_former_names(const Type& type);
 
 // Returns the first part of `value` that `older` lacks, such as "the field 'zone'", or an empty
-// string. Parts of the wrong kind are not reported.
+// string.
 std::string find_unknown_part(std::string_view value, const Type& older);
 
 // Gives renamed fields their current names, and removes dropped fields.

@@ -121,7 +121,8 @@ Schema::Schema(std::string_view bytes) : bytes_(bytes) {
     read_map(reader, [&](std::string_view key) {
         if (key == "state") state_ = read_reference(reader);
         if (key == "methods") read_list(reader, methods_, [&] { return read_method(reader); });
-        if (key != "types") return key == "state" || key == "methods";
+        if (key == "oldest_version") oldest_version_ = uint32_t(read_number(reader));
+        if (key != "types") return key == "state" || key == "methods" || key == "oldest_version";
         const size_t count = reader.read_size(Item::kArray);
         require(types_.empty() && count <= kMaxTypes, "the schema has too many types");
         types_.resize(count);
@@ -172,7 +173,8 @@ void Schema::read_type(Reader& reader, Type& type) const {
         if (key == "kind") type.kind = read_kind(reader);
         if (key == "min") type.min = int64_t(read_number(reader));
         if (key == "max") type.max = read_number(reader);
-        return key == "kind" || key == "min" || key == "max";
+        if (key == "mask") type.mask = read_number(reader);
+        return key == "kind" || key == "min" || key == "max" || key == "mask";
     });
 }
 
@@ -184,7 +186,8 @@ Method Schema::read_method(Reader& reader) const {
         if (key == "parameters")
             return read_list(reader, method.parameters.fields, [&] { return read_field(reader); });
         if (key == "result") method.result = read_reference(reader);
-        return key == "result";
+        if (key == "is_query") method.is_query = reader.skip() == "\xc3";
+        return key == "result" || key == "is_query";
     });
     require(method.result, "a method has no result type");
     method.parameters.name = method.name;

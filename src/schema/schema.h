@@ -58,6 +58,8 @@ struct Type {
     // The range of an integer, if the language limits it.
     std::optional<int64_t> min;
     std::optional<uint64_t> max;
+    // The bits that an integer may have, if it is a set of flags.
+    std::optional<uint64_t> mask;
     // The inner type of an optional or a list, the parts of a tuple, or the key and value of a map.
     std::vector<const Type*> items;
     // The fields of a structure, or the alternatives of a variant.
@@ -76,6 +78,7 @@ struct Method {
     // A tuple of the parameters' types, whose `fields` describe the same parameters.
     Type parameters;
     const Type* result = nullptr;
+    bool is_query = false;
 };
 
 // An immutable schema. The pointers in it are valid for its lifetime.
@@ -88,6 +91,8 @@ class Schema {
     // Returns the input of the constructor.
     const std::string& bytes() const { return bytes_; }
     const Type& state() const { return *state_; }
+    // Returns the oldest version whose data the program can upgrade, or 0 if it declares none.
+    uint32_t oldest_version() const { return oldest_version_; }
     const std::vector<Type>& types() const { return types_; }
     const std::vector<Method>& methods() const { return methods_; }
     // Returns null if there is no such method.
@@ -103,6 +108,7 @@ class Schema {
     std::vector<Type> types_;
     const Type* state_ = nullptr;
     std::vector<Method> methods_;
+    uint32_t oldest_version_ = 0;
 };
 
 // Returns the name of `kind` in an encoded schema.

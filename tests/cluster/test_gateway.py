@@ -92,7 +92,7 @@ def test_calls_errors_watches_and_credentials():
         key = ("-H", "Idempotency-Key: one")
         assert [gateway.post("add", ["k"], *key) for _ in range(2)] == [(200, 1)] * 2
         assert gateway.post("add", ["k"], *key, user="bob") == (200, 2)
-        expect_error(gateway.post("add", ["other"], *key), 422, "invalid", "already used")
+        expect_error(gateway.post("add", ["other"], *key), 422, "invalid", "has already run")
 
         expect_error(gateway.request("total", user=None), 401, "not_done")
         wrong = ("--oauth2-bearer", f"alice:{KEYS['bob']}")

@@ -43,6 +43,7 @@ def test_trial_rollback_and_migration():
         tenants.expect_refusal(3, "Undeclared", "lacks the saved field Undeclared.notes")
 
         tenants.run_ctl(1, "machine", "hold")
+        held_backup = tenants.cluster[2].back_up()
         for node in (3, 2, 1):
             tenants.deploy(node, "Release2")
             with pytest.raises(tenants.api.Unsupported):
@@ -51,14 +52,15 @@ def test_trial_rollback_and_migration():
         assert "1, held until" in tenants.run_ctl(2, "status", as_json=False).out
         tenants.run_ctl(2, "machine", "checkpoint")
         on_trial = dump(tenants, tenants.replicas.store[2])
-        assert (on_trial["version"], on_trial["state"]["notes"]) == (1, "changed")
+        assert on_trial["version"] == 1 and "notes" not in on_trial["state"]
         assert on_trial["state"]["vms"] == [{"name": name} for name in "abc"]
 
         tenants.deploy(2, "Release1")
         tenants.deploy(3, "Release1", crashes=True)
         create(client, "d")
         wait_names(tenants, "abcd")
-        tenants.run_ctl(3, "machine", "diff", 1, 2)
+        tenants.run_ctl(3, "machine", "diff", 2, 3)
+        assert dump(tenants, 2)["state"]["notes"] == "abcd", "the replay restores the dropped field"
         assert tenants.run_ctl(1, "machine", "upgrade").json["version"] == 1
 
         for node in (2, 3):
@@ -88,6 +90,16 @@ def test_trial_rollback_and_migration():
         tenants.cluster[1].restore(backup)
         wait_names(tenants, "ab")
         wait_for(lambda: dump(tenants)["state"]["quota"] == 8, DEADLINE_S, "another migration")
+
+        tenants.cluster[1].restore(held_backup)
+        for node in (2, 3):
+            assert tenants.replicas.by_node[node].stop() == 0
+            shutil.rmtree(tenants.replicas.store[node])
+        tenants.start_release(1, "Release1")
+        tenants.wait_logged(1, "attached to assentd")
+        for node in (2, 3):
+            tenants.deploy(node, "Release1")
+        assert dump(tenants)["state"]["notes"] == "ab", "the way back after the switch"
 
 
 @pytest.mark.ci

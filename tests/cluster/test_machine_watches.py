@@ -17,9 +17,8 @@ def follow(watch, last):
     changes = []
     while not changes or changes[-1].value != last:
         changes.append(watch.get(DEADLINE_S))
-        assert changes[
-            -1
-        ], f"the watch did not reach {last} after {[c.value for c in changes[:-1]]}"
+        values = [change.value for change in changes[:-1]]
+        assert changes[-1], f"the watch did not reach {last} after {values}"
     return changes
 
 
@@ -156,3 +155,30 @@ def test_handlers_readiness_and_idempotency_keys():
             assert manager.recv(100) == b"READY=1"
             assert "ready with 2" in tenants.read_log(3)
             assert "changed to 1" not in tenants.read_log(3), "no handler runs during a replay"
+
+
+@pytest.mark.ci
+@pytest.mark.time_limit(180)
+def test_idle_and_closed_watches_do_not_hinder_their_client():
+    async def churn(api, address):
+        async with api.AsyncClient(object, "kv", address=address) as client:
+            for _ in range(45):
+                watches = [client.watch("total") for _ in range(100)]
+                for watch in watches:
+                    await anext(watch)
+                # These reads remain parked.
+                waits = [asyncio.ensure_future(anext(watch, None)) for watch in watches]
+                await client.call("total")
+                for watch in watches:
+                    watch.close()
+                await asyncio.gather(*waits)
+
+    with start_tenants() as tenants:
+        follower = tenants.find_follower()
+        # A parked read lasts for 10 seconds.
+        client = tenants.open_client(follower.node, timeout=8)
+        for number in range(20):
+            watch = tenants.stack.enter_context(client.watch("get", str(number)))
+            assert watch.get(8).value == 0 and watch.get(0) is None
+            assert len(client.call("pad", "", 900_000)) == 900_000
+        asyncio.run(churn(tenants.api, follower.unix_socket))

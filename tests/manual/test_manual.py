@@ -448,6 +448,7 @@ class TestManual(unittest.TestCase):
                                     "chown",
                                     "corosync-cmapctl",
                                     "echo",
+                                    "install",
                                     "jq",
                                     "pcs",
                                     "psktool",
@@ -463,7 +464,9 @@ class TestManual(unittest.TestCase):
     def test_every_block_has_a_known_type(self) -> None:
         for name, block in other_blocks():
             self.assertRegex(
-                block, r"^(static |assent \{|quorum \{|# |assent(ctl|-\w+) |jq |rule_files:)", name
+                block,
+                r"^(static |assent \{|quorum \{|# |assent(ctl|-\w+) |curl |jq |rule_files:)",
+                name,
             )
 
 

@@ -89,7 +89,7 @@ using Fleet = Fleet2<kNone>;
 
 TEST(MachineUpgrade, RenamedFieldsAndTimersSurviveAndMigrationRunsOnce) {
     Upgrade<kNone> cluster;
-    EXPECT_EQ(cluster.call<Vm1>("create", "web", Vm1{3}).cores, 3) << "an old client";
+    EXPECT_EQ(cluster.add_old_client().call(&Fleet1::create, "web", Vm1{3}).cores, 3);
     EXPECT_EQ(cluster.call<Vm2>("create", "db", Vm1{4}).cpus, 4) << "a new client";
     cluster.call("create_later", Vm1{5});
     EXPECT_EQ(cluster.state().migrated_cpus, 0);
@@ -137,7 +137,48 @@ TEST(MachineUpgrade, ChangeOfUnitOrTypeIsRefused) {
     using InOtherUnit = TestCluster<Timeout<std::chrono::milliseconds, 2>, Seconds>;
     using AsText = TestCluster<Timeout<std::string, 2>, Seconds>;
     EXPECT_MESSAGE(Divergence, InOtherUnit(), "has changed from seconds to milliseconds");
+    using FromNumber = TestCluster<Timeout<std::chrono::seconds, 2>, Timeout<int64_t, 1>>;
+    EXPECT_MESSAGE(Divergence, FromNumber(), "has changed from a plain int to seconds");
+    using ToDouble = TestCluster<Timeout<double, 2>, Timeout<int64_t, 1>>;
+    EXPECT_MESSAGE(Divergence, ToDouble(), "has changed from int to float");
+    using ToSet = TestCluster<Timeout<std::set<int>, 1>, Timeout<std::vector<int>, 1>>;
+    EXPECT_MESSAGE(Divergence, ToSet(), "has changed from a plain list to set");
     EXPECT_MESSAGE(Divergence, AsText(), "has changed from int to str");
+}
+
+template <uint32_t kOldest> struct WithoutTimeout {
+    static constexpr uint32_t version = 3;
+    static constexpr uint32_t oldest_version = kOldest;
+    int other = 0;
+    ASSENT_FIELDS(other)
+    static void describe(assent::Methods<WithoutTimeout>& methods) { methods.dropped("timeout"); }
+};
+
+TEST(MachineUpgrade, ProgramThatDropsAFieldSkipsVersionsOnlyIfItSaysSo) {
+    using Undeclared = TestCluster<WithoutTimeout<0>, Timeout<int, 1>>;
+    EXPECT_MESSAGE(Divergence, Undeclared(), "Upgrade to version 2 first");
+    TestCluster<WithoutTimeout<0>, Timeout<int, 2>>().finish_upgrade();
+    TestCluster<WithoutTimeout<1>, Timeout<int, 1>>().finish_upgrade();
+}
+
+enum class Tier { kSmall = 1, kLarge };
+struct Order {
+    int count = 0;
+    Tier tier{};
+    ASSENT_FIELDS(count, tier)
+};
+struct Shop {
+    std::vector<Order> orders;
+    ASSENT_FIELDS(orders)
+    void place(Order order) { orders.push_back(order); }
+    static void describe(assent::Methods<Shop>& methods) { methods.add("place", &Shop::place); }
+};
+
+TEST(MachineArguments, OmittedFieldMustHaveAValidDefault) {
+    TestCluster<Shop> cluster;
+    EXPECT_MESSAGE(assent::Invalid, cluster.call("place", std::map<std::string, int>{{"count", 1}}),
+                   "0 is not an enumerator of Tier");
+    cluster.call("place", std::map<std::string, int>{{"tier", 1}});
 }
 
 // ---- Watches, principals and idempotency keys
@@ -199,7 +240,7 @@ TEST(MachineIdempotency, KeyBelongsToItsPrincipalAndExpires) {
     cluster.advance(23h);
     EXPECT_EQ(same.call_idempotent("k", &Counters::add, "a", true), 1);
     EXPECT_MESSAGE(assent::Invalid, same.call_idempotent("k", &Counters::add, "b", true),
-                   "already used");
+                   "has already run");
     EXPECT_EQ(other.call_idempotent("k", &Counters::add, "a", true), 2);
     cluster.advance(2h);
     EXPECT_EQ(same.call_idempotent("k", &Counters::add, "a", true), 3);

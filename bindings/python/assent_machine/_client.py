@@ -675,6 +675,12 @@ class AsyncClient(Connection[_S]):
         """Makes the client a member. See Client.join()."""
         await asyncio.to_thread(self._join, timeout)
 
+    async def __aenter__(self: _Self) -> _Self:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        self.close()
+
     def close(self) -> None:
         """Frees the client, in the thread of its loop. Outstanding calls raise OutcomeUnknown."""
         if self._handle is None or os.getpid() != self._process:

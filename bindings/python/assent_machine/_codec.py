@@ -5,6 +5,7 @@ Recursive types are not supported, so the type bounds the depth of every convers
 
 from __future__ import annotations
 
+import contextlib
 import dataclasses
 import enum
 import functools
@@ -219,11 +220,17 @@ class _Scalar(Codec):
         raise _wrong_data(self.name, data)
 
 
+def _hashes_by_value(cls: type) -> bool:
+    """Returns whether equal instances of a class are the same key of a dict or a set."""
+    method: object = cls.__hash__
+    return method is not None and method is not object.__hash__
+
+
 class _Converted(Codec):
     def __init__(self, cls: type, conversion: Conversion, inner: Codec, use: Use) -> None:
         self.name, self.cls = cls.__name__, cls
         self.tag = _TIME_TAGS.get(cls.__name__) or conversion.format or cls.__name__
-        self.is_hashable = self.cls.__hash__ not in (None, object.__hash__)
+        self.is_hashable = _hashes_by_value(cls)
         self._conversion, self._inner, self._use = conversion, inner, use
 
     def describe(self, schema: SchemaBuilder) -> dict[str, Any]:
@@ -316,8 +323,11 @@ class _Enum(Codec):
         self.cls = cls
 
     def describe(self, schema: SchemaBuilder) -> dict[str, Any]:
-        if issubclass(self.cls, enum.Flag):
+        if issubclass(self.cls, enum.IntFlag):
             return {"kind": "int"}
+        if issubclass(self.cls, enum.Flag):
+            bits = (member.value for member in self.cls.__members__.values())
+            return {"kind": "int", "mask": functools.reduce(int.__or__, bits, 0)}
         values = [{"name": member.name, "value": member.value} for member in self.cls]
         return {"kind": "enum", "name": self.name, "values": values}
 
@@ -329,10 +339,11 @@ class _Enum(Codec):
     def read(self, data: Any) -> Any:
         if type(data) not in (int, str):
             raise _wrong_data(self.name, data)
-        try:
-            return self.cls(data)
-        except ValueError:
-            raise Mismatch(f"{data!r:.40} is not a value of {self.name}") from None
+        # Some versions of Python silently remove the unknown bits of a Flag.
+        with contextlib.suppress(ValueError):
+            if (member := self.cls(data)).value == data or not isinstance(member, enum.Flag):
+                return member
+        raise Mismatch(f"{data!r:.40} is not a value of {self.name}")
 
 
 class _Collection(Codec):
@@ -350,7 +361,8 @@ class _Collection(Codec):
             raise TypeError(f"the elements of {self.name} are not hashable")
 
     def describe(self, schema: SchemaBuilder) -> dict[str, Any]:
-        return {"kind": "list", "items": [schema.add(self._element)]}
+        node = {"kind": "list", "items": [schema.add(self._element)]}
+        return {**node, "format": "set"} if self._is_set else node
 
     def write(self, value: Any, out: Writer) -> None:
         _check_class(self, self.cls, value, self._use)
@@ -500,7 +512,7 @@ class Record(Codec):
             )
             for field in self._fields
         }
-        self.is_hashable = cls.__hash__ not in (None, object.__hash__) and all(
+        self.is_hashable = _hashes_by_value(cls) and all(
             codec.is_hashable for codec in self._codecs.values()
         )
 
@@ -574,10 +586,19 @@ class Record(Codec):
 class Untyped(Codec):
     """Converts the arguments and the result of a method that is called by name."""
 
+    @staticmethod
+    @functools.lru_cache(maxsize=256)
+    def _find_record(cls: type) -> Codec:
+        return make_codec(cls, Use.ARGUMENT, cls.__name__)
+
     def write(self, value: Any, out: Writer) -> None:
         if conversion := conversions.get(type(value)):
             return _Converted(type(value), conversion, self, Use.ARGUMENT).write(value, out)
         if dataclasses.is_dataclass(value):
+            # Only the type hints show which fields are unions.
+            cls: Any = type(value)
+            with contextlib.suppress(TypeError):
+                return self._find_record(cls).write(value, out)
             value = {field.name: getattr(value, field.name) for field in dataclasses.fields(value)}
         if isinstance(value, enum.Enum):
             self.write(value.value, out)

@@ -335,8 +335,12 @@ class Definition:
     def _describe(self) -> dict[str, Any]:
         schema = SchemaBuilder()
         state = schema.add(self.state)
-        methods = [{"name": m.name, **m.signature.describe(schema)} for m in self.methods]
-        return {"types": schema.types, "state": state, "methods": methods}
+        methods = [
+            {"name": m.name, "is_query": m.kind is Kind.QUERY, **m.signature.describe(schema)}
+            for m in self.methods
+        ]
+        oldest = getattr(self.cls, "OLDEST_VERSION", 0)
+        return {"types": schema.types, "state": state, "methods": methods, "oldest_version": oldest}
 
     def encode_schema(self) -> bytes:
         return bytes(packers.strict.pack(self._describe()))

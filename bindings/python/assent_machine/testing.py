@@ -390,7 +390,7 @@ class TestCluster(Caller[_S]):
         self._repeat_watches("the backup", None, _native.RESULT_RESTORED)
         self._start_history()
         for replica in {replica.cls: replica for replica in self._replicas}.values():
-            self._step(announced=replica)
+            self._step(node=replica.number, announced=replica)
 
     def advance(self, seconds: float | timedelta) -> None:
         """Advances the time, and runs each timer at the time at which it is due. Raises Failed if
@@ -435,7 +435,7 @@ class TestCluster(Caller[_S]):
             raise ValueError(f"invalid replica {replica}: expected 1 to {len(self._replicas)}")
         for number in range(1, len(self._replicas) + 1) if replica is None else [replica]:
             old = self._replicas[number - 1]
-            new = self._make_replica(machine or old.cls, number, old.save())
+            new = self._restart_as(old, machine or old.cls)
             is_new_class = all(other.cls is not new.cls for other in self._replicas)
             if is_new_class and new.definition.version >= old.definition.version:
                 self._check_history(old, new)
@@ -443,7 +443,21 @@ class TestCluster(Caller[_S]):
             self._version = max(other.definition.version for other in self._replicas)
             self._compare_states(f"the restart of replica {number}")
             if new.cls is not old.cls:
-                self._step(announced=new)
+                self._step(node=number, announced=new)
+
+    def _restart_as(self, old: _Replica, cls: type) -> _Replica:
+        """Like a real replica, an earlier version restores dropped fields by a replay."""
+        new = self._make_replica(cls, old.number)
+        is_rollback = old.get_position().version <= new.definition.version < old.definition.version
+        if is_rollback and old.definition.drops_fields:
+            new.load(self._checkpoint, self.now)
+            new.is_replaying = True
+            for write in self._writes:
+                new.step(write.step)
+            new.is_replaying = False
+        else:
+            new.load(old.save(), self.now)
+        return new
 
     def _make_replica(self, cls: type, number: int, checkpoint: bytes | None = None) -> _Replica:
         replica = _Replica(cls, number, self._caches, self.now)
@@ -563,7 +577,8 @@ class TestCluster(Caller[_S]):
     # ---- Versions
 
     def _start_history(self) -> None:
-        self._checkpoint, self._writes = self._replicas[0].save(), []
+        oldest = min(self._replicas, key=lambda replica: replica.definition.version)
+        self._checkpoint, self._writes = oldest.save(), []
 
     def _check_history(self, old: _Replica, new: _Replica) -> None:
         """Repeats what `new` would do without a recent checkpoint, and compares it with `old`."""

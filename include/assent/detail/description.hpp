@@ -148,11 +148,13 @@ Arguments decode_arguments(const std::string& method, std::string_view bytes) {
 struct Parameter {
     std::string name;
     SchemaBuilder::AddType add_type;
+    std::string type_name;
 };
 
 template <typename... Types> std::vector<Parameter> list_parameters(const std::tuple<Types...>*) {
     [[maybe_unused]] int number = 0;
-    return {{"arg" + std::to_string(++number), &SchemaBuilder::add_type<Types>}...};
+    return {
+        {"arg" + std::to_string(++number), &SchemaBuilder::add_type<Types>, name_type<Types>()}...};
 }
 
 struct MethodEntry {
@@ -179,6 +181,7 @@ struct Description {
     };
 
     uint32_t version = 1;
+    uint32_t oldest_version = 0;
     std::vector<std::unique_ptr<MethodEntry>> methods;
     std::vector<Refusal> refusals;
     // Indexed by assent_event_t.
@@ -207,10 +210,11 @@ struct Description {
                 fields.push_back(builder.make_field(parameter.name, parameter.add_type(builder)));
             nodes.push_back(SchemaNode()
                                 .set("name", entry->name)
+                                .set("is_query", entry->kind == ASSENT_METHOD_QUERY)
                                 .set_nodes("parameters", fields)
                                 .set("result", entry->add_result_type(builder)));
         }
-        return builder.finish(state, nodes);
+        return builder.finish(state, nodes, oldest_version);
     }
 };
 

@@ -370,6 +370,16 @@ template <Struct T> void decode_struct(Reader& reader, T& value) {
             error.throw_within("field '" + std::string(name.substr(0, 64)) + "'");
         }
     }
+    // The default value of an omitted field need not be an enumerator.
+    if (reader.rejects_unknown_enumerators && known_count < kFieldNames<T>.size()) {
+        Writer writer;
+        writer.rejects_unknown_enumerators = true;
+        try {
+            detail::encode(writer, value);
+        } catch (const EncodingError& error) {
+            error.throw_within("an omitted field");
+        }
+    }
     if (!unknown_name.empty() && known_count < kFieldNames<T>.size())
         throw EncodingError("a field of " + std::string(name_class<T>()) +
                             " is missing, and may have been renamed to '" +

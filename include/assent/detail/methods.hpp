@@ -96,6 +96,10 @@ MethodSettings<M> MethodSettings<M>::parameters(const Names&... names) {
                   "parameters() takes one name for each parameter except the Context");
     [[maybe_unused]] auto parameter = entry_.parameters.begin();
     (((parameter++)->name = names), ...);
+    std::string list;
+    for (const detail::Parameter& named : entry_.parameters)
+        detail::append_to_list(list, named.name + ": " + named.type_name);
+    entry_.signature.replace(1, entry_.signature.find(") -> ") - 1, list);
     return *this;
 }
 
@@ -281,6 +285,8 @@ template <typename T> const Description& description_of() {
         // A data member that happens to be called `version` is not the version of the application.
         if constexpr (requires { requires std::is_pointer_v<decltype(&T::version)>; })
             collected.version = T::version;
+        if constexpr (requires { requires std::is_pointer_v<decltype(&T::oldest_version)>; })
+            collected.oldest_version = T::oldest_version;
         Methods<T> methods(collected);
         T::describe(methods);
         return collected;

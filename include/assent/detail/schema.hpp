@@ -62,13 +62,16 @@ class SchemaBuilder {
         return SchemaNode().set_text("name", name).set("type", type);
     }
 
-    std::string finish(size_t state, const std::vector<SchemaNode>& methods) const {
+    std::string finish(size_t state, const std::vector<SchemaNode>& methods,
+                       uint32_t oldest_version = 0) const {
         Writer writer;
-        writer.begin_map(3);
+        writer.begin_map(4);
         writer.write_string("types");
         writer.buffer() += SchemaNode::encode_nodes(types_);
         writer.write_string("state");
         writer.write_unsigned(state);
+        writer.write_string("oldest_version");
+        writer.write_unsigned(oldest_version);
         writer.write_string("methods");
         writer.buffer() += SchemaNode::encode_nodes(methods);
         return std::move(writer.buffer());
@@ -160,7 +163,14 @@ class SchemaBuilder {
             return describe_container<typename T::key_type, typename T::mapped_type>("map");
         } else if constexpr (!String<T> && !ByteVector<T> &&
                              (Array<T> || Sequence<T> || Associative<T>)) {
-            return describe_container<typename T::value_type>("list");
+            SchemaNode node = describe_container<typename T::value_type>("list");
+            if constexpr (Associative<T>) {
+                constexpr bool kIsUnique = requires(T & set, typename T::value_type key) {
+                    set.insert(key).second;
+                };
+                node.set_text("format", kIsUnique ? "set" : "multiset");
+            }
+            return node;
         } else {
             return SchemaNode().set_text("kind", name_alternative<T>());
         }

@@ -136,9 +136,10 @@ class TestReplicas {
     // The IDs of clients differ from those of replicas, which are the IDs of their nodes.
     uint64_t make_client_id() { return random_() | uint64_t{1} << 32; }
 
-    template <typename R> R call(const Call& call, const TestCaller& caller) {
+    template <typename R>
+    R call(const Call& call, const TestCaller& caller, const Description& callers_class) {
         const StepResult result = run_call(call, caller);
-        return Result<R>(result.view(index_), &type_.description()).value();
+        return Result<R>(result.view(index_), &callers_class).value();
     }
 
     template <typename R, typename Changed>
@@ -458,10 +459,11 @@ class TestReplicas {
         const TestMachine& reference = *machines_[kReference];
         const std::string upgraded = upgrade_machine(*old_machine_)->encode_fields();
         std::unique_ptr<TestMachine> rolled_back;
-        report_refusal([&] { rolled_back = reference.restart_as(*old_type_); });
+        // A rollback restores dropped fields by a replay, which equals the old machine.
+        if (!has_dropped_fields())
+            report_refusal([&] { rolled_back = reference.restart_as(*old_type_); });
         if (upgraded == reference.encode_fields() &&
-            (has_dropped_fields() ||
-             rolled_back->compute_digest() == old_machine_->compute_digest()))
+            (!rolled_back || rolled_back->compute_digest() == old_machine_->compute_digest()))
             return;
         fail(Divergence::kVersion, compare_fields(upgraded, reference.encode_fields(),
                                                   "in the old version", "in the new version")

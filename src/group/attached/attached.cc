@@ -425,8 +425,9 @@ void AttachedHost::store_report(const pb::ApplicationReport& report) {
 void AttachedHost::handle_message(uint64_t session, const pb::FromApplication& message) {
     if (!session_ || process_.session != session) return;
     if (message.has_detach()) {
-        ASSENT_LOG(lifecycle_log_level(LOG_NOTICE), "group {}: the application detached ({}): {}",
-                   group_, process_.name, message.detach().reason());
+        const std::string& reason = message.detach().reason();
+        ASSENT_LOG(lifecycle_log_level(LOG_NOTICE), "group {}: the application detached ({}){}{}",
+                   group_, process_.name, reason.empty() ? "" : ": ", reason);
         // An application that detaches in the middle of a write has failed to apply that write.
         end_session(read_current_step().has_value());
         ports_.clients.close(session, pb::DONE, "detached at the application's request");

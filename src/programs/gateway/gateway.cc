@@ -126,8 +126,10 @@ void Gateway::handle(const std::shared_ptr<http::Exchange>& exchange) {
         return group.serve({exchange, path.substr(prefix.size()), user, is_permitted,
                             lib::Clock::now() + timeout_});
     }
-    exchange->respond(
-        make_refusal(404, fmt::format("the path must start with {}", fmt::join(prefixes, " or "))));
+    exchange->respond(make_refusal(
+        404, fmt::format(
+                 "the path must start with {}, followed by the name of a method or by openapi.json",
+                 fmt::join(prefixes, " or "))));
 }
 
 }  // namespace assent::gateway

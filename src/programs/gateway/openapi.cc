@@ -208,13 +208,18 @@ Json describe_method(const calls::Method& method, TypeDescriber& types) {
 std::string generate_openapi(const std::string& group, const calls::Description& description) {
     TypeDescriber types;
     Json json{{"openapi", "3.0.3"}, {"paths", Json::object()}};
-    json["info"] = {{"title", group},
-                    {"version", std::to_string(description.replica.program().version())}};
+    const uint32_t version = description.group_schema ? description.replica.group_version()
+                                                      : description.replica.program().version();
+    json["info"] = {{"title", group}, {"version", std::to_string(version)}};
     json["servers"][0]["url"] = "/";
     json["security"][0]["key"] = Json::array();
-    for (const calls::Method& method : description.methods)
-        json["paths"][fmt::format("/v1/{}/{}", group, method.properties.name())] =
-            describe_method(method, types);
+    for (calls::Method method : description.methods) {
+        const std::string& name = method.properties.name();
+        if (const auto& in_effect = description.group_schema)
+            method.types = {in_effect, in_effect->find_method(name)};
+        if (!method.types) continue;
+        json["paths"][fmt::format("/v1/{}/{}", group, name)] = describe_method(method, types);
+    }
     json["components"]["schemas"] = types.finish_components();
     json["components"]["securitySchemes"]["key"] = {{"type", "http"}, {"scheme", "bearer"}};
     return json.dump(2, ' ', false, Json::error_handler_t::replace) + "\n";

@@ -99,7 +99,7 @@ class Release1(Common):
         if len(self.vms) >= self.quota:
             raise QuotaExceeded("the quota is used up")
         self.vms.append(vm)
-        self.notes = "changed"
+        self.notes += vm.name
         return len(self.vms)
 
     @query

@@ -61,6 +61,13 @@ std::string read_checkpoint_file(std::string path, const CommandLine& options) {
 
 // ---- Running replicas
 
+// The daemon does not know that a replica's refusal concerns a permission.
+void require_permitted(pb::Reply reply, const std::string& failed_action) {
+    if (reply.reason().find(machine::kNeedsAdminPermission) != std::string::npos)
+        reply.set_code(pb::NOT_PERMITTED);
+    require_done(reply, failed_action);
+}
+
 // The requests of one command. Each that succeeds extends the time limit, unless --timeout was
 // given.
 class ReplicaAccess {
@@ -80,7 +87,7 @@ class ReplicaAccess {
     void write(pb::MachineWrite write, const std::string& failed_action) {
         pb::Request request = calls::make_write_request(std::move(write));
         request.set_may_use_disk_reserve(true);
-        require_done(client_.call(std::move(request), time_limit_.end), failed_action);
+        require_permitted(client_.call(std::move(request), time_limit_.end), failed_action);
         time_limit_.record_progress();
     }
 
@@ -141,7 +148,7 @@ class ReplicaAccess {
         pb::Request request = calls::make_query_request(query, pb::LEVEL_LOCAL);
         request.mutable_read()->set_node(node);
         const pb::Reply reply = client_.call(std::move(request), time_limit_.end);
-        require_done(reply, failed_action);
+        if (reply.code() != pb::DONE) require_permitted(reply, failed_action);
         pb::MachineReply decoded;
         if (!decoded.ParseFromString(reply.result()))
             throw Failure(failed_action + ": the reply is malformed");
@@ -277,7 +284,8 @@ CommandOutput run_hold_or_upgrade(const CommandLine& options, ReplicaAccess& rep
         : version != previous
             ? fmt::format("the group has switched from version {} to version {}", previous, version)
             : fmt::format(
-                  "the group is at version {}, and will switch when all voters run a newer version",
+                  "the group is at version {}, and will switch when all voters run the same "
+                  "build of a newer version. 'assentctl members' shows the version of each",
                   version);
     return {ExitCode::done, fmt::format("done: {}\n", add_group_option(text, options.group)), ""};
 }
