@@ -189,19 +189,25 @@ check-patroni: all
 	    $(ROUNDS:%=--rounds %) $(if $(ASYNC),--async) $(if $(ETCD),--etcd) $(WORDS)
 .PHONY: check-patroni
 
-# Tests failover with a real Kubernetes control plane, and then runs Kubernetes' own storage tests
-# unless WORDS selects events. These targets require root:
+# Tests failover with a real Kubernetes control plane, and then runs kubeadm and Kubernetes' storage
+# tests unless WORDS selects events. These targets require root:
 #   make check-kubernetes [KUBERNETES_BIN=DIRECTORY] [ROUNDS=5] [WORDS="event names"]
-#   make check-kubernetes-storage
+#   make check-kubeadm check-kubernetes-storage
 EXTRA_DIST += tests/cluster/kubernetes tests/cluster/kubernetes-storage \
 	tests/cluster/kubernetes_test_server.go
 check-kubernetes: all
 	ASSENT_BUILD='$(abs_top_builddir)' $(top_srcdir)/tests/cluster/kubernetes \
 	    $(ROUNDS:%=--rounds %) $(WORDS)
+	test -n '$(WORDS)' || $(MAKE) $(AM_MAKEFLAGS) check-kubeadm
 	test -n '$(WORDS)' || $(MAKE) $(AM_MAKEFLAGS) check-kubernetes-storage
+check-kubeadm: all
+	rm -rf kubeadm-tree
+	$(MAKE) $(AM_MAKEFLAGS) install DESTDIR='$(abs_top_builddir)/kubeadm-tree' >/dev/null
+	$(top_srcdir)/tests/package/kubeadm kubeadm-tree
+	rm -rf kubeadm-tree
 check-kubernetes-storage: all
 	ASSENT_BUILD='$(abs_top_builddir)' $(top_srcdir)/tests/cluster/kubernetes-storage
-.PHONY: check-kubernetes check-kubernetes-storage
+.PHONY: check-kubeadm check-kubernetes check-kubernetes-storage
 
 # Tests Patroni and vip-manager under systemd. This target requires root:
 #   make check-vip-manager DEBS="FILE..." [RELEASE=bookworm] [ETCD=1]
@@ -229,7 +235,7 @@ check-readme:
 	$(top_srcdir)/tests/package/readme $(TO)
 check-operations:
 	$(top_srcdir)/tests/package/operations $(TO)
-EXTRA_DIST += tests/package/lab tests/package/operations
+EXTRA_DIST += tests/package/kubeadm tests/package/lab tests/package/operations
 .PHONY: check-operations check-readme check-upgrade
 
 # Tests the procedures in doc/how-to/pcs.md with the real pcs and crmsh:

@@ -110,12 +110,15 @@ AS_IF([test "x$enable_etcd" != xno], [
     ASSENT_PKG([FULL_PROTOBUF], [protobuf >= 3.12], [libprotobuf-dev])
     ASSENT_PKG([NGHTTP2], [libnghttp2 >= 1.43], [libnghttp2-dev])
     ASSENT_PKG([SODIUM], [libsodium], [libsodium-dev])
+    ASSENT_PKG([CRYPT], [libxcrypt], [libcrypt-dev])
+    ASSENT_PKG([ZLIB], [zlib], [zlib1g-dev])
+    ASSENT_PKG([ETCD_ROCKSDB], [rocksdb >= 7.8], [librocksdb-dev])
     ASSENT_PKG([PUGIXML], [pugixml], [libpugixml-dev])
     ASSENT_HEADER([boost/beast/version.hpp], [libboost-dev])
     AC_SUBST([ETCD_CFLAGS],
-        ["$FULL_PROTOBUF_CFLAGS $NGHTTP2_CFLAGS $SODIUM_CFLAGS $PUGIXML_CFLAGS"])
+        ["$FULL_PROTOBUF_CFLAGS $NGHTTP2_CFLAGS $SODIUM_CFLAGS $CRYPT_CFLAGS $ZLIB_CFLAGS $PUGIXML_CFLAGS"])
     AC_SUBST([ETCD_LIBS],
-        ["$FULL_PROTOBUF_LIBS $NGHTTP2_LIBS $SODIUM_LIBS $PUGIXML_LIBS"])
+        ["$FULL_PROTOBUF_LIBS $NGHTTP2_LIBS $SODIUM_LIBS $CRYPT_LIBS $ZLIB_LIBS $PUGIXML_LIBS"])
 ])
 # The sanitizers provide their own allocator.
 AS_IF([test "x$enable_asan$enable_tsan" != xnono], [with_jemalloc=no])

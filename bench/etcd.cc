@@ -240,11 +240,13 @@ class EtcdLock : public Etcd {
     std::string response_;
 };
 
-// A client with 1,000 watch streams on all keys. A put() completes when every stream has received
+// A client with `watchers` streams on all keys. A put() completes when every stream has received
 // its event, so no other client may write.
 class EtcdWatch : public Etcd {
   public:
-    using Etcd::Etcd;
+    EtcdWatch(lib::Reactor& reactor, const std::string& endpoint,
+              const bench::BenchOptions& options, size_t watchers)
+        : Etcd(reactor, endpoint, options), watchers_(watchers) {}
 
     void put(const std::string& key, std::string value, Done done) override {
         await_reply(kFirstRequest + puts_++, std::move(done));
@@ -252,7 +254,6 @@ class EtcdWatch : public Etcd {
     }
 
   private:
-    static constexpr size_t kWatchers = 1000;
     // The request numbers lie above all stream IDs.
     static constexpr uint64_t kFirstRequest = uint64_t{1} << 32;
 
@@ -262,7 +263,7 @@ class EtcdWatch : public Etcd {
         put_field(1, zero, create);
         put_field(2, zero, create);
         put_field(1, create, request);
-        bodies_.assign(kWatchers, {});
+        bodies_.assign(watchers_, {});
         created_ = events_ = puts_ = completed_ = 0;
         for (std::string& body : bodies_)
             call("/etcdserverpb.Watch/Watch", request, false, {}, &body);
@@ -279,7 +280,7 @@ class EtcdWatch : public Etcd {
             rest.remove_prefix(kPrefixBytes + length);
         }
         body.erase(0, body.size() - rest.size());
-        while (completed_ < events_ / kWatchers) finish(kFirstRequest + completed_++, "");
+        while (completed_ < events_ / watchers_) finish(kFirstRequest + completed_++, "");
     }
 
     // Counts the fields `created` and `events` of a WatchResponse.
@@ -290,12 +291,13 @@ class EtcdWatch : public Etcd {
                                                      int(message.size()));
         while (const uint32_t tag = input.ReadTag()) {
             const int field = WireFormatLite::GetTagFieldNumber(tag);
-            if (field == 3 && ++created_ == kWatchers) mark_ready();
+            if (field == 3 && ++created_ == watchers_) mark_ready();
             if (field == 11) ++events_;
             if (!WireFormatLite::SkipField(&input, tag)) return;
         }
     }
 
+    const size_t watchers_;
     std::vector<std::string> bodies_;
     uint64_t created_ = 0;
     uint64_t events_ = 0;
@@ -307,7 +309,12 @@ class EtcdWatch : public Etcd {
 
 std::unique_ptr<bench::Target> make_etcd_watch(lib::Reactor& reactor, const std::string& endpoint,
                                                const bench::BenchOptions& options) {
-    return std::make_unique<EtcdWatch>(reactor, endpoint, options);
+    return std::make_unique<EtcdWatch>(reactor, endpoint, options, 1000);
+}
+
+std::unique_ptr<bench::Target> make_etcd_event(lib::Reactor& reactor, const std::string& endpoint,
+                                               const bench::BenchOptions& options) {
+    return std::make_unique<EtcdWatch>(reactor, endpoint, options, 1);
 }
 
 std::unique_ptr<bench::Target> make_etcd_lock(lib::Reactor& reactor, const std::string& endpoint,

@@ -43,9 +43,10 @@ bench-machine: all $(machine_bench_programs)
 bench-programs: $(bench_programs)
 bench-peers: all bench-programs
 	ASSENT_BUILD='$(abs_top_builddir)' $(top_srcdir)/bench/bench $(BENCH_FLAGS)
-EXTRA_DIST += bench/etcd-api
+EXTRA_DIST += bench/etcd-api bench/etcd-size bench/etcd_clusters.py
 bench-etcd: all bench-programs
 	ASSENT_BUILD='$(abs_top_builddir)' $(top_srcdir)/bench/etcd-api $(BENCH_FLAGS)
+	ASSENT_BUILD='$(abs_top_builddir)' $(top_srcdir)/bench/etcd-size $(BENCH_SIZE_FLAGS)
 bench-locks: all bench-programs
 	ASSENT_BUILD='$(abs_top_builddir)' $(top_srcdir)/bench/locks $(BENCH_FLAGS)
 

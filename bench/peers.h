@@ -34,6 +34,9 @@ std::unique_ptr<bench::Target> make_zookeeper(lib::Reactor&, const std::string& 
 // A put completes when its event has reached 1,000 watchers. Use it with one connection.
 std::unique_ptr<bench::Target> make_etcd_watch(lib::Reactor&, const std::string& endpoint,
                                                const bench::BenchOptions&);
+// Like make_etcd_watch(), but with one watcher.
+std::unique_ptr<bench::Target> make_etcd_event(lib::Reactor&, const std::string& endpoint,
+                                               const bench::BenchOptions&);
 
 // For the lock clients, a put acquires and then releases a lock. Each connection is one contender,
 // so the options -c and -n must be equal.

@@ -1118,6 +1118,27 @@ cs_error_t assent_status(assent_handle_t handle, uint32_t timeout_ms, assent_rep
 cs_error_t assent_status_wait(assent_handle_t handle, uint32_t timeout_ms, assent_reply_t** reply);
 
 /**
+ * @brief Hand mastership over to another node.
+ *
+ * Asks the master to hand over to `node`, or to the most suitable voter if `node` is 0, and passes
+ * the result to `done`. This is the request of `assentctl master move`. The client needs the
+ * `admin` permission, unless it runs as the user of the group's application.
+ *
+ * If `reply->outcome` is `ASSENT_ANSWERED`, the node is the master. Otherwise `reply->reason`
+ * explains the failure. The library does not repeat the request after a lost connection, because a
+ * second move could select an unintended master.
+ *
+ * @retval CS_OK The request was queued.
+ * @retval CS_ERR_TRY_AGAIN The queue is full, and nothing was submitted. Retry when the `writable`
+ *   callback is called.
+ * @retval CS_ERR_INVALID_PARAM `timeout_ms` exceeds one hour.
+ * @retval CS_ERR_NO_MEMORY Out of memory. The call had no effect.
+ * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
+ */
+cs_error_t assent_move_master(assent_handle_t handle, uint32_t node, uint32_t timeout_ms,
+                              assent_reply_fn_t done, void* user);
+
+/**
  * @brief Free a reply.
  *
  * Frees a reply that was returned by a blocking function such as assent_write_wait(). `reply` may

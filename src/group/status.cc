@@ -72,7 +72,9 @@ Json member_json(const GroupStatus& status, const Progress& progress) {
     Json json;
     json["node"] = progress.node.value;
     for (const Node& n : status.cluster.nodes) {
-        if (n.id == progress.node && !n.name.empty()) json["name"] = n.name;
+        if (n.id != progress.node) continue;
+        if (!n.name.empty()) json["name"] = n.name;
+        if (!n.configured.empty()) json["address"] = n.configured.begin()->second;
     }
     if (const auto reported = status.reports.versions.find(progress.node);
         reported != status.reports.versions.end())
@@ -168,6 +170,20 @@ Json arbiters_json(const GroupStatus& status) {
     return list;
 }
 
+// The buckets have the same bounds as those of latency_json().
+Json round_trip_json(const net::PeerTraffic& traffic) {
+    const auto& samples = traffic.round_trips_us;
+    Json buckets = Json::array();
+    uint64_t count = 0;
+    for (size_t i = 0; i + 1 < samples.kBucketCount; ++i) {
+        count += samples.count_in_bucket(i);
+        if (samples.upper_bound_of(i) >= 64) buckets.push_back({samples.upper_bound_of(i), count});
+    }
+    return {{"count", samples.count()},
+            {"sum_us", traffic.round_trip_sum_us},
+            {"buckets_us", buckets}};
+}
+
 Json connections_json(const GroupStatus& status) {
     Json list = Json::array();
     for (const net::PeerConnectionState& connection : status.connections)
@@ -176,7 +192,11 @@ Json connections_json(const GroupStatus& status) {
                         {"address", connection.address},
                         {"reason", connection.error},
                         {"keys", connection.keys},
-                        {"small_packets", connection.small_segments}});
+                        {"small_packets", connection.small_segments},
+                        {"sent_bytes", connection.traffic.sent_bytes},
+                        {"received_bytes", connection.traffic.received_bytes},
+                        {"failures", connection.traffic.failures},
+                        {"round_trip", round_trip_json(connection.traffic)}});
     return list;
 }
 

@@ -383,6 +383,17 @@ cs_error_t assent_status_wait(assent_handle_t handle, uint32_t timeout_ms, assen
     return call_simple_request(handle, status_request, timeout_ms, reply);
 }
 
+cs_error_t assent_move_master(assent_handle_t handle, uint32_t node, uint32_t timeout_ms,
+                              assent_reply_fn_t done, void* user) {
+    return with_handle(handle, [&](Handle& self) {
+        if (const cs_error_t error = check_request(nullptr, 0, timeout_ms); error != CS_OK)
+            return error;
+        pb::Request request;
+        request.mutable_move_master()->set_node(node);
+        return self.submit(std::move(request), timeout_ms, done, user);
+    });
+}
+
 cs_error_t assent_read(assent_handle_t handle, assent_read_level_t level, uint64_t index,
                        const void* query, size_t length, uint32_t timeout_ms,
                        assent_reply_fn_t done, void* user) {

@@ -209,8 +209,11 @@ bool PeerConnections::push_or_hold(NodeId to, size_t payload_bytes, Push&& push)
     const auto it = peers_.find(to);
     if (it == peers_.end()) return false;
     Peer& peer = *it->second;
-    if (peer.is_moving()) return peer.hold(payload_bytes, options_, std::forward<Push>(push));
-    return peer.is_up && payload_bytes < options_.max_frame && push(*peer.stream);
+    const bool is_taken =
+        peer.is_moving() ? peer.hold(payload_bytes, options_, std::forward<Push>(push))
+                         : peer.is_up && payload_bytes < options_.max_frame && push(*peer.stream);
+    if (is_taken) peer.traffic.sent_bytes += payload_bytes;
+    return is_taken;
 }
 
 bool PeerConnections::send(NodeId to, FrameKind kind, std::string payload) {
@@ -260,7 +263,8 @@ std::vector<PeerConnectionState> PeerConnections::states() const {
     for (const auto& [node, peer] : peers_) {
         const bool is_up = peer->is_reported_up();
         result.push_back({node, is_up, is_up ? peer->address().text() : "",
-                          is_up ? "" : peer->last_error, keys, peer->uses_small_segments()});
+                          is_up ? "" : peer->last_error, keys, peer->uses_small_segments(),
+                          peer->traffic});
     }
     return result;
 }
@@ -346,6 +350,7 @@ void PeerConnections::schedule_reconnect(Peer& peer, const std::string& reason) 
     disconnect(peer);
     peer.last_error = fmt::format("{}: {}", address, reason);
     peer.failures = failures;
+    ++peer.traffic.failures;
     peer.address_index = (peer.address_index + 1) % peer.addresses.size();
     const bool all_tried = failures % peer.addresses.size() == 0;
     peer.reconnect_timer =
@@ -371,6 +376,9 @@ void PeerConnections::handle_acceptor_frame(Peer& peer, std::string_view frame) 
     if (kind == FrameKind::hello && !peer.is_up) return handle_acceptor_hello(peer, payload);
     if (kind == FrameKind::proof && !peer.is_up) return handle_acceptor_proof(peer, payload);
     if (kind == FrameKind::pong && peer.is_up) {
+        const auto round_trip_us = uint64_t(raw_now_us() - peer.ping_queued_us);
+        peer.traffic.round_trips_us.record(round_trip_us);
+        peer.traffic.round_trip_sum_us += round_trip_us;
         peer.is_ping_pending = false;
         if (peer.failback.phase != Peer::Failback::Phase::draining) return;
         peer.stream->close();

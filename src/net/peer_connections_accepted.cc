@@ -84,6 +84,8 @@ void PeerConnections::handle_incoming_frame(IncomingConnection& connection,
     const auto [kind, payload] = split_frame(frame);
     if (!connection.node) return handle_initiator_handshake(connection, kind, payload);
     connection.last_input_us = raw_now_us();
+    if (const auto peer = peers_.find(connection.node); peer != peers_.end())
+        peer->second->traffic.received_bytes += payload.size();
     const auto stream = connection.stream;
     // Report the connection when its first frame arrives, not right after authentication. Before
     // that, the peer might not be ready to send, so its response to a request would be lost.

@@ -92,6 +92,7 @@ struct PeerConnections::Peer {
     std::optional<Address> small_segments_address;
     bool uses_small_segments() const { return small_segments_address == address(); }
     std::string last_error;
+    PeerTraffic traffic;
     Loop::TimerId reconnect_timer = 0;
     int64_t connect_start_us = 0;
     // The last time that output was written or the output queue was empty.

@@ -52,6 +52,7 @@ EXTRA_DIST += tests/cluster/ageing tests/cluster/bench tests/cluster/bench-snaps
 	tests/cluster/test_etcd_faults.py tests/cluster/test_etcd_isolation.py \
 	tests/cluster/test_etcd_differential.py \
 	tests/cluster/test_etcd_operations.py \
+	tests/cluster/test_etcd_site.py \
 	tests/cluster/test_exporter.py \
 	tests/cluster/test_etcd_nemesis.py tests/cluster/test_failover.py \
 	tests/cluster/test_fencing_numbers.py \

@@ -264,7 +264,7 @@ def test_leases_end_after_fence_agent_succeeds():
         lost_client, kept_client = Client(lost).wait_ready(), Client(survivor).wait_ready()
         lost_client.hold("a/leader", LONG_TTL_S)
         lost_client.hold("lock", LONG_TTL_S)
-        kept_client.renew(lost_client.hold("shared", LONG_TTL_S))
+        kept_client.renew(lost_client.hold("shared/leader", LONG_TTL_S))
         wait_for(
             lambda: "node 1 answers" in logged(pair.servers[survivor.node]),
             30,
@@ -296,15 +296,17 @@ def test_leases_end_after_fence_agent_succeeds():
         pair.cluster.switch.heal()
         lost.daemon.start()
         wait_for(
-            lambda: Client(lost).hold("new", LONG_TTL_S), 60, "the host to acquire a lease again"
+            lambda: Client(lost).hold("new/leader", LONG_TTL_S),
+            60,
+            "the host to acquire a lease again",
         )
         answer_fencing(survivor, 0)
         wait_for(
-            lambda: kept_client.get("a/leader") is None and kept_client.get("lock") is None,
+            lambda: kept_client.get("a/leader") is None,
             30,
-            "the leases of the fenced host to end",
+            "the leader's lease of the fenced host to end",
         )
-        assert kept_client.get("shared") and kept_client.get("new")
+        assert all(map(kept_client.get, ("shared/leader", "new/leader", "lock")))
 
 
 @pytest.mark.time_limit(300)
@@ -382,6 +384,7 @@ def test_orderly_shutdown_ends_leases_of_exited_users():
             f"local_users = root {' '.join(map(str, uids))}\n"
             f"other_daemons = 10.77.0.{3 - host.node}:5408\n"
             "other_daemons_key = /etc/corosync/clients.keys\n"
+            "leader_keys = 1*\n"
         )
 
     with Pair(
@@ -417,8 +420,10 @@ def test_orderly_shutdown_ends_leases_of_exited_users():
         leaving.corosync.start()
         pair.cluster.wait_corosync()
         pair.wait_healthy()
+        Client(leaving, uid=second).hold("not a leader key", LONG_TTL_S)
         processes[second].kill()
         assert pair.servers[leaving.node].stop() == 0
+        assert kept_client.get("not a leader key")
         assert [bool(kept_client.get(str(uid))) for uid in (stays, second, unseen)] == [
             True,
             False,
@@ -493,6 +498,12 @@ def check_passwords(pair, host, remote):
             token=remote().call("auth/authenticate", name=name, password=f"{name}'s")["token"]
         )
 
+    assert_refused(DENIED, remote().get, "/a/k")
+    root = Client(pair.cluster[2])
+    root.add_user("writer", "writer's", "/a/")
+    root.add_user("reader", "reader's", "", "READ")
+    root.enable_auth()
+    assert_refused(3, Client(host).get, "/a/k")
     assert remote().call("cluster/member/list")["members"][0]["clientURLs"] == [
         f"https://{host.address}:2380"
     ]
@@ -513,9 +524,7 @@ def check_passwords(pair, host, remote):
         failure=[{"request_txn": {"success": [{"request_delete_range": EVERYTHING}]}}],
     )
     assert_refused(DENIED, next, writer.watch(key=text("/a/"), range_end="AA=="))
-    assert_refused(
-        DENIED, writer.call, "lease/revoke", ID=Client(host).hold("/b/leader", LONG_TTL_S)
-    )
+    assert_refused(DENIED, writer.call, "lease/revoke", ID=root.hold("/b/leader", LONG_TTL_S))
     # Tokens must survive a restart, because Patroni 3.0 does not authenticate again when a renewal
     # is refused.
     pair.servers[host.node].stop()
@@ -523,7 +532,7 @@ def check_passwords(pair, host, remote):
     assert remote(token=writer.token).wait_ready().renew(lease)
     watch = writer.watch(key=text("/a/"), range_end=text("/a0"))
     assert next(watch)["created"]
-    pair.run(host, "add-user", "writer", "write", "/a/", input="another\n")
+    root.call("auth/user/changepw", name="writer", password="another")
     with suppress(ConnectionError, ssl.SSLError):
         assert not list(watch)
     assert_refused(16, remote(token=writer.token).get, "/a/k")
@@ -562,16 +571,10 @@ def test_permissions_and_tls_are_enforced():
             f"tls_listen = {host.address}:2380\ntls_certificate = /etc/corosync/certificate\n"
             "tls_key = /etc/corosync/key\n"
         )
-        for lines, message in (
-            (f"listen = {host.address}:2379\n", "only loopback"),
-            (tls, "no client could use tls_listen"),
-        ):
-            pair.configure(host, lines)
-            result = pair.run(host, check=False)
-            assert result.returncode == 78 and message in result.stderr, result
+        pair.configure(host, f"listen = {host.address}:2379\n")
+        result = pair.run(host, check=False)
+        assert result.returncode == 78 and "only loopback" in result.stderr, result
         pair.configure(host, local + tls)
-        pair.run(host, "add-user", "writer", "write", "/a/", input="writer's\n")
-        pair.run(host, "add-user", "reader", "read", "", input="reader's\n")
         pair.servers[host.node].stop()
         pair.servers[host.node].start()
         Client(host).wait_ready()

@@ -100,14 +100,8 @@ def check_etcdctl_administration(host):
     assert etcdctl(host, "endpoint", "hashkv").stdout
     assert "127.0.0.1:2379" in etcdctl(host, "member", "list").stdout
     assert etcdctl(host, "alarm", "list").stdout == ""
-    for command in (
-        ["snapshot", "save", "/run/backup"],
-        ["member", "remove", "2"],
-        ["user", "list"],
-    ):
-        result = etcdctl(host, *command, check=False)
-        assert result.returncode and "Unimplemented" in result.stderr, result
-        assert "assent" in result.stderr, result
+    result = etcdctl(host, "member", "remove", "2", check=False)
+    assert result.returncode and "Unimplemented" in result.stderr and "assent" in result.stderr
     for path, expected in (("/health", '"true"'), ("/version", "3.5.30"), ("/metrics", "# TYPE")):
         status, body = Client(host).get_page(path)
         assert status == 200 and expected in body, (path, status, body)
@@ -249,10 +243,19 @@ def check_password(pair):
         user = f"--user=writer:{password}"
         return run_etcdctl_over_tls([host], "unlisted", user, "put", key, "v", check=False)
 
-    pair.run(host, "add-user", "writer", "write", "/a/", input="secret\n")
-    wait_for(lambda: put("secret", "/a/k").returncode == 0, 30, "the new user to be accepted")
+    for command in (
+        "user add root:root",
+        "user add writer:secret",
+        "role add writer",
+        "role grant-permission writer --prefix readwrite /a/",
+        "user grant-role writer writer",
+        "auth enable",
+    ):
+        etcdctl(pair.cluster[2], *command.split())
+    assert put("secret", "/a/k").returncode == 0
     assert "permission denied" in put("secret", "/b/k").stderr
     assert "authentication failed" in put("wrong", "/a/k").stderr
+    etcdctl(host, "--user=root:root", "auth", "disable")
 
 
 def check_clients_leave_node_without_daemon(pair):

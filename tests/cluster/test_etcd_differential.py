@@ -100,7 +100,6 @@ def record_locks_and_elections(client, rival):
         call("lease/grant", ID=lease, TTL=600)
     call("lock/lock", name=name, lease=23)
     key = call("lock/lock", name=name, lease=21)["key"]
-    call("lock/lock", name=name, lease=21)
     key = hand_over("lock/lock", lambda: call("lock/unlock", key=key))["key"]
     call("lock/unlock", key=key)
 
@@ -117,6 +116,80 @@ def record_locks_and_elections(client, rival):
     call("election/resign", leader=second["leader"])
     call("election/leader", name=name)
     call("lease/revoke", ID=22)
+    return responses
+
+
+def record_auth(client, make_client):
+    """Returns the responses of a scenario that uses every call of the Auth API in etcd 3.4."""
+    responses = []
+
+    def call(caller, path, **body):
+        status, reply = comparable(*caller.request(path, body))
+        # etcd's gateway does not know the code of some errors of this API.
+        outcome = {**reply, "header": "*", "token": "*"} if status == 200 else reply.get("message")
+        responses.append([path, body, outcome])
+
+    def keys(first, end=""):
+        return {"key": text(first), "range_end": text(end)}
+
+    call(client, "auth/authenticate", name="root", password="root")
+    call(client, "auth/enable")
+    for name in ("root", "ann", "ann", ""):
+        call(client, "auth/user/add", name=name, password="secret")
+        call(client, "auth/role/add", name=name)
+    call(client, "auth/user/add", name="bob", options={"no_password": True})
+    call(client, "auth/enable")
+    for user, role in (
+        ("root", "root"),
+        ("ann", "ann"),
+        ("ann", "ann"),
+        ("ann", "x"),
+        ("x", "ann"),
+    ):
+        call(client, "auth/user/grant", user=user, role=role)
+    for name, permission in (
+        ("ann", {"permType": "READ", **keys("m", "p")}),
+        ("ann", {"permType": "READ", **keys("a", "m")}),
+        ("ann", {"permType": "READWRITE", **keys("a", "m")}),
+        ("ann", {"permType": "WRITE", **keys("w")}),
+        ("x", keys("a")),
+    ):
+        call(client, "auth/role/grant", name=name, perm=permission)
+    call(client, "auth/enable")
+    call(client, "kv/put", key=text("a"))
+    call(client, "auth/authenticate", name="ann", password="wrong")
+    root, ann = (make_client().log_in(name, "secret") for name in ("root", "ann"))
+    call(root, "lease/grant", ID=31, TTL=600)
+    for key in ("a", "n"):
+        call(root, "kv/put", key=text(key), lease=31)
+    for caller in (ann, root):
+        for path in ("auth/user/list", "auth/role/list"):
+            call(caller, path)
+        for name in ("ann", "bob", "x"):
+            call(caller, "auth/user/get", name=name)
+            call(caller, "auth/role/get", role=name)
+        for selection in (keys("b", "p"), keys("b", "q"), keys("b", "\0"), keys("w"), keys("o")):
+            call(caller, "kv/range", **selection, limit=1, keys_only=True)
+            call(caller, "kv/put", key=selection["key"], prev_kv=True)
+            call(caller, "kv/txn", failure=[{"request_delete_range": selection}])
+        call(caller, "kv/put", key=text("c"), lease=31)
+        call(caller, "lease/revoke", ID=31)
+    call(ann, "auth/user/delete", name="bob")
+    call(root, "auth/user/delete", name="root")
+    call(root, "auth/user/revoke", name="root", role="root")
+    call(root, "auth/role/delete", role="root")
+    for _ in range(2):
+        call(root, "auth/role/revoke", role="ann", **keys("m", "p"))
+        call(root, "auth/user/revoke", name="ann", role="ann")
+        call(root, "auth/user/delete", name="bob")
+    call(root, "auth/user/changepw", name="ann", password="other")
+    call(ann, "kv/range", key=text("a"))
+    call(client, "auth/authenticate", name="ann", password="secret")
+    call(client, "auth/authenticate", name="ann", password="other")
+    call(root, "auth/disable")
+    for name in ("root", "ann"):
+        call(client, "auth/role/delete", role=name)
+        call(client, "auth/user/delete", name=name)
     return responses
 
 
@@ -154,6 +227,11 @@ def test_both_transports_match_real_etcd():
                 for expected, actual in zip(
                     record_locks_and_elections(etcd, transport(host, port)),
                     record_locks_and_elections(*ours),
+                ):
+                    assert actual == expected, f"\netcd: {expected}\nassent: {actual}"
+                for expected, actual in zip(
+                    record_auth(etcd, lambda: transport(host, port)),
+                    record_auth(ours[0], lambda: transport(pair.cluster[2])),
                 ):
                     assert actual == expected, f"\netcd: {expected}\nassent: {actual}"
                 assert record_fragments(ours[1]) == record_fragments(etcd), "the fragments differ"

@@ -78,7 +78,7 @@ def test_old_store_and_old_peer_are_refused():
         wait_for(lambda: Client(host).put("k", "kept"), 30, "the first write")
         for command in ("write", "read"):
             result = host.ctl(command, input=OLD_ENTRY, timeout=20)
-            assert result.rc != 0 and "assent-etcd 0.9.0" in str(result), str(result)
+            assert result.rc != 0 and "no longer supported" in str(result), str(result)
         assert Client(host).get("k") == "kept"
 
 
@@ -92,7 +92,7 @@ def test_old_ledger_entry_is_never_skipped():
         for attempt in (1, 2):
             server.start()
             assert server.wait_exit(30) == EXIT_CONFIG
-            assert logged(server).count("the write has the format of assent-etcd 0.9.0") == attempt
+            assert logged(server).count("the write has the format of an earlier") == attempt
 
 
 @pytest.mark.time_limit(200)

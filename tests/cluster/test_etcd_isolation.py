@@ -4,6 +4,7 @@ its lease or its events. Run pytest with -s to see the slowest renewal.
 
 import json
 import re
+import select
 import struct
 import threading
 import time
@@ -242,10 +243,16 @@ def test_other_clients_overtake_queued_scans():
             wait_for(lambda: count_started_ranges() >= scan_count, 120, "the scans to be received")
             assert holder.renew(lease)
             assert holder.call("kv/range", key=text("l"), range_end=text("m"))["count"] == "1"
-            holder.put("k", END_MARKER)
+            holder.put("k", "new")
+            [newest] = holder.call("kv/range", **scan | {"key": text("k"), "range_end": text("l")})[
+                "kvs"
+            ]
+            assert newest["key"] == text("k")
             responses = b""
-            while END_MARKER not in responses:
-                assert responses.count(b"/399") < scan_count, "the write waited for all scans"
+            while select.select([connection], [], [], 0)[0]:
                 data = connection.recv(1 << 20)
                 assert data, "the server closed the connection"
                 responses += data
+            assert (
+                0 < responses.count(b"/399") < scan_count
+            ), "a client waited for all scans"

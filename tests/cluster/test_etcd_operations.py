@@ -114,7 +114,7 @@ def check_import(pair, host):
         for client in map(Client, pair.cluster):
             assert read_everything(client) == read_everything(etcd), "the imported keys differ"
             assert_compacted(client, revision)
-        assert Client(host).put("imported") > revision
+        assert revision < Client(host).put("imported") < revision + 20
 
 
 def check_export(pair, host):
@@ -138,8 +138,14 @@ def check_restore(pair):
     for client in map(Client, cluster):
         response = client.call("kv/range", **EVERYTHING)
         assert response["kvs"] == expected, "the restored keys differ"
-        assert int(response["header"]["revision"]) > seen
+        assert seen < int(response["header"]["revision"]) < 10**14
         assert_compacted(client, seen)
+
+    # No clock can tell that the revision has been raised since the backup.
+    pair.run(cluster[1], "bump-revision", "--minimum", str(5 * 10**13))
+    cluster[2].restore(file, "--force")
+    pair.wait_healthy()
+    assert 5 * 10**13 < Client(cluster[1]).put("later") < 10**14
 
 
 @pytest.mark.time_limit(300)

@@ -50,7 +50,7 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
     int ends[2];
     if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK, 0, ends) != 0) std::abort();
     Fd client(ends[0]);
-    server.adopt(Fd(ends[1]), false);
+    server.adopt(Fd(ends[1]), Transport::plain);
 
     // Sends one piece in each batch.
     std::function<void()> step = [&] {

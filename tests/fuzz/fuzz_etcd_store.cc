@@ -23,6 +23,7 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
     ASSENT_ASSERT(store.digest() == other.digest() && store.digest() == loaded.digest());
     ASSENT_ASSERT(store.size_bytes() == other.size_bytes());
     ASSENT_ASSERT(store.size_bytes() == loaded.size_bytes());
-    ASSENT_ASSERT(hash_history(loaded.make_image(), 0) == hash_history(other.make_image(), 0));
+    ASSENT_ASSERT(loaded.peek().hash_history(store.revision()) ==
+                  other.peek().hash_history(store.revision()));
     return 0;
 }

@@ -448,6 +448,7 @@ class TestManual(unittest.TestCase):
                                     "chown",
                                     "corosync-cmapctl",
                                     "echo",
+                                    "etcdctl",
                                     "install",
                                     "jq",
                                     "pcs",

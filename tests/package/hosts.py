@@ -34,9 +34,11 @@ mount -t tmpfs tmpfs /sys/fs/cgroup
 mount -t cgroup2 cgroup2 /sys/fs/cgroup
 mkdir '{cgroup}'
 ip link set lo up"""
-# The PID namespace of unshare ensures that the container exits when systemd-nspawn is killed.
+# The PID namespace of unshare ensures that the container exits when systemd-nspawn is killed. runc
+# needs the additional system calls.
 BOOT = """echo $$ >"$0/cgroup.procs" && exec unshare --pid --fork --mount-proc --kill-child \\
     systemd-nspawn --quiet --register=no --keep-unit --boot --capability=all \\
+    --system-call-filter='@keyring bpf' \\
     --resolv-conf=off --timezone=off --link-journal=no -M "$1" -D "$2" """
 ENVIRONMENT = [
     "env",
@@ -93,12 +95,16 @@ def offer(root, name, directory, names):
         shutil.copy(package(directory, package_name), destination)
 
 
-def prepare_operations_root():
+def prepare_operations_root(name="operations", *more_packages):
     """Returns a root directory with the dependencies of all packages, and an enabled corosync."""
     return prepare(
-        *"""root bookworm operations adduser corosync curl etcd-client man-db nftables openssl
+        "root",
+        "bookworm",
+        name,
+        *"""adduser corosync curl etcd-client man-db nftables openssl
         procps libfmt9 libjemalloc2 libmicrohttpd12 libnghttp2-14 libprotobuf32 libprotobuf-lite32
-        libpugixml1v5 librocksdb7.8 libsodium23""".split()
+        libpugixml1v5 librocksdb7.8 libsodium23""".split(),
+        *more_packages,
     )
 
 

@@ -1,25 +1,17 @@
 // Tests the users, permissions, locks and pages of assent-etcd on a replica without a cluster.
+#include <google/protobuf/text_format.h>
 #include <gtest/gtest.h>
-#include <sys/stat.h>
-
-#include <filesystem>
-#include <fstream>
 
 #include "base/clock.h"
 #include "base/failure.h"
 #include "etcd/api/etcd_service.h"
 #include "etcd/api/scan_queue.h"
 #include "etcd/replica/write_batcher.h"
+#include "run_loop.h"
 
 namespace assent::etcd {
 namespace {
 
-// A line of an existing users file, and its token, for the password "correct horse".
-constexpr const char* kOldLine =
-    "patroni:write:e2d8470665189d39e5bb71da986d6ac3:"
-    "4d63d7d49e24cb8adfde270011a193d5d7fb1ccd862846a638585cc8d99cae53:/service/a:b/\n";
-constexpr const char* kOldToken =
-    "patroni.ce0e49bb57b8796ec936ed55ea9ffd6a12ec47961f5851307f6a5ab93325e3fa";
 constexpr uid_t kLocalUid = 1000;
 
 Peer make_local_peer(uid_t uid = kLocalUid) { return {"127.0.0.1", uid, false, std::nullopt}; }
@@ -28,91 +20,29 @@ Peer make_tls_peer(std::optional<std::string> name) {
     return {"192.0.2.1", std::nullopt, true, std::move(name)};
 }
 
-class UsersFile : public testing::Test {
-  protected:
-    UsersFile() {
-        if (!mkdtemp(directory.data())) throw Failure("cannot create a temporary directory");
-        path = directory + "/users";
-    }
-    ~UsersFile() override { std::filesystem::remove_all(directory); }
+template <typename Message> Message parse(const std::string& text) {
+    Message message;
+    EXPECT_TRUE(google::protobuf::TextFormat::ParseFromString(text, &message)) << text;
+    return message;
+}
 
-    std::string directory = testing::TempDir() + "etcd-users-XXXXXX";
-    std::string path;
-    Accounts accounts;
-    User user;
-    std::string token;
+// Node 2 of two, whose daemon and disk have nothing to do.
+struct IdleNode : LocalNode {
+    IdleNode() { status.members = {{1, "a", "192.0.2.1"}, {2, "b", "192.0.2.2"}}; }
+
+    const std::string& group() const override { return name; }
+    const Position& position() const override { return applied; }
+    const ClusterStatus& cluster() const override { return status; }
+    const StorageStatistics& storage_statistics() const override { return statistics; }
+    void refresh_cluster(std::function<void()> done) override { done(); }
+    void move_master(uint32_t, int64_t, DoneFn done) override { done(kNoLeader); }
+    void defragment(DoneFn done) override { done({}); }
+
+    std::string name = "etcd";
+    Position applied;
+    ClusterStatus status;
+    StorageStatistics statistics;
 };
-
-TEST_F(UsersFile, AcceptsPasswordsAndTokensOfThePreviousVersion) {
-    std::ofstream(path) << "# A comment.\n\n" << kOldLine;
-    accounts.users = read_users(path);
-    ASSERT_TRUE(accounts.authenticate("patroni", "correct horse", token).is_ok());
-    EXPECT_EQ(token, kOldToken);
-    ASSERT_TRUE(accounts.identify(make_tls_peer({}), token, user).is_ok());
-    EXPECT_EQ(user.prefix, "/service/a:b/");
-    EXPECT_EQ(accounts.authenticate("patroni", "wrong", token).code, Code::invalid_argument);
-    EXPECT_EQ(accounts.authenticate("nobody", "", token).code, Code::invalid_argument);
-    for (const char* forged : {"patroni", "patroni.", ".", "nobody.00"})
-        EXPECT_EQ(accounts.identify(make_local_peer(), forged, user).code, Code::unauthenticated);
-}
-
-TEST_F(UsersFile, ReplacesOneUserAndInvalidatesItsToken) {
-    EXPECT_TRUE(read_users(path).empty());
-    std::ofstream(path) << kOldLine;
-    add_user(path, "first.last", true, "", "secret");
-    add_user(path, "patroni", false, "/p/", "new");
-    accounts.users = read_users(path);
-    EXPECT_FALSE(accounts.users.at("patroni").can_write);
-    EXPECT_FALSE(accounts.identify(make_local_peer(), kOldToken, user).is_ok());
-    ASSERT_TRUE(accounts.authenticate("first.last", "secret", token).is_ok());
-    EXPECT_TRUE(accounts.identify(make_local_peer(), token, user).is_ok());
-    struct stat file;
-    ASSERT_EQ(stat(path.c_str(), &file), 0);
-    EXPECT_EQ(file.st_mode & 0037, 0u);
-}
-
-TEST_F(UsersFile, RejectsInvalidInput) {
-    EXPECT_THROW(add_user(path, "a:b", true, "", "secret"), Failure);
-    EXPECT_THROW(add_user(path, "a", true, "two\nlines", "secret"), Failure);
-    EXPECT_THROW(add_user(path, "a", true, "", ""), Failure);
-    std::ofstream(path) << "a:write:00:00:\n";
-    EXPECT_THROW(read_users(path), Failure);
-}
-
-TEST(EtcdAccounts, IdentifiesLocalUsersAndCertificates) {
-    Accounts accounts{{}, {kLocalUid}, {"apiserver"}};
-    User user;
-    std::string token;
-    EXPECT_TRUE(accounts.identify(make_local_peer(), "ignored without users", user).is_ok());
-    EXPECT_EQ(accounts.identify(make_local_peer(0), "", user).code, Code::permission_denied);
-    EXPECT_EQ(accounts.identify(make_tls_peer({}), "", user).code, Code::permission_denied);
-    EXPECT_TRUE(accounts.identify(make_tls_peer("apiserver"), "", user).is_ok());
-    EXPECT_EQ(accounts.identify(make_tls_peer("other"), "", user), kPermissionDenied);
-    EXPECT_EQ(accounts.authenticate("a", "b", token).code, Code::failed_precondition);
-
-    accounts.certificate_names = {"other"};
-    accounts.users["reader"] = {"reader", false, "", "", ""};
-    EXPECT_TRUE(accounts.identify(make_tls_peer("other"), "", user).is_ok() && user.can_write);
-    EXPECT_TRUE(accounts.identify(make_tls_peer("reader"), "", user).is_ok() && !user.can_write);
-    EXPECT_EQ(accounts.identify(make_tls_peer({}), "", user).message,
-              "etcdserver: user name is empty");
-
-    // There is no wildcard, which would give a removed user's certificate all permissions.
-    accounts.users.clear();
-    accounts.certificate_names = {"*"};
-    EXPECT_EQ(accounts.identify(make_tls_peer("reader"), "", user), kPermissionDenied);
-}
-
-TEST(EtcdUser, ConfinesRangesToThePrefix) {
-    const User user{"reader", false, "", "", "/a/"};
-    EXPECT_TRUE(user.check_access("/a/", "/a0", false).is_ok());
-    EXPECT_TRUE(user.check_access("/a/k", "", false).is_ok());
-    EXPECT_FALSE(user.check_access("/a/k", "", true).is_ok());
-    EXPECT_FALSE(user.check_access("/a", "", false).is_ok());
-    EXPECT_FALSE(user.check_access("/a/", "/a00", false).is_ok());
-    EXPECT_FALSE(user.check_access("/a/", "\xff", false).is_ok());
-    EXPECT_FALSE(user.check_access("/a/", std::string_view("\0", 1), false).is_ok());
-}
 
 // Answers requests in order when run() is called.
 class QueuedReplica : public Replica {
@@ -133,6 +63,12 @@ class QueuedReplica : public Replica {
     int64_t lease_time_to_live(int64_t) const override { return 1; }
     void observe(std::function<void()> observer) override { observers_.push_back(observer); }
 
+    // Applies a command that another node has proposed.
+    void apply(const std::string& text) {
+        auto command = parse<pb::Command>(text);
+        command.mutable_caller()->set_is_server(true);
+        EXPECT_EQ(store_.apply(command, {++current.applied, 0}, nullptr), Status{}) << text;
+    }
     // Answers the requests that are queued now.
     void run_batch() {
         for (const auto& request : std::exchange(requests_, {})) request();
@@ -158,14 +94,19 @@ struct RecordedCall : Call {
     Method method() const override { return called_method; }
     const Peer& peer() const override { return client; }
     bool is_json() const override { return false; }
-    const std::string& token() const override { return no_token; }
+    const std::string& token() const override { return sent_token; }
     const std::string& authority() const override { return host; }
     bool requires_leader() const override { return false; }
     bool is_open() const override { return !status; }
-    bool is_writable() const override { return true; }
+    bool is_writable() const override { return has_room; }
     void set_handlers(Handlers replacement) override { handlers = std::move(replacement); }
     void send(std::string response) override {
         if (is_open()) responses.push_back(std::move(response));
+    }
+    void send_range_part(std::string part, uint64_t total_bytes) override {
+        if (std::exchange(range_bytes, total_bytes) == 0) responses.emplace_back();
+        responses.back() += part;
+        has_room = !reads_slowly;
     }
     void finish(const Status& result) override {
         if (is_open()) status = result;
@@ -184,8 +125,12 @@ struct RecordedCall : Call {
 
     Method called_method = Method::range;
     Peer client;
-    std::string no_token;
+    std::string sent_token;
     std::string host = "b:2379";
+    bool has_room = true;
+    // Whether the call stops being writable after each part of a range.
+    bool reads_slowly = false;
+    uint64_t range_bytes = 0;
     Handlers handlers;
     std::vector<std::string> responses;
     std::optional<Status> status;
@@ -245,13 +190,11 @@ TEST_F(EtcdScans, OneConnectionCannotFillTheQueue) {
 class EtcdApi : public testing::Test {
   protected:
     EtcdApi() {
-        accounts.local_uids = {kLocalUid};
-        accounts.users["tenant"] = {"tenant", true, "", "", "/t/"};
-        accounts.users["reader"] = {"reader", false, "", "", ""};
         ServiceOptions options;
-        options.tls_urls = {"https://b:2379", "https://a:2379"};
         options.on_local_lease_holder = [this](uid_t uid) { lease_holders.insert(uid); };
-        service = EtcdService::create(loop, replica, options, accounts);
+        service =
+            EtcdService::create(loop, replica, node, options,
+                                {{kLocalUid}, {"apiserver"}, {*Network::parse("198.51.100.0/24")}});
     }
     ~EtcdApi() override {
         for (const RecordedCallPtr& started : calls) started->handlers = {};
@@ -261,6 +204,8 @@ class EtcdApi : public testing::Test {
         const auto started = calls.emplace_back(std::make_shared<RecordedCall>());
         started->called_method = method;
         started->client = peer;
+        started->sent_token = token;
+        started->reads_slowly = reads_slowly;
         service->start_call(started, request.SerializeAsString());
         return started;
     }
@@ -270,6 +215,25 @@ class EtcdApi : public testing::Test {
         // On a slow machine, a single scan can use the budget, which the loop then has to renew.
         run_loop_briefly(loop);
         return started;
+    }
+    // Like call(), but waits for the workers too.
+    RecordedCallPtr complete(Method method, const google::protobuf::MessageLite& request) {
+        const auto started = start(method, request);
+        test::run_until(loop, [&] { return replica.run(), !started->is_open(); });
+        return started;
+    }
+    // The user "tenant" may use the keys below /t/, and "reader" may read all keys.
+    void enable_auth() {
+        for (const char* change :
+             {"add_user { name: 'root' }", "grant_role { user: 'root' role: 'root' }",
+              "add_user { name: 'tenant' }", "add_role { name: 't' }",
+              "grant_permission { name: 't' perm { permType: READWRITE key: '/t/' range_end: '/t0' "
+              "} }",
+              "grant_role { user: 'tenant' role: 't' }", "add_user { name: 'reader' }",
+              "add_role { name: 'r' }", "grant_role { user: 'reader' role: 'r' }",
+              "grant_permission { name: 'r' perm { key: '\\0' range_end: '\\0' } }",
+              "set_enabled: true"})
+            replica.apply(std::string("auth { ") + change + " }");
     }
     void grant(int64_t id) {
         pb::LeaseGrantRequest request;
@@ -303,7 +267,9 @@ class EtcdApi : public testing::Test {
 
     Loop loop;
     QueuedReplica replica;
-    Accounts accounts;
+    IdleNode node;
+    std::string token;
+    bool reads_slowly = false;
     std::unique_ptr<EtcdService> service;
     Peer peer = make_local_peer();
     std::set<uid_t> lease_holders;
@@ -319,7 +285,94 @@ TEST_F(EtcdApi, DoesNotReplicateUnknownFields) {
     EXPECT_EQ(replica.last_command.put().SerializeAsString(), known_fields);
 }
 
+TEST_F(EtcdApi, AdmitsOnlyConfiguredClientsWhileAuthenticationIsDisabled) {
+    const auto is_admitted = [this](Peer client) {
+        peer = std::move(client);
+        return call(Method::status, pb::Empty())->status->is_ok();
+    };
+    EXPECT_TRUE(is_admitted(make_local_peer()) && is_admitted(make_tls_peer("apiserver")));
+    EXPECT_TRUE(is_admitted({"198.51.100.7", {}, false, {}}));
+    EXPECT_FALSE(is_admitted(make_local_peer(0)) || is_admitted({"192.0.2.7", {}, false, {}}));
+    for (const Peer& client : {make_tls_peer({}), make_tls_peer(""), make_tls_peer("other")})
+        EXPECT_FALSE(is_admitted(client));
+
+    const AccessControl open(replica, {{}, {"*"}, {}});
+    EXPECT_TRUE(open.is_trusted(make_tls_peer("")) && open.is_trusted(make_tls_peer("other")));
+    EXPECT_FALSE(open.is_trusted(make_tls_peer({})));
+    enable_auth();
+    EXPECT_FALSE(is_admitted(make_local_peer()) || is_admitted(make_tls_peer("apiserver")));
+    EXPECT_TRUE(is_admitted(make_tls_peer("reader")));
+}
+
+TEST_F(EtcdApi, TokenNeedsThePasswordAndEndsWithIt) {
+    enable_auth();
+    const auto set_password = [this](const std::string& password) {
+        peer = make_tls_peer("root");
+        token.clear();
+        const auto request =
+            parse<pb::UserChangePasswordRequest>("name: 'reader' password: '" + password + "'");
+        return complete(Method::user_change_password, request)->status;
+    };
+    const auto log_in = [this](const std::string& text) {
+        return complete(Method::authenticate, parse<pb::AuthenticateRequest>(text));
+    };
+    EXPECT_EQ(set_password("a\\0b")->code, Code::invalid_argument);
+    EXPECT_EQ(set_password("secret"), Status{});
+    peer = make_tls_peer({});
+    for (const char* wrong :
+         {"name: 'reader'", "name: 'reader' password: 'secret\\0'", "name: 'root'", "name: 'x'"})
+        EXPECT_EQ(log_in(wrong)->status->code, Code::invalid_argument) << wrong;
+    const std::string issued =
+        log_in("name: 'reader' password: 'secret'")->get<pb::AuthenticateResponse>().token();
+    for (const std::string& forged :
+         {issued + "x", issued.substr(0, issued.find('.')), std::string(".")}) {
+        token = forged;
+        EXPECT_EQ(call(Method::status, pb::Empty())->status, kInvalidToken);
+    }
+    token = issued;
+    EXPECT_EQ(call(Method::status, pb::Empty())->status, Status{});
+    set_password("secret");
+    token = issued;
+    EXPECT_EQ(call(Method::status, pb::Empty())->status, kInvalidToken);
+}
+
+TEST_F(EtcdApi, PermissionThatWasGrantedThroughAnotherNodeWorksAtOnce) {
+    enable_auth();
+    peer = make_tls_peer("reader");
+    const auto put = start(Method::put, parse<pb::PutRequest>("key: '/t/k'"));
+    replica.apply("auth { grant_role { user: 'reader' role: 't' } }");
+    replica.run();
+    EXPECT_EQ(put->status, Status{});
+}
+
+TEST_F(EtcdApi, LargeRangeIsProducedOnlyAsFastAsItIsRead) {
+    grant(-1);
+    for (int i = 0; i < 1500; ++i) {
+        replica.apply("put { lease: -1 key: 'k" + std::to_string(i) + "' value: '" +
+                      std::string(size_t(i), 'v') + "' }");
+    }
+    reads_slowly = true;
+    const auto request = parse<pb::RangeRequest>("key: 'k' range_end: 'l'");
+    const auto slow = call(Method::range, request);
+    test::run_until(loop, [&] { return !slow->has_room; });
+    replica.apply("delete_range { key: 'k' range_end: 'l' }");
+    EXPECT_LT(slow->responses.at(0).size(), 100u);
+    int part_count = 0;
+    test::run_until(loop, [&] {
+        if (const auto resume = slow->handlers.on_writable;
+            resume && !std::exchange(slow->has_room, true)) {
+            ++part_count;
+            resume();
+        }
+        return !slow->is_open();
+    });
+    EXPECT_GT(part_count, 3);
+    EXPECT_EQ(slow->responses.at(0).size(), slow->range_bytes);
+    EXPECT_EQ(slow->get<pb::RangeResponse>().kvs_size(), 1500);
+}
+
 TEST_F(EtcdApi, ChecksEveryPartOfATransaction) {
+    enable_auth();
     peer = make_tls_peer("tenant");
     pb::TxnRequest txn;
     txn.add_success()->mutable_request_put()->set_key("/t/k");
@@ -336,7 +389,8 @@ TEST_F(EtcdApi, ChecksEveryPartOfATransaction) {
     EXPECT_EQ(call(Method::txn, txn)->status, kPermissionDenied);
 }
 
-TEST_F(EtcdApi, ReservesAdministrationForUnrestrictedWriters) {
+TEST_F(EtcdApi, ReservesAdministrationForRoot) {
+    enable_auth();
     pb::Command bump;
     bump.mutable_bump_revision()->set_minimum(100);
     pb::AlarmRequest disarm;
@@ -348,26 +402,25 @@ TEST_F(EtcdApi, ReservesAdministrationForUnrestrictedWriters) {
         EXPECT_EQ(call(Method::alarm, disarm)->status, kPermissionDenied);
         EXPECT_EQ(call(Method::alarm, pb::AlarmRequest())->status, Status{});
         EXPECT_EQ(call(Method::lock, make_claim(0))->status, kPermissionDenied);
+        for (const Method method : {Method::snapshot, Method::defragment, Method::hash_kv,
+                                    Method::move_leader, Method::user_list, Method::auth_disable})
+            EXPECT_EQ(call(method, pb::Empty())->status, kPermissionDenied);
     }
-    peer = make_local_peer();
+    peer = make_tls_peer("root");
     EXPECT_EQ(call(Method::admin_apply, bump)->status, Status{});
     bump.set_set_quota_bytes(1);
     EXPECT_EQ(call(Method::admin_apply, bump)->status->code, Code::invalid_argument);
 }
 
-TEST_F(EtcdApi, RecordsAndProtectsTheHoldersOfLeases) {
+TEST_F(EtcdApi, RecordsOnlyLocalUsersAsHoldersOfLeases) {
     grant(1);
-    peer = make_tls_peer("tenant");
+    peer = make_tls_peer("apiserver");
     grant(2);
     const auto& leases = replica.store().leases();
     EXPECT_EQ(leases.at(1).lease.holder().node(), 2u);
     EXPECT_EQ(leases.at(1).lease.holder().uid(), kLocalUid);
     EXPECT_EQ(leases.at(2).lease.holder().node(), 0u);
     EXPECT_EQ(lease_holders, std::set{kLocalUid});
-    EXPECT_EQ(call(Method::lease_revoke, make_lease(1))->status, kPermissionDenied);
-    EXPECT_EQ(call(Method::lease_time_to_live, make_lease(1))->status, kPermissionDenied);
-    EXPECT_EQ(call(Method::lease_leases, pb::Empty())->get<pb::LeaseLeasesResponse>().leases_size(),
-              1);
 }
 
 TEST_F(EtcdApi, AnswersAllRenewalsBeforeEndingTheStream) {
@@ -443,12 +496,26 @@ TEST_F(EtcdApi, KeepsAHeldLockIfARepeatedCallFails) {
     EXPECT_TRUE(replica.store().find("m/1"));
 }
 
+// The first call stands for one on a node that hangs, and that notices its cancellation late.
+TEST_F(EtcdApi, CancelledCallDoesNotReleaseTheLockOfItsRepetition) {
+    for (const bool is_zombie_later : {false, true}) {
+        const auto owner = lock(1), first = lock(2), second = call(Method::lock, make_claim(2));
+        const auto zombie = is_zombie_later ? second : first;
+        start(Method::lease_revoke, make_lease(1));
+        zombie->cancel();
+        replica.run();
+        const auto other = is_zombie_later ? first : second;
+        EXPECT_EQ(other->status->is_ok(), replica.store().find("m/2") != nullptr);
+        EXPECT_TRUE(is_zombie_later || other->status->is_ok());
+        call(Method::lease_revoke, make_lease(2));
+    }
+}
+
 TEST_F(EtcdApi, EndsWaitersThatLoseTheirPermissionOrTheirDaemon) {
     const auto owner = lock(1), denied = lock(2);
-    peer = make_tls_peer("reader");
+    peer = make_tls_peer("apiserver");
     const auto observer = call(Method::observe, make_claim(0));
-    accounts.local_uids.clear();
-    service->set_accounts(accounts);
+    service->set_local_uids({});
     replica.run();
     EXPECT_FALSE(denied->is_open() || replica.store().find("m/2"));
     EXPECT_TRUE(observer->is_open());
@@ -483,20 +550,25 @@ TEST_F(EtcdApi, ReportsEachValueOfEachLeader) {
 
 TEST_F(EtcdApi, ListsMembersWithoutCredentials) {
     peer = make_tls_peer({});
+    replica.apply("announce { ID: 1 clientURLs: 'https://a:2379' }");
     const auto list = call(Method::member_list, pb::Empty())->get<pb::MemberListResponse>();
     ASSERT_EQ(list.members_size(), 2);
-    EXPECT_EQ(list.members(0).id(), list.header().member_id());
-    EXPECT_NE(list.members(1).id(), list.header().member_id());
+    EXPECT_EQ(list.members(0).clienturls(0), "https://a:2379");
+    EXPECT_EQ(list.members(1).clienturls(0), "https://b:2379");
+    EXPECT_EQ(list.members(1).id(), list.header().member_id());
 }
 
 TEST_F(EtcdApi, ServesPages) {
-    for (const char* path : {"/version", "/health?x=1", "/metrics"})
+    for (const char* path : {"/version", "/health?x=1", "/metrics", "/livez", "/readyz"})
         EXPECT_EQ(get_http_status(path), 200) << path;
     EXPECT_EQ(get_http_status("/v2/keys"), 404);
     peer = make_tls_peer({});
     EXPECT_EQ(get_http_status("/metrics"), 403);
     replica.read_status = kTimedOut;
-    EXPECT_EQ(get_http_status("/health"), 503);
+    for (const char* path : {"/health", "/readyz"}) EXPECT_EQ(get_http_status(path), 503) << path;
+    for (const char* path :
+         {"/health?serializable=true", "/livez", "/readyz?exclude=linearizable_read"})
+        EXPECT_EQ(get_http_status(path), 200) << path;
 }
 
 }  // namespace

@@ -4,6 +4,7 @@
 #include <fmt/format.h>
 #include <gtest/gtest.h>
 #include <rocksdb/db.h>
+#include <sys/mman.h>
 #include <sys/resource.h>
 
 #include <csignal>
@@ -19,6 +20,7 @@
 #include "base/fd.h"
 #include "base/rocksdb_pointer.h"
 #include "etcd/disk/database.h"
+#include "etcd/disk/database_files.h"
 #include "etcd/disk/snapshot.h"
 
 namespace assent::etcd {
@@ -55,16 +57,44 @@ pb::Command make_compaction(int64_t revision) {
     return command;
 }
 
-std::string describe(const StoreImage& image) {
-    std::string text = image.metadata.DebugString();
+// Describes the logical state, which excludes obsolete records.
+std::string describe(StoreImage stored) {
+    const StoreImage image = Store(std::move(stored)).make_image();
+    std::string text = image.metadata.DebugString() + image.auth.DebugString();
     for (const RecordPtr& record : image.records)
-        text += fmt::format("{}={} {} {}.{} {} {}\n", record->key, record->value,
+        text += fmt::format("{}={} {} {}.{} {} {}\n", record->key, image.read_value(*record),
                             record->create_revision, record->mod_revision, record->sub_revision,
                             record->version, record->lease);
     std::map<int64_t, std::string> leases;
     for (const pb::Lease& lease : image.leases) leases[lease.id()] = lease.DebugString();
     for (const auto& [id, lease] : leases) text += lease;
     return text;
+}
+
+void save_changes(Database& database, const StoreChanges& changes, const Position& position) {
+    database.write(changes, position);
+    database.flush();
+}
+
+// Returns the image that the database then contains.
+StoreImage replace_state(Database& database, const StoreImage& image, const Position& position) {
+    const Fd file(::memfd_create("snapshot", MFD_CLOEXEC));
+    write_snapshot(file.get(), image);
+    StoreImage staged =
+        database.stage_snapshot(file.get(), uint64_t(::lseek(file.get(), 0, SEEK_END)));
+    database.commit_snapshot(staged, position);
+    return staged;
+}
+
+StoreImage load_snapshot(int fd, uint64_t length) {
+    const auto values = std::make_shared<std::vector<std::string>>();
+    StoreImage image = read_snapshot(fd, length, [&](Record& record, const std::string& value) {
+        record.id = values->size();
+        values->push_back(value);
+    });
+    image.next_id = values->size();
+    image.read_value = [values](const Record& record) { return values->at(record.id); };
+    return image;
 }
 
 // Returns the message of the Failure that `action` throws, or an empty string.
@@ -97,6 +127,9 @@ class EtcdFiles : public testing::Test {
              {make_grant(7), make_grant(-1), make_put("a", "1"), make_put("b", "", 7),
               make_put("a", "2"), make_put("c", std::string("\0\xff", 2)), make_delete("c")})
             run(command);
+        pb::Command role;
+        role.mutable_auth()->mutable_add_role()->set_name("role");
+        run(role);
     }
     void TearDown() override { std::filesystem::remove_all(directory_); }
 
@@ -105,6 +138,19 @@ class EtcdFiles : public testing::Test {
     }
 
     std::string path(const char* name) const { return directory_ + "/" + name; }
+
+    // Saves the store's changes in the database "db", and closes it.
+    void save_to_database(const Position& position) {
+        Database database(path("db"));
+        save_changes(database, store_.take_changes(), position);
+    }
+
+    std::filesystem::path find_file(const char* extension) const {
+        for (const auto& file : std::filesystem::directory_iterator(path("db"))) {
+            if (file.path().extension() == extension) return file.path();
+        }
+        return {};
+    }
 
     // Writes the store to the file "snapshot", and returns its length.
     uint64_t save() {
@@ -115,7 +161,7 @@ class EtcdFiles : public testing::Test {
 
     StoreImage save_and_load() {
         const uint64_t length = save();
-        return read_snapshot(file_.get(), length);
+        return load_snapshot(file_.get(), length);
     }
 
     std::string directory_ = testing::TempDir() + "assent-etcd-XXXXXX";
@@ -130,31 +176,34 @@ TEST_F(EtcdFiles, NewDatabaseContainsAnEmptyStore) {
     EXPECT_EQ(describe(database.take_image()), describe(Store().make_image()));
 }
 
-TEST_F(EtcdFiles, DatabaseKeepsChangesWhenReopened) {
+TEST_F(EtcdFiles, OnlyAFlushMakesChangesDurableAndDoesSoAtomically) {
     const Position position{9, UINT64_MAX, 3};
+    std::string expected;
     {
         Database database(path("db"));
         database.write(store_.take_changes(), {7, 0, 0});
-        pb::Command revoke;
-        revoke.mutable_revoke()->set_id(7);
-        run(revoke);
+        EXPECT_EQ(database.position(), Position{});
+        run(make_put("large", std::string(5000, 'x')));
         run(make_compaction(5));
         EXPECT_FALSE(store_.collect_garbage(100));
-        database.write(store_.take_changes(), position);
+        save_changes(database, store_.take_changes(), position);
+        expected = describe(store_.make_image());
+        run(make_put("lost", std::string(5000, 'y')));
+        database.write(store_.take_changes(), {10, 0, 0});
     }
     Database database(path("db"));
     EXPECT_EQ(database.position(), position);
-    EXPECT_EQ(describe(database.take_image()), describe(store_.make_image()));
+    EXPECT_EQ(describe(database.take_image()), expected);
 }
 
-// Compactions remove records from the middle of blocks, and imports insert records there.
-TEST_F(EtcdFiles, DatabaseFollowsRandomChangesAcrossBlocks) {
+// One store reads its values from the database, and `store_` keeps them in memory.
+TEST_F(EtcdFiles, DatabaseFollowsRandomChanges) {
     std::optional<Database> database(path("db"));
+    std::optional<Store> stored(replace_state(*database, store_.make_image(), {1, 1, 2}));
     std::mt19937 random(1);
-    for (int step = 1; step <= 3000; ++step) {
+    for (int step = 1; step <= 2000; ++step) {
         const std::string key = std::to_string(random() % 80);
-        const std::string value(random() % 20 == 0 ? 40'000 : random() % 3000,
-                                char('a' + step % 26));
+        const std::string value(random() % 3000, char('a' + step % 26));
         const int64_t history = store_.revision() - store_.compact_revision();
         const auto choice = random() % 100;
         pb::Command command = choice < 80 ? make_put(key, value) : make_delete(key, key + "3");
@@ -162,43 +211,64 @@ TEST_F(EtcdFiles, DatabaseFollowsRandomChangesAcrossBlocks) {
             command = make_compaction(store_.revision() - int64_t(random()) % history);
         } else if (choice == 97) {
             pb::KeyValue& kv = *command.mutable_import_keys()->add_kvs();
-            Record{key, value, 1, std::max<int64_t>(store_.revision() - int64_t(random() % 200), 1),
-                   1}
+            Record{key, 1, std::max<int64_t>(store_.revision() - int64_t(random() % 200), 1), 1}
                 .copy_to(kv);
+            kv.set_value(value);
         }
         run(command);
-        store_.collect_garbage(random() % 6);
-        if (random() % 40 != 0) continue;
-        database->write(store_.take_changes(), {uint64_t(step), 1, 2});
-        if (random() % 2 == 0) {
+        ASSERT_EQ(stored->apply(command, {index_, 0}, nullptr), Status{});
+        stored->collect_garbage(random() % 6);
+        if (random() % 60 != 0) continue;
+        const std::shared_ptr<Values> values = [&] {
+            const StoreChanges changes = stored->take_changes();
+            save_changes(*database, changes, {uint64_t(step), 1, 2});
+            changes.values->mark_saved(changes.next_id, 0);
+            return random() % 2 ? changes.values : nullptr;
+        }();
+        if (!values) {
+            stored.reset();
             database.emplace(path("db"));
-            ASSERT_TRUE(describe(database->take_image()) == describe(store_.make_image()))
-                << "step " << step;
+            stored.emplace(database->take_image());
         }
-        if (random() % 10 == 0) database->replace(store_.make_image(), database->position());
+        ASSERT_TRUE(describe(stored->make_image()) == describe(store_.make_image())) << step;
+        if (random() % 5 == 0)
+            stored.emplace(replace_state(*database, stored->make_image(), {1, 1, 2}));
     }
+    EXPECT_EQ(database->verify_values(0, SIZE_MAX), 0u);
 }
 
-TEST_F(EtcdFiles, ReplacementLeavesNothingOfTheOldState) {
-    Database(path("db")).write(store_.take_changes(), {7, 1, 2});
-    for (const uint64_t round : {1, 2, 3}) {
-        Store other;
-        ASSERT_TRUE(other.apply(make_grant(int64_t(round)), {1, 0}, nullptr).is_ok());
-        {
-            Database database(path("db"));
-            database.replace(other.make_image(), {1, 3, 4});
-            other.take_changes();
-            ASSERT_TRUE(other.apply(make_put("x", std::to_string(round)), {2, 0}, nullptr).is_ok());
-            database.write(other.take_changes(), {round, 3, 4});
-        }
-        Database database(path("db"));
-        EXPECT_EQ(database.position(), (Position{round, 3, 4}));
-        EXPECT_EQ(describe(database.take_image()), describe(other.make_image()));
-    }
+TEST_F(EtcdFiles, ReplacedValuesStayReadableUntilTheirLastReaderHasGone) {
+    for (int i = 0; i < 100; ++i) run(make_put(std::to_string(i), std::string(20'000, 'x')));
+    Database database(path("db"));
+    database.take_image();
+    std::optional<StoreImage> old = replace_state(database, store_.make_image(), {7, 1, 2});
+    Store other(replace_state(database, Store().make_image(), {1, 3, 4}));
+    const auto defragment = [&] {
+        save_changes(database, other.take_changes(), {1, 3, 4});
+        EXPECT_TRUE(database.defragment());
+        return database.measure_usage().disk_bytes;
+    };
+    EXPECT_GT(defragment(), 2'000'000u);
+    EXPECT_EQ(describe(*old), describe(store_.make_image()));
+    old.reset();
+    EXPECT_LT(defragment(), 20'000u);
+}
+
+TEST_F(EtcdFiles, DefragmentationFreesTheSpaceBetweenLiveValues) {
+    for (int i = 0; i < 100; ++i)
+        run(make_put(i % 10 ? "replaced" : std::to_string(i), std::string(20'000, 'x')));
+    Database database(path("db"));
+    save_changes(database, store_.take_changes(), {7, 1, 2});
+    run(make_compaction(store_.revision()));
+    store_.collect_garbage(SIZE_MAX);
+    database.write(store_.take_changes(), {8, 1, 2});
+    EXPECT_TRUE(database.defragment());
+    EXPECT_LT(database.measure_usage().disk_bytes, 250'000u);
+    EXPECT_EQ(database.verify_values(0, SIZE_MAX), 0u);
 }
 
 TEST_F(EtcdFiles, DatabaseWithoutItsIndexFileIsKeptButNotLoaded) {
-    Database(path("db")).write(store_.take_changes(), {7, 1, 2});
+    save_to_database({7, 1, 2});
     std::filesystem::remove(path("db/CURRENT"));
     const auto files = read_files(path("db"));
     EXPECT_EQ(Database(path("db")).position(), Position{});
@@ -208,43 +278,71 @@ TEST_F(EtcdFiles, DatabaseWithoutItsIndexFileIsKeptButNotLoaded) {
                   contents);
 }
 
-TEST_F(EtcdFiles, DamagedLogIsKeptAndItsIntactPartIsLoaded) {
-    {
-        Database database(path("db"));
-        database.write(store_.take_changes(), {7, 1, 2});
-        run(make_put("large", std::string(100'000, 'x')));
-        database.write(store_.take_changes(), {8, 1, 2});
+// The errors are injected above RocksDB, which sees only intact files.
+TEST_F(EtcdFiles, DamagedValueIsNeverReturnedAndEndsTheDatabase) {
+    run(make_put("large", std::string(100'000, 'x')));
+    const StoreChanges changes = store_.take_changes();
+    for (const bool is_read : {false, true}) {
+        {
+            bool is_damaged = false;
+            Database database(path("db"), [&](StorageStep step) {
+                return is_damaged && step == StorageStep::verify ? EBADMSG : 0;
+            });
+            save_changes(database, changes, {7, 1, 2});
+            const ReadValueFn read = database.take_image().read_value;
+            is_damaged = true;
+            EXPECT_PRED_FORMAT2(testing::IsSubstring, "sets the damaged files aside",
+                                capture_failure([&] {
+                                    is_read ? void(read(*store_.find("large")))
+                                            : void(database.verify_values(0, SIZE_MAX));
+                                }));
+            EXPECT_TRUE(database.failure());
+        }
+        EXPECT_EQ(Database(path("db")).position(), Position{});
     }
-    std::filesystem::path log;
-    for (const auto& file : std::filesystem::directory_iterator(path("db"))) {
-        if (file.path().extension() == ".log") log = file.path();
-    }
-    std::fstream(log, std::ios::in | std::ios::out).seekp(50'000).put('y');
-    const std::string contents = read_files(path("db")).at(log);
-    for (int start = 0; start < 2; ++start) EXPECT_EQ(Database(path("db")).position().applied, 7u);
-    EXPECT_TRUE(read_files(path("db/damaged-1")).at(path("db/damaged-1") / log.filename()) ==
-                contents);
-    EXPECT_FALSE(std::filesystem::exists(path("db/damaged-2")));
+}
+
+TEST_F(EtcdFiles, MissingFileOfValuesIsFoundAtTheStart) {
+    run(make_put("large", std::string(100'000, 'x')));
+    save_to_database({7, 1, 2});
+    ASSERT_TRUE(std::filesystem::remove(find_file(".blob")));
+    EXPECT_EQ(Database(path("db")).position(), Position{});
 }
 
 // RocksDB itself finds nothing wrong with a database that lacks a key.
 TEST_F(EtcdFiles, DatabaseThatLacksAnyKeyIsNotLoaded) {
     const StoreChanges changes = store_.take_changes();
     int number = 0;
-    for (const char* prefix : {"Ad", "Ah", "Al"}) {
-        Database(path("db")).write(changes, {7, 1, 2});
+    for (const char* prefix : {"d", "h", "l", "u"}) {
         {
-            RocksdbPointer opened = nullptr;
-            ASSERT_TRUE(rocksdb::DB::Open({}, path("db"), &opened).ok());
-            const std::unique_ptr<rocksdb::DB> db(std::move(opened));
-            const std::unique_ptr<rocksdb::Iterator> entry(db->NewIterator({}));
+            Database database(path("db"));
+            save_changes(database, changes, {7, 1, 2});
+        }
+        {
+            DatabaseFiles files(path("db"), {});
+            files.open(DatabaseFiles::OpenMode::read_write);
+            const std::unique_ptr<rocksdb::Iterator> entry(files.db().NewIterator({}));
             entry->Seek(prefix);
-            ASSERT_TRUE(db->Delete({}, entry->key()).ok());
+            ASSERT_TRUE(files.db().Delete({}, entry->key()).ok());
         }
         Database database(path("db"));
         EXPECT_EQ(describe(database.take_image()), describe(Store().make_image())) << prefix;
         EXPECT_TRUE(std::filesystem::exists(path("db/damaged-") + std::to_string(++number)));
     }
+}
+
+TEST_F(EtcdFiles, DatabaseOfTheEarlierFormatIsRefusedAndLeftUntouched) {
+    {
+        rocksdb::Options options;
+        options.create_if_missing = true;
+        RocksdbPointer opened = nullptr;
+        ASSERT_TRUE(rocksdb::DB::Open(options, path("db"), &opened).ok());
+        ASSERT_TRUE(std::unique_ptr<rocksdb::DB>(std::move(opened))->Put({}, "Ah", "").ok());
+    }
+    const auto files = read_files(directory_);
+    EXPECT_PRED_FORMAT2(testing::IsSubstring, "See OLD DATA",
+                        capture_failure([&] { const Database database(path("db")); }));
+    EXPECT_TRUE(read_files(directory_) == files);
 }
 
 TEST_F(EtcdFiles, DatabaseIsLocked) {
@@ -259,9 +357,9 @@ TEST_F(EtcdFiles, SnapshotContainsTheCompleteState) {
 TEST_F(EtcdFiles, TruncatedSnapshotsAreRejected) {
     const uint64_t length = save();
     for (const uint64_t part : {uint64_t{0}, uint64_t{20}, length / 2, length - 1})
-        EXPECT_THROW(read_snapshot(file_.get(), part), Failure) << part;
+        EXPECT_THROW(load_snapshot(file_.get(), part), Failure) << part;
     ASSERT_EQ(::ftruncate(file_.get(), off_t(length - 1)), 0);
-    EXPECT_THROW(read_snapshot(file_.get(), length), Failure);
+    EXPECT_THROW(load_snapshot(file_.get(), length), Failure);
 }
 
 TEST_F(EtcdFiles, UnsupportedVersionsAreRefusedAndLeftUntouched) {
@@ -272,7 +370,7 @@ TEST_F(EtcdFiles, UnsupportedVersionsAreRefusedAndLeftUntouched) {
                             capture_failure([&] { save_and_load(); }));
 
         std::filesystem::remove_all(path("db"));
-        Database(path("db")).replace(store_.make_image(), {7, 1, 2});
+        save_to_database({7, 1, 2});
         const auto files = read_files(directory_);
         EXPECT_PRED_FORMAT2(testing::IsSubstring, advice,
                             capture_failure([&] { const Database database(path("db")); }));
@@ -289,7 +387,7 @@ TEST_F(EtcdFiles, SqliteFilesAreRefusedAndLeftUntouched) {
     }
     const Fd file(::open(path("store.sqlite").c_str(), O_RDONLY | O_CLOEXEC));
     EXPECT_PRED_FORMAT2(testing::IsSubstring, "See OLD DATA",
-                        capture_failure([&] { read_snapshot(file.get(), 16); }));
+                        capture_failure([&] { load_snapshot(file.get(), 16); }));
     EXPECT_EQ(read_files(directory_), files);
 }
 
@@ -303,12 +401,12 @@ class EtcdStorageErrors : public EtcdFiles {
     void SetUp() override {
         EtcdFiles::SetUp();
         old_image_ = store_.make_image();
-        store_.take_changes();
     }
 
     void create_database() {
         std::filesystem::remove_all(path("db"));
-        Database(path("db")).replace(old_image_, kOld);
+        Database database(path("db"));
+        replace_state(database, old_image_, kOld);
     }
 
     // Runs `operation` repeatedly, each time on a fresh database and with an error in the next of
@@ -353,21 +451,22 @@ class EtcdStorageErrors : public EtcdFiles {
 };
 
 TEST_F(EtcdStorageErrors, ErrorInAnyStepLeavesACompleteStateAndStopsLaterWrites) {
-    run(make_put("d", "new"));
-    run(make_compaction(5));
-    store_.collect_garbage(100);
-    const StoreChanges changes = store_.take_changes();
+    const pb::Command commands[] = {make_put("d", std::string(2000, 'x')), make_compaction(5)};
+    for (const pb::Command& command : commands) run(command);
     for (const bool is_replacement : {false, true}) {
         const auto open_and_change = [&](const FaultInjector& inject) {
             Database database(path("db"), inject);
+            Store stored(database.take_image());
+            for (const pb::Command& command : commands) stored.apply(command, {}, nullptr);
+            stored.collect_garbage(100);
             const std::string error = capture_failure([&] {
-                is_replacement ? database.replace(store_.make_image(), kNew)
-                               : database.write(changes, kNew);
+                is_replacement ? void(replace_state(database, store_.make_image(), kNew))
+                               : save_changes(database, stored.take_changes(), kNew);
             });
-            EXPECT_EQ(database.has_failed(), !error.empty());
+            EXPECT_EQ(database.failure().has_value(), !error.empty());
             if (error.empty()) return;
             EXPECT_EQ(database.position(), kOld);
-            database.write({store_.metadata(), {}, {}, {}, {}}, {10, 1, 2});
+            database.write(stored.take_changes(), {10, 1, 2});
         };
         EXPECT_EQ(fail_each_step(open_and_change, [&] { expect_old_or_new_state(); }),
                   (Steps{StorageStep::lock, StorageStep::open, StorageStep::read,
@@ -406,7 +505,7 @@ TEST_F(EtcdStorageErrors, SnapshotErrorsNameTheirCause) {
     expect_advice(capture_failure([&] { write_snapshot(full.get(), old_image_); }), ENOSPC);
     const uint64_t length = save();
     const Fd unreadable(::open(path("snapshot").c_str(), O_WRONLY | O_CLOEXEC));
-    expect_advice(capture_failure([&] { read_snapshot(unreadable.get(), length); }), EBADF);
+    expect_advice(capture_failure([&] { load_snapshot(unreadable.get(), length); }), EBADF);
 }
 
 // The child of each test executes the program again, because RocksDB has started threads.
@@ -428,7 +527,7 @@ class EtcdAbortDeathTest : public EtcdStorageErrors {
         Database(path("db"), [target](StorageStep step) {
             if (step == target) std::abort();
             return 0;
-        }).write({}, kNew);
+        }).write(Store().take_changes(), kNew);
     }
 
     static constexpr const char* kVariable = "ASSENT_TEST_ABORT_DIRECTORY";

@@ -349,7 +349,7 @@ class EtcdHttp : public testing::Test {
         EXPECT_EQ(bind(listener.get(), reinterpret_cast<sockaddr*>(&address), size), 0);
         EXPECT_EQ(listen(listener.get(), 512), 0);
         getsockname(listener.get(), reinterpret_cast<sockaddr*>(&address), &size);
-        server_->listen(std::move(listener), has_tls);
+        server_->listen(std::move(listener), has_tls ? Transport::tls : Transport::plain);
         return address;
     }
     void run_on_loop(const std::function<void()>& action) {
@@ -410,8 +410,8 @@ TEST_F(EtcdHttp, JsonErrorsKeepTheConnection) {
     EXPECT_CONTAINS(timeout, "HTTP/1.1 504");
     EXPECT_CONTAINS(timeout, R"({"error":"etcdserver: request timed out",)"
                              R"("message":"etcdserver: request timed out","code":4})");
-    EXPECT_CONTAINS(client.ask(post("/v3/maintenance/snapshot", "{}")),
-                    "assentctl -g GROUP snapshot save");
+    EXPECT_CONTAINS(client.ask(post("/v3/cluster/member/add", "{}")),
+                    "membership belongs to assent");
     EXPECT_CONTAINS(client.ask(post("/v3/kv/range", "{}", "Origin: x\r\n")), "403 Forbidden");
     EXPECT_CONTAINS(client.ask("GET /v3/kv/range HTTP/1.1\r\n\r\n"), "501 Not Implemented");
 }
@@ -548,10 +548,10 @@ TEST_F(EtcdHttp, GrpcErrorsHaveOnlyTrailers) {
         return response.headers["grpc-status"] + " " + response.headers["grpc-message"];
     };
     EXPECT_EQ(fail("KV/Put", grpc_message("")), "14 etcdserver: request timed out");
-    EXPECT_CONTAINS(fail("KV/Range", '\1' + big_endian(0)), "12 assent-etcd: compression");
+    EXPECT_CONTAINS(fail("KV/Range", '\1' + big_endian(0)), "12 assent-etcd: the compression");
     EXPECT_CONTAINS(fail("KV/Range", '\0' + big_endian(3 << 20)), "8 assent-etcd");
     EXPECT_CONTAINS(fail("KV/Range", '\0' + big_endian(9)), "3 assent-etcd");
-    EXPECT_CONTAINS(fail("Maintenance/MoveLeader", ""), "assentctl -g GROUP master move");
+    EXPECT_CONTAINS(fail("Cluster/MemberAdd", ""), "membership belongs to assent");
     EXPECT_CONTAINS(fail("KV/100%", ""), "KV/100%25 is not supported");
 }
 

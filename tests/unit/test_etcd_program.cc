@@ -8,6 +8,7 @@
 #include <fstream>
 #include <sstream>
 
+#include "programs/etcd/client_urls.h"
 #include "programs/etcd/config.h"
 #include "programs/etcd/host_checks.h"
 
@@ -145,6 +146,10 @@ TEST(EtcdConfig, ErrorsNameTheProblem) {
         {main + "listen = 127.0.0.1:65536", "not an IP address and a port"},
         {main + "listen =", "neither listen nor tls_listen"},
         {main + "tls_listen = 0.0.0.0:2379", "tls_certificate"},
+        {main + "users = /etc/assent-etcd/users", "etcdctl user add"},
+        {main + "trusted_networks = 192.0.2.0/33", "not a network"},
+        {main + "max_request_bytes = 1G", "from 1K to 32M"},
+        {main + "tls_client_names = *", "needs tls_client_ca"},
         {main + "timeout_ms = 0", "from 1 to 65535"},
         {main + "timeout_ms = 5s", "from 1 to 65535"},
         {main + "quota_bytes = 9999999999999G", "positive number"},
@@ -159,6 +164,30 @@ TEST(EtcdConfig, ErrorsNameTheProblem) {
     for (const auto& entry : cases)
         EXPECT_TRUE(contains(config_error([&] { parse_config(entry.first); }), entry.second));
     EXPECT_TRUE(contains(config_error([] { read_config("/nowhere"); }), "/nowhere: No such file"));
+}
+
+TEST(EtcdConfig, NetworkContainsOnlyItsOwnAddresses) {
+    const Network v4 = *Network::parse("192.0.2.0/25"), v6 = *Network::parse("2001:db8::1");
+    EXPECT_TRUE(v4.contains("192.0.2.127") && v6.contains("2001:db8::1"));
+    EXPECT_FALSE(v4.contains("192.0.2.128") || v4.contains("2001:db8::1") || v4.contains(""));
+    EXPECT_FALSE(v6.contains("2001:db8::2"));
+}
+
+TEST(EtcdClientUrls, EachNodeFindsItsOwnInASharedConfiguration) {
+    ClusterStatus cluster;
+    cluster.node = 2;
+    cluster.members = {{1, "alpha", "192.0.2.1"}, {2, "beta", "2001:db8::2"}};
+    const auto choose = [&cluster](const std::string& lines) {
+        return choose_client_urls(parse_config("[assent-etcd]\ntls_certificate = c\ntls_key = k\n" +
+                                               lines),
+                                  cluster);
+    };
+    EXPECT_EQ(choose(""), Strings{});
+    EXPECT_EQ(choose("tls_listen = [::]:7"), Strings{"https://[2001:db8::2]:7"});
+    EXPECT_EQ(choose("tls_listen = 198.51.100.2:7"), Strings{"https://198.51.100.2:7"});
+    EXPECT_EQ(choose("tls_urls = https://beta.example:7 https://alpha:7"),
+              Strings{"https://beta.example:7"});
+    EXPECT_EQ(choose("tls_urls = https://one:7 https://two:7"), Strings{"https://two:7"});
 }
 
 TEST(EtcdConfig, ErrorsDoNotQuoteAMalformedLine) {

@@ -12,12 +12,15 @@
 #include "etcd/replica/state_machine.h"
 #include "etcd/replica/storage.h"
 #include "etcd/replica/write_batcher.h"
+#include "etcd/store/revisions.h"
 #include "run_loop.h"
 
 namespace assent::etcd {
 namespace {
 
 constexpr int64_t kSecondUs = 1'000'000;
+// A plausible time, at which the clock's revision is 50,000.
+constexpr uint64_t kStartUs = kRevisionEpochUs + kSecondUs;
 constexpr size_t kNoLimit = 100;
 using Ids = std::vector<int64_t>;
 using Serials = std::vector<uint64_t>;
@@ -173,8 +176,12 @@ TEST_F(WriteBatcherTest, ExpiredCallIsAnsweredOnceAndNeverSent) {
 
 TEST(Entries, ObsoleteAndMalformedEntriesAreRefused) {
     pb::Entry entry;
-    EXPECT_PRED_FORMAT2(testing::IsSubstring, "0.9.0",
+    EXPECT_PRED_FORMAT2(testing::IsSubstring, "OLD DATA",
                         parse_entry(R"(["keepalive",{},"",0,0])", entry).message);
+    entry.Clear();
+    *entry.add_commands() = make_put();
+    EXPECT_PRED_FORMAT2(testing::IsSubstring, "OLD DATA",
+                        parse_entry(entry.SerializeAsString(), entry).message);
     EXPECT_FALSE(parse_entry(encode_forwarded_entry({}), entry).is_ok());
     ASSERT_TRUE(parse_entry(encode_no_op_entry(), entry).is_ok());
     entry.set_wants_result(true);
@@ -204,8 +211,7 @@ assent_entry_t make_next_entry(const StateMachine& machine) {
 void apply_no_op(StateMachine& machine, uint32_t version, uint64_t time_us) {
     assent_entry_t entry = make_next_entry(machine);
     entry.version = version;
-    entry.fencing_number = time_us;
-    entry.time_us = time_us;
+    entry.time_us = kRevisionEpochUs + time_us;
     machine.apply_entry(entry, {}, {});
 }
 
@@ -255,7 +261,7 @@ TEST(StateMachine, RestoreInAnotherClusterRaisesTheRevisionOnce) {
     apply_no_op(restored, kStoreVersion, 5 * kSecondUs);
     EXPECT_FALSE(restored.is_awaiting_bump());
     apply_no_op(restored, kStoreVersion, 9 * kSecondUs);
-    EXPECT_EQ(restored.store().revision(), 5 * kSecondUs);
+    EXPECT_EQ(restored.store().revision(), 5 * 50'000);
 }
 
 // A node that joins a recovered group replays the writes of both histories.
@@ -264,34 +270,35 @@ TEST(StateMachine, RevisionIsRaisedAtTheFirstWriteOfANewHistory) {
     for (const uint64_t time_us : {kSecondUs, 2 * kSecondUs}) {
         assent_entry_t entry = make_next_entry(machine);
         entry.history = {1, 2};
-        entry.time_us = time_us;
+        entry.time_us = kRevisionEpochUs + time_us;
         machine.apply_entry(entry, {}, {});
         EXPECT_EQ(machine.store().revision(), 1);
         EXPECT_TRUE(machine.is_awaiting_bump());
     }
     apply_no_op(machine, kStoreVersion, 5 * kSecondUs);
-    EXPECT_EQ(machine.store().revision(), 5 * kSecondUs);
+    EXPECT_EQ(machine.store().revision(), 5 * 50'000);
     EXPECT_FALSE(machine.is_awaiting_bump());
 }
 
-TEST(StateMachine, WriteWithoutAStampRaisesTheRevisionInADeclaredHistory) {
+TEST(StateMachine, NewHistoryRunsNoCommandBeforeAnEntryWithAPlausibleTime) {
     StateMachine machine(Store().make_image(), {0, 1, 2});
     apply_no_op(machine, kStoreVersion, kSecondUs);
     machine.set_history({1, 9});
-    EXPECT_TRUE(machine.is_awaiting_bump());
-    assent_entry_t entry = make_next_entry(machine);
-    entry.history = {1, 9};
-    entry.fencing_number = 5'000;
     pb::Entry parsed;
     *parsed.add_commands() = make_put();
-    machine.apply_forwarded_entry(entry, parsed);
-    EXPECT_FALSE(machine.is_awaiting_bump());
-    EXPECT_EQ(machine.store().revision(), 5'001);
-
-    ++entry.index;
-    entry.history = {1, 10};
-    machine.apply_entry(entry, {}, {});
-    EXPECT_EQ(machine.store().revision(), 100'005'001) << "the fencing number is too low";
+    const auto write_at = [&](uint64_t time_us) {
+        assent_entry_t entry = make_next_entry(machine);
+        entry.history = {1, 9};
+        entry.time_us = time_us;
+        pb::CommandResult result;
+        return decode_forwarded_result(machine.apply_forwarded_entry(entry, parsed), result).code;
+    };
+    for (const uint64_t time_us : {uint64_t{0}, uint64_t{kSecondUs}, 3 * kStartUs}) {
+        EXPECT_EQ(write_at(time_us), Code::unavailable);
+        EXPECT_TRUE(machine.is_awaiting_bump());
+    }
+    EXPECT_EQ(write_at(kStartUs), Code::ok);
+    EXPECT_EQ(machine.store().revision(), 50'001);
 }
 
 TEST(StateMachine, SkippedCommandFailsAndItsNeighboursRun) {
@@ -305,7 +312,7 @@ TEST(StateMachine, SkippedCommandFailsAndItsNeighboursRun) {
     entry.skipped_steps = &skipped;
     entry.skipped_step_count = 1;
     std::vector<Code> codes;
-    machine.apply_entry(entry, parsed, [&](uint64_t, const Status& status, pb::CommandResult&) {
+    machine.apply_entry(entry, parsed, [&](uint64_t, const Status& status, auto&, auto&) {
         codes.push_back(status.code);
     });
     EXPECT_EQ(steps, (std::vector<uint32_t>{1, 3}));
@@ -344,7 +351,9 @@ TEST_F(WriteBatcherTest, CommandsBeyondTheWorkOfAnEntryRunOnceInLaterEntries) {
         pb::Entry entry;
         ASSERT_TRUE(entry.ParseFromString(proposal.data));
         proposer.apply_entry(make_next_entry(proposer), entry,
-                             std::bind_front(&WriteBatcher::complete_call, &batcher));
+                             [&](uint64_t serial, const Status& status, auto& result, auto&) {
+                                 batcher.complete_call(serial, status, result);
+                             });
         follower.apply_entry(make_next_entry(follower), entry, {});
         batcher.finish_proposal(proposal);
         EXPECT_EQ(statuses, Statuses(completed));
@@ -354,15 +363,36 @@ TEST_F(WriteBatcherTest, CommandsBeyondTheWorkOfAnEntryRunOnceInLaterEntries) {
     EXPECT_FALSE(batcher.take_proposal());
 }
 
-// Every sync of the database fails.
+TEST_F(WriteBatcherTest, LargeCommandIsAppliedFromSeveralEntries) {
+    StateMachine machine(Store().make_image(), {0, 1, 2});
+    add(make_put(3'500'000));
+    while (const auto proposal = batcher.take_proposal()) {
+        EXPECT_LT(proposal->data.size(), 1'040'000u);
+        EXPECT_TRUE(statuses.empty());
+        pb::Entry entry;
+        ASSERT_EQ(parse_entry(proposal->data, entry), Status{});
+        machine.apply_entry(make_next_entry(machine), entry,
+                            [&](uint64_t serial, const Status& status, auto& result, auto&) {
+                                batcher.complete_call(serial, status, result);
+                            });
+        batcher.finish_proposal(*proposal);
+    }
+    EXPECT_EQ(statuses, Statuses(1));
+    EXPECT_EQ(machine.store().find("key")->value_size, 3'500'000u);
+}
+
+// Every sync of the database fails once it has been created.
 struct FailingStorage : testing::Test {
     void SetUp() override {
         ASSERT_NE(::mkdtemp(directory.data()), nullptr);
-        storage.emplace(loop, directory + "/db",
-                        [](StorageStep step) { return step == StorageStep::sync ? ENOSPC : 0; });
+        storage.emplace(loop, directory + "/db", [this](StorageStep step) {
+            return is_full && step == StorageStep::sync ? ENOSPC : 0;
+        });
+        is_full = true;
         machine = storage->take_machine();
     }
     void TearDown() override {
+        machine.reset();
         storage.reset();
         std::filesystem::remove_all(directory);
     }
@@ -375,6 +405,7 @@ struct FailingStorage : testing::Test {
     }
 
     std::string directory = testing::TempDir() + "assent-etcd-XXXXXX";
+    bool is_full = false;
     Loop loop;
     std::optional<Storage> storage;
     std::unique_ptr<StateMachine> machine;
@@ -383,30 +414,30 @@ struct FailingStorage : testing::Test {
 
 TEST_F(FailingStorage, FailedSaveIsNotDurableAndIsAlsoReportedAtShutdown) {
     apply_no_op(*machine, kStoreVersion, kSecondUs);
-    storage->save_changes(*machine, record_outcome());
+    ASSERT_TRUE(
+        storage->save_changes(*machine, 0, true, [this] { outcome = storage->failure()->what(); }));
     EXPECT_PRED_FORMAT2(testing::IsSubstring, "No space left", wait_for_outcome());
-    EXPECT_EQ(storage->saved_position(), Position{});
+    EXPECT_EQ(storage->durable_position(), Position{});
     EXPECT_THROW(storage->save_and_close(*machine), Failure);
 }
 
 TEST_F(FailingStorage, FailedSnapshotIsFatalOnlyIfTheDatabaseHasFailed) {
-    storage->save_snapshot(Store().make_image(), -1, record_outcome());
+    storage->save_snapshot(Store().freeze(), -1, record_outcome());
     EXPECT_PRED_FORMAT2(testing::IsSubstring, "cannot write the snapshot", wait_for_outcome());
     const Fd file(::memfd_create("snapshot", MFD_CLOEXEC));
-    storage->save_snapshot(Store().make_image(), file.get(), record_outcome());
+    storage->save_snapshot(Store().freeze(), file.get(), record_outcome());
     ASSERT_EQ(wait_for_outcome(), "");
     const auto length = uint64_t(::lseek(file.get(), 0, SEEK_END));
     for (const bool is_complete : {false, true}) {
-        const auto done = [&](std::unique_ptr<StateMachine> loaded, const std::string& error,
-                              bool is_fatal) {
+        const auto done = [&](std::unique_ptr<StateMachine> loaded, const std::string& error) {
             EXPECT_FALSE(loaded);
-            EXPECT_EQ(is_fatal, is_complete);
+            EXPECT_EQ(storage->failure().has_value(), is_complete);
             outcome = error;
         };
         storage->load_snapshot(file.get(), is_complete ? length : 1, {5, 1, 2}, done);
         EXPECT_PRED_FORMAT2(testing::IsSubstring, is_complete ? "No space left" : "truncated",
                             wait_for_outcome());
-        EXPECT_EQ(storage->saved_position(), Position{});
+        EXPECT_EQ(storage->durable_position(), Position{});
     }
 }
 

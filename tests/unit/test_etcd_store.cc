@@ -7,6 +7,7 @@
 #include <random>
 
 #include "base/failure.h"
+#include "etcd/store/revisions.h"
 #include "etcd/store/store.h"
 #include "etcd/store/validation.h"
 
@@ -33,16 +34,18 @@ class EtcdStore : public testing::Test {
     }
     // Returns "key=value " for each key, or the error message.
     std::string read(const std::string& text) {
-        const Status status = store->read_range(parse<pb::RangeRequest>(text), range);
+        WorkMeter work;
+        const Status status = store->peek().read_range(parse<pb::RangeRequest>(text), work, range);
         std::string found = status.message;
         for (const RecordPtr& record : range.records)
-            found += record->key + "=" + record->value + " ";
+            found += record->key + "=" + *store->values().read(*record) + " ";
         return found;
     }
     bool holds(const std::string& compare) {
         pb::TxnResponse response;
         const auto request = parse<pb::TxnRequest>("compare { " + compare + " }");
-        EXPECT_TRUE(store->read_txn(request, response).is_ok());
+        WorkMeter work;
+        EXPECT_TRUE(store->peek().read_txn(request, work, response).is_ok());
         return response.succeeded();
     }
     void reload() { store = std::make_unique<Store>(store->make_image()); }
@@ -74,13 +77,16 @@ TEST(EtcdValidation, RejectsMalformedRequests) {
 }
 
 TEST(EtcdValidation, LimitsOperationsAndDepth) {
-    pb::TxnRequest txn;
+    pb::Command full;
+    pb::TxnRequest& txn = *full.mutable_txn();
     for (int i = 0; i < 127; ++i) txn.add_compare()->set_key("a");
     pb::TxnRequest& nested = *txn.add_success()->mutable_request_txn();
     nested.add_compare()->set_key("a");
-    EXPECT_TRUE(validate_txn(txn).is_ok());
+    EXPECT_TRUE(validate_command(full).is_ok());
     nested.add_compare()->set_key("a");
-    EXPECT_EQ(validate_txn(txn).message, "etcdserver: too many operations in txn request");
+    EXPECT_EQ(validate_command(full).message, "etcdserver: too many operations in txn request");
+    EXPECT_TRUE(validate_command(full, {.max_txn_operations = 129}).is_ok());
+    EXPECT_TRUE(validate_contents(full).is_ok()) << "another node may have a higher limit";
 
     pb::Entry entry;
     pb::Command& command = *entry.add_commands();
@@ -118,7 +124,7 @@ TEST(EtcdValidation, FindsDuplicateKeysAsEtcdDoes) {
 TEST_F(EtcdStore, LimitsTheRequestSizeOnlyBeforeTheLedger) {
     pb::Command command;
     command.mutable_put()->set_key("a");
-    command.mutable_put()->set_value(std::string(kMaxRequestBytes, 'x'));
+    command.mutable_put()->set_value(std::string(RequestLimits().max_bytes, 'x'));
     EXPECT_EQ(validate_command(command), kTooLarge);
     EXPECT_TRUE(store->apply(command, {}, nullptr).is_ok());
 }
@@ -131,7 +137,7 @@ TEST_F(EtcdStore, PutsKeepTheValueOrLeaseOnRequest) {
     EXPECT_EQ(result.put().header().revision(), 3);
     EXPECT_EQ(store->find("a")->lease, 7);
     apply("put { key: 'a' ignore_value: true }");
-    EXPECT_EQ(store->find("a")->value, "2");
+    EXPECT_EQ(read("key: 'a'"), "a=2 ");
     EXPECT_TRUE(store->leases().at(7).keys.empty());
 
     const std::string invalid = "{ key: 'b' lease: 8 ignore_value: true }";
@@ -156,11 +162,6 @@ TEST_F(EtcdStore, SortsAndFiltersRanges) {
     EXPECT_EQ(read(all + "count_only: true limit: 1"), "");
     EXPECT_EQ(range.count, 3);
     EXPECT_EQ(read("key: 'c' range_end: 'a'"), "");
-
-    read(all + "keys_only: true");
-    pb::RangeResponse response;
-    range.copy_to(response);
-    EXPECT_EQ(response.kvs(0).value(), "");
 }
 
 TEST_F(EtcdStore, ComparesAsEtcdDoes) {
@@ -227,16 +228,12 @@ TEST_F(EtcdStore, KeepsEventsAtTheCompactedRevisionWithoutTheirPredecessors) {
     EXPECT_FALSE(store->events()[0].previous);
 }
 
-TEST_F(EtcdStore, LeasesBelongToTheirUserAndHolder) {
+TEST_F(EtcdStore, LeaseRemembersItsOnlyHolder) {
     const std::string owner = " caller { user: 'u' node: 1 uid: 5 }";
     EXPECT_EQ(run("grant { TTL: 5 }").message, "etcdserver: lease already exists");
     apply("grant { ID: 7 TTL: -1 }" + owner);
     EXPECT_EQ(result.lease().ttl(), 2);
     EXPECT_EQ(run("grant { ID: 7 }").message, "etcdserver: lease already exists");
-    for (const std::string command :
-         {"keep_alive { ID: 7 }", "revoke { ID: 7 }", "put { key: 'a' lease: 7 }"}) {
-        EXPECT_EQ(run(command + " caller { user: 'other' }"), kPermissionDenied);
-    }
     apply("keep_alive { ID: 7 }" + owner);
     EXPECT_EQ(store->leases().at(7).lease.holder().node(), 1u);
     apply("keep_alive { ID: 7 } caller { node: 1 uid: 6 }");
@@ -278,15 +275,17 @@ class EtcdWork : public EtcdStore {
 TEST_F(EtcdWork, CommandAboveTheLimitChangesNothing) {
     const std::pair<std::string, uint64_t> cases[] = {
         {make_range_txn("count_only: true"), 20},
-        {make_range_txn("count_only: true revision: 2"), 20 + 20 * 4},
+        {make_range_txn("count_only: true revision: 2"), 20 + 20},
         {make_range_txn(""), 20 + 20 * 13},
         {make_range_txn("limit: 1 sort_order: ASCEND sort_target: MOD"), 20 + 20 * 5 + 13},
-        {make_range_txn("limit: 1 sort_order: ASCEND sort_target: VALUE"), 20 + 220 * 5 + 13},
-        {"txn { compare { key: 'k' range_end: 'l' target: VALUE value: '" + value + "' } }", 220},
+        {make_range_txn("limit: 1 sort_order: ASCEND sort_target: VALUE"),
+         20 + 20 * 168 + 220 * 5 + 13},
+        {"txn { compare { key: 'k' range_end: 'l' target: VALUE value: '" + value + "' } }",
+         20 * 168},
         {"txn { success { request_put { key: 'a' } } success { request_txn {"
          " success { request_put { key: 'k10' ignore_value: true } } } } }",
-         16 + 36},
-        {"delete_range { key: 'k' range_end: 'l' }", 20 * 26}};
+         16 + 16 + 168},
+        {"delete_range { key: 'k' range_end: 'l' }", 20 * 16}};
     for (const auto& [command, needed] : cases) {
         const uint64_t digest = store->digest();
         for (const bool wants_result : {false, true}) {
@@ -338,7 +337,7 @@ TEST_F(EtcdWork, LeaseTakesOnlyAsManyKeysAsOneCommandCanDelete) {
 
 // Kubernetes and Patroni write with this kind of transaction.
 TEST_F(EtcdWork, LargestCompareAndSwapIsFarBelowTheLimit) {
-    const std::string large(kMaxRequestBytes - 100, 'v');
+    const std::string large(RequestLimits().max_bytes - 100, 'v');
     put("a", large);
     for (const bool succeeds : {true, false}) {
         EXPECT_TRUE(run_limited("txn { compare { key: 'a' target: VERSION version: 1 }"
@@ -392,11 +391,11 @@ TEST_F(EtcdStore, RollsBackATransactionWhoseResultIsTooLarge) {
 
 TEST_F(EtcdStore, BumpsAndImportsCompactAllEarlierRevisions) {
     put("a");
-    ASSERT_TRUE(store->apply(parse<pb::Command>("bump_revision {}"), {1, 50}, nullptr).is_ok());
-    EXPECT_EQ(store->revision(), 50);
+    apply("bump_revision { minimum: 50 }");
     apply("bump_revision { minimum: 10 }");
-    EXPECT_EQ(read("key: 'a' revision: 50"), kCompacted.message);
-    EXPECT_EQ(read("key: 'a' revision: 51"), "a=v ");
+    EXPECT_EQ(store->revision(), 50);
+    EXPECT_EQ(read("key: 'a' revision: 49"), kCompacted.message);
+    EXPECT_EQ(read("key: 'a' revision: 50"), "a=v ");
 
     const std::string kv = "key: 'a' value: 'w' create_revision: 7 mod_revision: 90 version: 4";
     EXPECT_EQ(run("import_keys { kvs { lease: 3 " + kv + " } }"), kLeaseNotFound);
@@ -412,21 +411,191 @@ TEST_F(EtcdStore, LoadsHistoryWithoutPredecessorsButNoInconsistentImage) {
     StoreImage image;
     image.metadata.set_revision(9);
     image.metadata.set_compact_revision(5);
-    image.records = {std::make_shared<Record>(Record{"a", "v", 2, 8, 3}),
-                     std::make_shared<Record>(Record{"b", "", 0, 9})};
+    image.next_id = 1;
+    image.records = {std::make_shared<Record>(Record{"a", 2, 8, 3}),
+                     std::make_shared<Record>(Record{"b", 0, 9})};
     store = std::make_unique<Store>(image);
     EXPECT_FALSE(store->find_event(5)->previous);
     EXPECT_EQ(store->key_count(), 1u);
 
     std::swap(image.records[0], image.records[1]);
     EXPECT_THROW(Store{image}, Failure);
-    image.records = {std::make_shared<Record>(Record{"a", "v", 2, 8, 3, 7})};
+    image.records = {std::make_shared<Record>(Record{"a", 2, 8, 3, 7})};
     EXPECT_THROW(Store{image}, Failure);
+}
+
+TEST_F(EtcdStore, ObsoleteRecordStaysOnTheDiskWhileAViewNeedsIt) {
+    put("a", "old");
+    std::optional<StoreView> view = store->make_view();
+    put("a", "new");
+    apply("compact { revision: 3 }");
+    store->collect_garbage(100);
+    store->take_changes();
+    EXPECT_FALSE(store->has_removable_records());
+    EXPECT_EQ(*view->values->read(*view->keys.find("a")), "old");
+    view.reset();
+    EXPECT_EQ(store->take_changes().removed_records.size(), 1u);
+}
+
+TEST_F(EtcdStore, ResultLeavesValuesOnTheDiskToTheCaller) {
+    put("a", "old");
+    reload();
+    MissingValues missing;
+    const auto command = parse<pb::Command>("put { key: 'a' value: 'new' prev_kv: true }");
+    ASSERT_TRUE(store->apply(command, {.missing = &missing}, &result).is_ok());
+    EXPECT_EQ(result.put().prev_kv().value(), "");
+    missing.read();
+    EXPECT_EQ(result.put().prev_kv().value(), "old");
+}
+
+TEST_F(EtcdStore, FragmentsRunOnlyAsACompleteCommand) {
+    const std::string encoded =
+        parse<pb::Command>("put { key: 'a' value: 'v' }").SerializeAsString();
+    const auto send = [&](size_t offset, size_t size) {
+        pb::Command command;
+        command.mutable_fragment()->set_id(7);
+        command.mutable_fragment()->set_offset(offset);
+        command.mutable_fragment()->set_data(encoded.substr(offset, size));
+        command.mutable_fragment()->set_is_last(offset + size >= encoded.size());
+        return store->apply(command, {}, &result).code;
+    };
+    EXPECT_EQ(send(0, 2), Code::ok);
+    EXPECT_EQ(send(3, 99), Code::unavailable);
+    EXPECT_EQ(send(0, 2), Code::ok);
+    store->set_time(600'000'000);
+    EXPECT_EQ(send(2, 99), Code::unavailable) << "the first fragment has expired";
+    EXPECT_EQ(send(0, 2), Code::ok);
+    reload();
+    EXPECT_EQ(send(2, 99), Code::ok);
+    EXPECT_EQ(read("key: 'a'"), "a=v ");
+    EXPECT_TRUE(store->metadata().fragments().empty());
+}
+
+TEST(EtcdRevisions, FirstRevisionHasFourteenDigitsAtMostAndExceedsEarlierOnes) {
+    constexpr uint64_t kYearUs = 31'557'600'000'000, kNowUs = kRevisionEpochUs + 3 * kYearUs;
+    EXPECT_LT(choose_first_revision(1, 0, kRevisionEpochUs + 56 * kYearUs), 100'000'000'000'000);
+    EXPECT_FALSE(is_plausible_time(1'000'000) || is_plausible_time(kNowUs + 60 * kYearUs));
+    // The same backup is restored twice, with a million writes in the minute between.
+    for (const int64_t saved : {int64_t{5}, int64_t{1'800'000'000'000'000}}) {
+        const int64_t first = choose_first_revision(saved, kNowUs, kNowUs + 1);
+        EXPECT_GT(first, saved + 1);
+        EXPECT_GT(choose_first_revision(saved, kNowUs, kNowUs + 60'000'000), first + 1'000'000);
+    }
+}
+
+// The user "u" may read the keys from "a" to "e", and write those from "c" to "e".
+class EtcdAuth : public EtcdStore {
+  protected:
+    void SetUp() override {
+        for (const char* change :
+             {"add_user { name: 'root' }", "grant_role { user: 'root' role: 'root' }",
+              "add_user { name: 'u' }", "add_role { name: 'r' }", "add_role { name: 'w' }",
+              "grant_permission { name: 'r' perm { key: 'a' range_end: 'c' } }",
+              "grant_permission { name: 'w' perm { permType: READWRITE key: 'c' range_end: 'e' } }",
+              "grant_role { user: 'u' role: 'r' }", "grant_role { user: 'u' role: 'w' }",
+              "set_enabled: true"})
+            apply(std::string("auth { ") + change + " }");
+    }
+    Status run_as(const std::string& user, const std::string& text) {
+        return run(text + " caller { user: '" + user + "' }");
+    }
+};
+
+TEST_F(EtcdAuth, RolesTogetherMustCoverTheRange) {
+    const auto list = [this](const std::string& end) {
+        return run_as("u",
+                      "txn { failure { request_range { key: 'a' range_end: '" + end + "' } } }");
+    };
+    EXPECT_EQ(list("e"), Status{});
+    EXPECT_EQ(list("e\\0"), kPermissionDenied);
+    EXPECT_EQ(list("\\0"), kPermissionDenied);
+    EXPECT_EQ(run_as("u", "put { key: 'b' }"), kPermissionDenied);
+    EXPECT_EQ(run_as("u", "put { key: 'c' }"), Status{});
+    EXPECT_EQ(run_as("", "put { key: 'c' }"), kUserEmpty);
+    EXPECT_EQ(run_as("other", "put { key: 'c' }"), kPermissionDenied);
+    for (const char* command : {"compact { revision: 1 }", "auth { set_enabled: false }",
+                                "bump_revision { minimum: 9 }", "import_keys {}"})
+        EXPECT_EQ(run_as("u", command), kPermissionDenied) << command;
+}
+
+TEST_F(EtcdAuth, RevokingALeaseNeedsWritePermissionForAllItsKeys) {
+    EXPECT_EQ(run_as("u", "grant { ID: 7 }"), Status{});
+    EXPECT_EQ(run_as("u", "put { key: 'c' lease: 7 }"), Status{});
+    EXPECT_EQ(run_as("root", "put { key: 'b' lease: 7 }"), Status{});
+    for (const char* command :
+         {"revoke { ID: 7 }", "keep_alive { ID: 7 }", "put { key: 'd' lease: 7 }"})
+        EXPECT_EQ(run_as("u", command), kPermissionDenied) << command;
+    EXPECT_EQ(run_as("root", "delete_range { key: 'b' }"), Status{});
+    EXPECT_EQ(run_as("u", "revoke { ID: 7 }"), Status{});
+}
+
+TEST_F(EtcdAuth, TokenForAnEarlierPasswordIsRefusedAlsoAfterARestart) {
+    const std::string put = "put { key: 'c' } caller { user: 'u' password_revision: 3 }";
+    EXPECT_EQ(run(put), Status{});
+    const uint64_t digest = store->digest();
+    EXPECT_EQ(run_as("root", "auth { change_password { name: 'u' } }"), Status{});
+    EXPECT_NE(store->digest(), digest);
+    reload();
+    EXPECT_EQ(run(put), kInvalidToken);
+}
+
+// Few keys with many versions, and many keys with few, give trees of several levels.
+TEST(EtcdKeyIndex, AgreesWithAMapAndLeavesFrozenViewsUnchanged) {
+    using Keys = std::map<std::string, int64_t>;
+    std::mt19937 random(1);
+    const auto pick_key = [&] { return std::to_string(random() % (random() % 2 ? 8 : 3000)); };
+    const auto expect_keys = [&](const KeyView& view, int64_t revision, const Keys& keys) {
+        const std::string first = pick_key(), end = std::max(first, pick_key());
+        const Keys expected(keys.lower_bound(first), keys.lower_bound(end));
+        Keys actual;
+        view.visit({first, end}, revision, KeyView::Direction(random() % 2),
+                   [&](const RecordPtr& one) {
+                       return actual.emplace(one->key, one->mod_revision).second;
+                   });
+        EXPECT_TRUE(actual == expected) << revision;
+        EXPECT_EQ(view.count_keys({first, end}, revision), expected.size());
+    };
+    KeyIndex index;
+    Keys keys, earlier;
+    int64_t earlier_revision = 0;
+    KeyView frozen = index.freeze();
+    for (int64_t revision = 1; revision <= 40'000; ++revision) {
+        const std::string key = pick_key();
+        const bool is_deletion = random() % 40'000 < uint64_t(revision);
+        index.append(std::make_shared<Record>(Record{key, 1, revision, is_deletion ? 0 : 1}));
+        if (random() % 10 == 0) {
+            index.remove_newest(key);
+        } else if (is_deletion) {
+            keys.erase(key);
+        } else {
+            keys[key] = revision;
+        }
+        for (const std::string other = pick_key();
+             index.remove_obsolete(other, earlier_revision);) {
+        }
+        if (revision % 500 != 0) continue;
+        expect_keys(index, KeyView::kNewest, keys);
+        expect_keys(index, earlier_revision, earlier);
+        expect_keys(frozen, KeyView::kNewest, earlier);
+        if (revision % 4000 != 0) continue;
+        earlier = keys;
+        earlier_revision = revision;
+        frozen = index.freeze();
+    }
+    for (int key = 0; key < 3000; ++key) {
+        while (index.remove_oldest(std::to_string(key))) continue;
+    }
+    EXPECT_EQ(index.count_versions({"0", kToTheEnd}), 0u);
+    EXPECT_EQ(index.live_digest(), 0u);
+    expect_keys(frozen, KeyView::kNewest, earlier);
 }
 
 // Keeps a complete copy of the keys for each revision.
 struct StoreModel {
-    using Keys = std::map<std::string, Record>;
+    struct Item : Record {
+        std::string value;
+    };
+    using Keys = std::map<std::string, Item>;
 
     std::map<int64_t, Keys> states{{1, {}}};
     std::set<int64_t> leases;
@@ -443,17 +612,18 @@ struct StoreModel {
             if (operation.has_request_put()) {
                 const pb::PutRequest& put = operation.request_put();
                 if (put.lease() != 0 && !leases.contains(put.lease())) return false;
-                Record& record = keys[put.key()];
-                record = {
-                    put.key(), put.value(),        record.version ? record.create_revision : next,
-                    next,      record.version + 1, put.lease()};
+                Item& record = keys[put.key()];
+                record = {{put.key(), record.version ? record.create_revision : next, next,
+                           record.version + 1, put.lease()},
+                          put.value()};
                 has_changed = true;
                 continue;
             }
             const pb::DeleteRangeRequest& range = operation.request_delete_range();
-            has_changed |= 0 < std::erase_if(keys, [&](const auto& entry) {
-                               return is_in_range(range.key(), range.range_end(), entry.first);
-                           });
+            has_changed |=
+                0 < std::erase_if(keys, [&](const auto& entry) {
+                    return KeyRange{range.key(), range.range_end()}.contains(entry.first);
+                });
         }
         if (command.has_grant()) return leases.insert(command.grant().id()).second;
         if (command.has_revoke()) {
@@ -468,8 +638,8 @@ struct StoreModel {
             compacted = target;
         }
         for (const pb::KeyValue& kv : command.import_keys().kvs()) {
-            keys[kv.key()] = {kv.key(), "", kv.create_revision(), kv.mod_revision(), kv.version()};
-            compacted = next = std::max(next, kv.mod_revision() + 1);
+            keys[kv.key()] = {Record::from(kv), ""};
+            compacted = next = std::max({next, revision() + 2, kv.mod_revision() + 1});
             has_changed = true;
         }
         if (has_changed) states[next] = std::move(keys);
@@ -480,34 +650,38 @@ struct StoreModel {
 // Stores changes as a disk would.
 struct SavedStore {
     pb::StoreMetadata metadata;
-    std::map<std::pair<int64_t, uint32_t>, RecordPtr> records;
+    std::map<uint64_t, StoreModel::Item> records;
     std::map<int64_t, pb::Lease> leases;
+    uint64_t next_id = 0;
 
     void save(const StoreChanges& changes) {
         metadata = changes.metadata;
         for (const RecordPtr& one : changes.added_records) {
-            EXPECT_TRUE(records.insert({{one->mod_revision, one->sub_revision}, one}).second);
+            EXPECT_TRUE(records.insert({one->id, {*one, *changes.values->find(*one)}}).second);
         }
-        for (const RecordPtr& one : changes.removed_records) {
-            EXPECT_EQ(records.erase({one->mod_revision, one->sub_revision}), 1u);
-        }
+        for (const RecordPtr& one : changes.removed_records) EXPECT_EQ(records.erase(one->id), 1u);
         for (const int64_t id : changes.removed_leases) leases.erase(id);
         for (const pb::Lease& lease : changes.changed_leases) leases[lease.id()] = lease;
+        changes.values->mark_saved(next_id = changes.next_id, 0);
     }
 
     StoreImage load() const {
-        StoreImage image{metadata, {}, {}};
-        for (const auto& [position, record] : records) image.records.push_back(record);
+        StoreImage image;
+        image.metadata = metadata;
+        image.next_id = next_id;
+        image.read_value = [this](const Record& record) { return records.at(record.id).value; };
+        for (const auto& [id, record] : records)
+            image.records.push_back(std::make_shared<Record>(record));
         for (const auto& [id, lease] : leases) image.leases.push_back(lease);
         return image;
     }
 };
 
-std::string describe(const Record* record) {
-    if (!record) return "none";
+std::string describe(const StoreModel::Item* item) {
+    if (!item) return "none";
     pb::KeyValue kv;
-    record->copy_to(kv);
-    return kv.SerializeAsString();
+    item->copy_to(kv);
+    return kv.SerializeAsString() + item->value;
 }
 
 class EtcdStoreModel : public testing::TestWithParam<unsigned> {
@@ -515,6 +689,15 @@ class EtcdStoreModel : public testing::TestWithParam<unsigned> {
     int64_t pick(int64_t count) { return static_cast<int64_t>(random() % uint64_t(count)); }
     std::string pick_key() { return std::string(1, static_cast<char>('a' + pick(16))); }
     std::string pick_end() { return pick(2) ? "" : pick(2) ? pick_key() : kToTheEnd; }
+
+    StoreModel::Item read(const Record& record) const {
+        return {record, *store->values().read(record)};
+    }
+    std::string describe_stored(const RecordPtr& record) const {
+        if (!record) return describe(nullptr);
+        const StoreModel::Item item = read(*record);
+        return describe(&item);
+    }
 
     pb::Command pick_command() {
         pb::Command command;
@@ -563,16 +746,17 @@ class EtcdStoreModel : public testing::TestWithParam<unsigned> {
         std::vector<std::string> expected, actual;
         const int64_t revision = request.revision() ? request.revision() : model.revision();
         for (const auto& [key, record] : model.states.at(revision)) {
-            if (!is_in_range(request.key(), request.range_end(), key)) continue;
+            if (!KeyRange{request.key(), request.range_end()}.contains(key)) continue;
             expected.push_back(describe(&record));
         }
         RangeResult result;
-        ASSERT_TRUE(store->read_range(request, result).is_ok());
+        WorkMeter work;
+        ASSERT_TRUE(store->peek().read_range(request, work, result).is_ok());
         EXPECT_EQ(result.count, std::ssize(expected));
         EXPECT_EQ(result.has_more, request.limit() > 0 && request.limit() < result.count);
         if (request.sort_order() != 0) std::reverse(expected.begin(), expected.end());
         if (result.has_more) expected.resize(static_cast<size_t>(request.limit()));
-        for (const RecordPtr& record : result.records) actual.push_back(describe(record.get()));
+        for (const RecordPtr& record : result.records) actual.push_back(describe_stored(record));
         EXPECT_EQ(actual, expected);
     }
 
@@ -582,14 +766,14 @@ class EtcdStoreModel : public testing::TestWithParam<unsigned> {
         StoreModel::Keys keys = model.states.at(oldest);
         for (auto event = store->find_event(oldest + 1); event != store->events().end(); ++event) {
             const auto old = keys.find(event->record->key);
-            EXPECT_EQ(describe(event->previous.get()),
+            EXPECT_EQ(describe_stored(event->previous),
                       describe(old == keys.end() ? nullptr : &old->second));
-            keys[event->record->key] = *event->record;
+            keys[event->record->key] = read(*event->record);
             if (event->record->is_deletion()) keys.erase(event->record->key);
         }
         EXPECT_EQ(keys.size(), store->key_count());
         for (const auto& [key, record] : keys) {
-            EXPECT_EQ(describe(store->find(key).get()), describe(&record));
+            EXPECT_EQ(describe_stored(store->find(key)), describe(&record));
         }
     }
 
@@ -599,8 +783,7 @@ class EtcdStoreModel : public testing::TestWithParam<unsigned> {
         EXPECT_EQ(other.events().end() - other.find_event(model.compacted),
                   reference.events().end() - reference.find_event(model.compacted));
         const int64_t revision = std::max(model.compacted, model.revision() - pick(5));
-        EXPECT_EQ(hash_history(other.make_image(), revision),
-                  hash_history(reference.make_image(), revision));
+        EXPECT_EQ(other.peek().hash_history(revision), reference.peek().hash_history(revision));
         for (const auto& [id, state] : reference.leases()) {
             EXPECT_EQ(other.leases().at(id).keys, state.keys);
         }
@@ -609,12 +792,14 @@ class EtcdStoreModel : public testing::TestWithParam<unsigned> {
     std::mt19937 random{GetParam()};
     StoreModel model;
     SavedStore saved;
-    std::unique_ptr<Store> store = std::make_unique<Store>();
+    std::unique_ptr<Store> store;
     // This store never builds results, rolls back on request, collects garbage or reloads.
     Store reference;
 };
 
 TEST_P(EtcdStoreModel, AgreesWithTheModel) {
+    saved.metadata = reference.metadata();
+    store = std::make_unique<Store>(saved.load());
     for (uint64_t index = 1; index <= 1000 && !HasFailure(); ++index) {
         const pb::Command command = pick_command();
         if (!validate_command(command).is_ok()) continue;
@@ -645,8 +830,10 @@ TEST_P(EtcdStoreModel, AgreesWithTheModel) {
     }
 
     // Without history, only the live keys remain.
-    ASSERT_TRUE(store->apply(parse<pb::Command>("bump_revision {}"), {}, nullptr).is_ok());
+    ASSERT_TRUE(
+        store->apply(parse<pb::Command>("bump_revision { minimum: 99999 }"), {}, nullptr).is_ok());
     EXPECT_FALSE(store->collect_garbage(SIZE_MAX));
+    saved.save(store->take_changes());
     saved.save(store->take_changes());
     EXPECT_EQ(saved.records.size(), store->key_count());
     EXPECT_TRUE(store->events().empty());

@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <limits>
 #include <random>
+#include <thread>
 #include <utility>
 
 #include "base/clock.h"
@@ -29,6 +30,9 @@ class WatchCall : public Call {
     void set_handlers(Handlers handlers) override { handlers_ = std::move(handlers); }
     void send(std::string bytes) override {
         EXPECT_TRUE(responses.emplace_back().ParseFromString(bytes));
+    }
+    void send_range_part(std::string, uint64_t) override {
+        ADD_FAILURE() << "a watch sent a range";
     }
     void finish(const Status& result) override { status = result; }
 
@@ -441,6 +445,32 @@ TEST_F(EtcdWatch, StaleNodeEndsOnlyJsonWatchesAndStreamsThatRequireALeader) {
     expect({"0: a@2"});
 }
 
+TEST_F(EtcdWatch, WatcherThatIsCreatedWithoutAMasterReceivesLaterEvents) {
+    replica.current.master = 0;
+    start(make_watch("a"));
+    expect({"0: created"});
+    replica.current.master = 1;
+    put("a");
+    expect({"0: a@2"});
+}
+
+TEST_F(EtcdWatch, ValuesOnTheDiskAreReadOutsideTheLoop) {
+    put("a", "1");
+    put("a", "2");
+    StoreImage image = replica.data->make_image();
+    image.read_value = [read = image.read_value,
+                        loop_thread = std::this_thread::get_id()](const Record& record) {
+        EXPECT_NE(std::this_thread::get_id(), loop_thread);
+        return read(record);
+    };
+    replica.data = std::make_unique<Store>(std::move(image));
+    put("b", "in memory");
+    put("a", "3");
+    start(make_watch("a", "z", 4));
+    expect({"0: created", "0: b@4", "0: a@5"});
+    EXPECT_EQ(call->responses[2].events(0).prev_kv().value(), "2");
+}
+
 TEST_F(EtcdWatch, OlderStoreCancelsWatchers) {
     put("a");
     start(make_watch("a"));
@@ -565,7 +595,7 @@ class EtcdWatchRandom : public EtcdWatch, public testing::WithParamInterface<uns
             Lines expected, actual;
             for (const RecordPtr& record : history) {
                 if (record->mod_revision >= next && record->mod_revision <= revision &&
-                    is_in_range(watch.key(), watch.range_end(), record->key))
+                    KeyRange{watch.key(), watch.range_end()}.contains(record->key))
                     expected.push_back(
                         describe_event(record->key, record->mod_revision, record->is_deletion()));
             }

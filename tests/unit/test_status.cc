@@ -111,12 +111,18 @@ TEST(Status, JsonHasDocumentedFields) {
     EXPECT_EQ(j["node"], 1);
     EXPECT_EQ(j["state"], "master");
     EXPECT_EQ(j["reason"], "");
-    EXPECT_EQ(j["links"][0], (Json{{"node", 2},
-                                   {"up", true},
-                                   {"address", "10.0.0.2:5407"},
-                                   {"reason", ""},
-                                   {"keys", "corosync"},
-                                   {"small_packets", false}}));
+    Json link = j["links"][0];
+    EXPECT_EQ(link["round_trip"]["count"], 0);
+    link.erase("round_trip");
+    EXPECT_EQ(link, (Json{{"node", 2},
+                          {"sent_bytes", 0},
+                          {"received_bytes", 0},
+                          {"failures", 0},
+                          {"up", true},
+                          {"address", "10.0.0.2:5407"},
+                          {"reason", ""},
+                          {"keys", "corosync"},
+                          {"small_packets", false}}));
     EXPECT_EQ(j["links"][1]["reason"], "10.0.0.3:5407: no PONG");
     EXPECT_EQ(j["quorate"], true);
     EXPECT_EQ(j["epoch"], 4);

@@ -15,19 +15,21 @@ namespace assent::etcd {
 // has been destroyed.
 class CallRunner {
   public:
-    CallRunner(Loop& loop, Replica& replica, const ServiceOptions& options)
-        : replica_(replica), scans_(loop), json_timeout_us_(options.json_timeout_us),
-          grpc_timeout_us_(options.grpc_timeout_us) {}
+    CallRunner(Loop& loop, Replica& replica, AccessControl& access, const ServiceOptions& options)
+        : replica_(replica), access_(access), scans_(loop), limits_(options.limits),
+          json_timeout_us_(options.json_timeout_us), grpc_timeout_us_(options.grpc_timeout_us) {}
 
     Replica& replica() const { return replica_; }
     const Store& store() const { return replica_.store(); }
+    AccessControl& access() const { return access_; }
+    uint64_t pending_write_count() const { return pending_write_count_; }
+    uint64_t failed_write_count() const { return failed_write_count_; }
 
-    // Finishes the call and returns false if the request is malformed.
-    static bool parse(Call& call, std::string_view request,
-                      google::protobuf::MessageLite& message) {
-        if (message.ParseFromArray(request.data(), int(request.size()))) return true;
-        call.finish({Code::invalid_argument, "assent-etcd: the request is not a valid message"});
-        return false;
+    // Refuses the call and returns false if the request is malformed.
+    bool parse(Call& call, std::string_view request, google::protobuf::MessageLite& message) const {
+        return message.ParseFromArray(request.data(), int(request.size())) ||
+               access_.admit(call, {Code::invalid_argument,
+                                    "assent-etcd: the request is not a valid message"});
     }
 
     template <typename Response> void send(Call& call, Response& response) const {
@@ -41,30 +43,16 @@ class CallRunner {
         call.finish({});
     }
 
-    // Validates and replicates a command, within the time limit that applies to `call`.
-    void write(const Call& call, pb::Command command, Replica::WriteDone done) const {
-        // A later version might interpret unknown fields. They can also be nested so deeply that
-        // the replicas cannot parse the entry, which fails the other commands in it too.
-        if (command.has_put()) {
-            // A put has no nested messages, so it does not need the slower, recursive method.
-            pb::PutRequest& put = *command.mutable_put();
-            if (!put.GetReflection()->GetUnknownFields(put).empty()) put.DiscardUnknownFields();
-        } else {
-            command.DiscardUnknownFields();
-        }
-        if (const Status status = validate_command(command); !status.is_ok()) {
-            pb::CommandResult no_result;
-            return done(status, no_result);
-        }
-        replica_.write(std::move(command), get_timeout_us(call), std::move(done));
-    }
+    // Validates and replicates a command, within the time limit that applies to `call`. With
+    // `may_forward`, the local store need not contain the write when `done` is called.
+    void write(const CallPtr& call, pb::Command command, Replica::WriteDone done,
+               bool may_forward = false);
+    // Writes or forwards a command, and finishes the call with its result.
+    void write_and_respond(const CallPtr& call, pb::Command command);
 
-    // Like write(), but for callers that need only the result and do not read the store afterwards.
-    void write_or_forward(const Call& call, pb::Command command, Replica::WriteDone done) const {
-        if (replica_.state().is_forwarding && validate_command(command).is_ok())
-            return replica_.forward(std::move(command), get_timeout_us(call), std::move(done));
-        write(call, std::move(command), std::move(done));
-    }
+    // Calls `run` when the store is as current as it can become. A refusal must wait for that,
+    // because the client may just have been given a permission through another node.
+    void catch_up(const CallPtr& call, std::function<void()> run) const;
 
     void wait_until_current(const Call& call, Replica::ReadDone done) const {
         replica_.wait_until_current(get_timeout_us(call), std::move(done));
@@ -113,10 +101,16 @@ class CallRunner {
         return call.is_json() ? json_timeout_us_ : grpc_timeout_us_;
     }
 
+    void submit(const Call& call, pb::Command command, Replica::WriteDone done, bool may_forward);
+
     Replica& replica_;
+    AccessControl& access_;
     ScanQueue scans_;
+    const RequestLimits limits_;
     const int64_t json_timeout_us_;
     const int64_t grpc_timeout_us_;
+    uint64_t pending_write_count_ = 0;
+    uint64_t failed_write_count_ = 0;
     std::mt19937_64 random_{make_seed()};
 };
 

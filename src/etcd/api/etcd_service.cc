@@ -1,38 +1,27 @@
 #include "etcd/api/etcd_service.h"
 
 #include <fmt/format.h>
-#include <unistd.h>
-
-#include <algorithm>
-#include <array>
 
 #include "base/clock.h"
-#include "base/log.h"
+#include "base/failure.h"
+#include "etcd/api/auth_service.h"
 #include "etcd/api/call_runner.h"
 #include "etcd/api/fair_share.h"
+#include "etcd/api/health.h"
 #include "etcd/api/lock_service.h"
+#include "etcd/api/maintenance_service.h"
 #include "etcd/api/metrics.h"
+#include "etcd/api/range_response.h"
 #include "etcd/api/watch_service.h"
-#include "etcd/rpc/worker.h"
 
 namespace assent::etcd {
 
 namespace {
 
-// Kubernetes requests watch progress, and so serves consistent reads from its cache, only from etcd
-// 3.5.13 on.
-constexpr const char* kEtcdVersion = "3.5.30";
-constexpr const char* kEtcdClusterVersion = "3.5.0";
-
-// Range responses that are larger than this are encoded on a worker thread.
-constexpr uint64_t kInlineRangeBytes = 256 << 10;
-constexpr uint64_t kMaxRangeResponseBytes = 512 << 20;
-constexpr size_t kMaxQueuedRanges = 256;
-constexpr size_t kMaxQueuedHashes = 4;
-constexpr size_t kMaxQueuedPasswords = 32;
+// A read-only transaction that needs more work than this runs on a worker thread.
+constexpr uint64_t kMaxInlineTxnUnits = 4096;
 // This limit is below WriteBatcher::kMaxCalls, so that the master can always add lease expiries.
 constexpr size_t kMaxPendingRenewals = 32'000;
-constexpr size_t kMaxHealthChecks = 256;
 
 // A call that requires a leader fails once no master has been known for this long. A normal
 // failover is shorter.
@@ -41,99 +30,26 @@ constexpr int64_t kMasterlessGraceUs = 3'000'000;
 // retry immediately.
 constexpr int64_t kNoLeaderDelayUs = 200'000;
 constexpr size_t kMaxDelayedCalls = 4096;
-constexpr int64_t kRefusalLogIntervalUs = 10'000'000;
-
-// Checks both branches, so that the outcome does not reveal the result of a comparison.
-Status check_txn_access(const User& user, const pb::TxnRequest& txn) {
-    for (const pb::Compare& compare : txn.compare()) {
-        if (Status status = user.check_access(compare.key(), compare.range_end(), false);
-            !status.is_ok())
-            return status;
-    }
-    for (const auto* branch : {&txn.success(), &txn.failure()}) {
-        for (const pb::RequestOp& operation : *branch) {
-            Status status;
-            if (operation.has_request_range()) {
-                const pb::RangeRequest& range = operation.request_range();
-                status = user.check_access(range.key(), range.range_end(), false);
-            } else if (operation.has_request_put()) {
-                status = user.check_access(operation.request_put().key(), {}, true);
-            } else if (operation.has_request_delete_range()) {
-                const pb::DeleteRangeRequest& range = operation.request_delete_range();
-                status = user.check_access(range.key(), range.range_end(), true);
-            } else if (operation.has_request_txn()) {
-                status = check_txn_access(user, operation.request_txn());
-            }
-            if (!status.is_ok()) return status;
-        }
-    }
-    return {};
-}
-
-// The store itself checks who owns a lease.
-Status check_command_access(const User& user, const pb::Command& command) {
-    if (user.can_write && user.prefix.empty()) return {};
-    switch (command.kind_case()) {
-        case pb::Command::kPut: return user.check_access(command.put().key(), {}, true);
-        case pb::Command::kDeleteRange:
-            return user.check_access(command.delete_range().key(),
-                                     command.delete_range().range_end(), true);
-        case pb::Command::kTxn: return check_txn_access(user, command.txn());
-        case pb::Command::kGrant:
-        case pb::Command::kRevoke:
-        case pb::Command::kKeepAlive: return user.can_write ? Status{} : kPermissionDenied;
-        default: return kPermissionDenied;
-    }
-}
-
-bool may_see_lease(const std::string& user, const pb::Lease& lease) {
-    return user.empty() || user == lease.holder().user();
-}
-
-// Returns an upper bound for the size of the encoded response.
-uint64_t estimate_response_bytes(const RangeResult& result) {
-    constexpr uint64_t kOverheadPerKey = 64;
-    uint64_t bytes = 0;
-    for (const RecordPtr& record : result.records)
-        bytes +=
-            kOverheadPerKey + record->key.size() + (result.is_keys_only ? 0 : record->value.size());
-    return bytes;
-}
-
-bool is_loopback_peer(const Peer& peer) {
-    return peer.address.starts_with("127.") || peer.address == "::1" ||
-           peer.address.starts_with("::ffff:127.");
-}
-
-std::string get_member_host_name() {
-    std::array<char, 256> name{};
-    return gethostname(name.data(), name.size() - 1) == 0 ? name.data() : "localhost";
-}
-
-// `problem` is null for a healthy node.
-Page make_health_page(const char* problem) {
-    if (!problem) return {200, "application/json", R"({"health":"true"})"};
-    return {503, "application/json", fmt::format(R"({{"health":"false","reason":"{}"}})", problem)};
-}
 
 class ReplicaService final : public EtcdService {
   public:
-    ReplicaService(Loop& loop, Replica& replica, ServiceOptions options, Accounts accounts);
+    ReplicaService(Loop& loop, Replica& replica, LocalNode& node, ServiceOptions options,
+                   AccessPolicy policy);
     ~ReplicaService() override { loop_.cancel(no_leader_timer_); }
 
     void start_call(const CallPtr& call, std::string_view request) override;
     void get_page(const Peer& peer, std::string_view path, std::function<void(Page)> done) override;
     Status check_credentials(const Peer& peer, std::string_view token) override {
-        User user;
-        return accounts_->identify(peer, token, user);
+        pb::Caller caller;
+        return access_.is_trusted(peer) ? Status{} : access_.identify(peer, token, caller);
     }
     bool is_serving() const override {
         return replica_.state().is_serving || replica_.state().is_forwarding;
     }
-    void set_accounts(Accounts accounts) override {
-        accounts_ = std::make_shared<const Accounts>(std::move(accounts));
-        watches_.recheck_access();
-        locks_.recheck_access();
+    void set_local_uids(std::set<uid_t> uids) override {
+        if (uids == access_.policy().local_uids) return;
+        access_.set_local_uids(std::move(uids));
+        recheck_access();
     }
 
   private:
@@ -148,47 +64,44 @@ class ReplicaService final : public EtcdService {
         }
     };
 
-    void dispatch_call(const CallPtr& call, std::string_view request, const User& user);
-    Status check_access(const Call& call, std::string_view key, std::string_view range_end,
-                        bool is_write);
-    bool admit(Call& call, const Status& status);
-    void note_refusal(const Peer& peer, const Status& status);
+    void start_unidentified_call(const CallPtr& call, std::string_view request);
+    void dispatch_call(const CallPtr& call, std::string_view request, const pb::Caller& caller);
+    Status check_stream_access(const Call& call, KeyRange range, Access access);
+    void recheck_access();
     void track_master();
     bool lacks_required_leader(const Call& call) const;
     void fail_without_leader(const CallPtr& call);
 
-    void set_caller(const Call& call, const User& user, pb::Command& command);
-    void write(const CallPtr& call, const User& user, pb::Command& command);
-    void handle_range(const CallPtr& call, const User& user, pb::RangeRequest& request);
-    void forward_range(const CallPtr& call, pb::RangeRequest& request);
+    void set_caller(const Call& call, const pb::Caller& caller, pb::Command& command);
+    void write(const CallPtr& call, const pb::Caller& caller, pb::Command& command);
+    void handle_range(const CallPtr& call, const pb::Caller& caller, pb::RangeRequest& request);
+    void forward_range(const CallPtr& call, const pb::Caller& caller, pb::RangeRequest& request);
     void answer_range(const CallPtr& call, const pb::RangeRequest& request);
-    void handle_txn(const CallPtr& call, const User& user, pb::Command& command);
+    void handle_txn(const CallPtr& call, const pb::Caller& caller, pb::Command& command);
+    void answer_txn(const CallPtr& call, const pb::Command& command);
     void handle_keep_alive(const CallPtr& call, std::string_view request);
     void renew_lease(std::shared_ptr<Renewals> renewals, std::string_view request);
     bool can_queue_renewal(const Call& call) const;
     void finish_renewal(Renewals& renewals, const Status& status, pb::CommandResult& result);
-    void handle_time_to_live(const CallPtr& call, const User& user,
+    void handle_time_to_live(const CallPtr& call, const pb::Caller& caller,
                              const pb::LeaseTimeToLiveRequest& request);
-    void handle_leases(const CallPtr& call, const User& user);
-    void handle_status(const CallPtr& call);
-    void handle_alarm(const CallPtr& call, const User& user, pb::Command& command);
-    void handle_hash(const CallPtr& call, const User& user, int64_t revision);
-    void handle_admin(const CallPtr& call, const User& user, pb::Command& command);
-    void handle_member_list(Call& call);
-    void handle_authenticate(const CallPtr& call, std::string_view request);
-    void check_health(std::function<void(Page)> done);
+    void handle_leases(const CallPtr& call, const pb::Caller& caller);
+    void handle_admin(const CallPtr& call, const pb::Caller& caller, pb::Command& command);
+    void handle_health(const CallPtr& call, std::string_view request);
     Page make_metrics_page(const Peer& peer);
 
     Loop& loop_;
     Replica& replica_;
+    LocalNode& node_;
     const ServiceOptions options_;
-    // Shared with the jobs of password_worker_.
-    std::shared_ptr<const Accounts> accounts_;
+    AccessControl access_;
     CallRunner runner_;
     WatchService watches_;
     LockService locks_;
+    AuthService auth_;
+    MaintenanceService maintenance_;
+    HealthPages health_;
     ServiceMetrics metrics_;
-    size_t health_checks_ = 0;
     // The number of lease renewals that are being replicated, in total and for each connection.
     size_t pending_renewals_ = 0;
     std::unordered_map<const Peer*, size_t> renewals_by_connection_;
@@ -197,135 +110,133 @@ class ReplicaService final : public EtcdService {
     int64_t masterless_since_us_ = raw_now_us();
     std::vector<CallPtr> leaderless_calls_;
     Loop::TimerId no_leader_timer_ = 0;
-    // The earliest time at which the next refusal with each code is logged.
-    std::map<Code, int64_t> next_refusal_log_us_;
-    Worker range_worker_;
-    Worker hash_worker_;
-    // A client that guesses passwords occupies only this thread.
-    Worker password_worker_;
+    // Reads that only need values from the disk do not wait behind those that visit many keys.
+    ResponseStreamer short_reads_{
+        loop_, {.max_active = 4096, .max_active_per_connection = 64, .max_jobs = 32}};
+    ResponseStreamer long_reads_{loop_,
+                                 {.max_active = 64, .max_active_per_connection = 4, .max_jobs = 2}};
 };
 
-ReplicaService::ReplicaService(Loop& loop, Replica& replica, ServiceOptions options,
-                               Accounts accounts)
-    : loop_(loop), replica_(replica), options_(std::move(options)),
-      accounts_(std::make_shared<const Accounts>(std::move(accounts))),
-      runner_(loop, replica, options_),
+ReplicaService::ReplicaService(Loop& loop, Replica& replica, LocalNode& node,
+                               ServiceOptions options, AccessPolicy policy)
+    : loop_(loop), replica_(replica), node_(node), options_(std::move(options)),
+      access_(replica, std::move(policy)), runner_(loop, replica, access_, options_),
       watches_(loop, replica,
                {options_.json_timeout_us, options_.grpc_timeout_us,
                 options_.watch_progress_interval_us},
                [this](const Call& call, std::string_view key, std::string_view range_end) {
-                   return check_access(call, key, range_end, false);
+                   return check_stream_access(call, {key, range_end}, Access::read);
                }),
-      locks_(runner_, std::bind_front(&ReplicaService::check_access, this)),
-      master_(replica.state().master), range_worker_(loop), hash_worker_(loop),
-      password_worker_(loop) {
+      locks_(runner_), auth_(loop, runner_),
+      maintenance_(loop, runner_, node, options_.has_configured_urls),
+      health_(replica, options_.json_timeout_us), master_(replica.state().master) {
     replica_.observe([this] { track_master(); });
 }
 
 // ---- Admission
 
 void ReplicaService::start_call(const CallPtr& call, std::string_view request) {
-    if (request.size() > kMaxRequestBytes && call->method() != Method::admin_apply) {
-        admit(*call, kTooLarge);
+    if (request.size() > options_.limits.max_bytes && call->method() != Method::admin_apply) {
+        access_.admit(*call, kTooLarge);
         return;
     }
-    // Patroni lists the members before it authenticates.
-    if (call->method() == Method::member_list) return handle_member_list(*call);
-    if (call->method() == Method::authenticate) return handle_authenticate(call, request);
-    User user;
-    if (!admit(*call, accounts_->identify(call->peer(), call->token(), user))) return;
+    switch (call->method()) {
+        // Patroni lists the members before it authenticates.
+        case Method::member_list:
+            if (access_.admit(*call, access_.check_connection(call->peer())))
+                maintenance_.start_call(call, request, {});
+            return;
+        case Method::authenticate: return auth_.authenticate(call, request);
+        case Method::health_check:
+        case Method::health_watch: return handle_health(call, request);
+        default: break;
+    }
+    pb::Caller caller;
+    if (!access_.identify(call->peer(), call->token(), caller).is_ok())
+        return start_unidentified_call(call, request);
     if (lacks_required_leader(*call)) return fail_without_leader(call);
-    dispatch_call(call, request, user);
+    dispatch_call(call, request, caller);
+}
+
+void ReplicaService::start_unidentified_call(const CallPtr& call, std::string_view request) {
+    // A stream cannot wait here, because it would miss its further requests. It checks each request
+    // itself, and etcd's clients expect a watch to report a refusal in a response.
+    if (call->method() == Method::lease_keep_alive) return handle_keep_alive(call, request);
+    const bool is_watch = call->method() == Method::watch;
+    if (is_watch && access_.auth().is_enabled() && access_.check_connection(call->peer()).is_ok())
+        return watches_.start_call(call, request);
+    const auto retry = [this, call, request = std::string(request)] {
+        pb::Caller caller;
+        if (access_.admit(*call, access_.identify(call->peer(), call->token(), caller)))
+            dispatch_call(call, request, caller);
+    };
+    is_watch ? retry() : runner_.catch_up(call, retry);
 }
 
 void ReplicaService::dispatch_call(const CallPtr& call, std::string_view request,
-                                   const User& user) {
-    const auto parse = [&](auto* message) { return CallRunner::parse(*call, request, *message); };
+                                   const pb::Caller& caller) {
+    const auto parse = [&](auto* message) { return runner_.parse(*call, request, *message); };
     pb::Command command;
     switch (call->method()) {
         case Method::range:
-            ++metrics_.range_total;
-            if (pb::RangeRequest range; parse(&range)) handle_range(call, user, range);
+            if (pb::RangeRequest range; parse(&range)) handle_range(call, caller, range);
             return;
         case Method::put:
-            ++metrics_.put_total;
-            if (parse(command.mutable_put())) write(call, user, command);
+            if (parse(command.mutable_put())) write(call, caller, command);
             return;
         case Method::delete_range:
-            ++metrics_.delete_total;
-            if (parse(command.mutable_delete_range())) write(call, user, command);
+            if (parse(command.mutable_delete_range())) write(call, caller, command);
             return;
         case Method::txn:
-            ++metrics_.txn_total;
-            if (parse(command.mutable_txn())) handle_txn(call, user, command);
+            if (parse(command.mutable_txn())) handle_txn(call, caller, command);
             return;
         case Method::compact:
-            if (parse(command.mutable_compact())) write(call, user, command);
+            if (parse(command.mutable_compact())) write(call, caller, command);
             return;
         case Method::watch: return watches_.start_call(call, request);
         case Method::lease_grant:
             if (!parse(command.mutable_grant())) return;
             if (command.grant().id() == 0) command.mutable_grant()->set_id(runner_.make_lease_id());
-            return write(call, user, command);
+            return write(call, caller, command);
         case Method::lease_revoke:
-            if (parse(command.mutable_revoke())) write(call, user, command);
+            if (parse(command.mutable_revoke())) write(call, caller, command);
             return;
         case Method::lease_keep_alive: return handle_keep_alive(call, request);
         case Method::lease_time_to_live:
             if (pb::LeaseTimeToLiveRequest lease; parse(&lease))
-                handle_time_to_live(call, user, lease);
+                handle_time_to_live(call, caller, lease);
             return;
-        case Method::lease_leases: return handle_leases(call, user);
+        case Method::lease_leases: return handle_leases(call, caller);
         case Method::lock:
         case Method::unlock:
         case Method::campaign:
         case Method::proclaim:
         case Method::leader:
         case Method::observe:
-        case Method::resign: return locks_.start_call(call, request, user.name);
-        case Method::status: return handle_status(call);
+        case Method::resign: return locks_.start_call(call, request, caller);
+        case Method::status:
         case Method::alarm:
-            if (parse(command.mutable_alarm())) handle_alarm(call, user, command);
-            return;
         case Method::hash_kv:
-            if (pb::HashKVRequest hash; parse(&hash)) handle_hash(call, user, hash.revision());
-            return;
+        case Method::hash:
+        case Method::snapshot:
+        case Method::defragment:
+        case Method::move_leader: return maintenance_.start_call(call, request, caller);
         case Method::admin_apply:
-            if (parse(&command)) handle_admin(call, user, command);
+            if (parse(&command)) handle_admin(call, caller, command);
             return;
-        case Method::member_list:
-        case Method::authenticate: return;  // These need no credentials; see start_call().
+        default: return auth_.start_call(call, request, caller);
     }
 }
 
-Status ReplicaService::check_access(const Call& call, std::string_view key,
-                                    std::string_view range_end, bool is_write) {
-    User user;
-    Status status = accounts_->identify(call.peer(), call.token(), user);
-    if (status.is_ok()) status = user.check_access(key, range_end, is_write);
-    if (!status.is_ok()) note_refusal(call.peer(), status);
+Status ReplicaService::check_stream_access(const Call& call, KeyRange range, Access access) {
+    Status status = access_.check_range(call, range, access);
+    if (!status.is_ok()) access_.note_refusal(call.peer(), status);
     return status;
 }
 
-// Refuses the call and returns false if `status` is an error.
-bool ReplicaService::admit(Call& call, const Status& status) {
-    if (status.is_ok()) return true;
-    note_refusal(call.peer(), status);
-    call.finish(status);
-    return false;
-}
-
-void ReplicaService::note_refusal(const Peer& peer, const Status& status) {
-    ++metrics_.refusal_total;
-    const int64_t now_us = raw_now_us();
-    int64_t& next_log_us = next_refusal_log_us_[status.code];
-    if (now_us < next_log_us) return;
-    next_log_us = now_us + kRefusalLogIntervalUs;
-    std::string client = peer.address;
-    if (peer.uid) client += fmt::format(" (uid {})", *peer.uid);
-    if (peer.certificate_name)
-        client += fmt::format(" (certificate name '{}')", *peer.certificate_name);
-    ASSENT_WARNING("refused a request from {}: {}", client, status.message);
+void ReplicaService::recheck_access() {
+    watches_.recheck_access();
+    locks_.recheck_access();
 }
 
 void ReplicaService::track_master() {
@@ -354,48 +265,32 @@ void ReplicaService::fail_without_leader(const CallPtr& call) {
 // ---- KV
 
 // Only a local user is recorded as the holder of a lease, because other clients may be proxies.
-void ReplicaService::set_caller(const Call& call, const User& user, pb::Command& command) {
-    if (!user.name.empty()) command.mutable_caller()->set_user(user.name);
+void ReplicaService::set_caller(const Call& call, const pb::Caller& caller, pb::Command& command) {
+    if (!caller.user().empty()) *command.mutable_caller() = caller;
     if (!command.has_grant() && !command.has_keep_alive()) return;
     const std::optional<uid_t>& uid = call.peer().uid;
-    if (!uid || !accounts_->local_uids.contains(*uid)) return;
+    if (!uid || !access_.policy().local_uids.contains(*uid)) return;
     command.mutable_caller()->set_node(replica_.state().node);
     command.mutable_caller()->set_uid(*uid);
     if (options_.on_local_lease_holder) options_.on_local_lease_holder(*uid);
 }
 
 // Consumes `command`.
-void ReplicaService::write(const CallPtr& call, const User& user, pb::Command& command) {
-    if (!admit(*call, check_command_access(user, command))) return;
-    set_caller(*call, user, command);
-    ++metrics_.pending_writes;
-    const auto respond = [this, call](const Status& status, pb::CommandResult& result) {
-        --metrics_.pending_writes;
-        if (status.code == Code::unavailable) ++metrics_.failed_write_total;
-        if (!status.is_ok()) return call->finish(status);
-        switch (result.kind_case()) {
-            case pb::CommandResult::kPut: return runner_.respond(*call, *result.mutable_put());
-            case pb::CommandResult::kDeleteRange:
-                return runner_.respond(*call, *result.mutable_delete_range());
-            case pb::CommandResult::kTxn: return runner_.respond(*call, *result.mutable_txn());
-            case pb::CommandResult::kLease: return runner_.respond(*call, *result.mutable_lease());
-            case pb::CommandResult::kAlarm: return runner_.respond(*call, *result.mutable_alarm());
-            default: return runner_.respond(*call, *result.mutable_other());
-        }
-    };
-    runner_.write_or_forward(*call, std::move(command), respond);
+void ReplicaService::write(const CallPtr& call, const pb::Caller& caller, pb::Command& command) {
+    set_caller(*call, caller, command);
+    runner_.write_and_respond(call, std::move(command));
 }
 
 // Consumes `request`.
-void ReplicaService::handle_range(const CallPtr& call, const User& user,
+void ReplicaService::handle_range(const CallPtr& call, const pb::Caller& caller,
                                   pb::RangeRequest& request) {
-    if (const Status status = validate_range(request); !status.is_ok()) return call->finish(status);
-    if (!admit(*call, user.check_access(request.key(), request.range_end(), false))) return;
+    if (!access_.admit(*call, validate_range(request))) return;
     // Patroni acts on what it reads, so a read over JSON is never stale. A node that is not serving
     // may have a store from before a restore.
     const bool may_be_stale =
         request.serializable() && !call->is_json() && replica_.state().is_serving;
-    if (!may_be_stale && replica_.state().is_forwarding) return forward_range(call, request);
+    if (!may_be_stale && replica_.state().is_forwarding)
+        return forward_range(call, caller, request);
     const bool is_scan = !request.range_end().empty();
     auto answer = [this, request = std::move(request)](const CallPtr& reader) {
         answer_range(reader, request);
@@ -406,9 +301,11 @@ void ReplicaService::handle_range(const CallPtr& call, const User& user,
 }
 
 // Consumes `request`.
-void ReplicaService::forward_range(const CallPtr& call, pb::RangeRequest& request) {
+void ReplicaService::forward_range(const CallPtr& call, const pb::Caller& caller,
+                                   pb::RangeRequest& request) {
     pb::Command command;
     *command.mutable_txn()->add_success()->mutable_request_range() = std::move(request);
+    set_caller(*call, caller, command);
     const auto respond = [this, call](const Status& status, pb::CommandResult& result) {
         if (!status.is_ok()) return call->finish(status);
         if (result.txn().responses_size() != 1)
@@ -416,51 +313,72 @@ void ReplicaService::forward_range(const CallPtr& call, pb::RangeRequest& reques
         runner_.respond(*call,
                         *result.mutable_txn()->mutable_responses(0)->mutable_response_range());
     };
-    runner_.write_or_forward(*call, std::move(command), respond);
+    runner_.write(call, std::move(command), respond, true);
 }
 
 void ReplicaService::answer_range(const CallPtr& call, const pb::RangeRequest& request) {
+    const KeyRange range{request.key(), request.range_end()};
+    if (!access_.admit(*call, access_.check_range(*call, range, Access::read))) return;
+    pb::ResponseHeader header;
+    fill_header(replica_, header);
+    const StoreView view = replica_.store().peek();
+    if (!view.is_quick(request)) {
+        return long_reads_.submit(call, make_range_producer(header, request,
+                                                            replica_.store().make_view()));
+    }
+    WorkMeter unlimited(UINT64_MAX);
     RangeResult result;
-    if (const Status status = replica_.store().read_range(request, result); !status.is_ok())
+    if (const Status status = view.read_range(request, unlimited, result); !status.is_ok())
         return call->finish(status);
-    pb::RangeResponse response;
-    const uint64_t bytes = estimate_response_bytes(result);
-    if (bytes <= kInlineRangeBytes) {
-        result.copy_to(response);
-        return runner_.respond(*call, response);
-    }
-    if (bytes > kMaxRangeResponseBytes) {
-        admit(*call, {Code::resource_exhausted,
-                      "assent-etcd: the response would exceed 512 MiB: read the range in pages"});
-        return;
-    }
-    if (!admit(*call, range_worker_.pending() < kMaxQueuedRanges ? Status{} : kTooManyRequests))
-        return;
-    fill_header(replica_, *response.mutable_header());
-    const auto encoded = std::make_shared<std::string>();
-    range_worker_.submit(
-        [result = std::move(result), response, encoded]() mutable {
-            result.copy_to(response);
-            response.SerializeToString(encoded.get());
-        },
-        [call, encoded] {
-            call->send(std::move(*encoded));
-            call->finish({});
-        });
+    std::optional<std::string> response;
+    if (call->is_writable()) response = encode_small_range(header, result, *view.values);
+    if (!response)
+        return short_reads_.submit(call,
+                                   make_range_producer(header, std::move(result), view.values));
+    call->send(std::move(*response));
+    call->finish({});
 }
 
 // Consumes `command`.
-void ReplicaService::handle_txn(const CallPtr& call, const User& user, pb::Command& command) {
+void ReplicaService::handle_txn(const CallPtr& call, const pb::Caller& caller,
+                                pb::Command& command) {
     if (!is_read_only(command.txn()) || replica_.state().is_forwarding)
-        return write(call, user, command);
-    if (const Status status = validate_txn(command.txn()); !status.is_ok())
-        return call->finish(status);
-    if (!admit(*call, check_command_access(user, command))) return;
+        return write(call, caller, command);
+    if (!access_.admit(*call, validate_command(command, options_.limits))) return;
+    set_caller(*call, caller, command);
     runner_.scan_linearizably(call, [this, command = std::move(command)](const CallPtr& reader) {
-        pb::TxnResponse response;
-        const Status status = replica_.store().read_txn(command.txn(), response);
-        status.is_ok() ? runner_.respond(*reader, response) : reader->finish(status);
+        answer_txn(reader, command);
     });
+}
+
+void ReplicaService::answer_txn(const CallPtr& call, const pb::Command& command) {
+    const Store& store = replica_.store();
+    if (!access_.admit(*call, store.check_permission(command))) return;
+    pb::TxnResponse response;
+    WorkMeter short_work(kMaxInlineTxnUnits);
+    MissingValues missing;
+    Status status;
+    try {
+        status = store.peek().read_txn(command.txn(), short_work, response, &missing);
+    } catch (const Failure&) {
+        // The replica reports the error of the disk and exits.
+        status = kTimedOut;
+    }
+    const bool is_long = status.code == Code::resource_exhausted;
+    if (!is_long && !status.is_ok()) return call->finish(status);
+    if (!is_long && missing.targets.empty()) return runner_.respond(*call, response);
+
+    pb::ResponseHeader header;
+    fill_header(replica_, header);
+    (is_long ? long_reads_ : short_reads_)
+        .submit(call, [header, txn = command.txn(), view = store.make_view()] {
+            pb::TxnResponse complete;
+            WorkMeter work;
+            const Status outcome = view.read_txn(txn, work, complete);
+            if (!outcome.is_ok()) return ResponsePart::fail(outcome);
+            *complete.mutable_header() = header;
+            return ResponsePart{complete.SerializeAsString()};
+        });
 }
 
 // ---- Lease
@@ -481,23 +399,30 @@ void ReplicaService::handle_keep_alive(const CallPtr& call, std::string_view req
 // The credentials are checked for each request, because a stream can outlive them. `renewals` is a
 // copy, because finishing the call destroys the handlers.
 void ReplicaService::renew_lease(std::shared_ptr<Renewals> renewals, std::string_view request) {
-    Call& call = *renewals->call;
+    const CallPtr& call = renewals->call;
     pb::Command command;
-    User user;
-    if (!CallRunner::parse(call, request, *command.mutable_keep_alive()) ||
-        !admit(call, accounts_->identify(call.peer(), call.token(), user)) ||
-        !admit(call, check_command_access(user, command)) ||
-        !admit(call, can_queue_renewal(call) ? Status{} : kTooManyRequests))
+    if (!runner_.parse(*call, request, *command.mutable_keep_alive()) ||
+        !access_.admit(*call, can_queue_renewal(*call) ? Status{} : kTooManyRequests))
         return;
-    if (lacks_required_leader(call)) return call.finish(kNoLeader);
-    set_caller(call, user, command);
+    if (lacks_required_leader(*call)) return call->finish(kNoLeader);
     ++renewals->pending;
     ++pending_renewals_;
-    ++renewals_by_connection_[&call.peer()];
-    runner_.write_or_forward(call, std::move(command),
-                             [this, renewals](const Status& status, pb::CommandResult& result) {
-                                 finish_renewal(*renewals, status, result);
-                             });
+    ++renewals_by_connection_[&call->peer()];
+    auto renew = [this, renewals, command]() mutable {
+        const CallPtr& stream = renewals->call;
+        const auto finish = [this, renewals](const Status& status, pb::CommandResult& result) {
+            finish_renewal(*renewals, status, result);
+        };
+        pb::Caller caller;
+        if (pb::CommandResult no_result;
+            !access_.admit(*stream, access_.identify(stream->peer(), stream->token(), caller)))
+            return finish(kPermissionDenied, no_result);
+        set_caller(*stream, caller, command);
+        runner_.write(stream, std::move(command), finish, true);
+    };
+    pb::Caller caller;
+    if (access_.identify(call->peer(), call->token(), caller).is_ok()) return renew();
+    runner_.catch_up(call, std::move(renew));
 }
 
 bool ReplicaService::can_queue_renewal(const Call& call) const {
@@ -519,93 +444,41 @@ void ReplicaService::finish_renewal(Renewals& renewals, const Status& status,
     renewals.finish_if_done();
 }
 
-void ReplicaService::handle_time_to_live(const CallPtr& call, const User& user,
+void ReplicaService::handle_time_to_live(const CallPtr& call, const pb::Caller& caller,
                                          const pb::LeaseTimeToLiveRequest& request) {
-    runner_.scan_linearizably(call, [this, user, request](const CallPtr& reader) {
+    runner_.scan_linearizably(call, [this, caller, request](const CallPtr& reader) {
+        const Store& store = replica_.store();
+        if (!access_.admit(*reader,
+                           store.check_lease_readable(caller, request.keys() ? request.id() : 0)))
+            return;
         pb::LeaseTimeToLiveResponse response;
         response.set_id(request.id());
         response.set_ttl(-1);
-        const auto& leases = replica_.store().leases();
-        if (const auto entry = leases.find(request.id()); entry != leases.end()) {
+        if (const auto entry = store.leases().find(request.id()); entry != store.leases().end()) {
             const auto& [lease, keys, key_bytes] = entry->second;
-            if (!admit(*reader, may_see_lease(user.name, lease) ? Status{} : kPermissionDenied))
-                return;
             response.set_ttl(replica_.lease_time_to_live(request.id()));
             response.set_grantedttl(lease.ttl_s());
-            if (request.keys()) {
-                for (const std::string& key : keys)
-                    if (key.starts_with(user.prefix)) response.add_keys(key);
-            }
+            if (request.keys()) response.mutable_keys()->Add(keys.begin(), keys.end());
         }
         runner_.respond(*reader, response);
     });
 }
 
-void ReplicaService::handle_leases(const CallPtr& call, const User& user) {
-    runner_.scan_linearizably(call, [this, name = user.name](const CallPtr& reader) {
+void ReplicaService::handle_leases(const CallPtr& call, const pb::Caller& caller) {
+    runner_.scan_linearizably(call, [this, caller](const CallPtr& reader) {
         pb::LeaseLeasesResponse response;
-        for (const auto& [id, state] : replica_.store().leases())
-            if (may_see_lease(name, state.lease)) response.add_leases()->set_id(id);
-        runner_.respond(*reader, response);
-    });
-}
-
-// ---- Maintenance, Cluster and Auth
-
-void ReplicaService::handle_status(const CallPtr& call) {
-    runner_.read_linearizably(call, [this](const CallPtr& reader) {
-        const Store& store = replica_.store();
-        pb::StatusResponse response;
-        response.set_version(kEtcdVersion);
-        // Some clients take a size of 0 as a sign of a broken member.
-        response.set_dbsize(std::max<int64_t>(int64_t(store.size_bytes()), 1));
-        response.set_dbsizeinuse(response.dbsize());
-        response.set_leader(replica_.state().master);
-        response.set_raftterm(kRaftTerm);
-        response.set_raftindex(replica_.state().applied);
-        response.set_raftappliedindex(replica_.state().applied);
-        if (const uint64_t member = store.metadata().no_space_member())
-            response.add_errors(fmt::format("memberID:{} alarm:NOSPACE ", member));
-        runner_.respond(*reader, response);
-    });
-}
-
-void ReplicaService::handle_alarm(const CallPtr& call, const User& user, pb::Command& command) {
-    if (command.alarm().action() != pb::AlarmRequest::GET) return write(call, user, command);
-    runner_.read_linearizably(call, [this, type = command.alarm().alarm()](const CallPtr& reader) {
-        pb::AlarmResponse response;
-        const uint64_t member = replica_.store().metadata().no_space_member();
-        if (member != 0 && type != pb::CORRUPT) {
-            pb::AlarmMember& alarm = *response.add_alarms();
-            alarm.set_memberid(member);
-            alarm.set_alarm(pb::NOSPACE);
+        for (const auto& [id, state] : replica_.store().leases()) {
+            if (!access_.admit(*reader, replica_.store().check_lease_readable(caller, id))) return;
+            response.add_leases()->set_id(id);
         }
         runner_.respond(*reader, response);
     });
 }
 
-void ReplicaService::handle_hash(const CallPtr& call, const User& user, int64_t revision) {
-    if (!admit(*call, user.prefix.empty() ? Status{} : kPermissionDenied)) return;
-    runner_.scan_linearizably(call, [this, revision](const CallPtr& reader) {
-        const Store& store = replica_.store();
-        if (revision > store.revision()) return reader->finish(kFutureRevision);
-        if (revision > 0 && revision < store.compact_revision()) return reader->finish(kCompacted);
-        if (!admit(*reader,
-                   hash_worker_.pending() < kMaxQueuedHashes ? Status{} : kTooManyRequests))
-            return;
-        const auto response = std::make_shared<pb::HashKVResponse>();
-        response->mutable_header()->set_revision(store.revision());
-        response->set_compact_revision(store.compact_revision() ? store.compact_revision() : -1);
-        response->set_hash_revision(revision > 0 ? revision : store.revision());
-        hash_worker_.submit(
-            [response, image = store.make_image()] {
-                response->set_hash(hash_history(image, response->hash_revision()));
-            },
-            [this, reader, response] { runner_.respond(*reader, *response); });
-    });
-}
+// ---- Other calls and pages
 
-void ReplicaService::handle_admin(const CallPtr& call, const User& user, pb::Command& command) {
+void ReplicaService::handle_admin(const CallPtr& call, const pb::Caller& caller,
+                                  pb::Command& command) {
     if (!command.has_import_keys() && !command.has_bump_revision()) {
         return call->finish({Code::invalid_argument,
                              "assent-etcd: this call only imports keys and raises the revision"});
@@ -613,63 +486,26 @@ void ReplicaService::handle_admin(const CallPtr& call, const User& user, pb::Com
     // The client must not choose the caller.
     command.clear_caller();
     command.clear_serial();
-    write(call, user, command);
+    write(call, caller, command);
 }
 
-// A client on loopback learns only about this node, because it cannot reach the others.
-void ReplicaService::handle_member_list(Call& call) {
-    pb::MemberListResponse response;
-    fill_header(replica_, *response.mutable_header());
-    const uint64_t own_id = response.header().member_id();
-    const bool has_tls = call.peer().has_tls;
-    const std::string own_url =
-        fmt::format("{}://{}", has_tls ? "https" : "http",
-                    call.authority().empty() ? "localhost" : call.authority());
-    const std::vector<std::string> urls =
-        has_tls && !options_.tls_urls.empty() ? options_.tls_urls : std::vector{own_url};
-    // Member IDs are positions in the URL list, except that this node's position and its real ID
-    // are swapped.
-    const uint64_t own_number =
-        urls.size() == 1 ? 1 : uint64_t(std::ranges::find(urls, own_url) - urls.begin()) + 1;
-    for (uint64_t number = 1; number <= urls.size(); ++number) {
-        pb::Member& member = *response.add_members();
-        member.set_id(number);
-        if (number == own_id && own_number <= urls.size()) member.set_id(own_number);
-        if (number == own_number) member.set_id(own_id);
-        member.set_name(urls.size() == 1 ? get_member_host_name() : urls[number - 1]);
-        member.add_clienturls(urls[number - 1]);
-    }
-    runner_.respond(call, response);
+// A node that is not serving closes its connections, so the status never changes during a call.
+void ReplicaService::handle_health(const CallPtr& call, std::string_view request) {
+    pb::NameRequest service;
+    if (!runner_.parse(*call, request, service)) return;
+    if (!service.name().empty()) return call->finish({Code::not_found, "unknown service"});
+    pb::HealthResponse response;
+    response.set_status(pb::HealthResponse::SERVING);
+    call->send(response.SerializeAsString());
+    if (call->method() == Method::health_check) call->finish({});
 }
-
-void ReplicaService::handle_authenticate(const CallPtr& call, std::string_view request) {
-    struct Attempt {
-        pb::AuthenticateRequest request;
-        pb::AuthenticateResponse response;
-        Status status;
-    };
-    const auto attempt = std::make_shared<Attempt>();
-    if (!CallRunner::parse(*call, request, attempt->request)) return;
-    if (!admit(*call,
-               password_worker_.pending() < kMaxQueuedPasswords ? Status{} : kTooManyRequests))
-        return;
-    password_worker_.submit(
-        [attempt, accounts = accounts_] {
-            attempt->status =
-                accounts->authenticate(attempt->request.name(), attempt->request.password(),
-                                       *attempt->response.mutable_token());
-        },
-        [this, attempt, call] {
-            if (admit(*call, attempt->status)) runner_.respond(*call, attempt->response);
-        });
-}
-
-// ---- Pages
 
 void ReplicaService::get_page(const Peer& peer, std::string_view path,
                               std::function<void(Page)> done) {
-    path = path.substr(0, path.find('?'));
-    if (path == "/health") return check_health(std::move(done));
+    const size_t mark = path.find('?');
+    const std::string_view query = mark == path.npos ? "" : path.substr(mark + 1);
+    path = path.substr(0, mark);
+    if (health_.get_page(path, query, done)) return;
     if (path == "/metrics") return done(make_metrics_page(peer));
     if (path == "/version") {
         return done({200, "application/json",
@@ -682,41 +518,32 @@ void ReplicaService::get_page(const Peer& peer, std::string_view path,
                       int(Code::not_found))});
 }
 
-void ReplicaService::check_health(std::function<void(Page)> done) {
-    if (!replica_.state().is_serving) return done(make_health_page("this node is not serving"));
-    if (health_checks_ >= kMaxHealthChecks) return done(make_health_page("too many requests"));
-    ++health_checks_;
-    replica_.wait_until_current(options_.json_timeout_us,
-                                [this, done = std::move(done)](const Status& status) {
-                                    --health_checks_;
-                                    if (!status.is_ok())
-                                        return done(make_health_page("no master confirmed a read"));
-                                    const bool is_full =
-                                        replica_.store().metadata().no_space_member() != 0;
-                                    done(make_health_page(is_full ? "ALARM NOSPACE" : nullptr));
-                                });
-}
-
 Page ReplicaService::make_metrics_page(const Peer& peer) {
-    if (!is_loopback_peer(peer)) {
+    if (!peer.is_loopback() && !peer.is_monitor) {
         if (const Status status = check_credentials(peer, {}); !status.is_ok()) {
-            note_refusal(peer, status);
+            access_.note_refusal(peer, status);
             return {403, "text/plain",
-                    "assent-etcd: /metrics needs a client certificate, except over loopback\n"};
+                    "assent-etcd: /metrics needs a client certificate, except over loopback and on "
+                    "metrics_listen\n"};
         }
     }
+    metrics_.pending_writes = runner_.pending_write_count();
+    metrics_.failed_write_total = runner_.failed_write_count();
+    metrics_.refusal_total = access_.refusal_count();
     metrics_.watch_streams = watches_.stream_count();
     metrics_.watchers = watches_.watcher_count();
     metrics_.sent_event_total = watches_.sent_event_count();
     metrics_.lock_waiters = locks_.waiter_count();
-    return {200, "text/plain; version=0.0.4", format_metrics(replica_, metrics_)};
+    return {200, "text/plain; version=0.0.4",
+            format_metrics(replica_, node_, *options_.statistics, metrics_)};
 }
 
 }  // namespace
 
-std::unique_ptr<EtcdService> EtcdService::create(Loop& loop, Replica& replica,
-                                                 ServiceOptions options, Accounts accounts) {
-    return std::make_unique<ReplicaService>(loop, replica, std::move(options), std::move(accounts));
+std::unique_ptr<EtcdService> EtcdService::create(Loop& loop, Replica& replica, LocalNode& node,
+                                                 ServiceOptions options, AccessPolicy policy) {
+    return std::make_unique<ReplicaService>(loop, replica, node, std::move(options),
+                                            std::move(policy));
 }
 
 }  // namespace assent::etcd

@@ -7,9 +7,11 @@
 #include <vector>
 
 #include "base/loop.h"
-#include "etcd/api/users.h"
+#include "etcd/api/access_control.h"
+#include "etcd/replica/local_node.h"
 #include "etcd/replica/replica.h"
-#include "etcd/rpc/call.h"
+#include "etcd/rpc/call_statistics.h"
+#include "etcd/store/validation.h"
 
 namespace assent::etcd {
 
@@ -21,8 +23,11 @@ struct ServiceOptions {
     int64_t grpc_timeout_us = 7'000'000;
     // The interval of the progress notifications for idle watchers that request them.
     int64_t watch_progress_interval_us = 5'000'000;
-    // The URLs that MemberList reports to TLS clients. The default is the URL that the client used.
-    std::vector<std::string> tls_urls;
+    RequestLimits limits;
+    // Whether the operator has chosen the URLs that MemberList reports.
+    bool has_configured_urls = false;
+    // The counters of the transports.
+    std::shared_ptr<CallStatistics> statistics = std::make_shared<CallStatistics>();
     // Is called when a local user grants or renews a lease. It may be empty.
     std::function<void(uid_t)> on_local_lease_holder;
 };
@@ -31,10 +36,10 @@ struct ServiceOptions {
 // without running the loop in between.
 class EtcdService : public Service {
   public:
-    static std::unique_ptr<EtcdService> create(Loop& loop, Replica& replica, ServiceOptions options,
-                                               Accounts accounts);
-    // Replaces the accounts. Open watches of clients that have lost their permission end.
-    virtual void set_accounts(Accounts accounts) = 0;
+    static std::unique_ptr<EtcdService> create(Loop& loop, Replica& replica, LocalNode& node,
+                                               ServiceOptions options, AccessPolicy policy);
+    // Replaces AccessPolicy::local_uids. Open watches of clients that have lost their access end.
+    virtual void set_local_uids(std::set<uid_t> uids) = 0;
 };
 
 }  // namespace assent::etcd

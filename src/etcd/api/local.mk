@@ -1,19 +1,37 @@
 noinst_LIBRARIES += src/etcd/api/libetcd_api.a
 src_etcd_api_libetcd_api_a_CPPFLAGS = $(etcd_cppflags)
 etcd_api_sources = \
+	src/etcd/api/access_control.cc \
+	src/etcd/api/access_control.h \
+	src/etcd/api/auth_service.cc \
+	src/etcd/api/auth_service.h \
+	src/etcd/api/call_runner.cc \
 	src/etcd/api/call_runner.h \
 	src/etcd/api/etcd_service.cc \
 	src/etcd/api/etcd_service.h \
+	src/etcd/api/fair_queue.h \
 	src/etcd/api/fair_share.h \
 	src/etcd/api/header.h \
+	src/etcd/api/health.cc \
+	src/etcd/api/health.h \
 	src/etcd/api/lock_service.cc \
 	src/etcd/api/lock_service.h \
+	src/etcd/api/maintenance_service.cc \
+	src/etcd/api/maintenance_service.h \
 	src/etcd/api/metrics.cc \
 	src/etcd/api/metrics.h \
+	src/etcd/api/passwords.cc \
+	src/etcd/api/passwords.h \
+	src/etcd/api/range_response.cc \
+	src/etcd/api/range_response.h \
+	src/etcd/api/response_streamer.cc \
+	src/etcd/api/response_streamer.h \
 	src/etcd/api/scan_queue.cc \
 	src/etcd/api/scan_queue.h \
-	src/etcd/api/users.cc \
-	src/etcd/api/users.h \
+	src/etcd/api/snapshot_response.cc \
+	src/etcd/api/snapshot_response.h \
+	src/etcd/api/value_prefetcher.cc \
+	src/etcd/api/value_prefetcher.h \
 	src/etcd/api/watch_events.cc \
 	src/etcd/api/watch_events.h \
 	src/etcd/api/watch_index.h \

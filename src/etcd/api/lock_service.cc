@@ -2,6 +2,8 @@
 
 #include <fmt/format.h>
 
+#include "base/failure.h"
+
 namespace assent::etcd {
 
 namespace {
@@ -22,9 +24,9 @@ std::string get_queue_end(std::string prefix) {
 }
 
 // Returns a transaction that succeeds if `key` was created at `revision`, or is absent for 0.
-pb::Command make_guarded_txn(const std::string& user, const std::string& key, int64_t revision) {
+pb::Command make_guarded_txn(const pb::Caller& caller, const std::string& key, int64_t revision) {
     pb::Command command;
-    if (!user.empty()) command.mutable_caller()->set_user(user);
+    *command.mutable_caller() = caller;
     pb::Compare& compare = *command.mutable_txn()->add_compare();
     compare.set_target(pb::Compare::CREATE);
     compare.set_key(key);
@@ -40,55 +42,59 @@ struct LockService::Waiter {
     std::string prefix;
 
     // The key of a contender.
-    std::string user;
+    pb::Caller caller;
     int64_t lease = 0;
     std::string key;
     int64_t create_revision = 0;
+    // The revision of this call's last write of the key.
+    int64_t mod_revision = 0;
     // False while the key may represent a lock that an earlier call has acquired.
     bool may_delete_key = false;
     bool is_confirming = false;
 
-    // The last version of a leader's key that an observer has received.
-    RecordPtr reported;
+    // The last version of a leader's key that an observer has received. It is a copy, because a
+    // RecordPtr would keep obsolete values on the disk.
+    std::optional<Record> reported;
 
     bool is_observer() const { return call->method() == Method::observe; }
+    bool is_contender() const {
+        return call->method() == Method::lock || call->method() == Method::campaign;
+    }
 };
 
-LockService::LockService(CallRunner& runner, CheckAccess check_access)
-    : runner_(runner), check_access_(std::move(check_access)),
-      seen_revision_(runner.store().revision()),
-      seen_generation_(runner.replica().state().generation) {
+LockService::LockService(CallRunner& runner)
+    : runner_(runner), seen_revision_(runner.store().revision()),
+      seen_generation_(runner.replica().state().generation), seen_auth_(runner.store().auth()) {
     runner_.replica().observe([this] { handle_changes(); });
 }
 
 void LockService::start_call(const CallPtr& call, std::string_view request,
-                             const std::string& user) {
-    const auto parse = [&](auto& message) { return CallRunner::parse(*call, request, message); };
+                             const pb::Caller& caller) {
+    const auto parse = [&](auto& message) { return runner_.parse(*call, request, message); };
     switch (call->method()) {
         case Method::lock:
             if (pb::LockRequest lock; parse(lock)) {
                 pb::CampaignRequest campaign;
                 campaign.set_name(lock.name());
                 campaign.set_lease(lock.lease());
-                contend(call, user, campaign);
+                contend(call, caller, campaign);
             }
             return;
         case Method::unlock:
-            if (pb::UnlockRequest unlock;
-                parse(unlock) && authorize(*call, unlock.key(), {}, true)) {
+            if (pb::UnlockRequest unlock; parse(unlock)) {
                 pb::Command command;
-                command.mutable_caller()->set_user(user);
+                *command.mutable_caller() = caller;
                 command.mutable_delete_range()->set_key(unlock.key());
                 write_and_respond(call, std::move(command));
             }
             return;
         case Method::campaign:
-            if (pb::CampaignRequest campaign; parse(campaign)) contend(call, user, campaign);
+            if (pb::CampaignRequest campaign; parse(campaign)) contend(call, caller, campaign);
             return;
         case Method::proclaim:
         case Method::resign:
             // A ResignRequest is encoded like a ProclaimRequest without a value.
-            if (pb::ProclaimRequest change; parse(change)) change_leader_key(call, user, change);
+            if (pb::ProclaimRequest change; parse(change)) change_leader_key(call, caller, change);
             return;
         case Method::leader:
             if (pb::LeaderRequest leader; parse(leader)) read_leader(call, leader.name());
@@ -100,49 +106,54 @@ void LockService::start_call(const CallPtr& call, std::string_view request,
 
 void LockService::recheck_access() {
     for (const WaiterPtr& waiter : list_waiters()) {
-        const Status status = check_access_(*waiter->call, waiter->prefix,
-                                            get_queue_end(waiter->prefix), !waiter->is_observer());
-        if (!status.is_ok()) withdraw(waiter, status);
+        const Status status = check_access(*waiter);
+        if (status.is_ok()) continue;
+        runner_.access().note_refusal(waiter->call->peer(), status);
+        // The client can no longer delete its own key.
+        waiter->caller.set_is_server(true);
+        withdraw(waiter, status);
     }
 }
 
-// Finishes the call and returns false if the client lacks the permission.
-bool LockService::authorize(Call& call, std::string_view key, std::string_view range_end,
-                            bool is_write) {
-    const Status status = check_access_(call, key, range_end, is_write);
-    if (!status.is_ok()) call.finish(status);
-    return status.is_ok();
+Status LockService::check_access(const Waiter& waiter) const {
+    const std::string end = get_queue_end(waiter.prefix);
+    const AccessControl& access = runner_.access();
+    const Status status = access.check_range(*waiter.call, {waiter.prefix, end}, Access::read);
+    if (!status.is_ok() || !waiter.is_contender()) return status;
+    return access.check_range(*waiter.call, {waiter.prefix, end}, Access::write);
 }
 
-// Finishes the call and returns null if it may not wait.
-LockService::WaiterPtr LockService::make_waiter(const CallPtr& call, const std::string& name,
-                                                bool is_write) {
-    const auto waiter = std::make_shared<Waiter>();
-    waiter->call = call;
-    waiter->prefix = name + "/";
-    if (!authorize(*call, waiter->prefix, get_queue_end(waiter->prefix), is_write)) return nullptr;
-    if (waiter_count_ < kMaxLockWaiters) return waiter;
-    call->finish(kTooManyRequests);
-    return nullptr;
+// Calls `proceed` if the call may wait, and otherwise finishes the call.
+void LockService::admit(const WaiterPtr& waiter, const std::function<void()>& proceed) {
+    if (waiter_count_ >= kMaxLockWaiters) return waiter->call->finish(kTooManyRequests);
+    if (check_access(*waiter).is_ok()) return proceed();
+    runner_.catch_up(waiter->call, [this, waiter, proceed] {
+        if (runner_.access().admit(*waiter->call, check_access(*waiter))) proceed();
+    });
 }
 
 // ---- Contenders
 
-void LockService::contend(const CallPtr& call, const std::string& user,
+void LockService::contend(const CallPtr& call, const pb::Caller& caller,
                           const pb::CampaignRequest& request) {
-    const WaiterPtr waiter = make_waiter(call, request.name(), true);
-    if (!waiter) return;
-    waiter->user = user;
+    const auto waiter = std::make_shared<Waiter>();
+    waiter->call = call;
+    waiter->prefix = request.name() + "/";
+    waiter->caller = caller;
     waiter->lease = request.lease();
-    if (waiter->lease != 0) return create_key(waiter, request.value());
+    admit(waiter, [this, waiter, value = request.value()] {
+        waiter->lease != 0 ? create_key(waiter, value) : create_lease(waiter, value);
+    });
+}
 
+void LockService::create_lease(const WaiterPtr& waiter, const std::string& value) {
     waiter->lease = runner_.make_lease_id();
     pb::Command command;
-    command.mutable_caller()->set_user(user);
+    *command.mutable_caller() = waiter->caller;
     command.mutable_grant()->set_id(waiter->lease);
     command.mutable_grant()->set_ttl(kImplicitLeaseTtlS);
-    runner_.write(*call, std::move(command),
-                  [this, waiter, value = request.value()](const Status& status, auto&) {
+    runner_.write(waiter->call, std::move(command),
+                  [this, waiter, value](const Status& status, auto&) {
                       if (!status.is_ok()) return waiter->call->finish(status);
                       if (waiter->call->is_open()) create_key(waiter, value);
                   });
@@ -151,22 +162,15 @@ void LockService::contend(const CallPtr& call, const std::string& user,
 // A contender that already has a key keeps its place in the queue.
 void LockService::create_key(const WaiterPtr& waiter, const std::string& value) {
     waiter->key = fmt::format("{}{:x}", waiter->prefix, waiter->lease);
-    pb::Command command = make_guarded_txn(waiter->user, waiter->key, 0);
+    pb::Command command = make_guarded_txn(waiter->caller, waiter->key, 0);
     pb::TxnRequest& txn = *command.mutable_txn();
     pb::PutRequest& put = *txn.add_success()->mutable_request_put();
     put.set_key(waiter->key);
     put.set_value(value);
     put.set_lease(waiter->lease);
     txn.add_failure()->mutable_request_range()->set_key(waiter->key);
-    if (waiter->call->method() == Method::campaign) {
-        pb::TxnRequest& update = *txn.add_failure()->mutable_request_txn();
-        pb::Compare& compare = *update.add_compare();
-        compare.set_target(pb::Compare::VALUE);
-        compare.set_key(waiter->key);
-        compare.set_value(value);
-        *update.add_failure()->mutable_request_put() = put;
-    }
-    runner_.write(*waiter->call, std::move(command),
+    *txn.add_failure()->mutable_request_put() = put;
+    runner_.write(waiter->call, std::move(command),
                   [this, waiter](const Status& status, pb::CommandResult& result) {
                       // etcd's lock and election services keep the message but not the code.
                       if (status == kLeaseNotFound)
@@ -178,6 +182,7 @@ void LockService::create_key(const WaiterPtr& waiter, const std::string& value) 
                           response.succeeded()
                               ? response.header().revision()
                               : response.responses(0).response_range().kvs(0).create_revision();
+                      waiter->mod_revision = response.header().revision();
                       enqueue(waiter);
                   });
 }
@@ -194,20 +199,43 @@ void LockService::confirm_ownership(const WaiterPtr& waiter) {
         if (!owner || owner->key != waiter->key ||
             owner->create_revision != waiter->create_revision)
             return update_waiter(waiter, owner);
-        dequeue(waiter);
-        if (waiter->call->method() == Method::lock) {
-            pb::LockResponse response;
-            response.set_key(waiter->key);
-            return runner_.respond(*waiter->call, response);
-        }
-        pb::CampaignResponse response;
-        pb::LeaderKey& leader = *response.mutable_leader();
-        leader.set_name(waiter->prefix.substr(0, waiter->prefix.size() - 1));
-        leader.set_key(waiter->key);
-        leader.set_rev(waiter->create_revision);
-        leader.set_lease(waiter->lease);
-        runner_.respond(*waiter->call, response);
+        owner->mod_revision == waiter->mod_revision ? grant(waiter) : adopt_key(waiter);
     });
+}
+
+// Writes the key of a waiter that owns the lock again, because another call has written it since
+// and could otherwise still delete it.
+void LockService::adopt_key(const WaiterPtr& waiter) {
+    waiter->is_confirming = true;
+    waiter->may_delete_key = false;
+    pb::Command command = make_guarded_txn(waiter->caller, waiter->key, waiter->create_revision);
+    pb::PutRequest& put = *command.mutable_txn()->add_success()->mutable_request_put();
+    put.set_key(waiter->key);
+    put.set_ignore_value(true);
+    put.set_ignore_lease(true);
+    runner_.write(waiter->call, std::move(command),
+                  [this, waiter](const Status& status, pb::CommandResult& result) {
+                      if (!std::exchange(waiter->is_confirming, false)) return;
+                      if (!status.is_ok()) return withdraw(waiter, status);
+                      if (result.txn().succeeded()) return grant(waiter);
+                      update_waiter(waiter, find_owner(waiter->prefix));
+                  });
+}
+
+void LockService::grant(const WaiterPtr& waiter) {
+    dequeue(waiter);
+    if (waiter->call->method() == Method::lock) {
+        pb::LockResponse response;
+        response.set_key(waiter->key);
+        return runner_.respond(*waiter->call, response);
+    }
+    pb::CampaignResponse response;
+    pb::LeaderKey& leader = *response.mutable_leader();
+    leader.set_name(waiter->prefix.substr(0, waiter->prefix.size() - 1));
+    leader.set_key(waiter->key);
+    leader.set_rev(waiter->create_revision);
+    leader.set_lease(waiter->lease);
+    runner_.respond(*waiter->call, response);
 }
 
 // Deletes a contender's key and then finishes the call, so that the deletion precedes a retry. If
@@ -215,18 +243,21 @@ void LockService::confirm_ownership(const WaiterPtr& waiter) {
 void LockService::withdraw(const WaiterPtr& waiter, const Status& reason) {
     dequeue(waiter);
     if (!std::exchange(waiter->may_delete_key, false)) return waiter->call->finish(reason);
-    pb::Command command = make_guarded_txn(waiter->user, waiter->key, waiter->create_revision);
+    pb::Command command = make_guarded_txn(waiter->caller, waiter->key, waiter->create_revision);
+    pb::Compare& is_latest = *command.mutable_txn()->add_compare();
+    is_latest.set_target(pb::Compare::MOD);
+    is_latest.set_key(waiter->key);
+    is_latest.set_mod_revision(waiter->mod_revision);
     command.mutable_txn()->add_success()->mutable_request_delete_range()->set_key(waiter->key);
-    runner_.write(*waiter->call, std::move(command),
+    runner_.write(waiter->call, std::move(command),
                   [call = waiter->call, reason](const Status&, auto&) { call->finish(reason); });
 }
 
-void LockService::change_leader_key(const CallPtr& call, const std::string& user,
+void LockService::change_leader_key(const CallPtr& call, const pb::Caller& caller,
                                     const pb::ProclaimRequest& request) {
     if (!request.has_leader()) return call->finish(kMissingLeaderKey);
     const pb::LeaderKey& leader = request.leader();
-    if (!authorize(*call, leader.key(), {}, true)) return;
-    pb::Command command = make_guarded_txn(user, leader.key(), leader.rev());
+    pb::Command command = make_guarded_txn(caller, leader.key(), leader.rev());
     pb::RequestOp& operation = *command.mutable_txn()->add_success();
     if (call->method() == Method::resign) {
         operation.mutable_request_delete_range()->set_key(leader.key());
@@ -240,7 +271,7 @@ void LockService::change_leader_key(const CallPtr& call, const std::string& user
 }
 
 void LockService::write_and_respond(const CallPtr& call, pb::Command command) {
-    runner_.write(*call, std::move(command),
+    runner_.write(call, std::move(command),
                   [this, call](const Status& status, pb::CommandResult& result) {
                       if (!status.is_ok()) return call->finish(status);
                       if (call->method() == Method::proclaim && !result.txn().succeeded())
@@ -256,36 +287,52 @@ void LockService::write_and_respond(const CallPtr& call, pb::Command command) {
 
 void LockService::read_leader(const CallPtr& call, const std::string& name) {
     const std::string prefix = name + "/";
-    if (!authorize(*call, prefix, get_queue_end(prefix), false)) return;
     runner_.scan_linearizably(call, [this, prefix](const CallPtr& reader) {
+        AccessControl& access = runner_.access();
+        const std::string end = get_queue_end(prefix);
+        if (!access.admit(*reader, access.check_range(*reader, {prefix, end}, Access::read)))
+            return;
         const RecordPtr owner = find_owner(prefix);
         if (!owner) return reader->finish(kNobodyElected);
-        pb::LeaderResponse response;
-        owner->copy_to(*response.mutable_kv());
-        runner_.respond(*reader, response);
+        reader->finish(send_leader(*reader, *owner) ? Status{} : kTimedOut);
     });
 }
 
 void LockService::observe_leader(const CallPtr& call, const std::string& name) {
-    if (const WaiterPtr waiter = make_waiter(call, name, false))
-        runner_.scan_linearizably(call, [this, waiter](const CallPtr&) { enqueue(waiter); });
+    const auto waiter = std::make_shared<Waiter>();
+    waiter->call = call;
+    waiter->prefix = name + "/";
+    runner_.scan_linearizably(call, [this, waiter](const CallPtr&) {
+        admit(waiter, [this, waiter] { enqueue(waiter); });
+    });
+}
+
+// Returns false if the disk has failed, after which the replica exits. The value is read on the
+// loop, because it stays in the cache while clients ask for it.
+bool LockService::send_leader(Call& call, const Record& leader) {
+    pb::LeaderResponse response;
+    leader.copy_to(*response.mutable_kv());
+    try {
+        response.mutable_kv()->set_value(*runner_.store().values().read_and_cache(leader));
+    } catch (const Failure&) {
+        return false;
+    }
+    runner_.send(call, response);
+    return true;
 }
 
 // An observer that reads too slowly skips to the latest value.
 void LockService::report_leader(Waiter& observer, const RecordPtr& leader) {
-    const RecordPtr& last = observer.reported;
+    const std::optional<Record>& last = observer.reported;
     if (last && last->key == leader->key && last->mod_revision >= leader->mod_revision) return;
     if (!observer.call->is_writable()) return;
-    observer.reported = leader;
-    pb::LeaderResponse response;
-    leader->copy_to(*response.mutable_kv());
-    runner_.send(*observer.call, response);
+    if (send_leader(*observer.call, *leader)) observer.reported = *leader;
 }
 
 // ---- Queues
 
 void LockService::enqueue(const WaiterPtr& waiter) {
-    // Other calls may have arrived since make_waiter().
+    // Other calls may have arrived since admit().
     if (!waiter->call->is_open() || waiter_count_ >= kMaxLockWaiters)
         return withdraw(waiter, kTooManyRequests);
     queues_[waiter->prefix].insert(waiter);
@@ -316,21 +363,21 @@ std::vector<LockService::WaiterPtr> LockService::list_waiters() const {
 }
 
 RecordPtr LockService::find_owner(const std::string& prefix) const {
-    pb::RangeRequest request;
-    request.set_key(prefix);
-    request.set_range_end(get_queue_end(prefix));
-    request.set_sort_target(pb::RangeRequest::CREATE);
-    request.set_sort_order(pb::RangeRequest::ASCEND);
-    request.set_limit(1);
-    RangeResult result;
-    if (!runner_.store().read_range(request, result).is_ok() || result.records.empty())
-        return nullptr;
-    return result.records.front();
+    RecordPtr owner;
+    runner_.store().peek().keys.visit({prefix, get_queue_end(prefix)}, KeyView::kNewest,
+                                      KeyView::Direction::ascending, [&](const RecordPtr& record) {
+                                          if (!owner ||
+                                              record->create_revision < owner->create_revision)
+                                              owner = record;
+                                          return true;
+                                      });
+    return owner;
 }
 
 void LockService::handle_changes() {
     const Replica::State& state = runner_.replica().state();
     const Store& store = runner_.store();
+    if (std::exchange(seen_auth_, store.auth()) != store.auth()) recheck_access();
     std::set<std::string> changed_prefixes;
     if (!state.is_serving) {
         // The keys remain, so a client that retries on another node keeps its place.
@@ -363,7 +410,7 @@ std::set<std::string> LockService::scan_events() {
             prefixes.insert(queue->first);
             if (record->version < 2) continue;
             for (const WaiterPtr& waiter : queue->second) {
-                const RecordPtr& last = waiter->reported;
+                const std::optional<Record>& last = waiter->reported;
                 if (last && last->key == key && last->create_revision == record->create_revision)
                     report_leader(*waiter, record);
             }

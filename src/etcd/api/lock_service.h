@@ -3,6 +3,10 @@
 // They use the same keys as etcd's client library, so that both kinds of clients can compete. Each
 // contender for NAME creates the key NAME/LEASE, with the lease ID in hexadecimal. The key with the
 // lowest create_revision owns the lock or leads the election.
+//
+// A client can repeat a call on another node while its first call still waits. Both calls then
+// share one key, and the first one must not delete the key when it is cancelled. Each call
+// therefore writes the key, and may grant or delete it only while that write is the latest one.
 #pragma once
 
 #include <functional>
@@ -19,15 +23,12 @@ namespace assent::etcd {
 // Use the service only on the loop's thread.
 class LockService {
   public:
-    // Returns whether the client of `call` may currently read or write the range.
-    using CheckAccess = std::function<Status(const Call& call, std::string_view key,
-                                             std::string_view range_end, bool is_write)>;
+    explicit LockService(CallRunner& runner);
 
-    LockService(CallRunner& runner, CheckAccess check_access);
-
-    // Starts a call of either service for the user named `user`.
-    void start_call(const CallPtr& call, std::string_view request, const std::string& user);
-    // Ends the waiting calls for which CheckAccess now fails.
+    // Starts a call of either service.
+    void start_call(const CallPtr& call, std::string_view request, const pb::Caller& caller);
+    // Ends the waiting calls whose clients have lost their permission. The service does so itself
+    // when the users or roles change.
     void recheck_access();
     // Returns the number of Lock, Campaign and Observe calls that are waiting.
     size_t waiter_count() const { return waiter_count_; }
@@ -36,17 +37,21 @@ class LockService {
     struct Waiter;
     using WaiterPtr = std::shared_ptr<Waiter>;
 
-    bool authorize(Call& call, std::string_view key, std::string_view range_end, bool is_write);
-    WaiterPtr make_waiter(const CallPtr& call, const std::string& name, bool is_write);
-    void contend(const CallPtr& call, const std::string& user, const pb::CampaignRequest& request);
+    Status check_access(const Waiter& waiter) const;
+    void admit(const WaiterPtr& waiter, const std::function<void()>& proceed);
+    void contend(const CallPtr& call, const pb::Caller& caller, const pb::CampaignRequest& request);
+    void create_lease(const WaiterPtr& waiter, const std::string& value);
     void create_key(const WaiterPtr& waiter, const std::string& value);
     void confirm_ownership(const WaiterPtr& waiter);
+    void adopt_key(const WaiterPtr& waiter);
+    void grant(const WaiterPtr& waiter);
     void withdraw(const WaiterPtr& waiter, const Status& reason);
-    void change_leader_key(const CallPtr& call, const std::string& user,
+    void change_leader_key(const CallPtr& call, const pb::Caller& caller,
                            const pb::ProclaimRequest& request);
     void write_and_respond(const CallPtr& call, pb::Command command);
     void read_leader(const CallPtr& call, const std::string& name);
     void observe_leader(const CallPtr& call, const std::string& name);
+    bool send_leader(Call& call, const Record& leader);
     void report_leader(Waiter& observer, const RecordPtr& leader);
 
     void enqueue(const WaiterPtr& waiter);
@@ -59,13 +64,13 @@ class LockService {
     void update_waiter(const WaiterPtr& waiter, const RecordPtr& owner);
 
     CallRunner& runner_;
-    const CheckAccess check_access_;
     // The waiting calls by the prefix NAME/. No set is empty.
     std::map<std::string, std::set<WaiterPtr>, std::less<>> queues_;
     size_t waiter_count_ = 0;
     // The state of the store up to which the waiters have been updated.
     int64_t seen_revision_;
     uint64_t seen_generation_;
+    std::shared_ptr<const AuthTable> seen_auth_;
 };
 
 }  // namespace assent::etcd

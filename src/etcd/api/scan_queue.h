@@ -1,12 +1,11 @@
-// Limits the share of the event loop's time that scans take. A scan is a read whose cost depends on
-// the size of the store, such as the listing of a prefix.
+// Limits the share of the event loop's time that scans take. A scan is a read of several keys or
+// leases that is too short to be worth a worker thread.
 #pragma once
 
-#include <deque>
 #include <functional>
-#include <unordered_map>
 
 #include "base/loop.h"
+#include "etcd/api/fair_queue.h"
 #include "etcd/rpc/call.h"
 
 namespace assent::etcd {
@@ -39,13 +38,9 @@ class ScanQueue {
     };
 
     void run_within_budget();
-    Scan take_next_scan();
 
     Loop& loop_;
-    std::unordered_map<const Peer*, std::deque<Scan>> scans_by_connection_;
-    // The connections that have waiting scans, in the order in which they will be served.
-    std::deque<const Peer*> turns_;
-    size_t waiting_count_ = 0;
+    FairQueue<const Peer*, Scan> scans_{kMaxScans};
     // The time that scans have taken since `timer_` last renewed the budget.
     int64_t spent_us_ = 0;
     Loop::TimerId timer_ = 0;

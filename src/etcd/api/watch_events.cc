@@ -14,26 +14,70 @@ bool is_watched(const WatchSelection& selection, const Record& record) {
 
 // Returns the version of the event's key at the preceding revision, or null. It differs from
 // Event::previous if one transaction changes the key twice.
-const Record* find_previous_version(std::deque<Event>::const_iterator event) {
+const RecordPtr& find_previous_version(std::deque<Event>::const_iterator event) {
     while (event->previous && event->previous->mod_revision == event->record->mod_revision)
         event -= event->record->sub_revision - event->previous->sub_revision;
-    return event->previous.get();
+    return event->previous;
 }
 
-// `message` is scratch space, whose strings keep their capacity from one event to the next.
-void append_watch_event(const Record& record, const Record* previous, pb::Event& message,
-                        std::string& bytes) {
+// An event that a watcher receives. `previous` is null unless it is sent too.
+struct SelectedEvent {
+    const RecordPtr* record;
+    const RecordPtr* previous;
+};
+
+size_t estimate_event_bytes(const Record& record) {
+    return 32 + record.key.size() + record.value_size;
+}
+
+// Returns the events of a chunk, and sets its `next_revision` and `is_too_large`.
+std::vector<SelectedEvent> select_events(const Store& store, const WatchSelection& selection,
+                                         int64_t revision, int64_t last_revision, size_t max_bytes,
+                                         WatchChunk& chunk) {
+    std::vector<SelectedEvent> selected;
+    size_t examined = 0, bytes = 0;
+    const auto end = store.events().end();
+    for (auto event = store.find_event(revision); event != end; ++event, ++examined) {
+        const Record& record = *event->record;
+        if (record.mod_revision > last_revision) break;
+        if (record.mod_revision != revision &&
+            (bytes >= max_bytes || examined >= kWatchEventsPerChunk)) {
+            last_revision = revision;
+            break;
+        }
+        revision = record.mod_revision;
+        if (!is_watched(selection, record)) continue;
+        const RecordPtr* previous =
+            selection.has_previous ? &find_previous_version(event) : nullptr;
+        selected.push_back({&event->record, previous && *previous ? previous : nullptr});
+        bytes += estimate_event_bytes(record);
+        if (selected.back().previous) bytes += estimate_event_bytes(**previous);
+        if (bytes > kMaxWatchChunkBytes) {
+            chunk.is_too_large = true;
+            chunk.next_revision = revision + 1;
+            return {};
+        }
+    }
+    chunk.next_revision = last_revision + 1;
+    return selected;
+}
+
+// Returns false if the value is not in memory.
+bool copy_from_memory(const Store& store, const LoadedValues& loaded, const Record& record,
+                      pb::KeyValue& kv) {
+    const auto found = loaded.find(record.id);
+    const Value value = found != loaded.end() ? found->second : store.values().find(record);
+    if (!value) return false;
+    record.copy_to(kv);
+    kv.set_value(*value);
+    return true;
+}
+
+void append_watch_event(const pb::Event& message, std::string& bytes) {
     using Output = google::protobuf::io::CodedOutputStream;
     constexpr uint32_t kLengthDelimited = 2;
     constexpr uint32_t kTag = pb::WatchResponse::kEventsFieldNumber << 3 | kLengthDelimited;
 
-    message.set_type(record.is_deletion() ? pb::Event::DELETE : pb::Event::PUT);
-    record.copy_to(*message.mutable_kv());
-    if (previous) {
-        previous->copy_to(*message.mutable_prev_kv());
-    } else {
-        message.clear_prev_kv();
-    }
     const size_t size = message.ByteSizeLong();
     const size_t offset = bytes.size();
     bytes.resize(offset + Output::VarintSize32(kTag) + Output::VarintSize64(size) + size);
@@ -59,28 +103,36 @@ WatchSelection::WatchSelection(const pb::WatchCreateRequest& request)
 }
 
 WatchChunk read_watch_chunk(const Store& store, const WatchSelection& selection, int64_t revision,
-                            int64_t last_revision, size_t max_bytes) {
+                            int64_t last_revision, size_t max_bytes, const LoadedValues& loaded) {
     WatchChunk chunk;
+    const auto events = select_events(store, selection, revision, last_revision, max_bytes, chunk);
+    // The strings of this message keep their capacity from one event to the next.
     pb::Event message;
-    size_t examined = 0;
-    const auto end = store.events().end();
-    for (auto event = store.find_event(revision); event != end; ++event, ++examined) {
-        const Record& record = *event->record;
-        if (record.mod_revision > last_revision) break;
-        if (record.mod_revision != revision &&
-            (chunk.bytes.size() >= max_bytes || examined >= kWatchEventsPerChunk)) {
-            chunk.next_revision = revision + 1;
-            return chunk;
+    for (const SelectedEvent& event : events) {
+        const Record& record = **event.record;
+        message.set_type(record.is_deletion() ? pb::Event::DELETE : pb::Event::PUT);
+        if (!event.previous) message.clear_prev_kv();
+        if (copy_from_memory(store, loaded, record, *message.mutable_kv()) &&
+            (!event.previous ||
+             copy_from_memory(store, loaded, **event.previous, *message.mutable_prev_kv()))) {
+            append_watch_event(message, chunk.bytes);
+            chunk.event_ends.push_back(chunk.bytes.size());
+            continue;
         }
-        revision = record.mod_revision;
-        if (!is_watched(selection, record)) continue;
-        const Record* previous = selection.has_previous ? find_previous_version(event) : nullptr;
-        append_watch_event(record, previous, message, chunk.bytes);
-        if (chunk.bytes.size() > kMaxWatchChunkBytes)
-            return {.bytes{}, .event_ends{}, .next_revision = revision + 1, .is_too_large = true};
-        chunk.event_ends.push_back(chunk.bytes.size());
+        // The chunk ends before the revision that is incomplete.
+        chunk.next_revision = record.mod_revision;
+        size_t count = chunk.event_ends.size();
+        while (count > 0 && (*events[count - 1].record)->mod_revision == record.mod_revision)
+            --count;
+        chunk.event_ends.resize(count);
+        chunk.bytes.resize(count > 0 ? chunk.event_ends.back() : 0);
+        if (count > 0) break;
+        for (const SelectedEvent& needed : events) {
+            chunk.needed.push_back(*needed.record);
+            if (needed.previous) chunk.needed.push_back(*needed.previous);
+        }
+        break;
     }
-    chunk.next_revision = last_revision + 1;
     return chunk;
 }
 

@@ -3,6 +3,7 @@
 
 #include <compare>
 #include <string>
+#include <unordered_map>
 #include <vector>
 
 #include "etcd/store/store.h"
@@ -38,13 +39,20 @@ struct WatchChunk {
     int64_t next_revision = 0;
     // Whether the events exceed kMaxWatchChunkBytes. The chunk then contains none of them.
     bool is_too_large = false;
+    // If this is not empty, the chunk covers nothing, because a value of its first revision is not
+    // in memory. These are all records whose values the chunk needs.
+    std::vector<RecordPtr> needed;
 };
+
+// Values that have been read for chunks, by the IDs of their records.
+using LoadedValues = std::unordered_map<uint64_t, Value>;
 
 // Reads events from `revision` to `last_revision`, which must be between the store's compacted and
 // current revisions. It stops at the end of the revision in which it has encoded `max_bytes` or
-// examined a fixed number of events, so the chunk may be empty although later events match.
+// examined a fixed number of events, so the chunk may be empty although later events match. It
+// never reads from the disk.
 WatchChunk read_watch_chunk(const Store& store, const WatchSelection& selection, int64_t revision,
-                            int64_t last_revision, size_t max_bytes);
+                            int64_t last_revision, size_t max_bytes, const LoadedValues& loaded);
 
 // Returns the first event of `revision`, which has been compacted, if the store still holds all
 // events from there on. Otherwise it returns the end of the events. The store must have applied

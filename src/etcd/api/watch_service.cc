@@ -19,6 +19,7 @@
 
 #include "base/clock.h"
 #include "etcd/api/header.h"
+#include "etcd/api/value_prefetcher.h"
 #include "etcd/api/watch_events.h"
 #include "etcd/api/watch_index.h"
 
@@ -109,6 +110,7 @@ class WatchService::Impl {
 
     void recheck_access() {
         follow_store();
+        checked_auth_ = replica_.store().auth();
         for_each_watcher([this](Watcher& watcher) {
             Stream& stream = *watcher.stream;
             const Status status = check_access(stream, *watcher.group->selection);
@@ -173,6 +175,8 @@ class WatchService::Impl {
 
         // If this is not 0, the stream waits for a master and is refused at this time.
         int64_t held_until_us = 0;
+        // Whether the stream waits for values from the disk.
+        bool is_loading = false;
         bool is_scheduled = false;
         bool is_closed = false;
     };
@@ -200,6 +204,8 @@ class WatchService::Impl {
     }
 
     void run() {
+        // No event may be sent to a client that has lost its permission before that event.
+        if (checked_auth_ != replica_.store().auth()) recheck_access();
         deadline_us_ = raw_now_us() + kWatchBudgetUs;
         while (!ready_.empty()) {
             const StreamPtr stream = std::move(ready_.front());
@@ -214,7 +220,7 @@ class WatchService::Impl {
 
     // Handles at most one request and serves at most one watcher.
     void take_turn(Stream& stream) {
-        if (stream.is_closed || stream.held_until_us) return;
+        if (stream.is_closed || stream.held_until_us || stream.is_loading) return;
         if (!stream.call->is_open()) return close(stream);
         if (!stream.call->is_writable()) return;
         follow_store();
@@ -283,19 +289,23 @@ class WatchService::Impl {
     bool handle_create_request(Stream& stream, const pb::WatchCreateRequest& request) {
         WatchSelection selection(request);
         const bool is_json = stream.call->is_json();
-        if (const Status status = check_access(stream, selection); !status.is_ok()) {
-            is_json ? finish(stream, status) : refuse_watcher(stream, format_watch_denial(status));
+        // A refusal waits too, because the permission may have been granted through another node.
+        const Status access = check_access(stream, selection);
+        const bool needs_barrier = is_json || request.start_revision() == 0 || !access.is_ok();
+        if (needs_barrier && !stream.covered_requests) {
+            start_barrier(stream);
+            return false;
+        }
+        if (!access.is_ok()) {
+            is_json ? finish(stream, access) : refuse_watcher(stream, format_watch_denial(access));
             return true;
         }
-        if (is_json || request.start_revision() == 0) {
-            if (!stream.covered_requests) {
-                start_barrier(stream);
-                return false;
-            }
-            if (!stream.barrier->is_ok()) {
-                report_failed_barrier(stream);
-                return true;
-            }
+        // Without a master, other watchers start at the local revision, as in etcd. They receive
+        // the later events when the node returns.
+        if (needs_barrier && !stream.barrier->is_ok() &&
+            (is_json || stream.call->requires_leader())) {
+            finish(stream, is_json ? *stream.barrier : kNoLeader);
+            return true;
         }
         if (selection.is_empty()) {
             refuse_watcher(stream, "mvcc: watcher range is empty");
@@ -335,16 +345,6 @@ class WatchService::Impl {
                                         locked->barrier = status;
                                         schedule(*locked);
                                     });
-    }
-
-    void report_failed_barrier(Stream& stream) {
-        if (stream.call->is_json()) {
-            finish(stream, *stream.barrier);
-        } else if (stream.call->requires_leader()) {
-            finish(stream, kNoLeader);
-        } else {
-            refuse_watcher(stream, stream.barrier->message);
-        }
     }
 
     // Clients resume after the revision of a progress response, so it must cover exactly what every
@@ -521,6 +521,7 @@ class WatchService::Impl {
         const int64_t last = stream.progress_revision ? stream.progress_revision : revision_;
         if (watcher.next_revision <= last) {
             const WatchChunk& chunk = find_chunk(watcher, last);
+            if (!chunk.needed.empty()) return load_values(stream, chunk.needed);
             // The revision is reported as compacted, because the client would otherwise retry it.
             if (chunk.is_too_large)
                 return cancel_watcher(watcher, kWatchTooLargeReason, chunk.next_revision);
@@ -544,10 +545,22 @@ class WatchService::Impl {
         const auto [entry, is_new] =
             chunks_.try_emplace({watcher.group, watcher.next_revision, last_revision, max_bytes});
         if (is_new) {
-            entry->second = read_watch_chunk(replica_.store(), *watcher.group->selection,
-                                             watcher.next_revision, last_revision, max_bytes);
+            entry->second =
+                read_watch_chunk(replica_.store(), *watcher.group->selection, watcher.next_revision,
+                                 last_revision, max_bytes, prefetcher_.loaded());
         }
         return entry->second;
+    }
+
+    void load_values(Stream& stream, const std::vector<RecordPtr>& records) {
+        stream.is_loading = true;
+        prefetcher_.request(replica_.store().peek().values, records,
+                            [this, weak = stream.weak_from_this()] {
+                                const StreamPtr locked = weak.lock();
+                                if (!locked) return;
+                                locked->is_loading = false;
+                                schedule(*locked);
+                            });
     }
 
     void send_events(Watcher& watcher, const WatchChunk& chunk) {
@@ -619,6 +632,7 @@ class WatchService::Impl {
             delay_us = std::min(delay_us, options_.progress_interval_us);
         timer_ = loop_.timer_once(delay_us, [this] {
             timer_ = 0;
+            if (ready_.empty()) prefetcher_.clear();
             if (streams_.empty()) return;
             arm_timer();
             follow_store();
@@ -698,6 +712,8 @@ class WatchService::Impl {
     int64_t revision_ = 0;
     uint64_t cluster_id_ = 0;
     uint64_t generation_ = 0;
+    // The table with which the watchers were last checked.
+    std::shared_ptr<const AuthTable> checked_auth_ = replica_.store().auth();
 
     std::deque<StreamPtr> ready_;
     bool is_run_scheduled_ = false;
@@ -706,6 +722,7 @@ class WatchService::Impl {
     // The chunks of the current run, by group, first and last revision and size limit.
     std::map<std::tuple<const Group*, int64_t, int64_t, size_t>, WatchChunk> chunks_;
     pb::WatchResponse response_;
+    ValuePrefetcher prefetcher_{loop_};
 
     Loop::TimerId timer_ = 0;
     // The store contains every write that was confirmed before this time.

@@ -33,7 +33,8 @@ class WatchService {
 
     // Starts a watch stream whose first pb::WatchRequest is `request`.
     void start_call(const CallPtr& call, std::string_view request);
-    // Cancels the watchers for which CheckAccess now fails.
+    // Cancels the watchers for which CheckAccess now fails. The service does so itself when the
+    // users or roles change.
     void recheck_access();
 
     size_t stream_count() const;

@@ -1,123 +1,68 @@
 // The database has these keys. All numbers in keys are big-endian.
 //
-//   GENERATION 'd' MOD_REVISION SUB_REVISION   a block of pb::StoredRecord, each after its length
-//   GENERATION 'h'                             pb::StoreHeader
-//   GENERATION 'l' ID                          pb::Lease
+//   family "default"   'd' ID      pb::StoredRecord, which includes the value if that is small
+//                      'h'         pb::StoreHeader
+//                      'l' LEASE   pb::Lease
+//                      'u'         pb::AuthState
+//   family "values"    'd' ID      a large value, which RocksDB keeps in a blob file
 //
-// A block contains consecutive records, and its key is the position of its last record. Blocks are
-// used because RocksDB's cost for each key would otherwise be a fifth of the CPU time of a put.
+// The large values have their own family, so that a start reads the records without them.
 //
-// The records come first, so that the newest records are next to the header and the leases. A save
-// then covers only the end of the key range, and RocksDB does not have to rewrite older files.
-//
-// GENERATION is 'A' or 'B', and exactly one of them has a header. replace() fills the other
-// generation and then moves the header in one batch, which makes a replacement of any size atomic.
+// The upper bits of a record's ID count the snapshots that the database has loaded. A new snapshot
+// fills the next range of IDs, and one batch then moves the header to that range, which makes a
+// replacement of any size atomic.
 //
 // RocksDB detects damage within a file, but can open a database from which whole files are missing.
-// The header therefore contains a checksum of all other keys of its generation.
+// The header therefore contains a checksum of all other keys, and each record a hash of its value.
 #include "etcd/disk/database.h"
 
 #include <endian.h>
-#include <google/protobuf/util/delimited_message_util.h>
-#include <rocksdb/db.h>
-#include <rocksdb/table.h>
-#include <sys/stat.h>
+#include <sys/statvfs.h>
 #include <unistd.h>
 
-#include <algorithm>
-#include <cstdio>
+#include <atomic>
 #include <cstring>
-#include <filesystem>
-#include <optional>
-#include <span>
 #include <unordered_map>
 
 #include "base/clock.h"
-#include "base/crc32c.h"
-#include "base/directory.h"
 #include "base/log.h"
-#include "base/rocksdb_log.h"
-#include "base/rocksdb_pointer.h"
 #include "etcd/disk/abort_guard.h"
+#include "etcd/disk/database_files.h"
 #include "etcd/disk/encoding.h"
+#include "etcd/disk/snapshot.h"
+#include "etcd/store/checksum.h"
 
 namespace assent::etcd {
-
 namespace {
 
-constexpr size_t kWriteBufferBytes = 8 << 20;
-// A block ends with the record that makes it reach this size.
-constexpr size_t kBlockBytes = 32 << 10;
+constexpr uint32_t kDatabaseFormat = 2;
+constexpr size_t kMinLargeValueBytes = 1024;
+constexpr uint64_t kIdsPerSnapshot = uint64_t{1} << 48;
+// stage_snapshot() writes a batch when it reaches this size.
+constexpr size_t kBatchBytes = 4 << 20;
 constexpr int64_t kProgressIntervalUs = 2'000'000;
-// The file that records that RocksDB aborted while the database was being verified.
-constexpr std::string_view kAbortMarker = "VERIFICATION-ABORTED";
 
-void append_big_endian(std::string& key, uint64_t number) {
+constexpr char kRecordPrefix = 'd';
+constexpr char kLeasePrefix = 'l';
+constexpr char kHeaderKey[] = "h";
+constexpr char kAuthKey[] = "u";
+
+std::string make_key(char prefix, uint64_t number) {
     number = htobe64(number);
-    key.append(reinterpret_cast<const char*>(&number), sizeof number);
+    return std::string(1, prefix).append(reinterpret_cast<const char*>(&number), sizeof number);
 }
 
-std::string make_header_key(char generation) { return {generation, 'h'}; }
+std::string make_record_key(uint64_t id) { return make_key(kRecordPrefix, id); }
 
-std::string make_lease_key(char generation, int64_t id) {
-    std::string key{generation, 'l'};
-    append_big_endian(key, id);
-    return key;
+bool has_large_value(const Record& record) { return record.value_size >= kMinLargeValueBytes; }
+
+// Returns the contribution of a record to StoreHeader.checksum.
+uint64_t compute_checksum(const Record& record) {
+    return hash_record(record) * (2 * record.id + 1) + record.sub_revision + record.value_size;
 }
 
-std::string make_record_key(char generation, const Record& record) {
-    std::string key{generation, 'd'};
-    append_big_endian(key, record.mod_revision);
-    append_big_endian(key, record.sub_revision);
-    return key;
-}
-
-using Records = std::span<const RecordPtr>;
-
-bool is_earlier(const RecordPtr& a, const RecordPtr& b) {
-    return std::pair(a->mod_revision, a->sub_revision) <
-           std::pair(b->mod_revision, b->sub_revision);
-}
-
-// Removes and returns the records up to the position of `last`. `records` must be sorted.
-Records take_through(Records& records, const RecordPtr& last) {
-    const Records taken(records.begin(), std::ranges::upper_bound(records, last, is_earlier));
-    records = records.subspan(taken.size());
-    return taken;
-}
-
-// Returns the records that are in `stored` or `added` but not in `removed`. All are sorted.
-std::vector<RecordPtr> merge_records(Records stored, Records added, Records removed) {
-    std::vector<RecordPtr> all, kept;
-    std::ranges::set_union(added, stored, std::back_inserter(all), is_earlier);
-    std::ranges::set_difference(all, removed, std::back_inserter(kept), is_earlier);
-    return kept;
-}
-
-// Returns `records` if they are sorted, which is usual, and otherwise a sorted copy in `buffer`.
-Records sort_by_position(Records records, std::vector<RecordPtr>& buffer) {
-    if (std::ranges::is_sorted(records, is_earlier)) return records;
-    buffer.assign(records.begin(), records.end());
-    std::ranges::sort(buffer, is_earlier);
-    return buffer;
-}
-
-rocksdb::Options make_options() {
-    rocksdb::Options options;
-    options.create_if_missing = true;
-    options.write_buffer_size = kWriteBufferBytes;
-    options.compression = rocksdb::kNoCompression;
-    options.level_compaction_dynamic_level_bytes = true;
-    options.max_open_files = 128;
-    options.info_log_level = rocksdb::WARN_LEVEL;
-    options.info_log = std::make_shared<RocksdbLog>("database");
-    options.stats_dump_period_sec = 0;
-    // A cache would be useless, because the database is read only once, at startup.
-    rocksdb::BlockBasedTableOptions table;
-    table.no_block_cache = true;
-    table.block_size = 64 << 10;
-    options.table_factory.reset(rocksdb::NewBlockBasedTableFactory(table));
-    return options;
+uint64_t estimate_disk_bytes(const Record& record) {
+    return 64 + record.key.size() + record.value_size;
 }
 
 // Throws Failure if the store of version 0.9.0 is next to `directory`, because a new database would
@@ -132,429 +77,436 @@ void refuse_obsolete_store(const std::string& directory) {
                   kExitConfig);
 }
 
-// Returns the contribution of a block or a lease to StoreHeader.checksum.
-uint64_t compute_checksum(const rocksdb::Slice& key, const rocksdb::Slice& value) {
-    return crc32c(value.data(), value.size(), crc32c(key.data(), key.size()));
+void parse_stored(const DatabaseFiles& files, const rocksdb::Slice& value,
+                  google::protobuf::MessageLite& message) {
+    files.check_intact(message.ParseFromArray(value.data(), int(value.size())),
+                       "an entry is malformed", StorageStep::read);
 }
 
-class DamagedDatabase : public Failure {
-    using Failure::Failure;
-};
-
-bool is_data_file(std::string_view name) {
-    return name.ends_with(".sst") || name.ends_with(".log");
+// Returns the record at an iterator. `stored` receives its encoded form.
+Record parse_record(const DatabaseFiles& files, const rocksdb::Iterator& entry,
+                    pb::StoredRecord& stored) {
+    parse_stored(files, entry.value(), stored);
+    Record record = Record::from(stored.kv());
+    record.sub_revision = stored.sub_revision();
+    record.value_size = stored.value_size();
+    record.value_hash = stored.value_hash();
+    std::memcpy(&record.id, entry.key().data() + 1,
+                std::min(sizeof record.id, entry.key().size() - 1));
+    record.id = be64toh(record.id);
+    return record;
 }
 
-const char* describe_step(StorageStep step) {
-    switch (step) {
-        case StorageStep::lock: return "lock";
-        case StorageStep::open: return "open";
-        case StorageStep::read: return "read";
-        case StorageStep::verify: return "verify";
-        case StorageStep::write:
-        case StorageStep::sync: return "write";
-        case StorageStep::quarantine: return "set aside the damaged files of";
+void verify_value(const DatabaseFiles& files, const Record& record, std::string_view value) {
+    files.check_intact(hash_bytes(value) == record.value_hash,
+                       "a value does not match its checksum", StorageStep::verify);
+}
+
+std::string read_stored_value(const DatabaseFiles& files, const Record& record,
+                              const rocksdb::ReadOptions& options) {
+    std::string value;
+    const bool is_large = has_large_value(record);
+    files.check(files.db().Get(options, is_large ? files.value_family() : files.main_family(),
+                               make_record_key(record.id), &value),
+                StorageStep::read);
+    if (!is_large) {
+        pb::StoredRecord stored;
+        parse_stored(files, value, stored);
+        value = std::move(*stored.mutable_kv()->mutable_value());
     }
-    return "use";
+    verify_value(files, record, value);
+    return value;
 }
-
-// `strict` is like `read_only`, but an invalid record in the write-ahead log counts as damage. In
-// the other modes, RocksDB ignores the log from that record on.
-enum class OpenMode { strict, read_only, read_write };
 
 }  // namespace
 
-struct Database::Files {
-    std::string directory;
-    FaultInjector inject_fault;
-    std::optional<Failure> failure;
-    StoreImage loaded_image;
-    Fd lock;
-    std::unique_ptr<rocksdb::DB> db;
-    char generation = 'A';
-    pb::StoreHeader header;
-    // The checksum for the next header, and the contribution of each lease to it, by key.
+// The sums over a range of records.
+struct RecordTotals {
     uint64_t checksum = 0;
-    std::unordered_map<std::string, uint64_t> lease_checksums;
-    // The changes that the next commit() writes.
-    rocksdb::WriteBatch batch;
-    // These two buffers are reused to avoid allocations.
-    pb::StoredRecord stored_record;
-    std::string encoded_block;
+    uint64_t bytes = 0;
 
-    ~Files() {
-        const AbortGuard guard;
-        db.reset();
-    }
-
-    // Throws DamagedDatabase or Failure unless the step has succeeded.
-    void check(rocksdb::Status status, StorageStep step) const {
-        if (const int error = status.ok() && inject_fault ? inject_fault(step) : 0) {
-            status = error == EBADMSG ? rocksdb::Status::Corruption(std::strerror(error))
-                                      : rocksdb::Status::IOError(std::strerror(error));
-        }
-        if (status.ok()) return;
-        const std::string message = fmt::format("cannot {} the database in {}: {}",
-                                                describe_step(step), directory, status.ToString());
-        if (status.IsCorruption() || status.IsPathNotFound()) throw DamagedDatabase(message);
-        throw Failure(message);
-    }
-
-    // Like check(), but for a call that sets errno.
-    void check_call(bool has_succeeded, StorageStep step) const {
-        check(has_succeeded ? rocksdb::Status::OK()
-                            : rocksdb::Status::IOError(std::strerror(errno)),
-              step);
-    }
-
-    // Runs `work`, and adds advice to a storage error. After any error, all later calls fail.
-    void run_guarded(const std::function<void()>& work) {
-        if (failure) throw *failure;
-        try {
-            const AbortGuard guard;
-            return work();
-        } catch (const Failure& error) {
-            // The message for an unsupported format has its own advice.
-            if (error.exit_code() == kExitConfig) throw;
-            failure.emplace(fmt::format("{}. See STORAGE ERRORS in assent-etcd(8)", error.what()));
-        } catch (const std::exception& error) {
-            failure.emplace(fmt::format(
-                "cannot use the database in {}: {}. See STORAGE ERRORS in assent-etcd(8)",
-                directory, error.what()));
-        }
-        throw *failure;
-    }
-
-    // RocksDB's own lock does not cover a read-only check, to which the changes of a running
-    // process would look like damage.
-    void create_and_lock_directory() {
-        const bool is_new = ::mkdir(directory.c_str(), 0755) == 0;
-        check_call(is_new ? sync_directory(directory + "/..") : errno == EEXIST, StorageStep::open);
-        lock = lock_directory(directory);
-        if (!lock && errno == EWOULDBLOCK) {
-            throw Failure(
-                fmt::format("cannot open the database in {}: another assent-etcd is using it. Stop "
-                            "that process first",
-                            directory));
-        }
-        check_call(bool(lock), StorageStep::lock);
-    }
-
-    // Returns the names of the regular files. Throws std::filesystem::filesystem_error.
-    std::vector<std::string> list_files() const {
-        std::vector<std::string> names;
-        for (const auto& entry : std::filesystem::directory_iterator(directory)) {
-            if (entry.is_regular_file()) names.push_back(entry.path().filename());
-        }
-        return names;
-    }
-
-    std::string create_quarantine_directory() const {
-        std::string target;
-        for (int number = 1; target.empty() || std::filesystem::exists(target); ++number)
-            target = fmt::format("{}/damaged-{}", directory, number);
-        check_call(::mkdir(target.c_str(), 0755) == 0, StorageStep::quarantine);
-        return target;
-    }
-
-    // Links all files into a new subdirectory, because the part of the log that RocksDB is about to
-    // delete may be the only copy of some writes. The database stays in use, because a power
-    // failure can leave an invalid last record on all nodes at once.
-    void keep_files_of_damaged_log(const std::string& damage) const {
-        const std::string target = create_quarantine_directory();
-        for (const std::string& name : list_files()) {
-            const std::string from = directory + "/" + name, to = target + "/" + name;
-            check_call(::link(from.c_str(), to.c_str()) == 0, StorageStep::quarantine);
-        }
-        check_call(sync_directory(target) && sync_directory(directory), StorageStep::quarantine);
-        ASSENT_ERROR(
-            "{}. The writes after index {} will be restored from the ledger or from another node, "
-            "and the files are kept in {}. See FILES in assent-etcd(8)",
-            damage, header.applied(), target);
-    }
-
-    // Moves all files to a new subdirectory, and returns its path. CURRENT is moved first and the
-    // data last, so that the next start completes an interrupted move.
-    std::string quarantine_files() const {
-        const std::string target = create_quarantine_directory();
-        std::vector<std::string> names = list_files();
-        std::ranges::sort(names, {}, [](const std::string& name) {
-            return std::pair(name != "CURRENT", is_data_file(name));
-        });
-        for (const std::string& name : names) {
-            const std::string from = directory + "/" + name, to = target + "/" + name;
-            check_call(::rename(from.c_str(), to.c_str()) == 0, StorageStep::quarantine);
-        }
-        check_call(sync_directory(target) && sync_directory(directory), StorageStep::quarantine);
-        return target;
-    }
-
-    void parse(const rocksdb::Slice& value, google::protobuf::MessageLite& message) const {
-        if (!message.ParseFromArray(value.data(), int(value.size())))
-            check(rocksdb::Status::Corruption("a value is malformed"), StorageStep::read);
-    }
-
-    void open(OpenMode mode) {
-        db.reset();
-        RocksdbPointer opened = nullptr;
-        rocksdb::Options options = make_options();
-        if (mode == OpenMode::strict)
-            options.wal_recovery_mode = rocksdb::WALRecoveryMode::kTolerateCorruptedTailRecords;
-        const rocksdb::Status status =
-            mode == OpenMode::read_write
-                ? rocksdb::DB::Open(options, directory, &opened)
-                : rocksdb::DB::OpenForReadOnly(options, directory, &opened);
-        db = std::unique_ptr<rocksdb::DB>(std::move(opened));
-        check(status, StorageStep::open);
-    }
-
-    // Sets `header` and `generation`, unless the database is new.
-    void load_header() {
-        for (const char candidate : {'A', 'B'}) {
-            std::string value;
-            const rocksdb::Status status = db->Get({}, make_header_key(candidate), &value);
-            if (status.IsNotFound()) continue;
-            check(status, StorageStep::read);
-            parse(value, header);
-            check_format(header, "the database in " + directory);
-            generation = candidate;
-        }
-    }
-
-    // Reads the current generation into `loaded_image`, verifies it, and sets the checksums.
-    void load_generation() {
-        if (header.applied() && !header.has_checksum()) {
-            throw Failure(fmt::format("cannot read the database in {}: an older version wrote it "
-                                      "without a checksum. See FILES in assent-etcd(8)",
-                                      directory),
-                          kExitConfig);
-        }
-        const std::string prefix(1, generation);
-        const std::unique_ptr<rocksdb::Iterator> entry(db->NewIterator({}));
-        int64_t next_report_us = raw_now_us() + kProgressIntervalUs;
-        uint64_t bytes = 0;
-        for (entry->Seek(prefix); entry->Valid() && entry->key().starts_with(prefix);
-             entry->Next()) {
-            if (entry->key() == make_header_key(generation)) continue;
-            const uint64_t entry_checksum = compute_checksum(entry->key(), entry->value());
-            checksum += entry_checksum;
-            if (entry->key().starts_with(prefix + 'l')) {
-                lease_checksums[entry->key().ToString()] = entry_checksum;
-                parse(entry->value(), loaded_image.leases.emplace_back());
-            } else {
-                parse_block(entry->value(), loaded_image.records);
-            }
-            bytes += entry->value().size();
-            if (raw_now_us() < next_report_us) continue;
-            next_report_us += kProgressIntervalUs;
-            ASSENT_INFO("loading the database: {} MiB so far", bytes >> 20);
-        }
-        check(entry->status(), StorageStep::read);
-        check(checksum == header.checksum()
-                  ? rocksdb::Status::OK()
-                  : rocksdb::Status::Corruption("its contents do not match its checksum"),
-              StorageStep::verify);
-    }
-
-    // Opens, loads and verifies the database, or creates it. Throws DamagedDatabase.
-    void open_verified() {
-        generation = 'A';
-        header.Clear();
-        *header.mutable_metadata() = Store().metadata();
-        checksum = 0;
-        lease_checksums.clear();
-        loaded_image = {};
-        const std::vector<std::string> names = list_files();
-        if (std::ranges::count(names, kAbortMarker))
-            check(rocksdb::Status::Corruption("RocksDB aborted while reading it"),
-                  StorageStep::open);
-        if (std::ranges::count(names, "CURRENT")) {
-            // Only a verified database is opened for writing, because that rewrites files.
-            const AbortGuard guard(fmt::format("{}/{}", directory, kAbortMarker));
-            std::string log_damage;
-            try {
-                open(OpenMode::strict);
-            } catch (const DamagedDatabase& damage) {
-                log_damage = damage.what();
-                open(OpenMode::read_only);
-            }
-            load_header();
-            load_generation();
-            if (!log_damage.empty()) keep_files_of_damaged_log(log_damage);
-        } else if (std::ranges::any_of(names, is_data_file)) {
-            check(rocksdb::Status::Corruption("the file CURRENT is missing"), StorageStep::open);
-        }
-        loaded_image.metadata = header.metadata();
-        open(OpenMode::read_write);
-    }
-
-    void put_lease(char target, const pb::Lease& lease) {
-        const std::string key = make_lease_key(target, lease.id());
-        const std::string value = lease.SerializeAsString();
-        const uint64_t lease_checksum = compute_checksum(key, value);
-        checksum += lease_checksum - std::exchange(lease_checksums[key], lease_checksum);
-        check(batch.Put(key, value), StorageStep::write);
-    }
-
-    void remove_lease(int64_t id) {
-        const std::string key = make_lease_key(generation, id);
-        if (const auto removed = lease_checksums.extract(key)) checksum -= removed.mapped();
-        remove(key);
-    }
-
-    // Appends the records of a block, of which there is at least one, to `records`.
-    void parse_block(const rocksdb::Slice& value, std::vector<RecordPtr>& records) const {
-        google::protobuf::io::ArrayInputStream input(value.data(), int(value.size()));
-        do {
-            pb::StoredRecord stored;
-            if (!google::protobuf::util::ParseDelimitedFromZeroCopyStream(&stored, &input, nullptr))
-                check(rocksdb::Status::Corruption("a block of records is malformed"),
-                      StorageStep::read);
-            records.push_back(decode_record(stored));
-        } while (size_t(input.ByteCount()) < value.size());
-    }
-
-    // Writes the leading records as one block, and removes them from the non-empty `records`.
-    void put_block(char target, Records& records) {
-        size_t count = 0;
-        encoded_block.clear();
-        {
-            google::protobuf::io::StringOutputStream stream(&encoded_block);
-            google::protobuf::io::CodedOutputStream output(&stream);
-            while (count < records.size() && size_t(output.ByteCount()) < kBlockBytes) {
-                encode_record(*records[count++], stored_record);
-                google::protobuf::util::SerializeDelimitedToCodedStream(stored_record, &output);
-            }
-        }
-        const std::string key = make_record_key(target, *records[count - 1]);
-        checksum += compute_checksum(key, encoded_block);
-        check(batch.Put(key, encoded_block), StorageStep::write);
-        records = records.subspan(count);
-    }
-
-    void put_blocks(Records records) {
-        while (!records.empty()) put_block(generation, records);
-    }
-
-    // Rewrites each stored block that the sorted changes affect, and appends the later records.
-    void change_records(Records added, Records removed) {
-        const std::unique_ptr<rocksdb::Iterator> block(db->NewIterator({}));
-        while (!added.empty() || !removed.empty()) {
-            const bool is_addition_next =
-                removed.empty() || (!added.empty() && is_earlier(added[0], removed[0]));
-            block->Seek(make_record_key(generation, is_addition_next ? *added[0] : *removed[0]));
-            check(block->status(), StorageStep::read);
-            if (!block->Valid() || !block->key().starts_with(std::string{generation, 'd'})) {
-                if (removed.empty()) return put_blocks(added);
-                return put_blocks(merge_records({}, added, removed));
-            }
-            std::vector<RecordPtr> stored;
-            parse_block(block->value(), stored);
-            const std::string key = make_record_key(generation, *stored.back());
-            if (block->key() != key)
-                check(rocksdb::Status::Corruption("a block of records has a wrong key"),
-                      StorageStep::read);
-            checksum -= compute_checksum(key, block->value());
-            remove(key);
-            put_blocks(merge_records(stored, take_through(added, stored.back()),
-                                     take_through(removed, stored.back())));
-        }
-    }
-
-    void remove(const std::string& key) { check(batch.Delete(key), StorageStep::write); }
-
-    void remove_generation(char target) {
-        check(batch.DeleteRange(std::string(1, target), std::string(1, char(target + 1))),
-              StorageStep::write);
-    }
-
-    void commit() {
-        rocksdb::WriteOptions options;
-        options.sync = true;
-        const rocksdb::Status status = db->Write(options, &batch);
-        batch = rocksdb::WriteBatch();
-        check(status, StorageStep::sync);
-    }
-
-    void commit_with_header(char target, const pb::StoreMetadata& metadata,
-                            const Position& position) {
-        pb::StoreHeader next;
-        next.set_format(kDiskFormat);
-        *next.mutable_metadata() = metadata;
-        next.set_applied(position.applied);
-        next.set_cluster_high(position.cluster_high);
-        next.set_cluster_low(position.cluster_low);
-        next.set_checksum(checksum);
-        check(batch.Put(make_header_key(target), next.SerializeAsString()), StorageStep::write);
-        commit();
-        header = next;
-        generation = target;
+    void add(const Record& record, int sign = 1) {
+        checksum += uint64_t(sign) * compute_checksum(record);
+        bytes += uint64_t(sign) * estimate_disk_bytes(record);
     }
 };
 
+class Database::Contents {
+  public:
+    Contents(const std::string& directory, FaultInjector inject_fault)
+        : files(std::make_shared<DatabaseFiles>(directory, std::move(inject_fault))) {}
+
+    // Opens, loads and verifies the database, or creates it. Throws DamagedDatabase.
+    void open() {
+        header_.Clear();
+        totals_ = {};
+        other_checksums_.clear();
+        loaded_image = {};
+        if (files->has_database()) {
+            // Only a verified database is opened for writing, because that rewrites files.
+            const AbortGuard guard(files->get_damage_marker_path());
+            files->open(DatabaseFiles::OpenMode::read_only);
+            load();
+        }
+        files->open(DatabaseFiles::OpenMode::read_write);
+        if (header_.format() == 0) {
+            write_with_header(Store().metadata(), {}, 0);
+            flush();
+        }
+        durable_position = get_written_position();
+        loaded_image.metadata = header_.metadata();
+        loaded_image.next_id = header_.next_id();
+        loaded_image.read_value = make_reader(readers_);
+        live_bytes = totals_.bytes;
+        // A crash may have left the records of an earlier or of an incomplete snapshot behind.
+        may_have_unused_records_ = has_records_outside_range();
+    }
+
+    void write(const StoreChanges& changes, const Position& position) {
+        for (const RecordPtr& record : changes.added_records)
+            put_record(*record, *changes.values->find(*record), totals_);
+        for (const RecordPtr& record : changes.removed_records) {
+            totals_.add(*record, -1);
+            const std::string key = make_record_key(record->id);
+            check_write(batch_.Delete(key));
+            if (has_large_value(*record)) check_write(batch_.Delete(files->value_family(), key));
+        }
+        for (const int64_t id : changes.removed_leases) remove_other(make_key(kLeasePrefix, id));
+        for (const pb::Lease& lease : changes.changed_leases)
+            put_other(make_key(kLeasePrefix, lease.id()), lease);
+        if (changes.auth) put_other(kAuthKey, changes.auth->state());
+        std::erase_if(earlier_readers_, [](const auto& readers) { return readers.expired(); });
+        if (earlier_readers_.empty() && std::exchange(may_have_unused_records_, false)) {
+            remove_records(0, header_.first_id());
+            remove_records(get_staging_id(), UINT64_MAX);
+        }
+        write_with_header(changes.metadata, position, changes.next_id);
+    }
+
+    void flush() {
+        files->check(files->db().Flush({}, {files->main_family(), files->value_family()}),
+                     StorageStep::sync);
+        durable_position = get_written_position();
+    }
+
+    StoreImage stage_snapshot(int fd, uint64_t length) {
+        staged_totals_ = {};
+        may_have_unused_records_ = true;
+        uint64_t next_id = get_staging_id();
+        files->run_guarded([&] {
+            remove_records(next_id, UINT64_MAX);
+            write_batch();
+        });
+        // An invalid snapshot is not an error of the database, so only the writes are guarded.
+        StoreImage image = read_snapshot(fd, length, [&](Record& record, const std::string& value) {
+            record.id = next_id++;
+            files->run_guarded([&] {
+                put_record(record, value, staged_totals_);
+                if (batch_.GetDataSize() >= kBatchBytes) write_batch();
+            });
+        });
+        files->run_guarded([&] { write_batch(); });
+        image.next_id = next_id;
+        staged_readers_ = std::make_shared<bool>();
+        image.read_value = make_reader(staged_readers_);
+        return image;
+    }
+
+    void commit_snapshot(const StoreImage& image, const Position& position) {
+        while (!other_checksums_.empty())
+            remove_other(std::string(other_checksums_.begin()->first));
+        totals_ = staged_totals_;
+        for (const pb::Lease& lease : image.leases)
+            put_other(make_key(kLeasePrefix, lease.id()), lease);
+        put_other(kAuthKey, image.auth);
+        header_.set_first_id(get_staging_id());
+        earlier_readers_.push_back(std::exchange(readers_, std::move(staged_readers_)));
+        write_with_header(image.metadata, position, image.next_id);
+        flush();
+    }
+
+    const std::shared_ptr<DatabaseFiles> files;
+    StoreImage loaded_image;
+    Position durable_position;
+    std::atomic<uint64_t> live_bytes = 0;
+
+  private:
+    Position get_written_position() const {
+        return {header_.applied(), header_.cluster_high(), header_.cluster_low()};
+    }
+    uint64_t get_staging_id() const { return header_.first_id() + kIdsPerSnapshot; }
+
+    // The function keeps `readers` alive, which shows that its range of IDs is still in use.
+    ReadValueFn make_reader(const std::shared_ptr<bool>& readers) const {
+        return [owner = files, readers](const Record& record) {
+            std::string value;
+            owner->run_guarded([&] { value = read_stored_value(*owner, record, {}); });
+            return value;
+        };
+    }
+
+    // ---- Loading
+
+    void load() {
+        rocksdb::ReadOptions options;
+        options.fill_cache = false;
+        const std::unique_ptr<rocksdb::Iterator> entry(files->db().NewIterator(options));
+        entry->Seek(kHeaderKey);
+        files->check(entry->status(), StorageStep::read);
+        if (!entry->Valid() || entry->key() != kHeaderKey) return check_headerless(*entry);
+        parse_stored(*files, entry->value(), header_);
+        check_format(header_, kDatabaseFormat, "the database in " + files->directory());
+        files->check_intact(files->value_family(), "its values are missing", StorageStep::verify);
+        files->check_value_files();
+        for (entry->Next(); entry->Valid(); entry->Next()) {
+            if (entry->key() == kAuthKey) {
+                parse_stored(*files, entry->value(), loaded_image.auth);
+            } else {
+                parse_stored(*files, entry->value(), loaded_image.leases.emplace_back());
+            }
+            add_checksum(entry->key().ToString(), entry->value().ToString());
+        }
+        files->check(entry->status(), StorageStep::read);
+        load_records(*entry);
+        files->check_intact(totals_.checksum == header_.checksum(),
+                            "its contents do not match its checksum", StorageStep::verify);
+    }
+
+    // Returns only if the database is empty, because its creation was interrupted.
+    void check_headerless(rocksdb::Iterator& entry) const {
+        entry.SeekToFirst();
+        files->check(entry.status(), StorageStep::read);
+        if (entry.Valid() && !files->value_family()) {
+            throw Failure(fmt::format("cannot read the database in {}: it has the format of an "
+                                      "earlier version. See OLD DATA in assent-etcd(8)",
+                                      files->directory()),
+                          kExitConfig);
+        }
+        files->check_intact(!entry.Valid(), "its header is missing", StorageStep::verify);
+    }
+
+    void load_records(rocksdb::Iterator& entry) {
+        const std::string end = make_record_key(header_.next_id());
+        int64_t next_report_us = raw_now_us() + kProgressIntervalUs;
+        pb::StoredRecord stored;
+        for (entry.Seek(make_record_key(header_.first_id()));
+             entry.Valid() && entry.key().compare(end) < 0; entry.Next()) {
+            const Record& record = *loaded_image.records.emplace_back(
+                std::make_shared<const Record>(parse_record(*files, entry, stored)));
+            if (!has_large_value(record)) verify_value(*files, record, stored.kv().value());
+            totals_.add(record);
+            if (raw_now_us() < next_report_us) continue;
+            next_report_us += kProgressIntervalUs;
+            ASSENT_INFO("loading the database: {} records so far", loaded_image.records.size());
+        }
+        files->check(entry.status(), StorageStep::read);
+    }
+
+    bool has_records_outside_range() const {
+        const std::unique_ptr<rocksdb::Iterator> entry(files->db().NewIterator({}));
+        entry->SeekToFirst();
+        if (entry->Valid() && entry->key().compare(make_record_key(header_.first_id())) < 0)
+            return true;
+        entry->Seek(make_record_key(get_staging_id()));
+        files->check(entry->status(), StorageStep::read);
+        return entry->Valid() && entry->key()[0] == kRecordPrefix;
+    }
+
+    // ---- Writing
+
+    void check_write(const rocksdb::Status& status) const {
+        files->check(status, StorageStep::write);
+    }
+
+    void put_record(const Record& record, const std::string& value, RecordTotals& totals) {
+        totals.add(record);
+        const std::string key = make_record_key(record.id);
+        record.copy_to(*stored_record_.mutable_kv());
+        stored_record_.set_sub_revision(record.sub_revision);
+        stored_record_.set_value_size(record.value_size);
+        stored_record_.set_value_hash(record.value_hash);
+        if (has_large_value(record)) {
+            stored_record_.mutable_kv()->clear_value();
+            check_write(batch_.Put(files->value_family(), key, value));
+        } else {
+            stored_record_.mutable_kv()->set_value(value);
+        }
+        stored_record_.SerializeToString(&encoded_record_);
+        check_write(batch_.Put(key, encoded_record_));
+    }
+
+    void remove_records(uint64_t first_id, uint64_t end_id) {
+        if (first_id == end_id) return;
+        for (auto* family : {files->main_family(), files->value_family()})
+            check_write(
+                batch_.DeleteRange(family, make_record_key(first_id), make_record_key(end_id)));
+    }
+
+    void add_checksum(const std::string& key, const std::string& value) {
+        const uint64_t checksum = hash_bytes(key + value);
+        totals_.checksum += checksum - std::exchange(other_checksums_[key], checksum);
+    }
+
+    void put_other(const std::string& key, const google::protobuf::MessageLite& message) {
+        const std::string value = message.SerializeAsString();
+        add_checksum(key, value);
+        check_write(batch_.Put(key, value));
+    }
+
+    void remove_other(const std::string& key) {
+        if (const auto removed = other_checksums_.extract(key))
+            totals_.checksum -= removed.mapped();
+        check_write(batch_.Delete(key));
+    }
+
+    void write_batch() {
+        rocksdb::WriteOptions options;
+        options.disableWAL = true;
+        const rocksdb::Status status = files->db().Write(options, &batch_);
+        if (batch_.GetDataSize() > 2 * kBatchBytes) batch_ = rocksdb::WriteBatch();
+        batch_.Clear();
+        check_write(status);
+    }
+
+    void write_with_header(const pb::StoreMetadata& metadata, const Position& position,
+                           uint64_t next_id) {
+        header_.set_format(kDatabaseFormat);
+        *header_.mutable_metadata() = metadata;
+        header_.set_applied(position.applied);
+        header_.set_cluster_high(position.cluster_high);
+        header_.set_cluster_low(position.cluster_low);
+        header_.set_checksum(totals_.checksum);
+        header_.set_next_id(next_id);
+        check_write(batch_.Put(kHeaderKey, header_.SerializeAsString()));
+        write_batch();
+        live_bytes = totals_.bytes;
+    }
+
+    pb::StoreHeader header_;
+    // The checksum also includes `other_checksums_`, which has the leases and the users, by key.
+    RecordTotals totals_;
+    std::unordered_map<std::string, uint64_t> other_checksums_;
+    RecordTotals staged_totals_;
+    // See make_reader().
+    std::shared_ptr<bool> readers_ = std::make_shared<bool>();
+    std::shared_ptr<bool> staged_readers_;
+    std::vector<std::weak_ptr<bool>> earlier_readers_;
+    bool may_have_unused_records_ = false;
+    // The changes that the next write_batch() writes.
+    rocksdb::WriteBatch batch_;
+    // These two buffers are reused to avoid allocations.
+    pb::StoredRecord stored_record_;
+    std::string encoded_record_;
+};
+
 Database::Database(const std::string& directory, FaultInjector inject_fault)
-    : files_(std::make_unique<Files>()) {
-    Files& files = *files_;
-    files.directory = directory;
-    files.inject_fault = std::move(inject_fault);
+    : contents_(std::make_unique<Contents>(directory, std::move(inject_fault))) {
     if (::access((directory + "/CURRENT").c_str(), F_OK) != 0) refuse_obsolete_store(directory);
+    DatabaseFiles& files = *contents_->files;
     files.run_guarded([&] {
         files.create_and_lock_directory();
         try {
-            files.open_verified();
+            contents_->open();
         } catch (const DamagedDatabase& damage) {
-            files.db.reset();
+            files.close();
             const std::string path = files.quarantine_files();
             ASSENT_ERROR(
                 "{}. The files were moved to {}, and the data will be restored from the ledger "
                 "or from another node. See FILES in assent-etcd(8)",
                 damage.what(), path);
-            files.open_verified();
+            contents_->open();
         }
     });
 }
 
 Database::~Database() = default;
 
-Position Database::position() const {
-    const pb::StoreHeader& header = files_->header;
-    return {header.applied(), header.cluster_high(), header.cluster_low()};
-}
+Position Database::position() const { return contents_->durable_position; }
 
-StoreImage Database::take_image() { return std::move(files_->loaded_image); }
+StoreImage Database::take_image() { return std::exchange(contents_->loaded_image, {}); }
 
-bool Database::has_failed() const { return files_->failure.has_value(); }
+std::optional<Failure> Database::failure() const { return contents_->files->failure(); }
 
 void Database::write(const StoreChanges& changes, const Position& position) {
-    Files& files = *files_;
-    files.run_guarded([&] {
-        const char generation = files.generation;
-        std::vector<RecordPtr> added_buffer, removed_buffer;
-        files.change_records(sort_by_position(changes.added_records, added_buffer),
-                             sort_by_position(changes.removed_records, removed_buffer));
-        for (const int64_t id : changes.removed_leases) files.remove_lease(id);
-        for (const pb::Lease& lease : changes.changed_leases) files.put_lease(generation, lease);
-        files.commit_with_header(generation, changes.metadata, position);
-    });
+    contents_->files->run_guarded([&] { contents_->write(changes, position); });
+    changes.values->mark_saved(changes.next_id);
 }
 
-void Database::replace(const StoreImage& image, const Position& position) {
-    Files& files = *files_;
+void Database::flush() {
+    contents_->files->run_guarded([&] { contents_->flush(); });
+}
+
+StoreImage Database::stage_snapshot(int fd, uint64_t length) {
+    return contents_->stage_snapshot(fd, length);
+}
+
+void Database::commit_snapshot(const StoreImage& image, const Position& position) {
+    contents_->files->run_guarded([&] { contents_->commit_snapshot(image, position); });
+}
+
+uint64_t Database::verify_values(uint64_t first_id, size_t max_bytes) {
+    DatabaseFiles& files = *contents_->files;
+    uint64_t next_id = 0;
     files.run_guarded([&] {
-        const char target = files.generation == 'A' ? 'B' : 'A';
-        // An interrupted replacement may have left keys behind.
-        files.remove_generation(target);
-        files.commit();
-        files.checksum = 0;
-        files.lease_checksums.clear();
-        for (Records records = image.records; !records.empty();) {
-            files.put_block(target, records);
-            if (files.batch.GetDataSize() >= kWriteBufferBytes) files.commit();
+        rocksdb::ManagedSnapshot snapshot(&files.db());
+        rocksdb::ReadOptions options;
+        options.snapshot = snapshot.snapshot();
+        options.fill_cache = false;
+        const std::unique_ptr<rocksdb::Iterator> entry(files.db().NewIterator(options));
+        pb::StoredRecord stored;
+        size_t bytes = 0;
+        for (entry->Seek(make_record_key(first_id));
+             entry->Valid() && entry->key()[0] == kRecordPrefix && !next_id; entry->Next()) {
+            const Record record = parse_record(files, *entry, stored);
+            if (has_large_value(record)) {
+                read_stored_value(files, record, options);
+            } else {
+                verify_value(files, record, stored.kv().value());
+            }
+            if ((bytes += estimate_disk_bytes(record)) >= max_bytes) next_id = record.id + 1;
         }
-        for (const pb::Lease& lease : image.leases) files.put_lease(target, lease);
-        files.remove_generation(files.generation);
-        files.commit_with_header(target, image.metadata, position);
+        files.check(entry->status(), StorageStep::read);
     });
+    return next_id;
+}
+
+bool Database::defragment() {
+    // The ledger may be on the same file system, and must not run out of space.
+    constexpr uint64_t kSpareBytes = 512 << 20;
+    DatabaseFiles& files = *contents_->files;
+    struct statvfs space {};
+    if (::statvfs(files.directory().c_str(), &space) != 0 ||
+        uint64_t(space.f_bavail) * space.f_frsize < contents_->live_bytes + kSpareBytes)
+        return false;
+    rocksdb::CompactRangeOptions options;
+    options.exclusive_manual_compaction = false;
+    options.allow_write_stall = true;
+    options.bottommost_level_compaction = rocksdb::BottommostLevelCompaction::kForce;
+    options.blob_garbage_collection_policy = rocksdb::BlobGarbageCollectionPolicy::kForce;
+    options.blob_garbage_collection_age_cutoff = 1;
+    bool is_complete = true;
+    files.run_guarded([&] {
+        for (auto* family : {files.main_family(), files.value_family()}) {
+            const rocksdb::Status status =
+                files.db().CompactRange(options, family, nullptr, nullptr);
+            is_complete = is_complete && status.ok();
+            if (!status.IsIncomplete()) files.check(status, StorageStep::write);
+        }
+    });
+    return is_complete;
+}
+
+void Database::stop_defragmenting() { contents_->files->db().DisableManualCompaction(); }
+
+DatabaseUsage Database::measure_usage() const {
+    const auto sum = [this](const std::string& property) {
+        uint64_t value = 0;
+        contents_->files->db().GetAggregatedIntProperty(property, &value);
+        return value;
+    };
+    using Properties = rocksdb::DB::Properties;
+    return {sum(Properties::kLiveSstFilesSize) + sum(Properties::kLiveBlobFileSize),
+            contents_->live_bytes, sum(Properties::kNumBlobFiles)};
 }
 
 }  // namespace assent::etcd

@@ -1,10 +1,12 @@
-// The durable copy of the store, in RocksDB.
+// The values of the store and the durable copy of its other data, in RocksDB.
 #pragma once
 
 #include <functional>
 #include <memory>
+#include <optional>
 #include <string>
 
+#include "base/failure.h"
 #include "etcd/store/position.h"
 #include "etcd/store/store.h"
 
@@ -15,31 +17,65 @@ enum class StorageStep { lock, open, read, verify, write, sync, quarantine };
 // for damaged data.
 using FaultInjector = std::function<int(StorageStep)>;
 
-// All methods block on the disk and throw Failure on errors. One thread at a time may call them.
+struct DatabaseUsage {
+    // The size of the files.
+    uint64_t disk_bytes = 0;
+    // An estimate of the size that defragment() would leave.
+    uint64_t live_bytes = 0;
+    uint64_t value_file_count = 0;
+
+    // Returns whether enough space is wasted to justify rewriting the live data.
+    bool is_fragmented() const {
+        return disk_bytes > 2 * live_bytes + (64 << 20) ||
+               value_file_count > 256 + live_bytes / (256 << 10);
+    }
+};
+
+// All methods block on the disk and throw Failure on errors. One thread at a time may call those
+// that are not marked as thread-safe. The files stay open while an image's `read_value` exists.
 class Database {
   public:
-    // Loads or creates the database in `directory`, and locks it against other processes. Data in
-    // an unsupported format is refused before any file is changed. The files of a damaged database
-    // are moved to the subdirectory "damaged-N", and an empty database takes their place.
+    // Opens or creates the database in `directory`, locks it against other processes, and loads and
+    // verifies everything except large values. Data in an unsupported format is refused before any
+    // file is changed. The files of a damaged database are moved to the subdirectory "damaged-N",
+    // and an empty database takes their place.
     explicit Database(const std::string& directory, FaultInjector inject_fault = {});
     ~Database();
 
-    // Returns the position of the last write() or replace(), which is zero in a new database.
+    // Returns the position that is durable, which is zero in a new database.
     Position position() const;
     // Returns the state that the constructor has loaded, which is an empty store in a new database.
     // Call it only once.
     StoreImage take_image();
-    // Returns whether write() or replace() has failed. Both then always fail, because it is unknown
-    // whether the disk has the old or the new state.
-    bool has_failed() const;
-    // Writes the changes and the position atomically. They are durable when the call returns.
+    // Returns the first error of any method or of reading a value. All later calls then fail,
+    // because the state of the disk is unknown. Thread-safe.
+    std::optional<Failure> failure() const;
+
+    // Writes the changes and the position atomically, and lets their values leave memory. They are
+    // not durable before the next flush().
     void write(const StoreChanges& changes, const Position& position);
-    // Replaces the entire state atomically and durably.
-    void replace(const StoreImage& image, const Position& position);
+    void flush();
+
+    // Copies the records of a snapshot to an unused range of IDs, and returns its image. The
+    // current state is unaffected, also if the snapshot is invalid.
+    StoreImage stage_snapshot(int fd, uint64_t length);
+    // Makes the staged snapshot the current state, atomically and durably. `image` is the result of
+    // stage_snapshot() and needs no records. The previous values stay readable.
+    void commit_snapshot(const StoreImage& image, const Position& position);
+
+    // Reads and verifies about `max_bytes` of values, starting at the record `first_id`. Returns
+    // the ID at which to continue, or 0 at the end. Thread-safe.
+    uint64_t verify_values(uint64_t first_id, size_t max_bytes);
+    // Rewrites the files without the removed records. Returns false and does nothing if the disk
+    // has no room for that, or after stop_defragmenting(). Both methods are thread-safe.
+    bool defragment();
+    void stop_defragmenting();
+    // Thread-safe.
+    DatabaseUsage measure_usage() const;
 
   private:
-    struct Files;
-    std::unique_ptr<Files> files_;
+    class Contents;
+    std::unique_ptr<Contents> contents_;
 };
 
 }  // namespace assent::etcd

@@ -1,4 +1,4 @@
-// The encoding that the database and snapshots share.
+// The check of the header that the database and snapshots share.
 #pragma once
 
 #include <fmt/format.h>
@@ -8,17 +8,16 @@
 
 namespace assent::etcd {
 
-inline constexpr uint32_t kDiskFormat = 1;
-
 // Throws Failure unless this program can use the data that follows the header. `source` names the
-// data in the message.
-inline void check_format(const pb::StoreHeader& header, std::string_view source) {
+// data in the message, and `max_format` is the latest StoreHeader.format of that kind of data.
+inline void check_format(const pb::StoreHeader& header, uint32_t max_format,
+                         std::string_view source) {
     const uint32_t version = header.metadata().version();
-    if (header.format() != kDiskFormat || version > kStoreVersion) {
+    if (header.format() == 0 || header.format() > max_format || version > kStoreVersion) {
         throw Failure(fmt::format("cannot read {}: it has format {} and store version {}, but this "
                                   "program supports format {} up to store version {}. Upgrade "
                                   "assent-etcd",
-                                  source, header.format(), version, kDiskFormat, kStoreVersion),
+                                  source, header.format(), version, max_format, kStoreVersion),
                       kExitConfig);
     }
     if (version < kInitialStoreVersion) {
@@ -27,18 +26,6 @@ inline void check_format(const pb::StoreHeader& header, std::string_view source)
                                   source),
                       kExitConfig);
     }
-}
-
-inline void encode_record(const Record& record, pb::StoredRecord& stored) {
-    record.copy_to(*stored.mutable_kv());
-    stored.set_sub_revision(record.sub_revision);
-}
-
-inline RecordPtr decode_record(const pb::StoredRecord& stored) {
-    const pb::KeyValue& kv = stored.kv();
-    return std::make_shared<const Record>(Record{kv.key(), kv.value(), kv.create_revision(),
-                                                 kv.mod_revision(), kv.version(), kv.lease(),
-                                                 stored.sub_revision()});
 }
 
 }  // namespace assent::etcd

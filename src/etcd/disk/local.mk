@@ -5,6 +5,8 @@ etcd_disk_sources = \
 	src/etcd/disk/abort_guard.h \
 	src/etcd/disk/database.cc \
 	src/etcd/disk/database.h \
+	src/etcd/disk/database_files.cc \
+	src/etcd/disk/database_files.h \
 	src/etcd/disk/encoding.h \
 	src/etcd/disk/snapshot.cc \
 	src/etcd/disk/snapshot.h

@@ -8,6 +8,8 @@
 #include <cstring>
 
 #include "etcd/disk/encoding.h"
+#include "etcd/store/checksum.h"
+#include "etcd/store/snapshot_encoder.h"
 
 namespace assent::etcd {
 
@@ -31,29 +33,17 @@ bool is_sqlite_file(int fd) {
 
 // The file has no checksum of its own, because assentd adds one to every snapshot.
 void write_snapshot(int fd, const StoreImage& image) {
-    google::protobuf::io::FileOutputStream file(fd, kSnapshotBufferBytes);
-    const auto check = [&file](bool is_written) {
-        if (!is_written) throw make_snapshot_failure("write", file.GetErrno());
-    };
-    const auto write = [&](const google::protobuf::MessageLite& message) {
-        check(google::protobuf::util::SerializeDelimitedToZeroCopyStream(message, &file));
-    };
-    pb::StoreHeader header;
-    header.set_format(kDiskFormat);
-    *header.mutable_metadata() = image.metadata;
-    header.set_lease_count(image.leases.size());
-    header.set_record_count(image.records.size());
-    write(header);
-    for (const pb::Lease& lease : image.leases) write(lease);
-    pb::StoredRecord stored;
-    for (const RecordPtr& record : image.records) {
-        encode_record(*record, stored);
-        write(stored);
+    SnapshotEncoder encoder(image);
+    for (std::string part; !(part = encoder.encode_part()).empty();) {
+        for (std::string_view rest = part; !rest.empty();) {
+            const ssize_t size = ::write(fd, rest.data(), rest.size());
+            if (size < 0 && errno != EINTR) throw make_snapshot_failure("write", errno);
+            if (size > 0) rest.remove_prefix(size_t(size));
+        }
     }
-    check(file.Flush());
 }
 
-StoreImage read_snapshot(int fd, uint64_t length) {
+StoreImage read_snapshot(int fd, uint64_t length, const StoreValueFn& store_value) {
     if (is_sqlite_file(fd)) {
         throw Failure(
             "the snapshot has the format of assent-etcd 0.9.0, which is no longer "
@@ -71,13 +61,21 @@ StoreImage read_snapshot(int fd, uint64_t length) {
     };
     pb::StoreHeader header;
     read(header);
-    check_format(header, "the snapshot");
-    StoreImage image{header.metadata(), {}, {}};
+    check_format(header, kSnapshotFormat, "the snapshot");
+    StoreImage image;
+    image.metadata = header.metadata();
+    image.auth = header.auth();
     while (image.leases.size() < header.lease_count()) read(image.leases.emplace_back());
     pb::StoredRecord stored;
     while (image.records.size() < header.record_count()) {
         read(stored);
-        image.records.push_back(decode_record(stored));
+        const std::string& value = stored.kv().value();
+        Record record = Record::from(stored.kv());
+        record.sub_revision = stored.sub_revision();
+        record.value_size = uint32_t(value.size());
+        record.value_hash = hash_bytes(value);
+        store_value(record, value);
+        image.records.push_back(std::make_shared<const Record>(std::move(record)));
     }
     return image;
 }

@@ -17,8 +17,8 @@ constexpr size_t kMaxTrustedConnections = 8192;
 constexpr size_t kMaxStrangers = 400;
 constexpr size_t kMaxStrangersPerOrigin = 100;
 
-constexpr size_t kMaxRequestBytesPerConnection = 64 << 20;
-constexpr size_t kMaxRequestBytesPerServer = 256 << 20;
+constexpr size_t kMaxRequestBytesPerConnection = 256 << 20;
+constexpr size_t kMaxRequestBytesPerServer = 512 << 20;
 // A connection with more unsent output than this is not read.
 constexpr size_t kMaxUnsentBytes = 2 << 20;
 constexpr size_t kMaxUnsentBytesOfStranger = 64 << 10;
@@ -38,9 +38,15 @@ constexpr std::string_view kHttp2Preface = "PRI * HTTP/2.0\r\n";
 
 }  // namespace
 
-ServerContext::ServerContext(Loop& event_loop, Service& call_service)
-    : loop(event_loop), service(call_service), now_us(raw_now_us()), read_buffer(kLargeReadBytes),
-      worker(event_loop) {}
+ServerContext::ServerContext(Loop& event_loop, Service& call_service, ServerOptions server_options)
+    : loop(event_loop), service(call_service), options(std::move(server_options)),
+      now_us(raw_now_us()), read_buffer(kLargeReadBytes), worker(event_loop) {
+    name_methods(*options.statistics);
+}
+
+void ServerContext::log_refusal(const std::string& origin, std::string_view reason) {
+    if (refusal_log.allows(now_us)) ASSENT_WARNING("refused a request from {}: {}", origin, reason);
+}
 
 void ServerContext::request_batch_end() {
     if (std::exchange(*is_batch_end_requested, true)) return;
@@ -53,11 +59,12 @@ void ServerContext::renew_batch_budgets() {
 }
 
 Connection::Connection(ServerContext& context, Fd socket,
-                       std::shared_ptr<const TlsCredentials> credentials)
+                       std::shared_ptr<const TlsCredentials> credentials, bool is_monitor)
     : context_(context), socket_(std::move(socket)),
       peer_(std::make_shared<Peer>(identify_peer(socket_.get(), credentials != nullptr))),
       origin_(peer_->uid ? fmt::format("Unix user {}", *peer_->uid) : peer_->address),
       active_at_us_(context.now_us), written_at_us_(context.now_us) {
+    peer_->is_monitor = is_monitor;
     if (credentials) {
         const bool prefers_http1 = !context_.service.is_serving();
         tls_ = std::make_unique<TlsSession>(std::move(credentials), prefers_http1, wire_);

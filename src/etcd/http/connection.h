@@ -39,14 +39,17 @@ class LogThrottle {
 
 // The state that the connections of a server share.
 struct ServerContext {
-    ServerContext(Loop& event_loop, Service& call_service);
+    ServerContext(Loop& event_loop, Service& call_service, ServerOptions server_options);
 
+    // Logs a refusal, unless another one has been logged recently.
+    void log_refusal(const std::string& origin, std::string_view reason);
     // Ensures that the loop's batch-end hooks run again, even if this is called from one of them.
     void request_batch_end();
     void renew_batch_budgets();
 
     Loop& loop;
     Service& service;
+    const ServerOptions options;
     // A coarse clock for deadlines. It is updated whenever a connection does I/O.
     int64_t now_us;
     std::vector<char> read_buffer;
@@ -94,8 +97,8 @@ std::unique_ptr<Protocol> make_http2(Connection& connection);
 class Connection {
   public:
     // `credentials` is null for a plain connection. Throws Failure if the loop refuses the socket.
-    Connection(ServerContext& context, Fd socket,
-               std::shared_ptr<const TlsCredentials> credentials);
+    Connection(ServerContext& context, Fd socket, std::shared_ptr<const TlsCredentials> credentials,
+               bool is_monitor);
     ~Connection();
     Connection(const Connection&) = delete;
     Connection& operator=(const Connection&) = delete;

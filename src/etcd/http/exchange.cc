@@ -1,13 +1,15 @@
 #include "etcd/http/exchange.h"
 
+#include "base/clock.h"
 #include "base/log.h"
+#include "etcd/http/gzip.h"
 
 namespace assent::etcd {
 namespace {
 
-constexpr size_t kMaxGrpcMessageBytes = 2 << 20;
-// Leaves room for the base64 encoding of the largest gRPC message.
-constexpr size_t kMaxJsonMessageBytes = 3 << 20;
+// As in etcd, the transport accepts somewhat larger requests than the service, so that a request
+// that is slightly too large gets the error that clients know.
+constexpr size_t kGrpcMarginBytes = 512 << 10;
 constexpr size_t kMaxStrangerRequestBytes = 4 << 10;
 constexpr size_t kGrpcPrefixBytes = 5;
 
@@ -18,7 +20,7 @@ constexpr size_t kMaxOutputBytesPerConnection = 16 << 20;
 constexpr size_t kOutputBytesCeiling = 256 << 20;
 
 constexpr size_t kMaxInlineJsonBytes = 64 << 10;
-constexpr size_t kMaxPendingConversions = 512;
+constexpr size_t kMaxPendingConversions = 8192;
 
 }  // namespace
 
@@ -37,6 +39,8 @@ void RequestHead::add_header(std::string_view name, std::string_view value) {
         token = value;
     } else if (name == "hasleader" || name == "grpc-metadata-hasleader") {
         requires_leader = value == "true";
+    } else if (name == "grpc-encoding") {
+        uses_gzip = value == "gzip";
     } else if (name == "origin") {
         has_origin = true;
     }
@@ -48,6 +52,7 @@ Exchange::Exchange(Connection& connection, Responder& responder, RequestHead hea
     connection.note_activity();
     connection.try_to_trust(head_.token);
     refusal_ = select_route();
+    if (route_) ++context_.options.statistics->methods[size_t(method())].started;
 }
 
 Status Exchange::select_route() {
@@ -57,6 +62,9 @@ Status Exchange::select_route() {
     }
     const std::string_view path = std::string_view(head_.path).substr(0, head_.path.find('?'));
     if (!head_.is_grpc && !is_json_path(path)) return {};
+    if (peer_->is_monitor)
+        return {Code::permission_denied,
+                "assent-etcd: this address serves only metrics and health"};
     if (!head_.is_post) return {Code::unimplemented, "assent-etcd: calls must use the method POST"};
     route_ = head_.is_grpc ? find_grpc_route(path) : find_json_route(path);
     return route_ ? Status{} : explain_missing_route(path);
@@ -64,7 +72,8 @@ Status Exchange::select_route() {
 
 bool Exchange::may_wait_forever() const {
     return route_ && (method() == Method::watch || method() == Method::observe ||
-                      method() == Method::lock || method() == Method::campaign);
+                      method() == Method::snapshot || method() == Method::lock ||
+                      method() == Method::campaign);
 }
 
 bool Exchange::is_request_overdue() const {
@@ -94,9 +103,16 @@ void Exchange::receive(std::string_view data, bool is_last) {
     process_input();
 }
 
+size_t Exchange::get_max_grpc_bytes() const {
+    const bool is_import = route_ && method() == Method::admin_apply;
+    return (is_import ? RequestLimits::kHighestBytes : context_.options.limits.max_bytes) +
+           kGrpcMarginBytes;
+}
+
 Status Exchange::check_request_size(size_t bytes) {
     if (bytes <= kMaxStrangerRequestBytes) return {};
-    if (is_json() && bytes > kMaxJsonMessageBytes) return kTooLarge;
+    // This leaves room for the base64 encoding of the largest gRPC message.
+    if (is_json() && bytes > get_max_grpc_bytes() * 3 / 2) return kTooLarge;
     return connection_->try_to_trust(head_.token);
 }
 
@@ -127,19 +143,32 @@ size_t Exchange::take_grpc_request(std::string_view input) {
     if (input.size() < kGrpcPrefixBytes) return 0;
     size_t size = 0;
     for (const char byte : input.substr(1, 4)) size = size << 8 | static_cast<uint8_t>(byte);
-    if (input[0] != 0) {
-        cancel({Code::unimplemented, "assent-etcd: compression is not supported; turn it off"});
-    } else if (size > kMaxGrpcMessageBytes) {
+    const bool is_compressed = input[0] != 0;
+    if (is_compressed && !head_.uses_gzip) {
+        cancel({Code::unimplemented, "assent-etcd: the compression is not supported; use gzip"});
+    } else if (size > get_max_grpc_bytes()) {
         cancel({Code::resource_exhausted,
                 fmt::format("assent-etcd: the request has {} bytes, but the limit is {}", size,
-                            kMaxGrpcMessageBytes)});
+                            get_max_grpc_bytes())});
     } else if (has_started_ && !has_request_stream()) {
         cancel({Code::invalid_argument, "assent-etcd: this method takes only one request"});
     } else if (input.size() - kGrpcPrefixBytes >= size) {
-        deliver(input.substr(kGrpcPrefixBytes, size));
+        const std::string_view request = input.substr(kGrpcPrefixBytes, size);
+        is_compressed ? deliver_compressed(request) : deliver(request);
         return kGrpcPrefixBytes + size;
     }
     return 0;
+}
+
+void Exchange::deliver_compressed(std::string_view compressed) {
+    const Status trust = connection_->try_to_trust(head_.token);
+    const size_t max_bytes = trust.is_ok() ? get_max_grpc_bytes() : kMaxStrangerRequestBytes;
+    const std::optional<std::string> request = decompress_gzip(compressed, max_bytes);
+    if (!request)
+        return cancel({Code::internal, "assent-etcd: the request is not valid gzip data"});
+    if (request->size() > max_bytes) return cancel(trust.is_ok() ? kTooLarge : trust);
+    context_.batch_read_bytes += request->size();
+    deliver(*request);
 }
 
 size_t Exchange::take_json_request(std::string_view input) {
@@ -148,24 +177,31 @@ size_t Exchange::take_json_request(std::string_view input) {
     if (size > kMaxInlineJsonBytes) {
         convert_request_on_worker(input.substr(0, size));
     } else if (size > 0) {
-        deliver_converted(decode_json_request(*route_, input.substr(0, size)));
+        deliver_converted(
+            decode_json_request(*route_, input.substr(0, size), context_.options.limits));
     }
     return size;
 }
 
 void Exchange::convert_request_on_worker(std::string_view json) {
-    if (context_.worker.pending() >= kMaxPendingConversions / 8) return cancel(kTooManyRequests);
+    if (context_.worker.pending() >= kMaxPendingConversions ||
+        !connection_->reserve_input(json.size()))
+        return cancel(kTooManyRequests);
+    reserved_input_bytes_ += json.size();
     is_converting_request_ = true;
     const auto result = std::make_shared<Converted>();
-    context_.worker.submit([result, route = route_,
-                            text =
-                                std::string(json)] { *result = decode_json_request(*route, text); },
-                           [result, self = shared_from_this()] {
-                               self->is_converting_request_ = false;
-                               if (!self->is_open()) return;
-                               self->deliver_converted(*result);
-                               self->process_input();
-                           });
+    context_.worker.submit(
+        [result, route = route_, text = std::string(json), limits = context_.options.limits] {
+            *result = decode_json_request(*route, text, limits);
+        },
+        [result, size = json.size(), self = shared_from_this()] {
+            self->is_converting_request_ = false;
+            if (!self->is_open()) return;
+            self->reserved_input_bytes_ -= size;
+            self->connection_->release_input(size);
+            self->deliver_converted(*result);
+            self->process_input();
+        });
 }
 
 void Exchange::deliver_converted(const Converted& request) {
@@ -177,6 +213,7 @@ void Exchange::deliver(std::string_view request) {
     if (!context_.service.is_serving()) connection_->close();
     if (!connection_->is_open()) return abort();
     context_.request_batch_end();
+    context_.options.statistics->received_bytes += request.size();
     if (!std::exchange(has_started_, true)) {
         context_.service.start_call(shared_from_this(), request);
     } else if (const auto handlers = handlers_; handlers && handlers->on_request) {
@@ -255,7 +292,9 @@ void Exchange::send(std::string response) {
         }
         return connection_->close();
     }
+    context_.options.statistics->sent_bytes += response.size();
     if (head_.is_grpc) {
+        if (!range_joiner_) write_grpc_prefix(response.size());
         write_part(response);
     } else if (converting_responses_ > 0 || response.size() > kMaxInlineJsonBytes) {
         convert_response_on_worker(std::move(response));
@@ -265,6 +304,22 @@ void Exchange::send(std::string response) {
     // Call is_writable() for its side effect: if the output buffer is full, it arranges for
     // on_writable to be called later.
     if (route_->streaming != Streaming::none) is_writable();
+}
+
+void Exchange::send_range_part(std::string part, uint64_t total_bytes) {
+    if (!is_open()) return;
+    if (!range_joiner_) {
+        range_joiner_.emplace();
+        if (head_.is_grpc) write_grpc_prefix(total_bytes);
+    }
+    send(std::move(part));
+}
+
+void Exchange::write_grpc_prefix(uint64_t size) {
+    const char prefix[kGrpcPrefixBytes] = {0, static_cast<char>(size >> 24),
+                                           static_cast<char>(size >> 16),
+                                           static_cast<char>(size >> 8), static_cast<char>(size)};
+    write_part({prefix, sizeof prefix});
 }
 
 void Exchange::convert_response_on_worker(std::string response) {
@@ -300,6 +355,8 @@ void Exchange::write_json(Converted response) {
         });
         final_status_ = response.status;
         complete_response();
+    } else if (range_joiner_) {
+        write_part(range_joiner_->add_part(std::move(response.data)));
     } else if (route_->streaming == Streaming::none) {
         json_body_ = std::move(response.data);
     } else {
@@ -323,14 +380,15 @@ void Exchange::finish(const Status& status) {
 
 void Exchange::complete_response() {
     const Status& status = *final_status_;
-    const bool is_refusal = status.code == Code::permission_denied ||
-                            status.code == Code::unauthenticated ||
-                            status.code == Code::resource_exhausted;
     // The service logs the refusals of the calls that have reached it.
-    if (is_refusal && !has_started_ && context_.refusal_log.allows(context_.now_us)) {
-        ASSENT_WARNING("refused a request from {}: {}", connection_->origin(), status.message);
-    }
+    if (!status.is_ok() && !has_started_)
+        context_.log_refusal(connection_->origin(), status.message);
+    count_end(status.code);
     if (head_.is_grpc) {
+        responder_->end_stream(status);
+    } else if (range_joiner_ && has_started_stream_) {
+        // After an error, the incomplete JSON text keeps the client from using a part of the range.
+        if (status.is_ok()) responder_->send_part(JsonRangeJoiner::finish());
         responder_->end_stream(status);
     } else if (has_started_stream_) {
         if (!status.is_ok()) responder_->send_part(format_json_stream_error(status));
@@ -343,6 +401,13 @@ void Exchange::complete_response() {
     detach();
 }
 
+void Exchange::count_end(Code code) {
+    if (!route_) return;
+    MethodStatistics& statistics = context_.options.statistics->methods[size_t(method())];
+    ++statistics.finished[size_t(code)];
+    statistics.durations.record(raw_now_us() - created_at_us_);
+}
+
 // Ends the call for a reason that the service does not know about.
 void Exchange::cancel(const Status& status) {
     const auto handlers = handlers_;
@@ -352,6 +417,7 @@ void Exchange::cancel(const Status& status) {
 
 void Exchange::abort() {
     if (!connection_) return;
+    count_end(Code::cancelled);
     detach();
     notify_cancel(std::exchange(handlers_, nullptr));
 }

@@ -24,6 +24,8 @@ struct RequestHead {
     // The method is HEAD.
     bool omits_body = false;
     bool is_grpc = false;
+    // Compressed messages use gzip.
+    bool uses_gzip = false;
     bool has_origin = false;
     bool requires_leader = false;
 };
@@ -71,6 +73,7 @@ class Exchange final : public Call, public std::enable_shared_from_this<Exchange
     bool is_writable() const override;
     void set_handlers(Handlers handlers) override;
     void send(std::string response) override;
+    void send_range_part(std::string part, uint64_t total_bytes) override;
     void finish(const Status& status) override;
 
   private:
@@ -83,6 +86,8 @@ class Exchange final : public Call, public std::enable_shared_from_this<Exchange
     // These handle the first request in `input`. They return the number of bytes consumed.
     size_t take_grpc_request(std::string_view input);
     size_t take_json_request(std::string_view input);
+    void deliver_compressed(std::string_view request);
+    size_t get_max_grpc_bytes() const;
     void convert_request_on_worker(std::string_view json);
     void deliver_converted(const Converted& request);
     void deliver(std::string_view request);
@@ -91,6 +96,8 @@ class Exchange final : public Call, public std::enable_shared_from_this<Exchange
     void convert_response_on_worker(std::string response);
     void write_json(Converted response);
     void write_part(std::string_view message);
+    void write_grpc_prefix(uint64_t message_bytes);
+    void count_end(Code code);
     void complete_response();
     void cancel(const Status& status);
     void notify_cancel(const std::shared_ptr<const Handlers>& handlers);
@@ -121,6 +128,8 @@ class Exchange final : public Call, public std::enable_shared_from_this<Exchange
     bool is_converting_request_ = false;
 
     bool has_started_stream_ = false;
+    // It exists from the first call of send_range_part().
+    std::optional<JsonRangeJoiner> range_joiner_;
     // The response of a unary JSON call, which is held until the status is known.
     std::string json_body_;
     size_t converting_responses_ = 0;

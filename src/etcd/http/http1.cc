@@ -180,6 +180,7 @@ void Http1::refuse_malformed_request() {
     } else {
         const Status status{Code::invalid_argument,
                             "assent-etcd: the request is not HTTP/1.1, or its head is too long"};
+        connection_.context().log_refusal(connection_.origin(), status.message);
         omits_body_ = false;
         send_whole({400, "application/json", format_json_error(status)});
     }

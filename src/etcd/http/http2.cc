@@ -152,12 +152,6 @@ void Http2Stream::start_stream() {
 }
 
 void Http2Stream::send_part(std::string_view message) {
-    if (is_grpc_) {
-        const size_t size = message.size();
-        const char prefix[] = {0, static_cast<char>(size >> 24), static_cast<char>(size >> 16),
-                               static_cast<char>(size >> 8), static_cast<char>(size)};
-        append_output({prefix, sizeof prefix});
-    }
     append_output(message);
     resume_output();
 }
@@ -291,6 +285,9 @@ bool Http2::start() {
     if (nghttp2_session_callbacks_new(&callbacks) == 0 && nghttp2_option_new(&options) == 0) {
         set_callbacks(callbacks);
         nghttp2_option_set_no_closed_streams(options, 1);
+        // Version 3.5.0 of etcd's Go client sends its list of endpoints as the authority, which is
+        // invalid in HTTP. The checks protect proxies, and this server forwards no headers.
+        nghttp2_option_set_no_http_messaging(options, 1);
 #if NGHTTP2_VERSION_NUM >= 0x013900
         // The default is too low for a client that cancels many watches at once.
         nghttp2_option_set_stream_reset_rate_limit(options, kMaxTrustedResetsPerSecond,
@@ -338,6 +335,12 @@ void Http2::set_callbacks(nghttp2_session_callbacks* callbacks) {
                                                                        void* self) {
         return from(self).handle_sent_frame(*frame);
     });
+    nghttp2_session_callbacks_set_on_invalid_frame_recv_callback(
+        callbacks, [](nghttp2_session*, const nghttp2_frame*, int error, void* self) {
+            const Connection& connection = from(self).connection_;
+            connection.context().log_refusal(connection.origin(), nghttp2_strerror(error));
+            return 0;
+        });
     nghttp2_session_callbacks_set_on_stream_close_callback(
         callbacks, [](nghttp2_session*, int32_t id, uint32_t error_code, void* self) {
             return from(self).close_stream(id, error_code);

@@ -16,9 +16,10 @@ namespace pbutil = google::protobuf::util;
 
 // Each level of a nested transaction takes three levels of JSON.
 constexpr int kMaxJsonDepth = 110;
-constexpr size_t kMaxJsonValues = 8192;
-// The maximum number of objects and arrays. A transaction with three full lists has about 650.
-constexpr size_t kMaxJsonContainers = 2048;
+// The limits for each operation that a transaction may have. A full transaction has about five
+// objects and arrays for each.
+constexpr size_t kJsonValuesPerOperation = 64;
+constexpr size_t kJsonContainersPerOperation = 16;
 
 pbutil::TypeResolver* type_resolver() {
     // It is never destroyed, because a worker may still be using it when the program exits.
@@ -51,14 +52,17 @@ std::string remove_escaped_line_breaks(std::string_view json) {
 
 // Parses a request, and returns a discarded value if the text is not JSON. Throws std::length_error
 // if the request exceeds the limits that bound the cost of its conversion.
-nlohmann::json parse_bounded(std::string_view text) {
+nlohmann::json parse_bounded(std::string_view text, const RequestLimits& limits) {
+    const auto operations =
+        size_t(std::max(limits.max_txn_operations, RequestLimits().max_txn_operations));
     using Event = nlohmann::json::parse_event_t;
     size_t values = 0;
     size_t containers = 0;
     const auto check_limits = [&](int depth, Event event, nlohmann::json&) {
         values += event == Event::value;
         containers += event == Event::object_start || event == Event::array_start;
-        if (depth > kMaxJsonDepth || values > kMaxJsonValues || containers > kMaxJsonContainers)
+        if (depth > kMaxJsonDepth || values > operations * kJsonValuesPerOperation ||
+            containers > operations * kJsonContainersPerOperation)
             throw std::length_error("it has too many values or levels; split it or use gRPC");
         return true;
     };
@@ -103,18 +107,21 @@ int json_code_for(Code code) {
 
 }  // namespace
 
-Converted decode_json_request(const Route& route, std::string_view json) {
+Converted decode_json_request(const Route& route, std::string_view json,
+                              const RequestLimits& limits) {
     Converted result;
     if (is_json_blank(json)) return result;
-    // Authenticate is the only method whose request has fields of text.
+    // Only the requests of the Auth service have fields of text.
+    const bool has_text =
+        route.method >= Method::authenticate && route.method < Method::role_grant_permission;
     std::string unbroken;
-    if (route.method != Method::authenticate && json.find('\\') != std::string_view::npos) {
+    if (!has_text && json.find('\\') != std::string_view::npos) {
         unbroken = remove_escaped_line_breaks(json);
         json = unbroken;
     }
     nlohmann::json document;
     try {
-        document = parse_bounded(json);
+        document = parse_bounded(json, limits);
     } catch (const std::length_error& error) {
         return reject_request(error.what());
     }
@@ -139,6 +146,13 @@ Converted encode_json_response(const Route& route, const std::string& response) 
         result.data.insert(0, "{\"result\":").append("}\n");
     }
     return result;
+}
+
+std::string JsonRangeJoiner::add_part(std::string json) {
+    constexpr std::string_view kListStart = R"("kvs":[)";
+    if (part_count_++ == 0) return json.replace(json.size() - 1, 1, ",").append(kListStart);
+    json.resize(json.size() - finish().size());
+    return json.replace(0, 1 + kListStart.size(), part_count_ == 2 ? "" : ",");
 }
 
 int http_status_for(Code code) {

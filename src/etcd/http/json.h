@@ -5,6 +5,7 @@
 #include <string_view>
 
 #include "etcd/http/routes.h"
+#include "etcd/store/validation.h"
 
 namespace assent::etcd {
 
@@ -15,9 +16,22 @@ struct Converted {
 };
 
 // Converts a request to protobuf's binary encoding. Empty text stands for an empty message.
-Converted decode_json_request(const Route& route, std::string_view json);
+Converted decode_json_request(const Route& route, std::string_view json,
+                              const RequestLimits& limits = {});
 // Converts a binary response to JSON. That of a streaming method is wrapped and ends in a newline.
 Converted encode_json_response(const Route& route, const std::string& response);
+
+// Joins the converted parts of Call::send_range_part() into one JSON object.
+class JsonRangeJoiner {
+  public:
+    // Returns the text that continues the object.
+    std::string add_part(std::string json);
+    // Returns the text that ends the object.
+    static std::string_view finish() { return "]}"; }
+
+  private:
+    size_t part_count_ = 0;
+};
 
 int http_status_for(Code code);
 std::string_view http_reason_for(int http_status);

@@ -5,6 +5,8 @@ etcd_http_sources = \
 	src/etcd/http/connection.h \
 	src/etcd/http/exchange.cc \
 	src/etcd/http/exchange.h \
+	src/etcd/http/gzip.cc \
+	src/etcd/http/gzip.h \
 	src/etcd/http/http1.cc \
 	src/etcd/http/http2.cc \
 	src/etcd/http/json.cc \

@@ -64,10 +64,52 @@ RouteTable::RouteTable() {
         "AlarmResponse");
     add(Method::hash_kv, "/etcdserverpb.Maintenance/HashKV",
         {"maintenance/hashkv", "maintenance/hash"}, "HashKVRequest", "HashKVResponse");
+    add(Method::hash, "/etcdserverpb.Maintenance/Hash", {}, "Empty", "HashKVResponse");
+    add(Method::snapshot, "/etcdserverpb.Maintenance/Snapshot", {"maintenance/snapshot"}, "Empty",
+        "SnapshotResponse", Streaming::responses);
+    add(Method::defragment, "/etcdserverpb.Maintenance/Defragment", {"maintenance/defragment"},
+        "Empty", "HeaderResponse");
+    add(Method::move_leader, "/etcdserverpb.Maintenance/MoveLeader",
+        {"maintenance/transfer-leadership"}, "MoveLeaderRequest", "HeaderResponse");
+    add(Method::health_check, "/grpc.health.v1.Health/Check", {}, "NameRequest", "HealthResponse");
+    add(Method::health_watch, "/grpc.health.v1.Health/Watch", {}, "NameRequest", "HealthResponse",
+        Streaming::responses);
     add(Method::member_list, "/etcdserverpb.Cluster/MemberList", {"cluster/member/list"}, "Empty",
         "MemberListResponse");
     add(Method::authenticate, "/etcdserverpb.Auth/Authenticate", {"auth/authenticate"},
         "AuthenticateRequest", "AuthenticateResponse");
+    add(Method::auth_enable, "/etcdserverpb.Auth/AuthEnable", {"auth/enable"}, "Empty",
+        "HeaderResponse");
+    add(Method::auth_disable, "/etcdserverpb.Auth/AuthDisable", {"auth/disable"}, "Empty",
+        "HeaderResponse");
+    add(Method::auth_status, "/etcdserverpb.Auth/AuthStatus", {"auth/status"}, "Empty",
+        "AuthStatusResponse");
+    add(Method::user_add, "/etcdserverpb.Auth/UserAdd", {"auth/user/add"}, "UserAddRequest",
+        "HeaderResponse");
+    add(Method::user_get, "/etcdserverpb.Auth/UserGet", {"auth/user/get"}, "NameRequest",
+        "RolesResponse");
+    add(Method::user_list, "/etcdserverpb.Auth/UserList", {"auth/user/list"}, "Empty",
+        "UserListResponse");
+    add(Method::user_delete, "/etcdserverpb.Auth/UserDelete", {"auth/user/delete"}, "NameRequest",
+        "HeaderResponse");
+    add(Method::user_change_password, "/etcdserverpb.Auth/UserChangePassword",
+        {"auth/user/changepw"}, "UserChangePasswordRequest", "HeaderResponse");
+    add(Method::user_grant_role, "/etcdserverpb.Auth/UserGrantRole", {"auth/user/grant"},
+        "UserGrantRoleRequest", "HeaderResponse");
+    add(Method::user_revoke_role, "/etcdserverpb.Auth/UserRevokeRole", {"auth/user/revoke"},
+        "UserRevokeRoleRequest", "HeaderResponse");
+    add(Method::role_add, "/etcdserverpb.Auth/RoleAdd", {"auth/role/add"}, "NameRequest",
+        "HeaderResponse");
+    add(Method::role_get, "/etcdserverpb.Auth/RoleGet", {"auth/role/get"}, "RoleRequest",
+        "RoleGetResponse");
+    add(Method::role_list, "/etcdserverpb.Auth/RoleList", {"auth/role/list"}, "Empty",
+        "RolesResponse");
+    add(Method::role_delete, "/etcdserverpb.Auth/RoleDelete", {"auth/role/delete"}, "RoleRequest",
+        "HeaderResponse");
+    add(Method::role_grant_permission, "/etcdserverpb.Auth/RoleGrantPermission",
+        {"auth/role/grant"}, "RoleGrantPermissionRequest", "HeaderResponse");
+    add(Method::role_revoke_permission, "/etcdserverpb.Auth/RoleRevokePermission",
+        {"auth/role/revoke"}, "RoleRevokePermissionRequest", "HeaderResponse");
     add(Method::admin_apply, "/assent.etcd.Admin/Apply", {}, "Command", "HeaderResponse");
 }
 
@@ -98,18 +140,22 @@ const Route* find_json_route(std::string_view path) {
     return found == routes.end() ? nullptr : &found->second;
 }
 
+void name_methods(CallStatistics& statistics) {
+    for (const auto& [path, route] : route_table().grpc) {
+        MethodStatistics& method = statistics.methods[size_t(route.method)];
+        method.path = path;
+        method.type = route.streaming == Streaming::none        ? "unary"
+                      : route.streaming == Streaming::responses ? "server_stream"
+                                                                : "bidi_stream";
+    }
+}
+
 bool is_json_path(std::string_view path) { return measure_version_prefix(path) != 0; }
 
 Status explain_missing_route(std::string_view path) {
     static constexpr std::pair<const char*, const char*> kAdvice[] = {
-        {"snapshot", "use `assentctl -g GROUP snapshot save`"},
         {"member", "membership belongs to assent; see assentctl(8)"},
-        {"moveleader", "use `assentctl -g GROUP master move`"},
-        {"transfer-leadership", "use `assentctl -g GROUP master move`"},
-        {"defragment", "the store does not need to be defragmented"},
-        {"auth", "manage users with `assent-etcd add-user`"},
         {"rangestream", "use Range with a limit"},
-        {"/hash", "use HashKV"},
     };
     std::string name(path.substr(measure_version_prefix(path), 80));
     std::replace_if(

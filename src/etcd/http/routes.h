@@ -4,7 +4,7 @@
 #include <string>
 #include <string_view>
 
-#include "etcd/rpc/call.h"
+#include "etcd/rpc/call_statistics.h"
 
 namespace assent::etcd {
 
@@ -21,6 +21,9 @@ struct Route {
 // These return null if the method is not served. A route stays valid until the program exits.
 const Route* find_grpc_route(std::string_view path);
 const Route* find_json_route(std::string_view path);
+
+// Sets the path and the type of every method.
+void name_methods(CallStatistics& statistics);
 
 // Returns whether `path` belongs to the JSON gateway. All other paths are pages.
 bool is_json_path(std::string_view path);

@@ -38,17 +38,17 @@ void tune_client_socket(int socket) {
 
 class Server::Impl {
   public:
-    Impl(Loop& loop, Service& service, const TlsFiles& tls);
+    Impl(Loop& loop, Service& service, const TlsFiles& tls, ServerOptions options);
     ~Impl();
 
-    void listen(Fd socket, bool has_tls);
-    void adopt(Fd socket, bool has_tls);
+    void listen(Fd socket, Transport transport);
+    void adopt(Fd socket, Transport transport);
     size_t connection_count() const { return connections_.size(); }
 
   private:
     struct Listener {
         Fd socket;
-        bool has_tls = false;
+        Transport transport = Transport::plain;
         Loop::TimerId pause_timer = 0;
     };
 
@@ -76,8 +76,8 @@ class Server::Impl {
     Loop::TimerId reload_timer_ = 0;
 };
 
-Server::Impl::Impl(Loop& loop, Service& service, const TlsFiles& tls)
-    : loop_(loop), tls_files_(tls), context_(loop, service) {
+Server::Impl::Impl(Loop& loop, Service& service, const TlsFiles& tls, ServerOptions options)
+    : loop_(loop), tls_files_(tls), context_(loop, service, std::move(options)) {
     if (!tls.certificate.empty()) {
         credentials_ = std::make_shared<TlsCredentials>(tls, read_tls_files(tls));
         schedule_tls_reload();
@@ -100,12 +100,12 @@ Server::Impl::~Impl() {
     connections_.clear();
 }
 
-void Server::Impl::listen(Fd socket, bool has_tls) {
-    if (has_tls && !credentials_) {
+void Server::Impl::listen(Fd socket, Transport transport) {
+    if (transport == Transport::tls && !credentials_) {
         throw Failure("cannot listen with TLS without a certificate; configure one", kExitConfig);
     }
     fcntl(socket.get(), F_SETFL, fcntl(socket.get(), F_GETFL) | O_NONBLOCK);
-    watch_listener(listeners_.emplace_back(Listener{std::move(socket), has_tls, 0}));
+    watch_listener(listeners_.emplace_back(Listener{std::move(socket), transport, 0}));
 }
 
 void Server::Impl::watch_listener(Listener& listener) {
@@ -125,7 +125,7 @@ void Server::Impl::accept_connections(Listener& listener) {
             return pause_listener(listener, std::generic_category().message(errno));
         }
         try {
-            adopt(std::move(socket), listener.has_tls);
+            adopt(std::move(socket), listener.transport);
         } catch (const Failure& failure) {
             return pause_listener(listener, failure.what());
         }
@@ -141,11 +141,13 @@ void Server::Impl::pause_listener(Listener& listener, const std::string& reason)
         loop_.timer_once(kAcceptPauseUs, [this, &listener] { watch_listener(listener); });
 }
 
-void Server::Impl::adopt(Fd socket, bool has_tls) {
+void Server::Impl::adopt(Fd socket, Transport transport) {
     context_.now_us = raw_now_us();
     tune_client_socket(socket.get());
     auto connection =
-        std::make_unique<Connection>(context_, std::move(socket), has_tls ? credentials_ : nullptr);
+        std::make_unique<Connection>(context_, std::move(socket),
+                                     transport == Transport::tls ? credentials_ : nullptr,
+                                     transport == Transport::monitor);
     Connection* const key = connection.get();
     connections_.emplace(key, std::move(connection));
 }
@@ -202,14 +204,14 @@ void Server::Impl::reload_tls() {
         });
 }
 
-Server::Server(Loop& loop, Service& service, const TlsFiles& tls)
-    : impl_(std::make_unique<Impl>(loop, service, tls)) {}
+Server::Server(Loop& loop, Service& service, const TlsFiles& tls, ServerOptions options)
+    : impl_(std::make_unique<Impl>(loop, service, tls, std::move(options))) {}
 
 Server::~Server() = default;
 
-void Server::listen(Fd socket, bool has_tls) { impl_->listen(std::move(socket), has_tls); }
+void Server::listen(Fd socket, Transport transport) { impl_->listen(std::move(socket), transport); }
 
-void Server::adopt(Fd socket, bool has_tls) { impl_->adopt(std::move(socket), has_tls); }
+void Server::adopt(Fd socket, Transport transport) { impl_->adopt(std::move(socket), transport); }
 
 size_t Server::connection_count() const { return impl_->connection_count(); }
 

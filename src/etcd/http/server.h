@@ -6,7 +6,8 @@
 
 #include "base/fd.h"
 #include "base/loop.h"
-#include "etcd/rpc/call.h"
+#include "etcd/rpc/call_statistics.h"
+#include "etcd/store/validation.h"
 
 namespace assent::etcd {
 
@@ -21,17 +22,26 @@ struct TlsFiles {
 // Throws Failure with the exit code kExitConfig if the files cannot be used.
 void check_tls_files(const TlsFiles& files);
 
+// What a listening socket serves. `monitor` is plain HTTP with only the pages.
+enum class Transport { plain, tls, monitor };
+
+struct ServerOptions {
+    RequestLimits limits;
+    // The server updates these counters.
+    std::shared_ptr<CallStatistics> statistics = std::make_shared<CallStatistics>();
+};
+
 // Use a server only on the loop's thread. `loop` and `service` must outlive it.
 class Server {
   public:
     // Throws Failure if `tls` names files that cannot be used.
-    Server(Loop& loop, Service& service, const TlsFiles& tls);
+    Server(Loop& loop, Service& service, const TlsFiles& tls, ServerOptions options = {});
     ~Server();
 
     // Accepts connections on a listening TCP socket.
-    void listen(Fd socket, bool has_tls);
+    void listen(Fd socket, Transport transport);
     // Serves a connected stream socket, as if it had been accepted.
-    void adopt(Fd socket, bool has_tls);
+    void adopt(Fd socket, Transport transport);
     size_t connection_count() const;
 
   private:

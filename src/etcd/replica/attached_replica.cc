@@ -6,13 +6,13 @@
 
 #include "base/clock.h"
 #include "base/log.h"
-#include "etcd/replica/daemon_status.h"
 #include "etcd/replica/entries.h"
 #include "etcd/replica/handle.h"
 #include "etcd/replica/maintenance.h"
 #include "etcd/replica/read_barrier.h"
 #include "etcd/replica/storage.h"
 #include "etcd/replica/write_batcher.h"
+#include "etcd/store/revisions.h"
 
 namespace assent::etcd {
 
@@ -20,14 +20,22 @@ namespace {
 
 // The resolution of all deadlines.
 constexpr int64_t kTickUs = 50'000;
+// Changes move to the database's memory after this time, or when they reach this size.
 constexpr int64_t kSaveIntervalUs = 200'000;
+constexpr size_t kSaveBytes = 2 << 20;
+// The database is flushed after this time or size, which bounds the replay after a crash. Frequent
+// flushes would wear out flash memory.
+constexpr int64_t kFlushIntervalUs = 15'000'000;
+constexpr size_t kFlushBytes = 64 << 20;
 constexpr int64_t kStatusIntervalUs = 1'000'000;
 constexpr int64_t kProgressReportIntervalUs = 1'000'000;
 constexpr int64_t kDaemonTimeoutUs = 2'000'000;
 // Clients do not notice a restart of assentd that is shorter than this.
 constexpr int64_t kDetachedGraceUs = 1'000'000;
 // With more unsaved entries than this, the replica accepts no writes until the disk catches up.
-constexpr size_t kMaxUnsavedBytes = 256 << 20;
+constexpr size_t kMaxUnsavedBytes = 32 << 20;
+// Entries that are confirmed already need no acceptance, so a replica that catches up must block.
+constexpr size_t kMaxUnsavedBytesWhileCatchingUp = 96 << 20;
 constexpr size_t kGarbageStepRecords = 2'000;
 constexpr size_t kMaxParsedEntries = 64;
 // A write times out this much earlier in libassent than in the batcher, so that the client learns
@@ -95,6 +103,14 @@ class LedgerReplica final : public AttachedReplica {
         (void)assent_prefer_master(application_.get(), weight);
     }
 
+    const std::string& group() const override { return options_.group; }
+    const Position& position() const override { return machine_->position(); }
+    const ClusterStatus& cluster() const override { return cluster_; }
+    const StorageStatistics& storage_statistics() const override { return storage_.statistics(); }
+    void refresh_cluster(std::function<void()> done) override;
+    void move_master(uint32_t node, int64_t timeout_us, DoneFn done) override;
+    void defragment(DoneFn done) override;
+
   private:
     // Adapts a method to a callback of libassent.
     template <auto Handler, typename... Args> static void invoke(void* context, Args... args) {
@@ -120,6 +136,8 @@ class LedgerReplica final : public AttachedReplica {
 
     void handle_prepare(const assent_entry_t* entry);
     void handle_confirm(const assent_entry_t* entry);
+    void complete_call(uint64_t serial, const Status& status, pb::CommandResult& result,
+                       MissingValues& missing);
     void handle_query(uint64_t query, std::string_view data);
     void handle_role(bool is_master, uint64_t epoch);
     void handle_attachment(const assent_application_state_t* attachment);
@@ -139,10 +157,11 @@ class LedgerReplica final : public AttachedReplica {
     void request_barrier();
 
     void run_tick();
-    void request_save();
-    void save_if_requested();
+    void request_flush();
+    void save_changes();
     void collect_garbage();
-    void refresh_node_ids();
+    void request_status();
+    bool is_behind_replaced_store() const;
     void update_state();
     void notify_observers();
 
@@ -167,6 +186,8 @@ class LedgerReplica final : public AttachedReplica {
     WriteBatcher batcher_{generate_origin()};
     ReadBarrier barrier_;
     Maintenance maintenance_{options_, *this, reserve_client_};
+    // Reads the values that the results of writes lack.
+    Worker result_worker_{loop_};
 
     State state_;
     std::deque<std::function<void()>> observers_;
@@ -175,7 +196,8 @@ class LedgerReplica final : public AttachedReplica {
     bool is_attached_ = false;
     // Whether assentd allows the store to be served, or nothing if it has not decided yet.
     std::optional<bool> is_store_valid_;
-    bool is_corosync_member_ = false;
+    // The metadata of the store with the highest revision that a snapshot has replaced.
+    pb::StoreMetadata replaced_store_;
     int64_t grace_deadline_us_ = 0;
 
     std::map<uint64_t, ParsedEntry> parsed_entries_;
@@ -185,8 +207,15 @@ class LedgerReplica final : public AttachedReplica {
     bool are_requests_scheduled_ = false;
 
     size_t unsaved_bytes_ = 0;
-    bool is_save_requested_ = false;
+    size_t unflushed_bytes_ = 0;
     int64_t next_save_us_ = 0;
+    int64_t next_flush_us_ = 0;
+    bool is_flushing_ = false;
+    std::vector<DoneFn> defragmentation_requests_;
+
+    ClusterStatus cluster_;
+    // The callbacks that wait for the next request for the status.
+    std::vector<std::function<void()>> status_readers_;
     bool is_status_in_flight_ = false;
     int64_t next_status_us_ = 0;
     int64_t next_progress_report_us_ = 0;
@@ -279,7 +308,7 @@ assent_model_v1_data_t LedgerReplica::make_application_model() const {
         invoke<&LedgerReplica::handle_digest>(self, index);
     };
     model.checkpoint = [](assent_handle_t, uint64_t, void* self) {
-        invoke<&LedgerReplica::request_save>(self);
+        invoke<&LedgerReplica::request_flush>(self);
     };
     model.snapshot_save = [](assent_handle_t, uint64_t snapshot, int fd, void* self) {
         invoke<&LedgerReplica::save_snapshot>(self, snapshot, fd);
@@ -312,7 +341,7 @@ void LedgerReplica::handle_prepare(const assent_entry_t* entry) {
     if (parsed_entries_.size() > kMaxParsedEntries) parsed_entries_.erase(entry->index);
     if (!status.is_ok())
         (void)assent_reject(application_.get(), entry->ask, status.message.c_str());
-    else if (unsaved_bytes_ > kMaxUnsavedBytes)
+    else if (storage_.get_queued_bytes() > kMaxUnsavedBytes)
         delayed_acceptances_[entry->index] = entry->ask;
     else
         (void)assent_accept(application_.get(), entry->ask);
@@ -337,12 +366,8 @@ void LedgerReplica::handle_confirm(const assent_entry_t* entry) {
         report_applied(machine_->apply_forwarded_entry(*entry, *parsed.message));
     } else {
         StateMachine::ResultFn on_result;
-        if (parsed.message->origin() == batcher_.origin()) {
-            on_result = [this](uint64_t serial, const Status& status, pb::CommandResult& result) {
-                batcher_.complete_call(serial, status, result);
-                if (status == kPostponed) schedule_requests();
-            };
-        }
+        if (parsed.message->origin() == batcher_.origin())
+            on_result = std::bind_front(&LedgerReplica::complete_call, this);
         machine_->apply_entry(*entry, *parsed.message, on_result);
         has_unreported_writes_ = true;
     }
@@ -350,10 +375,39 @@ void LedgerReplica::handle_confirm(const assent_entry_t* entry) {
     delayed_acceptances_.erase(delayed_acceptances_.begin(),
                                delayed_acceptances_.upper_bound(entry->index));
     update_state();
+    if (unsaved_bytes_ >= kSaveBytes) {
+        save_changes();
+        storage_.wait_for_disk(kMaxUnsavedBytesWhileCatchingUp);
+    }
     if (const int64_t now_us = raw_now_us(); now_us >= next_progress_report_us_) {
         next_progress_report_us_ = now_us + kProgressReportIntervalUs;
         options_.on_progress();
     }
+}
+
+void LedgerReplica::complete_call(uint64_t serial, const Status& status, pb::CommandResult& result,
+                                  MissingValues& missing) {
+    if (status == kPostponed) schedule_requests();
+    if (missing.targets.empty()) return batcher_.complete_call(serial, status, result);
+    struct Completion {
+        pb::CommandResult result;
+        Status status;
+    };
+    const auto completion = std::make_shared<Completion>();
+    // Swapping keeps the addresses of the strings to which `missing` points.
+    completion->result.Swap(&result);
+    result_worker_.submit(
+        [completion, missing = std::move(missing)] {
+            try {
+                missing.read();
+            } catch (const Failure&) {
+                // The write has taken effect. The next tick reports the error and exits.
+                completion->status = kTimedOut;
+            }
+        },
+        [this, serial, completion] {
+            batcher_.complete_call(serial, completion->status, completion->result);
+        });
 }
 
 void LedgerReplica::report_applied(std::string_view result) {
@@ -361,7 +415,7 @@ void LedgerReplica::report_applied(std::string_view result) {
     report_longest_lease();
     const cs_error_t error =
         assent_applied(application_.get(), machine_->position().applied,
-                       storage_.saved_position().applied, result.data(), result.size());
+                       storage_.durable_position().applied, result.data(), result.size());
     if (error != CS_OK && error != CS_ERR_TOO_BIG)
         throw Failure(fmt::format("cannot report applied writes: {}", assent_error_detail()));
 }
@@ -404,7 +458,7 @@ void LedgerReplica::handle_role(bool is_master, uint64_t epoch) {
     }
     state_.is_master = is_master;
     has_changed_ = true;
-    refresh_node_ids();
+    request_status();
     run_maintenance();
 }
 
@@ -427,7 +481,7 @@ void LedgerReplica::handle_attachment(const assent_application_state_t* attachme
         machine_->set_cluster(attachment->cluster);
         machine_->set_history(attachment->history);
         is_attached_ = true;
-        refresh_node_ids();
+        request_status();
     }
     update_state();
 }
@@ -435,26 +489,25 @@ void LedgerReplica::handle_attachment(const assent_application_state_t* attachme
 void LedgerReplica::save_snapshot(uint64_t snapshot, int fd) {
     if (has_unreported_writes_) report_applied();
     const uint64_t index = machine_->position().applied;
-    storage_.save_snapshot(store().make_image(), fd,
-                           [this, snapshot, index](const std::string& error) {
-                               if (!error.empty())
-                                   ASSENT_ERROR("cannot write a snapshot: {}", error);
-                               (void)assent_snapshot_saved(application_.get(), snapshot, index,
-                                                           error.empty() ? nullptr : error.c_str());
-                           });
+    storage_.save_snapshot(store().freeze(), fd, [this, snapshot, index](const std::string& error) {
+        if (!error.empty()) ASSENT_ERROR("cannot write a snapshot: {}", error);
+        (void)assent_snapshot_saved(application_.get(), snapshot, index,
+                                    error.empty() ? nullptr : error.c_str());
+    });
 }
 
 void LedgerReplica::load_snapshot(uint64_t snapshot, int fd, uint64_t length, Position position) {
     if (has_unreported_writes_) report_applied();
     const auto finish = [this, snapshot](std::unique_ptr<StateMachine> machine,
-                                         const std::string& error, bool is_fatal) {
+                                         const std::string& error) {
         if (!machine) {
             ASSENT_ERROR("cannot load a snapshot: {}", error);
             (void)assent_snapshot_loaded(application_.get(), snapshot, error.c_str());
-            if (is_fatal) fail(Failure(error));
             return;
         }
         machine->set_history(machine_->history());
+        if (store().revision() > std::max<int64_t>(replaced_store_.revision(), 1))
+            replaced_store_ = store().metadata();
         storage_.discard_machine(std::exchange(machine_, std::move(machine)));
         connect_machine();
         parsed_entries_.clear();
@@ -544,7 +597,7 @@ void LedgerReplica::request_barrier() {
 }
 
 void LedgerReplica::expire_lease(const pb::Lease& lease, int64_t timeout_us, ReadDone done) {
-    pb::Entry entry;
+    pb::Entry entry = make_entry();
     pb::Command& command = *entry.add_commands();
     command.mutable_expire()->set_id(lease.id());
     command.mutable_expire()->set_renewed(lease.renewed());
@@ -571,19 +624,41 @@ void LedgerReplica::get_daemon_status(std::function<void(Result<std::string>)> d
                              });
 }
 
+void LedgerReplica::refresh_cluster(std::function<void()> done) {
+    status_readers_.push_back(std::move(done));
+    request_status();
+}
+
+void LedgerReplica::move_master(uint32_t node, int64_t timeout_us, DoneFn done) {
+    local_client_.move_master(node, timeout_us,
+                              [done = std::move(done)](const assent_reply_t& reply) {
+                                  if (reply.outcome == ASSENT_ANSWERED) return done({});
+                                  done({Code::unavailable,
+                                        fmt::format("assent-etcd: cannot move the master: {}",
+                                                    reply.reason)});
+                              });
+}
+
+// The tick starts the defragmentation when all obsolete records have been removed.
+void LedgerReplica::defragment(DoneFn done) {
+    defragmentation_requests_.push_back(std::move(done));
+}
+
 // ---- Periodic work
 
 void LedgerReplica::run_tick() {
     tick_timer_ = loop_.timer_once(kTickUs, [this] { run_tick(); });
     run_guarded([this] {
         const int64_t now_us = raw_now_us();
+        if (const std::optional<Failure> failure = storage_.failure()) throw *failure;
         batcher_.expire_calls(now_us);
         barrier_.expire_readers(now_us);
         run_maintenance();
         send_requests();
         if (!garbage_timer_) collect_garbage();
-        if (now_us >= next_save_us_) request_save();
-        if (now_us >= next_status_us_) refresh_node_ids();
+        if (now_us >= next_save_us_) save_changes();
+        storage_.run_due_tasks(now_us);
+        if (now_us >= next_status_us_) request_status();
         update_state();
     });
 }
@@ -605,28 +680,46 @@ void LedgerReplica::connect_machine() {
 
 void LedgerReplica::run_maintenance() {
     maintenance_.run_due_tasks(*machine_, raw_now_us(), read_lease_clock_us());
+    if (is_store_valid_ == true && !machine_->is_awaiting_bump() && is_behind_replaced_store())
+        maintenance_.raise_revision(replaced_store_.revision() + kGapForLostRevisions);
 }
 
-void LedgerReplica::request_save() {
-    is_save_requested_ = true;
-    save_if_requested();
+void LedgerReplica::request_flush() {
+    next_flush_us_ = 0;
+    save_changes();
 }
 
-void LedgerReplica::save_if_requested() {
-    if (!is_save_requested_ || storage_.is_busy()) return;
-    is_save_requested_ = false;
-    unsaved_bytes_ = 0;
-    for (const auto& [index, token] : std::exchange(delayed_acceptances_, {}))
-        (void)assent_accept(application_.get(), token);
-    if (machine_->position() == storage_.saved_position()) return;
-    next_save_us_ = raw_now_us() + kSaveIntervalUs;
-    storage_.save_changes(*machine_, [this](const std::string& error) {
-        run_guarded([&] {
-            if (!error.empty()) throw Failure("cannot save the store: " + error);
-            if (machine_->position().applied) report_applied();
-            save_if_requested();
-        });
-    });
+void LedgerReplica::save_changes() {
+    const int64_t now_us = raw_now_us();
+    const size_t bytes = std::exchange(unsaved_bytes_, 0);
+    unflushed_bytes_ += bytes;
+    next_save_us_ = now_us + kSaveIntervalUs;
+    const bool is_durable =
+        !is_flushing_ && (now_us >= next_flush_us_ || unflushed_bytes_ >= kFlushBytes);
+    std::vector<DoneFn> requests;
+    if (!garbage_timer_ && !store().has_removable_records())
+        requests.swap(defragmentation_requests_);
+    const auto defragment = [this, requests] {
+        for (const DoneFn& done : requests) {
+            storage_.defragment([done](const std::string& error) {
+                done(error.empty() ? Status{} : Status{Code::internal, "assent-etcd: " + error});
+            });
+        }
+    };
+    const auto finish = [this, is_durable, defragment] {
+        if (is_durable) is_flushing_ = false;
+        defragment();
+        if (storage_.get_queued_bytes() <= kMaxUnsavedBytes) {
+            for (const auto& [index, token] : std::exchange(delayed_acceptances_, {}))
+                (void)assent_accept(application_.get(), token);
+        }
+        if (is_durable && machine_->position().applied) run_guarded([this] { report_applied(); });
+    };
+    if (!storage_.save_changes(*machine_, bytes, is_durable, finish)) return defragment();
+    if (!is_durable) return;
+    is_flushing_ = true;
+    unflushed_bytes_ = 0;
+    next_flush_us_ = now_us + kFlushIntervalUs;
 }
 
 void LedgerReplica::collect_garbage() {
@@ -635,30 +728,47 @@ void LedgerReplica::collect_garbage() {
         garbage_timer_ = loop_.timer_once(1'000, [this] { collect_garbage(); });
 }
 
-void LedgerReplica::refresh_node_ids() {
+void LedgerReplica::request_status() {
     // If a request is in flight, its answer may be outdated, so the next tick sends another.
     next_status_us_ = is_status_in_flight_ ? 0 : raw_now_us() + kStatusIntervalUs;
     if (std::exchange(is_status_in_flight_, true)) return;
-    get_daemon_status([this](Result<std::string> json) {
-        is_status_in_flight_ = false;
-        const NodeIds ids = json ? parse_node_ids(*json) : NodeIds{};
-        const uint32_t node = ids.node ? ids.node : state_.node;
-        has_changed_ = has_changed_ || node != state_.node || ids.master != state_.master;
-        state_.node = node;
-        state_.master = ids.master;
-        is_corosync_member_ = ids.is_member;
-    });
+    get_daemon_status(
+        [this, readers = std::exchange(status_readers_, {})](Result<std::string> json) {
+            is_status_in_flight_ = false;
+            if (json) {
+                cluster_ = parse_cluster_status(*json);
+            } else {
+                cluster_.master = 0;
+                cluster_.is_in_corosync = false;
+            }
+            const uint32_t node = cluster_.node ? cluster_.node : state_.node;
+            has_changed_ = has_changed_ || node != state_.node || cluster_.master != state_.master;
+            state_.node = node;
+            state_.master = cluster_.master;
+            for (const auto& done : readers) done();
+            if (json && !status_readers_.empty()) request_status();
+        });
+}
+
+// Returns whether a restore has replaced a store whose revision the new history has not exceeded.
+// That happens only if a clock was wrong or the revision was far ahead of the clock.
+bool LedgerReplica::is_behind_replaced_store() const {
+    const pb::StoreMetadata& metadata = store().metadata();
+    return metadata.revision() <= replaced_store_.revision() &&
+           (metadata.cluster_high() != replaced_store_.cluster_high() ||
+            metadata.cluster_low() != replaced_store_.cluster_low());
 }
 
 void LedgerReplica::update_state() {
     const Position& position = machine_->position();
-    const bool is_readable = is_store_valid_ == true && !machine_->is_awaiting_bump();
+    const bool awaits_bump = machine_->is_awaiting_bump() || is_behind_replaced_store();
+    const bool is_readable = is_store_valid_ == true && !awaits_bump;
     const bool is_serving = is_readable && (is_attached_ || raw_now_us() < grace_deadline_us_);
     has_changed_ = has_changed_ || is_serving != state_.is_serving;
     state_.is_serving = is_serving;
     // Watches read the local store even while other requests are forwarded.
-    state_.is_forwarding = any_daemon_client_ && is_store_valid_ != false &&
-                           !machine_->is_awaiting_bump() && !(is_attached_ && is_corosync_member_);
+    state_.is_forwarding = any_daemon_client_ && is_store_valid_ != false && !awaits_bump &&
+                           !(is_attached_ && cluster_.is_in_corosync);
     state_.applied = position.applied;
     state_.cluster_id = std::max<uint64_t>(position.cluster_high ^ position.cluster_low, 1);
     barrier_.set_readable_index(is_readable ? std::optional(position.applied) : std::nullopt);

@@ -8,6 +8,7 @@
 
 #include "base/failure.h"
 #include "base/loop.h"
+#include "etcd/replica/local_node.h"
 #include "etcd/replica/replica.h"
 
 namespace assent::etcd {
@@ -31,7 +32,7 @@ struct ReplicaOptions {
 
 // Besides serving requests, the replica saves the store, transfers snapshots, and on the master
 // expires leases, compacts history and enables new versions.
-class AttachedReplica : public Replica {
+class AttachedReplica : public Replica, public LocalNode {
   public:
     // Receives an error after which the program must exit.
     using FatalFn = std::function<void(const Failure&)>;

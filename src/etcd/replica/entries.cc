@@ -7,28 +7,29 @@
 namespace assent::etcd {
 
 Status parse_entry(std::string_view data, pb::Entry& entry) {
-    if (has_obsolete_format(data)) {
-        return {Code::invalid_argument,
-                "the write has the format of assent-etcd 0.9.0, which is no longer supported. "
-                "See OLD DATA in assent-etcd(8)"};
-    }
-    // The parser also accepts the writes of other applications, which have no origin or commands.
+    // The parser also accepts the writes of other applications, which have no format.
     bool is_valid = entry.ParseFromArray(data.data(), int(data.size())) &&
-                    (entry.origin() != 0 || entry.commands_size() > 0) &&
                     (!entry.wants_result() || entry.commands_size() == 1);
     for (const pb::Command& command : entry.commands())
         is_valid = is_valid && command.kind_case() != pb::Command::KIND_NOT_SET;
-    if (is_valid) return {};
+    if (is_valid && entry.format() == kEntryFormat) return {};
+    const bool lacks_only_format =
+        is_valid && entry.format() == 0 && (entry.origin() != 0 || entry.commands_size() > 0);
+    if (has_obsolete_format(data) || lacks_only_format) {
+        return {Code::invalid_argument,
+                "the write has the format of an earlier assent-etcd, which is no longer supported. "
+                "See OLD DATA in assent-etcd(8)"};
+    }
     return {Code::invalid_argument,
             "assent-etcd does not know the write. Use an etcd client to change this store, and run "
             "the same version of assent-etcd on all nodes"};
 }
 
-std::string encode_no_op_entry() {
+pb::Entry make_entry(uint64_t origin) {
     pb::Entry entry;
-    // The origin is arbitrary. It only makes the entry valid.
-    entry.set_origin(1);
-    return entry.SerializeAsString();
+    entry.set_origin(origin);
+    entry.set_format(kEntryFormat);
+    return entry;
 }
 
 bool may_use_disk_reserve(const pb::Command& command) {
@@ -45,7 +46,7 @@ bool can_forward(const pb::Command& command) {
 std::string encode_forwarded_entry(pb::Command command) {
     // A later version might interpret a field that this version ignores.
     command.DiscardUnknownFields();
-    pb::Entry entry;
+    pb::Entry entry = make_entry();
     entry.set_wants_result(true);
     *entry.add_commands() = std::move(command);
     return entry.SerializeAsString();

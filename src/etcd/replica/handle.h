@@ -62,6 +62,11 @@ class Handle {
         check_queued(request,
                      assent_status(handle_, to_timeout_ms(timeout_us), deliver_reply, request));
     }
+    void move_master(uint32_t node, int64_t timeout_us, ReplyFn done) {
+        Request* request = add_request(std::move(done));
+        check_queued(request, assent_move_master(handle_, node, to_timeout_ms(timeout_us),
+                                                 deliver_reply, request));
+    }
 
   private:
     struct Request {

@@ -3,12 +3,13 @@ src_etcd_replica_libetcd_replica_a_CPPFLAGS = $(etcd_cppflags)
 etcd_replica_sources = \
 	src/etcd/replica/attached_replica.cc \
 	src/etcd/replica/attached_replica.h \
-	src/etcd/replica/daemon_status.cc \
-	src/etcd/replica/daemon_status.h \
+	src/etcd/replica/cluster_status.cc \
+	src/etcd/replica/cluster_status.h \
 	src/etcd/replica/entries.cc \
 	src/etcd/replica/entries.h \
 	src/etcd/replica/handle.h \
 	src/etcd/replica/lease_deadlines.h \
+	src/etcd/replica/local_node.h \
 	src/etcd/replica/maintenance.cc \
 	src/etcd/replica/maintenance.h \
 	src/etcd/replica/read_barrier.cc \

@@ -39,6 +39,12 @@ void Maintenance::run_due_tasks(StateMachine& machine, int64_t now_us, int64_t l
     limit_history(machine, now_us);
 }
 
+void Maintenance::raise_revision(int64_t minimum) {
+    pb::Command command;
+    command.mutable_bump_revision()->set_minimum(minimum);
+    propose_setting(std::move(command));
+}
+
 void Maintenance::log_alarm_change(const Store& store) {
     const bool has_alarm = store.metadata().no_space_member() != 0;
     if (std::exchange(had_alarm_, has_alarm) == has_alarm) return;
@@ -107,6 +113,7 @@ void Maintenance::limit_history(StateMachine& machine, int64_t now_us) {
 // A failure needs no handling, because the next check proposes the command again.
 void Maintenance::propose_setting(pb::Command command) {
     if (std::exchange(is_setting_in_flight_, true)) return;
+    command.mutable_caller()->set_is_server(true);
     replica_.write(std::move(command), kMaintenanceTimeoutUs,
                    [this](const Status&, pb::CommandResult&) { is_setting_in_flight_ = false; });
 }

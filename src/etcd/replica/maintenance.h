@@ -20,6 +20,8 @@ class Maintenance {
     // Starts the work that is due. Call it regularly on every node, with the monotonic time and
     // the lease clock.
     void run_due_tasks(StateMachine& machine, int64_t now_us, int64_t lease_clock_us);
+    // Proposes to raise the revision, unless another setting is in flight. Works on every node.
+    void raise_revision(int64_t minimum);
 
   private:
     struct Sample {

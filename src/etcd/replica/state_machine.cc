@@ -5,6 +5,7 @@
 #include "base/failure.h"
 #include "base/log.h"
 #include "etcd/replica/entries.h"
+#include "etcd/store/revisions.h"
 
 namespace assent::etcd {
 
@@ -16,13 +17,6 @@ int64_t get_affected_lease(const pb::Command& command, const pb::CommandResult& 
     if (command.has_keep_alive()) return command.keep_alive().id();
     if (command.has_revoke()) return command.revoke().id();
     return command.expire().id();
-}
-
-// Returns the first revision of a new history. An operator or an import may have moved `last` ahead
-// of the fencing numbers, which then do not cover the lost revisions.
-int64_t choose_first_revision(int64_t last, int64_t fencing_number) {
-    constexpr int64_t kGapForLostRevisions = 100'000'000;
-    return fencing_number > last ? fencing_number : last + kGapForLostRevisions;
 }
 
 }  // namespace
@@ -72,23 +66,36 @@ void StateMachine::enable_version(const assent_entry_t& entry) {
     ASSENT_INFO("enabled store version {}, because all voters support it", entry.version);
 }
 
-// The revision is raised at the first write of a new history. That write is the same on all
-// nodes, regardless of when a node attached or from which snapshot it started.
 void StateMachine::apply_stamp(const assent_entry_t& entry) {
     if (entry.version > store_.metadata().version()) enable_version(entry);
     position_.applied = entry.index;
-    if (is_new()) {
-        store_.set_cluster(entry.history.high, entry.history.low);
-    } else if (!has_revision_of(entry.history)) {
-        pb::Command command;
-        command.mutable_bump_revision()->set_minimum(
-            choose_first_revision(store_.revision(), int64_t(entry.fencing_number)));
-        const Status status = store_.apply(command, {entry.index, 0}, nullptr);
-        if (!status.is_ok())
-            throw Failure("cannot raise the revision of the restored store: " + status.message);
-        store_.set_cluster(entry.history.high, entry.history.low);
-        ASSENT_NOTICE("the group has started a new history, so the revision was raised to {}",
-                      store_.revision());
+    if (is_new()) store_.set_cluster(entry.history.high, entry.history.low);
+    if (!has_revision_of(entry.history)) start_history(entry);
+    if (is_plausible_time(entry.time_us)) store_.set_time(entry.time_us);
+}
+
+// The revision is raised at the first write of a new history that has a plausible time. That write
+// is the same on all nodes, regardless of when a node attached or from which snapshot it started.
+void StateMachine::start_history(const assent_entry_t& entry) {
+    if (entry.time_us == 0) return;
+    const bool is_clock_behind = entry.time_us < store_.metadata().time_us();
+    pb::Command command;
+    command.mutable_caller()->set_is_server(true);
+    command.mutable_bump_revision()->set_follows_clock(true);
+    const Status status = store_.apply(command, {entry.index, entry.time_us}, nullptr);
+    if (!status.is_ok()) {
+        if (!std::exchange(has_reported_clock_, true))
+            ASSENT_ERROR("the store of the new history is not being served: {}", status.message);
+        return;
+    }
+    has_reported_clock_ = false;
+    store_.set_cluster(entry.history.high, entry.history.low);
+    ASSENT_NOTICE("the group has started a new history, so the revision was raised to {}",
+                  store_.revision());
+    if (is_clock_behind) {
+        ASSENT_WARNING(
+            "the master's clock is behind the time of the stored data, so clients may have seen "
+            "higher revisions. See REVISIONS in assent-etcd(8)");
     }
 }
 
@@ -109,21 +116,24 @@ void StateMachine::apply_entry(const assent_entry_t& entry, const pb::Entry& par
                                const ResultFn& on_result) {
     apply_stamp(entry);
     pb::CommandResult result;
+    MissingValues missing;
+    const EntryContext context{entry.index, entry.time_us, kMaxResultBytes, &missing};
     uint32_t step = 0;
     uint64_t entry_units = 0;
     for (const pb::Command& command : parsed.commands()) {
         const bool needs_result = on_result || command.has_grant();
         result.Clear();
+        missing.targets.clear();
         ++step;
         // Each command has the full limit, so that it never fails because of another client.
         WorkMeter work(max_work_units_);
         Status status = kPostponed;
         if (entry_units < max_work_units_ / 2 || command.has_keep_alive())
-            status = apply_command(entry, step, command, {entry.index, entry.time_us}, work,
+            status = apply_command(entry, step, command, context, work,
                                    needs_result ? &result : nullptr);
         entry_units += work.units();
         if (status.is_ok()) update_lease_deadline(get_affected_lease(command, result), entry.index);
-        if (on_result) on_result(command.serial(), status, result);
+        if (on_result) on_result(command.serial(), status, result, missing);
     }
 }
 
@@ -134,6 +144,11 @@ Status StateMachine::apply_command(const assent_entry_t& entry, uint32_t step,
         ASSENT_WARNING("skipping command {} of the write at index {} at the operator's request",
                        step, entry.index);
         return {Code::aborted, "assent-etcd: an operator has skipped this request"};
+    }
+    if (!has_revision_of(entry.history)) {
+        return {Code::unavailable,
+                "assent-etcd: not done: the store has been restored, and its revision has not been "
+                "raised yet"};
     }
     if (on_step_) on_step_(entry.index, step);
     return store_.apply(command, context, work, result);

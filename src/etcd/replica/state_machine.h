@@ -16,8 +16,10 @@ namespace assent::etcd {
 // it, which takes time that is linear in the size of the store.
 class StateMachine {
   public:
-    // Receives the outcome of a command that this process proposed.
-    using ResultFn = std::function<void(uint64_t serial, const Status&, pb::CommandResult&)>;
+    // Receives the outcome of a command that this process proposed, and the values that its result
+    // still lacks. The function may move the result and the values.
+    using ResultFn =
+        std::function<void(uint64_t serial, const Status&, pb::CommandResult&, MissingValues&)>;
 
     // Receives the index of an entry and the number of a command within it, starting at 1.
     using StepFn = std::function<void(uint64_t index, uint32_t step)>;
@@ -66,6 +68,7 @@ class StateMachine {
     bool has_revision_of(const assent_cluster_id_t& history) const;
     void enable_version(const assent_entry_t& entry);
     void apply_stamp(const assent_entry_t& entry);
+    void start_history(const assent_entry_t& entry);
     // Applies command number `step` of `entry`, unless an operator has skipped that command.
     Status apply_command(const assent_entry_t& entry, uint32_t step, const pb::Command& command,
                          const EntryContext& context, WorkMeter& work, pb::CommandResult* result);
@@ -77,6 +80,7 @@ class StateMachine {
     StepFn on_step_;
     const uint32_t program_version_;
     const uint64_t max_work_units_;
+    bool has_reported_clock_ = false;
     LeaseDeadlines lease_deadlines_;
     LeaseClockFn read_lease_clock_;
 };

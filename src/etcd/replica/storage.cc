@@ -1,11 +1,21 @@
 #include "etcd/replica/storage.h"
 
+#include "base/clock.h"
 #include "base/failure.h"
+#include "base/log.h"
 #include "etcd/disk/snapshot.h"
 
 namespace assent::etcd {
 
 namespace {
+
+// The values are verified at 8 MiB per second, after each start and then once a day.
+constexpr size_t kVerificationStepBytes = 1 << 20;
+constexpr int64_t kVerificationStepUs = 125'000;
+constexpr int64_t kVerificationPauseUs = 86'400'000'000;
+constexpr int64_t kUsageCheckIntervalUs = 5'000'000;
+// The minimum time between the starts of two automatic defragmentations.
+constexpr int64_t kDefragmentationPauseUs = 60'000'000;
 
 // Runs `job`, and returns the message of its exception or an empty string.
 std::string capture_error(const std::function<void()>& job) {
@@ -21,72 +31,115 @@ std::string capture_error(const std::function<void()>& job) {
 
 Storage::Storage(Loop& loop, const std::string& directory, FaultInjector inject_fault)
     : database_(directory, std::move(inject_fault)), database_worker_(std::in_place, loop),
-      snapshot_worker_(loop) {}
+      snapshot_worker_(loop), upkeep_worker_(loop) {}
+
+Storage::~Storage() { database_.stop_defragmenting(); }
 
 std::unique_ptr<StateMachine> Storage::take_machine() {
-    saved_position_ = database_.position();
-    return std::make_unique<StateMachine>(database_.take_image(), saved_position_);
+    queued_position_ = durable_position_ = database_.position();
+    return std::make_unique<StateMachine>(database_.take_image(), durable_position_);
 }
 
-void Storage::save_changes(StateMachine& machine, DoneFn done) {
-    save_ = Save{machine.store().take_changes(), machine.position(), false, {}};
+// ---- Saving
+
+bool Storage::save_changes(StateMachine& machine, size_t bytes, bool is_durable,
+                           std::function<void()> done) {
+    const bool has_changes =
+        machine.position() != queued_position_ || machine.store().has_removable_records();
+    if (loads_in_progress_ || (!has_changes && !(is_durable && has_unflushed_changes_)))
+        return false;
+    queued_position_ = machine.position();
+    has_unflushed_changes_ = !is_durable;
+    Save save{machine.store().take_changes(), queued_position_, bytes};
+    {
+        const std::lock_guard lock(mutex_);
+        saves_.push_back(std::move(save));
+        queued_bytes_ += bytes;
+    }
+    // It stays empty unless the flush succeeds. The owner learns of errors through failure().
+    const auto flush_us = std::make_shared<std::optional<int64_t>>();
     database_worker_->submit(
-        [this] {
-            save_->error =
-                capture_error([this] { database_.write(save_->changes, save_->position); });
-            save_->is_written = true;
-            save_->changes = {};
+        [this, is_durable, flush_us] {
+            capture_error([&] {
+                write_oldest_save();
+                if (!is_durable) return;
+                const int64_t start_us = raw_now_us();
+                database_.flush();
+                *flush_us = raw_now_us() - start_us;
+            });
         },
-        [this, done = std::move(done)] {
-            // Keep the failed save, so that save_and_close() does not write later changes to a
-            // database that lacks these changes.
-            if (!save_->error.empty()) return done(save_->error);
-            saved_position_ = save_->position;
-            save_.reset();
-            done({});
+        [this, flush_us, position = queued_position_, done = std::move(done)] {
+            if (*flush_us) {
+                durable_position_ = position;
+                statistics_.flush_durations.record(**flush_us);
+            }
+            done();
         });
+    return true;
+}
+
+void Storage::write_oldest_save() {
+    std::unique_lock lock(mutex_);
+    const Save save = std::move(saves_.front());
+    saves_.pop_front();
+    queued_bytes_ -= save.bytes;
+    lock.unlock();
+    written_.notify_one();
+    database_.write(save.changes, save.position);
+}
+
+size_t Storage::get_queued_bytes() const {
+    const std::lock_guard lock(mutex_);
+    return queued_bytes_;
+}
+
+void Storage::wait_for_disk(size_t max_bytes) {
+    std::unique_lock lock(mutex_);
+    written_.wait_for(lock, std::chrono::seconds(1), [&] { return queued_bytes_ <= max_bytes; });
 }
 
 void Storage::save_and_close(StateMachine& machine) {
     database_worker_.reset();
-    if (save_ && !save_->error.empty()) throw Failure(save_->error);
     // The database may already contain the snapshot, to which the changes do not belong.
     if (loads_in_progress_) return;
-    if (save_ && !save_->is_written) database_.write(save_->changes, save_->position);
-    if (machine.position() != saved_position_)
+    while (!saves_.empty()) write_oldest_save();
+    if (machine.position() != queued_position_)
         database_.write(machine.store().take_changes(), machine.position());
+    database_.flush();
 }
 
-void Storage::save_snapshot(StoreImage image, int fd, DoneFn done) {
+// ---- Snapshots
+
+void Storage::save_snapshot(FrozenStore store, int fd, DoneFn done) {
     const auto error = std::make_shared<std::string>();
-    snapshot_worker_.submit([image = std::move(image), fd,
-                             error] { *error = capture_error([&] { write_snapshot(fd, image); }); },
-                            [error, done = std::move(done)] { done(*error); });
+    snapshot_worker_.submit(
+        [store = std::move(store), fd, error] {
+            *error = capture_error([&] { write_snapshot(fd, store.make_image()); });
+        },
+        [error, done = std::move(done)] { done(*error); });
 }
 
 void Storage::load_snapshot(int fd, uint64_t length, const Position& position, LoadedFn done) {
     struct Load {
         std::unique_ptr<StateMachine> machine;
         std::string error;
-        bool is_fatal = false;
     };
     const auto load = std::make_shared<Load>();
     ++loads_in_progress_;
     database_worker_->submit(
         [this, fd, length, position, load] {
             load->error = capture_error([&] {
-                // The store validates the image before the database is changed.
-                const StoreImage image = read_snapshot(fd, length);
+                // The store validates the image before it replaces the state of the database.
+                const StoreImage image = database_.stage_snapshot(fd, length);
                 auto machine = std::make_unique<StateMachine>(image, position);
-                database_.replace(image, position);
+                database_.commit_snapshot(image, position);
                 load->machine = std::move(machine);
             });
-            load->is_fatal = database_.has_failed();
         },
         [this, position, load, done = std::move(done)] {
             --loads_in_progress_;
-            if (load->machine) saved_position_ = position;
-            done(std::move(load->machine), load->error, load->is_fatal);
+            if (load->machine) queued_position_ = durable_position_ = position;
+            done(std::move(load->machine), load->error);
         });
 }
 
@@ -94,6 +147,69 @@ void Storage::discard_machine(std::unique_ptr<StateMachine> machine) {
     snapshot_worker_.submit([owner = std::shared_ptr<StateMachine>(
                                  std::move(machine))]() mutable { owner.reset(); },
                             [] {});
+}
+
+// ---- Upkeep
+
+void Storage::run_due_tasks(int64_t now_us) {
+    if (upkeep_worker_.pending() > 0) return;
+    if (now_us >= next_usage_check_us_) {
+        next_usage_check_us_ = now_us + kUsageCheckIntervalUs;
+        const auto usage = std::make_shared<DatabaseUsage>();
+        upkeep_worker_.submit([this, usage] { *usage = database_.measure_usage(); },
+                              [this, usage, now_us] {
+                                  statistics_.disk_bytes = usage->disk_bytes;
+                                  if (!usage->is_fragmented() || loads_in_progress_) return;
+                                  next_usage_check_us_ = now_us + kDefragmentationPauseUs;
+                                  defragment([](const std::string& error) {
+                                      if (!error.empty()) ASSENT_WARNING("{}", error);
+                                  });
+                              });
+    } else if (now_us >= next_verification_us_) {
+        const auto next_id = std::make_shared<uint64_t>(next_verified_id_);
+        upkeep_worker_.submit(
+            [this, next_id] {
+                capture_error(
+                    [&] { *next_id = database_.verify_values(*next_id, kVerificationStepBytes); });
+            },
+            [this, next_id, now_us] {
+                next_verified_id_ = *next_id;
+                next_verification_us_ =
+                    now_us + (*next_id ? kVerificationStepUs : kVerificationPauseUs);
+            });
+    }
+}
+
+void Storage::defragment(DoneFn done) {
+    defragmentation_requests_.push_back(std::move(done));
+    if (!is_defragmenting_) start_defragmenting();
+}
+
+void Storage::start_defragmenting() {
+    struct Run {
+        std::string error;
+        DatabaseUsage usage;
+    };
+    const auto run = std::make_shared<Run>();
+    is_defragmenting_ = true;
+    upkeep_worker_.submit(
+        [this, run] {
+            run->error = capture_error([this] {
+                if (database_.defragment()) return;
+                throw Failure(
+                    "cannot defragment the database, because its file system needs room for a copy "
+                    "of the data and 512 MiB more. Free some space");
+            });
+            run->usage = database_.measure_usage();
+        },
+        [this, run, requests = std::exchange(defragmentation_requests_, {})] {
+            is_defragmenting_ = false;
+            statistics_.disk_bytes = run->usage.disk_bytes;
+            if (run->error.empty())
+                ASSENT_INFO("defragmented the database to {} MiB", run->usage.disk_bytes >> 20);
+            if (!defragmentation_requests_.empty()) start_defragmenting();
+            for (const DoneFn& done : requests) done(run->error);
+        });
 }
 
 }  // namespace assent::etcd

@@ -41,14 +41,31 @@ void WriteBatcher::add(pb::Command command, int64_t deadline_us, Replica::WriteD
         return done(kTooManyRequests, no_result);
     }
     command.set_serial(++last_serial_);
-    Call& call = calls_[last_serial_];
-    command.SerializeToString(&call.command);
-    call.deadline_us = deadline_us;
-    call.done = std::move(done);
-    call.lane = lane_index;
+    std::string encoded = command.SerializeAsString();
+    if (encoded.size() <= kMaxCommandBytes)
+        return queue_call({std::move(encoded), deadline_us, std::move(done), lane_index});
+    // The fragments keep their order, because they use the same lane. If one of them is lost, the
+    // last one fails.
+    pb::Command part;
+    pb::Fragment& fragment = *part.mutable_fragment();
+    fragment.set_id(origin_ + last_serial_);
+    for (size_t offset = 0; offset < encoded.size(); offset += kMaxCommandBytes) {
+        part.set_serial(++last_serial_);
+        fragment.set_offset(offset);
+        fragment.set_data(encoded.substr(offset, kMaxCommandBytes));
+        fragment.set_is_last(offset + kMaxCommandBytes >= encoded.size());
+        queue_call({part.SerializeAsString(), deadline_us,
+                    fragment.is_last() ? done : [](const Status&, pb::CommandResult&) {},
+                    lane_index});
+    }
+}
+
+void WriteBatcher::queue_call(Call call) {
+    Lane& lane = lanes_[call.lane];
     lane.queue.push_back(last_serial_);
     ++lane.calls;
     lane.call_bytes += call.command.size();
+    calls_.emplace(last_serial_, std::move(call));
 }
 
 std::optional<WriteBatcher::Proposal> WriteBatcher::take_proposal() {
@@ -70,9 +87,7 @@ std::optional<WriteBatcher::Proposal> WriteBatcher::take_proposal() {
 }
 
 void WriteBatcher::pack_entry(Lane& lane, Proposal& proposal) {
-    pb::Entry header;
-    header.set_origin(origin_);
-    header.SerializeToString(&proposal.data);
+    make_entry(origin_).SerializeToString(&proposal.data);
     for (bool is_closed = false; !is_closed && !lane.queue.empty(); lane.queue.pop_front()) {
         const auto found = calls_.find(lane.queue.front());
         if (found == calls_.end()) continue;

@@ -17,11 +17,13 @@ namespace assent::etcd {
 class WriteBatcher {
   public:
     static constexpr size_t kMaxEntryBytes = 128 << 10;
+    // A larger command is split into fragments, which even corosync can carry.
+    static constexpr size_t kMaxCommandBytes = 1'000'000;
     // These limits apply to each queue. Few entries are in flight, so that batches grow
     // under load.
     static constexpr size_t kMaxEntriesInFlight = 3;
     static constexpr size_t kMaxCalls = 32'768;
-    static constexpr size_t kMaxCallBytes = 64 << 20;
+    static constexpr size_t kMaxCallBytes = 512 << 20;
 
     // An entry to propose. The caller must pass it to finish_proposal() afterwards.
     struct Proposal {
@@ -70,6 +72,8 @@ class WriteBatcher {
         size_t bytes_in_flight = 0;
     };
 
+    // Queues a call under `last_serial_`.
+    void queue_call(Call call);
     void pack_entry(Lane& lane, Proposal& proposal);
 
     const uint64_t origin_;

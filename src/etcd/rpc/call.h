@@ -36,12 +36,35 @@ enum class Method {
     status,
     alarm,
     hash_kv,
+    hash,
+    snapshot,
+    defragment,
+    move_leader,
     member_list,
+    health_check,
+    health_watch,
     authenticate,
+    auth_enable,
+    auth_disable,
+    auth_status,
+    user_add,
+    user_get,
+    user_list,
+    user_delete,
+    user_change_password,
+    user_grant_role,
+    user_revoke_role,
+    role_add,
+    role_get,
+    role_list,
+    role_delete,
+    role_grant_permission,
+    role_revoke_permission,
     // The gRPC path /assent.etcd.Admin/Apply, which takes a pb::Command with `import_keys` or
     // `bump_revision` and returns a pb::HeaderResponse. The subcommands of assent-etcd use it.
     admin_apply,
 };
+inline constexpr size_t kMethodCount = size_t(Method::admin_apply) + 1;
 
 // The other end of a connection.
 struct Peer {
@@ -50,8 +73,13 @@ struct Peer {
     // The owner of the client's socket. It is set only for connections over loopback without TLS.
     std::optional<uid_t> uid;
     bool has_tls = false;
-    // The common name of the client's certificate, if the certificate has been verified.
+    // The common name of the client's certificate, if the certificate has been verified. It is
+    // empty if the certificate has no common name.
     std::optional<std::string> certificate_name;
+    // Whether the client has connected to an address that serves only pages.
+    bool is_monitor = false;
+
+    bool is_loopback() const { return address.starts_with("127.") || address == "::1"; }
 };
 
 // One call of a method. The service may keep a call for as long as it likes. After the client has
@@ -92,6 +120,9 @@ class Call {
 
     // Queues a response. The transport writes to the socket at the end of the loop's batch.
     virtual void send(std::string response) = 0;
+    // Queues a part of a pb::RangeResponse whose parts have `total_bytes` in all. The first part
+    // contains every field except `kvs`, and each later part only elements of `kvs`.
+    virtual void send_range_part(std::string part, uint64_t total_bytes) = 0;
     // Ends the call after the queued responses. A successful unary call has sent one response.
     virtual void finish(const Status& status) = 0;
 };

@@ -8,7 +8,9 @@
 
 namespace assent::etcd {
 
-// Ignores `sub_revision`, which may differ between replicas for imported keys.
+uint64_t hash_bytes(std::string_view bytes);
+// Covers the value through its hash. Ignores `sub_revision` and `id`, which differ between
+// replicas.
 uint64_t hash_record(const Record& record);
 uint64_t hash_lease(const pb::Lease& lease);
 uint64_t hash_metadata(const pb::StoreMetadata& metadata);

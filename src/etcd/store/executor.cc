@@ -2,8 +2,6 @@
 
 #include <fmt/format.h>
 
-#include "etcd/store/query.h"
-
 namespace assent::etcd {
 namespace {
 
@@ -16,12 +14,6 @@ Status make_result_too_large(uint64_t limit_bytes) {
     return {Code::resource_exhausted,
             fmt::format("assent-etcd: the response would exceed {} KiB; request fewer keys at once",
                         limit_bytes >> 10)};
-}
-
-// The previous value counts because a rollback hashes it again.
-uint64_t measure_change(const std::string& key, const Record* previous) {
-    return measure_key_changes(1, key.size()) +
-           (previous ? previous->value.size() / kBytesPerUnit : 0);
 }
 
 }  // namespace
@@ -38,19 +30,19 @@ Status Executor::run(const pb::DeleteRangeRequest& request, pb::DeleteRangeRespo
     Status status;
     const auto collect = [&](const RecordPtr& record) {
         records.push_back(record);
-        status = work_.charge(measure_change(record->key, record.get()));
+        status = work_.charge(measure_key_changes(1, record->key.size()));
         if (status.is_ok() && request.prev_kv()) status = reserve_result(*record);
         return status.is_ok();
     };
-    data_.keys().visit({request.key(), request.range_end()}, KeyIndex::kNewest,
-                       KeyIndex::Direction::ascending, std::cref(collect));
+    keys_.visit({request.key(), request.range_end()}, KeyView::kNewest,
+                KeyView::Direction::ascending, std::cref(collect));
     if (!status.is_ok()) return status;
     for (const RecordPtr& record : records) {
-        writable_->stage_deletion(record->key);
-        if (response && request.prev_kv()) record->copy_to(*response->add_prev_kvs());
+        data_->stage_deletion(record->key);
+        if (response && request.prev_kv()) copy_to_result(record, *response->add_prev_kvs());
     }
     if (response) {
-        response->mutable_header()->set_revision(data_.staged_revision());
+        response->mutable_header()->set_revision(staged_revision());
         response->set_deleted(static_cast<int64_t>(records.size()));
     }
     return {};
@@ -59,29 +51,27 @@ Status Executor::run(const pb::DeleteRangeRequest& request, pb::DeleteRangeRespo
 Status Executor::run(const pb::TxnRequest& request, pb::TxnResponse* response) {
     if (Status status = plan_txn(request); !status.is_ok()) return status;
     if (Status status = execute_txn(request, response); !status.is_ok()) return status;
-    if (response) response->mutable_header()->set_revision(data_.staged_revision());
+    if (response) response->mutable_header()->set_revision(staged_revision());
     return {};
 }
 
 Status Executor::check_key(const pb::PutRequest& request) const {
-    if ((request.ignore_value() || request.ignore_lease()) && !data_.keys().find(request.key())) {
+    if ((request.ignore_value() || request.ignore_lease()) && !keys_.find(request.key())) {
         return {Code::invalid_argument, "etcdserver: key not found"};
     }
     return {};
 }
 
 Status Executor::check_lease(const pb::PutRequest& request) const {
-    if (request.lease() == 0) return {};
-    return data_.leases().check_access(request.lease(), caller_);
+    return request.lease() == 0 || data_->leases().find(request.lease()) ? Status{}
+                                                                         : kLeaseNotFound;
 }
 
 Status Executor::plan_txn(const pb::TxnRequest& request) {
-    const KeyIndex& keys = data_.keys();
     bool succeeded = true;
     for (const pb::Compare& compare : request.compare()) {
-        if (Status status = work_.charge(measure_compare(keys, compare)); !status.is_ok())
+        if (Status status = peek().compare(compare, work_, succeeded); !status.is_ok())
             return status;
-        succeeded = evaluate_compare(keys, compare);
         if (!succeeded) break;
     }
     outcomes_.push_back(succeeded);
@@ -131,33 +121,33 @@ Status Executor::execute_operation(const pb::RequestOp& operation, pb::ResponseO
 }
 
 Status Executor::execute_put(const pb::PutRequest& request, pb::PutResponse* response) {
-    const RecordPtr previous = data_.keys().find(request.key());
+    const RecordPtr previous = keys_.find(request.key());
     const bool returns_previous = previous && request.prev_kv();
-    const size_t value_bytes =
-        (previous && request.ignore_value() ? previous->value : request.value()).size();
-    Status status =
-        work_.charge(measure_change(request.key(), previous.get()) + value_bytes / kBytesPerUnit);
+    const bool keeps_value = previous && request.ignore_value();
+    Status status = work_.charge(measure_key_changes(1, request.key().size()) +
+                                 (keeps_value ? measure_value_read(previous->value_size)
+                                              : request.value().size() / kBytesPerUnit));
     if (status.is_ok() && returns_previous) status = reserve_result(*previous);
     if (!status.is_ok()) return status;
 
     Record record;
     record.key = request.key();
-    record.value = previous && request.ignore_value() ? previous->value : request.value();
     record.lease = previous && request.ignore_lease() ? previous->lease : request.lease();
-    record.create_revision = previous ? previous->create_revision : data_.metadata().revision() + 1;
+    record.create_revision =
+        previous ? previous->create_revision : data_->metadata().revision() + 1;
     record.version = previous ? previous->version + 1 : 1;
-    writable_->stage(std::move(record));
+    data_->stage(std::move(record), keeps_value ? *values_->read(*previous) : request.value());
     has_put_ = true;
     const bool attaches_key = request.lease() && (!previous || previous->lease != request.lease());
     if (attaches_key &&
-        data_.leases().find(request.lease())->measure_revocation() > work_.max_units()) {
+        data_->leases().find(request.lease())->measure_revocation() > work_.max_units()) {
         return {Code::resource_exhausted,
                 "assent-etcd: the lease has too many keys to delete at once; use another lease"};
     }
 
     if (response) {
-        response->mutable_header()->set_revision(data_.staged_revision());
-        if (returns_previous) previous->copy_to(*response->mutable_prev_kv());
+        response->mutable_header()->set_revision(staged_revision());
+        if (returns_previous) copy_to_result(previous, *response->mutable_prev_kv());
     }
     return {};
 }
@@ -165,21 +155,33 @@ Status Executor::execute_put(const pb::PutRequest& request, pb::PutResponse* res
 // The range is read even without a response, because all replicas must find the same errors.
 Status Executor::execute_range(const pb::RangeRequest& request, pb::RangeResponse* response) {
     RangeResult result;
-    if (Status status = query_range(data_, request, work_, result); !status.is_ok()) return status;
+    if (Status status = peek().read_range(request, work_, result); !status.is_ok()) return status;
     for (const RecordPtr& record : result.records) {
         if (Status status = reserve_result(*record, !result.is_keys_only); !status.is_ok())
             return status;
     }
     if (response) {
-        response->mutable_header()->set_revision(data_.staged_revision());
-        result.copy_to(*response);
+        response->mutable_header()->set_revision(staged_revision());
+        response->set_count(result.count);
+        response->set_more(result.has_more);
+        for (const RecordPtr& record : result.records)
+            copy_to_result(record, *response->add_kvs(), !result.is_keys_only);
     }
     return {};
 }
 
+void Executor::copy_to_result(const RecordPtr& record, pb::KeyValue& kv, bool with_value) {
+    record->copy_to(kv);
+    if (!with_value) return;
+    if (const Value value = missing_ ? values_->find(*record) : values_->read(*record))
+        return kv.set_value(*value);
+    missing_->source = values_;
+    missing_->targets.emplace_back(kv.mutable_value(), record);
+}
+
 Status Executor::reserve_result(const Record& record, bool with_value) {
     const uint64_t bytes =
-        kKeyValueOverheadBytes + record.key.size() + (with_value ? record.value.size() : 0);
+        kKeyValueOverheadBytes + record.key.size() + (with_value ? record.value_size : 0);
     result_bytes_ += bytes;
     if (result_bytes_ > max_result_bytes_) return make_result_too_large(max_result_bytes_);
     return work_.charge(kUnitsPerResult + bytes / kBytesPerUnit);

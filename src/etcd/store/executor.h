@@ -12,13 +12,13 @@ namespace assent::etcd {
 // null, which affects neither the changes nor the status.
 class Executor {
   public:
-    // `data`, `work` and `caller` must outlive the executor.
-    Executor(StoreData& data, WorkMeter& work, const pb::Caller& caller, uint64_t max_result_bytes)
-        : data_(data), writable_(&data), work_(work), caller_(caller),
+    // The arguments must outlive the executor. See EntryContext for `missing`.
+    Executor(StoreData& data, WorkMeter& work, MissingValues* missing, uint64_t max_result_bytes)
+        : data_(&data), keys_(data.keys()), values_(data.values()), work_(work), missing_(missing),
           max_result_bytes_(max_result_bytes) {}
     // Creates an executor that may run only read-only transactions.
-    Executor(const StoreData& data, WorkMeter& work)
-        : data_(data), work_(work), caller_(pb::Caller::default_instance()) {}
+    Executor(const StoreView& view, WorkMeter& work, MissingValues* missing)
+        : view_(&view), keys_(view.keys), values_(view.values), work_(work), missing_(missing) {}
 
     Status run(const pb::PutRequest& request, pb::PutResponse* response);
     Status run(const pb::DeleteRangeRequest& request, pb::DeleteRangeResponse* response);
@@ -38,11 +38,17 @@ class Executor {
     Status execute_range(const pb::RangeRequest& request, pb::RangeResponse* response);
     // Counts a record toward `max_result_bytes_` and the work of copying it.
     Status reserve_result(const Record& record, bool with_value = true);
+    void copy_to_result(const RecordPtr& record, pb::KeyValue& kv, bool with_value = true);
+    StoreView peek() const { return data_ ? data_->peek() : *view_; }
+    int64_t staged_revision() const { return data_ ? data_->staged_revision() : view_->revision; }
 
-    const StoreData& data_;
-    StoreData* const writable_ = nullptr;
+    // Exactly one of these two members is not null.
+    StoreData* const data_ = nullptr;
+    const StoreView* const view_ = nullptr;
+    const KeyView& keys_;
+    const std::shared_ptr<const Values> values_;
     WorkMeter& work_;
-    const pb::Caller& caller_;
+    MissingValues* const missing_;
     const uint64_t max_result_bytes_ = kMaxResultBytes;
     // Whether the comparisons of each transaction hold, in the order of execution.
     std::vector<bool> outcomes_;

@@ -50,11 +50,4 @@ const LeaseState* LeaseTable::find(int64_t id) const {
     return entry == leases_.end() ? nullptr : &entry->second;
 }
 
-Status LeaseTable::check_access(int64_t id, const pb::Caller& caller) const {
-    const LeaseState* state = find(id);
-    if (!state) return kLeaseNotFound;
-    const bool is_allowed = caller.user().empty() || caller.user() == state->lease.holder().user();
-    return is_allowed ? Status{} : kPermissionDenied;
-}
-
 }  // namespace assent::etcd

@@ -26,8 +26,6 @@ class LeaseTable {
 
     // Returns null if the lease does not exist.
     const LeaseState* find(int64_t id) const;
-    // Returns an error unless the lease exists and the caller may use it.
-    Status check_access(int64_t id, const pb::Caller& caller) const;
     const std::map<int64_t, LeaseState>& leases() const { return leases_; }
     uint64_t size_bytes() const { return leases_.size() * kLeaseBytes; }
     uint64_t digest() const { return digest_; }

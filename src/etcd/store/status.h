@@ -43,6 +43,10 @@ inline const Status kNoLeader{Code::unavailable, "etcdserver: no leader"};
 inline const Status kTooLarge{Code::invalid_argument, "etcdserver: request is too large"};
 inline const Status kTooManyRequests{Code::resource_exhausted, "etcdserver: too many requests"};
 inline const Status kPermissionDenied{Code::permission_denied, "etcdserver: permission denied"};
+inline const Status kUserEmpty{Code::invalid_argument, "etcdserver: user name is empty"};
+inline const Status kInvalidToken{Code::unauthenticated, "etcdserver: invalid auth token"};
+inline const Status kUserNotFound{Code::failed_precondition, "etcdserver: user name not found"};
+inline const Status kRoleNotFound{Code::failed_precondition, "etcdserver: role name not found"};
 inline const Status kLeaseNotFound{Code::not_found, "etcdserver: requested lease not found"};
 inline const Status kNoSpace{Code::resource_exhausted, "etcdserver: mvcc: database space exceeded"};
 inline const Status kCompacted{Code::out_of_range,

@@ -3,9 +3,10 @@
 #include <algorithm>
 #include <unordered_map>
 
-#include "etcd/store/store_data.h"
 #include "etcd/store/executor.h"
-#include "etcd/store/query.h"
+#include "etcd/store/permissions.h"
+#include "etcd/store/revisions.h"
+#include "etcd/store/store_data.h"
 #include "etcd/store/validation.h"
 
 namespace assent::etcd {
@@ -14,6 +15,10 @@ namespace {
 constexpr int64_t kMinLeaseTtlSeconds = 2;
 // The member for which the NOSPACE alarm is reported if no request has named one.
 constexpr uint64_t kUnknownAlarmMember = 1;
+// The limits for the commands whose last fragment has not arrived.
+constexpr size_t kMaxFragmentBytes = 128 << 20;
+constexpr int kMaxFragmentedCommands = 256;
+constexpr uint64_t kFragmentLifetimeUs = 120'000'000;
 
 StoreImage make_empty_image() {
     StoreImage image;
@@ -36,14 +41,19 @@ class RollbackGuard {
 
 }  // namespace
 
-// Applies valid commands to the data.
+// Applies commands to the data.
 class Store::State {
   public:
     explicit State(StoreImage image) : data(std::move(image)) {}
 
     Status apply(const pb::Command& command, const EntryContext& context, WorkMeter& work,
                  pb::CommandResult* result) {
+        if (Status status = validate_contents(command); !status.is_ok()) return status;
+        if (Status status = check(command.caller(), work).check_command(command); !status.is_ok())
+            return status;
         switch (command.kind_case()) {
+            case pb::Command::kFragment:
+                return add_fragment(command.fragment(), context, work, result);
             case pb::Command::kPut:
             case pb::Command::kDeleteRange:
             case pb::Command::kTxn: return change_keys(command, context, work, result);
@@ -60,6 +70,23 @@ class Store::State {
         }
     }
 
+    PermissionCheck check(const pb::Caller& caller, WorkMeter& work) const {
+        return {*data.auth(), data.leases(), caller, work};
+    }
+
+    // Discards the fragments of proposers that have failed.
+    void expire_fragments() {
+        auto& fragments = *data.metadata().mutable_fragments();
+        size_t bytes = 0;
+        for (const pb::Fragment& fragment : fragments) bytes += fragment.data().size();
+        while (!fragments.empty() &&
+               (bytes > kMaxFragmentBytes || fragments.size() > kMaxFragmentedCommands ||
+                fragments[0].time_us() + kFragmentLifetimeUs < data.metadata().time_us())) {
+            bytes -= fragments[0].data().size();
+            fragments.erase(fragments.begin());
+        }
+    }
+
     StoreData data;
 
   private:
@@ -70,22 +97,91 @@ class Store::State {
     Status apply_other(const pb::Command& command, const EntryContext& context, WorkMeter& work) {
         switch (command.kind_case()) {
             case pb::Command::kCompact: return compact(command.compact().revision());
-            case pb::Command::kRevoke:
-                return revoke_lease(command.revoke().id(), command.caller(), work);
-            case pb::Command::kExpire:
-                return expire_lease(command.expire(), command.caller(), work);
+            case pb::Command::kRevoke: return revoke_lease(command.revoke().id(), work);
+            case pb::Command::kExpire: return expire_lease(command.expire(), work);
+            case pb::Command::kAuth: return change_auth(command.auth(), work);
+            case pb::Command::kAnnounce: set_member(command.announce()); return {};
             case pb::Command::kSetQuotaBytes:
                 data.metadata().set_quota_bytes(command.set_quota_bytes() != 0
                                                     ? command.set_quota_bytes()
                                                     : kDefaultQuotaBytes);
                 return {};
             case pb::Command::kBumpRevision:
-                data.jump_to_revision(std::max(
-                    {revision() + 1, command.bump_revision().minimum(),
-                     static_cast<int64_t>(std::min<uint64_t>(context.time_us, kMaxRevision))}));
-                return {};
-            default: return import_keys(command.import_keys(), command.caller());
+                return bump_revision(command.bump_revision(), context.time_us);
+            default: return import_keys(command.import_keys());
         }
+    }
+
+    // Skips at least one revision, so that a watcher of the next revision finds it compacted.
+    void jump_to_revision(int64_t minimum) {
+        data.jump_to_revision(std::max(revision() + 2, minimum));
+    }
+
+    Status bump_revision(const pb::BumpRevision& request, uint64_t time_us) {
+        if (!request.follows_clock()) {
+            if (request.minimum() > revision()) jump_to_revision(request.minimum());
+            return {};
+        }
+        if (!is_plausible_time(time_us)) {
+            return {Code::failed_precondition,
+                    "assent-etcd: cannot raise the revision, because the master's clock is not "
+                    "between the years 2024 and 2081. Correct that clock"};
+        }
+        jump_to_revision(
+            std::max(request.minimum(),
+                     choose_first_revision(revision(), data.metadata().time_us(), time_us)));
+        return {};
+    }
+
+    Status change_auth(const pb::AuthChange& change, WorkMeter& work) {
+        constexpr uint64_t kAuthBytesPerUnit = 4;
+        work.record(data.auth()->size_bytes() / kAuthBytesPerUnit);
+        pb::AuthState next;
+        Status status = data.auth()->make_next_state(change, next);
+        if (status.is_ok()) data.set_auth(std::move(next));
+        return status;
+    }
+
+    void set_member(const pb::Member& member) {
+        auto& members = *data.metadata().mutable_members();
+        const auto old = std::find_if(members.begin(), members.end(), [&](const pb::Member& one) {
+            return one.id() == member.id();
+        });
+        if (old != members.end()) members.erase(old);
+        if (member.clienturls_size() > 0) *members.Add() = member;
+        std::sort(members.pointer_begin(), members.pointer_end(),
+                  [](const pb::Member* a, const pb::Member* b) { return a->id() < b->id(); });
+    }
+
+    // Runs the command when its last fragment arrives.
+    Status add_fragment(const pb::Fragment& fragment, const EntryContext& context, WorkMeter& work,
+                        pb::CommandResult* result) {
+        auto& fragments = *data.metadata().mutable_fragments();
+        const auto earlier =
+            std::find_if(fragments.begin(), fragments.end(),
+                         [&](const pb::Fragment& one) { return one.id() == fragment.id(); });
+        std::string bytes;
+        if (earlier != fragments.end()) {
+            bytes = std::move(*earlier->mutable_data());
+            fragments.erase(earlier);
+        }
+        if (bytes.size() != fragment.offset())
+            return {Code::unavailable, "assent-etcd: a part of the request was lost; retry it"};
+        bytes += fragment.data();
+        if (!fragment.is_last()) {
+            pb::Fragment& stored = *fragments.Add();
+            stored.set_id(fragment.id());
+            stored.set_data(std::move(bytes));
+            stored.set_time_us(data.metadata().time_us());
+            expire_fragments();
+            return {};
+        }
+        pb::Command command;
+        if (!command.ParseFromString(bytes) ||
+            (!command.has_put() && !command.has_txn() && !command.has_delete_range() &&
+             !command.has_import_keys()))
+            return kTooLarge;
+        return apply(command, context, work, result);
     }
 
     // Fails if the alarm is active, and activates it if `size_bytes` exceeds the quota.
@@ -100,7 +196,7 @@ class Store::State {
                        pb::CommandResult* result) {
         if (has_alarm() && (command.has_put() || contains_put(command.txn()))) return kNoSpace;
         const RollbackGuard guard(data);
-        Executor executor(data, work, command.caller(), context.max_result_bytes);
+        Executor executor(data, work, context.missing, context.max_result_bytes);
         Status status;
         if (command.has_put()) {
             status = executor.run(command.put(), result ? result->mutable_put() : nullptr);
@@ -133,10 +229,8 @@ class Store::State {
     Status grant_lease(const pb::LeaseGrantRequest& request, const pb::Caller& caller,
                        uint64_t index, pb::CommandResult* result) {
         if (has_alarm()) return kNoSpace;
-        Status access = data.leases().check_access(request.id(), caller);
-        if (access.code == Code::permission_denied) return access;
         // The proposer picks the ID if the client has not, so 0 is never available.
-        if (access.is_ok() || request.id() == 0) {
+        if (data.leases().find(request.id()) || request.id() == 0) {
             return {Code::failed_precondition, "etcdserver: lease already exists"};
         }
         if (Status status = check_quota(data.size_bytes() + kLeaseBytes); !status.is_ok()) {
@@ -146,7 +240,8 @@ class Store::State {
         lease.set_id(request.id());
         lease.set_ttl_s(std::max(request.ttl(), kMinLeaseTtlSeconds));
         lease.set_renewed(index);
-        *lease.mutable_holder() = caller;
+        lease.mutable_holder()->set_node(caller.node());
+        lease.mutable_holder()->set_uid(caller.uid());
         report_lease(lease.id(), lease.ttl_s(), result);
         data.leases().put(std::move(lease));
         return {};
@@ -159,9 +254,6 @@ class Store::State {
             report_lease(id, 0, result);
             return {};
         }
-        if (Status status = data.leases().check_access(id, caller); !status.is_ok()) {
-            return status;
-        }
         pb::Lease lease = state->lease;
         lease.set_renewed(index);
         if (lease.holder().node() != caller.node() || lease.holder().uid() != caller.uid()) {
@@ -172,10 +264,8 @@ class Store::State {
         return {};
     }
 
-    Status revoke_lease(int64_t id, const pb::Caller& caller, WorkMeter& work) {
-        if (Status status = data.leases().check_access(id, caller); !status.is_ok()) {
-            return status;
-        }
+    Status revoke_lease(int64_t id, WorkMeter& work) {
+        if (!data.leases().find(id)) return kLeaseNotFound;
         // A lease must be able to end, so the limit was checked when its keys were attached.
         work.record(data.leases().find(id)->measure_revocation());
         // Each deletion detaches its key from the lease.
@@ -186,14 +276,12 @@ class Store::State {
         return {};
     }
 
-    Status expire_lease(const pb::ExpireLease& request, const pb::Caller& caller, WorkMeter& work) {
-        if (Status status = data.leases().check_access(request.id(), caller); !status.is_ok()) {
-            return status;
-        }
+    Status expire_lease(const pb::ExpireLease& request, WorkMeter& work) {
+        if (!data.leases().find(request.id())) return kLeaseNotFound;
         if (data.leases().find(request.id())->lease.renewed() != request.renewed()) {
             return {Code::failed_precondition, "assent-etcd: the lease was renewed meanwhile"};
         }
-        return revoke_lease(request.id(), caller, work);
+        return revoke_lease(request.id(), work);
     }
 
     // There is one alarm for the whole store, so any member ID deactivates it.
@@ -221,15 +309,12 @@ class Store::State {
         }
     }
 
-    Status import_keys(const pb::ImportKeys& request, const pb::Caller& caller) {
-        int64_t last_revision = revision();
+    Status import_keys(const pb::ImportKeys& request) {
+        int64_t last_revision = 0;
         // If a key occurs more than once, its last occurrence counts.
         std::unordered_map<std::string_view, const pb::KeyValue*> imported;
         for (const pb::KeyValue& kv : request.kvs()) {
-            if (kv.lease() != 0) {
-                Status status = data.leases().check_access(kv.lease(), caller);
-                if (!status.is_ok()) return status;
-            }
+            if (kv.lease() != 0 && !data.leases().find(kv.lease())) return kLeaseNotFound;
             last_revision = std::max(last_revision, kv.mod_revision());
             imported[kv.key()] = &kv;
         }
@@ -241,11 +326,9 @@ class Store::State {
         }
         if (Status status = check_quota(size_bytes); !status.is_ok()) return status;
 
-        data.jump_to_revision(last_revision + 1);
-        for (const pb::KeyValue& kv : request.kvs()) {
-            data.import_record({kv.key(), kv.value(), kv.create_revision(), kv.mod_revision(),
-                                kv.version(), kv.lease()});
-        }
+        jump_to_revision(last_revision + 1);
+        for (const pb::KeyValue& kv : request.kvs())
+            data.import_record(Record::from(kv), kv.value());
         return {};
     }
 };
@@ -265,9 +348,9 @@ Status Store::apply(const pb::Command& command, const EntryContext& context,
 Status Store::apply(const pb::Command& command, const EntryContext& context, WorkMeter& work,
                     pb::CommandResult* result) {
     if (result) result->Clear();
-    Status status = validate_contents(command);
-    if (status.is_ok()) status = state_->apply(command, context, work, result);
+    Status status = state_->apply(command, context, work, result);
     if (result && !status.is_ok()) result->Clear();
+    if (context.missing && !status.is_ok()) context.missing->targets.clear();
     return status;
 }
 
@@ -276,6 +359,11 @@ void Store::set_version(uint32_t version) { state_->data.metadata().set_version(
 void Store::set_cluster(uint64_t high, uint64_t low) {
     state_->data.metadata().set_cluster_high(high);
     state_->data.metadata().set_cluster_low(low);
+}
+
+void Store::set_time(uint64_t time_us) {
+    state_->data.metadata().set_time_us(time_us);
+    state_->expire_fragments();
 }
 
 bool Store::collect_garbage(size_t max_records) {
@@ -292,23 +380,26 @@ uint64_t Store::digest() const { return state_->data.digest(); }
 
 RecordPtr Store::find(std::string_view key) const { return state_->data.keys().find(key); }
 
-Status Store::read_range(const pb::RangeRequest& request, RangeResult& result) const {
-    if (Status status = validate_range(request); !status.is_ok()) return status;
-    // A single range visits each key at most once, runs on one node, and is never replayed.
-    WorkMeter unlimited(UINT64_MAX);
-    return query_range(state_->data, request, unlimited, result);
+StoreView Store::peek() const { return state_->data.peek(); }
+
+StoreView Store::make_view() const {
+    StoreView view = peek();
+    view.keys = state_->data.keys().freeze();
+    return view;
 }
 
-Status Store::read_txn(const pb::TxnRequest& request, pb::TxnResponse& response) const {
-    response.Clear();
-    if (Status status = validate_txn(request); !status.is_ok()) return status;
-    if (!is_read_only(request)) {
-        return {Code::internal, "assent-etcd: a transaction that writes cannot run as a read"};
-    }
+const Values& Store::values() const { return *state_->data.values(); }
+
+const std::shared_ptr<const AuthTable>& Store::auth() const { return state_->data.auth(); }
+
+Status Store::check_permission(const pb::Command& command) const {
     WorkMeter work;
-    Status status = Executor(state_->data, work).run(request, &response);
-    if (!status.is_ok()) response.Clear();
-    return status;
+    return state_->check(command.caller(), work).check_command(command);
+}
+
+Status Store::check_lease_readable(const pb::Caller& caller, int64_t lease) const {
+    WorkMeter work;
+    return state_->check(caller, work).check_lease(lease, Access::read);
 }
 
 const std::map<int64_t, LeaseState>& Store::leases() const {
@@ -321,7 +412,33 @@ std::deque<Event>::const_iterator Store::find_event(int64_t revision) const {
     return events().begin() + static_cast<ptrdiff_t>(state_->data.log().find(revision));
 }
 
-StoreImage Store::make_image() const { return state_->data.make_image(); }
+FrozenStore Store::freeze() const {
+    FrozenStore frozen{make_view(), auth(), {}};
+    frozen.outline.metadata = metadata();
+    for (const auto& [id, state] : leases()) frozen.outline.leases.push_back(state.lease);
+    frozen.outline.next_id = values().next_id();
+    frozen.outline.read_value = [values = frozen.view.values](const Record& record) {
+        return *values->read(record);
+    };
+    return frozen;
+}
+
+StoreImage FrozenStore::make_image() const {
+    // Sorting copies of the IDs avoids a cache miss in each comparison.
+    std::vector<std::pair<uint64_t, const RecordPtr*>> order;
+    view.keys.visit_versions([&](const KeyView::Version& version) {
+        if (version.from >= view.compact_revision || version.until > view.compact_revision)
+            order.emplace_back(version.record->id, &version.record);
+    });
+    std::sort(order.begin(), order.end());
+    StoreImage image = outline;
+    image.auth = auth->state();
+    image.records.reserve(order.size());
+    for (const auto& [id, record] : order) image.records.push_back(*record);
+    return image;
+}
+
+bool Store::has_removable_records() const { return state_->data.has_removable_records(); }
 
 StoreChanges Store::take_changes() { return state_->data.take_changes(); }
 

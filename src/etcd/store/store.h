@@ -1,7 +1,9 @@
-// The replicated state of assent-etcd: keys with their history, leases, the quota and the alarm.
+// The replicated state of assent-etcd: keys with their history, leases, users, the quota and the
+// alarm.
 //
-// The store is deterministic and performs no I/O. The same commands in the same order produce the
-// same state on every node. It is not thread-safe.
+// The store is deterministic: the same commands in the same order produce the same state on every
+// node. Its only I/O is the reading of values through StoreImage::read_value. It is not
+// thread-safe.
 #pragma once
 
 #include <cstdint>
@@ -12,9 +14,8 @@
 #include <set>
 #include <vector>
 
-#include "etcd/store/record.h"
-#include "etcd/store/status.h"
-#include "etcd/store/work_meter.h"
+#include "etcd/store/auth_table.h"
+#include "etcd/store/view.h"
 #include "proto/etcd_store.pb.h"
 
 namespace assent::etcd {
@@ -25,8 +26,6 @@ inline constexpr uint32_t kStoreVersion = 2;
 // The version of a new store. It must be the same in all programs that can share a group.
 inline constexpr uint32_t kInitialStoreVersion = 2;
 inline constexpr uint64_t kDefaultQuotaBytes = uint64_t{2} << 30;
-// The maximum size of the keys and values in the result of a transaction or a delete.
-inline constexpr uint64_t kMaxResultBytes = uint64_t{256} << 20;
 
 // A change of one key.
 struct Event {
@@ -46,24 +45,45 @@ struct LeaseState {
     uint64_t measure_revocation() const { return measure_key_changes(keys.size(), key_bytes); }
 };
 
-// The complete state of a store. It shares only immutable records with the store, so another thread
+// The complete state of a store. It shares only immutable data with the store, so another thread
 // may use it.
 struct StoreImage {
     pb::StoreMetadata metadata;
-    // Sorted by (mod_revision, sub_revision). The records may include some that a compaction has
-    // made obsolete. A store that loads the image reports those as removed.
-    std::vector<RecordPtr> records;
+    pb::AuthState auth;
     std::vector<pb::Lease> leases;
+    // Sorted by ID. The records may include some that a compaction has made obsolete. A store that
+    // loads the image reports those as removed.
+    std::vector<RecordPtr> records;
+    // Higher than the ID of every record.
+    uint64_t next_id = 0;
+    ReadValueFn read_value;
+};
+
+// A store at one moment, from which another thread can make an image.
+struct FrozenStore {
+    StoreView view;
+    std::shared_ptr<const AuthTable> auth;
+    // The image without `auth` and `records`.
+    StoreImage outline;
+
+    // Takes time that is linear in the number of records.
+    StoreImage make_image() const;
 };
 
 // The changes that turn an earlier image into a later one. Apply `added_records` before
 // `removed_records`, and `removed_leases` before `changed_leases`.
 struct StoreChanges {
     pb::StoreMetadata metadata;
+    // Null if the users and roles are unchanged.
+    std::shared_ptr<const AuthTable> auth;
     std::vector<RecordPtr> added_records;
     std::vector<RecordPtr> removed_records;
     std::vector<pb::Lease> changed_leases;
     std::vector<int64_t> removed_leases;
+    // Contains the values of `added_records`. Call mark_saved(next_id) once StoreImage::read_value
+    // can supply them.
+    std::shared_ptr<Values> values;
+    uint64_t next_id = 0;
 };
 
 // The properties of the ledger entry that contains a command.
@@ -73,18 +93,9 @@ struct EntryContext {
     uint64_t time_us = 0;
     // A command fails if the keys and values in its result would exceed this size.
     uint64_t max_result_bytes = kMaxResultBytes;
-};
-
-// The result of a range request before the values are copied, so that another thread can encode a
-// large response.
-struct RangeResult {
-    std::vector<RecordPtr> records;
-    int64_t count = 0;
-    bool has_more = false;
-    bool is_keys_only = false;
-
-    // Fills in all fields except the header.
-    void copy_to(pb::RangeResponse& response) const;
+    // If this is not null, it receives the values of the result that are not in memory, and the
+    // store does not read them.
+    MissingValues* missing = nullptr;
 };
 
 class Store {
@@ -99,7 +110,7 @@ class Store {
 
     // Validates and runs a command. If it fails, nothing changes, except that exceeding the quota
     // activates the NOSPACE alarm. In `result`, each header contains only the revision. `result`
-    // may be null if no client waits for it on this node.
+    // may be null if no client waits for it on this node. Throws Failure if a value cannot be read.
     Status apply(const pb::Command& command, const EntryContext& context,
                  pb::CommandResult* result);
     // Like the other apply(), but counts and limits the work with `work` instead of a new meter.
@@ -108,10 +119,10 @@ class Store {
     // These methods set the corresponding fields of the metadata.
     void set_version(uint32_t version);
     void set_cluster(uint64_t high, uint64_t low);
+    void set_time(uint64_t time_us);
 
     // Frees at most `max_records` records that compactions have made obsolete, and returns whether
-    // more remain. No other method's result depends on this progress, except for take_changes() and
-    // make_image().
+    // more remain. No other method's result depends on this progress, except for take_changes().
     bool collect_garbage(size_t max_records);
 
     // ---- Reads
@@ -127,11 +138,20 @@ class Store {
 
     // Returns the current version of a key, or null.
     RecordPtr find(std::string_view key) const;
-    // Validates and answers a range request.
-    Status read_range(const pb::RangeRequest& request, RangeResult& result) const;
-    // Validates and runs a transaction for which is_read_only() is true.
-    Status read_txn(const pb::TxnRequest& request, pb::TxnResponse& response) const;
+    // Returns a view that is valid until the next call of a non-const method.
+    StoreView peek() const;
+    // Returns a view that stays valid, also on other threads. It takes constant time, but later
+    // changes must copy parts of the index, and the disk keeps the view's values.
+    StoreView make_view() const;
+    const Values& values() const;
     const std::map<int64_t, LeaseState>& leases() const;
+
+    // The pointer changes whenever the users or roles do.
+    const std::shared_ptr<const AuthTable>& auth() const;
+    // Returns the error with which apply() would now refuse the caller of a valid command.
+    Status check_permission(const pb::Command& command) const;
+    // Returns an error unless the caller may read all keys of a lease.
+    Status check_lease_readable(const pb::Caller& caller, int64_t lease) const;
 
     // Returns the events in order. They are complete from compact_revision() on. The reference and
     // its iterators are valid until the next call of a non-const method.
@@ -141,18 +161,19 @@ class Store {
 
     // ---- Persistence
 
-    StoreImage make_image() const;
+    // Takes time that is linear in the number of leases.
+    FrozenStore freeze() const;
+    StoreImage make_image() const { return freeze().make_image(); }
     // Returns the changes since the previous call or the construction. The store collects them
-    // until then, so its owner must call this method regularly.
+    // until then, so its owner must call this method regularly. An obsolete record is reported only
+    // when no other RecordPtr to it is left.
     StoreChanges take_changes();
+    // Returns whether take_changes() would report an obsolete record.
+    bool has_removable_records() const;
 
   private:
     class State;
     std::unique_ptr<State> state_;
 };
-
-// Returns the checksum for HashKV. It covers the records that are visible at any revision from the
-// image's compacted revision to `revision`. The time is linear in the size of the image.
-uint32_t hash_history(const StoreImage& image, int64_t revision);
 
 }  // namespace assent::etcd

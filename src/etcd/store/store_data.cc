@@ -17,7 +17,10 @@ void require_of_image(bool condition, const char* problem) {
 
 }  // namespace
 
-StoreData::StoreData(StoreImage image) : metadata_(std::move(image.metadata)) {
+StoreData::StoreData(StoreImage image)
+    : metadata_(std::move(image.metadata)),
+      values_(std::make_shared<Values>(std::move(image.read_value), image.next_id)),
+      auth_(std::make_shared<const AuthTable>(std::move(image.auth))) {
     require_of_image(metadata_.revision() >= 1 && metadata_.compact_revision() >= 0 &&
                          metadata_.compact_revision() <= metadata_.revision(),
                      "its revisions are invalid");
@@ -30,15 +33,17 @@ StoreData::StoreData(StoreImage image) : metadata_(std::move(image.metadata)) {
     StoreChanges already_stored;
     leases_.take_changes(already_stored);
 
-    std::pair<int64_t, uint32_t> last_position{0, UINT32_MAX};
+    std::pair<int64_t, uint32_t> last_event{0, UINT32_MAX};
     for (RecordPtr& record : image.records) {
-        require_of_image(record && !record->key.empty() && record->version >= 0,
+        require_of_image(record && !record->key.empty() && record->version >= 0 &&
+                             record->mod_revision > 0 && record->id < image.next_id,
                          "a record is invalid");
-        const std::pair position{record->mod_revision, record->sub_revision};
-        require_of_image(position > last_position, "its records are out of order");
         require_of_image(record->mod_revision <= metadata_.revision(),
                          "a record is later than the current revision");
-        last_position = position;
+        // Imported records can be out of order, but they precede all events.
+        const std::pair position{record->mod_revision, record->sub_revision};
+        require_of_image(position > last_event, "its records are out of order");
+        if (record->mod_revision >= metadata_.compact_revision()) last_event = position;
         load_record(std::move(record));
     }
     const std::string_view zero("\0", 1);
@@ -54,33 +59,44 @@ StoreData::StoreData(StoreImage image) : metadata_(std::move(image.metadata)) {
 
 void StoreData::load_record(RecordPtr record) {
     const int64_t compacted = metadata_.compact_revision();
-    max_sub_revision_ = std::max(max_sub_revision_, record->sub_revision);
+    if (record->mod_revision < compacted) return replace_history(std::move(record));
     RecordPtr previous = keys_.append(record);
-    if (record->mod_revision <= compacted) {
+    if (record->mod_revision == compacted) {
         previous = nullptr;
-        while (RecordPtr obsolete = keys_.remove_obsolete(record->key, compacted)) {
+        if (RecordPtr obsolete = keys_.remove_obsolete(record->key, compacted))
             removed_records_.push_back(std::move(obsolete));
-        }
     }
-    if (record->mod_revision >= compacted) {
-        log_.push_newest({std::move(record), std::move(previous)});
+    log_.push_newest({std::move(record), std::move(previous)});
+}
+
+void StoreData::replace_history(RecordPtr record) {
+    while (RecordPtr old = keys_.remove_oldest(record->key))
+        removed_records_.push_back(std::move(old));
+    if (record->is_deletion()) {
+        removed_records_.push_back(std::move(record));
+    } else {
+        keys_.append(std::move(record));
     }
 }
 
-void StoreData::stage(Record record) {
+RecordPtr StoreData::store_value(Record record, std::string_view value) {
+    record.value_size = static_cast<uint32_t>(value.size());
+    record.value_hash = hash_bytes(value);
+    record.id =
+        values_->push_newest(value.empty() ? nullptr : std::make_shared<const std::string>(value));
+    return std::make_shared<const Record>(std::move(record));
+}
+
+void StoreData::stage(Record record, std::string_view value) {
     record.mod_revision = metadata_.revision() + 1;
     record.sub_revision = static_cast<uint32_t>(staged_count_++);
-    RecordPtr shared = std::make_shared<const Record>(std::move(record));
+    RecordPtr shared = store_value(std::move(record), value);
     RecordPtr previous = keys_.append(shared);
     leases_.move_key(previous.get(), shared.get());
     log_.push_newest({std::move(shared), std::move(previous)});
 }
 
-void StoreData::stage_deletion(std::string key) {
-    Record deletion;
-    deletion.key = std::move(key);
-    stage(std::move(deletion));
-}
+void StoreData::stage_deletion(std::string key) { stage({std::move(key)}, {}); }
 
 void StoreData::commit() {
     if (staged_count_ == 0) return;
@@ -88,7 +104,6 @@ void StoreData::commit() {
     for (size_t i = events.size() - staged_count_; i < events.size(); ++i) {
         added_records_.push_back(events[i].record);
     }
-    max_sub_revision_ = std::max(max_sub_revision_, events.back().record->sub_revision);
     metadata_.set_revision(metadata_.revision() + 1);
     staged_count_ = 0;
 }
@@ -97,6 +112,7 @@ void StoreData::roll_back() {
     for (; staged_count_ > 0; --staged_count_) {
         const Event event = log_.pop_newest();
         keys_.remove_newest(event.record->key);
+        values_->pop_newest();
         leases_.move_key(event.record.get(), event.previous.get());
     }
 }
@@ -104,6 +120,7 @@ void StoreData::roll_back() {
 void StoreData::compact(int64_t revision) {
     metadata_.set_compact_revision(revision);
     log_.compact(revision);
+    compacted_count_ = log_.find(revision);
     collected_count_ = 0;
 }
 
@@ -112,14 +129,17 @@ void StoreData::jump_to_revision(int64_t revision) {
     compact(revision);
 }
 
-void StoreData::import_record(Record record) {
-    record.sub_revision = ++max_sub_revision_;
-    RecordPtr shared = std::make_shared<const Record>(std::move(record));
+void StoreData::import_record(Record record, std::string_view value) {
+    RecordPtr shared = store_value(std::move(record), value);
     leases_.move_key(keys_.find(shared->key).get(), shared.get());
     // The old versions may be later than the imported one, so they cannot wait for collection.
-    keys_.remove_key(shared->key, removed_records_);
-    keys_.append(shared);
+    replace_history(shared);
     added_records_.push_back(std::move(shared));
+}
+
+void StoreData::set_auth(pb::AuthState state) {
+    auth_ = std::make_shared<const AuthTable>(std::move(state));
+    has_auth_changed_ = true;
 }
 
 bool StoreData::has_garbage() const {
@@ -138,6 +158,7 @@ bool StoreData::collect_garbage(size_t max_steps) {
             removed_records_.push_back(std::move(obsolete));
         } else if (record.mod_revision < compacted) {
             log_.pop_oldest();
+            --compacted_count_;
         } else {
             ++collected_count_;
         }
@@ -145,29 +166,38 @@ bool StoreData::collect_garbage(size_t max_steps) {
     return has_garbage();
 }
 
-StoreImage StoreData::make_image() const {
-    StoreImage image;
-    image.metadata = metadata_;
-    image.records = keys_.list_records_before(metadata_.compact_revision());
-    const auto& events = log_.events();
-    for (size_t i = log_.find(metadata_.compact_revision()); i < events.size(); ++i) {
-        image.records.push_back(events[i].record);
-    }
-    for (const auto& [id, state] : leases_.leases()) image.leases.push_back(state.lease);
-    return image;
+StoreView StoreData::peek() const {
+    return {keys_,
+            values_,
+            metadata_.revision(),
+            staged_revision(),
+            metadata_.compact_revision(),
+            log_.events().size() - compacted_count_};
+}
+
+// No thread can obtain a new pointer to a record of which this class has the only one.
+bool StoreData::has_removable_records() const {
+    return !removed_records_.empty() && removed_records_.front().use_count() == 1;
 }
 
 StoreChanges StoreData::take_changes() {
+    constexpr size_t kMaxRemovals = 65'536;
     StoreChanges changes;
     changes.metadata = metadata_;
+    if (std::exchange(has_auth_changed_, false)) changes.auth = auth_;
     changes.added_records = std::exchange(added_records_, {});
-    changes.removed_records = std::exchange(removed_records_, {});
+    while (has_removable_records() && changes.removed_records.size() < kMaxRemovals) {
+        changes.removed_records.push_back(std::move(removed_records_.front()));
+        removed_records_.pop_front();
+    }
     leases_.take_changes(changes);
+    changes.values = values_;
+    changes.next_id = values_->next_id();
     return changes;
 }
 
 uint64_t StoreData::digest() const {
-    return keys_.live_digest() + leases_.digest() + hash_metadata(metadata_);
+    return keys_.live_digest() + leases_.digest() + auth_->digest() + hash_metadata(metadata_);
 }
 
 }  // namespace assent::etcd

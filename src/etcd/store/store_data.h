@@ -2,6 +2,7 @@
 #pragma once
 
 #include <cstdint>
+#include <deque>
 #include <vector>
 
 #include "etcd/store/event_log.h"
@@ -16,9 +17,9 @@ class StoreData {
     // Throws Failure if the image is inconsistent.
     explicit StoreData(StoreImage image);
 
-    // Adds a change to the next revision, and sets the record's mod_revision and sub_revision. All
-    // reads see it at once.
-    void stage(Record record);
+    // Adds a change to the next revision, and sets the record's mod_revision, sub_revision and ID.
+    // All reads see it at once.
+    void stage(Record record, std::string_view value);
     void stage_deletion(std::string key);
     // Makes the staged changes, if there are any, the current revision.
     void commit();
@@ -31,10 +32,11 @@ class StoreData {
     void jump_to_revision(int64_t revision);
     // Replaces all versions of a key without an event. The record must be earlier than the compacted
     // revision.
-    void import_record(Record record);
+    void import_record(Record record, std::string_view value);
     bool collect_garbage(size_t max_steps);
-    StoreImage make_image() const;
+    void set_auth(pb::AuthState state);
     StoreChanges take_changes();
+    bool has_removable_records() const;
 
     // Only this class may change the revisions in the metadata.
     pb::StoreMetadata& metadata() { return metadata_; }
@@ -43,6 +45,10 @@ class StoreData {
     const LeaseTable& leases() const { return leases_; }
     const KeyIndex& keys() const { return keys_; }
     const EventLog& log() const { return log_; }
+    const std::shared_ptr<Values>& values() const { return values_; }
+    const std::shared_ptr<const AuthTable>& auth() const { return auth_; }
+    // Returns a view that is valid until the next change.
+    StoreView peek() const;
 
     // Returns the revision that commit() would leave.
     int64_t staged_revision() const { return metadata_.revision() + (staged_count_ > 0 ? 1 : 0); }
@@ -53,21 +59,28 @@ class StoreData {
 
   private:
     void load_record(RecordPtr record);
+    RecordPtr store_value(Record record, std::string_view value);
+    // Replaces all versions of the record's key.
+    void replace_history(RecordPtr record);
     bool has_garbage() const;
 
     pb::StoreMetadata metadata_;
     KeyIndex keys_;
     EventLog log_;
     LeaseTable leases_;
+    const std::shared_ptr<Values> values_;
+    std::shared_ptr<const AuthTable> auth_;
+    bool has_auth_changed_ = false;
+    // The number of events that a compaction has discarded, but that are still in the log.
+    size_t compacted_count_ = 0;
     // The number of events at the end of the log that are not committed.
     size_t staged_count_ = 0;
     // The number of events at the start of the log that are at the compacted revision and whose keys
     // have no obsolete versions left.
     size_t collected_count_ = 0;
-    // At least the sub_revision of every record, including those in `removed_records_`.
-    uint32_t max_sub_revision_ = 0;
     std::vector<RecordPtr> added_records_;
-    std::vector<RecordPtr> removed_records_;
+    // They leave the disk in this order, so that a deletion outlives the version that it hides.
+    std::deque<RecordPtr> removed_records_;
 };
 
 }  // namespace assent::etcd

@@ -11,7 +11,6 @@ namespace {
 
 using Operations = google::protobuf::RepeatedPtrField<pb::RequestOp>;
 
-constexpr int kMaxTxnOperations = 128;
 // Each level nests two messages, and protobuf cannot parse a ledger entry that nests more than 100.
 constexpr int kMaxTxnDepth = 32;
 constexpr int64_t kMaxLeaseTtlSeconds = 9'000'000'000;
@@ -179,19 +178,8 @@ Status validate_import(const pb::ImportKeys& request) {
     return {};
 }
 
-}  // namespace
-
-Status validate_range(const pb::RangeRequest& request) {
-    if (Status status = validate_key(request.key()); !status.is_ok()) return status;
-    if (!pb::RangeRequest::SortOrder_IsValid(request.sort_order()) ||
-        !pb::RangeRequest::SortTarget_IsValid(request.sort_target())) {
-        return make_invalid("etcdserver: invalid sort option");
-    }
-    return {};
-}
-
-Status validate_txn(const pb::TxnRequest& request) {
-    if (Status status = validate_txn_shape(request, kMaxTxnOperations, 1); !status.is_ok()) {
+Status validate_txn(const pb::TxnRequest& request, int max_operations) {
+    if (Status status = validate_txn_shape(request, max_operations, 1); !status.is_ok()) {
         return status;
     }
     if (Status status = validate_txn_parts(request); !status.is_ok()) return status;
@@ -201,11 +189,11 @@ Status validate_txn(const pb::TxnRequest& request) {
     return {};
 }
 
-Status validate_contents(const pb::Command& command) {
+Status validate_kind(const pb::Command& command, int max_operations) {
     switch (command.kind_case()) {
         case pb::Command::kPut: return validate_put(command.put());
         case pb::Command::kDeleteRange: return validate_key(command.delete_range().key());
-        case pb::Command::kTxn: return validate_txn(command.txn());
+        case pb::Command::kTxn: return validate_txn(command.txn(), max_operations);
         case pb::Command::kGrant:
             if (command.grant().ttl() <= kMaxLeaseTtlSeconds) return {};
             return {Code::out_of_range, "etcdserver: too large lease TTL"};
@@ -220,9 +208,28 @@ Status validate_contents(const pb::Command& command) {
     }
 }
 
-Status validate_command(const pb::Command& command) {
-    if (Status status = validate_contents(command); !status.is_ok()) return status;
-    return command.ByteSizeLong() > kMaxRequestBytes ? kTooLarge : Status{};
+}  // namespace
+
+Status validate_range(const pb::RangeRequest& request) {
+    if (Status status = validate_key(request.key()); !status.is_ok()) return status;
+    if (!pb::RangeRequest::SortOrder_IsValid(request.sort_order()) ||
+        !pb::RangeRequest::SortTarget_IsValid(request.sort_target())) {
+        return make_invalid("etcdserver: invalid sort option");
+    }
+    return {};
+}
+
+Status validate_contents(const pb::Command& command) {
+    return validate_kind(command, RequestLimits::kHighestOperations);
+}
+
+Status validate_command(const pb::Command& command, const RequestLimits& limits) {
+    if (Status status = validate_kind(command, limits.max_txn_operations); !status.is_ok())
+        return status;
+    // An import must be able to store every value that the source has accepted.
+    const size_t max_bytes =
+        command.has_import_keys() ? RequestLimits::kHighestBytes : limits.max_bytes;
+    return command.ByteSizeLong() > max_bytes ? kTooLarge : Status{};
 }
 
 bool is_read_only(const pb::TxnRequest& request) {

@@ -16,6 +16,9 @@ inline constexpr uint64_t kMaxWorkUnits = 20'000'000;
 // The number of bytes that one unit copies, compares or hashes.
 inline constexpr uint64_t kBytesPerUnit = 128;
 
+// Returns the units for reading a stored value, which may be on the disk.
+constexpr uint64_t measure_value_read(uint64_t bytes) { return 128 + 4 * bytes / kBytesPerUnit; }
+
 // Returns the units for putting or deleting `count` keys with a total length of `key_bytes`. The
 // bytes count several times, because a key is compared at each level of the index.
 constexpr uint64_t measure_key_changes(uint64_t count, uint64_t key_bytes) {

@@ -758,13 +758,21 @@ bool AttachedHost::is_running_query(Token token) const {
     return query.is_sent || query.is_suspect;
 }
 
-// A watch is parked again after each change, so the report outlasts the last parked query.
+void AttachedHost::note_waiting_reader(int64_t now_us) {
+    if (!std::exchange(last_reader_us_, now_us)) core_.run(event::WaitingReaders{true});
+}
+
+void AttachedHost::note_request(uint64_t session) {
+    if (session_ && process_.session == session) note_waiting_reader(ports_.clock.raw_us());
+}
+
+// The report outlasts the last reader, so that it also covers clients that return regularly.
 void AttachedHost::report_waiting_readers(int64_t now_us) {
-    constexpr int64_t kLingerUs = 2'000'000;
+    constexpr int64_t kLingerUs = 30'000'000;
     if (!parked_queries_.empty()) {
-        if (!std::exchange(last_parked_us_, now_us)) core_.run(event::WaitingReaders{true});
-    } else if (last_parked_us_ && now_us - last_parked_us_ >= kLingerUs) {
-        last_parked_us_ = 0;
+        note_waiting_reader(now_us);
+    } else if (last_reader_us_ && now_us - last_reader_us_ >= kLingerUs) {
+        last_reader_us_ = 0;
         core_.run(event::WaitingReaders{false});
     }
 }

@@ -70,6 +70,9 @@ class AttachedHost final : public ApplicationHost {
     // Handles a message from the application. Closes the session on a protocol violation.
     void handle_message(uint64_t session, const pb::FromApplication& message);
     void handle_session_closed(uint64_t session);
+    // Records a write or a read of `session`. If that is the application's own session, the
+    // application answers its clients when it applies an entry, so confirmations are urgent.
+    void note_request(uint64_t session);
     // Records this node's role. The application is notified of the role once it has caught up.
     void set_role(bool master, Epoch epoch);
     // Handles the loss of the decided entries from index `from` on. If the application may have
@@ -194,6 +197,7 @@ class AttachedHost final : public ApplicationHost {
     void interrupt_running_queries();
     // Returns the ID of the query that the application names in its progress page, or 0.
     uint64_t read_current_query() const;
+    void note_waiting_reader(int64_t now_us);
     void report_waiting_readers(int64_t now_us);
     bool admit_write(Index index) override;
     void review_wait_for_snapshot(int64_t now_us);
@@ -315,7 +319,7 @@ class AttachedHost final : public ApplicationHost {
     // The queries that the application has parked. They are separate, because they can be many.
     std::map<Token, PendingQuery> parked_queries_;
     // When a query was last parked, or 0 if the core has been told that no readers are waiting.
-    int64_t last_parked_us_ = 0;
+    int64_t last_reader_us_ = 0;
     // Responses that the host produced itself, such as cached results, and has not reported yet.
     std::vector<Replies::QueryResponse> local_responses_;
     // The queries that a crash has interrupted and that have not been reported yet.

@@ -7,42 +7,9 @@
 
 #include "base/failure.h"
 #include "base/fd.h"
+#include "base/snapshot_header.h"
 
 namespace assent::ctl {
-
-// Identifies the history that a snapshot was saved from; see HistoryPoint in client.proto. All
-// fields are 0 if the daemon did not report the history.
-struct SnapshotHistory {
-    uint64_t epoch = 0;
-    uint64_t digest = 0;
-    uint64_t epoch_digest = 0;
-    // These two fields are 0 in files of format version 2.
-    uint64_t skip_digest = 0;
-    uint64_t fencing_number = 0;
-    bool operator==(const SnapshotHistory&) const = default;
-};
-
-constexpr uint32_t kSnapshotVersion = 3;
-constexpr uint32_t kMinSnapshotVersion = 2;
-
-struct SnapshotHeader {
-    uint64_t cluster_high = 0;
-    uint64_t cluster_low = 0;
-    // The snapshot includes all writes up to this index.
-    uint64_t index = 0;
-    // The size of the snapshot data, excluding the header.
-    uint64_t bytes = 0;
-    // The CRC32C of the snapshot data.
-    uint32_t checksum = 0;
-    std::string group;
-    SnapshotHistory history = {};
-};
-
-constexpr size_t kMaxGroupNameBytes = 255;
-
-std::string encode_snapshot_header(const SnapshotHeader& header);
-// Returns the size of the encoded header, which is the file offset of the snapshot data.
-size_t encoded_header_size(const SnapshotHeader& header);
 
 // Writes a snapshot file under a temporary name in the directory of `path`. The destructor removes
 // the temporary file unless finish() has renamed it.

@@ -13,6 +13,15 @@
 
 namespace assent {
 
+// Returns the permission that a request needs. The user of a group's application may move the
+// master, because the application can already attract it with assent_prefer_master().
+static Permission select_permission(const net::SessionInfo& session, HostedGroup& group,
+                                    const pb::Request& request) {
+    if (request.has_move_master() && session.local && group.application_user() == session.uid)
+        return Permission::write;
+    return group->reveals_secrets(request) ? Permission::admin : required_permission(request);
+}
+
 namespace {
 
 // For this long after startup, a missing connection to corosync is not reported as a problem.
@@ -126,9 +135,7 @@ void Daemon::on_request(const net::SessionInfo& session, pb::Request&& request) 
     if (!hosted) {
         reject_request(session.id, request, pb::BAD_REQUEST,
                        describe_unknown_group(request.group()));
-    } else if (const Permission needed = (*hosted)->reveals_secrets(request)
-                                             ? Permission::admin
-                                             : required_permission(request);
+    } else if (const Permission needed = select_permission(session, *hosted, request);
                permissions_.permission_of(session, request.group()) < needed) {
         reject_request(session.id, request, pb::NOT_PERMITTED,
                        describe_missing_permission(session, needed, request.group()));

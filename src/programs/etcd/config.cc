@@ -91,6 +91,16 @@ class Section {
         }
     }
 
+    void take(const char* key, std::vector<Network>& value) {
+        std::vector<std::string> words;
+        take(key, words);
+        for (const std::string& word : words) {
+            const std::optional<Network> network = Network::parse(word);
+            if (!network) reject("{}: {} is not a network such as 192.0.2.0/24", key, word);
+            value.push_back(*network);
+        }
+    }
+
     void take(const char* key, int64_t& value, int64_t minimum, int64_t maximum) {
         std::string text;
         if (!take(key, text)) return;
@@ -175,7 +185,18 @@ void read_main_section(Section& section, Config& config) {
     section.take("leader_keys", config.leader_keys);
     section.take("listen", config.listen);
     section.take("local_users", config.local_users);
-    section.take("users", config.users);
+    if (std::string path; section.take("users", path))
+        reject(
+            "the key \"users\" is no longer supported, because the users are now replicated. "
+            "Remove "
+            "it, and add the users with 'etcdctl user add'");
+    section.take("trusted_networks", config.trusted_networks);
+    section.take("metrics_listen", config.metrics_listen);
+    section.take_size("max_request_bytes", config.max_request_bytes);
+    if (config.max_request_bytes < 1024 ||
+        size_t(config.max_request_bytes) > RequestLimits::kHighestBytes)
+        reject("max_request_bytes must be from 1K to 32M");
+    section.take("max_txn_ops", config.max_txn_ops, 2, RequestLimits::kHighestOperations);
     section.take("tls_listen", config.tls_listen);
     section.take("tls_certificate", config.tls_certificate);
     section.take("tls_key", config.tls_key);
@@ -265,24 +286,27 @@ uint32_t parse_node_id(const std::string& name) {
 
 void validate_config(const Config& config) {
     for (const Endpoint& endpoint : config.listen) {
-        if (!endpoint.is_loopback())
+        if (!endpoint.is_loopback() && config.trusted_networks.empty())
             reject(
                 "listen accepts only loopback addresses, because it has no TLS; move {} to "
-                "tls_listen",
+                "tls_listen, or set trusted_networks",
                 endpoint.to_string());
     }
     std::set<std::string> addresses;
-    for (const auto* endpoints : {&config.listen, &config.tls_listen}) {
+    for (const auto* endpoints : {&config.listen, &config.tls_listen, &config.metrics_listen}) {
         for (const Endpoint& endpoint : *endpoints) {
             if (!addresses.insert(endpoint.to_string()).second)
                 reject(
-                    "{} occurs twice in listen and tls_listen; to use TLS on the default address, "
+                    "{} occurs twice in listen, tls_listen and metrics_listen; to use TLS on the "
+                    "default address, "
                     "add the line 'listen ='",
                     endpoint.to_string());
         }
     }
     if (!config.tls_listen.empty() && (config.tls_certificate.empty() || config.tls_key.empty()))
         reject("tls_listen needs tls_certificate and tls_key");
+    if (!config.tls_client_names.empty() && config.tls_client_ca.empty())
+        reject("tls_client_names needs tls_client_ca");
     if (config.listen.empty() && config.tls_listen.empty())
         reject("neither listen nor tls_listen has an address");
     if (!config.other_daemons.empty() && ::access(config.other_daemons_key.c_str(), F_OK) != 0)

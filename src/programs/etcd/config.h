@@ -7,6 +7,8 @@
 #include <utility>
 #include <vector>
 
+#include "etcd/rpc/network.h"
+#include "etcd/store/validation.h"
 #include "programs/etcd/endpoint.h"
 
 namespace assent::etcd {
@@ -43,7 +45,10 @@ struct Config {
     std::vector<std::string> leader_keys = {"*/leader"};
     std::vector<Endpoint> listen = {*Endpoint::parse(kDefaultEndpoint)};
     std::vector<std::string> local_users = {"root", "postgres"};
-    std::string users = "/etc/assent-etcd/users";
+    std::vector<Network> trusted_networks;
+    std::vector<Endpoint> metrics_listen;
+    int64_t max_request_bytes = int64_t(RequestLimits().max_bytes);
+    int64_t max_txn_ops = RequestLimits().max_txn_operations;
     std::vector<Endpoint> tls_listen;
     std::string tls_certificate;
     std::string tls_key;

@@ -90,6 +90,11 @@ bool Endpoint::is_loopback() const {
     return IN6_IS_ADDR_LOOPBACK(&storage_.v6.sin6_addr);
 }
 
+bool Endpoint::is_wildcard() const {
+    if (family() == AF_INET) return storage_.v4.sin_addr.s_addr == INADDR_ANY;
+    return IN6_IS_ADDR_UNSPECIFIED(&storage_.v6.sin6_addr);
+}
+
 std::string Endpoint::to_string() const {
     char address[INET6_ADDRSTRLEN] = {};
     if (family() == AF_INET) {

@@ -26,6 +26,8 @@ class Endpoint {
     const sockaddr* data() const { return &storage_.generic; }
     socklen_t size() const { return family() == AF_INET ? sizeof storage_.v4 : sizeof storage_.v6; }
     bool is_loopback() const;
+    // Returns whether the address is 0.0.0.0 or ::.
+    bool is_wildcard() const;
     // Returns the canonical form, which parse() accepts.
     std::string to_string() const;
 

@@ -83,7 +83,7 @@ void Fencer::confirm_mastership() {
 }
 
 void Fencer::start_fencing() {
-    leases_ = find_leases_of_node(replica_.store(), config_.node);
+    leases_ = leaders_.find_leases_on_node(config_.node);
     ASSENT_WARNING("node {} holds a leader key and does not answer: {}", config_.node,
                    config_.agent.empty() ? "waiting for Pacemaker to fence it"
                                          : fmt::format("calling {}", config_.agent));

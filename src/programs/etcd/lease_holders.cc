@@ -67,14 +67,6 @@ void get_daemon_view(AttachedReplica& replica,
     });
 }
 
-std::vector<pb::Lease> find_leases_of_node(const Store& store, uint32_t node) {
-    std::vector<pb::Lease> leases;
-    for (const auto& [id, state] : store.leases()) {
-        if (node != 0 && state.lease.holder().node() == node) leases.push_back(state.lease);
-    }
-    return leases;
-}
-
 void expire_leases(AttachedReplica& replica, std::vector<pb::Lease> leases, std::string reason,
                    int64_t timeout_us, std::function<void()> done,
                    std::function<void(const pb::Lease&)> on_confirmed) {
@@ -90,18 +82,28 @@ LeaderKeys::LeaderKeys(Loop& loop, AttachedReplica& replica, std::vector<std::st
     update_preference();
 }
 
-uint32_t LeaderKeys::count_on_node(uint32_t node) const {
+const pb::Lease* LeaderKeys::find_lease(const std::string& key, uint32_t node) const {
     const Store& store = replica_.store();
-    uint32_t count = 0;
+    const RecordPtr record = store.find(key);
+    const auto found = store.leases().find(record ? record->lease : 0);
+    if (node == 0 || found == store.leases().end()) return nullptr;
+    return found->second.lease.holder().node() == node ? &found->second.lease : nullptr;
+}
+
+uint32_t LeaderKeys::count_on_node(uint32_t node) const {
+    return uint32_t(std::ranges::count_if(keys_, [&](const std::string& key) {
+        return find_lease(key, node) != nullptr;
+    }));
+}
+
+std::vector<pb::Lease> LeaderKeys::find_leases_on_node(uint32_t node) const {
+    std::vector<pb::Lease> leases;
+    std::set<int64_t> ids;
     for (const std::string& key : keys_) {
-        const RecordPtr record = store.find(key);
-        if (!record) continue;
-        const auto lease = store.leases().find(record->lease);
-        if (node != 0 && lease != store.leases().end() &&
-            lease->second.lease.holder().node() == node)
-            ++count;
+        const pb::Lease* lease = find_lease(key, node);
+        if (lease && ids.insert(lease->id()).second) leases.push_back(*lease);
     }
-    return count;
+    return leases;
 }
 
 bool LeaderKeys::matches(const std::string& key) const {
@@ -143,8 +145,9 @@ void LeaderKeys::update_preference() {
     loop_.timer_once(kPreferenceIntervalUs, [this] { update_preference(); });
 }
 
-AbandonedLeases::AbandonedLeases(Loop& loop, AttachedReplica& replica, int64_t timeout_us)
-    : loop_(loop), replica_(replica), timeout_us_(timeout_us), worker_(loop) {}
+AbandonedLeases::AbandonedLeases(Loop& loop, AttachedReplica& replica, const LeaderKeys& leaders,
+                                 int64_t timeout_us)
+    : loop_(loop), replica_(replica), leaders_(leaders), timeout_us_(timeout_us), worker_(loop) {}
 
 void AbandonedLeases::note_holder(uid_t uid) {
     if (seen_users_.contains(uid) || !users_being_checked_.insert(uid).second) return;
@@ -159,7 +162,7 @@ void AbandonedLeases::note_holder(uid_t uid) {
 void AbandonedLeases::expire(const std::string& reason, std::function<void()> done) {
     // The leases are read before the processes, so that a later renewal protects a lease.
     const auto leases = std::make_shared<std::vector<pb::Lease>>(
-        find_leases_of_node(replica_.store(), replica_.state().node));
+        leaders_.find_leases_on_node(replica_.state().node));
     std::erase_if(revoked_, [&current = replica_.store().leases()](const auto& entry) {
         return !current.contains(entry.first);
     });

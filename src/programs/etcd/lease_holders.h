@@ -28,9 +28,6 @@ struct DaemonView {
 void get_daemon_view(AttachedReplica& replica,
                      std::function<void(const std::optional<DaemonView>&)> done);
 
-// Returns the leases whose holder runs on `node`.
-std::vector<pb::Lease> find_leases_of_node(const Store& store, uint32_t node);
-
 // Tries once to revoke each lease, unless it has been renewed since, and then calls `done`. Each
 // lease whose write was confirmed is passed to `on_confirmed`, if that is set.
 void expire_leases(AttachedReplica& replica, std::vector<pb::Lease> leases, std::string reason,
@@ -45,8 +42,13 @@ class LeaderKeys {
 
     // Returns the number of leader keys whose lease is held on `node`.
     uint32_t count_on_node(uint32_t node) const;
+    // Returns the leases of those keys. Only these leases may be revoked before they expire,
+    // because the keys of other leases may be meant to outlive their holder.
+    std::vector<pb::Lease> find_leases_on_node(uint32_t node) const;
 
   private:
+    // Returns the lease of a key if it is held on `node`, and otherwise null.
+    const pb::Lease* find_lease(const std::string& key, uint32_t node) const;
     bool matches(const std::string& key) const;
     void update_keys();
     void update_preference();
@@ -61,11 +63,12 @@ class LeaderKeys {
     uint32_t weight_ = 0;
 };
 
-// Revokes the leases of local Unix users that have no running processes. A closed connection is not
-// sufficient, because PostgreSQL keeps running after Patroni is killed.
+// Revokes the leader leases of local Unix users that have no running processes. A closed connection
+// is not sufficient, because PostgreSQL keeps running after Patroni is killed.
 class AbandonedLeases {
   public:
-    AbandonedLeases(Loop& loop, AttachedReplica& replica, int64_t timeout_us);
+    AbandonedLeases(Loop& loop, AttachedReplica& replica, const LeaderKeys& leaders,
+                    int64_t timeout_us);
 
     // Records that the user is granting or renewing a lease. A socket's owner can differ from the
     // user of the process that holds it, so a user is considered absent only if one of its
@@ -79,6 +82,7 @@ class AbandonedLeases {
   private:
     Loop& loop_;
     AttachedReplica& replica_;
+    const LeaderKeys& leaders_;
     const int64_t timeout_us_;
     std::set<uid_t> seen_users_;
     std::set<uid_t> users_being_checked_;

@@ -2,6 +2,7 @@
 noinst_LIBRARIES += src/programs/etcd/libetcd_program.a
 src_programs_etcd_libetcd_program_a_CPPFLAGS = $(etcd_cppflags)
 etcd_program_library_sources = \
+	src/programs/etcd/client_urls.cc src/programs/etcd/client_urls.h \
 	src/programs/etcd/config.cc src/programs/etcd/config.h \
 	src/programs/etcd/endpoint.cc src/programs/etcd/endpoint.h \
 	src/programs/etcd/host_checks.cc src/programs/etcd/host_checks.h

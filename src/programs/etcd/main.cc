@@ -11,7 +11,6 @@
 #include "base/failure.h"
 #include "base/log.h"
 #include "base/version.h"
-#include "etcd/api/users.h"
 #include "programs/etcd/migration.h"
 #include "programs/etcd/serve.h"
 
@@ -24,9 +23,6 @@ struct Arguments {
     bool is_verbose = false;
     // The subcommand, or empty to run the server.
     std::string command;
-    std::string user_name;
-    std::string permission;
-    std::string prefix;
     ConnectionOptions etcd;
     ConnectionOptions local;
     bool force = false;
@@ -55,14 +51,6 @@ void add_local_options(CLI::App& command, Arguments& arguments) {
 }
 
 void add_subcommands(CLI::App& app, Arguments& arguments) {
-    CLI::App* add = app.add_subcommand("add-user", "add a user with a password, or replace one");
-    add->add_option("name", arguments.user_name, "the user's name")->required();
-    add->add_option("permission", arguments.permission, "read or write")
-        ->required()
-        ->check(CLI::IsMember({"read", "write"}));
-    add->add_option("prefix", arguments.prefix, "the prefix of the user's keys, or '' for all keys")
-        ->required();
-
     for (CLI::App* copy : {app.add_subcommand("import", "copy all data from a running etcd"),
                            app.add_subcommand("export", "copy all data to a running etcd")}) {
         copy->add_option("--endpoint", arguments.etcd.url, "the URL of etcd")
@@ -153,13 +141,7 @@ void run_server(const Arguments& arguments) {
 }
 
 void run_command(const Arguments& arguments) {
-    if (arguments.command == "add-user") {
-        const Config config = read_config(arguments.config_path);
-        add_user(config.users, arguments.user_name, arguments.permission == "write",
-                 arguments.prefix, read_password(arguments.user_name));
-        fmt::print("added {} to {}; copy that file to the other nodes\n", arguments.user_name,
-                   config.users);
-    } else if (!arguments.command.empty()) {
+    if (!arguments.command.empty()) {
         run_client_command(arguments);
     } else if (arguments.is_test) {
         check_referenced_files(read_config(arguments.config_path));

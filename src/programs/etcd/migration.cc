@@ -63,9 +63,10 @@ pb::RangeResponse count_keys(GrpcClient& client) {
 }
 
 // Returns the new revision.
-int64_t request_revision_bump(GrpcClient& client, int64_t minimum) {
+int64_t request_revision_bump(GrpcClient& client, int64_t minimum, bool follows_clock) {
     pb::Command command;
     command.mutable_bump_revision()->set_minimum(minimum);
+    command.mutable_bump_revision()->set_follows_clock(follows_clock);
     return client.call<pb::HeaderResponse>(kApplyPath, command).header().revision();
 }
 
@@ -196,9 +197,12 @@ void import_from_etcd(const ConnectionOptions& etcd, const ConnectionOptions& lo
         copy.target().call<pb::HeaderResponse>(kApplyPath, command);
     });
     const int64_t source_revision = copy.read_source_revision();
-    const int64_t revision = request_revision_bump(copy.target(), source_revision + 1);
+    const int64_t revision = request_revision_bump(copy.target(), source_revision + 1, false);
     copy.finish(source_revision);
     fmt::print("The revision is now {}.\n", revision);
+    if (!etcd.user.empty() || !etcd.certificate.empty())
+        fmt::print(
+            "Users and roles were not copied, because etcd does not reveal password hashes.\n");
 }
 
 void export_to_etcd(const ConnectionOptions& etcd, const ConnectionOptions& local, bool force) {
@@ -226,7 +230,7 @@ void bump_revision(const ConnectionOptions& local, int64_t minimum) {
     ProgressReporter progress;
     GrpcClient client(local, progress.make_callback());
     progress.set_text("waiting for the new revision");
-    fmt::print("The revision is now {}.\n", request_revision_bump(client, minimum));
+    fmt::print("The revision is now {}.\n", request_revision_bump(client, minimum, true));
 }
 
 }  // namespace assent::etcd

@@ -12,12 +12,15 @@
 #include "base/version.h"
 #include "etcd/api/etcd_service.h"
 #include "etcd/http/server.h"
+#include "programs/etcd/client_urls.h"
 #include "programs/etcd/fencer.h"
 
 namespace assent::etcd {
 namespace {
 
 constexpr int64_t kReloadIntervalUs = 2'000'000;
+constexpr int64_t kAnnouncementIntervalUs = 250'000;
+constexpr int64_t kAnnouncementTimeoutUs = 2'000'000;
 constexpr int64_t kWatchdogIntervalUs = 2'000'000;
 constexpr int64_t kStopTimeoutUs = 5'000'000;
 
@@ -33,24 +36,14 @@ std::set<uid_t> look_up_local_users(const Config& config) {
     return uids;
 }
 
-Accounts load_accounts(const Config& config) {
-    Accounts accounts;
-    accounts.users = read_users(config.users);
-    accounts.local_uids = look_up_local_users(config);
-    if (!config.tls_client_ca.empty())
-        accounts.certificate_names.insert(config.tls_client_names.begin(),
-                                          config.tls_client_names.end());
-    return accounts;
+AccessPolicy make_access_policy(const Config& config) {
+    return {look_up_local_users(config),
+            {config.tls_client_names.begin(), config.tls_client_names.end()},
+            config.trusted_networks};
 }
 
-TlsFiles select_tls_files(const Config& config, const Accounts& accounts) {
+TlsFiles select_tls_files(const Config& config) {
     if (config.tls_listen.empty()) return {};
-    if (accounts.users.empty() && accounts.certificate_names.empty())
-        throw Failure(
-            fmt::format("no client could use tls_listen; set both tls_client_ca and "
-                        "tls_client_names, or add a user to {} with 'assent-etcd add-user'",
-                        config.users),
-            kExitConfig);
     TlsFiles files;
     files.certificate = config.tls_certificate;
     files.key = config.tls_key;
@@ -59,45 +52,39 @@ TlsFiles select_tls_files(const Config& config, const Accounts& accounts) {
     return files;
 }
 
-// Reloads the users file and the local users regularly.
-class AccountReloader {
-  public:
-    AccountReloader(Loop& loop, const Config& config, EtcdService& service, Accounts accounts)
-        : loop_(loop), config_(config), service_(service), accounts_(std::move(accounts)),
-          worker_(loop) {
-        schedule_reload();
-    }
+// Looks up the local users regularly, on `worker`, because a directory service can block.
+void keep_local_users_current(Loop& loop, Worker& worker, const Config& config,
+                              EtcdService& service) {
+    loop.timer_once(kReloadIntervalUs, [&] {
+        const auto uids = std::make_shared<std::set<uid_t>>();
+        worker.submit([&config, uids] { *uids = look_up_local_users(config); },
+                      [&, uids] {
+                          service.set_local_uids(std::move(*uids));
+                          keep_local_users_current(loop, worker, config, service);
+                      });
+    });
+}
 
-  private:
-    void schedule_reload() {
-        loop_.timer_once(kReloadIntervalUs, [this] {
-            worker_.submit([this] { reload(); },
-                           [this] {
-                               service_.set_accounts(accounts_);
-                               schedule_reload();
-                           });
-        });
-    }
-
-    void reload() {
-        accounts_.local_uids = look_up_local_users(config_);
-        try {
-            accounts_.users = read_users(config_.users);
-            logged_error_.clear();
-        } catch (const Failure& failure) {
-            if (std::exchange(logged_error_, failure.what()) != failure.what())
-                ASSENT_ERROR("keeping the previous users: {}", failure.what());
-        }
-    }
-
-    Loop& loop_;
-    const Config& config_;
-    EtcdService& service_;
-    // The worker's thread owns these two members while a job is pending.
-    Accounts accounts_;
-    std::string logged_error_;
-    Worker worker_;
-};
+// Replicates this node's URLs whenever the store has others, as it does after a restore.
+void keep_urls_announced(Loop& loop, AttachedReplica& replica, const Config& config) {
+    const auto check_again = [&] {
+        loop.timer_once(kAnnouncementIntervalUs,
+                        [&] { keep_urls_announced(loop, replica, config); });
+    };
+    const ClusterStatus& cluster = replica.cluster();
+    const std::vector<std::string> urls = choose_client_urls(config, cluster);
+    const auto& members = replica.store().metadata().members();
+    const auto stored = std::ranges::find(members, cluster.node, &pb::Member::id);
+    const bool is_current =
+        stored == members.end() ? urls.empty() : std::ranges::equal(stored->clienturls(), urls);
+    if (is_current || !replica.state().is_serving || !cluster.find_member(cluster.node))
+        return check_again();
+    pb::Command command;
+    command.mutable_announce()->set_id(cluster.node);
+    command.mutable_announce()->mutable_clienturls()->Add(urls.begin(), urls.end());
+    replica.write(std::move(command), kAnnouncementTimeoutUs,
+                  [check_again](const Status&, pb::CommandResult&) { check_again(); });
+}
 
 // Keeps systemd from timing out the start of the service during the object's lifetime.
 class StartTimeoutExtension {
@@ -140,7 +127,8 @@ ServiceOptions make_service_options(const Config& config, AbandonedLeases& aband
     options.json_timeout_us = config.timeout_ms * 1000;
     options.grpc_timeout_us = config.grpc_timeout_ms * 1000;
     options.watch_progress_interval_us = config.watch_progress_ms * 1000;
-    options.tls_urls = config.tls_urls;
+    options.limits = {size_t(config.max_request_bytes), int(config.max_txn_ops)};
+    options.has_configured_urls = !config.tls_urls.empty();
     options.on_local_lease_holder = [&abandoned_leases](uid_t uid) {
         abandoned_leases.note_holder(uid);
     };
@@ -154,15 +142,18 @@ void feed_watchdog(Loop& loop) {
 
 }  // namespace
 
-void check_referenced_files(const Config& config) {
-    select_tls_files(config, load_accounts(config));
-}
+void check_referenced_files(const Config& config) { select_tls_files(config); }
 
 void serve(const Config& config, std::vector<Fd> inherited_sockets) {
-    const Accounts accounts = load_accounts(config);
-    const TlsFiles tls_files = select_tls_files(config, accounts);
-    std::vector<Endpoint> endpoints = config.listen;
-    endpoints.insert(endpoints.end(), config.tls_listen.begin(), config.tls_listen.end());
+    const TlsFiles tls_files = select_tls_files(config);
+    std::vector<Endpoint> endpoints;
+    std::vector<Transport> transports;
+    for (const auto& [list, transport] : {std::pair(&config.listen, Transport::plain),
+                                          std::pair(&config.tls_listen, Transport::tls),
+                                          std::pair(&config.metrics_listen, Transport::monitor)}) {
+        endpoints.insert(endpoints.end(), list->begin(), list->end());
+        transports.resize(endpoints.size(), transport);
+    }
     std::vector<Fd> listeners = open_listeners(endpoints, std::move(inherited_sockets));
 
     Loop loop;
@@ -173,7 +164,7 @@ void serve(const Config& config, std::vector<Fd> inherited_sockets) {
     });
     const int64_t timeout_us = config.timeout_ms * 1000;
     LeaderKeys leaders(loop, *replica, config.leader_keys);
-    AbandonedLeases abandoned_leases(loop, *replica, timeout_us);
+    AbandonedLeases abandoned_leases(loop, *replica, leaders, timeout_us);
     // Outside corosync, only another node's daemon can accept the write.
     if (!config.other_daemons.empty()) abandoned_leases.watch_membership();
     std::list<Fencer> fencers;
@@ -181,14 +172,16 @@ void serve(const Config& config, std::vector<Fd> inherited_sockets) {
         fencers.emplace_back(loop, *replica, leaders, fence, config.fence_delay_ms * 1000,
                              timeout_us);
 
+    const ServiceOptions options = make_service_options(config, abandoned_leases);
     const auto service =
-        EtcdService::create(loop, *replica, make_service_options(config, abandoned_leases),
-                            accounts);
-    AccountReloader reloader(loop, config, *service, accounts);
-    Server server(loop, *service, tls_files);
+        EtcdService::create(loop, *replica, *replica, options, make_access_policy(config));
+    Worker user_worker(loop);
+    keep_local_users_current(loop, user_worker, config, *service);
+    keep_urls_announced(loop, *replica, config);
+    Server server(loop, *service, tls_files, {options.limits, options.statistics});
     std::string addresses;
     for (size_t i = 0; i < endpoints.size(); ++i) {
-        server.listen(std::move(listeners[i]), i >= config.listen.size());
+        server.listen(std::move(listeners[i]), transports[i]);
         addresses.append(" ").append(endpoints[i].to_string());
     }
 

@@ -138,13 +138,39 @@ class Client:
         """Sends a GET request and returns (HTTP status, body)."""
         with closing(http.client.HTTPConnection(*self.endpoint)) as connection:
             connection.sock = self.connect()
-            connection.request("GET", path)
-            response = connection.getresponse()
-            return response.status, response.read().decode()
+            try:
+                connection.request("GET", path)
+                response = connection.getresponse()
+                return response.status, response.read().decode()
+            except http.client.HTTPException as error:
+                raise OSError(repr(error)) from error
+
+    def log_in(self, name, password):
+        """Authenticates, and sends the token with all later requests."""
+        self.token = None
+        self.token = self.call("auth/authenticate", name=name, password=password)["token"]
+        return self
+
+    def add_user(self, name, password, prefix=None, permission="READWRITE"):
+        """Adds a user with a role of the same name, which covers all keys with `prefix`."""
+        self.call("auth/user/add", name=name, password=password)
+        self.call("auth/role/add", name=name)
+        self.call("auth/user/grant", user=name, role=name)
+        if prefix is not None:
+            end = prefix[:-1] + chr(ord(prefix[-1]) + 1) if prefix else "\0"
+            keys = {"key": text(prefix or "\0"), "range_end": text(end)}
+            self.call("auth/role/grant", name=name, perm={"permType": permission, **keys})
+
+    def enable_auth(self):
+        """Enables authentication, and logs in as root with the password "root"."""
+        self.add_user("root", "root")
+        self.call("auth/enable")
+        return self.log_in("root", "root")
 
     def wait_ready(self):
+        """Waits until the node answers linearizable reads. This needs no credentials."""
         wait_for(
-            lambda: self.call("maintenance/status"),
+            lambda: self.get_page("/health?exclude=NOSPACE")[0] == 200,
             60,
             f"a response from {self.endpoint} of host {self.host.node}",
             interval=0.05,
@@ -238,10 +264,7 @@ class Pair:
     def configure(host, lines):
         host.write_secret(
             "assent-etcd.conf",
-            (
-                "[assent-etcd]\ngroup = kv\ndirectory = /var/lib/db\n"
-                "users = /etc/corosync/users\n" + lines
-            ).encode(),
+            f"[assent-etcd]\ngroup = kv\ndirectory = /var/lib/db\n{lines}".encode(),
         )
 
     def run(self, host, *arguments, **options):

@@ -20,7 +20,7 @@ from .etcd import Client, Refused
 
 DEADLINE_S = 30
 KV, LEASE, MAINTENANCE = "etcdserverpb.KV/", "etcdserverpb.Lease/", "etcdserverpb.Maintenance/"
-LOCK, ELECTION = "v3lockpb.Lock/", "v3electionpb.Election/"
+LOCK, ELECTION, AUTH = "v3lockpb.Lock/", "v3electionpb.Election/", "etcdserverpb.Auth/"
 # Maps each path of the JSON gateway to the gRPC method, the request type and the response type.
 METHODS = {
     "kv/range": (KV + "Range", "RangeRequest", "RangeResponse"),
@@ -48,6 +48,36 @@ METHODS = {
     "maintenance/status": (MAINTENANCE + "Status", "Empty", "StatusResponse"),
     "maintenance/alarm": (MAINTENANCE + "Alarm", "AlarmRequest", "AlarmResponse"),
     "maintenance/hashkv": (MAINTENANCE + "HashKV", "HashKVRequest", "HashKVResponse"),
+    "health": ("grpc.health.v1.Health/Check", "NameRequest", "HealthResponse"),
+    "auth/authenticate": (AUTH + "Authenticate", "AuthenticateRequest", "AuthenticateResponse"),
+    "auth/enable": (AUTH + "AuthEnable", "Empty", "HeaderResponse"),
+    "auth/disable": (AUTH + "AuthDisable", "Empty", "HeaderResponse"),
+    "auth/status": (AUTH + "AuthStatus", "Empty", "AuthStatusResponse"),
+    "auth/user/add": (AUTH + "UserAdd", "UserAddRequest", "HeaderResponse"),
+    "auth/user/get": (AUTH + "UserGet", "NameRequest", "RolesResponse"),
+    "auth/user/list": (AUTH + "UserList", "Empty", "UserListResponse"),
+    "auth/user/delete": (AUTH + "UserDelete", "NameRequest", "HeaderResponse"),
+    "auth/user/changepw": (
+        AUTH + "UserChangePassword",
+        "UserChangePasswordRequest",
+        "HeaderResponse",
+    ),
+    "auth/user/grant": (AUTH + "UserGrantRole", "UserGrantRoleRequest", "HeaderResponse"),
+    "auth/user/revoke": (AUTH + "UserRevokeRole", "UserRevokeRoleRequest", "HeaderResponse"),
+    "auth/role/add": (AUTH + "RoleAdd", "NameRequest", "HeaderResponse"),
+    "auth/role/get": (AUTH + "RoleGet", "RoleRequest", "RoleGetResponse"),
+    "auth/role/list": (AUTH + "RoleList", "Empty", "RolesResponse"),
+    "auth/role/delete": (AUTH + "RoleDelete", "RoleRequest", "HeaderResponse"),
+    "auth/role/grant": (
+        AUTH + "RoleGrantPermission",
+        "RoleGrantPermissionRequest",
+        "HeaderResponse",
+    ),
+    "auth/role/revoke": (
+        AUTH + "RoleRevokePermission",
+        "RoleRevokePermissionRequest",
+        "HeaderResponse",
+    ),
 }
 
 
@@ -137,9 +167,12 @@ class Stream:
 
 
 class GrpcClient(Client):
-    """A Client that uses gRPC. request() returns the status 200 or, after any error, 400."""
+    """A Client that uses gRPC. request() returns the status 200 or, after any error, 400.
 
-    def __init__(self, *arguments, **options):
+    `channel` has further options for the gRPC channel.
+    """
+
+    def __init__(self, *arguments, channel=(), **options):
         super().__init__(*arguments, **options)
         self._channel = grpc.insecure_channel(
             f"127.0.0.1:{Relay(self).port}",
@@ -148,6 +181,7 @@ class GrpcClient(Client):
                 ("grpc.max_receive_message_length", -1),
                 ("grpc.initial_reconnect_backoff_ms", 100),
                 ("grpc.max_reconnect_backoff_ms", 100),
+                *channel,
             ],
         )
 

@@ -8,22 +8,42 @@ import itertools
 import json
 import os
 import resource
+import shutil
 import ssl
 import subprocess
+import sys
 import threading
 import time
 from collections import Counter
 
+from .build import CACHE
 from .etcd import Client
 from .process import Process
 from .wait import wait_for
 
+KUBERNETES_VERSION = "1.34"
 STORE_PORT = 2378
 API_PORT = 6443
 ETCD_CLIENT_NAME = "kube-apiserver-etcd-client"
 CONFIG_MAPS = "/api/v1/namespaces/default/configmaps"
 NODE_NAME = "worker"
 WRITE_INTERVAL_S = 0.03
+
+
+def find_programs():
+    """Returns the directory of Kubernetes' programs, and installs them if necessary."""
+    if directory := os.environ.get("KUBERNETES_BIN"):
+        return os.path.realpath(directory)
+    prefix = f"{CACHE}/kubernetes-{KUBERNETES_VERSION}"
+    if not os.path.exists(f"{prefix}/bin/kubeadm"):
+        if not shutil.which("micromamba"):
+            sys.exit("cannot download Kubernetes: install micromamba, or set KUBERNETES_BIN")
+        subprocess.run(
+            ["micromamba", "create", "-y", "-p", prefix, "--override-channels", "-c", "conda-forge"]
+            + [f"kubernetes-{part}={KUBERNETES_VERSION}" for part in ("server", "node", "client")],
+            check=True,
+        )
+    return f"{prefix}/bin"
 
 
 class Certificates:

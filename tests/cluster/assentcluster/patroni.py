@@ -76,6 +76,8 @@ class Lab(Databases):
         self.arbiters, self.arbiter = arbiters, arbiters[0]
         self.administrator = Administrator(self)
         self.synchronous = True
+        # The token of etcd's user root while authentication is enabled.
+        self.store_token = None
         # The master follows Patroni's leader only if Patroni connects over loopback.
         self.has_local_clients = True
         self.units, self.log_lines = {}, {}
@@ -171,7 +173,7 @@ class Lab(Databases):
 
     def connect_patroni_to_both_stores(self):
         """Makes each Patroni choose between both instances of assent-etcd, as remote clients do."""
-        configure, restart = self.administrator.steps("Clients on other hosts", 2)
+        configure, restart, enable = self.administrator.steps("Clients on other hosts", 3)
         configure(self.cluster[1])
         addresses = ",".join(f"{host.address}:2379" for host in self.cluster)
         password = self.cluster[1].run("cat", "/etc/assent-etcd/patroni.password").stdout.strip()
@@ -184,8 +186,17 @@ class Lab(Databases):
             f'{{hosts: "{addresses}", protocol: https, cacert: /etc/patroni/server.crt, '
             f'username: patroni, password: "{password}"}}'
         )
+        enable(self.cluster[1])
+        root_password = self.cluster[1].run("cat", "/etc/assent-etcd/root.password").stdout.strip()
+        self.store_token = Client(self.cluster[1]).log_in("root", root_password).token
 
     def connect_patroni_to_local_store(self):
+        store = Client(self.cluster[1], token=self.store_token)
+        store.call("auth/disable")
+        for name in ("root", "patroni"):
+            store.call("auth/user/delete", name=name)
+            store.call("auth/role/delete", role=name)
+        self.store_token = None
         self._set_patroni_store("host: 127.0.0.1:2379")
         self.has_local_clients = True
 
@@ -272,7 +283,7 @@ class Lab(Databases):
                 != f"streaming|{'sync' if self.synchronous else 'async'}"
             ):
                 raise ValueError(f"the replica does not stream from node {primary}")
-            store = Client(self.cluster[primary])
+            store = Client(self.cluster[primary], token=self.store_token)
             if store.get("/service/main/leader") != NAMES[primary] or '"running"' not in store.get(
                 f"/service/main/members/{NAMES[3 - primary]}"
             ):

@@ -56,7 +56,7 @@ std::string localize_etcd_conf(const std::string& conf, const std::vector<pb::No
     std::istringstream lines(conf);
     for (std::string line; std::getline(lines, line); result += line + "\n") {
         const std::string key = line.substr(0, line.find_first_of(" \t=:"));
-        if (key != "listen" && key != "tls_listen") continue;
+        if (key != "listen" && key != "tls_listen" && key != "metrics_listen") continue;
         for (const pb::NodeChange& node : nodes) {
             for (int link = 0; link < node.addresses_size(); ++link)
                 replace_host(line, node.addresses(link),
@@ -134,11 +134,10 @@ Installation adopt_files(std::vector<HostFile> files, const pb::NodeChange& loca
                  ExitCode::usage);
     }
     // Credentials that only this host has would admit clients that the cluster does not know.
-    for (const char* path : {"/etc/assent/clients.keys", "/etc/assent-etcd/users"}) {
-        if (!std::ranges::count(files, path, &HostFile::path) && !is_kept(path) &&
-            read_optional_file(path))
-            installation.obsolete_files.emplace_back(path);
-    }
+    if (const char* path = "/etc/assent/clients.keys";
+        !std::ranges::count(files, path, &HostFile::path) && !is_kept(path) &&
+        read_optional_file(path))
+        installation.obsolete_files.emplace_back(path);
     const std::vector<pb::NodeChange> nodes = list_nodes(find_contents(files, kCorosyncConfPath));
     const bool needs_etcd_files = uses_etcd(installation.settings) || uid_of(kEtcdUser);
     for (HostFile& file : files) {

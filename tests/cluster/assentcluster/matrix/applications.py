@@ -160,7 +160,7 @@ class Etcd(Application):
         with open(host.namespaces.path(path), "w", encoding="ascii") as file:
             os.fchmod(file.fileno(), 0o600)
             file.write(f"[assent-etcd]\ngroup = kv\ndirectory = {self.directory}\n")
-            file.write(f"users = /run/users\ntimeout_ms = {REQUEST_TIMEOUT_S * 1000}\n")
+            file.write(f"timeout_ms = {REQUEST_TIMEOUT_S * 1000}\n")
         return make_process(host, [self._program, "-c", path])
 
     def _call(self, host, path, **request):
