@@ -448,7 +448,7 @@ void Group::on_request(uint64_t session, pb::Request&& request) {
     if (request.has_claim_wait() && application_) return leases_.wait_for_claim(session, request);
     if (request.has_snapshot_save() || request.has_snapshot_restore())
         return on_snapshot_request(session, request);
-    if (attached_ && (request.has_write() || request.has_read())) attached_->note_request(session);
+    if (attached_ && (request.has_write() || request.has_read())) attached_->note_request();
     if (skip_poll_ && request.skip().index()) return skip_poll_->start(session, std::move(request));
     submit_client_request(session, std::move(request));
 }

@@ -92,6 +92,7 @@ class AttachedTest : public testing::Test, public FakeEnvironment, public HostLi
     // The applied index of each query response, by token.
     std::map<uint64_t, Index> response_indexes_;
     bool healthy_ = true;
+    std::vector<bool> waiting_readers_;
     std::map<uint64_t, uint64_t> digests_;  // by index
     std::map<uint64_t, uint64_t> results_digests_;
     int replaced_ = 0;
@@ -151,6 +152,8 @@ class AttachedTest : public testing::Test, public FakeEnvironment, public HostLi
             applied_ = n->applied;
         } else if (const auto* h = std::get_if<event::ApplicationStateChanged>(&e)) {
             healthy_ = can_accept_writes(h->state);
+        } else if (const auto* readers = std::get_if<event::WaitingReaders>(&e)) {
+            waiting_readers_.push_back(readers->are_present);
         }
     }
     static pb::Attach store(uint64_t applied, const ClusterId& cluster = {1, 2}) {

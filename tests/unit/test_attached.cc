@@ -27,6 +27,17 @@ TEST_F(AttachedTest, WriteIsPreparedAcceptedConfirmedAndApplied) {
     EXPECT_EQ(host_->status().durable.value, 1u);
 }
 
+TEST_F(AttachedTest, ConfirmationsAreUrgentWhileNodeHasClients) {
+    attach(0);
+    host_->note_request();
+    host_->tick(now_us += 20'000'000);
+    host_->note_request();
+    host_->tick(now_us += 20'000'000);
+    EXPECT_EQ(waiting_readers_, (std::vector{true}));
+    host_->tick(now_us += 20'000'000);
+    EXPECT_EQ(waiting_readers_, (std::vector{true, false}));
+}
+
 TEST_F(AttachedTest, ConfirmOmitsOnlyDataThatApplicationHasKept) {
     pb::Attach request = store(0);
     request.set_keeps_prepares(true);

@@ -762,8 +762,8 @@ void AttachedHost::note_waiting_reader(int64_t now_us) {
     if (!std::exchange(last_reader_us_, now_us)) core_.run(event::WaitingReaders{true});
 }
 
-void AttachedHost::note_request(uint64_t session) {
-    if (session_ && process_.session == session) note_waiting_reader(ports_.clock.raw_us());
+void AttachedHost::note_request() {
+    if (session_) note_waiting_reader(ports_.clock.raw_us());
 }
 
 // The report outlasts the last reader, so that it also covers clients that return regularly.

@@ -70,9 +70,9 @@ class AttachedHost final : public ApplicationHost {
     // Handles a message from the application. Closes the session on a protocol violation.
     void handle_message(uint64_t session, const pb::FromApplication& message);
     void handle_session_closed(uint64_t session);
-    // Records a write or a read of `session`. If that is the application's own session, the
-    // application answers its clients when it applies an entry, so confirmations are urgent.
-    void note_request(uint64_t session);
+    // Records that a client of this node has sent a write or a read. Confirmations are then urgent,
+    // because such a client usually waits until this node's application has applied an entry.
+    void note_request();
     // Records this node's role. The application is notified of the role once it has caught up.
     void set_role(bool master, Epoch epoch);
     // Handles the loss of the decided entries from index `from` on. If the application may have
@@ -318,7 +318,7 @@ class AttachedHost final : public ApplicationHost {
     std::map<Token, PendingQuery> queries_;
     // The queries that the application has parked. They are separate, because they can be many.
     std::map<Token, PendingQuery> parked_queries_;
-    // When a query was last parked, or 0 if the core has been told that no readers are waiting.
+    // When a reader was last seen, or 0 if the core has been told that no readers are waiting.
     int64_t last_reader_us_ = 0;
     // Responses that the host produced itself, such as cached results, and has not reported yet.
     std::vector<Replies::QueryResponse> local_responses_;
