@@ -25,12 +25,15 @@ class Contender:
     def find_follower(self):
         return max(set(self.servers) - {self.find_leader()})
 
-    def run_load(self, node, arguments, timeout_s):
-        """Runs peer-load on a node against that node. Returns the report, or exits on an error."""
+    def run_load(self, node, arguments, timeout_s, check=True):
+        """Runs peer-load on a node against that node. Returns the report.
+
+        With `check`, exits if a request has failed.
+        """
         argv = f"{arguments} -s {self.get_address(node)} -w 0 -o json".split()
         output = self.cluster[node].run(Build().program("peer-load"), *argv, timeout=timeout_s)
         report = json.loads(output.stdout)
-        if report["first_error"]:
+        if check and report["first_error"]:
             sys.exit(f"'{arguments}' failed on {self.name}: {report['first_error']}")
         return report
 
