@@ -2256,6 +2256,9 @@ cs_error_t assent_lease_clock_get(assent_handle_t handle, uint64_t* time_us);
  * way on all nodes, and omit those that the entry lists in `skipped_steps`. `name` describes the
  * step in the status. It may be NULL, and is truncated to 116 bytes.
  *
+ * During a step that can take longer than the master timeout, repeat the call with a new `name`,
+ * such as the number of processed items. The application then does not count as hung.
+ *
  * The step lasts until the next call, until assent_applied() reports the write, or until the
  * `confirm` callback returns. Call the function on the thread that calls assent_dispatch(). It
  * makes no system call.

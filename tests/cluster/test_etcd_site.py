@@ -6,7 +6,7 @@ import os
 import random
 import re
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing
+from contextlib import ExitStack, closing
 
 import grpc
 import pytest
@@ -17,6 +17,7 @@ from assentcluster.etcd_grpc import GrpcClient, etcdctl
 
 MIB = 1 << 20
 METRICS_PORT = 2381
+PLAIN_GROUP = "\nkv {\napplication: attached\n}\n"
 SITE = f"""timeout_ms = 20000
 listen = 0.0.0.0:2379
 trusted_networks = 10.77.0.0/30
@@ -205,3 +206,46 @@ def test_values_on_the_disk_are_served_and_verified():
         server.start()
         assert read_values(Client(host).wait_ready()) == expected
         assert os.path.isdir(f"{host.directory}/lib/db/damaged-1")
+
+
+@pytest.mark.time_limit(600)
+def test_deleting_many_watched_keys_keeps_the_master_and_the_leases():
+    count, batch = 500_000, 1000
+    keys = {"key": text("k/"), "range_end": text("k0")}
+    with Pair(lambda host: SITE + "grpc_timeout_ms = 60000\n", group=PLAIN_GROUP) as pair:
+        master = pair.cluster.wait_master()
+        client = GrpcClient(master)
+        for first in range(0, count, batch):
+            puts = [{"request_put": {"key": text(f"k/{first + n:06}")}} for n in range(batch)]
+            client.call("kv/txn", success=puts)
+        master = pair.cluster.wait_master()
+        lease, epoch = client.hold("job", 60), master.status()["epoch"]
+        with GrpcClient(master).open_stream("watch") as watch:
+            watch.send(create_request=dict(keys, prev_kv=True, fragment=True))
+            assert next(watch)["created"]
+            assert client.call("kv/deleterange", **keys)["deleted"] == str(count)
+            assert next(watch)["fragment"]
+        assert client.renew(lease)
+        assert pair.cluster.wait_master().status()["epoch"] == epoch
+
+
+@pytest.mark.time_limit(200)
+def test_clients_without_credentials_cannot_displace_renewals():
+    renewals = "{}" * 2000
+    floods = [
+        f"POST /v3/lease/keepalive HTTP/1.1\r\nHost: a\r\nAuthorization: wrong\r\n"
+        f"Content-Length: {len(renewals)}\r\n\r\n{renewals}",
+        "HEAD /metrics HTTP/1.1\r\nHost: a\r\n\r\n" * 1000,
+    ]
+    with Pair(lambda host: "timeout_ms = 20000\n") as pair, ExitStack() as stack:
+        master = pair.cluster.wait_master()
+        [follower] = pair.cluster.others(master.node)
+        holder, epoch = Client(follower), master.status()["epoch"]
+        lease = holder.hold("job", 600)
+        for host, flood in zip((follower, master), floods):
+            strangers = [stack.enter_context(Client(host, uid=12345).connect()) for _ in range(60)]
+            for _ in range(3):
+                for stranger in strangers:
+                    stranger.sendall(flood.encode())
+                assert holder.renew(lease)
+        assert pair.cluster.wait_master().status()["epoch"] == epoch

@@ -43,7 +43,7 @@ BOOT = """echo $$ >"$0/cgroup.procs" && exec unshare --pid --fork --mount-proc -
 ENVIRONMENT = [
     "env",
     "-i",
-    "PATH=/usr/sbin:/usr/bin:/sbin:/bin",
+    "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
     "HOME=/root",
     "DEBIAN_FRONTEND=noninteractive",
 ]
@@ -112,7 +112,7 @@ def install_build(host, directory, names):
     """Installs packages from `directory`, or the tree of `make install DESTDIR=directory`."""
     if os.path.isdir(f"{directory}/usr"):
         host.namespaces.run(
-            ["sh", "-ec", 'tar -C "$0" -c etc lib usr | tar -C "$1" -x --keep-directory-symlink']
+            ["sh", "-ec", 'tar -C "$0" -c $(ls "$0") | tar -C "$1" -x --keep-directory-symlink']
             + [directory, host.root],
             timeout=120,
         )

@@ -250,6 +250,35 @@ TEST_F(AttachedTest, ReportsSlowApplication) {
     EXPECT_TRUE(healthy_) << "an accepted write is not pending work";
 }
 
+class AttachedStepTest : public AttachedTest {
+  protected:
+    struct Page : ports::ProgressPage {
+        explicit Page(const ports::ApplicationStep& current) : step(current) {}
+        ports::ApplicationStep read() const override { return step; }
+        const ports::ApplicationStep& step;
+    };
+    std::unique_ptr<ports::ProgressPage> share_progress_page(uint64_t) override {
+        return std::make_unique<Page>(step_);
+    }
+
+    ports::ApplicationStep step_{{Index(1), 1}};
+};
+
+TEST_F(AttachedStepTest, LongStepIsHealthyOnlyWhileItIsRenamed) {
+    pb::Attach request = store(0);
+    request.set_progress_page(true);
+    attach(request);
+    append(write_at(1));
+    decide(1);
+    for (int keys = 0; keys < 20; ++keys) {
+        step_.name = std::to_string(keys);
+        host_->tick(now_us += kHungUs / 4);
+        EXPECT_TRUE(healthy_);
+    }
+    host_->tick(now_us += kHungUs);
+    EXPECT_EQ(host_->status().state, AppState::hung);
+}
+
 TEST_F(AttachedTest, ReportsIdleApplicationAsHungWithoutPong) {
     FakeApplication& app = attach(0);
     host_->tick(now_us += kHungUs);

@@ -13,6 +13,8 @@
 #include <fstream>
 #include <future>
 #include <random>
+#include <semaphore>
+#include <thread>
 #include <set>
 #include <sstream>
 
@@ -265,6 +267,37 @@ TEST_F(EtcdFiles, DefragmentationFreesTheSpaceBetweenLiveValues) {
     EXPECT_TRUE(database.defragment());
     EXPECT_LT(database.measure_usage().disk_bytes, 250'000u);
     EXPECT_EQ(database.verify_values(0, SIZE_MAX), 0u);
+}
+
+TEST_F(EtcdFiles, DefragmentationNeverFlushesAPartOfAWrite) {
+    for (int i = 0; i < 20'000; ++i) run(make_put(std::to_string(i), "small"));
+    run(make_put("large", std::string(2000, 'x')));
+    const StoreChanges changes = store_.take_changes();
+    // The defragmentation starts when the batch is nearly complete, and fails at one of its steps.
+    const auto write_while_defragmenting = [&](int failing_step) {
+        const auto writer = std::this_thread::get_id();
+        int64_t remaining_items = -1;
+        std::binary_semaphore is_batch_complete(0);
+        Database database(path("db"), [&](StorageStep step) {
+            if (step != StorageStep::write) return 0;
+            if (std::this_thread::get_id() != writer) return --failing_step == 0 ? EIO : 0;
+            if (--remaining_items == 0) is_batch_complete.release();
+            return 0;
+        });
+        database.write(Store(database.take_image()).take_changes(), {1, 1, 2});
+        remaining_items = int64_t(changes.added_records.size());
+        const std::jthread defragmentation([&] {
+            is_batch_complete.acquire();
+            std::this_thread::sleep_for(std::chrono::milliseconds(2));  // The write takes longer.
+            EXPECT_THROW(database.defragment(), Failure);
+        });
+        database.write(changes, {2, 1, 2});
+    };
+    for (const int failing_step : {1, 2}) {
+        std::filesystem::remove_all(path("db"));
+        write_while_defragmenting(failing_step);
+        EXPECT_EQ(Database(path("db")).verify_values(0, SIZE_MAX), 0u);
+    }
 }
 
 TEST_F(EtcdFiles, DatabaseWithoutItsIndexFileIsKeptButNotLoaded) {

@@ -529,6 +529,18 @@ TEST_F(EtcdAuth, RevokingALeaseNeedsWritePermissionForAllItsKeys) {
     EXPECT_EQ(run_as("u", "revoke { ID: 7 }"), Status{});
 }
 
+TEST_F(EtcdAuth, WorkOfALeaseCheckDoesNotGrowWithItsKeys) {
+    EXPECT_EQ(run_as("root",
+                     "auth { grant_permission { name: 'r' perm { permType: WRITE key: 'x' } } }"),
+              Status{});
+    EXPECT_EQ(run_as("u", "grant { ID: 7 }"), Status{});
+    EXPECT_EQ(run_as("u", "put { key: 'x' lease: 7 }"), Status{});
+    std::string puts;
+    for (int i = 0; i < 5000; ++i)
+        puts += "success { request_put { key: 'c" + std::to_string(i) + "' lease: 7 } }";
+    for (int round = 0; round < 2; ++round) EXPECT_EQ(run_as("u", "txn {" + puts + "}"), Status{});
+}
+
 TEST_F(EtcdAuth, TokenForAnEarlierPasswordIsRefusedAlsoAfterARestart) {
     const std::string put = "put { key: 'c' } caller { user: 'u' password_revision: 3 }";
     EXPECT_EQ(run(put), Status{});

@@ -467,8 +467,8 @@ TEST_F(EtcdWatch, ValuesOnTheDiskAreReadOutsideTheLoop) {
     put("b", "in memory");
     put("a", "3");
     start(make_watch("a", "z", 4));
-    expect({"0: created", "0: b@4", "0: a@5"});
-    EXPECT_EQ(call->responses[2].events(0).prev_kv().value(), "2");
+    expect({"0: created", "0: b@4 a@5"});
+    EXPECT_EQ(call->responses[1].events(1).prev_kv().value(), "2");
 }
 
 TEST_F(EtcdWatch, OlderStoreCancelsWatchers) {

@@ -83,6 +83,12 @@ Status AccessControl::identify(const Peer& peer, std::string_view token, pb::Cal
     return auth().check_user(caller);
 }
 
+bool AccessControl::may_have_credentials(const Call& call) const {
+    const Peer& peer = call.peer();
+    return is_trusted(peer) ||
+           (check_connection(peer).is_ok() && (peer.certificate_name || !call.token().empty()));
+}
+
 Status AccessControl::check_range(const Call& call, KeyRange range, Access access) const {
     pb::Caller caller;
     const Status status = identify(call.peer(), call.token(), caller);

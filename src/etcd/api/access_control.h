@@ -44,6 +44,8 @@ class AccessControl {
     // Sets the user in `caller`, or returns the reason why the client may make no calls. A token
     // takes precedence over a certificate.
     Status identify(const Peer& peer, std::string_view token, pb::Caller& caller) const;
+    // Returns false if no change of the users could make identify() succeed.
+    bool may_have_credentials(const Call& call) const;
     // These methods identify the client again, because its token can have become invalid.
     Status check_range(const Call& call, KeyRange range, Access access) const;
     Status check_root(const Call& call) const;

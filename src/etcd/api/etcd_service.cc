@@ -58,6 +58,8 @@ class ReplicaService final : public EtcdService {
         CallPtr call;
         size_t pending = 0;
         bool has_all_requests = false;
+        // Whether a request waits until this node knows the latest users.
+        bool is_catching_up = false;
 
         void finish_if_done() {
             if (has_all_requests && pending == 0) call->finish({});
@@ -81,6 +83,8 @@ class ReplicaService final : public EtcdService {
     void answer_txn(const CallPtr& call, const pb::Command& command);
     void handle_keep_alive(const CallPtr& call, std::string_view request);
     void renew_lease(std::shared_ptr<Renewals> renewals, std::string_view request);
+    void submit_renewal(const std::shared_ptr<Renewals>& renewals, const pb::Caller& caller,
+                        pb::Command& command);
     bool can_queue_renewal(const Call& call) const;
     void finish_renewal(Renewals& renewals, const Status& status, pb::CommandResult& result);
     void handle_time_to_live(const CallPtr& call, const pb::Caller& caller,
@@ -102,6 +106,9 @@ class ReplicaService final : public EtcdService {
     MaintenanceService maintenance_;
     HealthPages health_;
     ServiceMetrics metrics_;
+    Page metrics_page_;
+    // The time up to which the budget for formatting that page has been spent.
+    int64_t metrics_budget_end_us_ = 0;
     // The number of lease renewals that are being replicated, in total and for each connection.
     size_t pending_renewals_ = 0;
     std::unordered_map<const Peer*, size_t> renewals_by_connection_;
@@ -170,7 +177,7 @@ void ReplicaService::start_unidentified_call(const CallPtr& call, std::string_vi
         if (access_.admit(*call, access_.identify(call->peer(), call->token(), caller)))
             dispatch_call(call, request, caller);
     };
-    is_watch ? retry() : runner_.catch_up(call, retry);
+    is_watch || !access_.may_have_credentials(*call) ? retry() : runner_.catch_up(call, retry);
 }
 
 void ReplicaService::dispatch_call(const CallPtr& call, std::string_view request,
@@ -401,28 +408,41 @@ void ReplicaService::handle_keep_alive(const CallPtr& call, std::string_view req
 void ReplicaService::renew_lease(std::shared_ptr<Renewals> renewals, std::string_view request) {
     const CallPtr& call = renewals->call;
     pb::Command command;
-    if (!runner_.parse(*call, request, *command.mutable_keep_alive()) ||
-        !access_.admit(*call, can_queue_renewal(*call) ? Status{} : kTooManyRequests))
+    if (!runner_.parse(*call, request, *command.mutable_keep_alive())) return;
+    pb::Caller caller;
+    const Status status = access_.identify(call->peer(), call->token(), caller);
+    if (status.is_ok()) return submit_renewal(renewals, caller, command);
+    // The credentials may have been created through another node. Only one request of a stream
+    // waits for that, and it takes no place among the pending renewals.
+    if (renewals->is_catching_up || !access_.may_have_credentials(*call)) {
+        access_.admit(*call, status);
         return;
+    }
+    renewals->is_catching_up = true;
+    ++renewals->pending;
+    runner_.catch_up(call, [this, renewals, command]() mutable {
+        renewals->is_catching_up = false;
+        --renewals->pending;
+        Call& stream = *renewals->call;
+        pb::Caller user;
+        if (access_.admit(stream, access_.identify(stream.peer(), stream.token(), user)))
+            submit_renewal(renewals, user, command);
+    });
+}
+
+void ReplicaService::submit_renewal(const std::shared_ptr<Renewals>& renewals,
+                                    const pb::Caller& caller, pb::Command& command) {
+    const CallPtr& call = renewals->call;
+    if (!access_.admit(*call, can_queue_renewal(*call) ? Status{} : kTooManyRequests)) return;
     if (lacks_required_leader(*call)) return call->finish(kNoLeader);
     ++renewals->pending;
     ++pending_renewals_;
     ++renewals_by_connection_[&call->peer()];
-    auto renew = [this, renewals, command]() mutable {
-        const CallPtr& stream = renewals->call;
-        const auto finish = [this, renewals](const Status& status, pb::CommandResult& result) {
-            finish_renewal(*renewals, status, result);
-        };
-        pb::Caller caller;
-        if (pb::CommandResult no_result;
-            !access_.admit(*stream, access_.identify(stream->peer(), stream->token(), caller)))
-            return finish(kPermissionDenied, no_result);
-        set_caller(*stream, caller, command);
-        runner_.write(stream, std::move(command), finish, true);
+    set_caller(*call, caller, command);
+    const auto finish = [this, renewals](const Status& status, pb::CommandResult& result) {
+        finish_renewal(*renewals, status, result);
     };
-    pb::Caller caller;
-    if (access_.identify(call->peer(), call->token(), caller).is_ok()) return renew();
-    runner_.catch_up(call, std::move(renew));
+    runner_.write(call, std::move(command), finish, true);
 }
 
 bool ReplicaService::can_queue_renewal(const Call& call) const {
@@ -527,6 +547,11 @@ Page ReplicaService::make_metrics_page(const Peer& peer) {
                     "metrics_listen\n"};
         }
     }
+    // A page takes long to format, so clients that ask very often get the previous one.
+    constexpr int64_t kPageCostUs = 10'000, kPageBurstUs = 1'000'000;
+    const int64_t now_us = raw_now_us();
+    if (metrics_budget_end_us_ > now_us + kPageBurstUs) return metrics_page_;
+    metrics_budget_end_us_ = std::max(metrics_budget_end_us_, now_us) + kPageCostUs;
     metrics_.pending_writes = runner_.pending_write_count();
     metrics_.failed_write_total = runner_.failed_write_count();
     metrics_.refusal_total = access_.refusal_count();
@@ -534,8 +559,9 @@ Page ReplicaService::make_metrics_page(const Peer& peer) {
     metrics_.watchers = watches_.watcher_count();
     metrics_.sent_event_total = watches_.sent_event_count();
     metrics_.lock_waiters = locks_.waiter_count();
-    return {200, "text/plain; version=0.0.4",
-            format_metrics(replica_, node_, *options_.statistics, metrics_)};
+    metrics_page_ = {200, "text/plain; version=0.0.4",
+                     format_metrics(replica_, node_, *options_.statistics, metrics_)};
+    return metrics_page_;
 }
 
 }  // namespace

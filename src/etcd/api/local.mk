@@ -7,6 +7,8 @@ etcd_api_sources = \
 	src/etcd/api/auth_service.h \
 	src/etcd/api/call_runner.cc \
 	src/etcd/api/call_runner.h \
+	src/etcd/api/chunk_encoder.cc \
+	src/etcd/api/chunk_encoder.h \
 	src/etcd/api/etcd_service.cc \
 	src/etcd/api/etcd_service.h \
 	src/etcd/api/fair_queue.h \
@@ -30,8 +32,6 @@ etcd_api_sources = \
 	src/etcd/api/scan_queue.h \
 	src/etcd/api/snapshot_response.cc \
 	src/etcd/api/snapshot_response.h \
-	src/etcd/api/value_prefetcher.cc \
-	src/etcd/api/value_prefetcher.h \
 	src/etcd/api/watch_events.cc \
 	src/etcd/api/watch_events.h \
 	src/etcd/api/watch_index.h \

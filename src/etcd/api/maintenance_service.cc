@@ -31,7 +31,10 @@ std::string get_used_url(const Call& call) {
 MaintenanceService::MaintenanceService(Loop& loop, CallRunner& runner, LocalNode& node,
                                        bool has_configured_urls)
     : runner_(runner), node_(node), has_configured_urls_(has_configured_urls),
-      streamer_(loop, {.max_active = 8, .max_active_per_connection = 2, .max_jobs = 1}) {}
+      streamer_(loop, {.max_active = 8,
+                       .max_active_per_connection = 2,
+                       .max_jobs = 1,
+                       .max_duration_us = 3'600'000'000}) {}
 
 void MaintenanceService::start_call(const CallPtr& call, std::string_view request,
                                     const pb::Caller& caller) {

@@ -34,7 +34,6 @@ void ResponseStreamer::start_jobs() {
         } else if (transfer->call->is_writable()) {
             produce_part(transfer);
         } else {
-            transfer->deadline_us = INT64_MAX;
             transfer->stall_timer = loop_.timer_once(kMaxReaderStallUs, [this, transfer] {
                 transfer->stall_timer = 0;
                 finish(transfer, kReaderStalled);
@@ -61,6 +60,8 @@ ResponseStreamer::TransferPtr ResponseStreamer::take_next_transfer() {
 }
 
 void ResponseStreamer::activate(const TransferPtr& transfer) {
+    if (const int64_t now_us = raw_now_us(); now_us <= transfer->deadline_us)
+        transfer->deadline_us = now_us + limits_.max_duration_us;
     active_.insert(transfer);
     ++active_by_connection_[&transfer->call->peer()];
     ready_.push_back(transfer);
@@ -82,7 +83,6 @@ void ResponseStreamer::resume(const TransferPtr& transfer) {
 
 void ResponseStreamer::produce_part(const TransferPtr& transfer) {
     const auto part = std::make_shared<ResponsePart>();
-    transfer->deadline_us = INT64_MAX;
     ++job_count_;
     worker_.submit(
         [part, producer = transfer->producer] {

@@ -39,6 +39,9 @@ class ResponseStreamer {
         size_t max_active_per_connection = 0;
         // The number of parts that are queued at the worker.
         size_t max_jobs = 0;
+        // The time that a call may take once it has begun. It is limited because the database keeps
+        // all records that are compacted while a call holds an older one.
+        int64_t max_duration_us = 600'000'000;
     };
 
     ResponseStreamer(Loop& loop, const Limits& limits)
@@ -46,7 +49,7 @@ class ResponseStreamer {
     ~ResponseStreamer();
 
     // Sends the parts and finishes the call. The call fails if the queue is full, if it has to wait
-    // for two minutes, or if its client reads nothing for 30 seconds.
+    // for two minutes, if its client reads nothing for 30 seconds, or after `max_duration_us`.
     void submit(CallPtr call, Producer producer);
 
   private:

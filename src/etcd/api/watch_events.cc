@@ -20,21 +20,23 @@ const RecordPtr& find_previous_version(std::deque<Event>::const_iterator event) 
     return event->previous;
 }
 
-// An event that a watcher receives. `previous` is null unless it is sent too.
-struct SelectedEvent {
-    const RecordPtr* record;
-    const RecordPtr* previous;
+// An event that a watcher receives. `previous` is null unless it is sent too. `Pointer` is a plain
+// pointer on the loop's thread, which saves counting references, and otherwise a RecordPtr.
+template <typename Pointer> struct SelectedEvent {
+    Pointer record;
+    Pointer previous;
 };
 
 size_t estimate_event_bytes(const Record& record) {
     return 32 + record.key.size() + record.value_size;
 }
 
-// Returns the events of a chunk, and sets its `next_revision` and `is_too_large`.
-std::vector<SelectedEvent> select_events(const Store& store, const WatchSelection& selection,
-                                         int64_t revision, int64_t last_revision, size_t max_bytes,
-                                         WatchChunk& chunk) {
-    std::vector<SelectedEvent> selected;
+// Passes the record and the previous record of each event of a chunk to `add`, and sets the chunk's
+// `next_revision` and `is_too_large`. Returns false as soon as `add` does.
+bool select_events(const Store& store, const WatchSelection& selection, const ChunkBounds& bounds,
+                   WatchChunk& chunk, const auto& add) {
+    static const RecordPtr none;
+    auto [revision, last_revision, max_bytes] = bounds;
     size_t examined = 0, bytes = 0;
     const auto end = store.events().end();
     for (auto event = store.find_event(revision); event != end; ++event, ++examined) {
@@ -47,29 +49,16 @@ std::vector<SelectedEvent> select_events(const Store& store, const WatchSelectio
         }
         revision = record.mod_revision;
         if (!is_watched(selection, record)) continue;
-        const RecordPtr* previous =
-            selection.has_previous ? &find_previous_version(event) : nullptr;
-        selected.push_back({&event->record, previous && *previous ? previous : nullptr});
-        bytes += estimate_event_bytes(record);
-        if (selected.back().previous) bytes += estimate_event_bytes(**previous);
+        const RecordPtr& previous = selection.has_previous ? find_previous_version(event) : none;
+        if (!add(event->record, previous)) return false;
+        bytes += estimate_event_bytes(record) + (previous ? estimate_event_bytes(*previous) : 0);
         if (bytes > kMaxWatchChunkBytes) {
             chunk.is_too_large = true;
-            chunk.next_revision = revision + 1;
-            return {};
+            last_revision = revision;
+            break;
         }
     }
     chunk.next_revision = last_revision + 1;
-    return selected;
-}
-
-// Returns false if the value is not in memory.
-bool copy_from_memory(const Store& store, const LoadedValues& loaded, const Record& record,
-                      pb::KeyValue& kv) {
-    const auto found = loaded.find(record.id);
-    const Value value = found != loaded.end() ? found->second : store.values().find(record);
-    if (!value) return false;
-    record.copy_to(kv);
-    kv.set_value(*value);
     return true;
 }
 
@@ -84,6 +73,28 @@ void append_watch_event(const pb::Event& message, std::string& bytes) {
     auto* target = reinterpret_cast<uint8_t*>(bytes.data() + offset);
     target = Output::WriteVarint64ToArray(size, Output::WriteTagToArray(kTag, target));
     message.SerializeWithCachedSizesToArray(target);
+}
+
+// Appends the events to the chunk. Returns false if `get_value` returns null for a record.
+bool encode_events(const auto& events, const auto& get_value, WatchChunk& chunk) {
+    if (chunk.is_too_large) return true;
+    const auto copy = [&get_value](const Record& record, pb::KeyValue& kv) {
+        const Value value = get_value(record);
+        record.copy_to(kv);
+        if (value) kv.set_value(*value);
+        return value != nullptr;
+    };
+    // The strings of this message keep their capacity from one event to the next.
+    pb::Event message;
+    for (const auto& [record, previous] : events) {
+        message.set_type(record->is_deletion() ? pb::Event::DELETE : pb::Event::PUT);
+        if (!previous) message.clear_prev_kv();
+        if (!copy(*record, *message.mutable_kv())) return false;
+        if (previous && !copy(*previous, *message.mutable_prev_kv())) return false;
+        append_watch_event(message, chunk.bytes);
+        chunk.event_ends.push_back(chunk.bytes.size());
+    }
+    return true;
 }
 
 }  // namespace
@@ -102,38 +113,36 @@ WatchSelection::WatchSelection(const pb::WatchCreateRequest& request)
     }
 }
 
-WatchChunk read_watch_chunk(const Store& store, const WatchSelection& selection, int64_t revision,
-                            int64_t last_revision, size_t max_bytes, const LoadedValues& loaded) {
+std::optional<WatchChunk> read_quick_chunk(const Store& store, const WatchSelection& selection,
+                                           const ChunkBounds& bounds) {
     WatchChunk chunk;
-    const auto events = select_events(store, selection, revision, last_revision, max_bytes, chunk);
-    // The strings of this message keep their capacity from one event to the next.
-    pb::Event message;
-    for (const SelectedEvent& event : events) {
-        const Record& record = **event.record;
-        message.set_type(record.is_deletion() ? pb::Event::DELETE : pb::Event::PUT);
-        if (!event.previous) message.clear_prev_kv();
-        if (copy_from_memory(store, loaded, record, *message.mutable_kv()) &&
-            (!event.previous ||
-             copy_from_memory(store, loaded, **event.previous, *message.mutable_prev_kv()))) {
-            append_watch_event(message, chunk.bytes);
-            chunk.event_ends.push_back(chunk.bytes.size());
-            continue;
-        }
-        // The chunk ends before the revision that is incomplete.
-        chunk.next_revision = record.mod_revision;
-        size_t count = chunk.event_ends.size();
-        while (count > 0 && (*events[count - 1].record)->mod_revision == record.mod_revision)
-            --count;
-        chunk.event_ends.resize(count);
-        chunk.bytes.resize(count > 0 ? chunk.event_ends.back() : 0);
-        if (count > 0) break;
-        for (const SelectedEvent& needed : events) {
-            chunk.needed.push_back(*needed.record);
-            if (needed.previous) chunk.needed.push_back(*needed.previous);
-        }
-        break;
-    }
+    std::vector<SelectedEvent<const Record*>> events;
+    const auto add = [&events](const RecordPtr& record, const RecordPtr& previous) {
+        events.push_back({record.get(), previous.get()});
+        return events.size() <= 2 * kWatchEventsPerChunk;
+    };
+    const auto find_value = [&store](const Record& record) { return store.values().find(record); };
+    if (!select_events(store, selection, bounds, chunk, add)) return {};
+    if (!encode_events(events, find_value, chunk)) return {};
     return chunk;
+}
+
+std::function<WatchChunk()> prepare_chunk(const Store& store, const WatchSelection& selection,
+                                          const ChunkBounds& bounds) {
+    WatchChunk chunk;
+    std::vector<SelectedEvent<RecordPtr>> events;
+    select_events(store, selection, bounds, chunk,
+                  [&events](const RecordPtr& record, const RecordPtr& previous) {
+                      events.push_back({record, previous});
+                      return true;
+                  });
+    return [chunk, events = std::move(events), values = store.peek().values]() mutable {
+        const auto read = [&values](const Record& record) {
+            return values->read_and_cache(record);
+        };
+        encode_events(std::exchange(events, {}), read, chunk);
+        return std::move(chunk);
+    };
 }
 
 std::deque<Event>::const_iterator find_uncollected_events(const Store& store, int64_t revision) {

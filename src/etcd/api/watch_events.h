@@ -2,8 +2,9 @@
 #pragma once
 
 #include <compare>
+#include <functional>
+#include <optional>
 #include <string>
-#include <unordered_map>
 #include <vector>
 
 #include "etcd/store/store.h"
@@ -39,20 +40,28 @@ struct WatchChunk {
     int64_t next_revision = 0;
     // Whether the events exceed kMaxWatchChunkBytes. The chunk then contains none of them.
     bool is_too_large = false;
-    // If this is not empty, the chunk covers nothing, because a value of its first revision is not
-    // in memory. These are all records whose values the chunk needs.
-    std::vector<RecordPtr> needed;
 };
 
-// Values that have been read for chunks, by the IDs of their records.
-using LoadedValues = std::unordered_map<uint64_t, Value>;
+// Identifies a chunk. It starts at `revision`, and ends at `last_revision` or at the end of the
+// revision in which it reaches `max_bytes` or a fixed number of examined events. It may therefore
+// be empty although later events match. Both revisions must be between the store's compacted and
+// current revisions.
+struct ChunkBounds {
+    int64_t revision = 0;
+    int64_t last_revision = 0;
+    size_t max_bytes = 0;
 
-// Reads events from `revision` to `last_revision`, which must be between the store's compacted and
-// current revisions. It stops at the end of the revision in which it has encoded `max_bytes` or
-// examined a fixed number of events, so the chunk may be empty although later events match. It
-// never reads from the disk.
-WatchChunk read_watch_chunk(const Store& store, const WatchSelection& selection, int64_t revision,
-                            int64_t last_revision, size_t max_bytes, const LoadedValues& loaded);
+    auto operator<=>(const ChunkBounds&) const = default;
+};
+
+// Returns a chunk, unless it has many events or needs values from the disk.
+std::optional<WatchChunk> read_quick_chunk(const Store& store, const WatchSelection& selection,
+                                           const ChunkBounds& bounds);
+
+// Returns a function that produces any chunk. The function may run on another thread while the
+// store changes. It blocks on the disk, and throws Failure if a value cannot be read.
+std::function<WatchChunk()> prepare_chunk(const Store& store, const WatchSelection& selection,
+                                          const ChunkBounds& bounds);
 
 // Returns the first event of `revision`, which has been compacted, if the store still holds all
 // events from there on. Otherwise it returns the end of the events. The store must have applied

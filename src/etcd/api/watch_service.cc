@@ -19,7 +19,7 @@
 
 #include "base/clock.h"
 #include "etcd/api/header.h"
-#include "etcd/api/value_prefetcher.h"
+#include "etcd/api/chunk_encoder.h"
 #include "etcd/api/watch_events.h"
 #include "etcd/api/watch_index.h"
 
@@ -175,8 +175,11 @@ class WatchService::Impl {
 
         // If this is not 0, the stream waits for a master and is refused at this time.
         int64_t held_until_us = 0;
-        // Whether the stream waits for values from the disk.
+        // Whether the stream waits for the encoder.
         bool is_loading = false;
+        // The encoder's last result and its request, until the stream serves a watcher.
+        std::shared_ptr<const WatchChunk> encoded;
+        std::optional<ChunkEncoder::Request> encoded_for;
         bool is_scheduled = false;
         bool is_closed = false;
     };
@@ -425,6 +428,7 @@ class WatchService::Impl {
         Group& group = *watcher.group;
         if (watcher.is_idle) wake_watcher(watcher, revision_ + 1);
         stream.pending.erase(watcher.position);
+        stream.encoded.reset();
         stream.watchers.erase(stream.watchers.find(watcher.id));
         --watcher_count_;
         if (--group.size == 0) {
@@ -478,6 +482,7 @@ class WatchService::Impl {
         cluster_id_ = state.cluster_id;
         generation_ = state.generation;
         const int64_t first = std::exchange(revision_, store.revision()) + 1;
+        history_ += is_other_history;
         if (watcher_count_ == 0) return;
 
         if (is_other_history) {
@@ -520,8 +525,13 @@ class WatchService::Impl {
         if (watcher.next_revision < oldest) return cancel_watcher(watcher, "", oldest);
         const int64_t last = stream.progress_revision ? stream.progress_revision : revision_;
         if (watcher.next_revision <= last) {
-            const WatchChunk& chunk = find_chunk(watcher, last);
-            if (!chunk.needed.empty()) return load_values(stream, chunk.needed);
+            // Patroni and etcd3gw expect one revision in each JSON message.
+            const ChunkBounds bounds{watcher.next_revision, last,
+                                     stream.call->is_json() ? 1 : kWatchChunkBytes};
+            const auto encoded = take_encoded_chunk(watcher, bounds);
+            const WatchChunk* found = encoded ? encoded.get() : find_quick_chunk(watcher, bounds);
+            if (!found) return request_chunk(watcher, bounds);
+            const WatchChunk& chunk = *found;
             // The revision is reported as compacted, because the client would otherwise retry it.
             if (chunk.is_too_large)
                 return cancel_watcher(watcher, kWatchTooLargeReason, chunk.next_revision);
@@ -539,28 +549,37 @@ class WatchService::Impl {
     }
 
     // The watchers of a group that are at the same position share one encoding.
-    const WatchChunk& find_chunk(const Watcher& watcher, int64_t last_revision) {
-        // Patroni and etcd3gw expect one revision in each JSON message.
-        const size_t max_bytes = watcher.stream->call->is_json() ? 1 : kWatchChunkBytes;
-        const auto [entry, is_new] =
-            chunks_.try_emplace({watcher.group, watcher.next_revision, last_revision, max_bytes});
-        if (is_new) {
-            entry->second =
-                read_watch_chunk(replica_.store(), *watcher.group->selection, watcher.next_revision,
-                                 last_revision, max_bytes, prefetcher_.loaded());
-        }
-        return entry->second;
+    const WatchChunk* find_quick_chunk(const Watcher& watcher, const ChunkBounds& bounds) {
+        const auto [entry, is_new] = chunks_.try_emplace({watcher.group, bounds});
+        if (is_new)
+            entry->second = read_quick_chunk(replica_.store(), *watcher.group->selection, bounds);
+        return entry->second ? &*entry->second : nullptr;
     }
 
-    void load_values(Stream& stream, const std::vector<RecordPtr>& records) {
+    void request_chunk(const Watcher& watcher, const ChunkBounds& bounds) {
+        Stream& stream = *watcher.stream;
         stream.is_loading = true;
-        prefetcher_.request(replica_.store().peek().values, records,
-                            [this, weak = stream.weak_from_this()] {
-                                const StreamPtr locked = weak.lock();
-                                if (!locked) return;
-                                locked->is_loading = false;
-                                schedule(*locked);
-                            });
+        stream.encoded_for = {*watcher.group->selection, bounds, history_};
+        encoder_.request(*stream.encoded_for,
+                         [this, weak = stream.weak_from_this()](const auto& chunk) {
+                             const StreamPtr locked = weak.lock();
+                             if (!locked) return;
+                             locked->is_loading = false;
+                             locked->encoded = chunk;
+                             schedule(*locked);
+                         });
+    }
+
+    // Returns the encoder's result, unless the watcher or the history has changed in the meantime.
+    std::shared_ptr<const WatchChunk> take_encoded_chunk(const Watcher& watcher,
+                                                         const ChunkBounds& bounds) const {
+        auto chunk = std::move(watcher.stream->encoded);
+        const auto& request = watcher.stream->encoded_for;
+        const bool is_usable = chunk && request->history == history_ &&
+                               request->selection == *watcher.group->selection &&
+                               request->bounds.revision == bounds.revision &&
+                               chunk->next_revision <= bounds.last_revision + 1;
+        return is_usable ? chunk : nullptr;
     }
 
     void send_events(Watcher& watcher, const WatchChunk& chunk) {
@@ -632,7 +651,6 @@ class WatchService::Impl {
             delay_us = std::min(delay_us, options_.progress_interval_us);
         timer_ = loop_.timer_once(delay_us, [this] {
             timer_ = 0;
-            if (ready_.empty()) prefetcher_.clear();
             if (streams_.empty()) return;
             arm_timer();
             follow_store();
@@ -720,9 +738,11 @@ class WatchService::Impl {
     // The time at which the current run ends.
     int64_t deadline_us_ = 0;
     // The chunks of the current run, by group, first and last revision and size limit.
-    std::map<std::tuple<const Group*, int64_t, int64_t, size_t>, WatchChunk> chunks_;
+    std::map<std::pair<const Group*, ChunkBounds>, std::optional<WatchChunk>> chunks_;
     pb::WatchResponse response_;
-    ValuePrefetcher prefetcher_{loop_};
+    // The number of times that the store has been replaced by another history.
+    uint64_t history_ = 0;
+    ChunkEncoder encoder_{loop_, replica_};
 
     Loop::TimerId timer_ = 0;
     // The store contains every write that was confirmed before this time.

@@ -118,6 +118,29 @@ std::string read_stored_value(const DatabaseFiles& files, const Record& record,
     return value;
 }
 
+void flush_families(const DatabaseFiles& files) {
+    files.check(files.db().Flush({}, {files.main_family(), files.value_family()}),
+                StorageStep::sync);
+}
+
+// Compacts a column family. See WriteGate for why writes pause until its flush has begun.
+rocksdb::Status compact_family(const DatabaseFiles& files, rocksdb::ColumnFamilyHandle* family,
+                               const rocksdb::CompactRangeOptions& options) {
+    {
+        // Afterwards, the only data in memory is a deletion that has no effect. The next flush is
+        // then certain to be the one of the compaction.
+        const auto entered = files.gate().enter();
+        flush_families(files);
+        rocksdb::WriteOptions write_options;
+        write_options.disableWAL = true;
+        files.check(files.db().Delete(write_options, family, "~"), StorageStep::write);
+        files.gate().close_until_flush();
+    }
+    rocksdb::Status status = files.db().CompactRange(options, family, nullptr, nullptr);
+    files.gate().open();
+    return status;
+}
+
 }  // namespace
 
 // The sums over a range of records.
@@ -159,7 +182,7 @@ class Database::Contents {
         loaded_image.read_value = make_reader(readers_);
         live_bytes = totals_.bytes;
         // A crash may have left the records of an earlier or of an incomplete snapshot behind.
-        may_have_unused_records_ = has_records_outside_range();
+        may_have_unused_records = has_records_outside_range();
     }
 
     void write(const StoreChanges& changes, const Position& position) {
@@ -176,7 +199,7 @@ class Database::Contents {
             put_other(make_key(kLeasePrefix, lease.id()), lease);
         if (changes.auth) put_other(kAuthKey, changes.auth->state());
         std::erase_if(earlier_readers_, [](const auto& readers) { return readers.expired(); });
-        if (earlier_readers_.empty() && std::exchange(may_have_unused_records_, false)) {
+        if (earlier_readers_.empty() && may_have_unused_records.exchange(false)) {
             remove_records(0, header_.first_id());
             remove_records(get_staging_id(), UINT64_MAX);
         }
@@ -184,14 +207,14 @@ class Database::Contents {
     }
 
     void flush() {
-        files->check(files->db().Flush({}, {files->main_family(), files->value_family()}),
-                     StorageStep::sync);
+        const auto entered = files->gate().enter();
+        flush_families(*files);
         durable_position = get_written_position();
     }
 
     StoreImage stage_snapshot(int fd, uint64_t length) {
         staged_totals_ = {};
-        may_have_unused_records_ = true;
+        may_have_unused_records = true;
         uint64_t next_id = get_staging_id();
         files->run_guarded([&] {
             remove_records(next_id, UINT64_MAX);
@@ -229,6 +252,7 @@ class Database::Contents {
     StoreImage loaded_image;
     Position durable_position;
     std::atomic<uint64_t> live_bytes = 0;
+    std::atomic<bool> may_have_unused_records = false;
 
   private:
     Position get_written_position() const {
@@ -362,6 +386,7 @@ class Database::Contents {
     void write_batch() {
         rocksdb::WriteOptions options;
         options.disableWAL = true;
+        const auto entered = files->gate().enter();
         const rocksdb::Status status = files->db().Write(options, &batch_);
         if (batch_.GetDataSize() > 2 * kBatchBytes) batch_ = rocksdb::WriteBatch();
         batch_.Clear();
@@ -391,7 +416,6 @@ class Database::Contents {
     std::shared_ptr<bool> readers_ = std::make_shared<bool>();
     std::shared_ptr<bool> staged_readers_;
     std::vector<std::weak_ptr<bool>> earlier_readers_;
-    bool may_have_unused_records_ = false;
     // The changes that the next write_batch() writes.
     rocksdb::WriteBatch batch_;
     // These two buffers are reused to avoid allocations.
@@ -431,6 +455,8 @@ void Database::write(const StoreChanges& changes, const Position& position) {
     contents_->files->run_guarded([&] { contents_->write(changes, position); });
     changes.values->mark_saved(changes.next_id);
 }
+
+bool Database::may_have_unused_records() const { return contents_->may_have_unused_records; }
 
 void Database::flush() {
     contents_->files->run_guarded([&] { contents_->flush(); });
@@ -487,8 +513,7 @@ bool Database::defragment() {
     bool is_complete = true;
     files.run_guarded([&] {
         for (auto* family : {files.main_family(), files.value_family()}) {
-            const rocksdb::Status status =
-                files.db().CompactRange(options, family, nullptr, nullptr);
+            const rocksdb::Status status = compact_family(files, family, options);
             is_complete = is_complete && status.ok();
             if (!status.IsIncomplete()) files.check(status, StorageStep::write);
         }

@@ -55,6 +55,8 @@ class Database {
     // not durable before the next flush().
     void write(const StoreChanges& changes, const Position& position);
     void flush();
+    // Returns whether a later write() has to remove the records of another snapshot. Thread-safe.
+    bool may_have_unused_records() const;
 
     // Copies the records of a snapshot to an unused range of IDs, and returns its image. The
     // current state is unaffected, also if the snapshot is invalid.

@@ -171,7 +171,8 @@ bool DatabaseFiles::has_database() const {
 
 void DatabaseFiles::open(OpenMode mode) {
     close();
-    const rocksdb::DBOptions options = make_database_options();
+    rocksdb::DBOptions options = make_database_options();
+    options.listeners.push_back(gate_);
     std::vector<rocksdb::ColumnFamilyDescriptor> families{{rocksdb::kDefaultColumnFamilyName,
                                                            make_family_options(false)},
                                                           {kValueFamily,

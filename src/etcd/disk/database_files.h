@@ -14,6 +14,7 @@
 #include "base/failure.h"
 #include "base/fd.h"
 #include "etcd/disk/database.h"
+#include "etcd/disk/write_gate.h"
 
 namespace assent::etcd {
 
@@ -33,6 +34,8 @@ class DatabaseFiles {
 
     const std::string& directory() const { return directory_; }
     rocksdb::DB& db() const { return *db_; }
+    // Every write and every flush must enter this gate.
+    WriteGate& gate() const { return *gate_; }
     // The column family of the records, the leases and the header.
     rocksdb::ColumnFamilyHandle* main_family() const { return families_[0]; }
     // The column family of the large values. It is null in a read-only database that lacks it.
@@ -71,6 +74,7 @@ class DatabaseFiles {
     const std::string directory_;
     const FaultInjector inject_fault_;
     Fd lock_;
+    const std::shared_ptr<WriteGate> gate_ = std::make_shared<WriteGate>();
     std::unique_ptr<rocksdb::DB> db_;
     std::vector<rocksdb::ColumnFamilyHandle*> families_;
     mutable std::mutex mutex_;

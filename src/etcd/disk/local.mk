@@ -9,7 +9,8 @@ etcd_disk_sources = \
 	src/etcd/disk/database_files.h \
 	src/etcd/disk/encoding.h \
 	src/etcd/disk/snapshot.cc \
-	src/etcd/disk/snapshot.h
+	src/etcd/disk/snapshot.h \
+	src/etcd/disk/write_gate.h
 if SINGLE_FILES
 src_etcd_disk_libetcd_disk_a_SOURCES = $(etcd_disk_sources)
 else

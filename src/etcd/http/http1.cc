@@ -121,10 +121,14 @@ class Http1 final : public Protocol, private Responder {
     bool is_response_complete_ = false;
 };
 
+// Pipelined requests whose responses are immediate are handled a few at a time. produce() continues
+// with the others in a later batch of the loop, so that other connections are not delayed.
 void Http1::advance() {
-    while (connection_.is_open()) {
+    constexpr size_t kRequestsPerTurn = 8;
+    for (size_t completed = 0; connection_.is_open();) {
         if (is_response_complete_) {
             if (connection_.unsent_bytes() > kMaxPipelinedOutputBytes) return;
+            if (++completed > kRequestsPerTurn) return;
             is_response_complete_ = false;
             exchange_.reset();
             parser_.reset();

@@ -207,6 +207,8 @@ class LedgerReplica final : public AttachedReplica {
     bool are_requests_scheduled_ = false;
 
     size_t unsaved_bytes_ = 0;
+    // The step of the entry that is being applied.
+    uint32_t current_step_ = 0;
     size_t unflushed_bytes_ = 0;
     int64_t next_save_us_ = 0;
     int64_t next_flush_us_ = 0;
@@ -350,7 +352,7 @@ void LedgerReplica::handle_prepare(const assent_entry_t* entry) {
 void LedgerReplica::handle_confirm(const assent_entry_t* entry) {
     if (!machine_->is_cluster_known())
         throw Failure("assentd delivered a write before the cluster ID. Please report this bug");
-    unsaved_bytes_ += entry->length;
+    const uint64_t value_bytes_before = store().values().count_added_bytes();
     has_changed_ = true;
     state_.applied = entry->index;
     const auto found = parsed_entries_.find(entry->index);
@@ -371,6 +373,9 @@ void LedgerReplica::handle_confirm(const assent_entry_t* entry) {
         machine_->apply_entry(*entry, *parsed.message, on_result);
         has_unreported_writes_ = true;
     }
+    // A small entry can store large values, by copying the previous ones with `ignore_value`.
+    unsaved_bytes_ += std::max<uint64_t>(entry->length,
+                                         store().values().count_added_bytes() - value_bytes_before);
     parsed_entries_.erase(parsed_entries_.begin(), parsed_entries_.upper_bound(entry->index));
     delayed_acceptances_.erase(delayed_acceptances_.begin(),
                                delayed_acceptances_.upper_bound(entry->index));
@@ -672,7 +677,13 @@ int64_t LedgerReplica::read_lease_clock_us() const {
 
 void LedgerReplica::connect_machine() {
     machine_->set_step_listener([this](uint64_t index, uint32_t step) {
+        current_step_ = step;
         (void)assent_step_begin(application_.get(), index, step, nullptr);
+    });
+    // A new name shows assentd that a long command is not hung.
+    machine_->store().set_progress_listener([this](size_t changed_keys) {
+        const std::string name = fmt::format("{} keys changed", changed_keys);
+        (void)assent_step_begin(application_.get(), state_.applied, current_step_, name.c_str());
     });
     machine_->start_lease_deadlines([this] { return read_lease_clock_us(); });
     report_longest_lease();

@@ -44,8 +44,9 @@ std::unique_ptr<StateMachine> Storage::take_machine() {
 
 bool Storage::save_changes(StateMachine& machine, size_t bytes, bool is_durable,
                            std::function<void()> done) {
-    const bool has_changes =
-        machine.position() != queued_position_ || machine.store().has_removable_records();
+    const bool has_changes = machine.position() != queued_position_ ||
+                             machine.store().has_removable_records() ||
+                             database_.may_have_unused_records();
     if (loads_in_progress_ || (!has_changes && !(is_durable && has_unflushed_changes_)))
         return false;
     queued_position_ = machine.position();

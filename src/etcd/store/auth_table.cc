@@ -250,22 +250,30 @@ Status AuthTable::check_range(const pb::Caller& caller, KeyRange range, Access a
     return has_role(user, kRoot) || covers(user, range, access) ? Status{} : kPermissionDenied;
 }
 
+std::optional<std::string_view> AuthTable::find_permitted_end(const pb::AuthUser& user,
+                                                              std::string_view key,
+                                                              Access access) const {
+    std::string_view furthest = key;
+    for (const std::string& role : user.roles()) {
+        const auto found = ranges_by_role_.find(role);
+        if (found == ranges_by_role_.end()) continue;
+        const Ranges& ranges =
+            access == Access::read ? found->second.readable : found->second.writable;
+        const auto after = ranges.upper_bound(key);
+        if (after == ranges.begin()) continue;
+        const std::string_view end = std::prev(after)->second;
+        if (end.empty()) return end;
+        furthest = std::max(furthest, end);
+    }
+    return furthest == key ? std::nullopt : std::optional(furthest);
+}
+
 bool AuthTable::covers(const pb::AuthUser& user, KeyRange range, Access access) const {
     // All keys of the range before `uncovered` are covered.
     for (std::string_view uncovered = range.first;;) {
-        const std::string_view start = uncovered;
-        for (const std::string& role : user.roles()) {
-            const auto found = ranges_by_role_.find(role);
-            if (found == ranges_by_role_.end()) continue;
-            const Ranges& ranges =
-                access == Access::read ? found->second.readable : found->second.writable;
-            const auto after = ranges.upper_bound(uncovered);
-            if (after == ranges.begin()) continue;
-            const std::string_view end = std::prev(after)->second;
-            if (end.empty()) return true;
-            uncovered = std::max(uncovered, end);
-        }
-        if (uncovered == start) return false;
+        const auto end = find_permitted_end(user, uncovered, access);
+        if (!end || end->empty()) return end.has_value();
+        uncovered = *end;
         if (!range.is_unbounded() && range.end <= uncovered) return true;
     }
 }

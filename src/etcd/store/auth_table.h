@@ -2,6 +2,7 @@
 #pragma once
 
 #include <map>
+#include <optional>
 #include <string>
 #include <string_view>
 
@@ -37,6 +38,10 @@ class AuthTable {
     Status check_root(const pb::Caller& caller) const;
     // Fails unless the permissions of the caller's roles together cover the whole range.
     Status check_range(const pb::Caller& caller, KeyRange range, Access access) const;
+    // Returns the end of a permitted range that contains `key`, or nothing if the user has none. An
+    // empty end is above all keys. The role "root" is not considered.
+    std::optional<std::string_view> find_permitted_end(const pb::AuthUser& user,
+                                                       std::string_view key, Access access) const;
 
     // Stores the state after a change in `next`, or returns the reason why the change is invalid.
     Status make_next_state(const pb::AuthChange& change, pb::AuthState& next) const;

@@ -51,16 +51,17 @@ Status PermissionCheck::check_txn(const pb::TxnRequest& txn) {
 Status PermissionCheck::check_lease(int64_t id, Access access) {
     if (Status status = auth_.check_user(caller_); !status.is_ok()) return status;
     const LeaseState* lease = leases_.find(id);
-    if (!auth_.is_enabled() || !lease || lease->keys.empty()) return {};
-    // Usually one permission covers all keys, which saves checking each of them.
-    const std::string end = *lease->keys.rbegin() + '\0';
-    if (auth_.check_range(caller_, {*lease->keys.begin(), end}, access).is_ok()) return {};
-    Status status = work_.charge(lease->measure_revocation() / 4);
-    for (const std::string& key : lease->keys) {
-        if (!status.is_ok()) break;
-        status = auth_.check_range(caller_, {key, {}}, access);
+    if (!lease || auth_.check_root(caller_).is_ok()) return {};
+    // Each step skips all keys in one permitted range, so the number of keys does not matter.
+    const pb::AuthUser& user = *auth_.find_user(caller_.user());
+    for (auto key = lease->keys.begin(); key != lease->keys.end();) {
+        if (Status status = work_.charge(1 + key->size() / kBytesPerUnit); !status.is_ok())
+            return status;
+        const auto end = auth_.find_permitted_end(user, *key, access);
+        if (!end) return kPermissionDenied;
+        key = end->empty() ? lease->keys.end() : lease->keys.lower_bound(std::string(*end));
     }
-    return status;
+    return {};
 }
 
 // Attaching a key needs permission for the other keys of the lease, as in etcd.

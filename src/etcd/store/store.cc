@@ -438,6 +438,10 @@ StoreImage FrozenStore::make_image() const {
     return image;
 }
 
+void Store::set_progress_listener(std::function<void(size_t)> listener) {
+    state_->data.set_progress_listener(std::move(listener));
+}
+
 bool Store::has_removable_records() const { return state_->data.has_removable_records(); }
 
 StoreChanges Store::take_changes() { return state_->data.take_changes(); }

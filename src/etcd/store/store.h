@@ -127,6 +127,9 @@ class Store {
 
     // ---- Reads
 
+    // `listener` regularly receives the number of keys that a large command has changed so far.
+    void set_progress_listener(std::function<void(size_t)> listener);
+
     const pb::StoreMetadata& metadata() const;
     int64_t revision() const { return metadata().revision(); }
     int64_t compact_revision() const { return metadata().compact_revision(); }

@@ -94,6 +94,8 @@ void StoreData::stage(Record record, std::string_view value) {
     RecordPtr previous = keys_.append(shared);
     leases_.move_key(previous.get(), shared.get());
     log_.push_newest({std::move(shared), std::move(previous)});
+    constexpr size_t kChangesPerReport = 4096;
+    if (on_progress_ && staged_count_ % kChangesPerReport == 0) on_progress_(staged_count_);
 }
 
 void StoreData::stage_deletion(std::string key) { stage({std::move(key)}, {}); }

@@ -21,6 +21,9 @@ class StoreData {
     // All reads see it at once.
     void stage(Record record, std::string_view value);
     void stage_deletion(std::string key);
+    void set_progress_listener(std::function<void(size_t)> listener) {
+        on_progress_ = std::move(listener);
+    }
     // Makes the staged changes, if there are any, the current revision.
     void commit();
     void roll_back();
@@ -81,6 +84,8 @@ class StoreData {
     std::vector<RecordPtr> added_records_;
     // They leave the disk in this order, so that a deletion outlives the version that it hides.
     std::deque<RecordPtr> removed_records_;
+    // See Store::set_progress_listener().
+    std::function<void(size_t)> on_progress_;
 };
 
 }  // namespace assent::etcd

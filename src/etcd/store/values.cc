@@ -13,6 +13,7 @@ size_t measure_memory(const Value& value) {
 }  // namespace
 
 uint64_t Values::push_newest(Value value) {
+    if (value) added_bytes_.fetch_add(value->size(), std::memory_order_relaxed);
     const std::lock_guard lock(mutex_);
     recent_bytes_ += measure_memory(value);
     recent_.push_back(std::move(value));

@@ -1,6 +1,7 @@
 // The values of a store's records. Only recent and frequently read values are in memory.
 #pragma once
 
+#include <atomic>
 #include <cstdint>
 #include <deque>
 #include <functional>
@@ -33,6 +34,8 @@ class Values {
     // Reverts the last push_newest().
     void pop_newest();
     uint64_t next_id() const;
+    // Returns the total size of all values that push_newest() has received.
+    uint64_t count_added_bytes() const { return added_bytes_; }
     // Allows the values of the records before `end_id` to leave memory.
     void mark_saved(uint64_t end_id, size_t cache_bytes = kCacheBytes);
 
@@ -45,6 +48,7 @@ class Values {
 
   private:
     const ReadValueFn read_;
+    std::atomic<uint64_t> added_bytes_ = 0;
     mutable std::mutex mutex_;
     // The values of the records from `first_recent_id_` on, which include all unsaved ones.
     std::deque<Value> recent_;

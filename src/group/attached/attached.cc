@@ -982,6 +982,15 @@ void AttachedHost::send_queries() {
 
 // ---- Health
 
+// An application cannot answer a Ping during a step. It shows that a long step makes progress by
+// renaming the step.
+void AttachedHost::track_step_progress(int64_t now_us) {
+    if (!session_ || !progress_page_ || !session_->ping_sent_us()) return;
+    const ports::ApplicationStep previous = std::exchange(last_seen_step_, progress_page_->read());
+    if (previous.position == last_seen_step_.position && previous.name != last_seen_step_.name)
+        step_progress_us_ = now_us;
+}
+
 void AttachedHost::tick(int64_t now_us) {
     const int64_t ping_interval_us = options_.hang_timeout_us / 4;
     if (session_ && is_active_ && now_us - last_ping_us_ >= ping_interval_us) {
@@ -992,6 +1001,7 @@ void AttachedHost::tick(int64_t now_us) {
     }
     if (!attach_times_us_.empty() && now_us - attach_times_us_.back() > kRestartWindowUs)
         is_in_restart_loop_ = false;
+    track_step_progress(now_us);
     maybe_record_gap(now_us);
     report_waiting_readers(now_us);
     review_wait_for_snapshot(now_us);
@@ -1016,15 +1026,17 @@ HostStatus AttachedHost::status(int64_t now_us) const {
         std::min(skip_gap(session_->durable()), session_->delivered_index()));
     status.is_checkpoint_overdue = checkpoints_.is_overdue();
     status.report = report_;
-    const int64_t ping_sent_us = session_->ping_sent_us();
-    const int64_t busy_since_us = session_->busy_since_us();
-    if (ping_sent_us && now_us - ping_sent_us >= options_.hang_timeout_us) {
+    const auto is_overdue = [&](int64_t since_us) {
+        return since_us &&
+               now_us - std::max(since_us, step_progress_us_) >= options_.hang_timeout_us;
+    };
+    if (is_overdue(session_->ping_sent_us())) {
         status.state = AppState::hung;
         status.reason = fmt::format("the application is not responding ({}){}", process_.name,
                                     describe_current_step());
     } else if (std::optional<HostStatus> blocked = blocked_status()) {
         return *blocked;
-    } else if (busy_since_us && now_us - busy_since_us >= options_.hang_timeout_us) {
+    } else if (is_overdue(session_->busy_since_us())) {
         status.state = AppState::slow;
         status.reason = fmt::format(
             "the application has not completed any pending work within the timeout ({}){}",

@@ -197,6 +197,7 @@ class AttachedHost final : public ApplicationHost {
     void interrupt_running_queries();
     // Returns the ID of the query that the application names in its progress page, or 0.
     uint64_t read_current_query() const;
+    void track_step_progress(int64_t now_us);
     void note_waiting_reader(int64_t now_us);
     void report_waiting_readers(int64_t now_us);
     bool admit_write(Index index) override;
@@ -320,6 +321,10 @@ class AttachedHost final : public ApplicationHost {
     std::map<Token, PendingQuery> parked_queries_;
     // When a reader was last seen, or 0 if the core has been told that no readers are waiting.
     int64_t last_reader_us_ = 0;
+    // The step that the application named when a Ping was last seen pending, and the time at which
+    // it last renamed a step.
+    ports::ApplicationStep last_seen_step_;
+    int64_t step_progress_us_ = 0;
     // Responses that the host produced itself, such as cached results, and has not reported yet.
     std::vector<Replies::QueryResponse> local_responses_;
     // The queries that a crash has interrupted and that have not been reported yet.

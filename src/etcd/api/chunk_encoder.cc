@@ -1,0 +1,39 @@
+#include "etcd/api/chunk_encoder.h"
+
+#include "base/failure.h"
+
+namespace assent::etcd {
+
+void ChunkEncoder::request(Request request, DoneFn done) {
+    const auto [entry, is_new] = waiters_.try_emplace(std::move(request));
+    entry->second.push_back(std::move(done));
+    if (!is_new) return;
+    queue_.push_back(entry);
+    if (queue_.size() == 1) start_oldest();
+}
+
+void ChunkEncoder::start_oldest() {
+    const Request& request = queue_.front()->first;
+    const Store& store = replica_.store();
+    std::function<WatchChunk()> encode;
+    if (request.bounds.revision >= store.compact_revision() &&
+        request.bounds.last_revision <= store.revision())
+        encode = prepare_chunk(store, request.selection, request.bounds);
+    const auto result = std::make_shared<std::shared_ptr<const WatchChunk>>();
+    worker_.submit(
+        [result, encode = std::move(encode)] {
+            try {
+                if (encode) *result = std::make_shared<const WatchChunk>(encode());
+            } catch (const Failure&) {
+                // The replica reports the error of the disk and exits.
+            }
+        },
+        [this, result] {
+            const auto finished = waiters_.extract(queue_.front());
+            queue_.pop_front();
+            if (!queue_.empty()) start_oldest();
+            for (const DoneFn& done : finished.mapped()) done(*result);
+        });
+}
+
+}  // namespace assent::etcd
