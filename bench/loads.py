@@ -1,4 +1,4 @@
-"""The loads of `bench` and `two-builds`.
+"""The loads of `bench`.
 
 A load is a function that takes a system and the client options common to all loads, runs the
 client once, and returns the client's report.
@@ -12,7 +12,14 @@ LONE_WRITE = "lone write"
 BATCHED_WRITES = "writes, 256 outstanding"
 READS = "reads, 64 outstanding"
 FAILOVER = "failover"
-README_LOADS = (LONE_WRITE, BATCHED_WRITES, READS)
+MANY_CLIENTS = "writes, 64 clients with one write each"
+FOLLOWER_LONE_WRITE = "through a follower, lone write"
+FOLLOWER_WRITES = "through a follower, 256 writes outstanding"
+SUSTAINED = "sustained for 60 s, 256 writes outstanding"
+README_LOADS = (LONE_WRITE, BATCHED_WRITES, MANY_CLIENTS, READS)
+
+# Long enough to include compactions, checkpoints and snapshots of all systems.
+SUSTAINED_S = 60
 
 MAX_OUTAGE_S = 8
 
@@ -31,13 +38,17 @@ def write_at_half_peak(system, common):
     return system.measure("put", "-r", int(peak / 2), "-n", 1000, *common)
 
 
-def follower_reads(outstanding):
-    """Returns a load that reads through a node other than the leader."""
+def follower_load(*arguments):
+    """Returns a load that runs the client against a node other than the leader."""
     def load(system, common):
         leader = system.wait_leader()
         follower = next(node for node in SERVERS if node != leader)
-        return system.measure("get", "--no-load", "-n", outstanding, *common, to=[follower])
+        return system.measure(*arguments, *common, to=[follower])
     return load
+
+
+def write_for_a_minute(system, _):
+    return system.measure("put", "-n", 256, "-w", 0, "-d", SUSTAINED_S, timeout=SUSTAINED_S + 30)
 
 
 def write_during_failover(system, _):
@@ -64,13 +75,17 @@ LOADS = {
     "writes, 16 outstanding": client_load("put", "-n", 16),
     BATCHED_WRITES: client_load("put", "-n", 256),
     "writes, 1000 outstanding": client_load("put", "-n", 1000),
+    MANY_CLIENTS: client_load("put", "-n", 64, "-c", 64),
+    FOLLOWER_LONE_WRITE: follower_load("put", "-n", 1),
+    FOLLOWER_WRITES: follower_load("put", "-n", 256),
     "everyday, 200 writes per second": client_load("put", "-r", 200, "-n", 100),
     "everyday, 2,000 writes per second": client_load("put", "-r", 2000, "-n", 1000),
     "half of the peak, open loop": write_at_half_peak,
     "lone read": client_load("get", "--no-load", "-n", 1),
-    "lone read through a follower": follower_reads(1),
+    "lone read through a follower": follower_load("get", "--no-load", "-n", 1),
     READS: client_load("get", "--no-load", "-n", 64),
-    "reads through a follower": follower_reads(64),
+    "reads through a follower": follower_load("get", "--no-load", "-n", 64),
+    SUSTAINED: write_for_a_minute,
     "large values, 64 KiB": client_load("put", "-n", 64, "--value-size", 65536, "--keys", 1000),
     "store of 2 million keys, reads": client_load("get", "--no-load", "-n", 64, *STORE),
     "store of 2 million keys, half writes": client_load("mix", "--no-load", "-n", 64, *STORE),

@@ -1,7 +1,7 @@
 # Benchmarks. `make bench-peers` compares assent with etcd, ZooKeeper, Redis and libraft.
 bench_programs = bench/arbiter-load $(machine_bench_programs)
-EXTRA_DIST += bench/arbiter bench/bench bench/growth bench/kills bench/large-store bench/locks \
-	bench/two-builds bench/qnetd bench/strangers bench/loads.py bench/systems.py bench/plot.py
+EXTRA_DIST += bench/arbiter bench/bench bench/growth bench/large-store bench/locks \
+	bench/loads.py bench/systems.py bench/plot.py
 EXTRA_DIST += bench/report.py bench/rounds.py \
 	bench/test_bench.py
 script_tests += bench/test_bench.py

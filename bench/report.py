@@ -6,7 +6,7 @@ import statistics
 import tempfile
 import textwrap
 
-from loads import BATCHED_WRITES, FAILOVER, LONE_WRITE, READS
+from loads import BATCHED_WRITES, FAILOVER, LONE_WRITE, MANY_CLIENTS, READS, SUSTAINED
 
 BASELINE = "assent"
 STATE_MACHINE = "assent-machine"
@@ -33,6 +33,8 @@ METRICS = {
 
 README_ROWS = (
     ("writes/s, 256 outstanding", BATCHED_WRITES, RATE, ""),
+    ("writes/s, 64 clients with one write each", MANY_CLIENTS, RATE, ""),
+    ("writes/s over 60 s, 256 outstanding", SUSTAINED, RATE, ""),
     ("lone write, p50", LONE_WRITE, P50, " ms"),
     ("reads/s, 64 outstanding", READS, RATE, ""),
     ("CPU time of all servers per 100,000 writes", BATCHED_WRITES, CPU, " s"),

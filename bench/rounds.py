@@ -3,7 +3,7 @@
 import subprocess
 import time
 
-from loads import FAILOVER, LOADS, README_LOADS, fill_store, needs_store
+from loads import FAILOVER, LOADS, README_LOADS, SUSTAINED, fill_store, needs_store
 
 WARM_UP_S = 0.5
 MAX_ERROR_FRACTION = 0.01
@@ -28,7 +28,12 @@ def rotate(items, steps):
 
 
 def count_rounds(load, requested):
-    """Returns the number of rounds for a load: `requested`, or the default if that is None."""
+    """Returns the number of rounds for a load: `requested`, or the default if that is None.
+
+    The sustained load always has one round.
+    """
+    if load == SUSTAINED:
+        return 1
     return requested or (1 if load == FAILOVER else 5 if load in README_LOADS else 3)
 
 

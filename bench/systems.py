@@ -47,6 +47,13 @@ def cpu_seconds(pid):
         return 0
 
 
+# The loads that need followers which forward writes to the leader.
+FOLLOWER_WRITE_LOADS = (
+    "through a follower, lone write",
+    "through a follower, 256 writes outstanding",
+)
+
+
 class System:
     """A cluster of one system. Use it in a `with` block, or call start() and close()."""
 
@@ -574,6 +581,7 @@ class Floor(System):
     options = ()
     port = 7100
     skips = (
+        *FOLLOWER_WRITE_LOADS,
         "half of the peak, open loop",
         "lone read",
         "lone read through a follower",
@@ -662,7 +670,7 @@ class LibraftDefaults(Libraft):
 
 class Redis(System):
     name = "redis"
-    skips = ("failover",)
+    skips = ("failover", *FOLLOWER_WRITE_LOADS)
     port = 6379
     packages = {"redis-server": "redis-server"}
     write_guarantee = "the master has synced it and one replica has received it"

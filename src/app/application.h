@@ -50,6 +50,21 @@ struct SnapshotChunk {
     uint64_t estimated_total_bytes = 0;
 };
 
+// The properties of a valid write that decide how it is scheduled and answered.
+struct WriteTraits {
+    // See Application::is_renewal().
+    bool is_renewal = false;
+    // The result is empty regardless of the application's state, so the client can receive its
+    // reply before the write is applied.
+    bool has_empty_result = false;
+    // The write is accepted while the disks are too full for other writes. That is safe only for
+    // writes that do not make the state grow.
+    bool may_use_disk_reserve = false;
+    // The estimated bytes of stored data that the write reads or returns. The master limits the sum
+    // over all writes in flight. The estimate changes with the store, and may differ between nodes.
+    uint64_t work = 0;
+};
+
 class Application {
   public:
     virtual ~Application() = default;
@@ -63,22 +78,10 @@ class Application {
     // Returns the highest index that is applied and would survive a power loss. Immediately after
     // the application is opened, this equals the applied index. Thread-safe.
     virtual Index durable_applied() const = 0;
-    // Validates a write before it is proposed. Returns an error for the client if the write is
+    // Decodes a write before it is proposed. Returns an error for the client if the write is
     // malformed or too large. The master calls this for every write, including forwarded ones,
     // because apply() must be able to decode every confirmed write. Thread-safe.
-    virtual Result<bool> check_write(std::string_view request) const = 0;
-    // Returns whether the result of this write is empty regardless of the application's state. If
-    // so, the client can receive its reply before the write is applied. Thread-safe.
-    virtual bool has_empty_result([[maybe_unused]] std::string_view request) const { return false; }
-    // Estimates how many bytes of stored data this write reads or returns. The master limits the
-    // sum over all writes in flight. Called before the write is proposed, possibly more than once.
-    // The estimate affects only scheduling, so it may differ between nodes. Thread-safe.
-    virtual uint64_t estimate_work([[maybe_unused]] std::string_view request) const { return 0; }
-    // Returns whether this write is accepted while the disks are too full for other writes. That is
-    // safe only for writes that do not make the state grow. Thread-safe.
-    virtual bool may_use_disk_reserve([[maybe_unused]] std::string_view request) const {
-        return false;
-    }
+    virtual Result<WriteTraits> inspect_write(std::string_view request) const = 0;
     // Returns whether entries can be applied now. Returns false while the store has no room for
     // more changes. The caller then polls again shortly and continues to serve queries.
     virtual bool poll_ready() { return true; }

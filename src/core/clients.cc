@@ -37,7 +37,9 @@ RecordedOutcome ClientTable::find(const ClientId& id, uint64_t sequence) const {
     if (found == clients_.end())
         return {is_expired(id) ? Outcome::unknown : Outcome::none, 0, Index()};
     const Client& client = found->second;
-    auto outcome = client.outcomes.find(sequence);
+    // A new write usually has the highest sequence number.
+    const bool is_newest = client.outcomes.empty() || sequence > client.outcomes.rbegin()->first;
+    const auto outcome = is_newest ? client.outcomes.end() : client.outcomes.find(sequence);
     if (outcome != client.outcomes.end()) return outcome->second;
     if (sequence < client.first_unanswered) return {Outcome::unknown, 0, Index()};
     return {};
@@ -75,14 +77,15 @@ void ClientTable::evict_oldest() {
 
 void ClientTable::record_outcome(Client& client, uint64_t sequence, RecordedOutcome decided) {
     total_outcomes_ -= client.outcomes.size();
-    if (sequence >= client.first_unanswered) client.outcomes.try_emplace(sequence, decided);
+    if (sequence >= client.first_unanswered)
+        client.outcomes.try_emplace(client.outcomes.end(), sequence, decided);
     while (client.outcomes.size() > max_outcomes_) {
         client.first_unanswered =
             std::max(client.first_unanswered, client.outcomes.begin()->first + 1);
         client.outcomes.erase(client.outcomes.begin());
     }
-    client.outcomes.erase(client.outcomes.begin(),
-                          client.outcomes.lower_bound(client.first_unanswered));
+    while (!client.outcomes.empty() && client.outcomes.begin()->first < client.first_unanswered)
+        client.outcomes.erase(client.outcomes.begin());
     total_outcomes_ += client.outcomes.size();
     while (total_outcomes_ > kMaxTotalOutcomes && clients_.size() > 1) evict_oldest();
 }

@@ -231,6 +231,17 @@ struct Read {
     Token token;
 };
 
+// The writes and reads that arrived in one batch of the caller's event loop. They share one step,
+// and one check of the conditions that are the same for all of them.
+struct ClientRequests {
+    ClientRequests() = default;
+    ClientRequests(Submit write) { writes.push_back(std::move(write)); }  // NOLINT(*-explicit-*)
+    ClientRequests(Read read) : reads{read} {}                            // NOLINT(*-explicit-*)
+
+    std::vector<Submit> writes;
+    std::vector<Read> reads;
+};
+
 // Requests the outcome of a write. If the write is not in the ledger, the master cancels its
 // sequence number, so that the write can never take effect later.
 struct QueryOutcome {
@@ -313,7 +324,7 @@ using Event = std::variant<
     event::TransportReport, event::ProcessLeft, event::ConnectionClosed,
     event::ApplicationStateChanged, event::SnapshotProgress, event::DiskSpaceChanged,
     event::MessageReceived, event::Persisted, event::PrepareResults, event::ApplicationAttached,
-    event::Applied, event::EntriesRead, event::Submit, event::Read, event::QueryOutcome,
+    event::Applied, event::EntriesRead, event::ClientRequests, event::QueryOutcome,
     event::AbandonRequest, event::MoveMaster, event::Bootstrap, event::Recover, event::Flush,
     event::Tick, event::Preference, event::CpuWait, event::ApplicationVersion,
     event::LeaseDelegation, event::NewHistory, event::Skip, event::WaitingReaders>;

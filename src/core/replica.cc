@@ -166,11 +166,11 @@ Update Replica::Impl::step(Now now, Event&& event, int64_t wall_ms) {
     update.begin();
     context.begin_step(now, wall_ms);
     dispatch_event(event);
-    // The two most frequent events skip the rest of the step. A write is only queued until the next
+    // The most frequent event skips the rest of the step. A write is only queued until the next
     // flush, and a read that is served under the read lease changes nothing.
+    const auto* requests = std::get_if<event::ClientRequests>(&event);
     const bool is_complete =
-        std::holds_alternative<event::Submit>(event) ||
-        (std::holds_alternative<event::Read>(event) && reads.release_under_read_lease());
+        requests && (requests->reads.empty() || reads.release_under_read_lease());
     if (!is_complete) {
         finish_step();
         deadline_us_ = next_deadline_us();
@@ -185,9 +185,11 @@ void Replica::Impl::dispatch_event(Event& event) {
         [&](event::MessageReceived& received) { dispatch_message(received); },
 
         // Requests from clients and operators
-        [&](event::Submit& write) { proposer.handle_submit(write); },
+        [&](event::ClientRequests& requests) {
+            proposer.handle_writes(requests.writes);
+            for (const event::Read& read : requests.reads) reads.handle_read(read.token);
+        },
         [&](event::Flush&) { proposer.propose_queued_writes(); },
-        [&](event::Read& read) { reads.handle_read(read.token); },
         [&](event::QueryOutcome& query) { proposer.handle_outcome_query(query); },
         [&](event::AbandonRequest& request) { handle_abandon_request(request.token); },
         [&](event::MoveMaster& request) { handover.handle_move_master(request); },

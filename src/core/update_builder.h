@@ -54,6 +54,12 @@ class UpdateBuilder {
     // Like withdraw_prepares_from(), but replaces all of this step's prepare requests and
     // withdrawals. `first_undelivered` is the first entry that the application may have prepared.
     void withdraw_all_prepares(Index first_undelivered);
+    // Makes room for the delivery of `entries` entries, for which at most `waiters` clients wait.
+    void reserve_deliveries(size_t entries, size_t waiters) {
+        if (!update_.decided_entries.empty()) return;
+        update_.decided_entries.reserve(entries);
+        update_.responses.reserve(std::min(entries, waiters));
+    }
     // Delivers a decided entry to the application.
     void add_decided_entry(DecidedEntry&& decided) {
         update_.decided_entries.push_back(std::move(decided));

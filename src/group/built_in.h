@@ -73,16 +73,30 @@ class BuiltInHost final : public ApplicationHost {
     void compare_at(Index index) override;
     bool is_computing_digest() const override { return session_.is_computing_digest(); }
     void set_diverged(const std::string& reason) override;
-    const char* kind() const override { return thread_.application().kind(); }
-    Result<bool> check_write(std::string_view request) const override {
-        return thread_.application().check_write(request);
+    const char* kind() const override { return application().kind(); }
+    bool is_built_in() const override { return true; }
+    Result<WriteTraits> inspect_write(std::string_view request) const override {
+        return application().inspect_write(request);
     }
-    bool may_use_disk_reserve(std::string_view request) const override {
-        return thread_.application().may_use_disk_reserve(request);
+    bool is_renewal(std::string_view request) const override {
+        return application().is_renewal(request);
     }
-    bool has_empty_result(std::string_view request) const override {
-        return thread_.application().has_empty_result(request);
+    bool is_lease_end(std::string_view request) const override {
+        return application().is_lease_end(request);
     }
+    bool is_secrets_query(std::string_view request) const override {
+        return application().is_secrets_query(request);
+    }
+    std::string encode_lease_end(const std::vector<Lease>& leases, int64_t wall_ms) const override {
+        return application().encode_lease_end(leases, wall_ms);
+    }
+    std::optional<std::string> redact_secrets(
+        std::string_view request, const Application::SecretHasher& hash_secret) const override {
+        return application().redact_secrets(request, hash_secret);
+    }
+    std::optional<LeaseUsage> lease_usage() const override { return application().lease_usage(); }
+    uint32_t format() const override { return application().format(); }
+    Index durable_applied() const override { return application().durable_applied(); }
     void withdraw(Index) override {}
     void prepare(std::vector<EntryPtr>) override {}
     void on_decided(Index) override { deliver_entries_if_due(); }
@@ -110,6 +124,7 @@ class BuiltInHost final : public ApplicationHost {
         return state == AppState::failed ? AppState::healthy : state;
     }
 
+    const Application& application() const { return thread_.application(); }
     void deliver_entries();
     void deliver_entries_if_due();
     void report_digests(const std::vector<AppDigest>& digests);

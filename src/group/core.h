@@ -12,6 +12,9 @@ class Core {
     virtual void run(Event&& event) = 0;
     // Queues the event. It is processed after the caller has returned, within the current batch.
     virtual void post(Event&& event) = 0;
+    // Like post(), but consecutive writes and reads become one event::ClientRequests.
+    virtual void post_write(event::Submit&& write) { post(std::move(write)); }
+    virtual void post_read(Token token) { post(event::Read{token}); }
 
     virtual bool is_master() const = 0;
     // Returns the current master, or 0 if none is known.

@@ -41,7 +41,6 @@ Group::Group(const GroupOptions& options, std::unique_ptr<Replica> replica,
     : options_(options),
       peers_(ports.peers, *this), ports_{ports.clients, peers_,  ports.multicast, ports.ledger,
                                          ports.clock,   nullptr, ports.arbiters,  ports.processes},
-      application_(ports.application ? &ports.application->application() : nullptr),
       observer_(observer), replica_(std::move(replica)), transport_(transport),
       participant_({options.name, options.node, options.retirement,
                     [this] { return list_holders(); }},
@@ -49,8 +48,9 @@ Group::Group(const GroupOptions& options, std::unique_ptr<Replica> replica,
       restore_coordinator_(participant_, *this, ports_, options.incarnation),
       cache_(replica_->delivered()),
       peer_snapshots_(options.name, options.incarnation, ports_, *this),
+      host_(make_host(ports.application)),
       watches_(WatchOptions{.one_way_hash = options.one_way_hash,
-                            .application = application_,
+                            .built_in = built_in_,
                             .request_history_end =
                                 [this] { request_history_end(kWatchCheckRequestId); },
                             .request_apply = [this](Index upto) { host_->request_apply(upto); }},
@@ -60,24 +60,12 @@ Group::Group(const GroupOptions& options, std::unique_ptr<Replica> replica,
       leases_(options.name, options.node, ports_, lease_hooks()),
       last_ballot_(replica_->view().state.ballot) {
     Core& core = *this;
-    HostListener& listener = *this;
-    if (ports.application) {
-        auto host =
-            std::make_unique<BuiltInHost>(name(), *ports.application, options_.hang_timeout_us,
-                                          cache_, ports_, core, listener);
-        built_in_ = host.get();
-        if (!options_.divergence.empty()) {
-            const bool is_store_empty = !application_->durable_applied();
-            is_store_empty ? ports_.ledger.record_divergence("")
-                           : built_in_->set_diverged(options_.divergence);
-        }
-        host_ = std::move(host);
-    } else {
-        auto host =
-            std::make_unique<attached::AttachedHost>(attached_options(options_, participant_),
-                                                     cache_, ports_, core, listener);
-        attached_ = host.get();
-        host_ = std::move(host);
+    if (built_in_ && !options_.divergence.empty()) {
+        const bool is_store_empty = !host_->durable_applied();
+        is_store_empty ? ports_.ledger.record_divergence("")
+                       : host_->set_diverged(options_.divergence);
+    }
+    if (attached_) {
         skip_poll_.emplace(
             attached::SkipPoll::Options{
                 name(), options_.node, options_.incarnation,
@@ -93,12 +81,22 @@ Group::Group(const GroupOptions& options, std::unique_ptr<Replica> replica,
     peer_snapshots_.set_host(*host_);
     requests_ = std::make_unique<Requests>(
         RequestOptions{options_.node, options_.incarnation, name(), options_.request_timeout_us,
-                       [this](const pb::Reply& reply) { on_daemon_request_reply(reply); },
-                       application_},
+                       [this](const pb::Reply& reply) { on_daemon_request_reply(reply); }},
         core, *host_, ports_);
 }
 
 Group::~Group() = default;
+
+std::unique_ptr<ApplicationHost> Group::make_host(ApplicationThread* built_in_thread) {
+    Core& core = *this;
+    HostListener& listener = *this;
+    if (built_in_thread) {
+        return std::make_unique<BuiltInHost>(name(), *built_in_thread, options_.hang_timeout_us,
+                                             cache_, ports_, core, listener);
+    }
+    return std::make_unique<attached::AttachedHost>(attached_options(options_, participant_),
+                                                    cache_, ports_, core, listener);
+}
 
 void Group::start() { post(event::Start{ports_.ledger.first()}); }
 
@@ -112,6 +110,13 @@ void Group::run(Event&& event) {
         step(std::move(event));
     }
     process_queued_events();
+}
+
+// Returns the last queued event if it is a batch of requests, and queues a new batch otherwise.
+event::ClientRequests& Group::select_request_batch() {
+    if (events_.empty() || !std::holds_alternative<event::ClientRequests>(events_.back()))
+        events_.emplace_back(event::ClientRequests());
+    return std::get<event::ClientRequests>(events_.back());
 }
 
 void Group::process_queued_events() {
@@ -219,7 +224,7 @@ void Group::submit_to_ledger(Persist&& request) {
 
 void Group::deliver_decided_entries(std::vector<DecidedEntry>&& entries) {
     const auto ends_leases = [this](const DecidedEntry& v) {
-        return application_->is_lease_end(v.entry->data);
+        return host_->is_lease_end(v.entry->data);
     };
     const bool urgent =
         leases_.is_urgent() && std::any_of(entries.begin(), entries.end(), ends_leases);
@@ -298,6 +303,8 @@ void Group::release_ledger_entries(int64_t now_us) {
 void Group::end_batch() {
     status_json_.clear();
     members_json_.clear();
+    // The reads of this batch reach the host before it is flushed, so they need no second batch.
+    if (!events_.empty()) process_queued_events();
     watches_.flush();
     host_->flush();
     if (!events_.empty()) process_queued_events();
@@ -442,13 +449,16 @@ void Group::on_forwarded(NodeId from, const pb::Forwarded& forwarded) {
 
 void Group::on_request(uint64_t session, pb::Request&& request) {
     needs_flush_ = true;
+    if ((request.has_write() || request.has_read()) && !participant_.is_retiring()) {
+        if (attached_) attached_->note_request();
+        return submit_client_request(session, std::move(request));
+    }
     if (try_reply_immediately(session, request)) return;
     if (request.has_bootstrap() && !request.bootstrap().force()) request_bootstrap_from_peers();
     if (request.has_watch()) return watches_.start_watch(session, request);
-    if (request.has_claim_wait() && application_) return leases_.wait_for_claim(session, request);
+    if (request.has_claim_wait() && built_in_) return leases_.wait_for_claim(session, request);
     if (request.has_snapshot_save() || request.has_snapshot_restore())
         return on_snapshot_request(session, request);
-    if (attached_ && (request.has_write() || request.has_read())) attached_->note_request();
     if (skip_poll_ && request.skip().index()) return skip_poll_->start(session, std::move(request));
     submit_client_request(session, std::move(request));
 }
@@ -664,8 +674,7 @@ void Group::end_leases(const std::vector<Lease>& leases) {
     request.mutable_client()->set_random(daemon_client_id_.random);
     request.set_sequence(++daemon_sequence_);
     request.set_first_unanswered(daemon_sequence_);
-    request.mutable_write()->set_data(
-        application_->encode_lease_end(leases, ports_.clock.wall_ms()));
+    request.mutable_write()->set_data(host_->encode_lease_end(leases, ports_.clock.wall_ms()));
     needs_flush_ = true;
     requests_->submit({Origin::Kind::daemon}, std::move(request));
 }
@@ -745,8 +754,8 @@ GroupStatus Group::status() const {
         snapshot.application.state = AppState::behind;
         snapshot.application.reason = host_->explain_invalid_state();
     }
-    if (application_) snapshot.application_format = application_->format();
-    if (application_) snapshot.leases = application_->lease_usage();
+    snapshot.application_format = host_->format();
+    snapshot.leases = host_->lease_usage();
     snapshot.mismatch = digests_.mismatch();
     snapshot.view = replica_->status();
     snapshot.requests = requests_->counters();

@@ -117,11 +117,10 @@ class Group : private Core, private HostListener {
     ClientId create_client_id();
     // Returns whether the request is a read that reveals secrets and so requires admin permission.
     bool reveals_secrets(const pb::Request& request) const {
-        return application_ && application_->is_secrets_query(request.read().query());
+        return host_->is_secrets_query(request.read().query());
     }
     bool is_renewal(const pb::Request& request) const {
-        return application_ && request.has_write() &&
-               application_->is_renewal(request.write().data());
+        return request.has_write() && host_->is_renewal(request.write().data());
     }
     void on_request(uint64_t session, pb::Request&& request);
     // Handles a frame that continues an open request, such as a watch or a snapshot transfer.
@@ -164,6 +163,10 @@ class Group : private Core, private HostListener {
     // ---- Core
     void run(Event&& event) override;
     void post(Event&& event) override { events_.push_back(std::move(event)); }
+    void post_write(event::Submit&& write) override {
+        select_request_batch().writes.push_back(std::move(write));
+    }
+    void post_read(Token token) override { select_request_batch().reads.push_back({token}); }
     bool is_master() const override { return replica_->is_master(); }
     NodeId master() const override { return replica_->master(); }
     const WriteAvailability& availability() const override { return replica_->availability(); }
@@ -203,6 +206,8 @@ class Group : private Core, private HostListener {
     void on_lease_changes(Index upto, const std::vector<LeaseChange>& changes) override;
     void on_store_replaced() override;
 
+    std::unique_ptr<ApplicationHost> make_host(ApplicationThread* built_in_thread);
+    event::ClientRequests& select_request_batch();
     LeaseKeeper::Hooks lease_hooks();
     void end_leases(const std::vector<Lease>& leases);
     void on_daemon_request_reply(const pb::Reply& reply);
@@ -242,8 +247,6 @@ class Group : private Core, private HostListener {
     const GroupOptions options_;
     ClusterPeers peers_;
     const Ports ports_;
-    // The built-in application, or null if the application is attached.
-    const Application* const application_;
     StepObserver* const observer_;
     const std::unique_ptr<Replica> replica_;
     Transport transport_;
@@ -254,10 +257,10 @@ class Group : private Core, private HostListener {
     LedgerHolds ledger_holds_;
     // The node whose hold currently limits compaction, or 0 if there is none.
     NodeId ledger_hold_node_;
-    std::unique_ptr<ApplicationHost> host_;
+    const std::unique_ptr<ApplicationHost> host_;
     // Exactly one of these two pointers is set, and refers to the same object as host_.
-    BuiltInHost* built_in_ = nullptr;
-    attached::AttachedHost* attached_ = nullptr;
+    BuiltInHost* const built_in_ = dynamic_cast<BuiltInHost*>(host_.get());
+    attached::AttachedHost* const attached_ = dynamic_cast<attached::AttachedHost*>(host_.get());
     // Used only with an attached application.
     attached::PersistHold persist_hold_{
         [this](Persist&& request) { submit_to_ledger(std::move(request)); }};

@@ -62,15 +62,27 @@ class Host {
 
     // Returns the kind of application for the status output: "kv" or "attached".
     virtual const char* kind() const = 0;
-    // See Application::check_write().
-    virtual Result<bool> check_write(std::string_view request) const = 0;
-    // See Application::may_use_disk_reserve().
-    virtual bool may_use_disk_reserve([[maybe_unused]] std::string_view request) const {
-        return false;
+    // Returns whether the application is part of the daemon. Such an application accepts every
+    // write, uses no stamps, and cannot be crashed by a query.
+    virtual bool is_built_in() const { return false; }
+    // See Application::inspect_write(). A write to an attached application has no special traits.
+    virtual Result<WriteTraits> inspect_write(std::string_view request) const = 0;
+
+    // These methods concern client leases, which only the built-in application has. See the methods
+    // of Application that have the same names.
+    virtual bool is_renewal(std::string_view) const { return false; }
+    virtual bool is_lease_end(std::string_view) const { return false; }
+    virtual bool is_secrets_query(std::string_view) const { return false; }
+    virtual std::string encode_lease_end(const std::vector<Lease>&, int64_t) const { return {}; }
+    virtual std::optional<std::string> redact_secrets(std::string_view,
+                                                      const Application::SecretHasher&) const {
+        return {};
     }
-    // Returns whether the write always has an empty result, so that it can be acknowledged before
-    // it is applied.
-    virtual bool has_empty_result([[maybe_unused]] std::string_view request) const { return false; }
+    virtual std::optional<LeaseUsage> lease_usage() const { return {}; }
+    // Returns the format of the built-in application's store, or 0.
+    virtual uint32_t format() const { return 0; }
+    // Returns the index that the built-in application's store has made durable, or 0.
+    virtual Index durable_applied() const { return {}; }
 
     // Withdraws the prepare requests for index `from` and above. For each Update, the group calls
     // withdraw(), prepare() and on_decided() in this order.

@@ -16,7 +16,6 @@
 #include <utility>
 #include <vector>
 
-#include "app/application.h"
 #include "group/core.h"
 #include "group/host.h"
 #include "group/latencies.h"
@@ -60,7 +59,6 @@ struct RequestOptions {
     int64_t timeout_us = 5'000'000;
     // Receives the replies to the daemon's own requests.
     std::function<void(const pb::Reply&)> on_daemon_reply = {};
-    const Application* application = nullptr;  // null for an attached application
 };
 
 class Requests {
@@ -94,7 +92,7 @@ class Requests {
     static constexpr int64_t kTickUs = 20'000;
     // The limit on the estimated work of the writes that the master has admitted but not yet
     // applied. Once it is reached, further writes that read stored data are throttled. See
-    // Application::estimate_work().
+    // WriteTraits::work.
     static constexpr uint64_t kMaxWorkInFlight = 8 << 20;
 
     const RequestCounters& counters() const { return counters_; }
@@ -113,8 +111,11 @@ class Requests {
         awaiting_index,  // a local read or barrier that waits for its index to be applied
     };
     struct PendingRequest {
+        // The key in the table. It is also the request's token for the core and the host.
+        uint64_t key = 0;
         Origin origin;
         pb::Request request;
+        WriteTraits traits;
         uint64_t bytes = 0;
         // The request's share of work_in_flight_.
         uint64_t work = 0;
@@ -153,65 +154,66 @@ class Requests {
         // The client has requested LEVEL_NEAREST. While this node's application is to answer, the
         // level in `request` is LEVEL_BARRIER.
         bool is_nearest = false;
+
+        Token token() const { return Token(key); }
+        // Returns whether the write may overtake others, both in the send queue and on the master.
+        bool is_urgent() const { return traits.is_renewal && !request.ordered(); }
     };
     using RequestTable = std::unordered_map<uint64_t, PendingRequest>;
 
     template <typename Fn> void for_each_pending(std::vector<uint64_t> keys, const Fn& fn);
-    std::string validate(const pb::Request& request) const;
-    void start_read(uint64_t key, PendingRequest& pending);
+    Result<WriteTraits> validate(const pb::Request& request) const;
+    void start_read(PendingRequest& pending);
     // Lets the master answer a read with LEVEL_NEAREST that this node's application cannot answer.
-    void leave_read_to_master(uint64_t key, PendingRequest& pending);
-    bool is_stranded_nearest_read(uint64_t key, const PendingRequest& pending) const;
-    bool may_have_stopped_application(uint64_t key, const PendingRequest& pending) const;
-    void query(uint64_t key, const PendingRequest& pending, Index after);
-    bool reject_if_inadmissible(const Origin& origin, const pb::Request& request);
+    void leave_read_to_master(PendingRequest& pending);
+    bool is_stranded_nearest_read(const PendingRequest& pending) const;
+    bool may_have_stopped_application(const PendingRequest& pending) const;
+    void query(const PendingRequest& pending, Index after);
     void deliver(const Origin& to, const pb::Reply& reply);
     pb::Forwarded make_reply_envelope(const Origin& peer) const;
-    void route(uint64_t key, PendingRequest& pending);
-    void admit_or_throttle(uint64_t key, PendingRequest& pending);
-    void admit(uint64_t key, PendingRequest& pending, uint64_t work);
+    void route(PendingRequest& pending);
+    void admit_or_throttle(PendingRequest& pending);
+    void admit(PendingRequest& pending);
     bool can_admit_work() const;
     void admit_throttled();
-    void release_work(uint64_t key, PendingRequest& pending);
-    bool wants_stamp(const pb::Request& request) const;
+    void release_work(PendingRequest& pending);
     std::optional<Stamp> make_stamp(const PendingRequest& pending) const;
-    void submit_to_core(uint64_t key, PendingRequest& pending);
-    bool forward_to_peer(uint64_t key, PendingRequest& pending, NodeId node, bool relay = false);
-    bool is_renewal(const PendingRequest& pending) const;
-    bool is_urgent(const pb::Request& request) const;
+    void submit_to_core(PendingRequest& pending);
+    bool forward_to_peer(PendingRequest& pending, NodeId node, bool relay = false);
     bool send_to_peer(NodeId node, const pb::Forwarded& forwarded, bool urgent);
-    bool relay_renewal(uint64_t key, PendingRequest& pending);
+    bool relay_renewal(PendingRequest& pending);
     bool is_overdue(const PendingRequest& pending, NodeId master, int64_t now_us) const;
-    void park(uint64_t key, PendingRequest& pending);
-    void handle_lost_reply(uint64_t key, PendingRequest& pending);
-    void reply_not_master(uint64_t key, bool may_have_been_proposed);
+    void park(PendingRequest& pending);
+    void handle_lost_reply(PendingRequest& pending);
+    void reply_not_master(PendingRequest& pending, bool may_have_been_proposed);
     static bool may_have_changed_group(const PendingRequest& pending) {
         return is_operator_request(pending.request) && pending.masters_tried > 0;
     }
-    void refuse(uint64_t key);
+    void refuse(PendingRequest& pending);
     // Returns the prefix for the reason of a refused request.
     static std::string refusal_prefix(const pb::Request& request);
-    bool can_master_serve(uint64_t key, const PendingRequest& pending) const;
-    void maybe_send_running_notice(uint64_t key, PendingRequest& pending, int64_t now_us);
-    void start_local_read(uint64_t key, PendingRequest& pending);
+    bool can_master_serve(const PendingRequest& pending) const;
+    void maybe_send_running_notice(PendingRequest& pending, int64_t now_us);
+    void start_local_read(PendingRequest& pending);
     // Resumes a local read or a read barrier once this node has applied `index`.
-    void await_index(uint64_t key, PendingRequest& pending, Index index);
-    void start_barrier(uint64_t key, PendingRequest& pending, const pb::HistoryPoint& point);
-    void run_local_read(uint64_t key, PendingRequest& pending, Index after);
-    void handle_confirmed(uint64_t key, PendingRequest& pending, Index index, Epoch epoch);
-    void request_result_from_next_node(uint64_t key, PendingRequest& pending);
+    void await_index(PendingRequest& pending, Index index);
+    void start_barrier(PendingRequest& pending, const pb::HistoryPoint& point);
+    void run_local_read(PendingRequest& pending, Index after);
+    void handle_confirmed(PendingRequest& pending, Index index, Epoch epoch);
+    void request_result_from_next_node(PendingRequest& pending);
     int64_t allocate_result_timeout(PendingRequest& pending, int64_t remaining_us) const;
     static bool has_exhausted_masters(const PendingRequest& pending, NodeId master);
     static void record_master_attempt(PendingRequest& pending, NodeId master);
     uint64_t user_key_of(const Origin& origin);
-    void fail_exhausted_read(uint64_t key);
-    void fail_expired_client_id(uint64_t key, PendingRequest& pending);
-    void drop(RequestTable::iterator it);
+    void fail_exhausted_read(PendingRequest& pending);
+    void fail_expired_client_id(PendingRequest& pending);
+    // Removes a request from the table. The request remains valid while the result exists.
+    RequestTable::node_type drop(PendingRequest& pending);
     void update_statistics(const PendingRequest& pending, pb::Code code);
-    void finish(uint64_t key, pb::Code code, const std::string& reason,
+    void finish(PendingRequest& pending, pb::Code code, const std::string& reason,
                 const std::string& result = std::string());
-    void expire(uint64_t key, PendingRequest& pending);
-    void fail_expired(uint64_t key, bool has_no_effect);
+    void expire(PendingRequest& pending);
+    void fail_expired(PendingRequest& pending, bool has_no_effect);
     void on_peer_reply(NodeId from, const pb::Forwarded& forwarded);
 
     const RequestOptions options_;

@@ -23,9 +23,9 @@ namespace assent {
 struct WatchOptions {
     // Hashes a secret before it is shown to watchers. See GroupOptions.
     std::function<uint64_t(uint64_t)> one_way_hash;
-    // The built-in application, which redacts the secrets in its writes. Null if the application is
-    // attached.
-    const Application* application = nullptr;
+    // The host of the built-in application, which redacts the secrets in its writes. Null if the
+    // application is attached.
+    const Host* built_in = nullptr;
     // Sends a HistoryEndRequest to the master. The reply must go to Watches::handle_history_end().
     std::function<void()> request_history_end = {};
     // Makes the built-in application apply the entries up to an index without batching them.
@@ -62,7 +62,7 @@ class Watches {
             const Core& core)
         : options_(options), cache_(cache), ports_(ports), core_(core),
           loader_(ports.ledger, ports::Reader::watchers),
-          deleted_keys_(options.application ? options.application->durable_applied() : Index(),
+          deleted_keys_(options.built_in ? options.built_in->durable_applied() : Index(),
                         options.deleted_keys_bytes) {}
 
     // Notifies the watches that more entries have been decided.

@@ -19,17 +19,8 @@ class Kv : public KvApplicationBase {
 
     ClusterId cluster() const override { return machine_.cluster(); }
     Index durable_applied() const override { return store_.durable(); }
-    Result<bool> check_write(std::string_view request) const override {
-        return machine_.check_write(request);
-    }
-    bool has_empty_result(std::string_view request) const override {
-        return machine_.has_empty_result(request);
-    }
-    uint64_t estimate_work(std::string_view request) const override {
-        return store_.value_sizes().estimate_work(request);
-    }
-    bool may_use_disk_reserve(std::string_view request) const override {
-        return machine_.may_use_disk_reserve(request);
+    Result<WriteTraits> inspect_write(std::string_view request) const override {
+        return machine_.inspect_write(request, &store_.value_sizes());
     }
     bool poll_ready() override { return store_.poll_ready(); }
     int64_t last_progress_us() const override { return store_.last_progress_us(); }

@@ -7,6 +7,7 @@ src_kv_libassent_kvrequests_a_SOURCES = src/kv/requests.cc src/kv/requests.h
 noinst_LIBRARIES += src/kv/libassent_kvmachine.a
 src_kv_libassent_kvmachine_a_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS)
 kvmachine_sources = \
+	src/kv/value_sizes.cc src/kv/value_sizes.h \
 	src/kv/snapshot.cc src/kv/snapshot.h \
 	src/kv/digest.cc src/kv/digest.h \
 	src/kv/format.h \
@@ -32,7 +33,6 @@ kv_sources = \
 	src/kv/kv.h \
 	src/kv/empty_range_cache.cc src/kv/empty_range_cache.h \
 	src/kv/write_buffer.cc src/kv/write_buffer.h \
-	src/kv/value_sizes.cc src/kv/value_sizes.h \
 	src/kv/retrying_files.cc src/kv/retrying_files.h \
 	src/kv/rocks_loader.cc src/kv/rocks_loader.h \
 	src/kv/rocks_store.cc src/kv/rocks_store.h \

@@ -108,46 +108,45 @@ void Machine::load_results() {
     });
 }
 
-Result<bool> Machine::check_write(std::string_view request) const {
+// Returns the reason why a write exceeds a size limit, or an empty string.
+std::string Machine::check_sizes(const Write& write) const {
+    if (write.parsed) {
+        const pb::KvOpen& terms =
+            write.parsed->has_open() ? write.parsed->open() : write.parsed->txn().open();
+        if (terms.ByteSizeLong() > kMaxTermsBytes)
+            return "write rejected: its KvOpen message has fields of the wrong type. Encode it as "
+                   "kv.proto specifies";
+    }
+    if (write.kind == WriteKind::txn) {
+        uint64_t bytes = 0;
+        for (const pb::KvOp& op : write.parsed->txn().ops()) bytes += op.value().size();
+        if (bytes <= limits_.max_write_bytes) return {};
+        return fmt::format(
+            "the total size of the values in the transaction is {} bytes, but "
+            "max_write_bytes is {}",
+            bytes, limits_.max_write_bytes);
+    }
+    const size_t bytes =
+        std::max(write.value.value_or("").size(), write.old_value.value_or("").size());
+    if (bytes <= limits_.max_write_bytes) return {};
+    return fmt::format("the value is {} bytes long, but max_write_bytes is {}", bytes,
+                       limits_.max_write_bytes);
+}
+
+Result<WriteTraits> Machine::inspect_write(std::string_view request, ValueSizes* sizes) const {
     const auto write = decode_write(request);
     if (!write) return Error{write.error()};
-    if (write->parsed) {
-        const pb::KvOpen& terms =
-            write->parsed->has_open() ? write->parsed->open() : write->parsed->txn().open();
-        if (terms.ByteSizeLong() > kMaxTermsBytes)
-            return Error{
-                "write rejected: its KvOpen message has fields of the wrong type. Encode it as "
-                "kv.proto specifies"};
-    }
-    if (write->kind == WriteKind::txn) {
-        uint64_t bytes = 0;
-        for (const pb::KvOp& op : write->parsed->txn().ops()) bytes += op.value().size();
-        if (bytes <= limits_.max_write_bytes) return true;
-        return Error{
-            fmt::format("the total size of the values in the transaction is {} bytes, but "
-                        "max_write_bytes is {}",
-                        bytes, limits_.max_write_bytes)};
-    }
-    for (const auto& value : {write->value, write->old_value}) {
-        if (value && value->size() > limits_.max_write_bytes) {
-            return Error{fmt::format("the value is {} bytes long, but max_write_bytes is {}",
-                                     value->size(), limits_.max_write_bytes)};
-        }
-    }
-    return true;
-}
-
-bool Machine::has_empty_result(std::string_view request) const {
-    const auto write = decode_write(request);
-    return write && (write->kind == WriteKind::put || write->kind == WriteKind::del ||
-                     write->kind == WriteKind::end);
-}
-
-// Renewals must be accepted whenever writes that end leases are, because live holders would
-// otherwise lose their leases.
-bool Machine::may_use_disk_reserve(std::string_view request) const {
-    const WriteKind kind = kind_of(request);
-    return kind == WriteKind::del || kind == WriteKind::end || kind == WriteKind::renew;
+    if (std::string error = check_sizes(*write); !error.empty()) return Error{error};
+    const bool is_renewal = write->kind == WriteKind::renew;
+    const bool is_removal = write->kind == WriteKind::del || write->kind == WriteKind::end;
+    return WriteTraits{
+        .is_renewal = is_renewal,
+        .has_empty_result = is_removal || write->kind == WriteKind::put,
+        // Renewals must be accepted whenever writes that end leases are, because live holders would
+        // otherwise lose their leases.
+        .may_use_disk_reserve = is_removal || is_renewal,
+        .work = sizes ? sizes->estimate_work(*write) : 0,
+    };
 }
 
 size_t Machine::apply(const std::vector<EntryPtr>& entries, std::vector<AppliedResult>& results) {

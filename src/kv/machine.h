@@ -12,6 +12,7 @@
 #include "kv/leases.h"
 #include "kv/scans.h"
 #include "kv/store.h"
+#include "kv/value_sizes.h"
 #include "kv/write.h"
 
 namespace assent::kv {
@@ -39,9 +40,8 @@ class Machine {
 
     ClusterId cluster() const { return cluster_; }
     Index applied() const { return applied_index_; }
-    Result<bool> check_write(std::string_view request) const;
-    bool has_empty_result(std::string_view request) const;
-    bool may_use_disk_reserve(std::string_view request) const;
+    // The estimate of the work comes from `sizes`, and is 0 if that is null.
+    Result<WriteTraits> inspect_write(std::string_view request, ValueSizes* sizes = nullptr) const;
     size_t apply(const std::vector<EntryPtr>& entries, std::vector<AppliedResult>& results);
     Result<std::string> find_result(Index index);
     Result<std::string> query(std::string_view request, Index applied);
@@ -65,6 +65,7 @@ class Machine {
         uint64_t bytes;
     };
 
+    std::string check_sizes(const Write& write) const;
     void load_state();
     void check_format();
     Index load_number(std::string_view key);

@@ -8,6 +8,8 @@
 #include "kv/format.h"
 #include "kv/machine.h"
 #include "proto/kv.pb.h"
+#include "wire/field_writer.h"
+#include "wire/scan.h"
 
 namespace assent::kv {
 
@@ -17,23 +19,28 @@ bool parse(std::string_view request, pb::KvQuery& query) {
     return request.size() <= INT_MAX && query.ParseFromArray(request.data(), int(request.size()));
 }
 
+// Returns the key of a get in its usual encoding, without copying it.
+std::optional<std::string_view> find_key_to_get(std::string_view request) {
+    const auto get = wire::find_sole_field(request, pb::KvQuery::kGetFieldNumber);
+    return get ? wire::find_sole_field(*get, pb::KvGet::kKeyFieldNumber) : std::nullopt;
+}
+
 std::string encode_get_reply(std::optional<std::string_view> value, Index applied) {
-    pb::KvAnswer answer;
-    answer.set_index(applied.value);
-    if (value) {
-        answer.set_value(value->data(), value->size());
-    } else {
-        answer.set_status(pb::KV_NOT_FOUND);
-    }
-    return answer.SerializeAsString();
+    std::string answer(2 * wire::FieldWriter::kMaxFieldBytes + value.value_or("").size(), '\0');
+    wire::FieldWriter writer(answer.data());
+    if (!value) writer.add_varint(pb::KvAnswer::kStatusFieldNumber, pb::KV_NOT_FOUND);
+    writer.add_varint(pb::KvAnswer::kIndexFieldNumber, applied.value);
+    if (value) writer.add_bytes(pb::KvAnswer::kValueFieldNumber, *value);
+    answer.resize(size_t(writer.end() - answer.data()));
+    return answer;
 }
 
 }  // namespace
 
 std::optional<std::string> Machine::query_from_memory(std::string_view request, Index applied) {
-    pb::KvQuery query;
-    if (!parse(request, query) || !query.has_get()) return {};
-    memory_query_key_.assign(kDataPrefix).append(query.get().key());
+    const auto key = find_key_to_get(request);
+    if (!key) return {};
+    memory_query_key_.assign(kDataPrefix).append(*key);
     const KvStore::CachedValue cached = store_.get_cached(memory_query_key_);
     if (!cached) return {};
     return encode_get_reply(*cached, applied);
@@ -41,10 +48,10 @@ std::optional<std::string> Machine::query_from_memory(std::string_view request, 
 
 std::optional<Result<std::string>> Machine::query_from_store(std::string_view request,
                                                              Index applied) {
-    pb::KvQuery query;
-    if (!parse(request, query) || !query.has_get()) return {};
-    if (std::string error = key_error(query.get().key()); !error.empty()) return Error{error};
-    key_.assign(kDataPrefix).append(query.get().key());
+    const auto key = find_key_to_get(request);
+    if (!key) return {};
+    if (std::string error = key_error(*key); !error.empty()) return Error{error};
+    key_.assign(kDataPrefix).append(*key);
     const bool found = store_.get_without_caching(key_, value_);
     return encode_get_reply(found ? std::optional<std::string_view>(value_) : std::nullopt,
                             applied);
@@ -52,10 +59,9 @@ std::optional<Result<std::string>> Machine::query_from_store(std::string_view re
 
 void Machine::prefetch(const std::vector<std::string_view>& requests) {
     std::vector<std::string> keys;
-    pb::KvQuery query;
     for (const std::string_view request : requests) {
-        if (parse(request, query) && query.has_get())
-            keys.push_back(std::string(kDataPrefix) + query.get().key());
+        if (const auto key = find_key_to_get(request))
+            keys.push_back(std::string(kDataPrefix).append(*key));
     }
     store_.prefetch(keys);
 }

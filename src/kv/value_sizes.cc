@@ -2,7 +2,6 @@
 
 #include <algorithm>
 
-#include "kv/write.h"
 #include "proto/kv.pb.h"
 
 namespace assent::kv {
@@ -39,17 +38,12 @@ uint64_t ValueSizes::estimate_size(std::string_view key) const {
     return bytes ? bytes : untracked_bytes_.load();
 }
 
-uint64_t ValueSizes::estimate_work(std::string_view request) {
-    const WriteKind kind = kind_of(request);
-    const bool is_large_put = kind == WriteKind::put && request.size() > kMaxSmallValueBytes;
-    if (!is_large_put && kind != WriteKind::cas && kind != WriteKind::txn) return 0;
-    const Result<Write> write = decode_write(request);
-    if (!write) return 0;
-    uint64_t work = write->kind == WriteKind::cas ? estimate_size(write->key) : 0;
-    if (write->value) record_if_large(write->key, write->value->size());
-    if (write->kind != WriteKind::txn) return work;
+uint64_t ValueSizes::estimate_work(const Write& write) {
+    uint64_t work = write.kind == WriteKind::cas ? estimate_size(write.key) : 0;
+    if (write.value) record_if_large(write.key, write.value->size());
+    if (write.kind != WriteKind::txn) return work;
     uint64_t other_operations = 0;
-    for (const pb::KvOp& op : write->parsed->txn().ops()) {
+    for (const pb::KvOp& op : write.parsed->txn().ops()) {
         if (op.kind() == pb::KvOp::PUT) record_if_large(op.key(), op.value().size());
         if (op.kind() == pb::KvOp::PUT || op.kind() == pb::KvOp::DELETE ||
             op.kind() == pb::KvOp::IF_CLAIM) {

@@ -8,6 +8,8 @@
 #include <string_view>
 #include <vector>
 
+#include "kv/write.h"
+
 namespace assent::kv {
 
 class ValueSizes {
@@ -19,9 +21,9 @@ class ValueSizes {
     void record_write(std::string_view key, uint64_t bytes);
     // Records the size of a value that was read. Only one thread may call this.
     void record_read(std::string_view key, uint64_t bytes);
-    // Implements Application::estimate_work(). Also records the sizes of the large values in
-    // `request`, because later requests may be estimated before this one is applied.
-    uint64_t estimate_work(std::string_view request);
+    // Returns WriteTraits::work. Also records the sizes of the large values in
+    // `write`, because later requests may be estimated before this one is applied.
+    uint64_t estimate_work(const Write& write);
 
   private:
     static constexpr size_t kSlots = 16'384;

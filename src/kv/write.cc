@@ -153,7 +153,7 @@ Result<Write> decode_write(std::string_view request) {
     if (!scan.ok()) return malformed(kTruncated);
     if (is_extended_kind(write.kind)) return decode_extended_write(request, std::move(write));
     if (auto decoded = decode_body(body, write); !decoded) return Error{decoded.error()};
-    if (std::string error = key_error(write.key); !error.empty()) return Error{error};
+    if (write.key.empty() || write.key.size() > kMaxKeyBytes) return Error{key_error(write.key)};
     return write;
 }
 

@@ -17,7 +17,7 @@ class KvWrite;
 
 namespace assent::kv {
 
-// The estimated work of changing one key, in the unit of Application::estimate_work().
+// The estimated work of changing one key, in the unit of WriteTraits::work.
 constexpr uint64_t kWorkPerKey = 1 << 10;
 
 constexpr size_t kMaxKeyBytes = 4096;

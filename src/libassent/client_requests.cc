@@ -232,10 +232,7 @@ void ClientRequests::send(uint64_t id, Pending& pending, Time now) {
     pending.request.set_deadline_ms(uint64_t(std::max<int64_t>((remaining - margin).count(), 1)));
     // A write that may have taken effect does not fail fast, because its outcome is still needed.
     pending.request.set_fail_fast(rules_.fail_fast && !pending.may_have_taken_effect);
-    pb::ClientFrame frame;
-    frame.mutable_request()->Swap(&pending.request);
-    session_.push(frame);
-    frame.mutable_request()->Swap(&pending.request);
+    session_.push(pending.request);
     pending.is_in_flight = true;
     pending.attempt = ++last_attempt_;
     pending.end_offset = session_.out().pushed();

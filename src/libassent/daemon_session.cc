@@ -269,6 +269,16 @@ void DaemonSession::queue(const pb::ClientFrame& frame) {
 void DaemonSession::push(const pb::ClientFrame& frame) {
     if (!up() || failed_) return;
     queue(frame);
+    start_keepalive();
+}
+
+void DaemonSession::push(const pb::Request& request) {
+    if (!up() || failed_) return;
+    out_.push_message(pb::ClientFrame::kRequestFieldNumber, request);
+    start_keepalive();
+}
+
+void DaemonSession::start_keepalive() {
     if (next_tick_ != kNever || !hooks_.waiting) return;
     const Time now = Clock::now();
     keepalive_.reset(now);

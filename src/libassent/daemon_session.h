@@ -69,6 +69,7 @@ class DaemonSession final : public Reactor::Source {
 
     // Queues a frame, or drops it if the session is not up.
     void push(const pb::ClientFrame& frame);
+    void push(const pb::Request& request);
     const net::OutQueue& out() const { return out_; }
     // Writes as much output as possible without blocking. The next tick() reports any failure.
     void flush();
@@ -105,6 +106,7 @@ class DaemonSession final : public Reactor::Source {
     void process_input(net::FrameReader::ReadResult input);
     void handle_frame(pb::ServerFrame&& frame, size_t bytes);
     void queue(const pb::ClientFrame& frame);
+    void start_keepalive();
     void check_keepalive(Time now);
     void close_and_schedule_retry(Time now);
     void update_epoll_events();

@@ -281,7 +281,7 @@ void ClientServer::handle_attach(Session& session, const pb::Attach& request) {
     }
     const bool refused = reply.code() != pb::DONE;
     const SessionId id = session.info.id;
-    session.stream->push("", encode_server_frame(std::move(reply)));
+    session.stream->push_message(pb::ServerFrame::kAttachFieldNumber, reply);
     if (refused) return close_gracefully(session);
     session.is_application = true;
     mark_dirty(session);
@@ -315,7 +315,7 @@ void ClientServer::handle_hello(Session& session, const pb::Hello& hello) {
     if (reply.code() != pb::DONE) return refuse(session, reply.code(), reply.reason());
     session.is_established = true;
     if (unauthenticated_sessions_.erase(session.info.id)) schedule_admission();
-    session.stream->push("", encode_server_frame(std::move(reply)));
+    session.stream->push_message(pb::ServerFrame::kHelloFieldNumber, reply);
     mark_dirty(session);
 }
 
@@ -351,17 +351,17 @@ void ClientServer::refuse(Session& session, pb::Code code, const std::string& re
         pb::ToApplication message;
         message.mutable_detach()->set_code(code);
         message.mutable_detach()->set_reason(reason);
-        session.stream->push("", encode_server_frame(std::move(message)));
+        session.stream->push_message(pb::ServerFrame::kApplicationFieldNumber, message);
     } else if (session.is_established) {
         pb::Reply reply;
         reply.set_code(code);
         reply.set_reason(reason);
-        session.stream->push("", encode_server_frame(std::move(reply)));
+        session.stream->push_message(pb::ServerFrame::kReplyFieldNumber, reply);
     } else {
         pb::HelloReply reply;
         reply.set_code(code);
         reply.set_reason(reason);
-        session.stream->push("", encode_server_frame(std::move(reply)));
+        session.stream->push_message(pb::ServerFrame::kHelloFieldNumber, reply);
     }
     close_gracefully(session);
 }
@@ -403,7 +403,7 @@ void ClientServer::send_keepalive(Session& session, int64_t now_us) {
     session.last_keepalive_us = now_us;
     pb::Reply reply;
     reply.set_id(kKeepaliveReplyId);
-    session.stream->push("", encode_server_frame(std::move(reply)));
+    session.stream->push_message(pb::ServerFrame::kReplyFieldNumber, reply);
     mark_dirty(session);
 }
 

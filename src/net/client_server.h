@@ -143,7 +143,7 @@ class ClientServer {
 
     // Queues the reply to the request that has the same ID. Returns false if the session is closed
     // or the request is not pending.
-    bool reply(SessionId session, pb::Reply reply);
+    bool reply(SessionId session, const pb::Reply& reply);
     // Queues a message for an application. Returns false if the session is closed or its queue is
     // full.
     bool send(SessionId session, pb::ToApplication&& message);
@@ -199,8 +199,7 @@ class ClientServer {
     void dispatch_deferred_requests(SessionId id);
     bool has_room_for_reply(const Session& session, const RequestClass& request_class) const;
     void handle_attach(Session& session, const pb::Attach& request);
-    template <typename Body>
-    bool queue(Session& session, std::string_view head, Body&& body, bool is_urgent = true);
+    bool finish_send(Session& session, bool is_queued, bool is_urgent = true);
     void flush(SessionId id);
     void flush_watch_events();
     void handle_client_frame(Session& session, pb::ClientFrame& frame, size_t bytes);

@@ -18,26 +18,6 @@ constexpr size_t kInitialWriteReplyBytes = 1u << 10;
 // because each one may add an entry to the ledger of every node.
 constexpr size_t kOutcomeReservationBytes = 256u << 10;
 
-inline void set_frame_body(pb::ServerFrame& frame, pb::Reply&& message) {
-    *frame.mutable_reply() = std::move(message);
-}
-inline void set_frame_body(pb::ServerFrame& frame, pb::AttachReply&& message) {
-    *frame.mutable_attach() = std::move(message);
-}
-inline void set_frame_body(pb::ServerFrame& frame, pb::ToApplication&& message) {
-    *frame.mutable_application() = std::move(message);
-}
-inline void set_frame_body(pb::ServerFrame& frame, pb::HelloReply&& message) {
-    *frame.mutable_hello() = std::move(message);
-}
-
-// Wraps `message` in a ServerFrame and returns the serialized frame.
-template <typename Message> std::string encode_server_frame(Message message) {
-    pb::ServerFrame frame;
-    set_frame_body(frame, std::move(message));
-    return frame.SerializeAsString();
-}
-
 // Flow control for either the reads or the writes of a session.
 struct ClientServer::RequestClass {
     struct DeferredRequest {

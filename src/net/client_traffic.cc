@@ -6,25 +6,21 @@
 #include "base/clock.h"
 #include "base/log.h"
 #include "net/client_session.h"
+#include "wire/scan.h"
 
 namespace assent::net {
 
 namespace {
 
-void put_varint(std::string& out, uint64_t value) {
-    for (; value >= 0x80; value >>= 7) out.push_back(char(value | 0x80));
-    out.push_back(char(value));
-}
-
 // Returns the prefix that turns a serialized pb::Watched of `size` bytes into a pb::ServerFrame.
 // The prefix supplies the request ID `id`, which the pb::Watched does not contain.
 std::string encode_watched_prefix(uint64_t id, size_t size) {
     std::string id_field;
-    put_varint(id_field, pb::Watched::kIdFieldNumber << 3);
-    put_varint(id_field, id);
+    wire::put_varint(pb::Watched::kIdFieldNumber << 3, id_field);
+    wire::put_varint(id, id_field);
     std::string out;
-    put_varint(out, pb::ServerFrame::kWatchedFieldNumber << 3 | 2);
-    put_varint(out, id_field.size() + size);
+    wire::put_varint(pb::ServerFrame::kWatchedFieldNumber << 3 | 2, out);
+    wire::put_varint(id_field.size() + size, out);
     return out + id_field;
 }
 
@@ -79,9 +75,20 @@ void ClientServer::handle_frame(SessionId id, std::string_view bytes) {
     const auto it = sessions_.find(id);
     if (it == sessions_.end()) return;
     Session& session = *it->second;
+    const auto parse = [&](std::string_view encoded, google::protobuf::MessageLite& message) {
+        if (message.ParseFromArray(encoded.data(), int(encoded.size()))) return true;
+        refuse(session, pb::BAD_REQUEST, "received a malformed frame");
+        return false;
+    };
+    // Nearly all frames are requests, which are parsed without their envelope.
+    if (const auto body = wire::find_sole_field(bytes, pb::ClientFrame::kRequestFieldNumber);
+        body && session.is_established && !session.is_application) {
+        pb::Request request;
+        if (parse(*body, request)) handle_request(session, std::move(request), bytes.size());
+        return;
+    }
     pb::ClientFrame frame;
-    if (!frame.ParseFromArray(bytes.data(), int(bytes.size())))
-        return refuse(session, pb::BAD_REQUEST, "received a malformed frame");
+    if (!parse(bytes, frame)) return;
     if (!session.is_established) {
         if (frame.has_hello()) return handle_hello(session, frame.hello());
         return refuse(session, pb::BAD_REQUEST,
@@ -115,7 +122,7 @@ void ClientServer::handle_request(Session& session, pb::Request&& request, size_
             reply.set_code(pb::BAD_REQUEST);
             reply.set_reason("this daemon does not support the request type");
         }
-        session.stream->push("", encode_server_frame(std::move(reply)));
+        session.stream->push_message(pb::ServerFrame::kReplyFieldNumber, reply);
         mark_dirty(session);
         return update_flow_control(session);
     }
@@ -178,7 +185,7 @@ bool ClientServer::has_room_for_reply(const Session& session,
             !quotas_.must_wait(*session.user, session.usage, request_class.usage_counter));
 }
 
-bool ClientServer::reply(SessionId id, pb::Reply reply) {
+bool ClientServer::reply(SessionId id, const pb::Reply& reply) {
     const auto it = sessions_.find(id);
     if (it == sessions_.end()) return false;
     Session& session = *it->second;
@@ -187,15 +194,16 @@ bool ClientServer::reply(SessionId id, pb::Reply reply) {
     const Session::PendingRequest pending = request->second;
     session.requests.erase(request);
     session.request_bytes -= pending.bytes;
-    std::string frame = encode_server_frame(std::move(reply));
+    const bool is_queued = session.stream->push_message(pb::ServerFrame::kReplyFieldNumber, reply);
     if (pending.request_class) {
         RequestClass& request_class = session.*pending.request_class;
         request_class.reserved_bytes -= pending.reserved_bytes;
         if (pending.updates_estimate)
             request_class.estimated_reply_bytes =
-                std::max(frame.size(), request_class.estimated_reply_bytes / 8 * 7);
+                std::max(size_t(reply.GetCachedSize()),
+                         request_class.estimated_reply_bytes / 8 * 7);
     }
-    if (!session.stream->push("", std::move(frame))) {
+    if (!is_queued) {
         abort_session(id, "the client is not reading its replies");
         return false;
     }
@@ -206,25 +214,29 @@ bool ClientServer::reply(SessionId id, pb::Reply reply) {
 bool ClientServer::send(SessionId id, pb::ToApplication&& message) {
     const auto it = sessions_.find(id);
     if (it == sessions_.end() || !it->second->is_application) return false;
-    return queue(*it->second, "", encode_server_frame(std::move(message)));
+    Session& session = *it->second;
+    return finish_send(session,
+                       session.stream->push_message(pb::ServerFrame::kApplicationFieldNumber,
+                                                    message));
 }
 
 bool ClientServer::send(SessionId id, uint64_t request, const pb::ServerFrame& frame) {
     const auto it = sessions_.find(id);
     if (it == sessions_.end() || !it->second->requests.contains(request)) return false;
-    return queue(*it->second, "", frame.SerializeAsString());
+    return finish_send(*it->second, it->second->stream->push("", frame.SerializeAsString()));
 }
 
 bool ClientServer::send(SessionId id, uint64_t request,
                         const std::shared_ptr<const std::string>& watched) {
     const auto it = sessions_.find(id);
     if (it == sessions_.end() || !it->second->requests.contains(request)) return false;
-    return queue(*it->second, encode_watched_prefix(request, watched->size()), watched, false);
+    const std::string prefix = encode_watched_prefix(request, watched->size());
+    return finish_send(*it->second, it->second->stream->push(prefix, watched), false);
 }
 
-template <typename Body>
-bool ClientServer::queue(Session& session, std::string_view head, Body&& body, bool is_urgent) {
-    if (!session.stream->push(head, std::forward<Body>(body))) {
+// Schedules the flush of a message that has been queued, or closes the session if the queue is full.
+bool ClientServer::finish_send(Session& session, bool is_queued, bool is_urgent) {
+    if (!is_queued) {
         // Defer the close, because the caller does not expect on_closed to run during a send.
         defer([this, id = session.info.id] {
             close(id, pb::BUSY, "the client is not reading the messages sent to it");

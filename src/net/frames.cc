@@ -5,6 +5,9 @@
 #include <cerrno>
 #include <cstring>
 
+#include "wire/field_writer.h"
+#include "wire/scan.h"
+
 namespace assent::net {
 
 namespace {
@@ -109,22 +112,43 @@ bool FrameReader::next(std::string_view& frame) {
     return true;
 }
 
-void OutQueue::append(std::string_view bytes) {
-    if (bytes.empty()) return;
+std::string& OutQueue::select_chunk(size_t bytes) {
     if (chunks_.empty() || chunks_.back().shared ||
-        chunks_.back().owned.size() + bytes.size() > kChunkBytes)
+        chunks_.back().owned.size() + bytes > kChunkBytes)
         chunks_.emplace_back();
-    chunks_.back().owned += bytes;
+    return chunks_.back().owned;
+}
+
+void OutQueue::append(std::string_view bytes) {
+    if (!bytes.empty()) select_chunk(bytes.size()) += bytes;
+}
+
+bool OutQueue::has_room(size_t payload) const {
+    const size_t size = kLengthBytes + payload;
+    return payload <= UINT32_MAX && size <= max_bytes_ && bytes() <= max_bytes_ - size;
+}
+
+bool OutQueue::push_message(uint32_t field, const google::protobuf::MessageLite& message) {
+    const size_t body = message.ByteSizeLong();
+    const size_t payload = wire::varint_size(field << 3) + wire::varint_size(body) + body;
+    if (!has_room(payload)) return false;
+    const size_t size = kLengthBytes + payload;
+    std::string& chunk = select_chunk(size);
+    chunk.resize(chunk.size() + size);
+    char* const frame = chunk.data() + chunk.size() - size;
+    for (size_t i = 0; i < kLengthBytes; ++i) frame[i] = char(payload >> (8 * i));
+    wire::FieldWriter(frame + kLengthBytes).add_message(field, message, body);
+    pushed_bytes_ += size;
+    return true;
 }
 
 // Queues the length prefix and `head` of a frame. Returns false if the complete frame does not fit.
 bool OutQueue::push_header(std::string_view head, size_t body) {
     const size_t payload = head.size() + body;
-    const size_t size = kLengthBytes + payload;
-    if (payload > UINT32_MAX || size > max_bytes_ || bytes() > max_bytes_ - size) return false;
+    if (!has_room(payload)) return false;
     append(frame_length(payload));
     append(head);
-    pushed_bytes_ += size;
+    pushed_bytes_ += kLengthBytes + payload;
     return true;
 }
 

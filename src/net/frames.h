@@ -12,6 +12,10 @@
 
 #include "net/channel.h"
 
+namespace google::protobuf {
+class MessageLite;
+}
+
 namespace assent::net {
 
 constexpr size_t kLengthBytes = 4;
@@ -82,6 +86,10 @@ class OutQueue {
     // full.
     bool push(std::string_view head, const std::shared_ptr<const std::string>& body);
 
+    // Queues a ClientFrame or ServerFrame whose only field has the number `field` and contains
+    // `message`, which is serialized directly into the queue. Returns false if the queue is full.
+    bool push_message(uint32_t field, const google::protobuf::MessageLite& message);
+
     // Queues one frame in `lane`. Returns false if the queue is full.
     bool push(Lane lane, std::string_view head, std::string body);
     bool push(Lane lane, std::string_view head, const std::shared_ptr<const std::string>& body);
@@ -131,7 +139,10 @@ class OutQueue {
     bool push_in_current_turn(LaneState& lane, std::string_view head, Body&& body);
     bool hold(LaneState& lane, HeldFrame frame);
     void start_next_turns();
+    bool has_room(size_t payload) const;
     bool push_header(std::string_view head, size_t body);
+    // Returns the chunk to which `bytes` further bytes are to be appended.
+    std::string& select_chunk(size_t bytes);
     void append(std::string_view bytes);
     void consume(size_t bytes);
 

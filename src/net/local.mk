@@ -24,7 +24,7 @@ endif
 
 # The subset that client programs need, including libassent.
 noinst_LTLIBRARIES += src/net/libassent_channel.la
-src_net_libassent_channel_la_CPPFLAGS = $(AM_CPPFLAGS) $(GNUTLS_CFLAGS)
+src_net_libassent_channel_la_CPPFLAGS = $(AM_CPPFLAGS) $(GNUTLS_CFLAGS) $(PROTOBUF_CFLAGS)
 src_net_libassent_channel_la_CXXFLAGS = $(hidden_cxxflags)
 channel_sources = \
 	src/net/frames.cc src/net/frames.h \

@@ -49,6 +49,9 @@ class Stream : public std::enable_shared_from_this<Stream> {
     template <typename Body> bool push(Lane lane, std::string_view head, Body&& body) {
         return !is_closed() && !finishing_ && out_.push(lane, head, std::forward<Body>(body));
     }
+    bool push_message(uint32_t field, const google::protobuf::MessageLite& message) {
+        return !is_closed() && !finishing_ && out_.push_message(field, message);
+    }
     // See Channel::send_descriptor().
     void send_descriptor(Fd descriptor) { channel_->send_descriptor(std::move(descriptor)); }
     // Writes as much queued output as the socket accepts without blocking.

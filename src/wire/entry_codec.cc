@@ -6,6 +6,7 @@
 
 #include "proto/entry.pb.h"
 #include "wire/entry_head.h"
+#include "wire/field_writer.h"
 #include "wire/scan.h"
 
 namespace assent::wire {
@@ -64,17 +65,18 @@ bool exceeds_limits(const pb::Arbitration& a) {
            });
 }
 
-void fill(const Entry& entry, pb::Entry& head) {
-    head.set_index(entry.index.value);
-    head.set_epoch(entry.epoch.value);
-    head.set_kind(pb::EntryKind(entry.kind));
-    head.set_client_birth(entry.client.created_at.value);
-    head.set_client_random(entry.client.random);
-    head.set_sequence(entry.sequence);
-    head.set_first_unanswered(entry.first_unanswered);
+// The fields of an entry that are messages. Most entries have none of them.
+struct NestedFields {
+    explicit NestedFields(const Entry& entry);
+
+    std::optional<pb::Config> config;
+    std::optional<pb::CancelTarget> cancel;
+    std::optional<pb::Stamp> stamp;
+};
+
+NestedFields::NestedFields(const Entry& entry) {
     if (entry.config) {
-        pb::Config* config = head.mutable_config();
-        config->set_cluster_high(entry.config->cluster.high);
+        config.emplace().set_cluster_high(entry.config->cluster.high);
         config->set_cluster_low(entry.config->cluster.low);
         fill_voters(entry.config->voters, config->mutable_voters());
         fill_voters(entry.config->outgoing, config->mutable_outgoing());
@@ -87,27 +89,19 @@ void fill(const Entry& entry, pb::Entry& head) {
         if (entry.config->outgoing_arbitration)
             fill(entry.config->outgoing_arbitration, config->mutable_outgoing_arbitration());
     }
-    head.set_announced_confirm(entry.announced.confirm.value);
-    head.set_announced_stored(entry.announced.stored.value);
-    head.set_digest(entry.digest);
-    head.set_fencing_number(entry.fencing_number);
-    head.set_skip_index(entry.skip.index.value);
-    head.set_skip_step(entry.skip.step);
+    if (entry.cancel != CancelTarget{}) {
+        cancel.emplace().set_index(entry.cancel.index.value);
+        cancel->set_client_birth(entry.cancel.client.created_at.value);
+        cancel->set_client_random(entry.cancel.client.random);
+        cancel->set_sequence(entry.cancel.sequence);
+    }
     if (entry.stamp) {
-        pb::Stamp* stamp = head.mutable_stamp();
-        stamp->set_time_us(entry.stamp->time_us);
+        stamp.emplace().set_time_us(entry.stamp->time_us);
         stamp->set_node(entry.stamp->node.value);
         stamp->set_version(entry.stamp->version);
         stamp->set_elapsed_us(entry.stamp->elapsed_us);
         if (!entry.stamp->principal.empty()) stamp->set_principal(entry.stamp->principal);
         stamp->set_is_privileged(entry.stamp->is_privileged);
-    }
-    if (entry.cancel != CancelTarget{}) {
-        pb::CancelTarget* cancel = head.mutable_cancel();
-        cancel->set_index(entry.cancel.index.value);
-        cancel->set_client_birth(entry.cancel.client.created_at.value);
-        cancel->set_client_random(entry.cancel.client.random);
-        cancel->set_sequence(entry.cancel.sequence);
     }
 }
 
@@ -198,9 +192,31 @@ Error malformed_entry(const char* reason) {
 }  // namespace
 
 EntryHead::EntryHead(const Entry& entry) : entry_(entry) {
-    pb::Entry head;
-    fill(entry, head);
-    head.SerializeToString(&head_);
+    using Fields = pb::Entry;
+    const NestedFields nested(entry);
+    const auto measure = [](const auto& field) { return field ? field->ByteSizeLong() : 0; };
+    const size_t config_bytes = measure(nested.config), cancel_bytes = measure(nested.cancel),
+                 stamp_bytes = measure(nested.stamp);
+    head_.resize(Fields::kSkipStepFieldNumber * FieldWriter::kMaxFieldBytes + config_bytes +
+                 cancel_bytes + stamp_bytes);
+    FieldWriter writer(head_.data());
+    writer.add_varint(Fields::kIndexFieldNumber, entry.index.value);
+    writer.add_varint(Fields::kEpochFieldNumber, entry.epoch.value);
+    writer.add_varint(Fields::kKindFieldNumber, uint64_t(entry.kind));
+    writer.add_varint(Fields::kClientBirthFieldNumber, entry.client.created_at.value);
+    writer.add_fixed64(Fields::kClientRandomFieldNumber, entry.client.random);
+    writer.add_varint(Fields::kSequenceFieldNumber, entry.sequence);
+    writer.add_varint(Fields::kFirstUnansweredFieldNumber, entry.first_unanswered);
+    if (nested.config) writer.add_message(Fields::kConfigFieldNumber, *nested.config, config_bytes);
+    if (nested.cancel) writer.add_message(Fields::kCancelFieldNumber, *nested.cancel, cancel_bytes);
+    writer.add_varint(Fields::kAnnouncedConfirmFieldNumber, entry.announced.confirm.value);
+    writer.add_varint(Fields::kAnnouncedStoredFieldNumber, entry.announced.stored.value);
+    writer.add_fixed64(Fields::kDigestFieldNumber, entry.digest);
+    if (nested.stamp) writer.add_message(Fields::kStampFieldNumber, *nested.stamp, stamp_bytes);
+    writer.add_fixed64(Fields::kFencingNumberFieldNumber, entry.fencing_number);
+    writer.add_varint(Fields::kSkipIndexFieldNumber, entry.skip.index.value);
+    writer.add_varint(Fields::kSkipStepFieldNumber, entry.skip.step);
+    head_.resize(size_t(writer.end() - head_.data()));
 }
 
 size_t EntryHead::size() const {

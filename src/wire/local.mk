@@ -7,7 +7,8 @@ wire_sources = \
 	src/wire/entry_head.h \
 	src/wire/message_codec.cc src/wire/message_codec.h \
 	src/wire/message_fields.cc src/wire/message_fields.h \
-	src/wire/scan.cc src/wire/scan.h
+	src/wire/field_writer.h \
+	src/wire/scan.h
 if SINGLE_FILES
 src_wire_libassent_wire_a_SOURCES = $(wire_sources)
 else

@@ -110,8 +110,10 @@ Result<std::vector<EntryPtr>> parse_entries(std::string_view rest) {
 
 std::string encode_message(const std::string& group, const Header& header, const Message& message) {
     std::vector<EntryHead> entries;
+    const std::vector<const Entry*> listed = entries_of(message);
+    entries.reserve(listed.size());
     size_t size = 0;
-    for (const Entry* entry : entries_of(message)) {
+    for (const Entry* entry : listed) {
         const size_t entry_size = entries.emplace_back(*entry).size();
         size += 1 + varint_size(entry_size) + entry_size;
     }

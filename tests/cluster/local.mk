@@ -36,7 +36,7 @@ tests_cluster_test_fabric_SOURCES = tests/cluster/switch/test_fabric.cc \
 	tests/cluster/switch/fabric.cc tests/cluster/switch/fabric.h
 tests_cluster_test_fabric_LDADD = $(GTEST_LIBS)
 
-EXTRA_DIST += tests/cluster/ageing tests/cluster/bench tests/cluster/bench-snapshot \
+EXTRA_DIST += tests/cluster/ageing tests/cluster/bench-snapshot \
 	tests/cluster/test_adapters.py tests/cluster/test_arbiters.py \
 	tests/cluster/test_attached.py tests/cluster/test_tie_breakers.py \
 	tests/cluster/test_backup.py tests/cluster/test_one_winner.py tests/cluster/test_setup.py \
@@ -104,7 +104,7 @@ tests_cluster_assent_test_allocator_LDADD = src/libassent/libassent.la
 EXTRA_DIST += tests/cluster/allocator-nemesis tests/cluster/test_allocator_history.py \
 	tests/cluster/test_machine.py
 
-# The attached application that tests/cluster/bench uses for its measurements.
+# The attached application that bench/cost uses for its measurements.
 noinst_PROGRAMS += tests/cluster/assent-test-bench-application
 tests_cluster_assent_test_bench_application_SOURCES = tests/cluster/bench_application.c
 tests_cluster_assent_test_bench_application_CFLAGS = -std=c11 -D_GNU_SOURCE -Wall -Wextra \

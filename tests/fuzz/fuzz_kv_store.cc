@@ -63,7 +63,8 @@ class Store {
         std::map<Index, kv::WriteResult> expected;
         for (const std::string& request : requests) {
             // Skip invalid writes, and the txns and lease operations that fuzz_leases.cc covers.
-            if (!kv_->check_write(request) || kv::is_extended_kind(kv::kind_of(request))) continue;
+            if (!kv_->inspect_write(request) || kv::is_extended_kind(kv::kind_of(request)))
+                continue;
             auto entry = std::make_shared<Entry>();
             entry->index = applied_ = next(applied_);
             entry->epoch = Epoch(1);

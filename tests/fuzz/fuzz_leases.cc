@@ -40,7 +40,7 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
     kv::Machine machine(store, {}), copy(other_store, {});
     for (bool copied = false; !input.empty();) {
         const std::string write(input.piece());
-        if (machine.check_write(write)) {
+        if (machine.inspect_write(write)) {
             const std::string result = result_of(machine, write);
             ASSENT_ASSERT(!copied || (result_of(copy, write) == result &&
                                       claims_of(copy) == claims_of(machine)));

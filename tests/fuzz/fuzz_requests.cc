@@ -16,15 +16,6 @@ using namespace assent;
 
 constexpr NodeId kSelf(1);
 
-// Classifies writes by their length, so that inputs easily reach the relay and the throttle.
-class LengthClassifier : public test::EmptyApplication {
-  public:
-    bool is_renewal(std::string_view request) const override { return request.size() % 3 == 1; }
-    uint64_t estimate_work(std::string_view request) const override {
-        return request.size() % 3 == 2 ? Requests::kMaxWorkInFlight : 0;
-    }
-};
-
 class Harness : public test::FakeEnvironment, public test::NullHost {
   public:
     Harness() {
@@ -81,9 +72,13 @@ class Harness : public test::FakeEnvironment, public test::NullHost {
     Index applied() const override { return applied_; }
 
     const char* kind() const override { return "kv"; }
-    Result<bool> check_write(std::string_view data) const override {
+    bool is_built_in() const override { return true; }
+    // Classifies writes by their length, so that inputs easily reach the relay and the throttle.
+    bool is_renewal(std::string_view data) const override { return data.size() % 3 == 1; }
+    Result<WriteTraits> inspect_write(std::string_view data) const override {
         if (data == "bad") return Error{"no such operation"};
-        return true;
+        return WriteTraits{.is_renewal = is_renewal(data),
+                           .work = data.size() % 3 == 2 ? Requests::kMaxWorkInFlight : 0};
     }
     void query(Token token, Index, const std::string&, uint64_t) override {
         asked_.push_back(token.value);
@@ -200,10 +195,9 @@ class Harness : public test::FakeEnvironment, public test::NullHost {
             if (const auto* forget = std::get_if<event::AbandonRequest>(&e)) {
                 if (tokens_.erase(forget->token))
                     requests_.on_core_response({forget->token, ResponseKind::unknown, {}, {}, {}});
-            } else if (const auto* submit = std::get_if<event::Submit>(&e)) {
-                tokens_.insert(submit->token);
-            } else if (const auto* read = std::get_if<event::Read>(&e)) {
-                tokens_.insert(read->token);
+            } else if (const auto* batch = std::get_if<event::ClientRequests>(&e)) {
+                for (const event::Submit& write : batch->writes) tokens_.insert(write.token);
+                for (const event::Read& read : batch->reads) tokens_.insert(read.token);
             } else if (const auto* outcome = std::get_if<event::QueryOutcome>(&e)) {
                 tokens_.insert(outcome->token);
             } else if (const auto* move = std::get_if<event::MoveMaster>(&e)) {
@@ -228,11 +222,7 @@ class Harness : public test::FakeEnvironment, public test::NullHost {
     std::deque<uint64_t> asked_;
     const std::vector<NodeId> members_{NodeId(3), kSelf, NodeId(2)};
     std::deque<std::pair<NodeId, pb::Forwarded>> forwarded_;
-    LengthClassifier classifier_;
-    Requests requests_{{kSelf, Incarnation(71), "kv", 5'000'000, {}, &classifier_},
-                       *this,
-                       *this,
-                       ports()};
+    Requests requests_{{kSelf, Incarnation(71), "kv", 5'000'000}, *this, *this, ports()};
 };
 
 }  // namespace

@@ -47,11 +47,8 @@ class App : public kv::KvApplicationBase {
 
     ClusterId cluster() const override { return machine_->cluster(); }
     Index durable_applied() const override { return std::max(store_.durable(), loaded_); }
-    Result<bool> check_write(std::string_view request) const override {
-        return machine_->check_write(request);
-    }
-    bool has_empty_result(std::string_view request) const override {
-        return machine_->has_empty_result(request);
+    Result<WriteTraits> inspect_write(std::string_view request) const override {
+        return machine_->inspect_write(request);
     }
     size_t apply(const std::vector<EntryPtr>& entries,
                  std::vector<AppliedResult>& results) override;

@@ -15,19 +15,6 @@
 
 namespace assent::test {
 
-// An application without state, as a base class for tests that override a few of its methods.
-class EmptyApplication : public Application {
-  public:
-    const char* kind() const override { return "kv"; }
-    ClusterId cluster() const override { return {}; }
-    Index durable_applied() const override { return {}; }
-    Result<bool> check_write(std::string_view) const override { return true; }
-    size_t apply(const std::vector<EntryPtr>&, std::vector<AppliedResult>&) override { return 0; }
-    Result<std::string> find_result(Index) override { return std::string(); }
-    Result<std::string> query(std::string_view, Index) override { return std::string(); }
-    uint64_t digest() override { return 0; }
-};
-
 inline EntryPtr write_at(uint64_t index, std::string data = "", uint64_t epoch = 1) {
     auto e = std::make_shared<Entry>();
     e->index = Index(index);
@@ -58,7 +45,7 @@ inline EntryPtr cancel_at(uint64_t index, uint64_t target, const std::string& re
 class NullHost : public Host {
   public:
     const char* kind() const override { return "kv"; }
-    Result<bool> check_write(std::string_view) const override { return true; }
+    Result<WriteTraits> inspect_write(std::string_view) const override { return WriteTraits(); }
     void withdraw(Index) override {}
     void prepare(std::vector<EntryPtr>) override {}
     void on_decided(Index) override {}

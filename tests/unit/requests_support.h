@@ -35,15 +35,6 @@ struct ForwardedMessage {
     }
 };
 
-// Classifies writes by their text. Requests uses no other part of an application.
-class ClassifyingApplication : public EmptyApplication {
-  public:
-    bool is_renewal(std::string_view request) const override { return request == "renew"; }
-    uint64_t estimate_work(std::string_view request) const override {
-        return request == "expensive" ? Requests::kMaxWorkInFlight / 4 : 0;
-    }
-};
-
 class RequestsTest : public testing::Test, public FakeEnvironment, public NullHost {
   protected:
     // ---- Fakes for the dependencies of Requests
@@ -71,9 +62,12 @@ class RequestsTest : public testing::Test, public FakeEnvironment, public NullHo
         return true;
     }
     bool can_receive_from(NodeId) const override { return can_receive_replies_; }
-    Result<bool> check_write(std::string_view data) const override {
+    bool is_built_in() const override { return is_built_in_; }
+    bool is_renewal(std::string_view data) const override { return data == "renew"; }
+    Result<WriteTraits> inspect_write(std::string_view data) const override {
         if (data == "bad") return Error{"no such operation"};
-        return true;
+        return WriteTraits{.is_renewal = is_renewal(data),
+                           .work = data == "expensive" ? Requests::kMaxWorkInFlight / 4 : 0};
     }
     void query(Token token, Index, const std::string& q, uint64_t user_key) override {
         queries_.emplace_back(token.value, q);
@@ -156,16 +150,27 @@ class RequestsTest : public testing::Test, public FakeEnvironment, public NullHo
     void answer(Token token, ResponseKind kind, Index index = Index()) {
         requests_.on_core_response({token, kind, index, index ? Epoch(2) : Epoch(), {}});
     }
-    // Returns the most recent event, which must have the given type.
-    template <typename E> const E& last_event() {
-        if (events_.empty() || !std::holds_alternative<E>(events_.back()))
-            throw Failure("another event was expected");
-        return std::get<E>(events_.back());
+    // Returns the contents of an event, or null if it has another type. The fake core receives each
+    // write and each read in its own batch.
+    template <typename E> static const E* find_contents(const Event& event) {
+        const auto* batch = std::get_if<event::ClientRequests>(&event);
+        if constexpr (std::is_same_v<E, event::Submit>) {
+            return batch && !batch->writes.empty() ? &batch->writes.front() : nullptr;
+        } else if constexpr (std::is_same_v<E, event::Read>) {
+            return batch && !batch->reads.empty() ? &batch->reads.front() : nullptr;
+        } else {
+            return std::get_if<E>(&event);
+        }
     }
+    // Returns the event at `position`, which must have the given type.
+    template <typename E> const E& event_at(size_t position) {
+        const E* contents = find_contents<E>(events_.at(position));
+        if (!contents) throw Failure("another event was expected");
+        return *contents;
+    }
+    template <typename E> const E& last_event() { return event_at<E>(events_.size() - 1); }
     template <typename E> size_t count() const {
-        size_t n = 0;
-        for (const Event& e : events_) n += std::holds_alternative<E>(e);
-        return n;
+        return size_t(std::ranges::count_if(events_, find_contents<E>));
     }
     void apply(Index upto, const std::vector<AppliedResult>& results = {}) {
         applied_ = upto;
@@ -209,11 +214,8 @@ class RequestsTest : public testing::Test, public FakeEnvironment, public NullHo
     std::vector<uint64_t> user_keys_;
     std::vector<std::pair<uint64_t, Index>> lookups_;
     std::vector<uint64_t> forgotten_;
-    ClassifyingApplication application_;
-    Requests requests_{{kSelf, kIncarnation, "kv", kLimitUs, {}, &application_},
-                       *this,
-                       *this,
-                       ports()};
+    bool is_built_in_ = true;
+    Requests requests_{{kSelf, kIncarnation, "kv", kLimitUs}, *this, *this, ports()};
 };
 
 }  // namespace assent::test

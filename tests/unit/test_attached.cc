@@ -529,8 +529,8 @@ TEST_F(AttachedTest, LostResultStaysUnknownAfterEviction) {
 }
 
 TEST_F(AttachedTest, RefusesOversizedWrite) {
-    EXPECT_TRUE(host_->check_write(std::string(options_.max_write_bytes, 'x')));
-    EXPECT_FALSE(host_->check_write(std::string(options_.max_write_bytes + 1, 'x')));
+    EXPECT_TRUE(host_->inspect_write(std::string(options_.max_write_bytes, 'x')));
+    EXPECT_FALSE(host_->inspect_write(std::string(options_.max_write_bytes + 1, 'x')));
 }
 
 }  // namespace

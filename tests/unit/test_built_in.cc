@@ -46,7 +46,9 @@ class Noting : public Application {
     const char* kind() const override { return "noting"; }
     ClusterId cluster() const override { return {}; }
     Index durable_applied() const override { return durable_; }
-    Result<bool> check_write(std::string_view request) const override { return !request.empty(); }
+    Result<WriteTraits> inspect_write(std::string_view request) const override {
+        return WriteTraits{.work = request.size()};
+    }
     size_t apply(const std::vector<EntryPtr>& entries,
                  std::vector<AppliedResult>& results) override {
         std::unique_lock lock(seen_.mutex);
@@ -169,7 +171,7 @@ TEST_F(BuiltInHostTest, AppliesAndReportsDecidedEntries) {
     EXPECT_EQ(around_.reads, 0u);
     EXPECT_EQ(host_->status().state, AppState::healthy);
     EXPECT_STREQ(host_->kind(), "noting");
-    EXPECT_FALSE(*host_->check_write(""));
+    EXPECT_EQ(host_->inspect_write("abc")->work, 3u);
 }
 
 // When the disk is full, no further entry arrives that would make the store flush the last ones, so

@@ -648,28 +648,29 @@ TEST_F(KvTest, LimitsLifetimeOfRetainedScans) {
 TEST_F(KvTest, ValidatesRequests) {
     options_.max_write_bytes = 100;
     reopen();
-    EXPECT_TRUE(kv_->check_write(encode_put(std::string(4096, 'k'), std::string(100, 'v'))));
-    EXPECT_TRUE(kv_->check_write(encode_cas("k", "", {})));
-    EXPECT_NE(kv_->check_write(encode_put("k", std::string(101, 'v')))
+    EXPECT_TRUE(kv_->inspect_write(encode_put(std::string(4096, 'k'), std::string(100, 'v'))));
+    EXPECT_TRUE(kv_->inspect_write(encode_cas("k", "", {})));
+    EXPECT_NE(kv_->inspect_write(encode_put("k", std::string(101, 'v')))
                   .error()
                   .find("max_write_bytes is 100"),
               std::string::npos);
-    EXPECT_FALSE(kv_->check_write(encode_cas("k", std::string(101, 'v'), "v")));
-    EXPECT_FALSE(kv_->check_write(encode_cas("k", {}, std::string(101, 'v'))));
-    EXPECT_NE(kv_->check_write(encode_put("", "v")).error().find("1 to 4096 bytes"),
+    EXPECT_FALSE(kv_->inspect_write(encode_cas("k", std::string(101, 'v'), "v")));
+    EXPECT_FALSE(kv_->inspect_write(encode_cas("k", {}, std::string(101, 'v'))));
+    EXPECT_NE(kv_->inspect_write(encode_put("", "v")).error().find("1 to 4096 bytes"),
               std::string::npos);
-    EXPECT_NE(kv_->check_write(encode_del(std::string(4097, 'k'))).error().find("1 to 4096 bytes"),
-              std::string::npos);
-    EXPECT_FALSE(kv_->check_write(""));
-    EXPECT_FALSE(kv_->check_write("hello"));
-    EXPECT_FALSE(kv_->check_write(encode_put("k", "v").substr(0, 5)));
-    EXPECT_FALSE(kv_->check_write(encode_put("k", "v") + encode_put("k", "v")));
+    EXPECT_NE(
+        kv_->inspect_write(encode_del(std::string(4097, 'k'))).error().find("1 to 4096 bytes"),
+        std::string::npos);
+    EXPECT_FALSE(kv_->inspect_write(""));
+    EXPECT_FALSE(kv_->inspect_write("hello"));
+    EXPECT_FALSE(kv_->inspect_write(encode_put("k", "v").substr(0, 5)));
+    EXPECT_FALSE(kv_->inspect_write(encode_put("k", "v") + encode_put("k", "v")));
     // An operation from a future version.
-    EXPECT_FALSE(kv_->check_write(std::string("\x22\x03\x0a\x01k", 5)));
+    EXPECT_FALSE(kv_->inspect_write(std::string("\x22\x03\x0a\x01k", 5)));
     // A field from a future version.
-    EXPECT_FALSE(kv_->check_write(std::string("\x12\x05\x0a\x01k\x18\x01", 7)));
+    EXPECT_FALSE(kv_->inspect_write(std::string("\x12\x05\x0a\x01k\x18\x01", 7)));
     // A delete with two keys.
-    EXPECT_FALSE(kv_->check_write(std::string("\x12\x06\x0a\x01k\x0a\x01l", 8)));
+    EXPECT_FALSE(kv_->inspect_write(std::string("\x12\x06\x0a\x01k\x0a\x01l", 8)));
     EXPECT_FALSE(kv_->query("hello", Index(0)));
     EXPECT_FALSE(kv_->query("", Index(0)));
     EXPECT_FALSE(kv_->query(encode_get(""), Index(0)));

@@ -12,6 +12,7 @@ namespace {
 
 class WorkEstimate : public testing::Test {
   protected:
+    uint64_t estimate_work(const std::string& write) { return kv_->inspect_write(write)->work; }
     static constexpr uint64_t kLarge = 900'000;
 
     void SetUp() override {
@@ -83,36 +84,36 @@ TEST_F(WorkEstimate, FollowsSizesOfValues) {
     apply(encode_put("a", large_));
     apply(encode_put("b", large_));
     read_small_values();
-    EXPECT_EQ(kv_->estimate_work(gets({"a", "b"})), 2 * kLarge);
-    EXPECT_EQ(kv_->estimate_work(encode_cas("a", "wrong", "new")), kLarge);
-    EXPECT_EQ(kv_->estimate_work(gets({"small"})), ValueSizes::kMaxSmallValueBytes);
-    EXPECT_EQ(kv_->estimate_work(encode_put("a", "small")), 0u);
+    EXPECT_EQ(estimate_work(gets({"a", "b"})), 2 * kLarge);
+    EXPECT_EQ(estimate_work(encode_cas("a", "wrong", "new")), kLarge);
+    EXPECT_EQ(estimate_work(gets({"small"})), ValueSizes::kMaxSmallValueBytes);
+    EXPECT_EQ(estimate_work(encode_put("a", "small")), 0u);
     apply(encode_put("a", "small"));
     apply(encode_del("b"));
-    EXPECT_EQ(kv_->estimate_work(gets({"a", "b"})), 2 * ValueSizes::kMaxSmallValueBytes);
+    EXPECT_EQ(estimate_work(gets({"a", "b"})), 2 * ValueSizes::kMaxSmallValueBytes);
 }
 
 TEST_F(WorkEstimate, IncludesValueThatIsNotAppliedYet) {
     read_small_values();
-    EXPECT_EQ(kv_->estimate_work(encode_put("a", large_)), 0u);
-    EXPECT_EQ(kv_->estimate_work(gets({"a"})), kLarge);
+    EXPECT_EQ(estimate_work(encode_put("a", large_)), 0u);
+    EXPECT_EQ(estimate_work(gets({"a"})), kLarge);
 }
 
 TEST_F(WorkEstimate, AssumesLargeValuesAfterRestartAndAfterUnexpectedLargeRead) {
     apply(encode_put("a", large_));
     apply(encode_put("b", large_));
     reopen();
-    EXPECT_GE(kv_->estimate_work(gets({"a"})), kLarge);
+    EXPECT_GE(estimate_work(gets({"a"})), kLarge);
     read_small_values();
     apply(gets({"a"}));
-    EXPECT_EQ(kv_->estimate_work(gets({"b"})), kLarge);
+    EXPECT_EQ(estimate_work(gets({"b"})), kLarge);
     read_small_values();
-    EXPECT_EQ(kv_->estimate_work(gets({"a"})), kLarge);
+    EXPECT_EQ(estimate_work(gets({"a"})), kLarge);
 }
 
 TEST_F(WorkEstimate, CountsKeysThatTxnChanges) {
-    EXPECT_EQ(kv_->estimate_work(large_txn(pb::KvOp::DELETE)), 128u << 10);
-    EXPECT_EQ(kv_->estimate_work(large_txn(pb::KvOp::PUT)), 128u << 10);
+    EXPECT_EQ(estimate_work(large_txn(pb::KvOp::DELETE)), 128u << 10);
+    EXPECT_EQ(estimate_work(large_txn(pb::KvOp::PUT)), 128u << 10);
 }
 
 TEST_F(WorkEstimate, BatchEndsAfterManyOperations) {

@@ -65,7 +65,7 @@ class LeasesTest : public ::testing::Test {
         return results.empty() ? "" : results[0].result;
     }
     pb::KvResult write(const std::string& data) {
-        EXPECT_TRUE(machine_->check_write(data));
+        EXPECT_TRUE(machine_->inspect_write(data));
         Entry entry;
         entry.kind = EntryKind::write;
         entry.data = data;
@@ -317,10 +317,12 @@ TEST_F(LeasesTest, ClientClocksDoNotMoveNumbers) {
 TEST_F(LeasesTest, RenewalsAndExpiriesMayUseTheDiskReserve) {
     pb::KvWrite renew;
     renew.mutable_renew()->set_secret(1);
-    EXPECT_TRUE(machine_->may_use_disk_reserve(renew.SerializeAsString()));
-    EXPECT_TRUE(machine_->may_use_disk_reserve(lib::Holder::make_release_write(1, 0)));
-    EXPECT_FALSE(machine_->may_use_disk_reserve(encode_open(make_terms(1, "a"))));
-    EXPECT_FALSE(machine_->may_use_disk_reserve(encode_txn({op(Op::PUT, "a", "1", 1)})));
+    EXPECT_TRUE(machine_->inspect_write(renew.SerializeAsString())->may_use_disk_reserve);
+    EXPECT_TRUE(
+        machine_->inspect_write(lib::Holder::make_release_write(1, 0))->may_use_disk_reserve);
+    EXPECT_FALSE(machine_->inspect_write(encode_open(make_terms(1, "a")))->may_use_disk_reserve);
+    EXPECT_FALSE(
+        machine_->inspect_write(encode_txn({op(Op::PUT, "a", "1", 1)}))->may_use_disk_reserve);
 }
 
 TEST_F(LeasesTest, RefreshingAKeyLeavesNoEmptyLease) {
@@ -387,7 +389,7 @@ TEST_F(LeasesTest, FieldWithWrongWireTypeIsRefused) {
     };
     const std::string data =
         field(5, make_terms(1).SerializeAsString() + field(8, std::string(10'000, 'x')));
-    EXPECT_FALSE(machine_->check_write(data));
+    EXPECT_FALSE(machine_->inspect_write(data));
 }
 
 TEST_F(LeasesTest, EnforcesLeaseQuota) {
@@ -418,7 +420,7 @@ TEST_F(LeasesTest, RejectsWritesThatOtherVersionsWouldInterpretDifferently) {
          {encode_txn({unknown}), encode_txn(std::vector(129, op(Op::GET, "a"))),
           encode_txn({op(Op::GET, "")}), encode_open(brief), encode_open(without_owner),
           encode_open(make_terms(0)), new_field})
-        EXPECT_FALSE(machine_->check_write(data));
+        EXPECT_FALSE(machine_->inspect_write(data));
 }
 
 TEST_F(LeasesTest, HidesSecretsFromWatchersAndReaders) {

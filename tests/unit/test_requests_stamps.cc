@@ -12,15 +12,15 @@ class RequestStampsTest : public RequestsTest {
         request.set_stamp(true);
         return request;
     }
-    Requests attached_{{kSelf, kIncarnation, "kv", kLimitUs}, *this, *this, ports()};
 };
 
 TEST_F(RequestStampsTest, StampNamesTheNodeThatReceivedTheWrite) {
-    attached_.submit({Origin::Kind::client, kSession}, stamped_write());
+    is_built_in_ = false;
+    requests_.submit({Origin::Kind::client, kSession}, stamped_write());
     EXPECT_EQ(last_event<event::Submit>().stamp, (Stamp{123, kSelf}));
-    attached_.submit({Origin::Kind::peer, 9}, stamped_write());
+    requests_.submit({Origin::Kind::peer, 9}, stamped_write());
     EXPECT_EQ(last_event<event::Submit>().stamp, (Stamp{123, NodeId(9)}));
-    attached_.submit({Origin::Kind::client, kSession}, write());
+    requests_.submit({Origin::Kind::client, kSession}, write());
     EXPECT_FALSE(last_event<event::Submit>().stamp);
 }
 

@@ -21,7 +21,7 @@ class ThrottleTest : public RequestsTest {
     }
     // Confirms the proposed write at the given position, using index 11 + position.
     void confirm(size_t position) {
-        answer(std::get<event::Submit>(events_.at(position)).token, ResponseKind::confirmed,
+        answer(event_at<event::Submit>(position).token, ResponseKind::confirmed,
                Index(11 + position));
     }
     void complete(size_t position) {
@@ -36,7 +36,7 @@ TEST_F(ThrottleTest, ProposesExpensiveWritesInOrderAsEarlierOnesAreApplied) {
     submit_expensive(400);
     for (size_t done = 0; done < 400; ++done) {
         ASSERT_EQ(count<event::Submit>(), std::min<size_t>(done + 4, 400));
-        ASSERT_EQ(std::get<event::Submit>(events_[done]).sequence, done + 1);
+        ASSERT_EQ(event_at<event::Submit>(done).sequence, done + 1);
         complete(done);
     }
     EXPECT_EQ(replies_.size(), 400u);

@@ -92,7 +92,7 @@ class TestApplication : public Application {
     const char* kind() const override { return "test"; }
     ClusterId cluster() const override { return {}; }
     Index durable_applied() const override { return Index(10); }
-    Result<bool> check_write(std::string_view) const override { return true; }
+    Result<WriteTraits> inspect_write(std::string_view) const override { return WriteTraits(); }
     bool poll_ready() override { return call_log_->ready; }
     int64_t last_progress_us() const override { return call_log_->progress_us; }
     void update_read_cache() override { call_log_->cache_update_gate.pass(); }

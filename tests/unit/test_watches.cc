@@ -559,7 +559,7 @@ TEST_F(ChangedOutcomeTest, IgnoresCancelOfWriteBeforeStartOfWatch) {
 }
 
 // In this application, the write "end" ends leases.
-class LeaseApplication : public test::EmptyApplication {
+class LeaseApplication : public test::NullHost {
   public:
     bool is_lease_end(std::string_view request) const override { return request == "end"; }
 };
@@ -570,7 +570,7 @@ class DeletedKeysTest : public WatchesTest {
 
     // Decides three writes, of which the last two end leases.
     void start() {
-        options_.application = &application_;
+        options_.built_in = &application_;
         ledger = {write_at(1), write_at(2, "end"), write_at(3, "end")};
         open();
         decide(3);

@@ -92,6 +92,7 @@ void OutcomeTracker::deliver_decided_entries() {
         if (indexes.stored > durability_.durable_index()) break;
         delivery_queue_.pop_front();
         const uint64_t bytes_before = delivered_bytes_;
+        update_.reserve_deliveries(indexes.confirm.value - delivered_index_.value, waiters_.size());
         while (delivered_index_ < indexes.confirm)
             deliver_entry(next(delivered_index_), indexes.stored);
         unapplied_batches_.push_back({delivered_index_, bytes_before});
@@ -117,14 +118,13 @@ void OutcomeTracker::deliver_entry(Index index, Index stored) {
     // A client waits on a CANCEL entry if that entry took the place of its write.
     const bool is_cancelled = cancel || entry.kind == EntryKind::cancel;
     const Entry& deciding_entry = cancel ? *cancel : entry;
-    const auto [first, last] = waiters_.equal_range(index);
-    for (auto waiter = first; waiter != last; ++waiter) {
-        update_.reply(waiter->second,
+    for (; !waiters_.empty() && waiters_.begin()->first == index;
+         waiters_.erase(waiters_.begin())) {
+        update_.reply(waiters_.begin()->second,
                       is_cancelled ? ResponseKind::cancelled : ResponseKind::confirmed,
                       deciding_entry.index, deciding_entry.epoch,
                       cancel ? cancel->data : std::string());
     }
-    waiters_.erase(first, last);
 
     delivered_index_ = index;
     cancel_horizon_ = std::max(cancel_horizon_, deciding_entry.index);

@@ -100,7 +100,7 @@ class OutcomeTracker {
     // Registers a write while its batch is still being assembled, so that a duplicate in the same
     // batch is detected.
     void reserve_write(const WriteId& id, PendingWrite write) {
-        pending_writes_.try_emplace(id, write);
+        pending_writes_.try_emplace(pending_writes_.end(), id, write);
     }
     // Forgets the entries from index `from` onwards, which must still be in the log, and tells
     // their clients that the outcome is unknown.
@@ -110,7 +110,9 @@ class OutcomeTracker {
     void reset_to(const CompactionPoint& point);
 
     // Registers a client request that is answered when the entry now at `index` has been decided.
-    void add_waiter(Index index, Token token) { waiters_.emplace(index, token); }
+    void add_waiter(Index index, Token token) {
+        waiters_.emplace_hint(waiters_.end(), index, token);
+    }
     // If the request identified by `token` is waiting, responds that the outcome is unknown.
     void cancel_waiter(Token token);
     // Tells all waiting clients that the outcome is unknown, so that they query another node.

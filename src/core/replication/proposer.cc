@@ -41,19 +41,25 @@ Proposer::Proposer(const Components& components)
       update_(components.update), outbox_(components.outbox), storage_(components.storage),
       outcomes_(components.outcomes), heartbeats_(components.heartbeats) {}
 
-void Proposer::handle_submit(event::Submit& write) {
+void Proposer::handle_writes(std::vector<event::Submit>& writes) {
+    if (writes.empty()) return;
     if (!mastership_.is_master()) {
-        update_.reply(write.token, ResponseKind::not_master);
+        for (const event::Submit& write : writes)
+            update_.reply(write.token, ResponseKind::not_master);
         return;
     }
+    const Reason no_space = voter_health_.explain_lack_of_space();
+    for (event::Submit& write : writes) queue_write(write, no_space);
+}
+
+void Proposer::queue_write(event::Submit& write, const Reason& no_space) {
     if (resolve_duplicate(write.token, {write.client, write.sequence}, &write.data)) return;
     if (availability_.current().refuses_requests) {
         update_.reply(write.token, ResponseKind::no_majority);
         return;
     }
-    Reason no_space = voter_health_.explain_lack_of_space();
     if (no_space && !(write.frees_space && voter_health_.has_space_for_deletes())) {
-        update_.reply_with_reason(write.token, ResponseKind::busy, std::move(no_space));
+        update_.reply_with_reason(write.token, ResponseKind::busy, no_space);
         return;
     }
     if (!can_transport(write.data)) {
@@ -161,6 +167,7 @@ bool Proposer::can_transport(const std::string& data) const {
 
 std::vector<std::shared_ptr<Entry>> Proposer::take_batch(uint64_t max_bytes) {
     std::vector<std::shared_ptr<Entry>> batch;
+    batch.reserve(std::min<size_t>(queue_.size(), 1024));
     uint64_t batch_bytes = 0;
     while (!queue_.empty()) {
         const uint64_t size = queued_size(queue_.front());
@@ -176,7 +183,7 @@ std::vector<std::shared_ptr<Entry>> Proposer::take_batch(uint64_t max_bytes) {
 }
 
 std::shared_ptr<Entry> Proposer::admit_write(event::Submit& write, size_t offset) {
-    // Repeat the checks of handle_submit(), because a duplicate may have been proposed or the
+    // Repeat the checks of queue_write(), because a duplicate may have been proposed or the
     // connections may have failed while the write was queued.
     const WriteId id{write.client, write.sequence};
     if (resolve_duplicate(write.token, id, &write.data)) return nullptr;

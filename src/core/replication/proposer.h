@@ -38,9 +38,9 @@ class Proposer {
     // Returns a new entry of the current epoch. `offset` is its position within the next batch.
     std::shared_ptr<Entry> make_entry(EntryKind kind, size_t offset = 0) const;
 
-    // Queues a client's write, whose data is moved out of `write`. Responds immediately if the
-    // write is refused or its outcome is already known.
-    void handle_submit(event::Submit& write);
+    // Queues the writes of clients, whose data is moved out of `writes`. Responds immediately to
+    // each write that is refused or whose outcome is already known.
+    void handle_writes(std::vector<event::Submit>& writes);
     // Responds with the outcome of a write as soon as it is final. If the write is not in the
     // ledger, proposes a CANCEL in its place to ensure that it never takes effect.
     void handle_outcome_query(const event::QueryOutcome& query);
@@ -66,6 +66,8 @@ class Proposer {
     void end_mastership();
 
   private:
+    // Handles one write on the master. `no_space` is set if the disks are too full for writes.
+    void queue_write(event::Submit& write, const Reason& no_space);
     // Returns whether the transport can currently carry a write with `data` to a quorum.
     bool can_transport(const std::string& data) const;
     // Returns whether another proposal may be sent, given the number in flight and the state of the

@@ -697,8 +697,8 @@ void AttachedHost::handle_store_replaced() {
 
 // ---- Updates from the core
 
-Result<bool> AttachedHost::check_write(std::string_view request) const {
-    if (request.size() <= options_.max_write_bytes) return true;
+Result<WriteTraits> AttachedHost::inspect_write(std::string_view request) const {
+    if (request.size() <= options_.max_write_bytes) return WriteTraits();
     return Error{fmt::format("the write is {} bytes long, but max_write_bytes is {}",
                              request.size(), options_.max_write_bytes)};
 }

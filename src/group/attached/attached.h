@@ -107,7 +107,7 @@ class AttachedHost final : public ApplicationHost {
     void revoke_lease();
 
     const char* kind() const override { return "attached"; }
-    Result<bool> check_write(std::string_view request) const override;
+    Result<WriteTraits> inspect_write(std::string_view request) const override;
     void withdraw(Index from) override;
     void prepare(std::vector<EntryPtr> entries) override;
     void on_decided(Index upto) override;

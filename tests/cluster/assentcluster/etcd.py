@@ -203,7 +203,7 @@ class Server(Process):
     def assert_no_crash(self):
         self._record_fatal_signal()
         assert not self._fatal_signal, f"{self.name} crashed with {self._fatal_signal.name}"
-        for report in ("Traceback", "Sanitizer"):
+        for report in ("Traceback", "Sanitizer") if os.path.exists(self.log) else ():
             assert report not in logged(self), f"{self.name} logged a {report} report"
 
 

@@ -36,6 +36,8 @@ class Administrator(Operator):
 
     def steps(self, title, count):
         blocks = sections(DOCUMENT)
+        if title not in blocks:
+            return super().steps(title, count)
         assert (
             len(blocks[title]) == count
         ), f'patroni.md, "{title}" has {len(blocks[title])} command blocks, expected {count}'
