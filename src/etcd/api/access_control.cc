@@ -62,7 +62,9 @@ Status AccessControl::identify(const Peer& peer, std::string_view token, pb::Cal
     if (!auth().is_enabled() && is_trusted(peer)) return {};
     if (Status status = check_connection(peer); !status.is_ok()) return status;
     if (!auth().is_enabled()) {
-        if (peer.certificate_name) return kPermissionDenied;
+        if (peer.certificate_name)
+            return make_denial(
+                "permission denied, because the certificate is not in tls_client_names");
         return make_denial(peer.uid
                                ? fmt::format("unix user {} is not among local_users", *peer.uid)
                                : "the client has no credentials");

@@ -336,9 +336,11 @@ void Http2::set_callbacks(nghttp2_session_callbacks* callbacks) {
         return from(self).handle_sent_frame(*frame);
     });
     nghttp2_session_callbacks_set_on_invalid_frame_recv_callback(
-        callbacks, [](nghttp2_session*, const nghttp2_frame*, int error, void* self) {
+        callbacks, [](nghttp2_session*, const nghttp2_frame* frame, int error, void* self) {
             const Connection& connection = from(self).connection_;
-            connection.context().log_refusal(connection.origin(), nghttp2_strerror(error));
+            connection.context().log_refusal(connection.origin(),
+                                             fmt::format("invalid HTTP/2 frame of type {}: {}",
+                                                         frame->hd.type, nghttp2_strerror(error)));
             return 0;
         });
     nghttp2_session_callbacks_set_on_stream_close_callback(

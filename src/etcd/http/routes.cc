@@ -154,7 +154,7 @@ bool is_json_path(std::string_view path) { return measure_version_prefix(path) !
 
 Status explain_missing_route(std::string_view path) {
     static constexpr std::pair<const char*, const char*> kAdvice[] = {
-        {"member", "membership belongs to assent; see assentctl(8)"},
+        {"member", "membership belongs to assent; see 'Add a node' in the runbook"},
         {"rangestream", "use Range with a limit"},
     };
     std::string name(path.substr(measure_version_prefix(path), 80));

@@ -409,8 +409,9 @@ CommandOutput Restore::summarize() {
     output.err.insert(0, describe_risks());
     if (!earlier_saved_paths_.empty()) {
         output.out += fmt::format(
-            "To undo a restore, pass the file that its first attempt saved to 'assentctl "
-            "restore':\n"
+            "This backup has been restored before. Each run has saved the data that it replaced.\n"
+            "To undo this run, pass its file to 'assentctl restore'. If the previous run was\n"
+            "interrupted, pass the file of its first attempt instead:\n"
             "  {}\n{}",
             fmt::join(earlier_saved_paths_, "\n  "),
             saved_path_.empty() ? "" : "  " + saved_path_ + " (this attempt)\n");
