@@ -267,11 +267,14 @@ void Node::resume_from_snapshot(const MachineSnapshot& snapshot) {
     for (const auto& [now, event, wall_ms] : snapshot.events) {
         Event replayed = event;
         // Mark the replayed tokens, because the new group issues the same token values again.
-        std::visit(
-            [](auto& e) {
-                if constexpr (requires { e.token; }) e.token = Token(e.token.value | 1ull << 63);
-            },
-            replayed);
+        const auto mark = [](auto& e) {
+            if constexpr (requires { e.token; }) e.token = Token(e.token.value | 1ull << 63);
+        };
+        std::visit(mark, replayed);
+        if (auto* requests = std::get_if<event::ClientRequests>(&replayed)) {
+            std::ranges::for_each(requests->writes, mark);
+            std::ranges::for_each(requests->reads, mark);
+        }
         replica->step(now, std::move(replayed), wall_ms);
     }
     memory_ = std::make_shared<MachineSnapshot>(snapshot);

@@ -6,7 +6,7 @@ import shlex
 
 from .build import TOP
 from .databases import AS_POSTGRES, NAMES, Databases
-from .etcd import AGENT, Client, Server
+from .etcd import AGENT, Client, Server, text
 from .jobs import reinstall_host
 from .process import Process
 from .runbook import Operator, sections
@@ -80,6 +80,8 @@ class Lab(Databases):
         self.synchronous = True
         # The token of etcd's user root while authentication is enabled.
         self.store_token = None
+        # Patroni's settings for the name and the password.
+        self._login = None
         # The master follows Patroni's leader only if Patroni connects over loopback.
         self.has_local_clients = True
         self.units, self.log_lines = {}, {}
@@ -183,23 +185,26 @@ class Lab(Databases):
             restart(host)
             Client(host).wait_ready()
             host.run("install", "-m", "644", "/etc/assent-etcd/server.crt", "/etc/patroni")
-        self.has_local_clients = False
-        self._set_patroni_store(
-            f'{{hosts: "{addresses}", protocol: https, cacert: /etc/patroni/server.crt, '
-            f'username: patroni, password: "{password}"}}'
-        )
+        self._login = f'username: patroni, password: "{password}"'
+        self._set_patroni_store(f'{{host: "127.0.0.1:2379", {self._login}}}')
         enable(self.cluster[1])
         root_password = self.cluster[1].run("cat", "/etc/assent-etcd/root.password").stdout.strip()
         self.store_token = Client(self.cluster[1]).log_in("root", root_password).token
+        self.wait_healthy()
+        self.has_local_clients = False
+        self._set_patroni_store(
+            f'{{hosts: "{addresses}", protocol: https, cacert: /etc/patroni/server.crt, '
+            f"{self._login}}}"
+        )
 
     def connect_patroni_to_local_store(self):
+        self._set_patroni_store(f'{{host: "127.0.0.1:2379", {self._login}}}')
         store = Client(self.cluster[1], token=self.store_token)
         store.call("auth/disable")
         for name in ("root", "patroni"):
             store.call("auth/user/delete", name=name)
             store.call("auth/role/delete", role=name)
         self.store_token = None
-        self._set_patroni_store("host: 127.0.0.1:2379")
         self.has_local_clients = True
 
     def _set_patroni_store(self, settings):
@@ -221,6 +226,10 @@ class Lab(Databases):
         self.restore_synchronous_replication()
 
     def restore_synchronous_replication(self):
+        if self.store_token:
+            store = Client(self.cluster[1], token=self.store_token)
+            store.call("kv/deleterange", key=text("/service/main/sync"))
+            return
         [delete_record] = self.administrator.steps("Restore synchronous replication", 1)
         delete_record(self.cluster[1])
 

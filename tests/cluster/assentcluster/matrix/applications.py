@@ -34,6 +34,8 @@ class Application(ABC):
     has_leases = True
     # True if a restore must assume that a client relies on any lease as a lock.
     counts_all_leases_as_locks = False
+    # True if damage to the largest file is found only after the start. The process then exits once.
+    verifies_in_background = False
 
     def __init__(self, build):
         """Raises FileNotFoundError if the application has not been built."""
@@ -149,6 +151,7 @@ class Machine(Application):
 
 
 class Etcd(Application):
+    verifies_in_background = True
     counts_all_leases_as_locks = True
 
     def __init__(self, build):

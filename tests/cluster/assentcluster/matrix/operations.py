@@ -98,6 +98,10 @@ def damage_file(deployment, host):
     deployment.log(f"damaged {path.name}")
     with deployment.watch_return(host):
         deployment.start(host)
+        if deployment.application.verifies_in_background:
+            replica = deployment.replicas[host]
+            wait_for(lambda: not replica.alive, 60, f"{replica.name} to find the damage")
+            deployment.start(host)
     kept_files = filter(os.path.isfile, directory.parent.rglob(f"{path.name}*"))
     assert any(
         kept != path and kept.read_bytes() == damaged_bytes for kept in kept_files
