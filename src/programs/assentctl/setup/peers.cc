@@ -51,7 +51,7 @@ std::string activate_changes(const std::vector<Peer>& peers) {
     // A corosync that is stopped reads the new file when it starts.
     if (read_state().needs_corosync_reload() &&
         run_program({"corosync-cmapctl", "totem."}, kHandshakeTimeout))
-        return "a removed node is still a member of corosync's ring";
+        return "corosync still counts the vote of a removed node";
     pb::SetupRequest request;
     request.set_should_reload_corosync(true);
     for (const Peer& peer : peers) {

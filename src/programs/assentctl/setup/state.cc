@@ -192,8 +192,9 @@ void reload_corosync_if_needed() {
         // A departing node can raise the quorum, which only a reload lowers again.
         const auto corosync = query_corosync_until(deadline_after(kCorosyncTimeout));
         if (!corosync || has_unlisted_member(*corosync)) return;
+        // The next call checks the result, because a reload does not always lower the quorum.
         if (corosync->votes && has_excessive_quorum(corosync->keys, *corosync->votes))
-            reload_corosync();
+            return reload_corosync();
         state.set_needs_corosync_reload(false);
     });
 }

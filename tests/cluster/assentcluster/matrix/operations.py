@@ -12,6 +12,7 @@ import shutil
 import time
 
 from .. import jobs, small_disk
+from ..wait import wait_for
 from .deployment import DEADLINE_S
 from .disks import APPLICATION_DISK, DISK_BYTES, LEDGER_DISK, NODE_DISKS
 
