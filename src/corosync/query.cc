@@ -49,14 +49,19 @@ std::optional<CorosyncInfo> query_corosync_until(std::chrono::steady_clock::time
     return result.get();
 }
 
-bool has_excessive_quorum(const Section& keys, const VoteCounts& votes) {
+std::optional<uint32_t> count_configured_votes(const Section& keys, const VoteCounts& votes) {
     const Cluster cluster = parse_nodelist(section_of(keys, "nodelist"), section_of(keys, "totem"));
     if (cluster.nodes.empty() || !cluster.unidentified.empty() ||
         keys.contains("quorum.expected_votes"))
-        return false;
+        return {};
     uint32_t total = keys.contains("quorum.device.model") ? votes.device_votes : 0;
     for (const Node& node : cluster.nodes) total += node.votes;
-    return votes.quorum > total / 2 + 1;
+    return total;
+}
+
+bool has_excessive_quorum(const Section& keys, const VoteCounts& votes) {
+    const std::optional<uint32_t> total = count_configured_votes(keys, votes);
+    return total && votes.quorum > *total / 2 + 1;
 }
 
 }  // namespace assent

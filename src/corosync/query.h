@@ -32,5 +32,8 @@ std::optional<CorosyncInfo> query_corosync_until(std::chrono::steady_clock::time
 // Returns whether corosync requires more votes than a majority of those that its running
 // configuration `keys` assigns to the nodes and the quorum device.
 bool has_excessive_quorum(const Section& keys, const VoteCounts& votes);
+// Returns the votes of the nodelist and the quorum device, or nothing if the nodelist does not
+// determine the expected votes.
+std::optional<uint32_t> count_configured_votes(const Section& keys, const VoteCounts& votes);
 
 }  // namespace assent

@@ -248,7 +248,8 @@ void ProblemFinder::check_expected_votes() {
                    fmt::format("corosync requires {} votes, which is more than a majority, because "
                                "it has kept the quorum of an earlier nodelist",
                                facts_.votes->quorum),
-                   "while all nodes are up, run: corosync-cfgtool -R");
+                   fmt::format("while all nodes are up, run: corosync-quorumtool -e {}",
+                               *count_configured_votes(conf_, *facts_.votes)));
     }
     if (nodes_.empty() || !model.empty()) return;
     uint32_t expected = facts_.votes ? facts_.votes->expected : node_votes;

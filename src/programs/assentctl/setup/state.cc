@@ -90,6 +90,13 @@ void reload_corosync() {
         fail("corosync has not loaded the new corosync.conf; see 'journalctl -u corosync'");
 }
 
+// A reload is not sufficient, because it lowers the quorum only if it changes the expected votes.
+void lower_quorum(uint32_t expected_votes) {
+    const auto output = run_program({"corosync-quorumtool", "-e", std::to_string(expected_votes)},
+                                    kCorosyncTimeout);
+    if (!output) fail(output.error());
+}
+
 // Returns whether a node that has left the nodelist is still a member of corosync's ring.
 bool has_unlisted_member(const CorosyncInfo& corosync) {
     const std::vector<pb::NodeChange> nodes = list_nodes(read_corosync_conf());
@@ -189,12 +196,12 @@ void reload_corosync_if_needed() {
         // The flag stays set, because a corosync that is starting may have read the old file.
         if (!before) return;
         if (!has_loaded_conf(*before)) reload_corosync();
-        // A departing node can raise the quorum, which only a reload lowers again.
+        // A departing node can raise the quorum, and corosync does not lower it by itself.
         const auto corosync = query_corosync_until(deadline_after(kCorosyncTimeout));
         if (!corosync || has_unlisted_member(*corosync)) return;
-        // The next call checks the result, because a reload does not always lower the quorum.
+        // The next call checks the result.
         if (corosync->votes && has_excessive_quorum(corosync->keys, *corosync->votes))
-            return reload_corosync();
+            return lower_quorum(*count_configured_votes(corosync->keys, *corosync->votes));
         state.set_needs_corosync_reload(false);
     });
 }
