@@ -199,10 +199,11 @@ CommandOutput run_attempt(const CommandLine& options, Invocation& invocation) {
     }
 }
 
-// Returns whether the subcommand changes nothing and points to the other groups, so that any group
-// can be its default.
-bool is_overview(Subcommand subcommand) {
-    return subcommand == Subcommand::status || subcommand == Subcommand::check;
+// Returns whether any group can be the subcommand's default. Such a subcommand changes nothing, and
+// either points to the other groups or concerns the whole cluster.
+bool accepts_any_group(Subcommand subcommand) {
+    return subcommand == Subcommand::status || subcommand == Subcommand::check ||
+           subcommand == Subcommand::arbiter_key;
 }
 
 // The group kv is tried first, so that the usual case needs only one session. If assentd does not
@@ -212,7 +213,8 @@ CommandOutput run_in_default_group(CommandLine options, Invocation& invocation) 
     const std::string& text = options.subcommand == Subcommand::check ? output.out : output.err;
     if (options.has_group || text.find("unknown group 'kv'") == std::string::npos) return output;
     const std::vector<std::string> groups = list_groups(options, invocation.deadline);
-    if (groups.front() == options.group || (groups.size() > 1 && !is_overview(options.subcommand)))
+    if (groups.front() == options.group ||
+        (groups.size() > 1 && !accepts_any_group(options.subcommand)))
         return output;
     options.group = groups.front();
     return run_attempt(options, invocation);
