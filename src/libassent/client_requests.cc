@@ -533,11 +533,11 @@ void ClientRequests::report_writable_if_drained() {
 void ClientRequests::request_client_id() {
     if (!session_.up() || client_id_request_ != 0) return;
     client_id_request_ = next_request_id();
-    pb::ClientFrame frame;
-    frame.mutable_request()->set_id(client_id_request_);
-    frame.mutable_request()->set_group(session_.group());
-    frame.mutable_request()->mutable_identity();
-    session_.push(frame);
+    pb::Request request;
+    request.set_id(client_id_request_);
+    request.set_group(session_.group());
+    request.mutable_identity();
+    session_.push(request);
 }
 
 // ---- Timers

@@ -136,7 +136,7 @@ bool OutQueue::push_message(uint32_t field, const google::protobuf::MessageLite&
     std::string& chunk = select_chunk(size);
     chunk.resize(chunk.size() + size);
     char* const frame = chunk.data() + chunk.size() - size;
-    for (size_t i = 0; i < kLengthBytes; ++i) frame[i] = char(payload >> (8 * i));
+    frame_length(payload).copy(frame, kLengthBytes);
     wire::FieldWriter(frame + kLengthBytes).add_message(field, message, body);
     pushed_bytes_ += size;
     return true;

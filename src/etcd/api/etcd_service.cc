@@ -177,7 +177,8 @@ void ReplicaService::start_unidentified_call(const CallPtr& call, std::string_vi
         if (access_.admit(*call, access_.identify(call->peer(), call->token(), caller)))
             dispatch_call(call, request, caller);
     };
-    is_watch || !access_.may_have_credentials(*call) ? retry() : runner_.catch_up(call, retry);
+    if (is_watch || !access_.may_have_credentials(*call)) return retry();
+    runner_.catch_up(call, retry);
 }
 
 void ReplicaService::dispatch_call(const CallPtr& call, std::string_view request,

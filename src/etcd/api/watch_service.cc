@@ -13,13 +13,12 @@
 #include <deque>
 #include <list>
 #include <map>
-#include <tuple>
 #include <unordered_set>
 #include <utility>
 
 #include "base/clock.h"
-#include "etcd/api/header.h"
 #include "etcd/api/chunk_encoder.h"
+#include "etcd/api/header.h"
 #include "etcd/api/watch_events.h"
 #include "etcd/api/watch_index.h"
 
