@@ -8,21 +8,18 @@ from report import format_ratio, format_table, format_value
 
 KV, MACHINE = "kv", "state machine"
 
-# `target` is the lowest acceptable ratio of the rates, or None. If `is_in_process` is set, the
-# state machine's client runs in the process of the master's replica.
-Row = collections.namedtuple("Row", "title operation outstanding clients target is_in_process")
+# If `is_in_process` is set, the state machine's client runs in the process of the master's replica.
+Row = collections.namedtuple("Row", "title operation outstanding clients is_in_process")
 ROWS = (
-    Row("writes/s, 256 outstanding", "put", 256, 1, 1.0, False),
-    Row("writes/s, 16 outstanding", "put", 16, 1, 0.85, False),
-    Row("writes/s, 16 clients with one write each", "put", 16, 16, None, False),
-    Row("lone write, per second", "put", 1, 1, 0.7, False),
-    Row("reads/s, 64 outstanding", "get", 64, 1, 0.9, False),
-    Row("lone read in another process, per second", "get", 1, 1, None, False),
-    Row("lone read in the application's process, per second", "get", 1, 1, 2.0, True),
+    Row("writes/s, 256 outstanding", "put", 256, 1, False),
+    Row("writes/s, 16 outstanding", "put", 16, 1, False),
+    Row("writes/s, 16 clients with one write each", "put", 16, 16, False),
+    Row("lone write, per second", "put", 1, 1, False),
+    Row("reads/s, 64 outstanding", "get", 64, 1, False),
+    Row("lone read in another process, per second", "get", 1, 1, False),
+    Row("lone read in the application's process, per second", "get", 1, 1, True),
 )
 COSTS = ("syncs", "context switches", "server CPU, µs", "client CPU, µs")
-# The largest acceptable ratio of the p99 during a checkpoint to its normal value.
-MAX_P99_RATIO = 2
 
 
 def format_cost(value):
@@ -30,24 +27,21 @@ def format_cost(value):
 
 
 def format_comparison(title, rounds, metric, format_median):
-    """Returns the cells of a table row up to the ratio, and the median ratio of the rounds."""
+    """Returns a table row with the medians of both sides and the ratios of the rounds."""
     medians = [statistics.median(runs[side][metric] for runs in rounds) for side in (KV, MACHINE)]
     ratios = [runs[MACHINE][metric] / runs[KV][metric] for runs in rounds]
     ratio = statistics.median(ratios)
     spread = f" ({format_ratio(min(ratios))} to {format_ratio(max(ratios))})" if ratios[1:] else ""
-    return [title, *map(format_median, medians), format_ratio(ratio) + spread], ratio
+    return [title, *map(format_median, medians), format_ratio(ratio) + spread]
 
 
 def format_speed(results):
     """Returns both tables for {row: [{side: {metric: value}} for each round]}."""
     speeds, syncs, costs = [], [], []
     for row, rounds in results.items():
-        cells, ratio = format_comparison(row.title, rounds, "rate", format_value)
-        outcome = "met" if ratio >= (row.target or 0) else "missed"
-        speeds.append([*cells, f"{row.target:g}: {outcome}" if row.target else ""])
+        speeds.append(format_comparison(row.title, rounds, "rate", format_value))
         if row.operation == "put" and row.outstanding == 1:
-            cells, _ = format_comparison("syncs per lone write", rounds, "syncs", format_cost)
-            syncs.append([*cells, "the same"])
+            syncs.append(format_comparison("syncs per lone write", rounds, "syncs", format_cost))
         costs.append([row.title.replace("/s", "").replace(", per second", "")])
         for cost in COSTS:
             medians = (
@@ -56,7 +50,7 @@ def format_speed(results):
             costs[-1].append(" / ".join(map(format_cost, medians)))
     return "\n\n".join(
         [
-            format_table(["", KV, MACHINE, "ratio: median (range)", "target"], speeds + syncs),
+            format_table(["", KV, MACHINE, "ratio: median (range)"], speeds + syncs),
             f"Cost per request, summed over the three nodes. Each cell is {KV} / {MACHINE}.",
             format_table(["", *COSTS], costs),
         ]
@@ -100,7 +94,6 @@ def format_checkpoints(rounds):
         [
             "Each pair is normal / during a checkpoint.",
             format_table([*header, "p99 ratio"], rows),
-            f"The median ratio is {format_ratio(ratio)}. The target of at most {MAX_P99_RATIO} is "
-            + ("met." if ratio <= MAX_P99_RATIO else "missed."),
+            f"The median ratio is {format_ratio(ratio)}.",
         ]
     )

@@ -147,25 +147,25 @@ class StatisticsTest(ResultsTestCase):
 
 
 class MachineReportTest(unittest.TestCase):
-    def test_speed_table_compares_the_median_ratio_with_the_target(self):
+    def test_speed_table_shows_the_median_ratio_of_the_rounds(self):
         def make_rounds(*rates):
             return [{side: {"rate": rate, **dict.fromkeys(COSTS, cost)}
                      for side, rate, cost in zip((KV, MACHINE), pair, (3, 6))} for pair in rates]
 
         text = format_speed({ROWS[0]: make_rounds((100, 90), (200, 400), (900, 450)),
                              ROWS[3]: make_rounds((100, 70))})
-        self.assertIn("256 outstanding | 200 | 400 | 0.90 (0.50 to 2.0) | 1: missed |", text)
-        self.assertIn("| lone write, per second | 100 | 70.0 | 0.70 | 0.7: met |", text)
-        self.assertIn("| syncs per lone write | 3.00 | 6.00 | 2.0 | the same |", text)
+        self.assertIn("256 outstanding | 200 | 400 | 0.90 (0.50 to 2.0) |", text)
+        self.assertIn("| lone write, per second | 100 | 70.0 | 0.70 |", text)
+        self.assertIn("| syncs per lone write | 3.00 | 6.00 | 2.0 |", text)
 
     def test_request_that_overlaps_any_checkpoint_counts_as_affected(self):
         requests = [(0, 1), (8, 11), (12, 16), (19, 24), (25, 27), (29, 50)]
         self.assertEqual(split_latencies(requests, [(10, 20), (30, 40)]), ([1, 2], [3, 4, 5, 21]))
 
-    def test_checkpoint_target_depends_on_the_99th_percentile(self):
-        for slow_count, outcome in ((1, "met"), (2, "missed")):
+    def test_checkpoint_ratio_depends_on_the_99th_percentile(self):
+        for slow_count, ratio in ((1, "2.0"), (2, "80.0")):
             requests = [(0, 10)] + [(100, 120)] * (100 - slow_count) + [(100, 900)] * slow_count
-            self.assertTrue(format_checkpoints([(requests, [(50, 200)])]).endswith(f"{outcome}."))
+            self.assertTrue(format_checkpoints([(requests, [(50, 200)])]).endswith(f"{ratio}."))
 
 
 class RoundsTest(ResultsTestCase):

@@ -5,6 +5,8 @@
 #include <climits>
 
 #include "proto/kv.pb.h"
+#include "wire/field_writer.h"
+#include "wire/scan.h"
 
 namespace assent::kv {
 
@@ -21,13 +23,26 @@ template <typename Message> bool parse(std::string_view bytes, Message& message)
     return bytes.size() <= INT_MAX && message.ParseFromArray(bytes.data(), int(bytes.size()));
 }
 
+// Returns a message whose only field, `field`, is a KvPut or a KvGet. It is encoded directly,
+// because the generated classes would need four more allocations.
+std::string encode_operation(uint32_t field, std::string_view key, std::string_view value) {
+    static_assert(int(pb::KvPut::kKeyFieldNumber) == int(pb::KvGet::kKeyFieldNumber));
+    const auto measure = [](std::string_view bytes) {
+        return bytes.empty() ? 0 : 1 + wire::varint_size(bytes.size()) + bytes.size();
+    };
+    const size_t size = measure(key) + measure(value);
+    std::string out(1 + wire::varint_size(size) + size, '\0');
+    wire::FieldWriter writer(out.data());
+    writer.add_length(field, size);
+    writer.add_bytes(pb::KvPut::kKeyFieldNumber, key);
+    writer.add_bytes(pb::KvPut::kValueFieldNumber, value);
+    return out;
+}
+
 }  // namespace
 
 std::string encode_put(std::string_view key, std::string_view value) {
-    pb::KvWrite write;
-    write.mutable_put()->set_key(key.data(), key.size());
-    write.mutable_put()->set_value(value.data(), value.size());
-    return write.SerializeAsString();
+    return encode_operation(pb::KvWrite::kPutFieldNumber, key, value);
 }
 
 std::string encode_del(std::string_view key) {
@@ -47,9 +62,7 @@ std::string encode_cas(std::string_view key, std::optional<std::string_view> old
 }
 
 std::string encode_get(std::string_view key) {
-    pb::KvQuery query;
-    query.mutable_get()->set_key(key.data(), key.size());
-    return query.SerializeAsString();
+    return encode_operation(pb::KvQuery::kGetFieldNumber, key, {});
 }
 
 std::string encode_scan(std::string_view prefix, uint32_t limit,

@@ -12,6 +12,7 @@
 #include "libassent/addresses.h"
 #include "net/tcp.h"
 #include "net/tls.h"
+#include "wire/scan.h"
 
 namespace assent::lib {
 
@@ -360,12 +361,15 @@ void DaemonSession::process_input(net::FrameReader::ReadResult input) {
         cause = channel_->last_error().empty() ? std::strerror(errno) : channel_->last_error();
     std::string_view bytes;
     while (!failed_ && state_ != State::idle && in_.next(bytes)) {
-        pb::ServerFrame frame;
-        if (!frame.ParseFromArray(bytes.data(), int(bytes.size())))
+        // A reply is parsed into the message of the previous one, whose strings keep their memory.
+        const auto reply = wire::find_sole_field(bytes, pb::ServerFrame::kReplyFieldNumber);
+        if (reply ? !frame_.mutable_reply()->ParseFromArray(reply->data(), int(reply->size()))
+                  : !frame_.ParseFromArray(bytes.data(), int(bytes.size())))
             fail(pb::NOT_REACHABLE,
                  fmt::format("the server at {} is not an assent daemon", current_endpoint()));
         else
-            handle_frame(std::move(frame), bytes.size());
+            handle_frame(std::move(frame_), bytes.size());
+        if (bytes.size() > kMaxCopiedFrameBytes) frame_.Clear();
     }
     if (in_.is_broken())
         fail(pb::NOT_REACHABLE,

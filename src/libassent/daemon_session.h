@@ -127,6 +127,8 @@ class DaemonSession final : public Reactor::Source {
     net::OutQueue out_;
     // The serialization buffer, which is reused for each frame.
     std::string encode_buffer_;
+    // The frame that is being handled.
+    pb::ServerFrame frame_;
     uint32_t epoll_events_ = 0;
     bool paused_ = false;
     std::unique_ptr<net::Resolver> resolver_;

@@ -219,9 +219,7 @@ void MachineClient::wait(Lock& lock, lib::Time until, Predicate is_done) {
         if (batcher_.can_send()) {
             batcher_.send();
             announce_changes();
-            continue;
-        }
-        if (!is_polling_) {
+        } else if (!is_polling_) {
             poll(lock, until);
         } else if (replica_ && replica_->needs_this_thread()) {
             // This thread cannot wait for both the replica's descriptor and the condition.
@@ -247,7 +245,13 @@ void MachineClient::poll(Lock& lock, lib::Time until) {
                     {replica_fd, POLLIN, 0}};
     is_polling_ = true;
     lock.unlock();
-    ::poll(fds, std::size(fds), lib::milliseconds_until(until));
+    // Dispatching the handle does not block, so a caller that will not wait needs no poll().
+    const int timeout_ms = lib::milliseconds_until(until);
+    if (timeout_ms == 0 && replica_fd < 0) {
+        fds[0].revents = POLLIN;
+    } else {
+        ::poll(fds, std::size(fds), timeout_ms);
+    }
     if (fds[1].revents) poller_wakeup_.drain();
     if (fds[2].revents) replica_->process();
     const cs_error_t error =

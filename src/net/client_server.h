@@ -202,7 +202,7 @@ class ClientServer {
     bool finish_send(Session& session, bool is_queued, bool is_urgent = true);
     void flush(SessionId id);
     void flush_watch_events();
-    void handle_client_frame(Session& session, pb::ClientFrame& frame, size_t bytes);
+    void handle_client_frame(Session& session, const pb::ClientFrame& frame);
     void refuse(Session& session, pb::Code code, const std::string& reason);
     void close_gracefully(Session& session);
     void abort_session(SessionId id, const std::string& reason);

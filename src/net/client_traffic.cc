@@ -80,7 +80,7 @@ void ClientServer::handle_frame(SessionId id, std::string_view bytes) {
         refuse(session, pb::BAD_REQUEST, "received a malformed frame");
         return false;
     };
-    // Nearly all frames are requests, which are parsed without their envelope.
+    // A request is parsed without its envelope, which would cost an allocation.
     if (const auto body = wire::find_sole_field(bytes, pb::ClientFrame::kRequestFieldNumber);
         body && session.is_established && !session.is_application) {
         pb::Request request;
@@ -94,24 +94,22 @@ void ClientServer::handle_frame(SessionId id, std::string_view bytes) {
         return refuse(session, pb::BAD_REQUEST,
                       "the first frame of a session must be a Hello message");
     }
-    if (!session.is_application) return handle_client_frame(session, frame, bytes.size());
+    if (!session.is_application) return handle_client_frame(session, frame);
     if (!frame.has_application())
         return refuse(session, pb::BAD_REQUEST,
                       "an application session may send only application messages");
     handlers_.on_application(id, frame.application());
 }
 
-void ClientServer::handle_client_frame(Session& session, pb::ClientFrame& frame, size_t bytes) {
+void ClientServer::handle_client_frame(Session& session, const pb::ClientFrame& frame) {
     if (frame.has_attach()) return handle_attach(session, frame.attach());
     if (const std::optional<uint64_t> request = continued_request_id(frame);
         request && handlers_.on_continuation) {
         if (session.requests.contains(*request)) handlers_.on_continuation(session.info.id, frame);
         return;
     }
-    if (!frame.has_request())
-        return refuse(session, pb::BAD_REQUEST,
-                      "received a frame of a type that this daemon does not support");
-    handle_request(session, std::move(*frame.mutable_request()), bytes);
+    refuse(session, pb::BAD_REQUEST,
+           "received a frame of a type that this daemon does not support");
 }
 
 void ClientServer::handle_request(Session& session, pb::Request&& request, size_t bytes) {

@@ -5,7 +5,6 @@
 #include <algorithm>
 
 #include "proto/entry.pb.h"
-#include "wire/entry_head.h"
 #include "wire/field_writer.h"
 #include "wire/scan.h"
 
@@ -20,7 +19,10 @@ constexpr int kMaxVoters = 255;
 constexpr int kMaxArbiters = 5;
 constexpr size_t kMaxAddressBytes = 300;
 constexpr size_t kMaxArbiterKeyBytes = 64;
-constexpr char kDataTag = char(pb::Entry::kDataFieldNumber << 3 | 2);
+// The maximum size of an entry's fields without the contents of its data and messages.
+constexpr size_t kMaxScalarBytes = pb::Entry::kSkipStepFieldNumber * FieldWriter::kMaxFieldBytes;
+// Stays on the stack unless the entry has a configuration or a long principal.
+using HeadBuffer = fmt::basic_memory_buffer<char, 2 * kMaxScalarBytes>;
 
 void fill_voters(const std::vector<Voter>& from,
                  google::protobuf::RepeatedPtrField<pb::Voter>* to) {
@@ -189,17 +191,15 @@ Error malformed_entry(const char* reason) {
     return Error{fmt::format("malformed entry: {}", reason)};
 }
 
-}  // namespace
-
-EntryHead::EntryHead(const Entry& entry) : entry_(entry) {
+// Encodes everything that precedes the contents of the entry's data, which is the last field.
+void encode_head(const Entry& entry, HeadBuffer& head) {
     using Fields = pb::Entry;
     const NestedFields nested(entry);
     const auto measure = [](const auto& field) { return field ? field->ByteSizeLong() : 0; };
     const size_t config_bytes = measure(nested.config), cancel_bytes = measure(nested.cancel),
                  stamp_bytes = measure(nested.stamp);
-    head_.resize(Fields::kSkipStepFieldNumber * FieldWriter::kMaxFieldBytes + config_bytes +
-                 cancel_bytes + stamp_bytes);
-    FieldWriter writer(head_.data());
+    head.resize(kMaxScalarBytes + config_bytes + cancel_bytes + stamp_bytes);
+    FieldWriter writer(head.data());
     writer.add_varint(Fields::kIndexFieldNumber, entry.index.value);
     writer.add_varint(Fields::kEpochFieldNumber, entry.epoch.value);
     writer.add_varint(Fields::kKindFieldNumber, uint64_t(entry.kind));
@@ -216,23 +216,25 @@ EntryHead::EntryHead(const Entry& entry) : entry_(entry) {
     writer.add_fixed64(Fields::kFencingNumberFieldNumber, entry.fencing_number);
     writer.add_varint(Fields::kSkipIndexFieldNumber, entry.skip.index.value);
     writer.add_varint(Fields::kSkipStepFieldNumber, entry.skip.step);
-    head_.resize(size_t(writer.end() - head_.data()));
+    if (!entry.data.empty()) writer.add_length(Fields::kDataFieldNumber, entry.data.size());
+    head.resize(size_t(writer.end() - head.data()));
 }
 
-size_t EntryHead::size() const {
-    const size_t data = entry_.data.size();
-    return head_.size() + (data == 0 ? 0 : 1 + varint_size(data) + data);
+}  // namespace
+
+void encode_entry(const Entry& entry, std::string& out) {
+    HeadBuffer head;
+    encode_head(entry, head);
+    out.append(head.data(), head.size()).append(entry.data);
 }
 
-void EntryHead::append_to(std::string& out) const {
-    out += head_;
-    if (entry_.data.empty()) return;
-    out.push_back(kDataTag);
-    put_varint(entry_.data.size(), out);
-    out += entry_.data;
+void encode_entry_field(uint32_t field, const Entry& entry, std::string& out) {
+    HeadBuffer head;
+    encode_head(entry, head);
+    put_varint(field << 3 | 2, out);
+    put_varint(head.size() + entry.data.size(), out);
+    out.append(head.data(), head.size()).append(entry.data);
 }
-
-void encode_entry(const Entry& entry, std::string& out) { EntryHead(entry).append_to(out); }
 
 Result<EntryPtr> decode_entry(std::string_view bytes) {
     std::string_view head_bytes = bytes;

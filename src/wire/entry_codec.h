@@ -12,6 +12,8 @@ namespace assent::wire {
 
 // Appends the entry to `out`.
 void encode_entry(const Entry& entry, std::string& out);
+// Appends the entry to `out` as the field `field` of another message.
+void encode_entry_field(uint32_t field, const Entry& entry, std::string& out);
 // Returns an error if the entry is malformed, has an unknown kind or index 0, has more than 64 MiB
 // of data, or is a CONFIG entry that does not have between 1 and 255 voters.
 Result<EntryPtr> decode_entry(std::string_view bytes);

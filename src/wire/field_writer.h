@@ -7,6 +7,7 @@
 
 #include <cstdint>
 #include <cstring>
+#include <string>
 #include <string_view>
 
 namespace assent::wire {
@@ -28,15 +29,17 @@ class FieldWriter {
         end_ = Output::WriteVarint32ToArray(field << 3 | 1, end_);
         end_ = Output::WriteLittleEndian64ToArray(value, end_);
     }
+    // Begins a string or message, whose `size` bytes must follow.
+    void add_length(uint32_t field, size_t size) { add_prefix(field << 3 | 2, size); }
     void add_bytes(uint32_t field, std::string_view value) {
         if (value.empty()) return;
-        add_prefix(field << 3 | 2, value.size());
+        add_length(field, value.size());
         std::memcpy(end_, value.data(), value.size());
         end_ += value.size();
     }
     // `size` must be the result of the last call of message.ByteSizeLong().
     void add_message(uint32_t field, const google::protobuf::MessageLite& message, size_t size) {
-        add_prefix(field << 3 | 2, size);
+        add_length(field, size);
         end_ = message.SerializeWithCachedSizesToArray(end_);
     }
     // Returns the position after the last field.
@@ -51,5 +54,15 @@ class FieldWriter {
 
     uint8_t* end_;
 };
+
+// Appends `message` to `out` as the field `field` of another message.
+inline void append_message(uint32_t field, const google::protobuf::MessageLite& message,
+                           std::string& out) {
+    const size_t size = message.ByteSizeLong(), offset = out.size();
+    out.resize(offset + FieldWriter::kMaxFieldBytes + size);
+    FieldWriter writer(out.data() + offset);
+    writer.add_message(field, message, size);
+    out.resize(size_t(writer.end() - out.data()));
+}
 
 }  // namespace assent::wire

@@ -1,13 +1,17 @@
 noinst_LIBRARIES += src/wire/libassent_wire.a
 src_wire_libassent_wire_a_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS)
 wire_sources = \
-	src/wire/arbiter_codec.cc src/wire/arbiter_codec.h \
-	src/wire/compaction_point_codec.cc src/wire/compaction_point_codec.h \
-	src/wire/entry_codec.cc src/wire/entry_codec.h \
-	src/wire/entry_head.h \
-	src/wire/message_codec.cc src/wire/message_codec.h \
-	src/wire/message_fields.cc src/wire/message_fields.h \
+	src/wire/arbiter_codec.cc \
+	src/wire/arbiter_codec.h \
+	src/wire/compaction_point_codec.cc \
+	src/wire/compaction_point_codec.h \
+	src/wire/entry_codec.cc \
+	src/wire/entry_codec.h \
 	src/wire/field_writer.h \
+	src/wire/message_codec.cc \
+	src/wire/message_codec.h \
+	src/wire/message_fields.cc \
+	src/wire/message_fields.h \
 	src/wire/scan.h
 if SINGLE_FILES
 src_wire_libassent_wire_a_SOURCES = $(wire_sources)

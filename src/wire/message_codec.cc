@@ -5,7 +5,6 @@
 #include "base/crc32c.h"
 #include "wire/compaction_point_codec.h"
 #include "wire/entry_codec.h"
-#include "wire/entry_head.h"
 #include "wire/message_fields.h"
 #include "wire/scan.h"
 
@@ -22,7 +21,6 @@ constexpr size_t kMaxEnvelopeBytes = 1u << 20;
 constexpr size_t kMaxEntries = 65'536;
 constexpr size_t kMaxGroupBytes = 64;
 constexpr uint32_t kEntriesField = pb::Envelope::kEntriesFieldNumber;
-constexpr char kEntriesTag = char(kEntriesField << 3 | 2);
 constexpr uint32_t kCompactionPointField = pb::Envelope::kCompactionPointFieldNumber;
 
 void put_u32(uint32_t value, char* to) {
@@ -109,14 +107,11 @@ Result<std::vector<EntryPtr>> parse_entries(std::string_view rest) {
 }  // namespace
 
 std::string encode_message(const std::string& group, const Header& header, const Message& message) {
-    std::vector<EntryHead> entries;
-    const std::vector<const Entry*> listed = entries_of(message);
-    entries.reserve(listed.size());
+    // A write needs less than this for its other fields, unless its stamp has a long principal.
+    constexpr size_t kExpectedHeadBytes = 128;
+    const std::vector<const Entry*> entries = entries_of(message);
     size_t size = 0;
-    for (const Entry* entry : listed) {
-        const size_t entry_size = entries.emplace_back(*entry).size();
-        size += 1 + varint_size(entry_size) + entry_size;
-    }
+    for (const Entry* entry : entries) size += kExpectedHeadBytes + entry->data.size();
     pb::Envelope envelope;
     envelope.set_group(group);
     fill(header, *envelope.mutable_header());
@@ -128,11 +123,7 @@ std::string encode_message(const std::string& group, const Header& header, const
     out += kMagic;
     out.append(4, '\0');
     envelope.AppendToString(&out);
-    for (const EntryHead& entry : entries) {
-        out.push_back(kEntriesTag);
-        put_varint(entry.size(), out);
-        entry.append_to(out);
-    }
+    for (const Entry* entry : entries) encode_entry_field(kEntriesField, *entry, out);
     if (const auto* served = std::get_if<Entries>(&message); served && served->compaction_point) {
         std::string compaction_point;
         encode_compaction_point(*served->compaction_point, compaction_point);

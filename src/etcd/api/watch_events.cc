@@ -1,6 +1,6 @@
 #include "etcd/api/watch_events.h"
 
-#include <google/protobuf/io/coded_stream.h>
+#include "wire/field_writer.h"
 
 namespace assent::etcd {
 namespace {
@@ -62,19 +62,6 @@ bool select_events(const Store& store, const WatchSelection& selection, const Ch
     return true;
 }
 
-void append_watch_event(const pb::Event& message, std::string& bytes) {
-    using Output = google::protobuf::io::CodedOutputStream;
-    constexpr uint32_t kLengthDelimited = 2;
-    constexpr uint32_t kTag = pb::WatchResponse::kEventsFieldNumber << 3 | kLengthDelimited;
-
-    const size_t size = message.ByteSizeLong();
-    const size_t offset = bytes.size();
-    bytes.resize(offset + Output::VarintSize32(kTag) + Output::VarintSize64(size) + size);
-    auto* target = reinterpret_cast<uint8_t*>(bytes.data() + offset);
-    target = Output::WriteVarint64ToArray(size, Output::WriteTagToArray(kTag, target));
-    message.SerializeWithCachedSizesToArray(target);
-}
-
 // Appends the events to the chunk. Returns false if `get_value` returns null for a record.
 bool encode_events(const auto& events, const auto& get_value, WatchChunk& chunk) {
     if (chunk.is_too_large) return true;
@@ -91,7 +78,7 @@ bool encode_events(const auto& events, const auto& get_value, WatchChunk& chunk)
         if (!previous) message.clear_prev_kv();
         if (!copy(*record, *message.mutable_kv())) return false;
         if (previous && !copy(*previous, *message.mutable_prev_kv())) return false;
-        append_watch_event(message, chunk.bytes);
+        wire::append_message(pb::WatchResponse::kEventsFieldNumber, message, chunk.bytes);
         chunk.event_ends.push_back(chunk.bytes.size());
     }
     return true;
