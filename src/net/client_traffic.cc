@@ -94,6 +94,9 @@ void ClientServer::handle_frame(SessionId id, std::string_view bytes) {
         return refuse(session, pb::BAD_REQUEST,
                       "the first frame of a session must be a Hello message");
     }
+    // The envelope of this request has further fields, which a later version may have added.
+    if (!session.is_application && frame.has_request())
+        return handle_request(session, std::move(*frame.mutable_request()), bytes.size());
     if (!session.is_application) return handle_client_frame(session, frame);
     if (!frame.has_application())
         return refuse(session, pb::BAD_REQUEST,

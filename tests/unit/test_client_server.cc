@@ -122,6 +122,15 @@ TEST_F(ClientServerTest, RejectsUnknownRequestTypeButKeepsSession) {
     EXPECT_TRUE(until([&] { return requests_.size() == 1; }));
 }
 
+TEST_F(ClientServerTest, AcceptsRequestBesideUnknownField) {
+    start_server(options());
+    const Fd fd = open_session();
+    const std::string payload = write_frame(7).substr(kLengthBytes) + "\x78\x01";  // field 15
+    send(fd, frame_length(payload.size()) + payload);
+    ASSERT_TRUE(until([&] { return requests_.size() == 1; }));
+    EXPECT_EQ(requests_[0].second.id(), 7u);
+}
+
 TEST_F(ClientServerTest, SurvivesCorruptedInput) {
     start_server(options());
     std::mt19937_64 random(5);
