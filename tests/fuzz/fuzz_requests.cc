@@ -7,7 +7,7 @@
 
 #include "core/assert.h"
 #include "fuzz/input.h"
-#include "group/requests.h"
+#include "group/requests/requests.h"
 #include "unit/fake_environment.h"
 
 namespace {

@@ -45,7 +45,7 @@
 
 #include "../sim/world.h"
 #include "kv/requests.h"
-#include "group/descriptions.h"
+#include "group/status/descriptions.h"
 #include "core/text.h"
 
 namespace assent::sim {

@@ -8,7 +8,7 @@
 #include <string>
 
 #include "app.h"
-#include "group/built_in_snapshots.h"
+#include "group/snapshots/built_in_snapshots.h"
 #include "proto/client.pb.h"
 #include "schedule.h"
 

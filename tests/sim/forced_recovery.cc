@@ -3,7 +3,7 @@
 #include <algorithm>
 
 #include "core/quorum.h"
-#include "group/status.h"
+#include "group/status/status.h"
 #include "core/text.h"
 
 namespace assent::sim {

@@ -9,7 +9,7 @@
 #include "claimants.h"
 #include "clients.h"
 #include "delivery_checks.h"
-#include "group/descriptions.h"
+#include "group/status/descriptions.h"
 #include "forced_recovery.h"
 #include "incidents.h"
 #include "nemesis.h"

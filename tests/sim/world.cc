@@ -7,7 +7,7 @@
 
 #include "core/digest.h"
 #include "kv/write.h"
-#include "group/descriptions.h"
+#include "group/status/descriptions.h"
 #include "wire/entry_codec.h"
 #include "wire/message_codec.h"
 

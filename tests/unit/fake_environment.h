@@ -9,8 +9,8 @@
 #include <vector>
 
 #include "group/core.h"
-#include "group/host.h"
-#include "group/decided_entry_cache.h"
+#include "group/hosting/host.h"
+#include "group/hosting/decided_entry_cache.h"
 #include "group/ports.h"
 
 namespace assent::test {

@@ -6,7 +6,7 @@
 #include <string>
 #include <vector>
 
-#include "group/peer_snapshots.h"
+#include "group/snapshots/peer_snapshots.h"
 #include "fake_environment.h"
 
 namespace assent::test {

@@ -10,7 +10,7 @@
 
 #include "core/invariants.h"
 #include "core/replica.h"
-#include "group/descriptions.h"
+#include "group/status/descriptions.h"
 #include "transport/transport.h"
 
 namespace assent {

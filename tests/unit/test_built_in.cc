@@ -1,5 +1,5 @@
 // Tests the host of the built-in application: delivery of entries, progress reports and health.
-#include "group/built_in.h"
+#include "group/hosting/built_in.h"
 
 #include <gtest/gtest.h>
 
@@ -7,8 +7,8 @@
 
 #include "app/runner.h"
 #include "base/clock.h"
-#include "group/comparison_schedule.h"
-#include "group/lease_keeper.h"
+#include "group/hosting/comparison_schedule.h"
+#include "group/hosting/lease_keeper.h"
 #include "run_loop.h"
 #include "fake_environment.h"
 

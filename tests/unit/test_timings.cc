@@ -1,8 +1,8 @@
 // Tests latency measurements and the detection of nodes that delay writes.
 #include <gtest/gtest.h>
 
-#include "group/reports.h"
-#include "group/timings.h"
+#include "group/status/reports.h"
+#include "group/status/timings.h"
 
 namespace assent::test {
 namespace {

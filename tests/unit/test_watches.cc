@@ -1,6 +1,6 @@
 // Tests that watches receive each confirmed write once and in order, from the ledger or the cache,
 // and within their flow-control limits.
-#include "group/watches.h"
+#include "group/watches/watches.h"
 
 #include <gtest/gtest.h>
 

@@ -13,7 +13,7 @@
 #include <string>
 
 #include "base/sequence_map.h"
-#include "group/application_host.h"
+#include "group/hosting/application_host.h"
 #include "group/attached/checkpoint_schedule.h"
 #include "group/attached/crash_tracker.h"
 #include "group/attached/lease_publisher.h"

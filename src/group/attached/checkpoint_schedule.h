@@ -12,7 +12,7 @@
 #include <algorithm>
 
 #include "group/ports.h"
-#include "group/typical_duration.h"
+#include "group/hosting/typical_duration.h"
 
 namespace assent::attached {
 

@@ -5,7 +5,7 @@
 #include <gtest/gtest.h>
 
 #include "../../unit/fake_environment.h"
-#include "group/decided_entry_loader.h"
+#include "group/hosting/decided_entry_loader.h"
 
 namespace assent::test {
 namespace {

@@ -5,7 +5,7 @@
 #include <gtest/gtest.h>
 
 #include "../../unit/fake_environment.h"
-#include "group/watches.h"
+#include "group/watches/watches.h"
 
 namespace assent::test {
 namespace {
