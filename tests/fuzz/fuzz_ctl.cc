@@ -4,8 +4,8 @@
 #include <nlohmann/json.hpp>
 
 #include "core/assert.h"
-#include "programs/assentctl/commands.h"
-#include "programs/assentctl/txn.h"
+#include "programs/assentctl/commands/commands.h"
+#include "programs/assentctl/commands/txn.h"
 #include "fuzz/input.h"
 
 namespace {

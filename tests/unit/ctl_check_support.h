@@ -4,7 +4,7 @@
 #include <nlohmann/json.hpp>
 
 #include "ctl_support.h"
-#include "programs/assentctl/check.h"
+#include "programs/assentctl/check/check.h"
 
 namespace assent::ctl {
 

@@ -8,7 +8,7 @@
 #include <string>
 #include <vector>
 
-#include "programs/assentctl/commands.h"
+#include "programs/assentctl/commands/commands.h"
 
 namespace assent::ctl {
 

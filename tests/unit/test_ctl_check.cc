@@ -2,8 +2,8 @@
 #include <nlohmann/json.hpp>
 
 #include "corosync/conf_file.h"
-#include "programs/assentctl/check.h"
-#include "programs/assentctl/split_findings.h"
+#include "programs/assentctl/check/check.h"
+#include "programs/assentctl/check/split_findings.h"
 #include "ctl_check_support.h"
 
 namespace assent::ctl {

@@ -5,9 +5,9 @@
 
 #include "kv/requests.h"
 #include "base/fd.h"
-#include "programs/assentctl/commands.h"
-#include "programs/assentctl/once_per.h"
-#include "programs/assentctl/watch.h"
+#include "programs/assentctl/commands/commands.h"
+#include "programs/assentctl/lock/once_per.h"
+#include "programs/assentctl/commands/watch.h"
 #include "ctl_support.h"
 #include "proto/kv.pb.h"
 

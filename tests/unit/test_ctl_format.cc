@@ -2,11 +2,11 @@
 #include <gtest/gtest.h>
 #include <nlohmann/json.hpp>
 
-#include "programs/assentctl/encoding.h"
+#include "programs/assentctl/output/encoding.h"
 #include "programs/assentctl/options.h"
-#include "programs/assentctl/output.h"
-#include "programs/assentctl/report.h"
-#include "programs/assentctl/status_text.h"
+#include "programs/assentctl/output/output.h"
+#include "programs/assentctl/commands/report.h"
+#include "programs/assentctl/output/status_text.h"
 
 namespace assent::ctl {
 namespace {

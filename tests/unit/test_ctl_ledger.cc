@@ -6,7 +6,7 @@
 #include <filesystem>
 #include <fstream>
 
-#include "programs/assentctl/ledger.h"
+#include "programs/assentctl/commands/ledger.h"
 #include "ledger/store.h"
 
 namespace assent::ctl {

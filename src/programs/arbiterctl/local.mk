@@ -2,8 +2,8 @@ noinst_LIBRARIES += src/programs/arbiterctl/libassent_arbiterctl.a
 src_programs_arbiterctl_libassent_arbiterctl_a_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS)
 arbiterctl_sources = \
 	src/programs/arbiterctl/status_text.cc src/programs/arbiterctl/status_text.h \
-	src/programs/assentctl/encoding.cc src/programs/assentctl/encoding.h \
-	src/programs/assentctl/table.cc src/programs/assentctl/table.h
+	src/programs/assentctl/output/encoding.cc src/programs/assentctl/output/encoding.h \
+	src/programs/assentctl/output/table.cc src/programs/assentctl/output/table.h
 if SINGLE_FILES
 src_programs_arbiterctl_libassent_arbiterctl_a_SOURCES = $(arbiterctl_sources)
 else

@@ -11,8 +11,8 @@
 #include <set>
 
 #include "core/arbiters/arbiter_record.h"
-#include "programs/assentctl/encoding.h"
-#include "programs/assentctl/table.h"
+#include "programs/assentctl/output/encoding.h"
+#include "programs/assentctl/output/table.h"
 
 namespace assent::arbiterctl {
 

@@ -2,47 +2,79 @@ noinst_LIBRARIES += src/programs/assentctl/libassent_ctl.a
 src_programs_assentctl_libassent_ctl_a_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS)
 ctl_sources = \
 	src/programs/assentctl/argv.h \
-	src/programs/assentctl/backup/archive.cc src/programs/assentctl/backup/archive.h \
-	src/programs/assentctl/backup/backup.cc src/programs/assentctl/backup/backup.h \
-	src/programs/assentctl/backup/restore.cc src/programs/assentctl/backup/restore.h \
-	src/programs/assentctl/call.cc src/programs/assentctl/call.h \
-	src/programs/assentctl/check.cc src/programs/assentctl/check.h \
-	src/programs/assentctl/claims.cc src/programs/assentctl/claims.h \
-	src/programs/assentctl/cluster_tools.cc src/programs/assentctl/cluster_tools.h \
-	src/programs/assentctl/command_guard.cc src/programs/assentctl/command_guard.h \
-	src/programs/assentctl/commands.cc src/programs/assentctl/commands.h \
-	src/programs/assentctl/confirmation.cc src/programs/assentctl/confirmation.h \
-	src/programs/assentctl/daemon_access.cc src/programs/assentctl/daemon_access.h \
-	src/programs/assentctl/drain.cc src/programs/assentctl/drain.h \
-	src/programs/assentctl/encoding.cc src/programs/assentctl/encoding.h \
+	src/programs/assentctl/backup/archive.cc \
+	src/programs/assentctl/backup/archive.h \
+	src/programs/assentctl/backup/backup.cc \
+	src/programs/assentctl/backup/backup.h \
+	src/programs/assentctl/backup/restore.cc \
+	src/programs/assentctl/backup/restore.h \
+	src/programs/assentctl/check/check.cc \
+	src/programs/assentctl/check/check.h \
+	src/programs/assentctl/check/cluster_tools.cc \
+	src/programs/assentctl/check/cluster_tools.h \
+	src/programs/assentctl/check/config_findings.cc \
+	src/programs/assentctl/check/daemon_findings.cc \
+	src/programs/assentctl/check/findings.cc \
+	src/programs/assentctl/check/findings.h \
+	src/programs/assentctl/check/problem_finder.h \
+	src/programs/assentctl/check/quorum_findings.cc \
+	src/programs/assentctl/check/section_values.h \
+	src/programs/assentctl/check/split_findings.cc \
+	src/programs/assentctl/check/split_findings.h \
+	src/programs/assentctl/check/split_rules.cc \
+	src/programs/assentctl/check/split_rules.h \
+	src/programs/assentctl/commands/call.cc \
+	src/programs/assentctl/commands/call.h \
+	src/programs/assentctl/commands/commands.cc \
+	src/programs/assentctl/commands/commands.h \
+	src/programs/assentctl/commands/confirmation.cc \
+	src/programs/assentctl/commands/confirmation.h \
+	src/programs/assentctl/commands/daemon_access.cc \
+	src/programs/assentctl/commands/daemon_access.h \
+	src/programs/assentctl/commands/drain.cc \
+	src/programs/assentctl/commands/drain.h \
+	src/programs/assentctl/commands/input.cc \
+	src/programs/assentctl/commands/ledger.cc \
+	src/programs/assentctl/commands/ledger.h \
+	src/programs/assentctl/commands/report.cc \
+	src/programs/assentctl/commands/report.h \
+	src/programs/assentctl/commands/snapshot.cc \
+	src/programs/assentctl/commands/snapshot.h \
+	src/programs/assentctl/commands/snapshot_file.cc \
+	src/programs/assentctl/commands/snapshot_file.h \
+	src/programs/assentctl/commands/txn.cc \
+	src/programs/assentctl/commands/txn.h \
+	src/programs/assentctl/commands/watch.cc \
+	src/programs/assentctl/commands/watch.h \
 	src/programs/assentctl/exit_code.h \
-	src/programs/assentctl/findings.cc src/programs/assentctl/findings.h \
-	src/programs/assentctl/section_values.h \
-	src/programs/assentctl/problem_finder.h \
-	src/programs/assentctl/quorum_findings.cc \
-	src/programs/assentctl/config_findings.cc \
-	src/programs/assentctl/daemon_findings.cc \
-	src/programs/assentctl/guard_protocol.h \
-	src/programs/assentctl/host_files.cc src/programs/assentctl/host_files.h \
-	src/programs/assentctl/input.cc \
-	src/programs/assentctl/job_control.cc src/programs/assentctl/job_control.h \
-	src/programs/assentctl/ledger.cc src/programs/assentctl/ledger.h \
-	src/programs/assentctl/machine/commands.cc src/programs/assentctl/machine/commands.h \
-	src/programs/assentctl/machine/document.cc src/programs/assentctl/machine/document.h \
-	src/programs/assentctl/once_per.cc src/programs/assentctl/once_per.h \
-	src/programs/assentctl/output.cc src/programs/assentctl/output.h \
-	src/programs/assentctl/process_tree.cc src/programs/assentctl/process_tree.h \
-	src/programs/assentctl/program.cc src/programs/assentctl/program.h \
-	src/programs/assentctl/report.cc src/programs/assentctl/report.h \
-	src/programs/assentctl/snapshot.cc src/programs/assentctl/snapshot.h \
-	src/programs/assentctl/snapshot_file.cc src/programs/assentctl/snapshot_file.h \
-	src/programs/assentctl/spawn.h \
-	src/programs/assentctl/split_findings.cc src/programs/assentctl/split_findings.h \
-	src/programs/assentctl/split_rules.cc src/programs/assentctl/split_rules.h \
-	src/programs/assentctl/status_text.cc src/programs/assentctl/status_text.h \
-	src/programs/assentctl/table.cc src/programs/assentctl/table.h \
-	src/programs/assentctl/txn.cc src/programs/assentctl/txn.h \
-	src/programs/assentctl/watch.cc src/programs/assentctl/watch.h
+	src/programs/assentctl/host_files.cc \
+	src/programs/assentctl/host_files.h \
+	src/programs/assentctl/lock/claims.cc \
+	src/programs/assentctl/lock/claims.h \
+	src/programs/assentctl/lock/command_guard.cc \
+	src/programs/assentctl/lock/command_guard.h \
+	src/programs/assentctl/lock/guard_protocol.h \
+	src/programs/assentctl/lock/job_control.cc \
+	src/programs/assentctl/lock/job_control.h \
+	src/programs/assentctl/lock/once_per.cc \
+	src/programs/assentctl/lock/once_per.h \
+	src/programs/assentctl/lock/process_tree.cc \
+	src/programs/assentctl/lock/process_tree.h \
+	src/programs/assentctl/machine/commands.cc \
+	src/programs/assentctl/machine/commands.h \
+	src/programs/assentctl/machine/document.cc \
+	src/programs/assentctl/machine/document.h \
+	src/programs/assentctl/output/encoding.cc \
+	src/programs/assentctl/output/encoding.h \
+	src/programs/assentctl/output/output.cc \
+	src/programs/assentctl/output/output.h \
+	src/programs/assentctl/output/status_text.cc \
+	src/programs/assentctl/output/status_text.h \
+	src/programs/assentctl/output/table.cc \
+	src/programs/assentctl/output/table.h \
+	src/programs/assentctl/program.cc \
+	src/programs/assentctl/program.h \
+	src/programs/assentctl/spawn.h
 if SINGLE_FILES
 src_programs_assentctl_libassent_ctl_a_SOURCES = $(ctl_sources)
 else
@@ -95,8 +127,8 @@ EXTRA_src_programs_assentctl_libassent_options_a_SOURCES = $(options_sources)
 endif
 
 pkglibexec_PROGRAMS = src/programs/assentctl/claim-guard
-src_programs_assentctl_claim_guard_SOURCES = src/programs/assentctl/guard_main.cc \
-	src/programs/assentctl/process_tree.cc
+src_programs_assentctl_claim_guard_SOURCES = src/programs/assentctl/lock/guard_main.cc \
+	src/programs/assentctl/lock/process_tree.cc
 
 bin_PROGRAMS += src/programs/assentctl/assentctl
 EXTRA_src_programs_assentctl_assentctl_DEPENDENCIES = src/programs/assentctl/claim-guard$(EXEEXT)

@@ -5,7 +5,7 @@
 
 #include <string>
 
-#include "programs/assentctl/output.h"
+#include "programs/assentctl/output/output.h"
 
 namespace assent::ctl {
 namespace {

@@ -9,7 +9,7 @@
 #include <nlohmann/json.hpp>
 
 #include "base/crc32c.h"
-#include "programs/assentctl/output.h"
+#include "programs/assentctl/output/output.h"
 #include "programs/assentctl/spawn.h"
 
 namespace assent::ctl::backup {

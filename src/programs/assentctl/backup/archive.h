@@ -9,7 +9,7 @@
 #include <vector>
 
 #include "programs/assentctl/host_files.h"
-#include "programs/assentctl/snapshot_file.h"
+#include "programs/assentctl/commands/snapshot_file.h"
 
 namespace assent::ctl::backup {
 

@@ -16,7 +16,7 @@
 #include "base/directory.h"
 #include "libassent/addresses.h"
 #include "programs/assentctl/backup/archive.h"
-#include "programs/assentctl/daemon_access.h"
+#include "programs/assentctl/commands/daemon_access.h"
 
 namespace assent::ctl::backup {
 

@@ -5,7 +5,7 @@
 #include <string>
 #include <vector>
 
-#include "programs/assentctl/snapshot.h"
+#include "programs/assentctl/commands/snapshot.h"
 
 namespace assent::ctl::backup {
 

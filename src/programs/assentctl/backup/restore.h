@@ -3,7 +3,7 @@
 // saves the data that will be replaced, and sends the snapshots.
 #pragma once
 
-#include "programs/assentctl/commands.h"
+#include "programs/assentctl/commands/commands.h"
 
 namespace assent::ctl::backup {
 

@@ -14,10 +14,10 @@
 #include "machine/framing.h"
 #include "machine/protocol.h"
 #include "programs/assentctl/backup/archive.h"
-#include "programs/assentctl/call.h"
-#include "programs/assentctl/daemon_access.h"
+#include "programs/assentctl/commands/call.h"
+#include "programs/assentctl/commands/daemon_access.h"
 #include "programs/assentctl/machine/document.h"
-#include "programs/assentctl/snapshot.h"
+#include "programs/assentctl/commands/snapshot.h"
 
 namespace assent::ctl::inspection {
 namespace {

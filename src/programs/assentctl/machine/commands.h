@@ -1,7 +1,7 @@
 // Implements `assentctl machine`, which inspects and upgrades a state machine without its code.
 #pragma once
 
-#include "programs/assentctl/commands.h"
+#include "programs/assentctl/commands/commands.h"
 
 namespace assent::ctl::inspection {
 

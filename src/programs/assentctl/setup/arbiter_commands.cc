@@ -7,7 +7,7 @@
 #include "corosync/conf_file.h"
 #include "corosync/config.h"
 #include "net/arbiter_client.h"
-#include "programs/assentctl/confirmation.h"
+#include "programs/assentctl/commands/confirmation.h"
 #include "programs/assentctl/setup/commands.h"
 #include "programs/assentctl/setup/local_daemon.h"
 #include "programs/assentctl/setup/peers.h"

@@ -5,7 +5,7 @@
 #include <string>
 
 #include "programs/assentctl/options.h"
-#include "programs/assentctl/output.h"
+#include "programs/assentctl/output/output.h"
 #include "programs/assentctl/setup/connection.h"
 
 namespace assent::ctl::setup {

@@ -9,7 +9,7 @@
 #include "corosync/conf_file.h"
 #include "corosync/config.h"
 #include "corosync/settings.h"
-#include "programs/assentctl/confirmation.h"
+#include "programs/assentctl/commands/confirmation.h"
 #include "programs/assentctl/setup/commands.h"
 #include "programs/assentctl/setup/installation.h"
 #include "programs/assentctl/setup/local_daemon.h"

@@ -11,8 +11,8 @@
 #include <thread>
 
 #include "base/fd.h"
-#include "programs/assentctl/daemon_access.h"
-#include "programs/assentctl/output.h"
+#include "programs/assentctl/commands/daemon_access.h"
+#include "programs/assentctl/output/output.h"
 #include "programs/assentctl/setup/system.h"
 #include "proto/host.pb.h"
 

@@ -10,7 +10,7 @@
 #include "corosync/settings.h"
 #include "net/keys.h"
 #include "net/token_key.h"
-#include "programs/assentctl/confirmation.h"
+#include "programs/assentctl/commands/confirmation.h"
 #include "programs/assentctl/setup/commands.h"
 #include "programs/assentctl/setup/installation.h"
 #include "programs/assentctl/setup/local_daemon.h"

@@ -1,0 +1,301 @@
+// Collects the facts for `assentctl check` and formats its findings.
+#include "programs/assentctl/check/check.h"
+
+#include <fmt/format.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <cerrno>
+#include <cstring>
+#include <fstream>
+#include <future>
+#include <nlohmann/json.hpp>
+#include <set>
+#include <sstream>
+#include <thread>
+
+#include "base/failure.h"
+#include "corosync/addresses.h"
+#include "corosync/conf_file.h"
+#include "corosync/settings.h"
+#include "programs/assentctl/setup/system.h"
+#include "programs/assentctl/check/split_findings.h"
+
+namespace assent::ctl {
+namespace {
+
+void read_corosync_conf(const std::string& path, Facts& facts) {
+    std::ifstream file(path);
+    std::stringstream text;
+    if (file) text << file.rdbuf();
+    if (!file) {
+        facts.unchecked_sources.push_back(fmt::format("{}: {}", path, std::strerror(errno)));
+        return;
+    }
+    facts.checked_sources.push_back(path);
+    try {
+        facts.file_conf = parse_corosync_conf(text.str());
+    } catch (const Failure& failure) {
+        facts.file_error = failure.what();
+    }
+}
+
+void read_pacemaker_policy(Facts& facts) {
+    const std::string path = "/var/lib/pacemaker/cib/cib.xml";
+    std::ifstream file(path);
+    if (!file) {
+        if (errno != ENOENT)
+            facts.unchecked_sources.push_back(fmt::format("{}: {}", path, std::strerror(errno)));
+        return;
+    }
+    std::stringstream text;
+    text << file.rdbuf();
+    facts.pacemaker = parse_pacemaker_policy(text.str());
+    facts.checked_sources.push_back(path);
+}
+
+void read_settings(const std::string& path, Facts& facts) {
+    facts.assent_conf_path = path;
+    if (::access(path.c_str(), R_OK) != 0) {
+        if (errno != ENOENT)
+            facts.unchecked_sources.push_back(fmt::format("{}: {}", path, std::strerror(errno)));
+        return;
+    }
+    facts.checked_sources.push_back(path);
+    try {
+        facts.assent_conf = read_assent_conf(path);
+    } catch (const Failure& failure) {
+        facts.assent_conf_error = failure.what();
+    }
+}
+
+void read_corosync(TimePoint deadline, Facts& facts) {
+    std::optional<CorosyncInfo> response = query_corosync_until(deadline);
+    if (!response) {
+        facts.unchecked_sources.push_back("corosync: it did not respond in time and may be hung");
+        return;
+    }
+    CorosyncInfo& snapshot = *response;
+    facts.corosync_missing = snapshot.not_running;
+    if (!snapshot.problem.empty()) {
+        if (!snapshot.not_running)
+            facts.unchecked_sources.push_back("corosync: " + snapshot.problem);
+        return;
+    }
+    facts.checked_sources.push_back("the running configuration of corosync");
+    facts.running_conf = std::move(snapshot.keys);
+    facts.votes = snapshot.votes;
+    facts.running_nodes = std::move(snapshot.nodes);
+}
+
+void resolve_addresses(TimePoint deadline, Facts& facts) {
+    if (!facts.file_conf) return;
+    std::set<std::string> names;
+    for (const auto& [key, value] : section_of(*facts.file_conf, "nodelist")) {
+        if (key.find(".ring") != std::string::npos && key.ends_with("_addr")) names.insert(value);
+    }
+    std::erase_if(names, [&facts](const std::string& name) {
+        const auto numeric = canonical_address(name);
+        if (numeric) facts.resolved_addresses[name] = numeric;
+        return numeric.has_value();
+    });
+    if (names.empty()) return;
+    // A reload cannot change ip_version, so the running value applies.
+    Section totem =
+        section_of(facts.running_conf ? *facts.running_conf : *facts.file_conf, "totem");
+    std::promise<decltype(facts.resolved_addresses)> promise;
+    auto future = promise.get_future();
+    // If the name service hangs, the thread is abandoned. That is harmless, because the program
+    // exits soon.
+    std::thread([promise = std::move(promise), names = std::move(names),
+                 totem = std::move(totem)]() mutable {
+        decltype(Facts::resolved_addresses) resolved;
+        for (const std::string& name : names) resolved[name] = resolve_like_corosync(name, totem);
+        promise.set_value(std::move(resolved));
+    }).detach();
+    // Wait for only half of the remaining time, so that the rest is available for querying assentd.
+    if (future.wait_for((deadline - TimePoint::clock::now()) / 2) == std::future_status::ready) {
+        facts.resolved_addresses.merge(future.get());
+    } else {
+        facts.unchecked_sources.push_back(
+            "the host names in the nodelist: the name service did not respond");
+    }
+}
+
+// Returns whether the nodelist has only addresses of other hosts.
+bool lacks_local_address(const Facts& facts) {
+    const auto is_remote = [](const auto& item) {
+        const std::optional<std::string>& ip = item.second;
+        return ip && !ip->starts_with("127.") && *ip != "::1" && !setup::is_local_host(*ip);
+    };
+    return !facts.resolved_addresses.empty() &&
+           std::ranges::all_of(facts.resolved_addresses, is_remote);
+}
+
+// If the request for `subject` failed, records the reason in `facts`. Returns true if it is worth
+// sending further requests to assentd.
+bool record_reply_error(const pb::Reply& reply, const char* subject, Facts& facts) {
+    const bool is_unreachable = reply.code() == pb::NOT_REACHABLE || reply.code() == pb::TIMED_OUT;
+    if (is_unreachable) {
+        facts.assentd_error = reply.reason();
+    } else if (reply.code() != pb::DONE && !facts.corosync_missing) {
+        facts.unchecked_sources.push_back(fmt::format("{}: {}", subject, reply.reason()));
+    }
+    return !is_unreachable && reply.code() != pb::NOT_PERMITTED;
+}
+
+// A group without a status is a finding, because exit code 0 requires evidence.
+void record_missing_status(const pb::Reply& reply, Facts& facts) {
+    if (reply.code() != pb::NOT_PERMITTED && !facts.corosync_missing)
+        facts.status_errors.push_back(reply.reason());
+}
+
+void fetch_daemon_status(const CommandLine& options, CommandContext& context, Facts& facts,
+                         Json& status) {
+    pb::Request status_request, hosts_request;
+    status_request.set_group(options.group);
+    status_request.mutable_status();
+    // A `members` request that names no group returns the host reports.
+    hosts_request.mutable_members();
+    pb::Reply reply = context.send_request(std::move(status_request));
+    if (!record_reply_error(reply, "the status of assentd", facts)) return;
+    if (reply.code() == pb::DONE) {
+        status = parse_reply_json(reply.json());
+        facts.checked_sources.push_back(fmt::format("the status of group {}", options.group));
+    } else {
+        record_missing_status(reply, facts);
+    }
+    reply = context.send_request(std::move(hosts_request));
+    pb::Hosts reported;
+    if (!record_reply_error(reply, "the versions and configuration files of other nodes", facts) ||
+        !reported.ParseFromString(reply.result()))
+        return;
+    facts.hosts.assign(reported.hosts().begin(), reported.hosts().end());
+    std::string nodes;
+    for (const pb::Host& host : facts.hosts)
+        nodes += fmt::format("{}{}", nodes.empty() ? "" : ", ", host.node());
+    if (!nodes.empty())
+        facts.checked_sources.push_back(
+            fmt::format("versions and corosync.conf of nodes {}", nodes));
+}
+
+// Returns the status of every group other than the selected one. Groups that this user is not
+// permitted to see are skipped.
+std::vector<Json> fetch_other_groups(const CommandLine& options, CommandContext& context,
+                                     Facts& facts) {
+    std::vector<Json> statuses;
+    if (facts.hosts.empty()) return statuses;
+    for (const pb::GroupReport& report : facts.hosts.front().groups()) {
+        if (report.group() == options.group) continue;
+        if (report.group().empty()) {
+            facts.unchecked_sources.emplace_back(
+                "a group for which you do not have the 'status' permission");
+            continue;
+        }
+        pb::Request request;
+        request.set_group(report.group());
+        request.mutable_status();
+        const pb::Reply reply = context.send_request(std::move(request));
+        if (reply.code() != pb::DONE) {
+            facts.unchecked_sources.push_back(
+                fmt::format("the status of group {}: {}", report.group(), reply.reason()));
+            record_missing_status(reply, facts);
+            continue;
+        }
+        statuses.push_back(parse_reply_json(reply.json()));
+        facts.checked_sources.push_back(fmt::format("the status of group {}", report.group()));
+    }
+    return statuses;
+}
+
+std::string join_sources(const std::vector<std::string>& sources) {
+    std::string text;
+    for (const std::string& source : sources)
+        text += (text.empty() ? "" : "; ") + escape_text(source);
+    return text;
+}
+
+std::string terminate_sentence(const std::string& text) {
+    const std::string line = escape_text(text);
+    return line.ends_with('?') || line.ends_with('.') ? line : line + ".";
+}
+
+std::string format_findings_text(const std::vector<Finding>& findings, const Facts& facts,
+                                 bool has_several_groups) {
+    std::string text;
+    for (const Finding& finding : findings) {
+        const bool names_group = has_several_groups && !finding.group.empty();
+        text += fmt::format("{}: {}: {}{}: {} To fix it: {}\n", severity_name(finding.severity),
+                            finding.id, names_group ? "group " + finding.group + ": " : "",
+                            finding.consequence, terminate_sentence(finding.cause), finding.remedy);
+        std::istringstream configuration(finding.configuration);
+        for (std::string line; std::getline(configuration, line);) text += "    " + line + "\n";
+    }
+    if (findings.empty())
+        text +=
+            fmt::format("no problems found{}\n",
+                        facts.unchecked_sources.empty() ? "" : ", but the check was incomplete");
+    if (!facts.checked_sources.empty())
+        text += "checked: " + join_sources(facts.checked_sources) + "\n";
+    if (!facts.unchecked_sources.empty())
+        text += "not checked: " + join_sources(facts.unchecked_sources) + "\n";
+    return text;
+}
+
+std::string format_findings_json(const std::vector<Finding>& findings, bool has_serious_finding,
+                                 const Facts& facts) {
+    Json json{{"schema", 1}, {"hurts", has_serious_finding}, {"findings", Json::array()}};
+    for (const Finding& finding : findings) {
+        json["findings"].push_back({{"id", finding.id},
+                                    {"severity", severity_name(finding.severity)},
+                                    {"what", finding.consequence},
+                                    {"why", finding.cause},
+                                    {"remedy", finding.remedy}});
+        if (!finding.group.empty()) json["findings"].back()["group"] = finding.group;
+        if (!finding.configuration.empty())
+            json["findings"].back()["configuration"] = finding.configuration;
+    }
+    json["looked_at"] = facts.checked_sources;
+    json["not_seen"] = facts.unchecked_sources;
+    return dump_json(json) + "\n";
+}
+
+}  // namespace
+
+Facts collect_host_facts(const std::string& corosync_conf, const std::string& assent_conf,
+                         TimePoint deadline) {
+    Facts facts;
+    read_corosync_conf(corosync_conf, facts);
+    // The local Pacemaker configuration is irrelevant if --conf selects another cluster's file.
+    if (corosync_conf == CommandLine().corosync_conf) read_pacemaker_policy(facts);
+    read_settings(assent_conf, facts);
+    read_corosync(deadline, facts);
+    resolve_addresses(deadline, facts);
+    facts.is_unlisted = facts.corosync_missing && lacks_local_address(facts);
+    facts.tools = detect_cluster_tools("/");
+    return facts;
+}
+
+Facts make_remote_host_facts(const std::string& host) {
+    Facts facts;
+    facts.unchecked_sources.push_back(
+        fmt::format("corosync and its configuration on {}: run 'assentctl check' on that host",
+                    host));
+    return facts;
+}
+
+CommandOutput run_check(const CommandLine& options, CommandContext& context, Facts facts) {
+    Json status;
+    fetch_daemon_status(options, context, facts, status);
+    const std::vector<Json> other_groups = fetch_other_groups(options, context, facts);
+    const std::vector<Finding> findings = find_problems(facts, status, other_groups);
+    const bool has_serious_finding =
+        !findings.empty() && findings.front().severity != Severity::advice;
+    const bool wants_json = options.format == OutputFormat::json;
+    return {has_serious_finding ? ExitCode::error : ExitCode::done,
+            wants_json ? format_findings_json(findings, has_serious_finding, facts)
+                       : format_findings_text(findings, facts, !other_groups.empty()),
+            ""};
+}
+
+}  // namespace assent::ctl

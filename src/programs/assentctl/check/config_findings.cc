@@ -1,0 +1,310 @@
+// Validates the configuration files, and compares them with the running configuration and with the
+// files on other nodes.
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <cmath>
+#include <nlohmann/json.hpp>
+#include <numeric>
+#include <set>
+
+#include "base/failure.h"
+#include "corosync/addresses.h"
+#include "corosync/cmap_adapter.h"
+#include "corosync/conf_file.h"
+#include "corosync/config.h"
+#include "corosync/settings.h"
+#include "programs/assentctl/check/problem_finder.h"
+#include "programs/assentctl/check/section_values.h"
+#include "programs/assentctl/check/split_findings.h"
+#include "programs/assentctl/output/status_text.h"
+
+namespace assent::ctl {
+
+namespace {
+
+// Returns true if `key` is a node ID that `file` does not set and `running` contains the ID that
+// corosync would generate. If the node's address is a host name, any ID is accepted.
+bool is_generated_id(const std::string& key, const Section& file, const Section& running) {
+    const std::string_view suffix = "nodeid";
+    if (!key.starts_with("nodelist.node.") || !key.ends_with(suffix) || get_number(file, key) != 0)
+        return false;
+    const std::string address =
+        get_value(file, key.substr(0, key.size() - suffix.size()) + "ring0_addr");
+    if (address.empty() || !get_value(file, "totem.transport").starts_with("udp")) return false;
+    const auto generated = generate_node_id(address, section_of(file, "totem"));
+    return !generated || generated->value == get_number(running, key);
+}
+
+}  // namespace
+
+// Returns assent's settings, or the defaults if the settings are invalid. Another check reports
+// invalid settings.
+DaemonConfig ProblemFinder::parse_config_or_defaults() const {
+    try {
+        return parse_config(section_of(conf_, "assent"));
+    } catch (const Failure&) {
+        return {};
+    }
+}
+
+void ProblemFinder::check_corosync_conf() {
+    std::string problem = facts_.file_error;
+    try {
+        if (facts_.file_conf) parse_config(section_of(*facts_.file_conf, "assent"));
+    } catch (const Failure& failure) {
+        problem = failure.what();
+    }
+    if (problem.empty()) return;
+    add("conf-broken", Severity::outage, "corosync or assentd will fail to restart on this host",
+        problem,
+        "fix the file and test it with 'corosync -t' and 'assentd -t' before you reload or restart "
+        "corosync");
+}
+
+bool ProblemFinder::uses_assent_conf() const {
+    return !facts_.assent_conf.empty() || !facts_.assent_conf_error.empty();
+}
+
+void ProblemFinder::check_assent_conf() {
+    std::string problem = facts_.assent_conf_error;
+    try {
+        parse_config(facts_.assent_conf, facts_.assent_conf_path);
+        if (facts_.file_conf)
+            require_no_conflict(facts_.assent_conf, facts_.assent_conf_path,
+                                section_of(*facts_.file_conf, "assent"));
+    } catch (const Failure& failure) {
+        problem = failure.what();
+    }
+    if (problem.empty()) return;
+    add("assent-conf-broken", Severity::outage, "assentd will fail to restart on this host",
+        problem, "fix the file, test it with 'assentd -t', then run: systemctl reload assentd");
+}
+
+// Reports settings in corosync.conf that corosync accepts, but that other tools cannot parse.
+void ProblemFinder::check_portability(const Section& settings) {
+    std::vector<std::string> values;
+    std::set<std::string> groups;
+    for (const auto& [key, text] : settings) {
+        if (text.find_first_of(" \t#") != std::string::npos) values.push_back("assent." + key);
+        const size_t dot = key.find('.');
+        if (dot != std::string::npos && key.find('-') < dot) groups.insert(key.substr(0, dot));
+    }
+    if (!values.empty())
+        add("conf-not-portable", Severity::advice,
+            "Proxmox VE cannot read this corosync.conf correctly",
+            "these values contain whitespace or '#': " + join_list(values),
+            "separate list items with commas and no spaces, or move the settings to "
+            "/etc/assent/assent.conf");
+    if (!groups.empty())
+        add("conf-not-portable", Severity::advice, "crmsh 4.4 cannot read this corosync.conf",
+            "the names of these sections contain a hyphen: " +
+                join_list({groups.begin(), groups.end()}),
+            "move the settings to /etc/assent/assent.conf");
+}
+
+void ProblemFinder::check_reloads(const Section& running) {
+    const uint32_t status = get_number(running, "config.reload_status");
+    if (facts_.file_conf) check_address_changes(*facts_.file_conf, running);
+    if (!get_value(running, "config.reload_status").empty() && status != 1 &&
+        !has_finding("address-changed") && !has_finding("name-resolution"))
+        add("reload-refused", Severity::outage,
+            "corosync is running with an older configuration than the one in corosync.conf",
+            fmt::format("corosync rejected the last reload (error {})", status),
+            "find the reason in corosync's log, fix corosync.conf on all nodes, then run: "
+            "corosync-cfgtool -R");
+    if (get_number(running, "config.totemconfig_reload_in_progress") &&
+        !get_number(running, "config.reload_in_progress"))
+        add("reload-stuck", Severity::outage,
+            "corosync ignores all further changes to votes and quorum",
+            "corosync's last reload was aborted because this host's corosync.conf was invalid",
+            "test the file with 'corosync -t', then run: corosync-cfgtool -R");
+}
+
+std::optional<std::string> ProblemFinder::address_in_use(NodeId id, uint32_t link) const {
+    for (const Node& node : facts_.running_nodes) {
+        if (node.id == id && node.addresses.contains(link)) return node.addresses.at(link);
+    }
+    return std::nullopt;
+}
+
+// Returns the address that the running corosync uses for `configured`, a name or address from the
+// file. Returns nullopt if the running configuration has no such entry on this link.
+std::optional<std::string> ProblemFinder::address_in_use(const std::string& configured,
+                                                         uint32_t link) const {
+    for (const Node& node : facts_.running_nodes) {
+        const auto running = node.configured.find(link);
+        if (running != node.configured.end() && running->second == configured)
+            return address_in_use(node.id, link);
+    }
+    return std::nullopt;
+}
+
+// Reports host names that no longer resolve to the address in use. This matters because corosync
+// resolves all names again at every start and reload.
+void ProblemFinder::check_name_resolution() {
+    if (!facts_.file_conf) return;
+    std::vector<std::string> problems;
+    for (const Node& node : list_all_nodes(*facts_.file_conf)) {
+        for (const auto& [link, name] : node.configured) {
+            const auto lookup = facts_.resolved_addresses.find(name);
+            if (lookup == facts_.resolved_addresses.end()) continue;
+            const std::optional<std::string>& resolved = lookup->second;
+            const auto active_address = address_in_use(name, link);
+            if (!resolved) {
+                problems.push_back(fmt::format("{} does not resolve", name));
+            } else if (active_address && *active_address != *resolved) {
+                problems.push_back(fmt::format("{} resolves to {} but corosync uses {}", name,
+                                               *resolved, *active_address));
+            }
+        }
+    }
+    if (problems.empty()) return;
+    add("name-resolution", Severity::outage,
+        "corosync on this host will refuse every reload, and might not rejoin the cluster after a "
+        "restart",
+        join_list(problems),
+        "correct /etc/hosts or DNS on all nodes, or replace the host names in corosync.conf with "
+        "the addresses shown by 'corosync-cfgtool -n'. Then run: corosync-cfgtool -R");
+}
+
+void ProblemFinder::check_address_changes(const Section& file, const Section& running) {
+    std::vector<std::string> changed_addresses;
+    const Cluster wanted = parse_nodelist(section_of(file, "nodelist"), section_of(file, "totem"));
+    for (const Node& current : list_all_nodes(running)) {
+        const Node* next = wanted.find(current.id);
+        if (!next) continue;
+        for (const auto& [link, text] : next->configured) {
+            const auto old_address = current.configured.find(link);
+            if (old_address == current.configured.end() || old_address->second == text) continue;
+            // corosync accepts a change if the new value, such as a host name, resolves to the same
+            // address.
+            const auto lookup = facts_.resolved_addresses.find(text);
+            const auto active_address = address_in_use(current.id, link);
+            if (active_address && lookup != facts_.resolved_addresses.end() &&
+                lookup->second == active_address)
+                continue;
+            changed_addresses.push_back(
+                fmt::format("node {} from {} to {}", current.id.value, old_address->second, text));
+        }
+    }
+    if (changed_addresses.empty()) return;
+    add("address-changed", Severity::outage,
+        "corosync will reject every reload, so no other change in the file can take effect",
+        "corosync.conf changes an address that is in use: " + join_list(changed_addresses),
+        "restore the old address on all nodes and run 'corosync-cfgtool -R'. To change an address, "
+        "restart corosync on all nodes, or use a second link while you remove and re-add the "
+        "first");
+}
+
+void ProblemFinder::check_unapplied_changes(const Section& file, const Section& running) {
+    if (!uses_assent_conf()) check_stale_keys(file, running);
+    for (const char* related_finding_id :
+         {"conf-broken", "address-changed", "name-resolution", "reload-refused", "reload-stuck"}) {
+        if (has_finding(related_finding_id)) return;
+    }
+    std::vector<std::string> differing_settings;
+    for (const auto& [key, wanted] : file) {
+        if (key.starts_with("assent.") && uses_assent_conf()) continue;
+        const auto current = running.find(key);
+        const bool must_match = key.starts_with("nodelist.") || key.starts_with("quorum.") ||
+                                key.starts_with("assent.");
+        // cmap stores interfaces under different names, and does not keep every totem key as
+        // written.
+        if (!must_match && (!key.starts_with("totem.") || key.starts_with("totem.interface")))
+            continue;
+        if (is_generated_id(key, file, running)) continue;
+        const std::string_view setting =
+            key.starts_with("assent.") ? std::string_view(key).substr(key.find('.') + 1) : "";
+        if (current == running.end()
+                ? must_match
+                : normalized_value(setting, current->second) != normalized_value(setting, wanted))
+            differing_settings.push_back(key);
+    }
+    for (const auto& [key, current] : running) {
+        const bool must_be_in_file = key.starts_with("nodelist.node.") ||
+                                     key == "quorum.two_node" || key == "quorum.expected_votes";
+        if (must_be_in_file && !file.contains(key) && !is_generated_id(key, file, running))
+            differing_settings.push_back(key);
+    }
+    if (differing_settings.empty()) return;
+    add("not-reloaded", Severity::outage,
+        "corosync's settings on this host will change at its next restart. Until then, assentd "
+        "will use the old settings",
+        "corosync.conf has changed since it was read: " + join_list(differing_settings),
+        fmt::format("{}. If any keys are still listed afterwards, restart corosync to apply them",
+                    kCopyAndReload));
+}
+
+void ProblemFinder::check_stale_keys(const Section& file, const Section& running) {
+    std::vector<std::string> stale;
+    for (const auto& [key, current] : running) {
+        if (key.starts_with("assent.") && !file.contains(key)) stale.push_back(key);
+    }
+    if (stale.empty()) return;
+    if (section_of(file, "assent").empty() && overrides_defaults(section_of(running, "assent")))
+        return add("settings-lost", Severity::outage,
+                   "assentd will refuse to start after corosync's next restart",
+                   "corosync.conf no longer has the 'assent' section, and there is no assent.conf. "
+                   "Missing: " +
+                       join_list(stale),
+                   "run on each node: install -m 644 /var/lib/assent/last-settings.conf "
+                   "/etc/assent/assent.conf && systemctl reload assentd. See \"Lost settings\" in "
+                   "assent.conf(5)");
+    add("stale-keys", Severity::outage,
+        "assentd will either use keys that are no longer in corosync.conf or refuse to start",
+        "corosync keeps removed keys until it restarts: " + join_list(stale),
+        "if another tool removed the keys, restore them. Otherwise run this command for each key "
+        "on each node: corosync-cmapctl -d KEY");
+}
+
+void ProblemFinder::check_host_differences() {
+    // The section names, in the same order as the digests in Host.conf.
+    static constexpr const char* kSections[] = {"totem", "nodelist", "quorum", "assent"};
+    // This is far above both the accuracy of NTP and the usual delay of a report.
+    constexpr double kMaxClockOffsetS = 10;
+    if (facts_.hosts.empty()) return;
+    const pb::Host& local_host = facts_.hosts.front();
+    std::set<std::string> versions;
+    std::vector<std::string> differing_nodes, node_versions, wrong_clocks;
+    for (const pb::Host& host : facts_.hosts) {
+        versions.insert(host.version());
+        node_versions.push_back(fmt::format("node {} has {}", host.node(), host.version()));
+        if (const double offset_s = double(host.clock_offset_ms()) / 1000;
+            std::abs(offset_s) >= kMaxClockOffsetS)
+            wrong_clocks.push_back(fmt::format("node {} is {:.0f} s {}", host.node(),
+                                               std::abs(offset_s),
+                                               offset_s > 0 ? "ahead" : "behind"));
+        std::string sections;
+        for (int i = 0; i < local_host.conf_size() && i < 4; i++) {
+            if (i < host.conf_size() && host.conf(i) != local_host.conf(i))
+                sections += std::string(" ") + kSections[i];
+        }
+        if (local_host.conf_size() && !host.conf_size()) sections = " (invalid or missing)";
+        if (!sections.empty())
+            differing_nodes.push_back(fmt::format("node {}:{}", host.node(), sections));
+    }
+    if (!differing_nodes.empty())
+        add("files-differ", Severity::outage,
+            "the effective votes, members or settings depend on which node restarts or reloads "
+            "next",
+            fmt::format("{} differs from the one on node {}; {}",
+                        uses_assent_conf() ? "corosync.conf or assent.conf" : "corosync.conf",
+                        local_host.node(), join_list(differing_nodes)),
+            std::string(kCopyAndReload) +
+                ". If the nodes use assent.conf, copy that file as well, then run on each node: "
+                "systemctl reload assentd");
+    if (!wrong_clocks.empty())
+        add("clocks-differ", Severity::outage,
+            "the time that applications see jumps when the master changes, and fencing numbers may "
+            "repeat after a restore",
+            fmt::format("compared with the clock of node {}, {}", local_host.node(),
+                        join_list(wrong_clocks)),
+            "correct the clock that is wrong, and run an NTP client such as chrony on every node");
+    if (versions.size() > 1)
+        add("versions-differ", Severity::advice, "features of the newer version remain disabled",
+            "the nodes run different versions of assentd: " + join_list(node_versions),
+            "upgrade all nodes to the newest version, one at a time");
+}
+
+}  // namespace assent::ctl

@@ -1,0 +1,101 @@
+// Derives the findings of `assentctl check` from the observed state of corosync, its configuration
+// files and assentd. The functions perform no I/O.
+#pragma once
+
+#include <cstdint>
+#include <map>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "corosync/cluster.h"
+#include "corosync/query.h"
+#include "programs/assentctl/check/cluster_tools.h"
+#include "programs/assentctl/output/encoding.h"
+#include "proto/host.pb.h"
+
+namespace assent::ctl {
+
+// The settings in Pacemaker's CIB that decide what happens after a split.
+struct PacemakerPolicy {
+    bool has_resources = false;
+    bool fences_without_quorum = false;
+};
+
+// The input to the checks. A field is empty if the information could not be obtained.
+struct Facts {
+    // All keys of this host's corosync.conf.
+    std::optional<Section> file_conf;
+    // The error message if corosync.conf cannot be parsed.
+    std::string file_error;
+    // The keys in cmap: the configuration that corosync is running with, and its runtime state.
+    std::optional<Section> running_conf;
+    // True if corosync is not running.
+    bool corosync_missing = false;
+    // True if corosync is not running, and no address in the nodelist belongs to this host.
+    bool is_unlisted = false;
+    std::optional<VoteCounts> votes;
+    // The nodes of the running configuration, with the addresses that corosync is using.
+    std::vector<Node> running_nodes;
+    // The result of resolving each address in corosync.conf as corosync would resolve it now: a
+    // numeric address, or nothing if the lookup failed.
+    std::map<std::string, std::optional<std::string>> resolved_addresses;
+    ClusterTools tools;
+    // The error message if this host's assentd is unreachable or did not respond.
+    std::string assentd_error;
+    // Why assentd has refused the status of a group, unless the user lacks the permission.
+    std::vector<std::string> status_errors;
+    // The information that each assentd reports about its host. The local host is first.
+    std::vector<pb::Host> hosts;
+    PacemakerPolicy pacemaker;
+
+    // The settings in assent.conf, without the prefix "assent.". Empty if that file is not in use.
+    Section assent_conf;
+    std::string assent_conf_path;
+    // The error message if assent.conf cannot be parsed.
+    std::string assent_conf_error;
+
+    // Descriptions of the sources that were checked. Used only for the output.
+    std::vector<std::string> checked_sources;
+    // Descriptions of the sources that could not be checked, with the reasons. Used only for the
+    // output.
+    std::vector<std::string> unchecked_sources;
+};
+
+// The severity of a finding, from most to least severe.
+enum class Severity {
+    // Two partitions can both stay active, replicas differ, or unauthorized hosts can gain access.
+    danger,
+    // Writes stop, either now or at the next failure, reload or restart.
+    outage,
+    // The cluster works, but its setup can be improved.
+    advice,
+};
+
+// One problem that `assentctl check` reports.
+struct Finding {
+    // A stable identifier that scripts can match, such as "two-node".
+    std::string id{};
+    Severity severity = Severity::advice;
+    // The effect that the problem has or will have. Its JSON key is "what".
+    std::string consequence{};
+    // The observed cause of the problem. Its JSON key is "why".
+    std::string cause{};
+    std::string remedy{};
+    // The lines of corosync.conf that the remedy refers to, if any.
+    std::string configuration{};
+    // The first group whose status shows the problem, or empty if the problem concerns the host.
+    std::string group{};
+};
+
+const char* severity_name(Severity severity);
+
+// Returns all findings, the most severe first. `status` is the status of one group, or null if none
+// is available.
+std::vector<Finding> find_problems(const Facts& facts, const Json& status);
+// Like the overload above, but also checks the remaining groups, whose statuses are in
+// `other_groups`, and compares the groups with each other.
+std::vector<Finding> find_problems(const Facts& facts, const Json& status,
+                                   const std::vector<Json>& other_groups);
+
+}  // namespace assent::ctl

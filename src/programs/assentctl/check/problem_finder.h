@@ -1,0 +1,115 @@
+// Declares the class that implements find_problems(). Only the *findings.cc files include it.
+#pragma once
+
+#include <nlohmann/json.hpp>
+
+#include "programs/assentctl/check/findings.h"
+#include "programs/assentctl/check/split_findings.h"
+
+namespace assent::ctl {
+
+// The "slow-token" finding is reported if corosync takes longer than this to detect a dead host.
+constexpr uint32_t kMaxFailureDetectionMs = 3'000;
+constexpr size_t kMaxListedItems = 5;
+constexpr const char* kCopyAndReload =
+    "copy one corosync.conf to all nodes, then run: corosync-cfgtool -R";
+
+// Joins the first few items with commas, and states how many were omitted.
+std::string join_list(const std::vector<std::string>& items);
+
+uint32_t sum_node_votes(const std::vector<Node>& nodes);
+
+// Returns every entry of the nodelist. If a node's ID would be generated from a host name, it is
+// returned as 0.
+std::vector<Node> list_all_nodes(const Section& keys);
+
+// Returns the effective configuration. It consists of corosync's keys, but the 'assent' section
+// comes from assent.conf if that file is in use.
+Section effective_conf(const Facts& facts);
+
+// Runs the checks in a fixed order, because later checks omit findings that earlier ones explain.
+// `facts` and `status` must outlive the object. `status` is that of one group, or null.
+class ProblemFinder {
+  public:
+    ProblemFinder(const Facts& facts, const Json& status)
+        : facts_(facts), status_(status), conf_(effective_conf(facts)),
+          nodes_(list_all_nodes(conf_)) {}
+
+    // Returns all findings, the most severe first. Call it only once.
+    std::vector<Finding> run(const std::vector<Json>& other_groups);
+
+  private:
+    void check_other_group(const Json& status);
+    void add(const char* id, Severity severity, std::string consequence, std::string cause,
+             std::string remedy);
+    bool has_finding(const std::string& id) const;
+
+    // These functions are defined in quorum_findings.cc.
+    void check_two_node();
+    ClusterSetup current_setup() const;
+    ClusterSetup pending_setup(const Section& file) const;
+    void check_splits(std::vector<Json> groups);
+    bool has_tie_breaker_conflict() const;
+    void check_quorum_provider();
+    void check_device_votes();
+    void check_device_conflicts();
+    void check_fixed_device_votes();
+    void check_device_with_pcs();
+    void check_silent_device();
+    void check_expected_votes();
+    void check_last_man_standing();
+    void check_encryption();
+    void check_token_timeout();
+    void check_qnetd_cluster_name();
+    void check_arbiter_placement();
+
+    // These functions are defined in config_findings.cc.
+    DaemonConfig parse_config_or_defaults() const;
+    void check_corosync_conf();
+    bool uses_assent_conf() const;
+    void check_assent_conf();
+    void check_portability(const Section& settings);
+    void check_reloads(const Section& running);
+    std::optional<std::string> address_in_use(NodeId id, uint32_t link) const;
+    std::optional<std::string> address_in_use(const std::string& configured, uint32_t link) const;
+    void check_name_resolution();
+    void check_address_changes(const Section& file, const Section& running);
+    void check_unapplied_changes(const Section& file, const Section& running);
+    void check_stale_keys(const Section& file, const Section& running);
+    void check_host_differences();
+
+    // These functions are defined in daemon_findings.cc.
+    void check_daemon();
+    void check_group();
+    bool is_member(const std::string& node) const;
+    bool check_missing_voters();
+    std::string remedy_for_refused_writes() const;
+    void check_connections();
+    void check_path_mtu();
+    void check_arbiter_conflicts();
+    void check_arbiter_availability();
+    void check_arbiter_disks();
+    void check_split_groups();
+    void check_foreign_cluster();
+    void check_divergence();
+    void check_full_disks();
+    uint64_t status_number(const char* object, const char* key) const;
+    void check_quota(const char* id, const char* object, const char* consequence,
+                     const char* remedy);
+    void check_quotas();
+    void check_slow_disks();
+    void check_quarantine();
+    void check_rejected_settings();
+    void check_fault_tolerance();
+    void check_non_voters();
+
+    const Facts& facts_;
+    const Json& status_;
+    // The configuration of the running corosync, or the contents of the file if corosync is
+    // unavailable.
+    const Section conf_;
+    const std::vector<Node> nodes_;
+    std::vector<Finding> findings_;
+};
+
+}  // namespace assent::ctl

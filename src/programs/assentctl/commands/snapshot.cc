@@ -1,0 +1,279 @@
+// Transfers snapshots between a file and assentd.
+#include "programs/assentctl/commands/snapshot.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <functional>
+#include <nlohmann/json.hpp>
+#include <optional>
+
+#include "programs/assentctl/backup/archive.h"
+#include "programs/assentctl/commands/daemon_access.h"
+
+namespace assent::ctl {
+namespace {
+
+constexpr std::chrono::milliseconds kRestoreRetryDelay(250);
+constexpr std::chrono::seconds kRestoreNoticeDelay(2);
+constexpr uint64_t kChunkBytes = 256 << 10;
+// The maximum number of bytes that may be sent but not yet acknowledged by assentd.
+constexpr uint64_t kWindowBytes = 1 << 20;
+
+// Sends `request` and returns its reply. `on_frame` handles each frame that arrives before the
+// reply, and returns an error message to abort the transfer, or an empty string to continue.
+pb::Reply run_transfer(lib::Client& client, pb::Request request, TransferDeadline& time_limit,
+                       const std::function<std::string(const pb::ServerFrame&)>& on_frame) {
+    std::optional<pb::Reply> final_reply;
+    bool is_waiting_for_application = request.has_snapshot_restore();
+    TimePoint next_notice = Clock::now() + kRestoreNoticeDelay;
+    client.on_frame = [&](const pb::ServerFrame& frame) {
+        is_waiting_for_application = false;
+        time_limit.record_progress();
+        if (Clock::now() >= next_notice) {
+            next_notice = Clock::now() + kRestoreNoticeDelay;
+            const uint64_t bytes =
+                std::max(frame.snapshot_chunk().offset(), frame.snapshot_taken().bytes());
+            fmt::print(stderr, "assentctl: group {}: {} MiB transferred\n", client.session.group(),
+                       bytes >> 20);
+        }
+        const std::string error = final_reply ? "" : on_frame(frame);
+        if (error.empty()) return;
+        final_reply.emplace().set_code(pb::OTHER_ERROR);
+        final_reply->set_reason(error);
+        client.session.stop();
+    };
+    const auto on_reply = [&final_reply](pb::Reply&& reply) { final_reply = std::move(reply); };
+    client.requests.submit(std::move(request), time_limit.request_deadline(), on_reply,
+                           lib::ClientRequests::AllowRetry::no);
+    if (!client.run(Clock::now() + kRestoreNoticeDelay,
+                    [&] { return final_reply || !is_waiting_for_application; })) {
+        fmt::print(stderr,
+                   "assentctl: waiting for the application on this node. If it is not running, "
+                   "start it now\n");
+    }
+    while (!final_reply && (time_limit.is_fixed || Clock::now() < time_limit.end))
+        client.run(time_limit.is_fixed ? lib::kNever : time_limit.end,
+                   [&final_reply] { return final_reply.has_value(); });
+    if (!final_reply) {
+        final_reply.emplace().set_code(pb::TIMED_OUT);
+        final_reply->set_reason(
+            "the transfer made no progress for one minute. Use -t SECONDS to wait longer");
+        client.session.stop();
+    }
+    client.on_frame = nullptr;
+    return std::move(*final_reply);
+}
+
+std::string format_snapshot_cluster_id(const SnapshotHeader& header) {
+    return fmt::format("{:016x}{:016x}", header.cluster_high, header.cluster_low);
+}
+
+CommandOutput format_snapshot_header(const SnapshotHeader& header, const char* label,
+                                     const CommandLine& options) {
+    if (options.format == OutputFormat::json) {
+        const Json json{
+            {"schema", 1},           {"file", options.file},
+            {"group", header.group}, {"cluster_id", format_snapshot_cluster_id(header)},
+            {"index", header.index}, {"fencing_number", header.history.fencing_number},
+            {"bytes", header.bytes}, {"checksum", fmt::format("{:08x}", header.checksum)}};
+        return {ExitCode::done, dump_json(json) + "\n", ""};
+    }
+    return {ExitCode::done,
+            fmt::format("{}: group {}, index {}, {} bytes, cluster {}\n", label, header.group,
+                        header.index, header.bytes, format_snapshot_cluster_id(header)),
+            ""};
+}
+
+// Sends chunks from the offset `sent` up to `end_offset`, and advances `sent`. Returns an error
+// message, or an empty string on success.
+std::string send_chunks(lib::DaemonSession& session, const SnapshotReader& reader, uint64_t id,
+                        uint64_t& sent, uint64_t end_offset) {
+    while (sent < end_offset) {
+        auto data = reader.read(sent, size_t(std::min(kChunkBytes, end_offset - sent)));
+        if (!data) return data.error();
+        if (data->empty()) return "the snapshot file was truncated during the transfer";
+        pb::ClientFrame frame;
+        frame.mutable_snapshot_chunk()->set_id(id);
+        frame.mutable_snapshot_chunk()->set_offset(sent);
+        sent += data->size();
+        frame.mutable_snapshot_chunk()->set_data(std::move(*data));
+        session.push(frame);
+    }
+    return {};
+}
+
+pb::Reply send_snapshot(lib::Client& client, TransferDeadline& time_limit,
+                        const SnapshotReader& reader, const SnapshotHeader& header) {
+    pb::Request request;
+    *request.mutable_snapshot_restore() = describe_snapshot(header);
+    uint64_t sent = 0;
+    pb::Reply reply =
+        run_transfer(client, std::move(request), time_limit, [&](const pb::ServerFrame& frame) {
+            const pb::SnapshotTaken& ack = frame.snapshot_taken();
+            if (!frame.has_snapshot_taken()) return std::string();
+            return send_chunks(client.session, reader, ack.id(), sent,
+                               std::min(header.bytes, ack.bytes() + kWindowBytes));
+        });
+    if (reply.code() == pb::TIMED_OUT && sent == header.bytes) {
+        reply.set_code(pb::UNKNOWN);
+        reply.set_reason(
+            "the entire snapshot was sent, but assentd has not yet confirmed that it was loaded. "
+            "Run 'assentctl status'");
+    }
+    return reply;
+}
+
+CommandOutput run_snapshot_save(const CommandLine& options, lib::Client& client,
+                                TransferDeadline& time_limit) {
+    if (const pb::Reply connected = client.connect(time_limit.end); connected.code() != pb::DONE)
+        return format_failure(connected, options);
+    if (!options.allows_stale)
+        require_done(wait_until_current(client, time_limit), "nothing was saved");
+    return format_snapshot_header(save_snapshot(client, time_limit, options.file), "saved",
+                                  options);
+}
+
+CommandOutput run_snapshot_restore(const CommandLine& options, lib::Client& client,
+                                   TransferDeadline& time_limit) {
+    const backup::Archive archive = backup::open_archive(options.file);
+    // Verifying the file may have taken a long time, so count it as progress.
+    time_limit.record_progress();
+    if (const pb::Reply connected = client.connect(time_limit.end); connected.code() != pb::DONE)
+        return format_failure(connected, options);
+    const auto& [reader, header, application] = archive.require_group(options.group);
+    if (const assent_cluster_id_t cluster = client.requests.cluster();
+        !cluster.high && !cluster.low) {
+        return format_failure(ExitCode::no_majority,
+                              "this node is not part of a cluster. To return all nodes to the "
+                              "snapshot, run 'assentctl restore'",
+                              options);
+    }
+    if (const pb::Reply reply = load_snapshot(client, time_limit, reader, header);
+        reply.code() != pb::DONE)
+        return format_failure(reply, options);
+    CommandOutput output = format_snapshot_header(header, "restored", options);
+    if (header.history == SnapshotHistory()) {
+        output.err =
+            "assentctl: warning: the file does not record its history. If the cluster was restored "
+            "from a backup older than this file, this node's data is now incorrect. In that case, "
+            "save a new snapshot on another node and restore it on this one\n";
+    }
+    if (options.format == OutputFormat::json) return output;
+    output.out += fmt::format(
+        "The writes after index {} in this cluster's ledger were applied "
+        "again, so none of them was undone\n",
+        header.index);
+    return output;
+}
+
+CommandOutput run_snapshot_inspect(const CommandLine& options) {
+    const backup::Archive archive = backup::open_archive(options.file);
+    CommandOutput output;
+    if (!archive.manifest.time.empty() && options.format == OutputFormat::text)
+        output.out = fmt::format("{}, with {} files of settings\n", archive.describe(),
+                                 archive.manifest.files.size());
+    for (const auto& [name, group] : archive.groups)
+        output.out += format_snapshot_header(group.header, "intact", options).out;
+    return output;
+}
+
+}  // namespace
+
+pb::Reply wait_until_current(lib::Client& client, const TransferDeadline& time_limit) {
+    constexpr std::chrono::seconds kMaxWait(5);
+    pb::Request request;
+    request.mutable_read()->set_level(pb::LEVEL_BARRIER);
+    pb::Reply reply =
+        client.call(request, time_limit.is_fixed ? time_limit.end : Clock::now() + kMaxWait);
+    if (reply.code() == pb::DONE || reply.code() == pb::NOT_PERMITTED) return reply;
+    reply.set_reason(
+        fmt::format("this node's data of group {} may be outdated ({}). Run the command "
+                    "on another node, or add --stale to save the data as it is",
+                    client.session.group(), reply.reason()));
+    return reply;
+}
+
+pb::Reply stream_snapshot(lib::Client& client, TransferDeadline& time_limit,
+                          const std::function<std::string(const std::string&)>& consume) {
+    pb::Request request;
+    request.mutable_snapshot_save();
+    uint64_t received_bytes = 0;
+    const pb::Reply reply =
+        run_transfer(client, std::move(request), time_limit, [&](const pb::ServerFrame& frame) {
+            const pb::SnapshotChunk& chunk = frame.snapshot_chunk();
+            if (!frame.has_snapshot_chunk()) return std::string();
+            if (chunk.offset() != received_bytes)
+                return std::string("received the snapshot chunks out of order");
+            std::string error = consume(chunk.data());
+            pb::ClientFrame ack;
+            ack.mutable_snapshot_taken()->set_id(chunk.id());
+            ack.mutable_snapshot_taken()->set_bytes(received_bytes += chunk.data().size());
+            client.session.push(ack);
+            return error;
+        });
+    require_done(reply, "cannot save group " + client.session.group());
+    return reply;
+}
+
+SnapshotHeader save_snapshot(lib::Client& client, TransferDeadline& time_limit,
+                             const std::string& path) {
+    const auto throw_on_error = [](const std::string& error) {
+        if (!error.empty()) throw Failure(error);
+    };
+    const std::string failed_action = "cannot save group " + client.session.group();
+    time_limit.record_progress();
+    require_done(client.connect(time_limit.end), failed_action);
+    const assent_cluster_id_t cluster = client.requests.cluster();
+    if (!cluster.high && !cluster.low)
+        throw Failure(failed_action + ": this node is not part of a cluster yet", pb::BUSY);
+    SnapshotWriter writer(path, client.session.group());
+    throw_on_error(writer.open());
+    const pb::Reply reply = stream_snapshot(client, time_limit, [&writer](const std::string& data) {
+        return writer.append(data);
+    });
+    const SnapshotHistory history{reply.point().epoch(), reply.point().digest(),
+                                  reply.point().epoch_digest(), reply.point().skip_digest(),
+                                  reply.point().fencing_number()};
+    throw_on_error(writer.finish(cluster.high, cluster.low, reply.index(), history));
+    return writer.header();
+}
+
+pb::SnapshotRestoreRequest describe_snapshot(const SnapshotHeader& header) {
+    pb::SnapshotRestoreRequest snapshot;
+    snapshot.set_index(header.index);
+    snapshot.set_bytes(header.bytes);
+    snapshot.set_cluster_high(header.cluster_high);
+    snapshot.set_cluster_low(header.cluster_low);
+    if (header.history == SnapshotHistory()) return snapshot;
+    pb::HistoryPoint& point = *snapshot.mutable_point();
+    point.set_index(header.index);
+    point.set_epoch(header.history.epoch);
+    point.set_digest(header.history.digest);
+    point.set_epoch_digest(header.history.epoch_digest);
+    point.set_skip_digest(header.history.skip_digest);
+    point.set_fencing_number(header.history.fencing_number);
+    return snapshot;
+}
+
+pb::Reply load_snapshot(lib::Client& client, TransferDeadline& time_limit,
+                        const SnapshotReader& reader, const SnapshotHeader& header) {
+    time_limit.record_progress();
+    for (;;) {
+        pb::Reply reply = send_snapshot(client, time_limit, reader, header);
+        if (reply.code() != pb::BUSY || time_limit.end - Clock::now() <= 2 * kRestoreRetryDelay)
+            return reply;
+        client.run(Clock::now() + kRestoreRetryDelay, [] { return false; });
+    }
+}
+
+CommandOutput run_snapshot(const CommandLine& options, lib::Client& client, TimePoint deadline) {
+    TransferDeadline time_limit{deadline, options.has_timeout};
+    if (options.subcommand == Subcommand::snapshot_save)
+        return run_snapshot_save(options, client, time_limit);
+    if (options.subcommand == Subcommand::snapshot_restore)
+        return run_snapshot_restore(options, client, time_limit);
+    return run_snapshot_inspect(options);
+}
+
+}  // namespace assent::ctl
