@@ -82,7 +82,7 @@ proto_libs = proto/libothers.la proto/libkv.la proto/libclient.la $(PROTOBUF_LIB
 	    $(patsubst ../src/%,%,$(patsubst %,../%,$(filter %.cc,$(EXTRA_$(subst \
 	    /,_,$*)_SOURCES)))) >$@.$$$$ && \
 	    { cmp -s $@.$$$$ $@ && rm $@.$$$$ || mv $@.$$$$ $@; }
-CLEANFILES += src/*/*.parts.cc src/*/*/*.parts.cc tests/*/*.parts.cc
+CLEANFILES += src/*/*.parts.cc src/*/*/*.parts.cc tests/*/*.parts.cc tests/*/*/*.parts.cc
 
 # ---- Layers, lowest first
 include src/base/local.mk

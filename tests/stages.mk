@@ -117,7 +117,7 @@ check-parallel-make:
 
 # The other stages run the tests, so two of them suffice to show that the tarball's build works.
 check-dist:
-	$(MAKE) $(AM_MAKEFLAGS) distcheck TESTS='tests/unit/test_core tests/unit/test_wire' \
+	$(MAKE) $(AM_MAKEFLAGS) distcheck TESTS='tests/unit/core/test_core tests/unit/wire/test_wire' \
 	    DISTCHECK_CONFIGURE_FLAGS="CXX='$(CXX)' CXXFLAGS='$(CXXFLAGS)' LDFLAGS='$(LDFLAGS)'"
 
 # Builds the Debian packages in the source directory and tests them. This target regenerates

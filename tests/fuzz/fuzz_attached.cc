@@ -8,7 +8,7 @@
 #include "core/assert.h"
 #include "fuzz/input.h"
 #include "group/attached/attached.h"
-#include "unit/fake_environment.h"
+#include "../unit/group/fake_environment.h"
 
 namespace {
 

@@ -8,7 +8,7 @@
 #include "fuzz/input.h"
 #include "net/peer_connections.h"
 #include "proto/peer.pb.h"
-#include "unit/connection_support.h"
+#include "../unit/net/connection_support.h"
 #include "wire/message_codec.h"
 
 namespace {

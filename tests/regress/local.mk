@@ -69,8 +69,8 @@ EXTRA_tests_regress_test_regress_SOURCES = \
 	tests/regress/rollback/late_heartbeat.cc \
 	tests/regress/rollback/reordered_progress_reports.cc \
 	tests/regress/rollback/rolled_back_ledger.cc \
-	tests/unit/ledger_helpers.h \
-	tests/unit/replica_bench.h
+	tests/unit/ledger/ledger_helpers.h \
+	tests/unit/core/replica_bench.h
 tests_regress_test_regress_LDADD = \
 	tests/support/libmemory_env.a src/ledger/libassent_ledger.a src/group/libassent_descriptions.a \
 	src/transport/libassent_transport.a src/core/libassent_invariants.a \
@@ -86,7 +86,7 @@ EXTRA_tests_regress_test_regress_lib_SOURCES = \
 	tests/regress/libassent/handle_after_fork.cc \
 	tests/regress/libassent/idle_client_id.cc \
 	tests/regress/libassent/oversized_snapshot.cc \
-	tests/unit/libassent_support.h
+	tests/unit/libassent/libassent_support.h
 tests_regress_test_regress_lib_LDADD = $(libassent_test_libs)
 
 if WITH_ROCKSDB
@@ -94,14 +94,14 @@ if WITH_ROCKSDB
 check_PROGRAMS += tests/regress/test_regress_kv
 tests_regress_test_regress_kv_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS)
 tests_regress_test_regress_kv_SOURCES = tests/regress/kv/compaction_with_open_view.cc
-tests_regress_test_regress_kv_LDADD = $(tests_unit_test_kv_LDADD)
+tests_regress_test_regress_kv_LDADD = $(tests_unit_kv_test_kv_LDADD)
 endif
 
 # Tests of assentctl.
 check_PROGRAMS += tests/regress/test_regress_ctl
 tests_regress_test_regress_ctl_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS)
 tests_regress_test_regress_ctl_SOURCES = tests/regress/assentctl/deeply_nested_json.cc
-tests_regress_test_regress_ctl_LDADD = $(tests_unit_test_ctl_LDADD)
+tests_regress_test_regress_ctl_LDADD = $(tests_unit_assentctl_test_ctl_LDADD)
 
 # Tests of the daemon.
 check_PROGRAMS += tests/regress/test_regress_daemon
@@ -124,11 +124,11 @@ EXTRA_tests_regress_test_regress_daemon_SOURCES = \
 	tests/regress/snapshots/restore_during_compaction.cc \
 	tests/regress/snapshots/sender_in_other_cluster.cc \
 	tests/regress/snapshots/sender_restart.cc \
-	tests/unit/attached_support.h \
-	tests/unit/fake_environment.h \
-	tests/unit/ledger_helpers.h \
-	tests/unit/peer_snapshots_support.h \
-	tests/unit/requests_support.h
+	tests/unit/group/attached_support.h \
+	tests/unit/group/fake_environment.h \
+	tests/unit/ledger/ledger_helpers.h \
+	tests/unit/group/peer_snapshots_support.h \
+	tests/unit/group/requests_support.h
 tests_regress_test_regress_daemon_LDADD = \
 	src/group/libassent_group.a src/group/libassent_descriptions.a \
 	src/transport/libassent_transport.a src/app/libassent_app.a \

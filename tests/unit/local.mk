@@ -1,27 +1,22 @@
 # Each layer has its own fragment, which adds its test programs to check_PROGRAMS.
-include tests/unit/base.mk
-include tests/unit/core.mk
-include tests/unit/wire.mk
-include tests/unit/ledger.mk
-include tests/unit/corosync.mk
-include tests/unit/net.mk
-include tests/unit/app.mk
-include tests/unit/group.mk
-include tests/unit/daemon.mk
-include tests/unit/arbiter.mk
-include tests/unit/ctl.mk
-include tests/unit/exporter.mk
-include tests/unit/sim.mk
-include tests/unit/lib.mk
-include tests/unit/machine_cpp.mk
+include tests/unit/base/local.mk
+include tests/unit/core/local.mk
+include tests/unit/wire/local.mk
+include tests/unit/ledger/local.mk
+include tests/unit/corosync/local.mk
+include tests/unit/net/local.mk
+include tests/unit/app/local.mk
+include tests/unit/kv/local.mk
+include tests/unit/group/local.mk
+include tests/unit/assentd/local.mk
+include tests/unit/arbiterd/local.mk
+include tests/unit/assentctl/local.mk
+include tests/unit/exporter/local.mk
+include tests/unit/sim/local.mk
+include tests/unit/libassent/local.mk
+include tests/unit/machine/local.mk
 if WITH_ETCD
-include tests/unit/etcd_store.mk
-include tests/unit/etcd_replica.mk
-include tests/unit/etcd_http.mk
-include tests/unit/etcd_api.mk
-include tests/unit/etcd_disk.mk
-include tests/unit/etcd_watch.mk
-include tests/unit/etcd_program.mk
+include tests/unit/etcd/local.mk
 endif
 
 # Every test program runs under AddressSanitizer and under ThreadSanitizer, with the following
@@ -31,7 +26,7 @@ endif
 unsanitized_tests = tests/model/arbitration tests/model/histories tests/model/winner
 asan_tests = $(filter-out $(unsanitized_tests),$(check_PROGRAMS))
 # The simulator and the scenarios run in one thread, because they must be deterministic.
-single_threaded_tests = $(sim_program) tests/unit/test_sim tests/scenario/scenario_test
+single_threaded_tests = $(sim_program) tests/unit/sim/test_sim tests/scenario/scenario_test
 tsan_tests = $(filter-out $(single_threaded_tests),$(asan_tests))
 # These cases start no threads, and would take minutes under ThreadSanitizer.
 tsan_excluded_cases = ArbiterRecords.*

@@ -6,7 +6,7 @@
 
 #include <deque>
 
-#include "../../unit/replica_bench.h"
+#include "../../unit/core/replica_bench.h"
 #include "core/quorum.h"
 
 namespace assent {

@@ -5,7 +5,7 @@
 
 #include <future>
 
-#include "../../unit/ledger_helpers.h"
+#include "../../unit/ledger/ledger_helpers.h"
 
 namespace assent::ledger {
 namespace {

@@ -6,7 +6,7 @@
 #include <atomic>
 #include <thread>
 
-#include "../../unit/ledger_helpers.h"
+#include "../../unit/ledger/ledger_helpers.h"
 
 namespace assent::ledger {
 namespace {

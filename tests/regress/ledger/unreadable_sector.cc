@@ -5,7 +5,7 @@
 // next start reports the damage.
 #include <poll.h>
 
-#include "../../unit/ledger_helpers.h"
+#include "../../unit/ledger/ledger_helpers.h"
 #include "ledger/ledger.h"
 
 namespace assent::ledger {

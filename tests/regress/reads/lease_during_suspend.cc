@@ -5,7 +5,7 @@
 // spent in suspend.
 #include <gtest/gtest.h>
 
-#include "../../unit/replica_bench.h"
+#include "../../unit/core/replica_bench.h"
 
 namespace assent {
 namespace {

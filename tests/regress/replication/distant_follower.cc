@@ -5,7 +5,7 @@
 
 #include <deque>
 
-#include "../../unit/replica_bench.h"
+#include "../../unit/core/replica_bench.h"
 
 namespace assent {
 namespace {

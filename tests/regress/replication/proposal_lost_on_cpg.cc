@@ -4,7 +4,7 @@
 // earlier message is still in flight.
 #include <gtest/gtest.h>
 
-#include "../../unit/replica_bench.h"
+#include "../../unit/core/replica_bench.h"
 
 namespace assent {
 namespace {

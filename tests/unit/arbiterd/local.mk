@@ -1,0 +1,14 @@
+check_PROGRAMS += tests/unit/arbiterd/test_arbiter
+tests_unit_arbiterd_test_arbiter_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS) \
+	$(QB_CFLAGS)
+nodist_tests_unit_arbiterd_test_arbiter_SOURCES = tests/unit/arbiterd/test_arbiter.parts.cc
+EXTRA_tests_unit_arbiterd_test_arbiter_SOURCES = tests/unit/arbiterd/arbiter_support.h \
+	tests/unit/net/net_support.h \
+	tests/unit/arbiterd/test_arbiter_records.cc tests/unit/arbiterd/test_arbiter_server.cc \
+	tests/unit/arbiterd/test_arbiter_store.cc
+tests_unit_arbiterd_test_arbiter_LDADD = tests/support/libmemory_env.a $(arbiter_libs) $(GTEST_LIBS)
+
+check_PROGRAMS += tests/unit/arbiterd/test_arbiter_status
+tests_unit_arbiterd_test_arbiter_status_SOURCES = tests/unit/arbiterd/test_arbiter_status.cc
+tests_unit_arbiterd_test_arbiter_status_LDADD = src/programs/arbiterctl/libassent_arbiterctl.a \
+	$(arbiter_libs) $(GTEST_LIBS)

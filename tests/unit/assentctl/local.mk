@@ -1,0 +1,27 @@
+check_PROGRAMS += tests/unit/assentctl/test_ctl
+tests_unit_assentctl_test_ctl_CPPFLAGS = $(AM_CPPFLAGS) -I$(top_srcdir)/tests $(PROTOBUF_CFLAGS)
+nodist_tests_unit_assentctl_test_ctl_SOURCES = tests/unit/assentctl/test_ctl.parts.cc
+EXTRA_tests_unit_assentctl_test_ctl_SOURCES = tests/unit/assentctl/test_ctl_call.cc \
+	tests/unit/assentctl/test_ctl_check.cc \
+	tests/unit/assentctl/test_ctl_commands.cc tests/unit/assentctl/test_ctl_format.cc \
+	tests/unit/assentctl/test_ctl_ledger.cc tests/unit/assentctl/test_ctl_snapshot.cc \
+	tests/unit/assentctl/ctl_support.h \
+	tests/unit/assentctl/ctl_check_support.h \
+	tests/unit/assentctl/test_ctl_quorum_findings.cc \
+	tests/unit/assentctl/test_ctl_setup.cc tests/unit/assentctl/test_ctl_json.cc \
+	tests/support/sample_machine.h \
+	tests/unit/assentctl/test_ctl_config_findings.cc \
+	tests/unit/assentctl/test_ctl_daemon_findings.cc
+tests_unit_assentctl_test_ctl_LDADD = $(ctl_libs) \
+	src/programs/assentctl/libassent_options.a src/corosync/libassent_cmap.a \
+	src/libassent/libassent_client.la src/ledger/libassent_ledger.a \
+	src/kv/libassent_kvrequests.a src/kv/libassent_kvmachine.a \
+	src/net/libassent_net.a src/net/libassent_channel.la src/wire/libassent_wire.a \
+	src/base/libassent_base.a proto/libmachine.la \
+	$(proto_libs) $(CMAP_LIBS) $(CFG_LIBS) $(VOTEQUORUM_LIBS) $(QB_LIBS) $(GNUTLS_LIBS) \
+	$(GTEST_LIBS)
+
+check_PROGRAMS += tests/unit/assentctl/test_bench
+tests_unit_assentctl_test_bench_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS)
+tests_unit_assentctl_test_bench_SOURCES = tests/unit/assentctl/test_bench.cc
+tests_unit_assentctl_test_bench_LDADD = $(bench_libs) $(GTEST_LIBS)

@@ -1,0 +1,43 @@
+check_PROGRAMS += tests/unit/etcd/test_etcd_store
+tests_unit_etcd_test_etcd_store_CPPFLAGS = $(etcd_cppflags)
+tests_unit_etcd_test_etcd_store_SOURCES = tests/unit/etcd/test_etcd_store.cc
+tests_unit_etcd_test_etcd_store_LDADD = src/etcd/store/libetcd_store.a $(etcd_base_libs) $(GTEST_LIBS)
+
+check_PROGRAMS += tests/unit/etcd/test_etcd_replica
+tests_unit_etcd_test_etcd_replica_CPPFLAGS = $(etcd_cppflags)
+tests_unit_etcd_test_etcd_replica_SOURCES = tests/unit/etcd/test_etcd_replica.cc
+tests_unit_etcd_test_etcd_replica_LDADD = \
+	src/etcd/replica/libetcd_replica.a \
+	src/etcd/disk/libetcd_disk.a \
+	src/etcd/store/libetcd_store.a \
+	$(etcd_base_libs) src/libassent/libassent.la $(GTEST_LIBS)
+
+check_PROGRAMS += tests/unit/etcd/test_etcd_http
+tests_unit_etcd_test_etcd_http_CPPFLAGS = $(etcd_cppflags)
+tests_unit_etcd_test_etcd_http_SOURCES = tests/unit/etcd/test_etcd_http.cc
+tests_unit_etcd_test_etcd_http_LDADD = src/etcd/http/libetcd_http.a $(etcd_base_libs) $(GTEST_LIBS)
+
+check_PROGRAMS += tests/unit/etcd/test_etcd_api
+tests_unit_etcd_test_etcd_api_CPPFLAGS = $(etcd_cppflags)
+tests_unit_etcd_test_etcd_api_SOURCES = tests/unit/etcd/test_etcd_api.cc
+tests_unit_etcd_test_etcd_api_LDADD = src/etcd/api/libetcd_api.a src/etcd/store/libetcd_store.a \
+	$(etcd_base_libs) $(GTEST_LIBS)
+
+check_PROGRAMS += tests/unit/etcd/test_etcd_disk
+tests_unit_etcd_test_etcd_disk_CPPFLAGS = $(etcd_cppflags)
+tests_unit_etcd_test_etcd_disk_SOURCES = tests/unit/etcd/test_etcd_disk.cc
+tests_unit_etcd_test_etcd_disk_LDADD = src/etcd/disk/libetcd_disk.a src/etcd/store/libetcd_store.a \
+	$(etcd_base_libs) $(GTEST_LIBS)
+
+check_PROGRAMS += tests/unit/etcd/test_etcd_watch
+tests_unit_etcd_test_etcd_watch_CPPFLAGS = $(etcd_cppflags)
+tests_unit_etcd_test_etcd_watch_SOURCES = tests/unit/etcd/test_etcd_watch.cc
+tests_unit_etcd_test_etcd_watch_LDADD = src/etcd/api/libetcd_api.a src/etcd/store/libetcd_store.a \
+	$(etcd_base_libs) $(GTEST_LIBS)
+
+check_PROGRAMS += tests/unit/etcd/test_etcd_program
+tests_unit_etcd_test_etcd_program_CPPFLAGS = $(etcd_cppflags) \
+	-DETCD_SAMPLE_CONFIG='"$(abs_top_srcdir)/init/assent-etcd.conf"'
+tests_unit_etcd_test_etcd_program_SOURCES = tests/unit/etcd/test_etcd_program.cc
+tests_unit_etcd_test_etcd_program_LDADD = src/programs/etcd/libetcd_program.a \
+	src/base/libassent_base.a $(PUGIXML_LIBS) $(QB_LIBS) $(GTEST_LIBS)

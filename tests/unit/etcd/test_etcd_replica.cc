@@ -1,0 +1,445 @@
+// Tests the parts of the replica that need no daemon.
+#include <gtest/gtest.h>
+#include <sys/mman.h>
+
+#include <filesystem>
+
+#include "base/failure.h"
+#include "base/fd.h"
+#include "etcd/replica/entries.h"
+#include "etcd/replica/lease_deadlines.h"
+#include "etcd/replica/read_barrier.h"
+#include "etcd/replica/state_machine.h"
+#include "etcd/replica/storage.h"
+#include "etcd/replica/write_batcher.h"
+#include "etcd/store/revisions.h"
+#include "../base/run_loop.h"
+
+namespace assent::etcd {
+namespace {
+
+constexpr int64_t kSecondUs = 1'000'000;
+// A plausible time, at which the clock's revision is 50,000.
+constexpr uint64_t kStartUs = kRevisionEpochUs + kSecondUs;
+constexpr size_t kNoLimit = 100;
+using Ids = std::vector<int64_t>;
+using Serials = std::vector<uint64_t>;
+using Statuses = std::vector<Status>;
+
+pb::Command make_put(size_t value_bytes = 1) {
+    pb::Command command;
+    command.mutable_put()->set_key("key");
+    command.mutable_put()->set_value(std::string(value_bytes, 'x'));
+    return command;
+}
+
+TEST(LeaseDeadlines, LeaseExpiresOneTtlAfterItsLastRenewal) {
+    LeaseDeadlines deadlines;
+    deadlines.renew(1, 10, 0);
+    deadlines.renew(1, 10, 4 * kSecondUs);
+    EXPECT_EQ(deadlines.time_to_live_s(1, 5 * kSecondUs), 9);
+    EXPECT_EQ(deadlines.take_expired(14 * kSecondUs - 1, kNoLimit), Ids{});
+    EXPECT_EQ(deadlines.take_expired(14 * kSecondUs, kNoLimit), Ids{1});
+    EXPECT_EQ(deadlines.time_to_live_s(1, 20 * kSecondUs), 0);
+}
+
+TEST(LeaseDeadlines, ExpiryIsRetriedUntilTheLeaseIsRemoved) {
+    LeaseDeadlines deadlines;
+    deadlines.renew(1, 3, 0);
+    deadlines.renew(2, 2, 0);
+    const int64_t now_us = 5 * kSecondUs;
+    EXPECT_EQ(deadlines.take_expired(now_us, 1), Ids{2});
+    EXPECT_EQ(deadlines.take_expired(now_us, kNoLimit), Ids{1});
+    EXPECT_EQ(deadlines.take_expired(now_us, kNoLimit), Ids{});
+    deadlines.remove(2);
+    EXPECT_EQ(deadlines.take_expired(now_us + LeaseDeadlines::kRetryUs, kNoLimit), Ids{1});
+}
+
+TEST(LeaseDeadlines, NewMasterLeavesHalfOfTheTtl) {
+    LeaseDeadlines deadlines;
+    deadlines.renew(1, 10, 0);
+    deadlines.renew(2, 10, 19 * kSecondUs);
+    deadlines.extend_after_election(20 * kSecondUs);
+    EXPECT_EQ(deadlines.time_to_live_s(1, 20 * kSecondUs), 5);
+    EXPECT_EQ(deadlines.time_to_live_s(2, 20 * kSecondUs), 9);
+    EXPECT_EQ(deadlines.take_expired(25 * kSecondUs - 1, kNoLimit), Ids{});
+    EXPECT_EQ(deadlines.take_expired(25 * kSecondUs, kNoLimit), Ids{1});
+}
+
+TEST(LeaseDeadlines, HugeTtlDoesNotOverflow) {
+    LeaseDeadlines deadlines;
+    deadlines.renew(1, INT64_MAX, kSecondUs);
+    EXPECT_EQ(deadlines.take_expired(1000 * kSecondUs, kNoLimit), Ids{});
+}
+
+struct ReadBarrierTest : testing::Test {
+    Replica::ReadDone record_status() {
+        return [this](const Status& status) { statuses.push_back(status); };
+    }
+
+    ReadBarrier barrier;
+    Statuses statuses;
+};
+
+TEST_F(ReadBarrierTest, ReaderDoesNotUseAnEarlierRequest) {
+    barrier.set_readable_index(5);
+    barrier.wait_for_master(kSecondUs, record_status());
+    ASSERT_TRUE(barrier.start_request());
+    barrier.wait_for_master(kSecondUs, record_status());
+    EXPECT_FALSE(barrier.start_request());
+    barrier.finish_request(true);
+    EXPECT_EQ(statuses, Statuses(1));
+
+    ASSERT_TRUE(barrier.start_request());
+    barrier.set_readable_index(std::nullopt);
+    barrier.finish_request(true);
+    EXPECT_EQ(statuses, Statuses(1));
+    barrier.set_readable_index(6);
+    EXPECT_EQ(statuses, Statuses(2));
+}
+
+TEST_F(ReadBarrierTest, FailedRequestIsRepeatedUntilTheDeadline) {
+    barrier.set_readable_index(5);
+    barrier.wait_for_master(kSecondUs, record_status());
+    ASSERT_TRUE(barrier.start_request());
+    barrier.finish_request(false);
+    ASSERT_TRUE(barrier.start_request());
+    barrier.expire_readers(kSecondUs);
+    barrier.finish_request(true);
+    EXPECT_EQ(statuses, Statuses{kTimedOut});
+}
+
+TEST_F(ReadBarrierTest, SuspendedReadersWaitAndAreBounded) {
+    for (size_t i = 0; i <= ReadBarrier::kMaxReaders; ++i)
+        barrier.wait_for_index(0, kSecondUs, record_status());
+    EXPECT_EQ(statuses, Statuses{kTooManyRequests});
+    barrier.set_readable_index(0);
+    EXPECT_EQ(statuses.size(), ReadBarrier::kMaxReaders + 1);
+}
+
+struct WriteBatcherTest : testing::Test {
+    void add(pb::Command command) {
+        batcher.add(std::move(command), kSecondUs,
+                    [this](const Status& status, auto&) { statuses.push_back(status); });
+    }
+    WriteBatcher::Proposal take_proposal() { return batcher.take_proposal().value(); }
+
+    WriteBatcher batcher{7};
+    Statuses statuses;
+};
+
+TEST_F(WriteBatcherTest, CommandsShareAnEntryUpToItsLimit) {
+    for (const size_t bytes : {size_t{1}, size_t{20'000}, WriteBatcher::kMaxEntryBytes})
+        add(make_put(bytes));
+    pb::Entry entry;
+    ASSERT_TRUE(entry.ParseFromString(take_proposal().data));
+    EXPECT_EQ(entry.origin(), batcher.origin());
+    ASSERT_EQ(entry.commands_size(), 2);
+    EXPECT_EQ(entry.commands(1).serial(), 2u);
+    EXPECT_EQ(entry.commands(1).put().value().size(), 20'000u);
+    EXPECT_EQ(take_proposal().serials, Serials{3});
+}
+
+TEST_F(WriteBatcherTest, OtherWritesDoNotDelayRenewals) {
+    for (size_t i = 0; i < WriteBatcher::kMaxEntriesInFlight; ++i) {
+        add(make_put());
+        take_proposal();
+    }
+    add(make_put());
+    EXPECT_FALSE(batcher.take_proposal());
+    pb::Command renewal;
+    renewal.mutable_keep_alive()->set_id(1);
+    add(renewal);
+    EXPECT_EQ(take_proposal().serials, Serials{WriteBatcher::kMaxEntriesInFlight + 2});
+}
+
+TEST_F(WriteBatcherTest, RefusedEntryIsSplit) {
+    add(make_put());
+    add(make_put());
+    for (const Serials& expected : {Serials{1, 2}, Serials{1}}) {
+        const WriteBatcher::Proposal proposal = take_proposal();
+        EXPECT_EQ(proposal.serials, expected);
+        batcher.finish_proposal(proposal);
+        batcher.split_proposal(proposal);
+    }
+    EXPECT_EQ(statuses, Statuses{kTooLarge});
+    EXPECT_EQ(take_proposal().serials, Serials{2});
+}
+
+TEST_F(WriteBatcherTest, ExpiredCallIsAnsweredOnceAndNeverSent) {
+    add(make_put());
+    batcher.expire_calls(kSecondUs);
+    batcher.fail_call(1, kTooLarge);
+    EXPECT_EQ(statuses, Statuses{kTimedOut});
+    EXPECT_FALSE(batcher.take_proposal());
+}
+
+TEST(Entries, ObsoleteAndMalformedEntriesAreRefused) {
+    pb::Entry entry;
+    EXPECT_PRED_FORMAT2(testing::IsSubstring, "OLD DATA",
+                        parse_entry(R"(["keepalive",{},"",0,0])", entry).message);
+    entry.Clear();
+    *entry.add_commands() = make_put();
+    EXPECT_PRED_FORMAT2(testing::IsSubstring, "OLD DATA",
+                        parse_entry(entry.SerializeAsString(), entry).message);
+    EXPECT_FALSE(parse_entry(encode_forwarded_entry({}), entry).is_ok());
+    ASSERT_TRUE(parse_entry(encode_no_op_entry(), entry).is_ok());
+    entry.set_wants_result(true);
+    EXPECT_FALSE(parse_entry(entry.SerializeAsString(), entry).is_ok());
+}
+
+// `assentctl put` reported success, although it had stored nothing.
+TEST(Entries, WriteForTheKeyValueStoreIsRefused) {
+    pb::Entry entry;
+    EXPECT_FALSE(parse_entry("\x0a\x06\x0a\x01k\x12\x01v", entry).is_ok());
+}
+
+TEST(Entries, MalformedResultIsAnError) {
+    pb::CommandResult result;
+    for (const char* data : {"", "{}", "\x08\x7f"})
+        EXPECT_EQ(decode_forwarded_result(data, result).code, Code::internal);
+}
+
+// Returns the next entry, which belongs to the machine's current cluster.
+assent_entry_t make_next_entry(const StateMachine& machine) {
+    assent_entry_t entry{};
+    entry.index = machine.position().applied + 1;
+    entry.history = {machine.position().cluster_high, machine.position().cluster_low};
+    return entry;
+}
+
+void apply_no_op(StateMachine& machine, uint32_t version, uint64_t time_us) {
+    assent_entry_t entry = make_next_entry(machine);
+    entry.version = version;
+    entry.time_us = kRevisionEpochUs + time_us;
+    machine.apply_entry(entry, {}, {});
+}
+
+Status apply_forwarded(StateMachine& machine, const pb::Command& command,
+                       pb::CommandResult& result) {
+    pb::Entry parsed;
+    EXPECT_EQ(parse_entry(encode_forwarded_entry(command), parsed), Status{});
+    const assent_entry_t entry = make_next_entry(machine);
+    return decode_forwarded_result(machine.apply_forwarded_entry(entry, parsed), result);
+}
+
+TEST(StateMachine, NewStoreDoesNotWaitForAllVoters) {
+    StateMachine machine(Store().make_image(), {0, 1, 2});
+    EXPECT_FALSE(machine.is_awaiting_bump());
+    apply_no_op(machine, 0, kSecondUs);
+    EXPECT_FALSE(machine.needs_stamp());
+    EXPECT_EQ(machine.store().metadata().version(), kStoreVersion);
+    EXPECT_EQ(machine.store().revision(), 1);
+}
+
+TEST(StateMachine, UpgradeNeedsAllVotersAndIsPermanent) {
+    constexpr uint32_t kNextVersion = kStoreVersion + 1;
+    StateMachine machine(Store().make_image(), {0, 1, 2}, kNextVersion);
+    for (const uint32_t lowest : {kStoreVersion, 0u}) {
+        apply_no_op(machine, lowest, kSecondUs);
+        EXPECT_EQ(machine.store().metadata().version(), kStoreVersion);
+        EXPECT_TRUE(machine.needs_stamp());
+    }
+    for (const uint32_t lowest : {kNextVersion, kStoreVersion, 0u}) {
+        apply_no_op(machine, lowest, kSecondUs);
+        EXPECT_EQ(machine.store().metadata().version(), kNextVersion);
+        EXPECT_FALSE(machine.needs_stamp());
+    }
+}
+
+TEST(StateMachine, EntryThatEnablesALaterVersionIsFatal) {
+    StateMachine machine(Store().make_image(), {0, 1, 2});
+    EXPECT_THROW(apply_no_op(machine, kStoreVersion + 1, kSecondUs), Failure);
+    EXPECT_EQ(machine.position().applied, 0u);
+}
+
+TEST(StateMachine, RestoreInAnotherClusterRaisesTheRevisionOnce) {
+    StateMachine original(Store().make_image(), {0, 1, 2});
+    apply_no_op(original, kStoreVersion, kSecondUs);
+    StateMachine restored(original.store().make_image(), {1, 3, 4});
+    EXPECT_TRUE(restored.is_awaiting_bump());
+    apply_no_op(restored, kStoreVersion, 5 * kSecondUs);
+    EXPECT_FALSE(restored.is_awaiting_bump());
+    apply_no_op(restored, kStoreVersion, 9 * kSecondUs);
+    EXPECT_EQ(restored.store().revision(), 5 * 50'000);
+}
+
+// A node that joins a recovered group replays the writes of both histories.
+TEST(StateMachine, RevisionIsRaisedAtTheFirstWriteOfANewHistory) {
+    StateMachine machine(Store().make_image(), {0, 3, 4});
+    for (const uint64_t time_us : {kSecondUs, 2 * kSecondUs}) {
+        assent_entry_t entry = make_next_entry(machine);
+        entry.history = {1, 2};
+        entry.time_us = kRevisionEpochUs + time_us;
+        machine.apply_entry(entry, {}, {});
+        EXPECT_EQ(machine.store().revision(), 1);
+        EXPECT_TRUE(machine.is_awaiting_bump());
+    }
+    apply_no_op(machine, kStoreVersion, 5 * kSecondUs);
+    EXPECT_EQ(machine.store().revision(), 5 * 50'000);
+    EXPECT_FALSE(machine.is_awaiting_bump());
+}
+
+TEST(StateMachine, NewHistoryRunsNoCommandBeforeAnEntryWithAPlausibleTime) {
+    StateMachine machine(Store().make_image(), {0, 1, 2});
+    apply_no_op(machine, kStoreVersion, kSecondUs);
+    machine.set_history({1, 9});
+    pb::Entry parsed;
+    *parsed.add_commands() = make_put();
+    const auto write_at = [&](uint64_t time_us) {
+        assent_entry_t entry = make_next_entry(machine);
+        entry.history = {1, 9};
+        entry.time_us = time_us;
+        pb::CommandResult result;
+        return decode_forwarded_result(machine.apply_forwarded_entry(entry, parsed), result).code;
+    };
+    for (const uint64_t time_us : {uint64_t{0}, uint64_t{kSecondUs}, 3 * kStartUs}) {
+        EXPECT_EQ(write_at(time_us), Code::unavailable);
+        EXPECT_TRUE(machine.is_awaiting_bump());
+    }
+    EXPECT_EQ(write_at(kStartUs), Code::ok);
+    EXPECT_EQ(machine.store().revision(), 50'001);
+}
+
+TEST(StateMachine, SkippedCommandFailsAndItsNeighboursRun) {
+    StateMachine machine(Store().make_image(), {0, 1, 2});
+    std::vector<uint32_t> steps;
+    machine.set_step_listener([&](uint64_t, uint32_t step) { steps.push_back(step); });
+    pb::Entry parsed;
+    for (int i = 0; i < 3; ++i) *parsed.add_commands() = make_put();
+    assent_entry_t entry = make_next_entry(machine);
+    const uint32_t skipped = 2;
+    entry.skipped_steps = &skipped;
+    entry.skipped_step_count = 1;
+    std::vector<Code> codes;
+    machine.apply_entry(entry, parsed, [&](uint64_t, const Status& status, auto&, auto&) {
+        codes.push_back(status.code);
+    });
+    EXPECT_EQ(steps, (std::vector<uint32_t>{1, 3}));
+    EXPECT_EQ(codes, (std::vector{Code::ok, Code::aborted, Code::ok}));
+    EXPECT_EQ(machine.store().revision(), 3);
+}
+
+TEST(StateMachine, ForwardedGrantStartsTheDeadlineOfItsLease) {
+    StateMachine machine(Store().make_image(), {0, 1, 2});
+    machine.start_lease_deadlines([] { return 0; });
+    pb::Command command;
+    command.mutable_grant()->set_id(7);
+    pb::CommandResult result;
+    ASSERT_EQ(apply_forwarded(machine, command, result), Status{});
+    EXPECT_EQ(machine.lease_deadlines().take_expired(INT64_MAX / 2, kNoLimit), Ids{7});
+}
+
+TEST(StateMachine, ForwardedRequestWithAnOversizedResultChangesNothing) {
+    StateMachine machine(Store().make_image(), {0, 1, 2});
+    pb::CommandResult result;
+    ASSERT_EQ(apply_forwarded(machine, make_put(1'400'000), result), Status{});
+    pb::Command command = make_put();
+    command.mutable_put()->set_prev_kv(true);
+    EXPECT_PRED_FORMAT2(testing::IsSubstring, "request fewer keys",
+                        apply_forwarded(machine, command, result).message);
+    EXPECT_EQ(machine.store().revision(), 2);
+}
+
+TEST_F(WriteBatcherTest, CommandsBeyondTheWorkOfAnEntryRunOnceInLaterEntries) {
+    const uint64_t max_units = measure_key_changes(4, 0);
+    StateMachine proposer(Store().make_image(), {0, 1, 2}, kStoreVersion, max_units);
+    StateMachine follower(Store().make_image(), {0, 1, 2}, kStoreVersion, max_units);
+    for (int i = 0; i < 5; ++i) add(make_put());
+    for (const int64_t completed : {2, 4, 5}) {
+        const WriteBatcher::Proposal proposal = take_proposal();
+        pb::Entry entry;
+        ASSERT_TRUE(entry.ParseFromString(proposal.data));
+        proposer.apply_entry(make_next_entry(proposer), entry,
+                             [&](uint64_t serial, const Status& status, auto& result, auto&) {
+                                 batcher.complete_call(serial, status, result);
+                             });
+        follower.apply_entry(make_next_entry(follower), entry, {});
+        batcher.finish_proposal(proposal);
+        EXPECT_EQ(statuses, Statuses(completed));
+        EXPECT_EQ(proposer.store().find("key")->version, completed);
+        EXPECT_EQ(follower.digest(), proposer.digest());
+    }
+    EXPECT_FALSE(batcher.take_proposal());
+}
+
+TEST_F(WriteBatcherTest, LargeCommandIsAppliedFromSeveralEntries) {
+    StateMachine machine(Store().make_image(), {0, 1, 2});
+    add(make_put(3'500'000));
+    while (const auto proposal = batcher.take_proposal()) {
+        EXPECT_LT(proposal->data.size(), 1'040'000u);
+        EXPECT_TRUE(statuses.empty());
+        pb::Entry entry;
+        ASSERT_EQ(parse_entry(proposal->data, entry), Status{});
+        machine.apply_entry(make_next_entry(machine), entry,
+                            [&](uint64_t serial, const Status& status, auto& result, auto&) {
+                                batcher.complete_call(serial, status, result);
+                            });
+        batcher.finish_proposal(*proposal);
+    }
+    EXPECT_EQ(statuses, Statuses(1));
+    EXPECT_EQ(machine.store().find("key")->value_size, 3'500'000u);
+}
+
+// Every sync of the database fails once it has been created.
+struct FailingStorage : testing::Test {
+    void SetUp() override {
+        ASSERT_NE(::mkdtemp(directory.data()), nullptr);
+        storage.emplace(loop, directory + "/db", [this](StorageStep step) {
+            return is_full && step == StorageStep::sync ? ENOSPC : 0;
+        });
+        is_full = true;
+        machine = storage->take_machine();
+    }
+    void TearDown() override {
+        machine.reset();
+        storage.reset();
+        std::filesystem::remove_all(directory);
+    }
+    Storage::DoneFn record_outcome() {
+        return [this](const std::string& error) { outcome = error; };
+    }
+    std::string wait_for_outcome() {
+        test::run_until(loop, [this] { return outcome.has_value(); });
+        return std::exchange(outcome, std::nullopt).value();
+    }
+
+    std::string directory = testing::TempDir() + "assent-etcd-XXXXXX";
+    bool is_full = false;
+    Loop loop;
+    std::optional<Storage> storage;
+    std::unique_ptr<StateMachine> machine;
+    std::optional<std::string> outcome;
+};
+
+TEST_F(FailingStorage, FailedSaveIsNotDurableAndIsAlsoReportedAtShutdown) {
+    apply_no_op(*machine, kStoreVersion, kSecondUs);
+    ASSERT_TRUE(
+        storage->save_changes(*machine, 0, true, [this] { outcome = storage->failure()->what(); }));
+    EXPECT_PRED_FORMAT2(testing::IsSubstring, "No space left", wait_for_outcome());
+    EXPECT_EQ(storage->durable_position(), Position{});
+    EXPECT_THROW(storage->save_and_close(*machine), Failure);
+}
+
+TEST_F(FailingStorage, FailedSnapshotIsFatalOnlyIfTheDatabaseHasFailed) {
+    storage->save_snapshot(Store().freeze(), -1, record_outcome());
+    EXPECT_PRED_FORMAT2(testing::IsSubstring, "cannot write the snapshot", wait_for_outcome());
+    const Fd file(::memfd_create("snapshot", MFD_CLOEXEC));
+    storage->save_snapshot(Store().freeze(), file.get(), record_outcome());
+    ASSERT_EQ(wait_for_outcome(), "");
+    const auto length = uint64_t(::lseek(file.get(), 0, SEEK_END));
+    for (const bool is_complete : {false, true}) {
+        const auto done = [&](std::unique_ptr<StateMachine> loaded, const std::string& error) {
+            EXPECT_FALSE(loaded);
+            EXPECT_EQ(storage->failure().has_value(), is_complete);
+            outcome = error;
+        };
+        storage->load_snapshot(file.get(), is_complete ? length : 1, {5, 1, 2}, done);
+        EXPECT_PRED_FORMAT2(testing::IsSubstring, is_complete ? "No space left" : "truncated",
+                            wait_for_outcome());
+        EXPECT_EQ(storage->durable_position(), Position{});
+    }
+}
+
+}  // namespace
+}  // namespace assent::etcd

@@ -1,4 +1,0 @@
-check_PROGRAMS += tests/unit/test_exporter
-tests_unit_test_exporter_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS)
-tests_unit_test_exporter_SOURCES = tests/unit/test_exporter.cc
-tests_unit_test_exporter_LDADD = src/programs/exporter/libassent_exporter.a $(GTEST_LIBS)

@@ -1,0 +1,53 @@
+# Unit tests of src/group. The code performs no I/O, so the tests use fakes (fake_environment.h).
+group_test_cppflags = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS) $(QB_CFLAGS)
+group_test_libs = src/group/libassent_group.a src/group/libassent_descriptions.a \
+	src/transport/libassent_transport.a src/app/libassent_app.a src/wire/libassent_wire.a \
+	src/core/libassent_core.a src/base/libassent_base.a $(proto_libs) $(QB_LIBS) $(GTEST_LIBS)
+
+check_PROGRAMS += tests/unit/group/test_attached
+tests_unit_group_test_attached_CPPFLAGS = $(group_test_cppflags)
+nodist_tests_unit_group_test_attached_SOURCES = tests/unit/group/test_attached.parts.cc
+EXTRA_tests_unit_group_test_attached_SOURCES = \
+	tests/unit/group/attached_support.h \
+	tests/unit/group/fake_environment.h \
+	tests/unit/group/test_attached.cc \
+	tests/unit/group/test_attached_checkpoints.cc \
+	tests/unit/group/test_attached_digests.cc \
+	tests/unit/group/test_attached_snapshots.cc \
+	tests/unit/group/test_persist_hold.cc \
+	tests/unit/base/test_sequence_map.cc \
+	tests/unit/group/test_attached_faults.cc
+tests_unit_group_test_attached_LDADD = $(group_test_libs)
+
+check_PROGRAMS += tests/unit/group/test_requests
+tests_unit_group_test_requests_CPPFLAGS = $(group_test_cppflags)
+nodist_tests_unit_group_test_requests_SOURCES = tests/unit/group/test_requests.parts.cc
+EXTRA_tests_unit_group_test_requests_SOURCES = \
+	tests/unit/group/requests_support.h \
+	tests/unit/group/fake_environment.h \
+	tests/unit/group/test_requests.cc \
+	tests/unit/group/test_requests_peer.cc \
+	tests/unit/group/test_requests_read.cc \
+	tests/unit/group/test_requests_relay.cc \
+	tests/unit/group/test_requests_stamps.cc \
+	tests/unit/group/test_requests_throttle.cc
+tests_unit_group_test_requests_LDADD = $(group_test_libs)
+
+check_PROGRAMS += tests/unit/group/test_verdicts
+tests_unit_group_test_verdicts_CPPFLAGS = $(group_test_cppflags)
+nodist_tests_unit_group_test_verdicts_SOURCES = tests/unit/group/test_verdicts.parts.cc
+EXTRA_tests_unit_group_test_verdicts_SOURCES = \
+	tests/unit/group/peer_snapshots_support.h \
+	tests/unit/base/run_loop.h \
+	tests/unit/group/fake_environment.h \
+	tests/unit/group/test_built_in.cc \
+	tests/unit/group/test_digests.cc \
+	tests/unit/group/test_feed.cc \
+	tests/unit/group/test_ledger_holds.cc \
+	tests/unit/group/test_peer_snapshots.cc \
+	tests/unit/group/test_restore_assessment.cc \
+	tests/unit/group/test_snapshot_window.cc \
+	tests/unit/group/test_status.cc \
+	tests/unit/group/test_timings.cc \
+	tests/unit/group/test_watches.cc
+tests_unit_group_test_verdicts_LDADD = $(group_test_libs)

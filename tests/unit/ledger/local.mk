@@ -1,0 +1,16 @@
+check_PROGRAMS += tests/unit/ledger/test_ledger tests/unit/ledger/test_ledger_thread
+
+nodist_tests_unit_ledger_test_ledger_SOURCES = tests/unit/ledger/test_ledger.parts.cc
+EXTRA_tests_unit_ledger_test_ledger_SOURCES = \
+	tests/unit/ledger/ledger_helpers.h \
+	tests/unit/ledger/test_ledger_crash.cc \
+	tests/unit/ledger/test_ledger_recovery.cc \
+	tests/unit/ledger/test_ledger_store.cc
+tests_unit_ledger_test_ledger_LDADD = \
+	tests/support/libmemory_env.a src/ledger/libassent_ledger.a src/wire/libassent_wire.a \
+	src/base/libassent_base.a \
+	$(QB_LIBS) $(proto_libs) $(GTEST_LIBS)
+
+tests_unit_ledger_test_ledger_thread_SOURCES = tests/unit/ledger/ledger_helpers.h \
+	tests/unit/ledger/test_ledger_thread.cc
+tests_unit_ledger_test_ledger_thread_LDADD = $(tests_unit_ledger_test_ledger_LDADD)
