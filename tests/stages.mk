@@ -79,7 +79,7 @@ pytest = ASSENT_BUILD='$(abs_top_builddir)' $(PYTHON) -B -m pytest \
 # The tests mostly wait, so two of them run at the same time.
 parallel_pytest = $(pytest) --numprocesses 2 --durations 0
 
-# make check-cluster [CLUSTER_TEST=test_kill.py] [PYTEST_FLAGS="-k 'master or follower'"]
+# make check-cluster [CLUSTER_TEST=core/test_kill.py] [PYTEST_FLAGS="-k 'master or follower'"]
 CLUSTER_TEST =
 check-cluster: all
 	$(pytest) $(PYTEST_FLAGS)

@@ -1,5 +1,5 @@
 /*
- * The attached application of tests/cluster/test_delegated_lease.py.
+ * The attached application of tests/cluster/core/test_delegated_lease.py.
  *
  *   assent-test-lease-application SOCKET delegate|plain write|idle
  *

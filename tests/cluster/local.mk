@@ -36,58 +36,11 @@ tests_cluster_test_fabric_SOURCES = tests/cluster/switch/test_fabric.cc \
 	tests/cluster/switch/fabric.cc tests/cluster/switch/fabric.h
 tests_cluster_test_fabric_LDADD = $(GTEST_LIBS)
 
-EXTRA_DIST += tests/cluster/ageing tests/cluster/bench-snapshot \
-	tests/cluster/test_adapters.py tests/cluster/test_arbiters.py \
-	tests/cluster/test_attached.py tests/cluster/test_tie_breakers.py \
-	tests/cluster/test_backup.py tests/cluster/test_one_winner.py tests/cluster/test_setup.py \
-	tests/cluster/test_basic.py tests/cluster/test_check.py tests/cluster/test_claims.py \
-	tests/cluster/test_clients.py tests/cluster/test_compaction.py \
-	tests/cluster/test_claims_survive.py tests/cluster/test_recovery.py \
-	tests/cluster/test_ctdb.py tests/cluster/test_ctdb_faults.py tests/cluster/test_ocf_claim.py \
-	tests/cluster/test_device.py tests/cluster/test_ocf_postgresql.py \
-	tests/cluster/test_disk.py tests/cluster/test_tutorial.py \
-	tests/cluster/test_etcd.py tests/cluster/test_etcd_clients.py \
-	tests/cluster/test_etcd_formats.py tools/convert-etcd-snapshot \
-	tests/cluster/etcd-snapshots \
-	tests/cluster/test_etcd_faults.py tests/cluster/test_etcd_isolation.py \
-	tests/cluster/test_etcd_differential.py \
-	tests/cluster/test_etcd_operations.py \
-	tests/cluster/test_etcd_site.py \
-	tests/cluster/test_exporter.py \
-	tests/cluster/test_etcd_nemesis.py tests/cluster/test_failover.py \
-	tests/cluster/test_fencing_numbers.py \
-	tests/cluster/test_first_start.py \
-	tests/cluster/test_greedy.py \
-	tests/cluster/test_guard.py \
-	tests/cluster/test_attached.py tests/cluster/test_hang.py tests/cluster/test_watch.py \
-	tests/cluster/test_hang.py \
-	tests/cluster/test_call.py tests/cluster/test_examples.py \
-	tests/cluster/test_examples_killed.py \
-	tests/cluster/test_input.py \
-	tests/cluster/test_kill.py \
-	tests/cluster/test_links.py \
-	tests/cluster/test_lock.py \
-	tests/cluster/test_machine_faults.py \
-	tests/cluster/test_machine_python.py tests/cluster/test_machine_upgrades.py \
-	tests/cluster/test_machine_watches.py tests/cluster/test_gateway.py \
-	tests/cluster/test_matrix.py \
-	tests/cluster/test_nemesis.py tests/cluster/test_quorum.py \
-	tests/cluster/test_reload.py \
-	tests/cluster/test_settings.py \
-	tests/cluster/test_replication.py tests/cluster/test_cpg_losses.py \
-	tests/cluster/test_restored.py \
-	tests/cluster/test_runbook.py tests/cluster/day \
-	tests/cluster/test_security.py \
-	tests/cluster/test_skip.py \
-	tests/cluster/test_stamps.py \
-	tests/cluster/test_status.py \
-	tests/cluster/test_try.py \
-	tests/cluster/test_voters.py \
-	tests/cluster/test_watch.py \
-	tests/cluster/nemesis tests/cluster/claims-nemesis
-
-EXTRA_DIST += tests/cluster/test_addresses.py tests/cluster/test_old_data.py \
-	tests/cluster/corosync-conf tests/cluster/old-data
+EXTRA_DIST += tests/cluster/claims tests/cluster/core tests/cluster/etcd \
+	tests/cluster/integrations tests/cluster/machine tests/cluster/programs
+EXTRA_DIST += tests/cluster/ageing tests/cluster/bench-snapshot tests/cluster/claims-nemesis \
+	tests/cluster/corosync-conf tests/cluster/day tests/cluster/etcd-snapshots \
+	tests/cluster/nemesis tests/cluster/old-data tools/convert-etcd-snapshot
 
 # An attached application of the cluster tests.
 noinst_PROGRAMS += tests/cluster/assent-test-application
@@ -101,8 +54,7 @@ tests_cluster_assent_test_machine_SOURCES = tests/cluster/machine.cc
 tests_cluster_assent_test_machine_LDADD = src/libassent/libassent.la
 tests_cluster_assent_test_allocator_SOURCES = tests/cluster/allocator.cc
 tests_cluster_assent_test_allocator_LDADD = src/libassent/libassent.la
-EXTRA_DIST += tests/cluster/allocator-nemesis tests/cluster/test_allocator_history.py \
-	tests/cluster/test_machine.py
+EXTRA_DIST += tests/cluster/allocator-nemesis
 
 # The attached application that bench/cost uses for its measurements.
 noinst_PROGRAMS += tests/cluster/assent-test-bench-application
@@ -117,4 +69,3 @@ tests_cluster_assent_test_lease_application_SOURCES = tests/cluster/lease_applic
 tests_cluster_assent_test_lease_application_CFLAGS = \
 	$(tests_cluster_assent_test_bench_application_CFLAGS)
 tests_cluster_assent_test_lease_application_LDADD = src/libassent/libassent.la
-EXTRA_DIST += tests/cluster/test_delegated_lease.py

@@ -1,4 +1,4 @@
-// Renders the response to /metrics. tests/cluster/test_exporter.py checks that assent-exporter(8)
+// Renders the response to /metrics. tests/cluster/programs/test_exporter.py checks that assent-exporter(8)
 // lists exactly these metrics.
 #pragma once
 

@@ -14,6 +14,6 @@ tests_cluster_adapter_probe_SOURCES = tests/cluster/adapter_probe.cc
 tests_cluster_adapter_probe_LDADD = src/corosync/libassent_corosync.a \
 	src/corosync/libassent_cmap.a src/base/libassent_base.a $(CPG_LIBS) $(QUORUM_LIBS) \
 	$(VOTEQUORUM_LIBS) $(CMAP_LIBS) $(CFG_LIBS) $(QB_LIBS)
-# tests/cluster/test_device.py runs device_probe.
+# tests/cluster/core/test_device.py runs device_probe.
 tests_cluster_device_probe_SOURCES = tests/cluster/device_probe.cc
 tests_cluster_device_probe_LDADD = $(tests_cluster_adapter_probe_LDADD)

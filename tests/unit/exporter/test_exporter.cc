@@ -1,5 +1,5 @@
 // Tests how the exporter turns a status into metrics and the status page.
-// tests/cluster/test_exporter.py tests it with real daemons.
+// tests/cluster/programs/test_exporter.py tests it with real daemons.
 #include <gtest/gtest.h>
 
 #include <nlohmann/json.hpp>

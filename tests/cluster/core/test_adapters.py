@@ -6,6 +6,7 @@ import subprocess
 import pytest
 
 from assentcluster import Build
+from assentcluster.build import TEST_DIRECTORY
 
 
 @pytest.mark.quick
@@ -14,5 +15,5 @@ def test_adapters_survive_restarts_of_corosync():
     """Runs adapter_probe.sh. It starts the adapters before corosync, sends 10,000 messages in
     order, kills corosync twice, reloads and stops it, and publishes and removes cmap keys.
     """
-    script = os.path.join(os.path.dirname(os.path.realpath(__file__)), "adapter_probe.sh")
+    script = os.path.join(TEST_DIRECTORY, "adapter_probe.sh")
     subprocess.run([script, Build().program("adapter_probe")], check=True)

@@ -7,13 +7,14 @@ import sys
 import time
 
 from assentcluster import Cluster, example, wait_for
+from assentcluster.build import PROGRAMS
 
 ATTACHED = "groups: kv\nkv {\napplication: attached\n}"
 SMALL_LEDGER = """
 max_write_bytes: 65536
 ledger_segment_bytes: 1048576
 ledger_retain_bytes: 1048576"""
-RECORDER = os.path.join(os.path.dirname(__file__), "assentcluster/stamp_recorder.py")
+RECORDER = os.path.join(PROGRAMS, "stamp_recorder.py")
 
 
 def recorders(cluster):

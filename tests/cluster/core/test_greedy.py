@@ -11,9 +11,10 @@ import time
 import pytest
 
 from assentcluster import Cluster, wait_for
+from assentcluster.build import PROGRAMS
 from assentcluster.process import Process
 
-PROGRAM = os.path.join(os.path.dirname(os.path.realpath(__file__)), "assentcluster/greedy.py")
+PROGRAM = os.path.join(PROGRAMS, "greedy.py")
 SECONDS = 2
 MB = 1 << 20
 
