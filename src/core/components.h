@@ -33,6 +33,7 @@ class Heartbeats;
 class InSyncTracker;
 class LocalApplication;
 class Log;
+class MasterState;
 class Mastership;
 class Outbox;
 class OutcomeTracker;
@@ -44,6 +45,7 @@ class ReadLeaseGrantor;
 class ReadQueue;
 class Reconfiguration;
 class RollbackDetector;
+class StaleFlags;
 class StatusSender;
 class Storage;
 class Suitability;
@@ -75,10 +77,11 @@ struct Components {
     FetchServer& fetch_server;      // serving missed entries
 
     // election/: rules R1 and R2
-    Election& election;        // campaigns, votes and the current master
-    Mastership& mastership;    // starting and ending a term
-    Handover& handover;        // transferring mastership
-    Suitability& suitability;  // rating nodes as masters
+    MasterState& master_state;  // which node is master
+    Election& election;         // campaigns and votes
+    Mastership& mastership;     // starting and ending a term
+    Handover& handover;         // transferring mastership
+    Suitability& suitability;   // rating nodes as masters
 
     // reads/: rule R8
     Heartbeats& heartbeats;                // the master's heartbeats
@@ -101,6 +104,7 @@ struct Components {
     DivergenceDetector& divergence;  // conflicts between ledgers
 
     // status/: health and availability
+    StaleFlags& stale;                  // whether the following are out of date
     StatusSender& status_sender;        // STATUS messages
     VoterHealth& voter_health;          // the problems of each voter
     AvailabilityMonitor& availability;  // whether requests would succeed

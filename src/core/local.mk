@@ -33,6 +33,7 @@ core_sources = \
 	src/core/arbiters/winner_selector.cc src/core/arbiters/winner_selector.h \
 	src/core/election/election.cc src/core/election/election.h \
 	src/core/election/handover.cc src/core/election/handover.h \
+	src/core/election/master_state.cc src/core/election/master_state.h \
 	src/core/election/mastership.cc src/core/election/mastership.h \
 	src/core/election/suitability.cc src/core/election/suitability.h \
 	src/core/election/vote_tally.h \
@@ -62,6 +63,7 @@ core_sources = \
 	src/core/rollback/rollback_detector.cc src/core/rollback/rollback_detector.h \
 	src/core/status/availability_monitor.cc src/core/status/availability_monitor.h \
 	src/core/status/reporter.cc src/core/status/reporter.h \
+	src/core/status/stale_flags.h \
 	src/core/status/status_sender.cc src/core/status/status_sender.h \
 	src/core/status/voter_health.cc src/core/status/voter_health.h \
 	src/core/storage/compaction.cc src/core/storage/compaction.h \

@@ -13,6 +13,7 @@
 #include "core/context.h"
 #include "core/election/election.h"
 #include "core/election/handover.h"
+#include "core/election/master_state.h"
 #include "core/election/mastership.h"
 #include "core/election/suitability.h"
 #include "core/membership/bootstrap.h"
@@ -36,6 +37,7 @@
 #include "core/rollback/rollback_detector.h"
 #include "core/status/availability_monitor.h"
 #include "core/status/reporter.h"
+#include "core/status/stale_flags.h"
 #include "core/status/status_sender.h"
 #include "core/status/voter_health.h"
 #include "core/storage/compaction.h"
@@ -65,6 +67,8 @@ class Replica::Impl {
   private:
     // Passes `event` to its handler, which may move from it.
     void dispatch_event(Event& event);
+    // Reacts to a restart of the sender or to a lost message. Returns false to drop the message.
+    bool admit_message(const event::MessageReceived& received);
     // Passes a message from another node to its handler, unless the message must be dropped.
     void dispatch_message(event::MessageReceived& received);
 
@@ -90,21 +94,23 @@ class Replica::Impl {
     // The parts of finish_step() that decide and deliver entries in each role.
     void advance_as_master();
     void advance_as_follower();
+    // Delivers the decided entries, and releases them from memory.
+    void deliver_decided_entries();
     // Returns the time at which the next tick is needed, or kNever.
     int64_t next_deadline_us() const;
 
     // The deadline that was computed in the last full step.
     int64_t deadline_us_ = kNever;
     // References to the members below, from which each component copies the ones that it needs.
-    const core::Components components_{options,       context,      update,      outbox,
-                                       log,           durability,   hard_state,  storage,
-                                       compaction,    proposer,     follower,    progress,
-                                       canceller,     outcomes,     application, fetch_server,
-                                       election,      mastership,   handover,    suitability,
-                                       heartbeats,    reads,        read_lease,  read_lease_grantor,
-                                       view,          peers,        bootstrap,   reconfiguration,
-                                       arbiters,      in_sync,      rollback,    divergence,
-                                       status_sender, voter_health, availability};
+    const core::Components components_{
+        options,      context,      update,     outbox,          log,
+        durability,   hard_state,   storage,    compaction,      proposer,
+        follower,     progress,     canceller,  outcomes,        application,
+        fetch_server, master_state, election,   mastership,      handover,
+        suitability,  heartbeats,   reads,      read_lease,      read_lease_grantor,
+        view,         peers,        bootstrap,  reconfiguration, arbiters,
+        in_sync,      rollback,     divergence, stale,           status_sender,
+        voter_health, availability};
 
   public:
     // The components are public only so that Replica's accessors below can read them.
@@ -125,6 +131,7 @@ class Replica::Impl {
     core::OutcomeTracker outcomes;
     core::LocalApplication application;
     core::FetchServer fetch_server{components_};
+    core::MasterState master_state{components_};
     core::Election election{components_};
     core::Mastership mastership{components_};
     core::Handover handover{components_};
@@ -141,6 +148,7 @@ class Replica::Impl {
     core::InSyncTracker in_sync{components_};
     core::RollbackDetector rollback;
     core::DivergenceDetector divergence{components_};
+    core::StaleFlags stale;
     core::StatusSender status_sender{components_};
     core::VoterHealth voter_health{components_};
     core::AvailabilityMonitor availability{components_};
@@ -213,7 +221,9 @@ void Replica::Impl::dispatch_event(Event& event) {
         [&](event::SnapshotProgress& snapshot) {
             application.handle_snapshot_progress(snapshot.loading);
         },
-        [&](event::ApplicationVersion& change) { application.set_version(change.version); },
+        [&](event::ApplicationVersion& change) {
+            peers.set_own_application_version(change.version);
+        },
         [&](event::WaitingReaders& readers) {
             application.set_waiting_readers(readers.are_present);
         },
@@ -241,8 +251,23 @@ void Replica::Impl::dispatch_event(Event& event) {
     std::visit(handlers, event);
 }
 
+bool Replica::Impl::admit_message(const event::MessageReceived& received) {
+    const NodeId from = received.header.from;
+    const core::PeerTable::Sender sender = peers.identify_sender(received);
+    if (sender == core::PeerTable::Sender::refused) return false;
+    if (sender == core::PeerTable::Sender::restarted) {
+        progress.reset_acknowledgements(from);
+        // Mastership does not survive a restart (rule R1).
+        if (from == master_state.master())
+            election.forget_master({LogCause::master_restarted, {.node = from}});
+    }
+    if (from == master_state.master() && peers.follows_cpg_gap(received))
+        follower.expect_missing_entries();
+    return peers.admit(received);
+}
+
 void Replica::Impl::dispatch_message(event::MessageReceived& received) {
-    if (!peers.admit(received)) return;
+    if (!admit_message(received)) return;
     const Header& header = received.header;
     const Overloaded handlers{
         // Replication
@@ -282,7 +307,7 @@ void Replica::Impl::handle_tick() {
         status_sender.maybe_repeat_probe();
         run_election_timers();
     }
-    if (mastership.is_master()) {
+    if (master_state.is_master()) {
         mastership.handle_tick();
     } else {
         follower.handle_tick();
@@ -306,7 +331,7 @@ void Replica::Impl::handle_persisted(PersistSeq seq) {
         bootstrap.maybe_finish();
         election.schedule_election();
     }
-    if (!mastership.is_master()) follower.handle_persisted();
+    if (!master_state.is_master()) follower.handle_persisted();
 }
 
 void Replica::Impl::handle_abandon_request(Token token) {
@@ -319,7 +344,7 @@ void Replica::Impl::handle_abandon_request(Token token) {
 void Replica::Impl::handle_status(const Header& header, const Status& status) {
     if (!peers.record_status(header, status)) return;
     election.record_report(header, status);
-    availability.invalidate();
+    stale.invalidate_availability();
     rollback.check_peer_status(header, status);
     if (status.reply_requested) status_sender.respond_to_request();
     election.yield_to_higher_ballot(header, status);
@@ -336,7 +361,7 @@ void Replica::Impl::handle_view(const event::View& new_view) {
     status_sender.announce();
     election.resend_vote_request_to_new_view();
     run_election_timers();
-    if (mastership.is_master()) {
+    if (master_state.is_master()) {
         in_sync.schedule_review();
         heartbeats.schedule_within(0);
         mastership.handle_tick();
@@ -358,7 +383,7 @@ void Replica::Impl::handle_quorum(bool is_quorate) {
 
 void Replica::Impl::handle_connections(const event::Connections& connections) {
     view.set_connections(connections.peers);
-    if (!mastership.is_master()) return;
+    if (!master_state.is_master()) return;
     read_lease.handle_connections_changed();
     // Renew the discarded grants soon. The short delay combines changes that occur together.
     constexpr int64_t kRenewalDelayUs = 1'000;
@@ -373,7 +398,7 @@ void Replica::Impl::handle_transport_report(const event::TransportReport& report
     // the peer connections.
     status_sender.probe_cpg();
     election.resend_vote_request();
-    if (mastership.is_master()) proposer.announce_last_entry();
+    if (master_state.is_master()) proposer.announce_last_entry();
 }
 
 void Replica::Impl::handle_process_left(NodeId node) {
@@ -391,7 +416,7 @@ void Replica::Impl::finish_step() {
     // step.
     rollback.maybe_finish_recovery();
     application.advance_accepted_index();
-    if (mastership.is_master()) {
+    if (master_state.is_master()) {
         canceller.cancel_rejected_writes();
         reconfiguration.maybe_propose_config();
     }
@@ -400,7 +425,7 @@ void Replica::Impl::finish_step() {
 
     application.retry_rejected_entries();
     arbiters.update_addresses();
-    if (mastership.is_master()) {
+    if (master_state.is_master()) {
         advance_as_master();
     } else {
         advance_as_follower();
@@ -414,22 +439,27 @@ void Replica::Impl::finish_step() {
     ASSENT_ASSERT(!hard_state.is_dirty());
 }
 
+void Replica::Impl::deliver_decided_entries() {
+    outcomes.deliver_decided_entries();
+    storage.release_entries(outcomes.delivered_index());
+}
+
 void Replica::Impl::advance_as_master() {
     in_sync.review();
     progress.advance_indexes();
-    outcomes.deliver_decided_entries();
+    deliver_decided_entries();
     if (handover.maybe_complete()) return;
     reads.release_ready_reads();
     fetch_server.retry_deferred_fetches();
 }
 
 void Replica::Impl::advance_as_follower() {
-    outcomes.deliver_decided_entries();
+    deliver_decided_entries();
     follower.send_ack_if_changed();
     // A former master may still have waiting clients. Without corosync or with a stalled disk it
     // cannot learn their outcomes soon, so it lets them query the new master instead.
     if (!outcomes.has_waiters()) return;
-    if (view.members().empty() || (election.master() && suitability.is_local_disk_stalled()))
+    if (view.members().empty() || (master_state.master() && suitability.is_local_disk_stalled()))
         outcomes.release_all_waiters();
 }
 
@@ -438,16 +468,17 @@ int64_t Replica::Impl::next_deadline_us() const {
     int64_t deadline_us =
         std::min({status_sender.next_deadline_us(), election.next_deadline_us(),
                   application.next_deadline_us(), availability.next_deadline_us()});
-    if (mastership.is_master()) {
+    if (master_state.is_master()) {
         deadline_us = std::min({deadline_us, heartbeats.next_deadline_us(),
                                 handover.next_deadline_us(), proposer.next_deadline_us()});
     } else {
         deadline_us = std::min(deadline_us, follower.next_deadline_us());
-        if (election.master()) {
+        if (master_state.master()) {
             // A silent master first triggers a probe of CPG, and then times out.
             const int64_t probe_us = status_sender.master_probe_deadline_us();
             deadline_us =
-                std::min(deadline_us, probe_us != kNever ? probe_us : election.master_expires_us());
+                std::min(deadline_us,
+                         probe_us != kNever ? probe_us : master_state.master_expires_us());
         }
     }
     // The minimum delay keeps an overdue timer from causing a busy loop.
@@ -467,8 +498,8 @@ ReplicaView Replica::view() const { return impl_->reporter.make_view(); }
 ReplicaStatus Replica::status() const { return impl_->reporter.make_status(); }
 const WriteAvailability& Replica::availability() const { return impl_->availability.current(); }
 
-bool Replica::is_master() const { return impl_->mastership.is_master(); }
-NodeId Replica::master() const { return impl_->election.master(); }
+bool Replica::is_master() const { return impl_->master_state.is_master(); }
+NodeId Replica::master() const { return impl_->master_state.master(); }
 bool Replica::is_handing_over() const { return impl_->handover.is_in_progress(); }
 bool Replica::has_queued_writes() const { return impl_->proposer.has_queued_writes(); }
 QuorumRule Replica::quorum_rule() const { return impl_->in_sync.quorum(); }

@@ -10,12 +10,11 @@
 #include "core/context.h"
 #include "core/digest.h"
 #include "core/election/election.h"
-#include "core/election/mastership.h"
+#include "core/election/master_state.h"
 #include "core/membership/voter_sets.h"
 #include "core/options.h"
 #include "core/rollback/rollback_detector.h"
-#include "core/status/availability_monitor.h"
-#include "core/status/status_sender.h"
+#include "core/status/stale_flags.h"
 #include "core/storage/hard_state.h"
 #include "core/storage/log.h"
 #include "core/update.h"
@@ -26,15 +25,9 @@ namespace assent::core {
 ArbiterClient::ArbiterClient(const Components& components)
     : options_(components.options), context_(components.context), log_(components.log),
       hard_state_(components.hard_state), update_(components.update),
-      election_(components.election), mastership_(components.mastership),
-      in_sync_(components.in_sync), rollback_(components.rollback),
-      status_sender_(components.status_sender), availability_(components.availability),
+      election_(components.election), in_sync_(components.in_sync), rollback_(components.rollback),
+      master_state_(components.master_state), stale_(components.stale),
       sessions_(options_.incarnation.value), bids_(options_.master_timeout_us) {}
-
-bool ArbiterClient::is_enabled() const {
-    const Config& config = log_.config();
-    return config.arbitration || config.outgoing_arbitration;
-}
 
 bool ArbiterClient::is_majority_connected() const {
     return is_arbiter_majority(log_.config(),
@@ -90,7 +83,7 @@ void ArbiterClient::update_addresses() {
     has_new_configuration_ = false;
     last_config_entry_ = config_entry;
     // STATUS reports whether this node reaches the arbiters of the newest configuration.
-    if (is_enabled()) status_sender_.mark_changed();
+    if (log_.has_arbiters()) stale_.invalidate_status();
 
     std::set<std::string> addresses(configured_.addresses.begin(), configured_.addresses.end());
     const Config& config = log_.config();
@@ -148,7 +141,8 @@ void ArbiterClient::stop_bidding() {
 
 bool ArbiterClient::poll_election_support(const std::vector<Member>& supporters, bool is_due) {
     constexpr int64_t kMaxRecordAgeUs = 1'000'000;
-    if (!is_enabled() || !can_reach_quorum(log_.config(), is_member_of(supporters))) return false;
+    if (!log_.has_arbiters() || !can_reach_quorum(log_.config(), is_member_of(supporters)))
+        return false;
     // Refresh the records well before they become too old to use. A bid refreshes them too.
     if (!is_due) refresh_records(kArbiterRetryUs);
     const bool may_proceed = !is_due || poll_bid(supporters, [](ArbiterId) { return true; });
@@ -183,8 +177,8 @@ void ArbiterClient::retire_ancestor_cluster() {
 
 void ArbiterClient::handle_connection_change(const event::ArbiterConnection& change) {
     if (sessions_.set_problem(change.address, change.problem)) {
-        status_sender_.mark_changed();
-        availability_.invalidate();
+        stale_.invalidate_status();
+        stale_.invalidate_availability();
     }
     if (!sessions_.set_connection(change.address, change.id)) return;
     update_.log(change.id ? LogEvent::arbiter_reachable : LogEvent::arbiter_unreachable,
@@ -197,8 +191,8 @@ void ArbiterClient::handle_connection_change(const event::ArbiterConnection& cha
     }
     const ArbiterId changed_id = sessions_.find(change.address)->id;
     send_request(ArbiterQuery{}, [changed_id](ArbiterId id) { return id == changed_id; });
-    status_sender_.mark_changed();
-    availability_.invalidate();
+    stale_.invalidate_status();
+    stale_.invalidate_availability();
     in_sync_.schedule_review();
     election_.schedule_election();
 }
@@ -212,7 +206,7 @@ void ArbiterClient::handle_response(const event::ArbiterResponse& response) {
         return;
     }
     const ArbiterSession& session = *sessions_.find(response.address);
-    if (session.record.in_sync != response.record.in_sync) availability_.invalidate();
+    if (session.record.in_sync != response.record.in_sync) stale_.invalidate_availability();
     sessions_.set_record(response.address, response.record, context_.now_us());
     if (std::holds_alternative<ArbiterBid>(sent->request))
         bids_.record_response(session.id, response.granted, context_.now_us());
@@ -225,7 +219,7 @@ void ArbiterClient::handle_response(const event::ArbiterResponse& response) {
     const auto* vote_request = std::get_if<ArbiterVoteRequest>(&sent->request);
     if (vote_request && vote_request->epoch == hard_state_.ballot())
         handle_vote_response(session.id, response);
-    if (mastership_.is_master()) {
+    if (master_state_.is_master()) {
         in_sync_.handle_arbiter_response(session.id, sent->request, response);
     } else {
         election_.handle_arbiter_response(response.record, response.granted);
@@ -241,8 +235,8 @@ void ArbiterClient::handle_vote_response(ArbiterId id, const event::ArbiterRespo
                  .name = response.address,
                  .nodes = node_ids_of(record.in_sync.members)});
     if (!response.granted) return;
-    if (mastership_.is_master()) {
-        mastership_.record_arbiter_vote(id, record);
+    if (master_state_.is_master()) {
+        master_state_.record_late_arbiter_vote(id, record);
     } else {
         election_.record_arbiter_vote(id, record);
     }

@@ -29,8 +29,6 @@ class ArbiterClient {
 
     explicit ArbiterClient(const Components& components);
 
-    // Returns whether the newest CONFIG entry has arbiters in its old or new voter set.
-    bool is_enabled() const;
     // Returns the state of the communication with each arbiter.
     const ArbiterSessions& sessions() const { return sessions_; }
     // Returns the session of the arbiter `id`, or null if that arbiter is not connected.
@@ -58,7 +56,7 @@ class ArbiterClient {
     bool is_vote_expected(const ArbiterRecord& record, const std::vector<Member>& supporters) const;
     // Returns a reason that lists the members of the newest in-sync set reported by any arbiter.
     // The reason is empty if there is no such set or too few arbiters are connected. Requires
-    // is_enabled().
+    // log_.has_arbiters().
     Reason describe_newest_set() const;
 
     // Records the arbiters listed in the configuration file.
@@ -122,11 +120,10 @@ class ArbiterClient {
     // Components that this class modifies.
     UpdateBuilder& update_;
     Election& election_;
-    Mastership& mastership_;
     InSyncTracker& in_sync_;
     RollbackDetector& rollback_;
-    StatusSender& status_sender_;
-    AvailabilityMonitor& availability_;
+    MasterState& master_state_;
+    StaleFlags& stale_;
 
     // These members are documented at their accessors.
     ArbiterSessions sessions_;

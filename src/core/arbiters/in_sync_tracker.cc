@@ -6,9 +6,10 @@
 
 #include "core/arbiters/arbiter_client.h"
 #include "core/context.h"
-#include "core/log_record.h"
 #include "core/election/election.h"
+#include "core/election/master_state.h"
 #include "core/election/mastership.h"
+#include "core/log_record.h"
 #include "core/membership/cluster_view.h"
 #include "core/membership/peer_table.h"
 #include "core/membership/voter_sets.h"
@@ -31,13 +32,14 @@ InSyncTracker::InSyncTracker(const Components& components)
       canceller_(components.canceller), outcomes_(components.outcomes),
       application_(components.application), election_(components.election),
       heartbeats_(components.heartbeats), view_(components.view), peers_(components.peers),
-      update_(components.update), progress_(components.progress),
-      mastership_(components.mastership), arbiters_(components.arbiters) {}
+      master_state_(components.master_state), update_(components.update),
+      progress_(components.progress), mastership_(components.mastership),
+      arbiters_(components.arbiters) {}
 
 QuorumRule InSyncTracker::quorum() const { return {log_.config(), required_members_}; }
 
 void InSyncTracker::review() {
-    if (!arbiters_.is_enabled()) {
+    if (!log_.has_arbiters()) {
         required_members_.clear();
         joining_members_.clear();
         return;
@@ -46,7 +48,7 @@ void InSyncTracker::review() {
     // appear to be absent. Removing them from the set would prevent them from electing a new
     // master.
     if (!view_.contains(options_.node)) return;
-    if (context_.now_us() < next_review_us_ && mastership_.is_epoch_entry_stored()) return;
+    if (context_.now_us() < next_review_us_ && master_state_.is_epoch_entry_stored()) return;
     next_review_us_ = context_.now_us() + options_.heartbeat_us / 4;
     update_targets();
 
@@ -54,11 +56,11 @@ void InSyncTracker::review() {
         // This master was elected without the arbiters. If it cannot confirm its inherited entries
         // soon, it requests the arbiters' votes anyway, because their responses reveal the set that
         // they have recorded.
-        if (mastership_.tenure_us() >= options_.master_timeout_us / 4) {
+        if (master_state_.tenure_us() >= options_.master_timeout_us / 4) {
             const Epoch last_inherited_epoch =
-                *log_.epoch_at(prior(mastership_.epoch_entry_index()));
-            arbiters_.request_votes(mastership_.electors(), last_inherited_epoch,
-                                    mastership_.arbiter_votes());
+                *log_.epoch_at(prior(master_state_.epoch_entry_index()));
+            arbiters_.request_votes(master_state_.electors(), last_inherited_epoch,
+                                    master_state_.arbiter_votes());
         }
         return;
     }
@@ -85,9 +87,9 @@ void InSyncTracker::review() {
 // confirmed (see Canceller). It may be overwritten once this master has learned it from the
 // arbiters' votes, or once no inherited entry is undecided (rule R14).
 bool InSyncTracker::can_propose_sets() const {
-    if (mastership_.is_epoch_entry_confirmed()) return true;
-    return is_arbiter_majority(mastership_.election_config(), [this](ArbiterId id) {
-        return mastership_.arbiter_votes().contains(id);
+    if (master_state_.is_epoch_entry_confirmed()) return true;
+    return is_arbiter_majority(master_state_.election_config(), [this](ArbiterId id) {
+        return master_state_.arbiter_votes().contains(id);
     });
 }
 
@@ -161,7 +163,7 @@ void InSyncTracker::propose_set(std::vector<Member> members) {
     update_.log(LogEvent::in_sync_proposed, {.nodes = node_ids_of(members)});
     const uint64_t generation =
         proposed_sets_.empty() ? 1 : proposed_sets_.back().set.generation + 1;
-    const uint64_t epoch_digest = log_.position_at(mastership_.epoch_entry_index()).digest;
+    const uint64_t epoch_digest = log_.position_at(master_state_.epoch_entry_index()).digest;
     proposed_sets_.push_back({{hard_state_.ballot(), generation, std::move(members), epoch_digest},
                               {},
                               context_.now_us()});
@@ -211,7 +213,7 @@ std::vector<Member> InSyncTracker::choose_members() {
 bool InSyncTracker::is_caught_up(const Voter& voter) const {
     const FollowerProgress* follower = progress_.find(voter);
     if (!follower) return false;
-    const Index epoch_entry = mastership_.epoch_entry_index();
+    const Index epoch_entry = master_state_.epoch_entry_index();
     const Index durable =
         voter.node == options_.node ? storage_.matched_durable_index() : follower->progress.durable;
     const Index accepted = progress_.accepted_index_of(voter.node, *follower);
@@ -238,8 +240,9 @@ bool InSyncTracker::is_delaying_writes(const Voter& voter) const {
         // The voter has not responded in this epoch. Wait for it briefly, but only if it took part
         // in the election.
         const bool was_active =
-            election_.find_report(voter.node) || is_member_of(mastership_.electors())(voter);
-        return !peers_.is_present(voter) || !was_active || mastership_.tenure_us() >= max_delay_us;
+            election_.find_report(voter.node) || is_member_of(master_state_.electors())(voter);
+        return !peers_.is_present(voter) || !was_active ||
+               master_state_.tenure_us() >= max_delay_us;
     }
     if (!is_alive(voter)) return true;
     const auto timing = timings_.find(voter.node);

@@ -135,6 +135,7 @@ class InSyncTracker {
     const Heartbeats& heartbeats_;
     const ClusterView& view_;
     const PeerTable& peers_;
+    const MasterState& master_state_;
     // Components that this class modifies.
     UpdateBuilder& update_;
     ProgressTracker& progress_;

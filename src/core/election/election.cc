@@ -7,6 +7,7 @@
 #include "core/arbiters/arbiter_client.h"
 #include "core/assert.h"
 #include "core/context.h"
+#include "core/election/master_state.h"
 #include "core/election/mastership.h"
 #include "core/election/suitability.h"
 #include "core/membership/bootstrap.h"
@@ -22,6 +23,7 @@
 #include "core/replication/outcome_tracker.h"
 #include "core/rollback/divergence_detector.h"
 #include "core/rollback/rollback_detector.h"
+#include "core/status/stale_flags.h"
 #include "core/status/status_sender.h"
 #include "core/status/voter_health.h"
 #include "core/storage/durability.h"
@@ -48,27 +50,14 @@ Election::Election(const Components& components)
       mastership_(components.mastership), read_lease_grantor_(components.read_lease_grantor),
       peers_(components.peers), bootstrap_(components.bootstrap), arbiters_(components.arbiters),
       rollback_(components.rollback), divergence_(components.divergence),
-      status_sender_(components.status_sender) {}
+      status_sender_(components.status_sender), master_state_(components.master_state),
+      stale_(components.stale) {}
 
 // The current master
 
 Role Election::role() const {
-    if (mastership_.is_master()) return Role::master;
+    if (master_state_.is_master()) return Role::master;
     return campaign_ ? Role::candidate : Role::follower;
-}
-
-bool Election::has_live_master() const {
-    if (mastership_.is_master()) return true;
-    return master_ && view_.contains(master_) && context_.now_us() < master_expires_us();
-}
-
-int64_t Election::master_expires_us() const {
-    const int64_t timeout_us = options_.master_timeout_us;
-    if (!view_.transport().cpg_stalled) return last_master_contact_us_ + timeout_us;
-    // CPG stalls when a host fails, so the silent master has most likely failed. Expiring it early
-    // is safe, because any read lease is still honored before voting (rule R8).
-    const int64_t short_timeout_us = std::max(timeout_us / 2, 4 * options_.heartbeat_us);
-    return last_master_contact_us_ + std::min(short_timeout_us, timeout_us);
 }
 
 bool Election::enter_epoch(const Header& header, Epoch epoch) {
@@ -91,32 +80,32 @@ bool Election::enter_epoch(const Header& header, Epoch epoch) {
 bool Election::follow_master(const Header& header, Epoch epoch) {
     if (!enter_epoch(header, epoch)) {
         // A STATUS tells a deposed master about the higher ballot.
-        if (epoch < hard_state_.ballot()) status_sender_.mark_changed();
+        if (epoch < hard_state_.ballot()) stale_.invalidate_status();
         return false;
     }
     // A delayed message from a master that has stepped down is valid, but it does not show that the
     // master is still active.
     if (read_lease_grantor_.is_released(epoch)) return true;
     // An epoch can have two masters only if voters have been rolled back (rule R16).
-    if (master_ && master_ != header.from) {
+    if (master_state_.master() && master_state_.master() != header.from) {
         update_.log(LogEvent::two_masters,
-                    {.node = master_, .other_node = header.from, .epoch = epoch});
+                    {.node = master_state_.master(), .other_node = header.from, .epoch = epoch});
         return false;
     }
-    if (!master_) {
+    if (!master_state_.master()) {
         update_.log(LogEvent::following_master, {.node = header.from, .epoch = epoch});
         failed_election_count_ = 0;
-        master_ = header.from;
+        master_state_.set_master(header.from);
         arbiters_.stop_bidding();
     }
-    last_master_contact_us_ = context_.now_us();
+    master_state_.record_master_contact();
     election_at_us_ = kNever;
     return true;
 }
 
 void Election::raise_ballot(Epoch epoch, NodeId voted_for, const Cause& cause) {
     ASSENT_ASSERT(epoch > hard_state_.ballot());
-    if (mastership_.is_master()) {
+    if (master_state_.is_master()) {
         mastership_.end(cause);
     } else {
         reset_follower_state();
@@ -129,7 +118,7 @@ void Election::raise_ballot(Epoch epoch, NodeId voted_for, const Cause& cause) {
 }
 
 void Election::reset_follower_state() {
-    master_ = NodeId();
+    master_state_.set_master(NodeId());
     follower_.begin_epoch();
     divergence_.begin_epoch();
     rollback_.begin_epoch();
@@ -142,23 +131,26 @@ void Election::handle_mastership_ended() {
 }
 
 void Election::forget_master(const Cause& cause) {
-    if (master_) update_.log(LogEvent::master_lost, {}, cause);
-    master_ = NodeId();
+    if (master_state_.master()) update_.log(LogEvent::master_lost, {}, cause);
+    master_state_.set_master(NodeId());
     restart_round();
     status_sender_.start_round();
 }
 
 void Election::check_master_timeout() {
-    if (!master_ || has_live_master()) return;
-    const LogCause cause =
-        view_.contains(master_) ? LogCause::master_timed_out : LogCause::master_left_view;
-    forget_master({cause,
-                   {.node = master_,
-                    .number = to_milliseconds(context_.elapsed_us(last_master_contact_us_))}});
+    if (!master_state_.master() || master_state_.has_live_master()) return;
+    const LogCause cause = view_.contains(master_state_.master()) ? LogCause::master_timed_out
+                                                                  : LogCause::master_left_view;
+    forget_master(
+        {cause,
+         {.node = master_state_.master(),
+          .number = to_milliseconds(context_.elapsed_us(master_state_.last_master_contact_us()))}});
 }
 
 bool Election::accept_resignation(const Header& header, Epoch epoch, const Cause& cause) {
-    if (epoch != hard_state_.ballot() || (master_ && master_ != header.from)) return false;
+    if (epoch != hard_state_.ballot() ||
+        (master_state_.master() && master_state_.master() != header.from))
+        return false;
     // The master stopped serving reads before it sent the message, so its read lease can end early
     // (rule R8).
     read_lease_grantor_.mark_released(epoch);
@@ -227,7 +219,7 @@ void Election::restart_round() {
 
 void Election::yield_to_higher_ballot(const Header& header, const Status& status) {
     if (status.ballot <= hard_state_.ballot() || !view_.is_group_member(header)) return;
-    if (mastership_.is_master()) {
+    if (master_state_.is_master()) {
         // The sender ignores all messages from this epoch (rule R1), so it can rejoin only in a
         // higher epoch. Stepping down clears the reports, so the sender's report is recorded again;
         // it is needed to choose the new epoch.
@@ -251,7 +243,7 @@ Epoch Election::highest_known_epoch() const {
 // Deciding when to start an election
 
 void Election::schedule_election() {
-    if (!context_.is_started() || has_live_master() || !is_eligible() ||
+    if (!context_.is_started() || master_state_.has_live_master() || !is_eligible() ||
         rollback_.is_check_pending()) {
         election_at_us_ = kNever;
         minority_since_us_ = 0;
@@ -432,7 +424,7 @@ int64_t Election::next_deadline_us() const {
         deadline_us = std::min(deadline_us, campaign_->deadline_us);
         if (!campaign_->has_sent_request && hard_state_.is_durable())
             deadline_us = std::min(deadline_us, now_us);
-        if (arbiters_.is_enabled() && now_us < campaign_->arbiter_request_at_us)
+        if (log_.has_arbiters() && now_us < campaign_->arbiter_request_at_us)
             deadline_us = std::min(deadline_us, campaign_->arbiter_request_at_us);
     }
     const int64_t rollback_check_deadline_us = rollback_.check_deadline_us();
@@ -491,7 +483,7 @@ void Election::become_master() {
     campaign_.reset();
     deferred_requests_.clear();
     failed_election_count_ = 0;
-    master_ = options_.node;
+    master_state_.set_master(options_.node);
     const auto has_voted = [&tally](const Voter& voter) { return tally.has_vote_from(voter); };
     mastership_.begin(select_voters(log_.config(), has_voted), tally.arbiter_votes());
 }
@@ -638,7 +630,7 @@ void Election::respond_to_vote_request(const Header& header, const VoteRequest& 
     // candidate may have restarted with another disk.
     const bool is_repeated = request.epoch == hard_state_.ballot() &&
                              hard_state_.voted_for() == candidate &&
-                             (master_ == candidate || request.last >= log_.last());
+                             (master_state_.master() == candidate || request.last >= log_.last());
     if (is_repeated) {
         vote.granted = true;
     } else if (request.epoch <= hard_state_.ballot()) {

@@ -1,4 +1,4 @@
-// Elects the master, and tracks which node is master of the current epoch (rules R1 and R2).
+// Elects the master, and detects its loss (rules R1 and R2).
 //
 // Voting works as in Raft (Raft paper, sections 5.2 and 5.4.1): a node casts one durable vote per
 // epoch, and only for a candidate whose ledger is at least as up to date as its own. The choice of
@@ -40,14 +40,6 @@ class Election {
     Role role() const;
     // Returns whether this node is campaigning.
     bool is_candidate() const { return campaign_.has_value(); }
-    // Returns the master of the ballot's epoch, which may be this node, or 0 if none is known.
-    NodeId master() const { return master_; }
-    // Returns whether this node is master, or its master is in the view and has not timed out.
-    bool has_live_master() const;
-    // Returns when the last message from the master arrived.
-    int64_t last_master_contact_us() const { return last_master_contact_us_; }
-    // Returns when the master times out unless another message from it arrives.
-    int64_t master_expires_us() const;
     // Returns the report of `node`, or null if it has sent none in the current round.
     const Report* find_report(NodeId node) const;
     // Returns whether every other node in the view has sent a report in the current round.
@@ -224,10 +216,9 @@ class Election {
     RollbackDetector& rollback_;
     DivergenceDetector& divergence_;
     StatusSender& status_sender_;
+    MasterState& master_state_;
+    StaleFlags& stale_;
 
-    // These members are documented at their accessors.
-    NodeId master_;
-    int64_t last_master_contact_us_ = 0;
     // The reports of the current round, by sender.
     std::map<NodeId, Report> reports_;
     // The current campaign, if this node is a candidate.

@@ -4,6 +4,7 @@
 
 #include "core/arbiters/in_sync_tracker.h"
 #include "core/context.h"
+#include "core/election/master_state.h"
 #include "core/election/mastership.h"
 #include "core/election/suitability.h"
 #include "core/membership/cluster_view.h"
@@ -27,8 +28,9 @@ Handover::Handover(const Components& components)
       hard_state_(components.hard_state), storage_(components.storage),
       progress_(components.progress), application_(components.application), view_(components.view),
       peers_(components.peers), reconfiguration_(components.reconfiguration),
-      in_sync_(components.in_sync), update_(components.update), outbox_(components.outbox),
-      mastership_(components.mastership), suitability_(components.suitability) {}
+      in_sync_(components.in_sync), master_state_(components.master_state),
+      update_(components.update), outbox_(components.outbox), mastership_(components.mastership),
+      suitability_(components.suitability) {}
 
 void Handover::begin_mastership() {
     disk_last_healthy_us_ = cpu_last_sufficient_us_ = context_.now_us();
@@ -62,7 +64,7 @@ bool Handover::maybe_complete() {
 }
 
 void Handover::handle_move_master(const event::MoveMaster& request) {
-    if (!mastership_.is_master()) {
+    if (!master_state_.is_master()) {
         update_.reply(request.token, ResponseKind::not_master);
         return;
     }
@@ -123,7 +125,7 @@ void Handover::maybe_hand_over_for_local_problem() {
     constexpr int64_t kMinTenureUs = 10'000'000;
     if (!suitability_.has_slow_disk(options_.node)) disk_last_healthy_us_ = context_.now_us();
     const bool is_disk_slow = context_.elapsed_us(disk_last_healthy_us_) >= kMinSlowDiskUs &&
-                              mastership_.tenure_us() >= kMinTenureUs;
+                              master_state_.tenure_us() >= kMinTenureUs;
     const bool is_disk_stalled = suitability_.is_local_disk_stalled();
     const bool is_disk_space_low = storage_.disk_space() != DiskSpace::sufficient;
     const bool is_disconnected = !suitability_.can_reach_quorum(options_.node, view_.connections());
@@ -178,7 +180,7 @@ void Handover::maybe_hand_over_to_preferred_node() {
     // A new master waits before it acts on preferences, because its predecessor may have handed
     // over in order to shut down.
     constexpr int64_t kMinTenureUs = 3'000'000;
-    if (mastership_.tenure_us() < kMinTenureUs) return;
+    if (master_state_.tenure_us() < kMinTenureUs) return;
     const auto is_preferred = [this](const Status& status) {
         return status.preference > suitability_.preference();
     };

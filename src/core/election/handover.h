@@ -76,6 +76,7 @@ class Handover {
     const PeerTable& peers_;
     const Reconfiguration& reconfiguration_;
     const InSyncTracker& in_sync_;
+    const MasterState& master_state_;
     // Components that this class modifies.
     UpdateBuilder& update_;
     Outbox& outbox_;

@@ -8,6 +8,7 @@
 #include "core/context.h"
 #include "core/election/election.h"
 #include "core/election/handover.h"
+#include "core/election/master_state.h"
 #include "core/fencing_number.h"
 #include "core/membership/cluster_view.h"
 #include "core/membership/reconfiguration.h"
@@ -19,7 +20,6 @@
 #include "core/reads/read_lease_grantor.h"
 #include "core/reads/read_queue.h"
 #include "core/replication/fetch_server.h"
-#include "core/replication/outcome_tracker.h"
 #include "core/replication/progress_tracker.h"
 #include "core/replication/proposer.h"
 #include "core/storage/hard_state.h"
@@ -30,40 +30,18 @@ namespace assent::core {
 
 Mastership::Mastership(const Components& components)
     : options_(components.options), log_(components.log), hard_state_(components.hard_state),
-      outcomes_(components.outcomes), view_(components.view), context_(components.context),
-      update_(components.update), outbox_(components.outbox), proposer_(components.proposer),
-      progress_(components.progress), fetch_server_(components.fetch_server),
-      election_(components.election), handover_(components.handover),
-      heartbeats_(components.heartbeats), reads_(components.reads),
+      view_(components.view), context_(components.context), update_(components.update),
+      outbox_(components.outbox), proposer_(components.proposer), progress_(components.progress),
+      fetch_server_(components.fetch_server), election_(components.election),
+      handover_(components.handover), heartbeats_(components.heartbeats), reads_(components.reads),
       read_lease_(components.read_lease), read_lease_grantor_(components.read_lease_grantor),
       reconfiguration_(components.reconfiguration), arbiters_(components.arbiters),
-      in_sync_(components.in_sync) {}
-
-bool Mastership::is_epoch_entry_stored() const {
-    return outcomes_.stored_index() >= epoch_entry_index_;
-}
-
-bool Mastership::is_epoch_entry_confirmed() const {
-    return outcomes_.confirm_index() >= epoch_entry_index_;
-}
-
-int64_t Mastership::tenure_us() const { return context_.elapsed_us(started_at_us_); }
-
-DecidedIndexes Mastership::announced_indexes() const {
-    // Announce nothing until the EPOCH entry is stored, because followers rely on an announced
-    // stored index to cover everything that earlier masters stored (rules R6 and R15).
-    if (!is_master_ || !is_epoch_entry_stored()) return {};
-    return {outcomes_.confirm_index(), outcomes_.stored_index()};
-}
+      in_sync_(components.in_sync), master_state_(components.master_state) {}
 
 void Mastership::begin(std::vector<Member> electors,
                        std::map<ArbiterId, ArbiterRecord> arbiter_votes) {
     update_.log(LogEvent::became_master);
-    is_master_ = true;
-    started_at_us_ = context_.now_us();
-    electors_ = std::move(electors);
-    election_config_ = log_.config();
-    arbiter_votes_ = std::move(arbiter_votes);
+    master_state_.begin_mastership(std::move(electors), std::move(arbiter_votes));
     progress_.begin_mastership();
     heartbeats_.begin_mastership();
     read_lease_.begin_mastership();
@@ -75,14 +53,13 @@ void Mastership::begin(std::vector<Member> electors,
     const auto entry = proposer_.make_entry(EntryKind::epoch);
     entry->data = std::to_string(context_.draw_random());
     entry->fencing_number = fencing_number_from_time(context_.wall_ms());
-    epoch_entry_index_ = entry->index;
     proposer_.propose({entry});
     heartbeats_.send();
 }
 
 void Mastership::end(const Cause& cause) {
     update_.log(LogEvent::stepped_down, {}, cause);
-    is_master_ = false;
+    master_state_.end_mastership();
     handover_.end_mastership();
     reads_.end_mastership();
     proposer_.end_mastership();
@@ -147,12 +124,12 @@ bool Mastership::has_electoral_support() const {
         const ArbiterSession* session = arbiters_.find_connected(id);
         return session && session->record.min_vote_epoch() <= hard_state_.ballot();
     };
-    return arbiters_.is_enabled() && view_.contains(options_.node) &&
+    return log_.has_arbiters() && view_.contains(options_.node) &&
            is_election_quorum(log_.config(), is_responding, is_in_this_epoch);
 }
 
 bool Mastership::has_epoch_entry_timed_out() const {
-    if (is_epoch_entry_stored()) return false;
+    if (master_state_.is_epoch_entry_stored()) return false;
     // A voter that is catching up may be waiting for this node to read entries from disk, so allow
     // a longer timeout in that case.
     constexpr int64_t kMaxLedgerReadUs = 60'000'000;

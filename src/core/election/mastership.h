@@ -19,29 +19,6 @@ class Mastership {
   public:
     explicit Mastership(const Components& components);
 
-    // Returns whether this node is master of the ballot's epoch.
-    bool is_master() const { return is_master_; }
-    // Returns the confirm index and stored index to announce to other nodes. Both are 0 unless this
-    // node is master and its EPOCH entry is stored.
-    DecidedIndexes announced_indexes() const;
-
-    // The remaining accessors are meaningful only while this node is master.
-
-    // Returns the index of this master's EPOCH entry, the first entry of its epoch.
-    Index epoch_entry_index() const { return epoch_entry_index_; }
-    // Returns whether a quorum has stored the EPOCH entry.
-    bool is_epoch_entry_stored() const;
-    // Returns whether the EPOCH entry, and therefore every inherited entry, is decided.
-    bool is_epoch_entry_confirmed() const;
-    // Returns how long this node has been master.
-    int64_t tenure_us() const;
-    // Returns the voters that elected this master, sorted.
-    const std::vector<Member>& electors() const { return electors_; }
-    // Returns the configuration under which this master was elected.
-    const Config& election_config() const { return election_config_; }
-    // Returns the record that each arbiter returned when it voted for this master (rule R13).
-    const std::map<ArbiterId, ArbiterRecord>& arbiter_votes() const { return arbiter_votes_; }
-
     // Makes this node master, proposes the EPOCH entry, and sends the first heartbeat.
     void begin(std::vector<Member> electors, std::map<ArbiterId, ArbiterRecord> arbiter_votes);
     // Ends the mastership without notifying other nodes, and logs `cause`. Queued writes and reads
@@ -59,10 +36,6 @@ class Mastership {
     // Performs the master's periodic work: sends heartbeats, and steps down or hands over if
     // needed.
     void handle_tick();
-    // Records an arbiter's vote that arrived after the election.
-    void record_arbiter_vote(ArbiterId id, const ArbiterRecord& record) {
-        arbiter_votes_[id] = record;
-    }
     // Resets the timeout for storing an EPOCH entry to its initial value.
     void reset_epoch_entry_backoff() { epoch_entry_timeout_count_ = 0; }
 
@@ -76,7 +49,6 @@ class Mastership {
     const Options& options_;
     const Log& log_;
     const HardState& hard_state_;
-    const OutcomeTracker& outcomes_;
     const ClusterView& view_;
     // Components that this class modifies.
     Context& context_;
@@ -94,15 +66,8 @@ class Mastership {
     Reconfiguration& reconfiguration_;
     ArbiterClient& arbiters_;
     InSyncTracker& in_sync_;
+    MasterState& master_state_;
 
-    // These members are documented at their accessors.
-    bool is_master_ = false;
-    Index epoch_entry_index_;
-    std::vector<Member> electors_;
-    Config election_config_;
-    std::map<ArbiterId, ArbiterRecord> arbiter_votes_;
-    // When this node became master.
-    int64_t started_at_us_ = 0;
     // The number of consecutive masterships that ended because the EPOCH entry was not stored.
     uint32_t epoch_entry_timeout_count_ = 0;
 };

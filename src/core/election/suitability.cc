@@ -7,13 +7,13 @@
 #include "core/arbiters/arbiter_client.h"
 #include "core/context.h"
 #include "core/election/election.h"
-#include "core/election/mastership.h"
+#include "core/election/master_state.h"
 #include "core/membership/cluster_view.h"
 #include "core/membership/peer_table.h"
 #include "core/options.h"
 #include "core/quorum.h"
 #include "core/replication/progress_tracker.h"
-#include "core/status/status_sender.h"
+#include "core/status/stale_flags.h"
 #include "core/storage/durability.h"
 #include "core/storage/log.h"
 
@@ -34,9 +34,9 @@ bool is_much_longer(int64_t duration_us, int64_t reference_us) {
 Suitability::Suitability(const Components& components)
     : options_(components.options), context_(components.context), log_(components.log),
       durability_(components.durability), progress_(components.progress),
-      election_(components.election), mastership_(components.mastership), view_(components.view),
-      peers_(components.peers), arbiters_(components.arbiters),
-      status_sender_(components.status_sender) {}
+      election_(components.election), view_(components.view), peers_(components.peers),
+      arbiters_(components.arbiters), master_state_(components.master_state),
+      stale_(components.stale) {}
 
 SuitabilityScore Suitability::score(NodeId node, const Status& status) const {
     return {.reaches_quorum = can_reach_quorum(node, status.connections),
@@ -82,7 +82,7 @@ int64_t Suitability::sync_us(NodeId node) const {
     if (node == options_.node) return durability_.typical_sync_us();
     if (!view_.contains(node)) return 0;
     // The master has more recent values from heartbeat responses.
-    if (mastership_.is_master()) {
+    if (master_state_.is_master()) {
         const FollowerProgress* follower = progress_.find_node(node);
         return follower ? follower->sync_us : 0;
     }
@@ -127,7 +127,7 @@ int64_t Suitability::reported_cpu_wait_us() const {
 }
 
 void Suitability::set_preference(uint32_t preference) {
-    if (preference_ != preference) status_sender_.mark_changed();
+    if (preference_ != preference) stale_.invalidate_status();
     preference_ = preference;
 }
 

@@ -77,12 +77,12 @@ class Suitability {
     const Durability& durability_;
     const ProgressTracker& progress_;
     const Election& election_;
-    const Mastership& mastership_;
     const ClusterView& view_;
     const PeerTable& peers_;
     const ArbiterClient& arbiters_;
+    const MasterState& master_state_;
     // Components that this class modifies.
-    StatusSender& status_sender_;
+    StaleFlags& stale_;
 
     // See preference().
     uint32_t preference_ = 0;

@@ -9,6 +9,7 @@
 #include "core/compaction_point.h"
 #include "core/context.h"
 #include "core/election/election.h"
+#include "core/election/master_state.h"
 #include "core/fencing_number.h"
 #include "core/membership/cluster_view.h"
 #include "core/membership/peer_table.h"
@@ -44,8 +45,8 @@ Bootstrap::Bootstrap(const Components& components)
       durability_(components.durability), outcomes_(components.outcomes),
       application_(components.application), view_(components.view),
       divergence_(components.divergence), voter_health_(components.voter_health),
-      availability_(components.availability), update_(components.update),
-      hard_state_(components.hard_state), storage_(components.storage),
+      availability_(components.availability), master_state_(components.master_state),
+      update_(components.update), hard_state_(components.hard_state), storage_(components.storage),
       compaction_(components.compaction), election_(components.election), peers_(components.peers),
       arbiters_(components.arbiters), rollback_(components.rollback) {}
 
@@ -319,7 +320,7 @@ void Bootstrap::force_new_cluster(uint64_t min_fencing_number) {
 Reason Bootstrap::explain_recovery_refusal() const {
     if (!hard_state_.cluster() || !log_.config_index()) return {ReasonCode::no_ledger};
     if (view_.members().empty()) return {ReasonCode::no_view};
-    const bool has_master = election_.has_live_master();
+    const bool has_master = master_state_.has_live_master();
     if (!has_master) {
         if (Reason reason = find_better_recovery_node()) return reason;
         // The newest CONFIG cannot be used to predict an election if it belongs to an interrupted
@@ -332,8 +333,8 @@ Reason Bootstrap::explain_recovery_refusal() const {
     // The cluster has a master or can elect one, so it needs no recovery.
     if (!view_.is_quorate()) return {ReasonCode::majority_not_quorate};
     if (divergence_.has_diverged_from_master())
-        return {ReasonCode::diverged_master_exists, election_.master()};
-    return has_master ? Reason{ReasonCode::master_exists, election_.master()}
+        return {ReasonCode::diverged_master_exists, master_state_.master()};
+    return has_master ? Reason{ReasonCode::master_exists, master_state_.master()}
                       : Reason{ReasonCode::majority_present};
 }
 
@@ -369,7 +370,7 @@ Reason Bootstrap::make_recovery_plan() const {
     Reason plan{ReasonCode::recovery_plan, NodeId(), log_.last_index().value};
     plan.problems = voter_health_.list_problems();
     std::vector<Reason>& notes = plan.details;
-    if (arbiters_.is_enabled() && !hard_state_.is_rolled_back()) {
+    if (log_.has_arbiters() && !hard_state_.is_rolled_back()) {
         if (Reason in_sync_nodes = arbiters_.describe_newest_set())
             notes.push_back(std::move(in_sync_nodes));
     }
@@ -385,7 +386,7 @@ Reason Bootstrap::make_recovery_plan() const {
         notes.push_back(
             {ReasonCode::plan_snapshot_missing, NodeId(), application_.compacted_index().value});
     }
-    if (arbiters_.is_enabled()) notes.push_back({ReasonCode::plan_arbiters});
+    if (log_.has_arbiters()) notes.push_back({ReasonCode::plan_arbiters});
     if (!view_.is_quorate()) notes.push_back({ReasonCode::fix_nodelist});
     return plan;
 }

@@ -86,6 +86,7 @@ class Bootstrap {
     const DivergenceDetector& divergence_;
     const VoterHealth& voter_health_;
     const AvailabilityMonitor& availability_;
+    const MasterState& master_state_;
     // Components that this class modifies.
     UpdateBuilder& update_;
     HardState& hard_state_;

@@ -2,21 +2,18 @@
 
 #include <utility>
 
-#include "core/arbiters/arbiter_client.h"
 #include "core/context.h"
 #include "core/membership/voter_sets.h"
 #include "core/quorum.h"
-#include "core/status/availability_monitor.h"
-#include "core/status/status_sender.h"
+#include "core/status/stale_flags.h"
 #include "core/storage/log.h"
 #include "core/update_builder.h"
 
 namespace assent::core {
 
 ClusterView::ClusterView(const Components& components)
-    : context_(components.context), log_(components.log), arbiters_(components.arbiters),
-      update_(components.update), status_sender_(components.status_sender),
-      availability_(components.availability) {}
+    : context_(components.context), log_(components.log), update_(components.update),
+      stale_(components.stale) {}
 
 uint32_t ClusterView::recent_ring_changes() const {
     constexpr int64_t kMinuteUs = 60'000'000;
@@ -27,7 +24,7 @@ uint32_t ClusterView::recent_ring_changes() const {
 }
 
 bool ClusterView::has_quorum() const {
-    if (is_quorate_ || arbiters_.is_enabled()) return true;
+    if (is_quorate_ || log_.has_arbiters()) return true;
     const bool is_restored =
         log_.config_index() && log_.configs().front()->config->ancestor.cluster;
     return is_restored && 2 * log_.config().voters.size() <= nodelist_.size();
@@ -48,22 +45,22 @@ void ClusterView::set_view(const event::View& view) {
     ring_nodes_ = view.ring_nodes;
     update_.log(LogEvent::view_changed,
                 {.node = ring_.representative, .number = ring_.sequence, .nodes = members_});
-    availability_.invalidate();
+    stale_.invalidate_availability();
 }
 
 void ClusterView::clear_members() {
     if (!members_.empty()) update_.log(LogEvent::cpg_lost);
     members_.clear();
-    availability_.invalidate();
+    stale_.invalidate_availability();
 }
 
 void ClusterView::set_quorate(bool is_quorate) {
     if (is_quorate && !is_quorate_) update_.log(LogEvent::quorate);
     if (!is_quorate && is_quorate_)
-        update_.log(arbiters_.is_enabled() ? LogEvent::not_quorate_with_arbiters
-                                           : LogEvent::not_quorate);
+        update_.log(log_.has_arbiters() ? LogEvent::not_quorate_with_arbiters
+                                        : LogEvent::not_quorate);
     is_quorate_ = is_quorate;
-    availability_.invalidate();
+    stale_.invalidate_availability();
 }
 
 void ClusterView::set_nodelist(const event::NodeList& nodelist) {
@@ -71,14 +68,14 @@ void ClusterView::set_nodelist(const event::NodeList& nodelist) {
     std::sort(nodelist_.begin(), nodelist_.end());
     withheld_device_votes_ = nodelist.missing_device_votes;
     is_removed_from_nodelist_ = nodelist.self_removed;
-    status_sender_.mark_changed();
+    stale_.invalidate_status();
 }
 
 void ClusterView::set_connections(std::vector<NodeId> connections) {
     connections_ = std::move(connections);
     std::sort(connections_.begin(), connections_.end());
-    status_sender_.mark_changed();
-    availability_.invalidate();
+    stale_.invalidate_status();
+    stale_.invalidate_availability();
 }
 
 void ClusterView::set_transport(const event::TransportReport& transport) {

@@ -79,11 +79,9 @@ class ClusterView {
     // Components that this class reads but does not modify.
     const Context& context_;
     const Log& log_;
-    const ArbiterClient& arbiters_;
     // Components that this class modifies.
     UpdateBuilder& update_;
-    StatusSender& status_sender_;
-    AvailabilityMonitor& availability_;
+    StaleFlags& stale_;
 
     // These members are documented at their accessors.
     RingId ring_;

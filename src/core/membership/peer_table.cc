@@ -3,15 +3,11 @@
 #include <variant>
 
 #include "core/context.h"
-#include "core/election/election.h"
 #include "core/membership/cluster_view.h"
 #include "core/membership/voter_sets.h"
 #include "core/options.h"
 #include "core/quorum.h"
-#include "core/replication/follower.h"
-#include "core/replication/local_application.h"
-#include "core/replication/progress_tracker.h"
-#include "core/status/status_sender.h"
+#include "core/status/stale_flags.h"
 #include "core/storage/hard_state.h"
 #include "core/storage/log.h"
 #include "core/update_builder.h"
@@ -20,28 +16,40 @@ namespace assent::core {
 
 PeerTable::PeerTable(const Components& components)
     : options_(components.options), context_(components.context), log_(components.log),
-      hard_state_(components.hard_state), view_(components.view),
-      application_(components.application), update_(components.update),
-      follower_(components.follower), progress_(components.progress),
-      election_(components.election), status_sender_(components.status_sender) {}
+      hard_state_(components.hard_state), view_(components.view), update_(components.update),
+      stale_(components.stale) {}
+
+PeerTable::Sender PeerTable::identify_sender(const event::MessageReceived& received) {
+    const Header& header = received.header;
+    const auto refuse = [&](LogCause cause) {
+        drop(cause, received);
+        return Sender::refused;
+    };
+    if (header.from == options_.node) return Sender::refused;
+    if (!header.from) return refuse(LogCause::no_sender);
+    if (header.version < kProtocolMin || header.version > options_.protocol_max)
+        return refuse(LogCause::unknown_version);
+    Peer& peer = peers_by_node_[header.from];
+    if (peer.incarnation() == header.incarnation) return Sender::known;
+    return admit_incarnation(peer, received) ? Sender::restarted
+                                             : refuse(LogCause::replaced_incarnation);
+}
+
+bool PeerTable::follows_cpg_gap(const event::MessageReceived& received) const {
+    if (!received.via_cpg) return false;
+    const uint64_t previous = peers_by_node_.at(received.header.from).cpg_sequence();
+    return previous != 0 && received.header.sequence > previous + 1;
+}
 
 bool PeerTable::admit(const event::MessageReceived& received) {
     const Header& header = received.header;
-    if (header.from == options_.node) return false;
-    if (!header.from) return drop(LogCause::no_sender, received);
-    if (header.version < kProtocolMin || header.version > options_.protocol_max)
-        return drop(LogCause::unknown_version, received);
-
-    Peer& peer = peers_by_node_[header.from];
-    if (peer.incarnation() != header.incarnation && !admit_incarnation(peer, received))
-        return drop(LogCause::replaced_incarnation, received);
+    Peer& peer = peers_by_node_.at(header.from);
     if (received.via_cpg) {
         const uint64_t previous = peer.cpg_sequence();
         if (header.sequence <= previous) return drop(LogCause::duplicate_message, received);
-        if (previous != 0 && header.sequence != previous + 1) {
+        if (follows_cpg_gap(received)) {
             update_.log(LogEvent::cpg_gap,
                         {.node = header.from, .number = header.sequence, .other_number = previous});
-            if (header.from == election_.master()) follower_.expect_missing_entries();
         }
     }
     // CPG also delivers messages that are addressed to other nodes. Record them too, because they
@@ -68,15 +76,11 @@ bool PeerTable::admit_incarnation(Peer& peer, const event::MessageReceived& rece
         peer.record_stale_message(header, received.message);
         if (dropped_incarnations_.size() < kMaxDroppedIncarnations)
             dropped_incarnations_.insert(header.incarnation);
-        status_sender_.mark_changed();
+        stale_.invalidate_status();
         return false;
     }
     peer.begin_incarnation(header);
     dropped_incarnations_.erase(header.incarnation);
-    progress_.reset_acknowledgements(header.from);
-    // Mastership does not survive a restart (rule R1).
-    if (header.from == election_.master())
-        election_.forget_master({LogCause::master_restarted, {.node = header.from}});
     return true;
 }
 
@@ -167,14 +171,19 @@ bool PeerTable::is_supported_by_all_voters(uint32_t version) const {
     });
 }
 
+void PeerTable::set_own_application_version(uint32_t version) {
+    if (own_application_version_ != version) stale_.invalidate_status();
+    own_application_version_ = version;
+}
+
 uint32_t PeerTable::application_version(NodeId node) const {
-    if (node == options_.node) return application_.version();
+    if (node == options_.node) return own_application_version_;
     const Status* status = latest_status(node);
     return status ? status->application_version : 0;
 }
 
 uint32_t PeerTable::lowest_application_version() const {
-    uint32_t lowest = application_.version();
+    uint32_t lowest = own_application_version_;
     for (const auto* voters : {&log_.config().voters, &log_.config().outgoing}) {
         for (const Voter& voter : *voters)
             lowest = std::min(lowest, application_version(voter.node));

@@ -14,6 +14,7 @@
 #include "core/event.h"
 #include "core/membership/peer.h"
 #include "core/message.h"
+#include "core/options.h"
 #include "core/types.h"
 
 namespace assent::core {
@@ -62,10 +63,18 @@ class PeerTable {
     // Returns the number of messages that have been dropped since this process started.
     uint64_t dropped_messages() const { return dropped_messages_; }
 
-    // Updates the sender's record and returns whether the message should be handled. Drops
-    // duplicates, messages from other clusters or earlier incarnations, and messages with an
-    // unknown protocol version.
+    // Checks the sender of a message. A message from an earlier incarnation or with an unknown
+    // protocol version is refused.
+    enum class Sender : uint8_t { refused, known, restarted };
+    Sender identify_sender(const event::MessageReceived& received);
+    // Returns whether CPG has lost earlier messages of this sender. Call it between
+    // identify_sender() and admit().
+    bool follows_cpg_gap(const event::MessageReceived& received) const;
+    // Updates the record of a sender that identify_sender() has not refused, and returns whether
+    // the message should be handled. Drops duplicates and messages from other clusters.
     bool admit(const event::MessageReceived& received);
+    // Records the version of an attached application, and announces a change to the other nodes.
+    void set_own_application_version(uint32_t version);
     // Stores `status` as the sender's latest STATUS. Returns false if a newer one has already
     // arrived.
     bool record_status(const Header& header, const Status& status);
@@ -99,13 +108,9 @@ class PeerTable {
     const Log& log_;
     const HardState& hard_state_;
     const ClusterView& view_;
-    const LocalApplication& application_;
     // Components that this class modifies.
     UpdateBuilder& update_;
-    Follower& follower_;
-    ProgressTracker& progress_;
-    Election& election_;
-    StatusSender& status_sender_;
+    StaleFlags& stale_;
 
     // The record of each node that has been seen.
     std::map<NodeId, Peer> peers_by_node_;
@@ -117,6 +122,8 @@ class PeerTable {
     std::set<Incarnation> dropped_incarnations_;
     // The combinations of sender, message type and cause for which a drop has been logged.
     std::set<std::tuple<NodeId, size_t, LogCause>> logged_drops_;
+    // The version of the built-in application, or of the application that attached last.
+    uint32_t own_application_version_ = options_.application_version;
 };
 
 }  // namespace assent::core

@@ -10,7 +10,7 @@
 #include "core/arbiters/arbiter_client.h"
 #include "core/arbiters/in_sync_tracker.h"
 #include "core/context.h"
-#include "core/election/mastership.h"
+#include "core/election/master_state.h"
 #include "core/event.h"
 #include "core/membership/cluster_view.h"
 #include "core/membership/peer_table.h"
@@ -63,9 +63,9 @@ Reason reason_with_names(ReasonCode code, std::vector<std::string> names) {
 Reconfiguration::Reconfiguration(const Components& components)
     : options_(components.options), context_(components.context), log_(components.log),
       hard_state_(components.hard_state), progress_(components.progress),
-      outcomes_(components.outcomes), mastership_(components.mastership),
-      heartbeats_(components.heartbeats), view_(components.view), peers_(components.peers),
-      arbiters_(components.arbiters), voter_health_(components.voter_health),
+      outcomes_(components.outcomes), heartbeats_(components.heartbeats), view_(components.view),
+      peers_(components.peers), arbiters_(components.arbiters),
+      voter_health_(components.voter_health), master_state_(components.master_state),
       update_(components.update), proposer_(components.proposer), in_sync_(components.in_sync) {}
 
 bool Reconfiguration::is_current_or_previous_voter() const {
@@ -109,7 +109,7 @@ void Reconfiguration::maybe_propose_config() {
 // overlap only if they are adjacent (rule R9). The EPOCH entry must be stored as well, because that
 // rules out a competing CONFIG that an earlier master left on some other node.
 bool Reconfiguration::is_config_stored() const {
-    return mastership_.is_epoch_entry_stored() && outcomes_.stored_index() >= log_.config_index();
+    return master_state_.is_epoch_entry_stored() && outcomes_.stored_index() >= log_.config_index();
 }
 
 Config Reconfiguration::plan_next_change() {
@@ -162,7 +162,7 @@ bool Reconfiguration::should_revert_joint_config() const {
     // An inherited joint CONFIG cannot be reverted until the EPOCH entry is confirmed, because the
     // earlier master may have completed the change and confirmed entries with the new voters alone.
     const bool is_own_change = log_.epoch_at(log_.config_index()) == hard_state_.ballot();
-    if (!is_own_change && !mastership_.is_epoch_entry_confirmed()) return false;
+    if (!is_own_change && !master_state_.is_epoch_entry_confirmed()) return false;
 
     const Config& config = log_.config();
     if (!can_decide_writes(old_voter_set(config))) return false;
@@ -253,7 +253,7 @@ std::vector<Voter> Reconfiguration::plan_voters() {
 
 bool Reconfiguration::has_been_absent_too_long(NodeId node) const {
     // With arbiters, an absent node remains a voter and is only removed from the in-sync set.
-    if (!options_.shrink_after_us || arbiters_.is_enabled()) return false;
+    if (!options_.shrink_after_us || log_.has_arbiters()) return false;
     const auto absent = absent_since_us_.find(node);
     return absent != absent_since_us_.end() &&
            context_.elapsed_us(absent->second) >= options_.shrink_after_us;
@@ -269,7 +269,7 @@ Reason Reconfiguration::explain_not_ready(const Voter& candidate, bool is_replac
     const ProblemKind problem = voter_health_.diagnose(candidate);
     const bool has_caught_up =
         follower && !follower->needs_snapshot && follower->lag_us <= options_.master_timeout_us &&
-        progress_.accepted_index_of(candidate.node, *follower) >= mastership_.epoch_entry_index();
+        progress_.accepted_index_of(candidate.node, *follower) >= master_state_.epoch_entry_index();
     if (!has_caught_up || problem == ProblemKind::behind) return {ReasonCode::node_catching_up};
     // A replacement voter is admitted even if it rejects the next write, because its rejection may
     // be needed to cancel that write.
@@ -328,7 +328,7 @@ Reason Reconfiguration::explain_missing_arbiters(const Arbitration& arbitration)
     // A majority is sufficient, but wait briefly for the rest, because each arbiter that connects
     // later requires another change.
     const int64_t waited_us =
-        std::min(context_.elapsed_us(arbiters_.configured_at_us()), mastership_.tenure_us());
+        std::min(context_.elapsed_us(arbiters_.configured_at_us()), master_state_.tenure_us());
     if (waited_us >= 2 * options_.master_timeout_us &&
         is_arbiter_majority(arbitration, is_connected))
         return {};
@@ -340,7 +340,7 @@ std::optional<VoterChange> Reconfiguration::describe_change_in_progress() const 
     const bool is_stored = outcomes_.stored_index() >= log_.config_index();
     if (!config.outgoing.empty()) {
         const bool awaits_arbiters =
-            is_stored && mastership_.is_master() && !are_new_arbiters_ready();
+            is_stored && master_state_.is_master() && !are_new_arbiters_ready();
         return VoterChange{NodeId(),
                            reason_with_names(ReasonCode::joint_config_active,
                                              {format_voters(old_voter_set(config)),
@@ -348,7 +348,7 @@ std::optional<VoterChange> Reconfiguration::describe_change_in_progress() const 
                            {awaits_arbiters ? ReasonCode::awaiting_in_sync_record
                                             : ReasonCode::awaiting_joint_majority}};
     }
-    if (is_stored || !mastership_.is_master()) return std::nullopt;
+    if (is_stored || !master_state_.is_master()) return std::nullopt;
     return VoterChange{NodeId(),
                        reason_with_names(ReasonCode::finalizing_voters,
                                          {format_voters(new_voter_set(config))}),

@@ -81,12 +81,12 @@ class Reconfiguration {
     const HardState& hard_state_;
     const ProgressTracker& progress_;
     const OutcomeTracker& outcomes_;
-    const Mastership& mastership_;
     const Heartbeats& heartbeats_;
     const ClusterView& view_;
     const PeerTable& peers_;
     const ArbiterClient& arbiters_;
     const VoterHealth& voter_health_;
+    const MasterState& master_state_;
     // Components that this class modifies.
     UpdateBuilder& update_;
     Proposer& proposer_;

@@ -4,7 +4,7 @@
 
 #include "core/arbiters/in_sync_tracker.h"
 #include "core/context.h"
-#include "core/election/mastership.h"
+#include "core/election/master_state.h"
 #include "core/membership/cluster_view.h"
 #include "core/options.h"
 #include "core/outbox.h"
@@ -23,9 +23,9 @@ namespace assent::core {
 Heartbeats::Heartbeats(const Components& components)
     : options_(components.options), context_(components.context), log_(components.log),
       hard_state_(components.hard_state), storage_(components.storage),
-      outcomes_(components.outcomes), mastership_(components.mastership), reads_(components.reads),
-      view_(components.view), in_sync_(components.in_sync), outbox_(components.outbox),
-      proposer_(components.proposer), progress_(components.progress),
+      outcomes_(components.outcomes), reads_(components.reads), view_(components.view),
+      in_sync_(components.in_sync), master_state_(components.master_state),
+      outbox_(components.outbox), proposer_(components.proposer), progress_(components.progress),
       read_lease_(components.read_lease) {}
 
 void Heartbeats::begin_mastership() {
@@ -76,11 +76,11 @@ void Heartbeats::send() {
     heartbeat.lease_us = uint64_t(options_.read_lease_us);
     heartbeat.lease_delegated = read_lease_.is_delegated();
     heartbeat.last = log_.last();
-    heartbeat.announced = mastership_.announced_indexes();
+    heartbeat.announced = master_state_.announced_indexes();
     heartbeat.durable = storage_.matched_durable_index();
     heartbeat.accepted = storage_.matched_accepted_index();
     heartbeat.ring_acknowledged = is_established_in_ring();
-    heartbeat.epoch_entry = log_.position_at(mastership_.epoch_entry_index());
+    heartbeat.epoch_entry = log_.position_at(master_state_.epoch_entry_index());
     for (NodeId node : view_.members()) {
         if (node != options_.node) outbox_.send(node, heartbeat);
     }
@@ -118,7 +118,7 @@ void Heartbeats::schedule_confirm_announcement(int64_t delay_us) {
 
 void Heartbeats::handle_heartbeat_response(const Header& header,
                                            const HeartbeatResponse& response) {
-    if (!mastership_.is_master()) return;
+    if (!master_state_.is_master()) return;
     // IDs restart in each epoch, so a response from another epoch would be attributed to a
     // heartbeat that the follower has never seen (rule R8).
     if (response.epoch != hard_state_.ballot()) return;

@@ -76,10 +76,10 @@ class Heartbeats {
     const HardState& hard_state_;
     const Storage& storage_;
     const OutcomeTracker& outcomes_;
-    const Mastership& mastership_;
     const ReadQueue& reads_;
     const ClusterView& view_;
     const InSyncTracker& in_sync_;
+    const MasterState& master_state_;
     // Components that this class modifies.
     Outbox& outbox_;
     Proposer& proposer_;

@@ -5,7 +5,7 @@
 
 #include "core/arbiters/in_sync_tracker.h"
 #include "core/context.h"
-#include "core/election/mastership.h"
+#include "core/election/master_state.h"
 #include "core/membership/cluster_view.h"
 #include "core/options.h"
 #include "core/quorum.h"
@@ -20,9 +20,8 @@ namespace assent::core {
 ReadLease::ReadLease(const Components& components)
     : options_(components.options), context_(components.context), log_(components.log),
       hard_state_(components.hard_state), progress_(components.progress),
-      mastership_(components.mastership), heartbeats_(components.heartbeats),
-      view_(components.view), in_sync_(components.in_sync),
-      read_lease_grantor_(components.read_lease_grantor) {}
+      heartbeats_(components.heartbeats), view_(components.view), in_sync_(components.in_sync),
+      master_state_(components.master_state), read_lease_grantor_(components.read_lease_grantor) {}
 
 void ReadLease::begin_mastership() {
     grants_.clear();
@@ -31,7 +30,7 @@ void ReadLease::begin_mastership() {
 }
 
 bool ReadLease::is_valid(Now now) const {
-    if (!mastership_.is_master() || options_.read_lease_us <= 0) return false;
+    if (!master_state_.is_master() || options_.read_lease_us <= 0) return false;
     return is_quorum(in_sync_.quorum(),
                      [&](const Voter& voter) { return is_grant_valid(voter, now); });
 }
@@ -56,7 +55,7 @@ int64_t ReadLease::usable_duration_us() const {
 bool ReadLease::is_delegated() const { return is_delegation_wanted_ && options_.read_lease_us > 0; }
 
 int64_t ReadLease::delegated_expires_us() const {
-    if (!mastership_.is_master() || !is_delegated()) return 0;
+    if (!master_state_.is_master() || !is_delegated()) return 0;
     return highest_quorum_value<int64_t>(in_sync_.quorum(), [this](const Voter& voter) -> int64_t {
         const auto found = grants_.find(voter.node);
         if (found == grants_.end() || !progress_.find(voter)) return 0;

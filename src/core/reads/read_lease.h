@@ -68,10 +68,10 @@ class ReadLease {
     const Log& log_;
     const HardState& hard_state_;
     const ProgressTracker& progress_;
-    const Mastership& mastership_;
     const Heartbeats& heartbeats_;
     const ClusterView& view_;
     const InSyncTracker& in_sync_;
+    const MasterState& master_state_;
     // Components that this class modifies.
     ReadLeaseGrantor& read_lease_grantor_;
 

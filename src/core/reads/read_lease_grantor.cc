@@ -3,8 +3,9 @@
 #include <optional>
 
 #include "core/context.h"
-#include "core/log_record.h"
 #include "core/election/election.h"
+#include "core/election/master_state.h"
+#include "core/log_record.h"
 #include "core/membership/peer_table.h"
 #include "core/outbox.h"
 #include "core/storage/hard_state.h"
@@ -13,7 +14,8 @@
 namespace assent::core {
 
 ReadLeaseGrantor::ReadLeaseGrantor(const Components& components)
-    : context_(components.context), peers_(components.peers), update_(components.update),
+    : context_(components.context), peers_(components.peers),
+      master_state_(components.master_state), update_(components.update),
       outbox_(components.outbox), hard_state_(components.hard_state),
       election_(components.election) {}
 
@@ -55,7 +57,7 @@ void ReadLeaseGrantor::revoke_if_holder_exited(NodeId node) {
     if (!exited || !promise_.is_held_by(node, exited, context_.now_us())) return;
     update_.log(LogEvent::process_exited, {.node = node});
     promise_.revoke_undelegated();
-    if (election_.master() == node)
+    if (master_state_.master() == node)
         election_.forget_master({LogCause::master_exited, {.node = node}});
     election_.retry_vote_requests_if_unblocked();
     election_.schedule_election();

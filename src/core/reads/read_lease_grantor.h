@@ -44,6 +44,7 @@ class ReadLeaseGrantor {
     // Components that this class reads but does not modify.
     const Context& context_;
     const PeerTable& peers_;
+    const MasterState& master_state_;
     // Components that this class modifies.
     UpdateBuilder& update_;
     Outbox& outbox_;

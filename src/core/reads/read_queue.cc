@@ -3,7 +3,7 @@
 #include <algorithm>
 
 #include "core/context.h"
-#include "core/election/mastership.h"
+#include "core/election/master_state.h"
 #include "core/reads/heartbeats.h"
 #include "core/reads/read_lease.h"
 #include "core/replication/canceller.h"
@@ -15,8 +15,8 @@ namespace assent::core {
 
 ReadQueue::ReadQueue(const Components& components)
     : context_(components.context), canceller_(components.canceller),
-      outcomes_(components.outcomes), mastership_(components.mastership),
-      read_lease_(components.read_lease), update_(components.update),
+      outcomes_(components.outcomes), read_lease_(components.read_lease),
+      master_state_(components.master_state), update_(components.update),
       heartbeats_(components.heartbeats) {}
 
 // A new master has all confirmed entries, but it does not know its predecessor's confirm index
@@ -24,14 +24,14 @@ ReadQueue::ReadQueue(const Components& components)
 // delay that indefinitely. It is therefore also sufficient to prove that no earlier master
 // confirmed the first undecided entry.
 bool ReadQueue::is_confirm_index_current() const {
-    if (mastership_.is_epoch_entry_confirmed()) return true;
-    return mastership_.is_epoch_entry_stored() &&
+    if (master_state_.is_epoch_entry_confirmed()) return true;
+    return master_state_.is_epoch_entry_stored() &&
            canceller_.is_provably_unconfirmed(next(outcomes_.confirm_index()));
 }
 
 void ReadQueue::handle_read(Token token) {
     constexpr size_t kMaxWaitingReads = 65'536;
-    if (!mastership_.is_master()) {
+    if (!master_state_.is_master()) {
         update_.reply(token, ResponseKind::not_master);
     } else if (waiting_reads_.size() >= kMaxWaitingReads) {
         update_.reply(token, ResponseKind::busy);

@@ -46,8 +46,8 @@ class ReadQueue {
     const Context& context_;
     const Canceller& canceller_;
     const OutcomeTracker& outcomes_;
-    const Mastership& mastership_;
     const ReadLease& read_lease_;
+    const MasterState& master_state_;
     // Components that this class modifies.
     UpdateBuilder& update_;
     Heartbeats& heartbeats_;

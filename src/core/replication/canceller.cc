@@ -10,7 +10,7 @@
 
 #include "core/arbiters/arbiter_record.h"
 #include "core/arbiters/in_sync_tracker.h"
-#include "core/election/mastership.h"
+#include "core/election/master_state.h"
 #include "core/membership/voter_sets.h"
 #include "core/options.h"
 #include "core/quorum.h"
@@ -28,8 +28,9 @@ namespace assent::core {
 Canceller::Canceller(const Components& components)
     : options_(components.options), log_(components.log), hard_state_(components.hard_state),
       storage_(components.storage), progress_(components.progress), outcomes_(components.outcomes),
-      application_(components.application), mastership_(components.mastership),
-      in_sync_(components.in_sync), update_(components.update), proposer_(components.proposer) {}
+      application_(components.application), in_sync_(components.in_sync),
+      master_state_(components.master_state), update_(components.update),
+      proposer_(components.proposer) {}
 
 void Canceller::cancel_rejected_writes() {
     constexpr size_t kMaxCancelsPerBatch = 64;
@@ -126,7 +127,7 @@ bool Canceller::is_possible_acceptor(const Voter& voter, Index index) const {
 // enough to examine one set, provided that a majority of the arbiters held no newer set when they
 // voted for this master.
 bool Canceller::can_rule_out_in_sync_confirmation(Index index) const {
-    const std::map<ArbiterId, ArbiterRecord>& records = mastership_.arbiter_votes();
+    const std::map<ArbiterId, ArbiterRecord>& records = master_state_.arbiter_votes();
     return std::any_of(records.begin(), records.end(), [&](const auto& id_and_record) {
         const InSyncSet& set = id_and_record.second.in_sync;
         const bool predates_entry = set.epoch < *log_.epoch_at(index);
@@ -139,7 +140,7 @@ bool Canceller::can_rule_out_in_sync_confirmation(Index index) const {
             return record != records.end() && record->second.in_sync.version() <= set.version();
         };
         return (predates_entry || has_non_acceptor) &&
-               is_arbiter_majority(mastership_.election_config(), has_no_newer_set);
+               is_arbiter_majority(master_state_.election_config(), has_no_newer_set);
     });
 }
 

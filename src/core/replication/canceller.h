@@ -50,8 +50,8 @@ class Canceller {
     const ProgressTracker& progress_;
     const OutcomeTracker& outcomes_;
     const LocalApplication& application_;
-    const Mastership& mastership_;
     const InSyncTracker& in_sync_;
+    const MasterState& master_state_;
     // Components that this class modifies.
     UpdateBuilder& update_;
     Proposer& proposer_;

@@ -1,7 +1,7 @@
 #include "core/replication/directive_proposer.h"
 
 #include "core/context.h"
-#include "core/election/mastership.h"
+#include "core/election/master_state.h"
 #include "core/fencing_number.h"
 #include "core/reads/heartbeats.h"
 #include "core/replication/outcome_tracker.h"
@@ -22,13 +22,13 @@ Reason describe_directive(const Entry& entry) {
 }  // namespace
 
 DirectiveProposer::DirectiveProposer(const Components& components)
-    : log_(components.log), outcomes_(components.outcomes), mastership_(components.mastership),
+    : log_(components.log), outcomes_(components.outcomes), master_state_(components.master_state),
       context_(components.context), update_(components.update), proposer_(components.proposer),
       heartbeats_(components.heartbeats) {}
 
 // The EPOCH entry must be stored, so that a SKIP entry announces the outcome of its target.
 bool DirectiveProposer::can_propose() const {
-    return mastership_.is_master() && mastership_.is_epoch_entry_stored() &&
+    return master_state_.is_master() && master_state_.is_epoch_entry_stored() &&
            proposer_.can_propose();
 }
 
@@ -65,7 +65,7 @@ void DirectiveProposer::handle_skip(const event::Skip& request) {
 void DirectiveProposer::complete_requests() {
     std::erase_if(pending_requests_, [this](const auto& request) {
         const auto& [token, entry] = request;
-        if (!mastership_.is_master()) {
+        if (!master_state_.is_master()) {
             update_.reply(token, ResponseKind::unknown);
             return true;
         }

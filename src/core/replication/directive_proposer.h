@@ -31,7 +31,7 @@ class DirectiveProposer {
     // Components that this class reads but does not modify.
     const Log& log_;
     const OutcomeTracker& outcomes_;
-    const Mastership& mastership_;
+    const MasterState& master_state_;
     // Components that this class modifies.
     Context& context_;
     UpdateBuilder& update_;

@@ -8,7 +8,7 @@
 #include "core/compaction_point.h"
 #include "core/context.h"
 #include "core/digest.h"
-#include "core/election/mastership.h"
+#include "core/election/master_state.h"
 #include "core/membership/cluster_view.h"
 #include "core/membership/peer_table.h"
 #include "core/options.h"
@@ -27,14 +27,14 @@ namespace assent::core {
 FetchServer::FetchServer(const Components& components)
     : options_(components.options), context_(components.context), log_(components.log),
       hard_state_(components.hard_state), storage_(components.storage),
-      compaction_(components.compaction), follower_(components.follower),
-      mastership_(components.mastership), view_(components.view), peers_(components.peers),
-      update_(components.update), outbox_(components.outbox) {}
+      compaction_(components.compaction), follower_(components.follower), view_(components.view),
+      peers_(components.peers), master_state_(components.master_state), update_(components.update),
+      outbox_(components.outbox) {}
 
 void FetchServer::handle_fetch(const Header& header, const Fetch& fetch) {
     constexpr size_t kMaxDeferredFetches = 128;
     if (fetch.epoch != hard_state_.ballot()) return;
-    if (!mastership_.is_master()) {
+    if (!master_state_.is_master()) {
         serve_as_follower(header.from, fetch);
     } else if (deferred_fetches_.size() < kMaxDeferredFetches) {
         serve_as_master(header.from, fetch);
@@ -188,7 +188,7 @@ std::optional<FetchServer::SentPiece> FetchServer::send_entries(event::EntriesRe
     response.entries = std::move(result.entries);
     response.skip_target = log_.find_first_skip_target(result.previous.index);
     response.last = log_.position_at(limit);
-    response.announced = mastership_.announced_indexes();
+    response.announced = master_state_.announced_indexes();
     outbox_.send(result.to, std::move(response), hard_state_.required_persist());
     return piece;
 }
@@ -203,7 +203,7 @@ void FetchServer::send_compaction_point(const event::EntriesRead& result) {
     response.previous = point->position;
     response.compaction_point = point;
     response.last = log_.position_at(limit);
-    response.announced = mastership_.announced_indexes();
+    response.announced = master_state_.announced_indexes();
     outbox_.send(result.to, std::move(response), hard_state_.required_persist());
 }
 

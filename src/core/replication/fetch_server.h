@@ -108,9 +108,9 @@ class FetchServer {
     const Storage& storage_;
     const Compaction& compaction_;
     const Follower& follower_;
-    const Mastership& mastership_;
     const ClusterView& view_;
     const PeerTable& peers_;
+    const MasterState& master_state_;
     // Components that this class modifies.
     UpdateBuilder& update_;
     Outbox& outbox_;

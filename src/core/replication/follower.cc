@@ -6,7 +6,7 @@
 #include "core/compaction_point.h"
 #include "core/context.h"
 #include "core/election/election.h"
-#include "core/election/mastership.h"
+#include "core/election/master_state.h"
 #include "core/election/suitability.h"
 #include "core/event.h"
 #include "core/membership/cluster_view.h"
@@ -30,13 +30,14 @@ namespace assent::core {
 Follower::Follower(const Components& components)
     : options_(components.options), context_(components.context), log_(components.log),
       durability_(components.durability), hard_state_(components.hard_state),
-      application_(components.application), mastership_(components.mastership),
-      suitability_(components.suitability), view_(components.view), rollback_(components.rollback),
-      update_(components.update), outbox_(components.outbox), storage_(components.storage),
-      compaction_(components.compaction), outcomes_(components.outcomes),
-      election_(components.election), read_lease_grantor_(components.read_lease_grantor),
-      peers_(components.peers), divergence_(components.divergence),
-      pacer_(options_.incarnation.value, options_.fetch_bytes) {}
+      application_(components.application), suitability_(components.suitability),
+      view_(components.view), rollback_(components.rollback),
+      master_state_(components.master_state), update_(components.update),
+      outbox_(components.outbox), storage_(components.storage), compaction_(components.compaction),
+      outcomes_(components.outcomes), election_(components.election),
+      read_lease_grantor_(components.read_lease_grantor), peers_(components.peers),
+      divergence_(components.divergence), pacer_(options_.incarnation.value, options_.fetch_bytes) {
+}
 
 void Follower::begin_epoch() {
     pacer_.begin_epoch();
@@ -54,7 +55,7 @@ Index Follower::unfetched_skip_target() const {
 }
 
 bool Follower::is_master_established_in_ring() const {
-    return election_.has_live_master() && epoch_state_.established_ring == view_.ring();
+    return master_state_.has_live_master() && epoch_state_.established_ring == view_.ring();
 }
 
 // Proposals
@@ -180,7 +181,7 @@ void Follower::handle_persisted() {
 // Acknowledgements and heartbeats
 
 void Follower::send_ack(bool even_if_unchanged) {
-    if (!election_.master() || !epoch_state_.matched_index) return;
+    if (!master_state_.master() || !epoch_state_.matched_index) return;
     // The ballot must be durable first. Otherwise this node could crash, forget the epoch, and let
     // an earlier master overwrite the entries that it has acknowledged (rule R1).
     if (!hard_state_.is_durable()) return;
@@ -200,7 +201,7 @@ void Follower::send_ack(bool even_if_unchanged) {
     const CompactionPointPtr& point = compaction_.latest_point();
     if (ack.needs_snapshot && point)
         ack.compaction_indexes = {point->position.index, point->last_cancel.index};
-    outbox_.send(election_.master(), std::move(ack));
+    outbox_.send(master_state_.master(), std::move(ack));
 }
 
 void Follower::handle_heartbeat(const Header& header, const Heartbeat& heartbeat) {
@@ -252,7 +253,7 @@ void Follower::expect_missing_entries() { epoch_state_.missing_index = next(log_
 // Catching up
 
 void Follower::maybe_fetch(const Cause& cause) {
-    if (divergence_.has_diverged_from_master() || !election_.master()) return;
+    if (divergence_.has_diverged_from_master() || !master_state_.master()) return;
     if (!pacer_.can_request(context_.now_us()) || is_disk_backlogged()) return;
     // With a full disk, fetch only until the existing entries are matched with the new master. That
     // allows them to be decided and applied, which may free space.
@@ -271,7 +272,7 @@ void Follower::maybe_fetch(const Cause& cause) {
 }
 
 NodeId Follower::choose_fetch_server() const {
-    const NodeId master = election_.master();
+    const NodeId master = master_state_.master();
     std::vector<NodeId> servers;
     if (view_.is_connected_to(master)) servers.push_back(master);
     for (NodeId node : view_.connections()) {
@@ -297,13 +298,13 @@ Fetch Follower::make_fetch(const FetchPacer::Request& request) const {
 }
 
 void Follower::handle_entries(const Header& header, Entries& response) {
-    if (mastership_.is_master() || response.epoch != hard_state_.ballot()) return;
+    if (master_state_.is_master() || response.epoch != hard_state_.ballot()) return;
     const std::optional<int64_t> response_us =
         pacer_.response_time_us(response.id, context_.now_us());
     // A response that arrives after its request has timed out is still used, unless it is empty.
     const bool is_empty = response.entries.empty() && !response.compaction_point;
     if (!response_us && is_empty) return;
-    const bool is_accepted = header.from == election_.master()
+    const bool is_accepted = header.from == master_state_.master()
                                  ? election_.follow_master(header, response.epoch)
                                  : election_.enter_epoch(header, response.epoch);
     if (!is_accepted) return;

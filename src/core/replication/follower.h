@@ -150,10 +150,10 @@ class Follower {
     const Durability& durability_;
     const HardState& hard_state_;
     const LocalApplication& application_;
-    const Mastership& mastership_;
     const Suitability& suitability_;
     const ClusterView& view_;
     const RollbackDetector& rollback_;
+    const MasterState& master_state_;
     // Components that this class modifies.
     UpdateBuilder& update_;
     Outbox& outbox_;

@@ -6,8 +6,7 @@
 #include "core/context.h"
 #include "core/options.h"
 #include "core/replication/outcome_tracker.h"
-#include "core/status/availability_monitor.h"
-#include "core/status/status_sender.h"
+#include "core/status/stale_flags.h"
 #include "core/storage/log.h"
 #include "core/storage/storage.h"
 #include "core/update_builder.h"
@@ -17,8 +16,7 @@ namespace assent::core {
 LocalApplication::LocalApplication(const Components& components, Index accepted_index)
     : options_(components.options), context_(components.context), log_(components.log),
       storage_(components.storage), update_(components.update), outcomes_(components.outcomes),
-      status_sender_(components.status_sender), availability_(components.availability),
-      accepted_index_(accepted_index) {}
+      stale_(components.stale), accepted_index_(accepted_index) {}
 
 bool LocalApplication::is_accepting_implicitly() const {
     return options_.auto_accept && is_responsive() && !needs_snapshot() &&
@@ -49,22 +47,17 @@ void LocalApplication::handle_state_change(AppState state) {
     }
     if (state_ == state) return;
     state_ = state;
-    status_sender_.mark_changed();
-    availability_.invalidate();
+    stale_.invalidate_status();
+    stale_.invalidate_availability();
 }
 
 void LocalApplication::set_waiting_readers(bool are_present) {
-    if (has_waiting_readers_ != are_present) status_sender_.mark_changed();
+    if (has_waiting_readers_ != are_present) stale_.invalidate_status();
     has_waiting_readers_ = are_present;
 }
 
-void LocalApplication::set_version(uint32_t version) {
-    if (version_ != version) status_sender_.mark_changed();
-    version_ = version;
-}
-
 void LocalApplication::handle_snapshot_progress(const LoadProgress& progress) {
-    if (snapshot_progress_ != progress) status_sender_.mark_changed();
+    if (snapshot_progress_ != progress) stale_.invalidate_status();
     snapshot_progress_ = progress;
 }
 
@@ -98,7 +91,7 @@ void LocalApplication::update_rejection_streak(bool has_accepted, size_t rejecti
         rejection_streak_ >= kRejectingThreshold ? AppState::rejecting : AppState::healthy;
     if (!is_responsive() || state_ == state) return;
     state_ = state;
-    status_sender_.mark_changed();
+    stale_.invalidate_status();
 }
 
 void LocalApplication::expire_rejection_streak() {

@@ -31,8 +31,6 @@ class LocalApplication {
     bool is_responsive() const { return can_accept_writes(state_); }
     // Returns the progress of the snapshot that the application is receiving, if any.
     const LoadProgress& snapshot_progress() const { return snapshot_progress_; }
-    // Returns the version of the built-in application, or of the application that attached last.
-    uint32_t version() const { return version_; }
     // Returns how many times an application has attached since the process started.
     uint64_t attach_count() const { return attach_count_; }
     // Returns the index up to which all entries are accepted. This may not be durable yet.
@@ -59,8 +57,6 @@ class LocalApplication {
     void set_first_ledger_index(Index first) { compacted_index_ = prior(first); }
     // Records a change in the application's health.
     void handle_state_change(AppState state);
-    // Records the version of an attached application, and announces a change to the other nodes.
-    void set_version(uint32_t version);
     // See event::WaitingReaders.
     void set_waiting_readers(bool are_present);
     bool has_waiting_readers() const { return has_waiting_readers_; }
@@ -99,13 +95,11 @@ class LocalApplication {
     // Components that this class modifies.
     UpdateBuilder& update_;
     OutcomeTracker& outcomes_;
-    StatusSender& status_sender_;
-    AvailabilityMonitor& availability_;
+    StaleFlags& stale_;
 
     // These members are documented at their accessors.
     AppState state_ = AppState::healthy;
     LoadProgress snapshot_progress_;
-    uint32_t version_ = options_.application_version;
     bool has_waiting_readers_ = false;
     uint64_t attach_count_ = 0;
     Index accepted_index_;

@@ -6,7 +6,6 @@
 #include "core/digest.h"
 #include "core/storage/durability.h"
 #include "core/storage/log.h"
-#include "core/storage/storage.h"
 #include "core/update.h"
 #include "core/update_builder.h"
 
@@ -27,7 +26,7 @@ std::optional<WriteId> write_id_of(const Entry& entry) {
 
 OutcomeTracker::OutcomeTracker(const Components& components, RecoveredLedger& recovered)
     : log_(components.log), durability_(components.durability), update_(components.update),
-      storage_(components.storage), confirm_index_(recovered.decided().confirm),
+      confirm_index_(recovered.decided().confirm),
       stored_index_(std::min(recovered.decided().stored, recovered.last.index)),
       delivered_index_(confirm_index_), cancel_horizon_(recovered.decided().stored),
       delivered_bytes_(recovered.decided_bytes), clients_(std::move(recovered.clients)) {}
@@ -97,7 +96,6 @@ void OutcomeTracker::deliver_decided_entries() {
             deliver_entry(next(delivered_index_), indexes.stored);
         unapplied_batches_.push_back({delivered_index_, bytes_before});
     }
-    storage_.release_entries(delivered_index_);
 }
 
 void OutcomeTracker::deliver_entry(Index index, Index stored) {

@@ -89,8 +89,8 @@ class OutcomeTracker {
     // delivery. The caller must have verified that, up to `indexes.stored`, this ledger matches the
     // ledger from which the indexes came. Inconsistent indexes are ignored.
     void advance(const DecidedIndexes& indexes);
-    // Delivers the decided entries that are durable on this node, responds to the clients that are
-    // waiting for them, and releases them from memory.
+    // Delivers the decided entries that are durable on this node, and responds to the clients that
+    // are waiting for them.
     void deliver_decided_entries();
     // Records that the application has applied the entries up to and including `applied`.
     void record_applied(Index applied);
@@ -136,7 +136,6 @@ class OutcomeTracker {
     const Durability& durability_;
     // Components that this class modifies.
     UpdateBuilder& update_;
-    Storage& storage_;
 
     // These members are documented at their accessors.
     Index confirm_index_;

@@ -4,8 +4,9 @@
 
 #include "core/arbiters/in_sync_tracker.h"
 #include "core/context.h"
-#include "core/log_record.h"
+#include "core/election/master_state.h"
 #include "core/election/mastership.h"
+#include "core/log_record.h"
 #include "core/membership/peer_table.h"
 #include "core/options.h"
 #include "core/quorum.h"
@@ -22,13 +23,14 @@ namespace assent::core {
 
 ProgressTracker::ProgressTracker(const Components& components)
     : options_(components.options), context_(components.context), log_(components.log),
-      hard_state_(components.hard_state), storage_(components.storage), update_(components.update),
+      hard_state_(components.hard_state), storage_(components.storage),
+      master_state_(components.master_state), update_(components.update),
       outcomes_(components.outcomes), mastership_(components.mastership),
       heartbeats_(components.heartbeats), read_lease_(components.read_lease),
       peers_(components.peers), in_sync_(components.in_sync), rollback_(components.rollback) {}
 
 void ProgressTracker::handle_ack(const Header& header, const Ack& ack) {
-    if (!mastership_.is_master()) return;
+    if (!master_state_.is_master()) return;
     // An ACK from another epoch refers to another master's ledger (rule R5).
     if (ack.epoch != hard_state_.ballot()) return;
     FollowerProgress* follower = record_contact(header);
@@ -74,7 +76,7 @@ void ProgressTracker::advance_indexes() {
     // Do not advance until a quorum has stored this master's EPOCH entry. An entry from an earlier
     // epoch can still be overwritten by a later master even when a majority has it, so counting its
     // replicas proves nothing (rule R6; Raft paper, section 5.4.2).
-    if (stored < mastership_.epoch_entry_index()) return;
+    if (stored < master_state_.epoch_entry_index()) return;
     outcomes_.advance_stored_index(stored);
     mastership_.reset_epoch_entry_backoff();
     advance_confirm_index(quorum_index(&Progress::accepted, storage_.matched_accepted_index()));
@@ -115,7 +117,7 @@ void ProgressTracker::advance_confirm_index(Index accepted) {
     }
     if (new_confirm <= old_confirm) return;
 
-    const Index epoch_entry = mastership_.epoch_entry_index();
+    const Index epoch_entry = master_state_.epoch_entry_index();
     if (old_confirm < epoch_entry && new_confirm >= epoch_entry)
         update_.log(LogEvent::epoch_confirmed, {.index = new_confirm});
     const int64_t delay_us = choose_announcement_delay_us(old_confirm);

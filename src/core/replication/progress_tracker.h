@@ -113,6 +113,7 @@ class ProgressTracker {
     const Log& log_;
     const HardState& hard_state_;
     const Storage& storage_;
+    const MasterState& master_state_;
     // Components that this class modifies.
     UpdateBuilder& update_;
     OutcomeTracker& outcomes_;

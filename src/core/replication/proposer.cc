@@ -6,7 +6,7 @@
 #include "core/context.h"
 #include "core/digest.h"
 #include "core/election/handover.h"
-#include "core/election/mastership.h"
+#include "core/election/master_state.h"
 #include "core/membership/cluster_view.h"
 #include "core/membership/peer_table.h"
 #include "core/options.h"
@@ -35,15 +35,15 @@ uint64_t queued_size(const event::Submit& write) {
 
 Proposer::Proposer(const Components& components)
     : options_(components.options), context_(components.context), log_(components.log),
-      hard_state_(components.hard_state), mastership_(components.mastership),
-      handover_(components.handover), view_(components.view), peers_(components.peers),
-      voter_health_(components.voter_health), availability_(components.availability),
+      hard_state_(components.hard_state), handover_(components.handover), view_(components.view),
+      peers_(components.peers), voter_health_(components.voter_health),
+      availability_(components.availability), master_state_(components.master_state),
       update_(components.update), outbox_(components.outbox), storage_(components.storage),
       outcomes_(components.outcomes), heartbeats_(components.heartbeats) {}
 
 void Proposer::handle_writes(std::vector<event::Submit>& writes) {
     if (writes.empty()) return;
-    if (!mastership_.is_master()) {
+    if (!master_state_.is_master()) {
         for (const event::Submit& write : writes)
             update_.reply(write.token, ResponseKind::not_master);
         return;
@@ -260,7 +260,7 @@ void Proposer::propose(const std::vector<std::shared_ptr<Entry>>& batch) {
     Propose proposal;
     proposal.epoch = hard_state_.ballot();
     proposal.previous = log_.last();
-    proposal.announced = mastership_.announced_indexes();
+    proposal.announced = master_state_.announced_indexes();
     // Recording the indexes in the ledger lets a restarted node tell which entries are decided.
     batch.front()->announced = proposal.announced;
     for (const auto& entry : batch) storage_.append_own_entry(entry);
@@ -282,12 +282,15 @@ void Proposer::retire_stored_proposals() {
 }
 
 void Proposer::announce_last_entry() {
-    outbox_.broadcast(Propose{
-        hard_state_.ballot(), log_.last(), {}, log_.last_index(), mastership_.announced_indexes()});
+    outbox_.broadcast(Propose{hard_state_.ballot(),
+                              log_.last(),
+                              {},
+                              log_.last_index(),
+                              master_state_.announced_indexes()});
 }
 
 void Proposer::handle_outcome_query(const event::QueryOutcome& query) {
-    if (!mastership_.is_master()) {
+    if (!master_state_.is_master()) {
         update_.reply(query.token, ResponseKind::not_master);
         return;
     }

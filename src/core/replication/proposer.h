@@ -105,12 +105,12 @@ class Proposer {
     const Context& context_;
     const Log& log_;
     const HardState& hard_state_;
-    const Mastership& mastership_;
     const Handover& handover_;
     const ClusterView& view_;
     const PeerTable& peers_;
     const VoterHealth& voter_health_;
     const AvailabilityMonitor& availability_;
+    const MasterState& master_state_;
     // Components that this class modifies.
     UpdateBuilder& update_;
     Outbox& outbox_;

@@ -4,9 +4,9 @@
 
 #include "core/arbiters/arbiter_client.h"
 #include "core/compaction_point.h"
-#include "core/log_record.h"
 #include "core/digest.h"
-#include "core/election/election.h"
+#include "core/election/master_state.h"
+#include "core/log_record.h"
 #include "core/membership/cluster_view.h"
 #include "core/membership/peer_table.h"
 #include "core/membership/reconfiguration.h"
@@ -15,7 +15,7 @@
 #include "core/quorum.h"
 #include "core/replication/follower.h"
 #include "core/replication/outcome_tracker.h"
-#include "core/status/status_sender.h"
+#include "core/status/stale_flags.h"
 #include "core/storage/compaction.h"
 #include "core/storage/hard_state.h"
 #include "core/storage/log.h"
@@ -27,10 +27,10 @@ namespace assent::core {
 DivergenceDetector::DivergenceDetector(const Components& components)
     : options_(components.options), log_(components.log), hard_state_(components.hard_state),
       compaction_(components.compaction), follower_(components.follower),
-      outcomes_(components.outcomes), election_(components.election), view_(components.view),
-      peers_(components.peers), reconfiguration_(components.reconfiguration),
+      outcomes_(components.outcomes), view_(components.view), peers_(components.peers),
+      reconfiguration_(components.reconfiguration), master_state_(components.master_state),
       update_(components.update), storage_(components.storage), arbiters_(components.arbiters),
-      status_sender_(components.status_sender) {}
+      stale_(components.stale) {}
 
 void DivergenceDetector::begin_epoch() {
     master_epoch_entry_ = Position();
@@ -150,25 +150,25 @@ void DivergenceDetector::handle_confirmed_conflict() {
         return;
     }
     update_.log(LogEvent::master_diverged,
-                {.node = election_.master(),
+                {.node = master_state_.master(),
                  .position = log_.position_at(outcomes_.confirm_index())});
     has_diverged_from_master_ = true;
-    status_sender_.mark_changed();
+    stale_.invalidate_status();
 }
 
 void DivergenceDetector::handle_outcome_conflict(Index index) {
     if (!master_epoch_entry_.index || has_diverged_from_master_) return;
     has_diverged_from_master_ = true;
     update_.log(LogEvent::outcome_diverged,
-                {.node = election_.master(),
+                {.node = master_state_.master(),
                  .index = index,
                  .position = log_.position_at(outcomes_.confirm_index())});
-    status_sender_.mark_changed();
+    stale_.invalidate_status();
 }
 
 void DivergenceDetector::report_master_rollback(Index index) {
-    update_.log(LogEvent::master_rolled_back, {.node = election_.master(), .index = index});
-    status_sender_.mark_changed();
+    update_.log(LogEvent::master_rolled_back, {.node = master_state_.master(), .index = index});
+    stale_.invalidate_status();
 }
 
 // Choosing between two histories
@@ -184,7 +184,7 @@ void DivergenceDetector::maybe_quarantine_ledger() {
     };
     if (!is_majority(config, has_other_history)) {
         // Fewer voters are enough if the arbiters have recorded an in-sync set of that master.
-        if (!arbiters_.is_enabled() || !can_reach_quorum(config, has_other_history)) return;
+        if (!log_.has_arbiters() || !can_reach_quorum(config, has_other_history)) return;
         arbiters_.refresh_records(options_.heartbeat_us);
         const auto has_recorded_master = [this](ArbiterId id) {
             const ArbiterSession* session = arbiters_.find_connected(id);
@@ -194,11 +194,11 @@ void DivergenceDetector::maybe_quarantine_ledger() {
         if (!is_arbiter_majority(config, has_recorded_master)) return;
     }
     update_.request_exit(LogEvent::exit_for_quarantine,
-                         {.node = election_.master(), .index = outcomes_.confirm_index()});
+                         {.node = master_state_.master(), .index = outcomes_.confirm_index()});
 }
 
 bool DivergenceDetector::shares_history_with_master(const Voter& voter) const {
-    const NodeId master = election_.master();
+    const NodeId master = master_state_.master();
     const Peer* peer = peers_.find(voter.node);
     if (!peer || peer->ledger_id() != voter.ledger || !view_.contains(voter.node)) return false;
     if (voter.node == master) return true;
@@ -230,7 +230,7 @@ bool DivergenceDetector::verify_voter_history(const Header& header, const Positi
                     {.node = header.from,
                      .position = log_.position_at(outcomes_.confirm_index()),
                      .other_position = confirmed});
-    status_sender_.mark_changed();
+    stale_.invalidate_status();
     return false;
 }
 
@@ -256,12 +256,12 @@ std::vector<NodeId> DivergenceDetector::list_diverged_nodes() const {
     for (const auto& [member, confirmed] : unmatched_confirmed_positions_) {
         if (is_missing_entries_of(member)) nodes.push_back(member.node);
     }
-    if (has_diverged_from_master_) nodes.push_back(election_.master());
+    if (has_diverged_from_master_) nodes.push_back(master_state_.master());
     return nodes;
 }
 
 bool DivergenceDetector::is_ahead_of_all_voters() const {
-    if (election_.has_live_master() || log_.config().voters.empty()) return false;
+    if (master_state_.has_live_master() || log_.config().voters.empty()) return false;
     if (reconfiguration_.is_current_or_previous_voter()) return false;
     return holds_for_all_voters(log_.config(), [this](const Voter& voter) {
         const Status* status = peers_.latest_status(voter.node);

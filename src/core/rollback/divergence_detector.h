@@ -94,15 +94,15 @@ class DivergenceDetector {
     const Compaction& compaction_;
     const Follower& follower_;
     const OutcomeTracker& outcomes_;
-    const Election& election_;
     const ClusterView& view_;
     const PeerTable& peers_;
     const Reconfiguration& reconfiguration_;
+    const MasterState& master_state_;
     // Components that this class modifies.
     UpdateBuilder& update_;
     Storage& storage_;
     ArbiterClient& arbiters_;
-    StatusSender& status_sender_;
+    StaleFlags& stale_;
 
     // The position of the master's EPOCH entry, or (0,0) until its first heartbeat arrives.
     Position master_epoch_entry_;

@@ -6,6 +6,7 @@
 #include "core/context.h"
 #include "core/digest.h"
 #include "core/election/election.h"
+#include "core/election/master_state.h"
 #include "core/election/mastership.h"
 #include "core/membership/cluster_view.h"
 #include "core/membership/peer_table.h"
@@ -15,7 +16,7 @@
 #include "core/quorum.h"
 #include "core/replication/follower.h"
 #include "core/replication/outcome_tracker.h"
-#include "core/status/status_sender.h"
+#include "core/status/stale_flags.h"
 #include "core/storage/hard_state.h"
 #include "core/storage/storage.h"
 #include "core/update_builder.h"
@@ -32,11 +33,11 @@ uint32_t start_count_of(Incarnation incarnation) { return uint32_t(incarnation.v
 RollbackDetector::RollbackDetector(const Components& components, const RecoveredLedger& recovered)
     : options_(components.options), context_(components.context), log_(components.log),
       follower_(components.follower), outcomes_(components.outcomes), view_(components.view),
-      peers_(components.peers), arbiters_(components.arbiters), update_(components.update),
+      peers_(components.peers), arbiters_(components.arbiters),
+      master_state_(components.master_state), update_(components.update),
       outbox_(components.outbox), hard_state_(components.hard_state), storage_(components.storage),
-      election_(components.election), mastership_(components.mastership),
-      status_sender_(components.status_sender), log_at_start_(recovered.last, recovered.runs),
-      ballot_at_start_(recovered.state.ballot),
+      election_(components.election), mastership_(components.mastership), stale_(components.stale),
+      log_at_start_(recovered.last, recovered.runs), ballot_at_start_(recovered.state.ballot),
       accepted_index_at_start_(recovered.accepted_index), checked_by_{options_.node} {}
 
 // Waiting for checks
@@ -130,7 +131,7 @@ Cause RollbackDetector::find_live_rollback_evidence(const Status& status,
     // A master has every entry of its epoch, because it created them. The digest rules out that the
     // sender followed another master with the same epoch number (rule R16).
     const bool has_unknown_own_entry =
-        mastership_.is_master() && status.last.epoch == ballot && !log_.contains(status.last);
+        master_state_.is_master() && status.last.epoch == ballot && !log_.contains(status.last);
     if (has_unknown_own_entry && digests_agree(status.epoch_digest, log_.runs().back().digest)) {
         return {LogCause::observed_later_position, {.position = status.last}};
     }
@@ -157,7 +158,7 @@ void RollbackDetector::check_dropped_messages(NodeId sender, const Status& statu
 
 void RollbackDetector::handle_later_incarnation(NodeId peer, Incarnation later) {
     replaced_incarnation_ = std::max(replaced_incarnation_, later);
-    status_sender_.mark_changed();
+    stale_.invalidate_status();
     if (caught_up_epoch_) return;
     // An implausibly high counter is not stored, so that a faulty peer cannot exhaust the range.
     constexpr uint32_t kMaxStartCountGap = 1 << 30;
@@ -191,12 +192,12 @@ void RollbackDetector::mark_rolled_back(const Cause& cause) {
     if (hard_state_.is_rolled_back()) return;
     update_.log(LogEvent::rollback_detected, {}, cause);
     hard_state_.set_rolled_back(true);
-    status_sender_.mark_changed();
+    stale_.invalidate_status();
     // This node's votes, including the one for itself, were based on an incomplete ledger.
     election_.cancel_campaign();
     outbox_.discard_promises();
-    if (mastership_.is_master() && !mastership_.is_epoch_entry_stored()) {
-        const Index epoch_entry = mastership_.epoch_entry_index();
+    if (master_state_.is_master() && !master_state_.is_epoch_entry_stored()) {
+        const Index epoch_entry = master_state_.epoch_entry_index();
         mastership_.step_down({LogCause::ledger_rolled_back});
         // Remove the new epoch's entries, because they would make this ledger look the most recent.
         storage_.truncate_from(epoch_entry, {LogCause::ledger_rolled_back});
@@ -208,7 +209,7 @@ void RollbackDetector::mark_rolled_back(const Cause& cause) {
 bool RollbackDetector::is_acceptance_history_reliable() const {
     // The master is checked separately, because it may not be in this node's view yet.
     return !hard_state_.is_rolled_back() && !is_check_pending() &&
-           is_checked_by(election_.master());
+           is_checked_by(master_state_.master());
 }
 
 // A rolled-back node may have forgotten entries that it acknowledged, so its own ledger cannot be
@@ -237,11 +238,11 @@ bool RollbackDetector::can_vote_for(Position candidate_last) const {
 // earlier masters, and `durable_index_before_restart_` covers what it acknowledged to the current
 // one.
 std::optional<Index> RollbackDetector::recovery_target() const {
-    if (mastership_.is_master()) {
-        if (!mastership_.is_epoch_entry_stored()) return std::nullopt;
-        return mastership_.epoch_entry_index();
+    if (master_state_.is_master()) {
+        if (!master_state_.is_epoch_entry_stored()) return std::nullopt;
+        return master_state_.epoch_entry_index();
     }
-    const NodeId master = election_.master();
+    const NodeId master = master_state_.master();
     const Index first_stored = follower_.first_announced_stored_index();
     if (!master || !first_stored || !is_checked_by(master)) return std::nullopt;
     return std::max(first_stored, durable_index_before_restart_);
@@ -258,7 +259,7 @@ void RollbackDetector::maybe_finish_recovery() {
     caught_up_epoch_ = hard_state_.ballot();
     if (!hard_state_.is_rolled_back()) return;
     hard_state_.set_rolled_back(false);
-    status_sender_.mark_changed();
+    stale_.invalidate_status();
     update_.log(LogEvent::rollback_recovered, {.index = *target});
 }
 

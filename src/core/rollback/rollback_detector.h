@@ -107,6 +107,7 @@ class RollbackDetector {
     const ClusterView& view_;
     const PeerTable& peers_;
     const ArbiterClient& arbiters_;
+    const MasterState& master_state_;
     // Components that this class modifies.
     UpdateBuilder& update_;
     Outbox& outbox_;
@@ -114,7 +115,7 @@ class RollbackDetector {
     Storage& storage_;
     Election& election_;
     Mastership& mastership_;
-    StatusSender& status_sender_;
+    StaleFlags& stale_;
 
     // The ledger's epochs and last position, the ballot and the accepted index, all as of startup.
     const Log log_at_start_;

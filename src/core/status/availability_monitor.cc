@@ -10,7 +10,7 @@
 #include "core/context.h"
 #include "core/election/election.h"
 #include "core/election/handover.h"
-#include "core/election/mastership.h"
+#include "core/election/master_state.h"
 #include "core/membership/bootstrap.h"
 #include "core/membership/cluster_view.h"
 #include "core/membership/peer_table.h"
@@ -26,7 +26,7 @@
 #include "core/replication/progress_tracker.h"
 #include "core/replication/proposer.h"
 #include "core/rollback/divergence_detector.h"
-#include "core/status/status_sender.h"
+#include "core/status/stale_flags.h"
 #include "core/status/voter_health.h"
 #include "core/storage/hard_state.h"
 #include "core/storage/log.h"
@@ -123,22 +123,27 @@ AvailabilityMonitor::AvailabilityMonitor(const Components& components)
     : options_(components.options), context_(components.context), log_(components.log),
       hard_state_(components.hard_state), canceller_(components.canceller),
       outcomes_(components.outcomes), election_(components.election),
-      mastership_(components.mastership), handover_(components.handover), reads_(components.reads),
-      view_(components.view), peers_(components.peers), bootstrap_(components.bootstrap),
+      handover_(components.handover), reads_(components.reads), view_(components.view),
+      peers_(components.peers), bootstrap_(components.bootstrap),
       reconfiguration_(components.reconfiguration), arbiters_(components.arbiters),
       in_sync_(components.in_sync), divergence_(components.divergence),
-      voter_health_(components.voter_health), update_(components.update),
-      proposer_(components.proposer), progress_(components.progress),
-      application_(components.application), status_sender_(components.status_sender) {}
+      voter_health_(components.voter_health), master_state_(components.master_state),
+      update_(components.update), proposer_(components.proposer), progress_(components.progress),
+      application_(components.application), stale_(components.stale) {}
+
+int64_t AvailabilityMonitor::cache_deadline_us() const {
+    return stale_.is_availability_stale() ? 0 : cache_expires_us_;
+}
 
 void AvailabilityMonitor::refresh() {
-    const bool is_master = mastership_.is_master();
-    const CacheKey key{election_.role(), election_.master(), hard_state_.ballot(),
+    const bool is_master = master_state_.is_master();
+    const CacheKey key{election_.role(), master_state_.master(), hard_state_.ballot(),
                        handover_.is_in_progress(),
-                       !is_master || mastership_.is_epoch_entry_confirmed()};
+                       !is_master || master_state_.is_epoch_entry_confirmed()};
     const bool key_changed = key != cache_key_;
-    if (!key_changed && context_.now_us() < cache_expires_us_) return;
+    if (!key_changed && context_.now_us() < cache_deadline_us()) return;
     cache_key_ = key;
+    stale_.mark_availability_evaluated();
     cache_expires_us_ = context_.now_us() + options_.heartbeat_us;
     application_.expire_rejection_streak();
     if (!is_master) {
@@ -149,7 +154,7 @@ void AvailabilityMonitor::refresh() {
     // so that it has a full timeout to make progress.
     if (key_changed) progress_.reset_stall_timer();
     progress_.measure_lag();
-    if (update_cache()) status_sender_.mark_changed();
+    if (update_cache()) stale_.invalidate_status();
     if (current_.refuses_requests) proposer_.refuse_queued_writes(ResponseKind::no_majority);
 }
 
@@ -178,7 +183,7 @@ int64_t AvailabilityMonitor::refusal_time_us() const {
 
 int64_t AvailabilityMonitor::next_deadline_us() const {
     if (!current_.blocked || current_.refuses_requests) return kNever;
-    return std::max(refusal_time_us(), cache_expires_us_);
+    return std::max(refusal_time_us(), cache_deadline_us());
 }
 
 WriteAvailability AvailabilityMonitor::evaluate() const {
@@ -187,7 +192,7 @@ WriteAvailability AvailabilityMonitor::evaluate() const {
         availability.in_sync = node_ids_of(in_sync_.proposed_sets().front().set.members);
     // A follower normally gets the change in progress from the master. Without a master it reports
     // the change itself, because that may be the cause of the outage.
-    if (mastership_.is_master() || (availability.blocked && !election_.has_live_master())) {
+    if (master_state_.is_master() || (availability.blocked && !master_state_.has_live_master())) {
         if (auto change = reconfiguration_.describe_change_in_progress())
             availability.voter_changes.push_back(std::move(*change));
     }
@@ -203,16 +208,16 @@ WriteAvailability AvailabilityMonitor::evaluate_requests() const {
         return lasting_outage(std::move(reason));
     }
     const NodeId foreign = peers_.find_foreign_node();
-    if (foreign && !election_.has_live_master())
+    if (foreign && !master_state_.has_live_master())
         return lasting_outage({ReasonCode::foreign_cluster, foreign});
-    return mastership_.is_master() ? evaluate_as_master() : evaluate_as_follower();
+    return master_state_.is_master() ? evaluate_as_master() : evaluate_as_follower();
 }
 
 WriteAvailability AvailabilityMonitor::evaluate_as_follower() const {
-    const NodeId master = election_.master();
+    const NodeId master = master_state_.master();
     if (divergence_.has_diverged_from_master())
         return lasting_outage({ReasonCode::master_diverged, master});
-    if (!election_.has_live_master()) return evaluate_without_master();
+    if (!master_state_.has_live_master()) return evaluate_without_master();
     // Requests are forwarded to the master only over the peer connection, never over CPG.
     if (!peers_.are_connected(options_.node, master))
         return lasting_outage({ReasonCode::no_connection, master});
@@ -281,7 +286,7 @@ WriteAvailability AvailabilityMonitor::evaluate_as_master() const {
                                                    voter_health_.list_problems());
         if (Reason in_doubt = explain_entry_in_doubt())
             availability.reason.details.push_back(std::move(in_doubt));
-    } else if (!mastership_.is_epoch_entry_confirmed()) {
+    } else if (!master_state_.is_epoch_entry_confirmed()) {
         availability.reason = {ReasonCode::epoch_not_confirmed};
     } else if (handover_.is_in_progress()) {
         availability.reason = {ReasonCode::handover_in_progress};
@@ -339,7 +344,7 @@ bool AvailabilityMonitor::has_working_arbiters(NodeId node) const {
 }
 
 Reason AvailabilityMonitor::explain_unusable_arbiters(const std::vector<Voter>& healthy) const {
-    if (!arbiters_.is_enabled()) return {};
+    if (!log_.has_arbiters()) return {};
     const std::vector<Member> without_arbiters =
         select_voters(log_.config(), [&](const Voter& voter) {
             return is_one_of(healthy)(voter) && !has_working_arbiters(voter.node);
@@ -380,7 +385,7 @@ void AvailabilityMonitor::compute_fault_tolerance(const std::vector<Voter>& heal
     add_voter_set(config.voters, config.arbitration.votes);
     if (!config.outgoing.empty()) add_voter_set(config.outgoing, config.outgoing_arbitration.votes);
 
-    if (!arbiters_.is_enabled()) {
+    if (!log_.has_arbiters()) {
         // Proposals also need corosync's quorum.
         const auto is_in_view = [this](const ListedNode& listed) {
             return view_.contains(listed.node);

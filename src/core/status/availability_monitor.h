@@ -28,13 +28,13 @@ class AvailabilityMonitor {
     // Returns when a blocked group will start refusing writes, or kNever.
     int64_t next_deadline_us() const;
 
-    // Forces the next call of refresh() to evaluate the availability.
-    void invalidate() { cache_expires_us_ = 0; }
     // Updates the cached availability if it has expired or this node's role has changed. The master
     // also announces any change, and refuses its queued writes during a prolonged outage.
     void refresh();
 
   private:
+    // Returns when the cached availability must be evaluated again.
+    int64_t cache_deadline_us() const;
     // The cache expires immediately when one of these inputs changes.
     struct CacheKey {
         Role role = Role::follower;
@@ -82,7 +82,6 @@ class AvailabilityMonitor {
     const Canceller& canceller_;
     const OutcomeTracker& outcomes_;
     const Election& election_;
-    const Mastership& mastership_;
     const Handover& handover_;
     const ReadQueue& reads_;
     const ClusterView& view_;
@@ -93,12 +92,13 @@ class AvailabilityMonitor {
     const InSyncTracker& in_sync_;
     const DivergenceDetector& divergence_;
     const VoterHealth& voter_health_;
+    const MasterState& master_state_;
     // Components that this class modifies.
     UpdateBuilder& update_;
     Proposer& proposer_;
     ProgressTracker& progress_;
     LocalApplication& application_;
-    StatusSender& status_sender_;
+    StaleFlags& stale_;
 
     // The cached availability, the inputs for which it was computed, and when it expires.
     WriteAvailability current_;

@@ -3,12 +3,12 @@
 #include <algorithm>
 #include <set>
 
-#include "core/arbiters/arbiter_record.h"
 #include "core/arbiters/arbiter_client.h"
+#include "core/arbiters/arbiter_record.h"
 #include "core/arbiters/in_sync_tracker.h"
 #include "core/context.h"
 #include "core/election/election.h"
-#include "core/election/mastership.h"
+#include "core/election/master_state.h"
 #include "core/election/suitability.h"
 #include "core/membership/cluster_view.h"
 #include "core/membership/peer_table.h"
@@ -35,17 +35,17 @@ Reporter::Reporter(const Components& components)
       durability_(components.durability), hard_state_(components.hard_state),
       storage_(components.storage), follower_(components.follower), progress_(components.progress),
       outcomes_(components.outcomes), application_(components.application),
-      election_(components.election), mastership_(components.mastership),
-      suitability_(components.suitability), read_lease_(components.read_lease),
-      view_(components.view), peers_(components.peers), arbiters_(components.arbiters),
-      in_sync_(components.in_sync), voter_health_(components.voter_health),
-      availability_(components.availability) {}
+      election_(components.election), suitability_(components.suitability),
+      read_lease_(components.read_lease), view_(components.view), peers_(components.peers),
+      arbiters_(components.arbiters), in_sync_(components.in_sync),
+      voter_health_(components.voter_health), availability_(components.availability),
+      master_state_(components.master_state) {}
 
 ReplicaView Reporter::make_view() const {
     ReplicaView view;
     view.role = election_.role();
-    view.master = election_.master();
-    view.master_epoch = election_.master() ? hard_state_.ballot() : Epoch();
+    view.master = master_state_.master();
+    view.master_epoch = master_state_.master() ? hard_state_.ballot() : Epoch();
     view.state = hard_state_.state();
     view.config = log_.config();
     view.observer = !find_voter(log_.config(), options_.node, hard_state_.ledger_id());
@@ -70,8 +70,8 @@ ReplicaView Reporter::make_view() const {
     view.writes_unknown = outcomes_.counters().unknown;
     view.messages_dropped = peers_.dropped_messages();
 
-    if (mastership_.is_master()) {
-        view.epoch_entry = mastership_.epoch_entry_index();
+    if (master_state_.is_master()) {
+        view.epoch_entry = master_state_.epoch_entry_index();
         view.has_read_lease = read_lease_.is_valid(context_.clock());
         for (const auto& [node, follower] : progress_.followers())
             view.followers.push_back(follower.progress);
@@ -98,19 +98,19 @@ ReplicaStatus Reporter::make_status() const {
 GroupReadiness Reporter::make_readiness() const {
     const bool can_campaign = find_voter(log_.config(), options_.node, hard_state_.ledger_id()) &&
                               view_.contains(options_.node) && !hard_state_.is_rolled_back() &&
-                              arbiters_.is_enabled() && arbiters_.is_majority_connected();
+                              log_.has_arbiters() && arbiters_.is_majority_connected();
     const bool has_working_disk =
         storage_.disk_space() == DiskSpace::sufficient && !suitability_.is_local_disk_stalled();
     const bool has_application = application_.is_responsive() && !application_.needs_snapshot();
     return {.cluster = hard_state_.cluster(),
             .ledger = hard_state_.ledger_id(),
             .is_ready = can_campaign && has_working_disk && has_application,
-            .is_preferred = mastership_.is_master() && suitability_.preference() > 0};
+            .is_preferred = master_state_.is_master() && suitability_.preference() > 0};
 }
 
 std::vector<NodeId> Reporter::list_serving_nodes() const {
-    if (!arbiters_.is_enabled()) return {};
-    const std::vector<NodeId> in_sync = election_.has_live_master()
+    if (!log_.has_arbiters()) return {};
+    const std::vector<NodeId> in_sync = master_state_.has_live_master()
                                             ? availability_.current().in_sync
                                             : arbiters_.describe_newest_set().nodes;
     std::vector<NodeId> serving = in_sync;
@@ -153,7 +153,7 @@ std::vector<Progress> Reporter::list_nodes() const {
     }
     // Only the master has progress records, so other nodes list the peers that they have heard
     // from.
-    if (!mastership_.is_master()) {
+    if (!master_state_.is_master()) {
         for (const auto& [node, peer] : peers_.all()) {
             if (peer.ledger_id() && !peer.is_foreign() && view_.contains(node))
                 find_or_add_row(node, peer.ledger_id());
@@ -178,7 +178,7 @@ void Reporter::describe_health(Progress& row) const {
     if (row.present && status) row.loading = status->loading;
 
     const ProblemKind problem = voter_health_.diagnose(voter);
-    const NodeId master_or_self = election_.master() ? election_.master() : options_.node;
+    const NodeId master_or_self = master_state_.master() ? master_state_.master() : options_.node;
     if (problem != ProblemKind::none) {
         row.application = to_string(voter_health_.describe_problem(row.node, problem));
     } else if (is_self) {
@@ -199,8 +199,8 @@ void Reporter::describe_arbiters(ReplicaStatus& status) const {
     }
     if (!proposed_sets.empty()) newest = proposed_sets.back().set;
     // A follower does not poll the arbiters while it has a master, so its records may be outdated.
-    const bool is_set_current = mastership_.is_master() || !election_.has_live_master();
-    if (arbiters_.is_enabled() && is_set_current) status.in_sync = node_ids_of(newest.members);
+    const bool is_set_current = master_state_.is_master() || !master_state_.has_live_master();
+    if (log_.has_arbiters() && is_set_current) status.in_sync = node_ids_of(newest.members);
 
     const Config& config = log_.config();
     for (const auto& [address, session] : sessions) {

@@ -47,7 +47,6 @@ class Reporter {
     const OutcomeTracker& outcomes_;
     const LocalApplication& application_;
     const Election& election_;
-    const Mastership& mastership_;
     const Suitability& suitability_;
     const ReadLease& read_lease_;
     const ClusterView& view_;
@@ -56,6 +55,7 @@ class Reporter {
     const InSyncTracker& in_sync_;
     const VoterHealth& voter_health_;
     const AvailabilityMonitor& availability_;
+    const MasterState& master_state_;
 };
 
 }  // namespace assent::core

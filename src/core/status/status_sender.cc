@@ -6,7 +6,7 @@
 #include "core/arbiters/arbiter_client.h"
 #include "core/context.h"
 #include "core/election/election.h"
-#include "core/election/mastership.h"
+#include "core/election/master_state.h"
 #include "core/election/suitability.h"
 #include "core/event.h"
 #include "core/membership/cluster_view.h"
@@ -18,6 +18,7 @@
 #include "core/rollback/divergence_detector.h"
 #include "core/rollback/rollback_detector.h"
 #include "core/status/availability_monitor.h"
+#include "core/status/stale_flags.h"
 #include "core/storage/durability.h"
 #include "core/storage/hard_state.h"
 #include "core/storage/log.h"
@@ -36,20 +37,21 @@ constexpr int64_t kStatusRoundIntervalUs = 250'000;
 StatusSender::StatusSender(const Components& components)
     : options_(components.options), log_(components.log), durability_(components.durability),
       hard_state_(components.hard_state), storage_(components.storage),
-      application_(components.application), mastership_(components.mastership),
-      suitability_(components.suitability), view_(components.view), arbiters_(components.arbiters),
-      rollback_(components.rollback), divergence_(components.divergence),
-      availability_(components.availability), context_(components.context),
-      outbox_(components.outbox), election_(components.election), peers_(components.peers) {}
+      application_(components.application), suitability_(components.suitability),
+      view_(components.view), arbiters_(components.arbiters), rollback_(components.rollback),
+      divergence_(components.divergence), availability_(components.availability),
+      master_state_(components.master_state), context_(components.context),
+      outbox_(components.outbox), election_(components.election), peers_(components.peers),
+      stale_(components.stale) {}
 
 Status StatusSender::make_status() const {
     Status status;
     status.ballot = hard_state_.ballot();
-    if (election_.has_live_master()) {
-        status.master = election_.master();
+    if (master_state_.has_live_master()) {
+        status.master = master_state_.master();
         status.master_epoch = hard_state_.ballot();
     }
-    if (mastership_.is_master()) status.availability = availability_.current();
+    if (master_state_.is_master()) status.availability = availability_.current();
 
     status.last = log_.last();
     status.ledger_empty = !log_.last_index();
@@ -62,13 +64,13 @@ Status StatusSender::make_status() const {
 
     status.nodelist = view_.nodelist();
     status.connections = view_.connections();
-    status.reaches_arbiters = arbiters_.is_enabled() && arbiters_.is_majority_working();
+    status.reaches_arbiters = log_.has_arbiters() && arbiters_.is_majority_working();
 
     status.application = application_.state();
     status.loading = application_.snapshot_progress();
     status.preference = suitability_.preference();
     status.priority = options_.priority;
-    status.application_version = application_.version();
+    status.application_version = peers_.application_version(options_.node);
     status.has_waiting_readers = application_.has_waiting_readers();
     status.protocol_max = options_.protocol_max;
     return status;
@@ -90,14 +92,14 @@ void StatusSender::send(bool wants_responses) {
     outbox_.broadcast(std::move(status), hard_state_.required_persist());
 
     const int64_t now_us = context_.now_us();
-    has_changed_ = false;
+    stale_.mark_status_sent();
     rate_limit_until_us_ = now_us + kMinSpacingUs;
     next_refresh_us_ = now_us + kRefreshIntervalUs;
     next_round_us_ =
         now_us + kStatusRoundIntervalUs + context_.draw_delay_us(kStatusRoundIntervalUs / 4);
 }
 
-void StatusSender::announce() { send(/*wants_responses=*/!election_.has_live_master()); }
+void StatusSender::announce() { send(/*wants_responses=*/!master_state_.has_live_master()); }
 
 void StatusSender::start_round() { next_round_us_ = context_.now_us(); }
 
@@ -105,24 +107,24 @@ void StatusSender::respond_to_request() {
     if (context_.now_us() >= rate_limit_until_us_) {
         send(/*wants_responses=*/false);
     } else {
-        mark_changed();
+        stale_.invalidate_status();
     }
 }
 
 void StatusSender::check_diverged_nodes() {
     if (!divergence_.has_possible_divergence() && announced_diverged_nodes_.empty()) return;
-    if (divergence_.list_diverged_nodes() != announced_diverged_nodes_) mark_changed();
+    if (divergence_.list_diverged_nodes() != announced_diverged_nodes_) stale_.invalidate_status();
 }
 
 bool StatusSender::should_run_rounds() const {
-    if (!election_.has_live_master() || rollback_.is_check_pending() ||
+    if (!master_state_.has_live_master() || rollback_.is_check_pending() ||
         divergence_.has_diverged_from_master())
         return true;
     // This node cannot finish recovering from a rollback or report rejections until the master has
     // checked it for a rollback.
     const bool needs_master_check =
         hard_state_.is_rolled_back() || !application_.is_accepting_implicitly();
-    return needs_master_check && !rollback_.is_checked_by(election_.master());
+    return needs_master_check && !rollback_.is_checked_by(master_state_.master());
 }
 
 void StatusSender::send_if_due() {
@@ -139,12 +141,13 @@ void StatusSender::send_if_due() {
             next_round_us_ = now_us + kStatusRoundIntervalUs;
         }
     }
-    if (now_us >= next_refresh_us_) mark_changed();
-    if (has_changed_ && now_us >= rate_limit_until_us_) send(/*wants_responses=*/false);
+    if (now_us >= next_refresh_us_) stale_.invalidate_status();
+    if (stale_.is_status_stale() && now_us >= rate_limit_until_us_) send(/*wants_responses=*/false);
 }
 
 int64_t StatusSender::next_deadline_us() const {
-    return std::min({next_round_us_, has_changed_ ? rate_limit_until_us_ : next_refresh_us_,
+    return std::min({next_round_us_,
+                     stale_.is_status_stale() ? rate_limit_until_us_ : next_refresh_us_,
                      repeat_probe_deadline_us()});
 }
 
@@ -162,13 +165,13 @@ void StatusSender::maybe_repeat_probe() {
 }
 
 int64_t StatusSender::master_probe_deadline_us() const {
-    if (last_probe_us_ > election_.last_master_contact_us()) return kNever;
-    return election_.last_master_contact_us() +
+    if (last_probe_us_ > master_state_.last_master_contact_us()) return kNever;
+    return master_state_.last_master_contact_us() +
            std::max(options_.master_timeout_us / 4, 2 * options_.heartbeat_us);
 }
 
 void StatusSender::maybe_probe_for_master() {
-    if (election_.role() != Role::follower || !election_.has_live_master()) return;
+    if (election_.role() != Role::follower || !master_state_.has_live_master()) return;
     if (context_.now_us() >= master_probe_deadline_us()) probe_cpg();
 }
 

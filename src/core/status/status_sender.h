@@ -29,8 +29,6 @@ class StatusSender {
     // already done so since the master's last message.
     int64_t master_probe_deadline_us() const;
 
-    // Schedules a STATUS, because its contents have changed. Such messages are rate-limited.
-    void mark_changed() { has_changed_ = true; }
     // Schedules a STATUS if the list of diverged nodes has changed since the last one.
     void check_diverged_nodes();
     // Makes the next round of STATUS messages due immediately.
@@ -65,21 +63,20 @@ class StatusSender {
     const HardState& hard_state_;
     const Storage& storage_;
     const LocalApplication& application_;
-    const Mastership& mastership_;
     const Suitability& suitability_;
     const ClusterView& view_;
     const ArbiterClient& arbiters_;
     const RollbackDetector& rollback_;
     const DivergenceDetector& divergence_;
     const AvailabilityMonitor& availability_;
+    const MasterState& master_state_;
     // Components that this class modifies.
     Context& context_;
     Outbox& outbox_;
     Election& election_;
     PeerTable& peers_;
+    StaleFlags& stale_;
 
-    // Whether the contents have changed since the last STATUS.
-    bool has_changed_ = false;
     // The earliest time at which a change may be announced.
     int64_t rate_limit_until_us_ = 0;
     // When the next round is due, or kNever if no rounds are needed.

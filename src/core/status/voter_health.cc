@@ -5,8 +5,7 @@
 #include "core/arbiters/arbiter_client.h"
 #include "core/arbiters/in_sync_tracker.h"
 #include "core/context.h"
-#include "core/election/election.h"
-#include "core/election/mastership.h"
+#include "core/election/master_state.h"
 #include "core/election/suitability.h"
 #include "core/event.h"
 #include "core/membership/cluster_view.h"
@@ -31,23 +30,22 @@ VoterHealth::VoterHealth(const Components& components)
       hard_state_(components.hard_state), storage_(components.storage),
       progress_(components.progress), canceller_(components.canceller),
       outcomes_(components.outcomes), application_(components.application),
-      election_(components.election), mastership_(components.mastership),
       suitability_(components.suitability), view_(components.view), peers_(components.peers),
       arbiters_(components.arbiters), in_sync_(components.in_sync),
-      divergence_(components.divergence) {}
+      divergence_(components.divergence), master_state_(components.master_state) {}
 
 ProblemKind VoterHealth::diagnose(const Voter& voter) const {
     if (!view_.contains(voter.node)) return ProblemKind::absent;
     if (!peers_.is_present(voter)) return ProblemKind::different_ledger;
     if (divergence_.has_different_history(voter)) return ProblemKind::diverged;
-    const bool has_master = election_.has_live_master();
+    const bool has_master = master_state_.has_live_master();
     if (!has_master && !can_vote(voter)) return ProblemKind::rolled_back;
     const Status* status = peers_.latest_status(voter.node);
     const bool is_responsive = voter.node == options_.node
                                    ? application_.is_responsive()
                                    : !status || can_accept_writes(status->application);
     if (!is_responsive) return ProblemKind::application;
-    if (mastership_.is_master()) return diagnose_progress(voter);
+    if (master_state_.is_master()) return diagnose_progress(voter);
     return has_master || peers_.is_responding(voter.node) ? ProblemKind::none
                                                           : ProblemKind::unresponsive;
 }
@@ -91,7 +89,7 @@ std::vector<NodeProblem> VoterHealth::list_problems() const {
 }
 
 bool VoterHealth::can_form_quorum(const VoterFilter& filter) const {
-    const bool is_master = mastership_.is_master();
+    const bool is_master = master_state_.is_master();
     if (is_master && is_quorum(in_sync_.quorum(), filter)) return true;
     if (is_majority(log_.config(), filter)) return true;
 

@@ -70,14 +70,13 @@ class VoterHealth {
     const Canceller& canceller_;
     const OutcomeTracker& outcomes_;
     const LocalApplication& application_;
-    const Election& election_;
-    const Mastership& mastership_;
     const Suitability& suitability_;
     const ClusterView& view_;
     const PeerTable& peers_;
     const ArbiterClient& arbiters_;
     const InSyncTracker& in_sync_;
     const DivergenceDetector& divergence_;
+    const MasterState& master_state_;
 };
 
 }  // namespace assent::core

@@ -75,6 +75,8 @@ class Log {
     // Returns the newest configuration, which is empty if there is none. A configuration takes
     // effect as soon as it is appended, not when it is confirmed (Raft paper, section 6).
     const Config& config() const;
+    // Returns whether the current or the outgoing configuration has arbiters.
+    bool has_arbiters() const { return config().arbitration || config().outgoing_arbitration; }
     // Returns the index of the newest CONFIG entry, or 0 if there is none.
     Index config_index() const { return configs_.empty() ? Index() : configs_.back()->index; }
     // Returns the second-newest configuration, or null if the current cluster has only one.

@@ -6,14 +6,13 @@
 #include "core/assert.h"
 #include "core/context.h"
 #include "core/digest.h"
-#include "core/election/mastership.h"
+#include "core/election/master_state.h"
 #include "core/options.h"
 #include "core/replication/follower.h"
 #include "core/replication/local_application.h"
 #include "core/replication/outcome_tracker.h"
 #include "core/rollback/rollback_detector.h"
-#include "core/status/availability_monitor.h"
-#include "core/status/status_sender.h"
+#include "core/status/stale_flags.h"
 #include "core/storage/durability.h"
 #include "core/storage/hard_state.h"
 #include "core/storage/log.h"
@@ -23,14 +22,14 @@ namespace assent::core {
 
 Storage::Storage(const Components& components, Index accepted_index)
     : options_(components.options), context_(components.context), follower_(components.follower),
-      mastership_(components.mastership), rollback_(components.rollback),
+      rollback_(components.rollback), master_state_(components.master_state),
       update_(components.update), log_(components.log), durability_(components.durability),
       hard_state_(components.hard_state), outcomes_(components.outcomes),
-      application_(components.application), status_sender_(components.status_sender),
-      availability_(components.availability), saved_accepted_index_(accepted_index) {}
+      application_(components.application), stale_(components.stale),
+      saved_accepted_index_(accepted_index) {}
 
 Index Storage::matched_index() const {
-    return mastership_.is_master() ? log_.last_index() : follower_.matched_index();
+    return master_state_.is_master() ? log_.last_index() : follower_.matched_index();
 }
 
 // An unsynced entry would be lost in a power failure (rule R4), and an unmatched entry may differ
@@ -174,8 +173,8 @@ void Storage::complete_persist(PersistSeq seq) {
 void Storage::handle_disk_space(DiskSpace space) {
     if (space == disk_space_) return;
     disk_space_ = space;
-    status_sender_.mark_changed();
-    availability_.invalidate();
+    stale_.invalidate_status();
+    stale_.invalidate_availability();
     switch (space) {
         case DiskSpace::sufficient: update_.log(LogEvent::disk_space_sufficient); break;
         case DiskSpace::low: update_.log(LogEvent::disk_space_low); break;

@@ -79,8 +79,8 @@ class Storage {
     const Options& options_;
     const Context& context_;
     const Follower& follower_;
-    const Mastership& mastership_;
     const RollbackDetector& rollback_;
+    const MasterState& master_state_;
     // Components that this class modifies.
     UpdateBuilder& update_;
     Log& log_;
@@ -88,8 +88,7 @@ class Storage {
     HardState& hard_state_;
     OutcomeTracker& outcomes_;
     LocalApplication& application_;
-    StatusSender& status_sender_;
-    AvailabilityMonitor& availability_;
+    StaleFlags& stale_;
 
     // The entries that have been appended in this step.
     std::vector<EntryPtr> appended_entries_;
