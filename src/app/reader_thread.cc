@@ -40,9 +40,7 @@ void ReaderThread::run() {
         const Job job = std::move(jobs_.front().second);
         jobs_.pop_front();
         lock.unlock();
-        post_([alive = std::weak_ptr(alive_), done = job()] {
-            if (alive.lock()) done();
-        });
+        post_(lifetime_.wrap(job()));
         lock.lock();
     }
 }

@@ -5,10 +5,11 @@
 #include <condition_variable>
 #include <deque>
 #include <functional>
-#include <memory>
 #include <mutex>
 #include <thread>
 #include <utility>
+
+#include "base/lifetime.h"
 
 namespace assent {
 
@@ -35,7 +36,7 @@ class ReaderThread {
     void run();
 
     const PostFn post_;
-    const std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);
+    Lifetime lifetime_;
 
     std::mutex mutex_;
     std::condition_variable wake_;

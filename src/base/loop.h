@@ -30,6 +30,7 @@
 
 #include "base/event_fd.h"
 #include "base/fd.h"
+#include "base/lifetime.h"
 
 struct qb_loop;
 
@@ -131,6 +132,28 @@ class Loop {
     std::mutex mutex_;
     std::vector<Fn> posted_calls_;  // Guarded by mutex_.
     bool stop_requested_ = false;   // Guarded by mutex_.
+};
+
+// A call that runs once at the end of the batch, however often it has been scheduled. The
+// destructor cancels the call. If the function schedules itself, it runs again in the next batch.
+class DeferredCall {
+  public:
+    DeferredCall(Loop& loop, Loop::Fn fn) : loop_(loop), fn_(std::move(fn)) {}
+
+    bool is_scheduled() const { return is_scheduled_; }
+    void schedule() {
+        if (std::exchange(is_scheduled_, true)) return;
+        loop_.defer(lifetime_.wrap([this] {
+            is_scheduled_ = false;
+            fn_();
+        }));
+    }
+
+  private:
+    Loop& loop_;
+    const Loop::Fn fn_;
+    bool is_scheduled_ = false;
+    Lifetime lifetime_;
 };
 
 }  // namespace assent

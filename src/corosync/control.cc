@@ -38,8 +38,8 @@ int64_t increase_backoff(int64_t& delay_us) {
 }  // namespace
 
 Control::Control(Loop& loop, ControlEvents events, std::shared_ptr<Quorum> quorum,
-                 std::weak_ptr<void> alive)
-    : events_(std::move(events)), quorum_(std::move(quorum)), alive_(std::move(alive)),
+                 LifetimeGuard guard)
+    : events_(std::move(events)), quorum_(std::move(quorum)), guard_(std::move(guard)),
       loop_(&loop) {}
 
 void Control::start() {
@@ -101,9 +101,7 @@ void Control::post_to_thread(std::function<void()> call) {
 void Control::post_to_loop(std::function<void()> call) {
     std::lock_guard lock(mutex_);
     if (!loop_) return;
-    loop_->post([alive = alive_, call = std::move(call)] {
-        if (!alive.expired()) call();
-    });
+    loop_->post(guard_.wrap(std::move(call)));
 }
 
 void Control::run() {

@@ -8,7 +8,7 @@
 namespace assent {
 
 Corosync::Corosync(Loop& loop, CorosyncCallbacks callbacks)
-    : loop_(loop), callbacks_(std::move(callbacks)), alive_(std::make_shared<char>()) {
+    : loop_(loop), callbacks_(std::move(callbacks)) {
     quorum_ = std::make_shared<Quorum>(
         loop, [this](bool quorate, RingId ring) { callbacks_.on_quorum(quorate, ring); },
         [this] { on_handle_failed(); });
@@ -30,7 +30,7 @@ Corosync::Corosync(Loop& loop, CorosyncCallbacks callbacks)
     events.on_shutdown = [this](std::function<void()> allow) {
         callbacks_.on_shutdown(std::move(allow));
     };
-    control_ = std::make_shared<Control>(loop, std::move(events), quorum_, alive_);
+    control_ = std::make_shared<Control>(loop, std::move(events), quorum_, lifetime_.make_guard());
 }
 
 Corosync::~Corosync() { stop(); }
@@ -38,8 +38,8 @@ Corosync::~Corosync() { stop(); }
 void Corosync::start() { control_->start(); }
 
 void Corosync::stop() {
-    if (!alive_) return;
-    alive_.reset();
+    if (lifetime_.has_ended()) return;
+    lifetime_.end();
     for (auto& group : groups_) group->release(false);
     quorum_->release();
     const bool device_stopped = !device_ || device_->stop(std::chrono::seconds(1));
@@ -77,7 +77,7 @@ void Corosync::set_device(const DeviceSettings& settings, std::shared_ptr<Votequ
             [this](const DeviceState& state) {
                 if (callbacks_.on_device) callbacks_.on_device(state);
             },
-            [this] { on_handle_failed(); }, alive_);
+            [this] { on_handle_failed(); }, lifetime_.make_guard());
         device_->start();
     }
     device_->configure(settings);
@@ -87,15 +87,13 @@ void Corosync::set_device(const DeviceSettings& settings, std::shared_ptr<Votequ
 // The handles are released at the end of the batch, because the failure may have been detected
 // inside a send(), whose caller does not expect callbacks.
 void Corosync::on_handle_failed() {
-    loop_.defer([this, alive = std::weak_ptr<char>(alive_)] {
-        if (!alive.expired()) release_handles(true);
-    });
+    loop_.defer(lifetime_.wrap([this] { release_handles(true); }));
 }
 
 // Releases all of the loop's handles and reports the disconnection. `notify_control_thread` is true
 // if the loop detected the failure, in which case the control thread does not know about it yet.
 void Corosync::release_handles(bool notify_control_thread) {
-    if (!alive_) return;
+    if (lifetime_.has_ended()) return;
     if (notify_control_thread) control_->on_handle_failed();
     for (size_t i = 0; i < groups_.size(); ++i) groups_[i]->release(true);
     quorum_->release();
@@ -103,7 +101,7 @@ void Corosync::release_handles(bool notify_control_thread) {
     if (!connected_) return;
     connected_ = false;
     callbacks_.on_quorum(false, RingId{});
-    if (alive_) callbacks_.on_lost();
+    if (!lifetime_.has_ended()) callbacks_.on_lost();
 }
 
 }  // namespace assent

@@ -81,7 +81,7 @@ class Corosync {
 
     Loop& loop_;
     const CorosyncCallbacks callbacks_;
-    std::shared_ptr<char> alive_;
+    Lifetime lifetime_;
     std::shared_ptr<Quorum> quorum_;
     std::shared_ptr<Control> control_;
     // Null until assentd is configured as the quorum device.

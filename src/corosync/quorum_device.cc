@@ -65,8 +65,8 @@ std::string describe_device_problem(const VoteCounts& counts, bool has_voted_yes
 }
 
 QuorumDevice::QuorumDevice(Loop& loop, OnChange on_change, std::function<void()> on_dead,
-                           std::weak_ptr<void> alive)
-    : on_change_(std::move(on_change)), on_dead_(std::move(on_dead)), alive_(std::move(alive)),
+                           LifetimeGuard guard)
+    : on_change_(std::move(on_change)), on_dead_(std::move(on_dead)), guard_(std::move(guard)),
       timer_loop_(loop), loop_(&loop) {}
 
 void QuorumDevice::start() {
@@ -140,9 +140,7 @@ void QuorumDevice::renew_vote() {
 void QuorumDevice::post_to_loop(std::function<void()> call) {
     std::lock_guard lock(mutex_);
     if (!loop_) return;
-    loop_->post([alive = alive_, call = std::move(call)] {
-        if (!alive.expired()) call();
-    });
+    loop_->post(guard_.wrap(std::move(call)));
 }
 
 void QuorumDevice::run() {

@@ -58,10 +58,10 @@ class QuorumDevice : public std::enable_shared_from_this<QuorumDevice> {
   public:
     using OnChange = std::function<void(const DeviceState&)>;
 
-    // The callbacks run on the loop's thread, and only until `alive` expires. `on_dead` is called
-    // when the connection to corosync fails.
+    // The callbacks run on the loop's thread, and only until the lifetime of `guard` ends.
+    // `on_dead` is called when the connection to corosync fails.
     QuorumDevice(Loop& loop, OnChange on_change, std::function<void()> on_dead,
-                 std::weak_ptr<void> alive);
+                 LifetimeGuard guard);
 
     // Starts the thread. All public methods must be called on the loop's thread. Only stop()
     // blocks.
@@ -116,7 +116,7 @@ class QuorumDevice : public std::enable_shared_from_this<QuorumDevice> {
 
     const OnChange on_change_;
     const std::function<void()> on_dead_;
-    const std::weak_ptr<void> alive_;
+    const LifetimeGuard guard_;
     // Only the loop's thread uses these two fields.
     Loop& timer_loop_;
     Loop::TimerId renewal_timer_ = 0;

@@ -18,7 +18,6 @@ group_sources = \
 	src/group/core.h \
 	src/group/group.cc \
 	src/group/group.h \
-	src/group/hex.h \
 	src/group/history.cc \
 	src/group/history.h \
 	src/group/hosting/application_host.cc \

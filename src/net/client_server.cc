@@ -256,11 +256,8 @@ std::unique_ptr<ClientServer::Session> ClientServer::remove_session(SessionId id
     return session;
 }
 
-void ClientServer::defer(std::function<void()> fn) {
-    loop_.defer([weak = std::weak_ptr(self_), fn = std::move(fn)] {
-        if (weak.lock()) fn();
-    });
-}
+void ClientServer::defer(std::function<void()> fn) { loop_.defer(lifetime_.wrap(std::move(fn))); }
+
 const SessionInfo* ClientServer::find(SessionId id) const {
     const auto it = sessions_.find(id);
     return it == sessions_.end() ? nullptr : &it->second->info;

@@ -255,9 +255,7 @@ class ClientServer {
     std::set<SessionId> throttled_sessions_;
     // Whether a call of serve_sessions() is scheduled.
     bool is_serving_scheduled_ = false;
-    // Deferred calls hold a weak reference to this pointer, so that they can detect that the server
-    // has been destroyed.
-    std::shared_ptr<ClientServer*> self_ = std::make_shared<ClientServer*>(this);
+    Lifetime lifetime_;
     std::map<SessionId, ClosingStream> closing_streams_;
     std::unique_ptr<Listener> unix_listener_;
     struct TcpEndpoint {

@@ -11,6 +11,7 @@
 #include <set>
 
 #include "base/fd.h"
+#include "base/hex.h"
 
 namespace assent::net {
 namespace {
@@ -21,13 +22,6 @@ constexpr int kStablePolls = 2;
 constexpr int kStablePollsIfEmpty = 10;
 constexpr size_t kMinKeyBytes = 16;
 constexpr size_t kMaxKeyBytes = 64;
-
-int hex_digit_value(char c) {
-    if (c >= '0' && c <= '9') return c - '0';
-    if (c >= 'a' && c <= 'f') return c - 'a' + 10;
-    if (c >= 'A' && c <= 'F') return c - 'A' + 10;
-    return -1;
-}
 
 std::string_view trimmed(std::string_view line) {
     const size_t begin = line.find_first_not_of(" \t\r");
@@ -50,23 +44,6 @@ Error make_read_error(const std::string& path) {
 }
 
 }  // namespace
-
-std::string encode_hex(std::string_view bytes) {
-    std::string digits;
-    for (const char byte : bytes) digits += fmt::format("{:02x}", uint8_t(byte));
-    return digits;
-}
-
-std::optional<std::string> decode_hex(std::string_view digits) {
-    std::string bytes;
-    if (digits.size() % 2 != 0) return std::nullopt;
-    for (size_t i = 0; i < digits.size(); i += 2) {
-        const int high = hex_digit_value(digits[i]), low = hex_digit_value(digits[i + 1]);
-        if (high < 0 || low < 0) return std::nullopt;
-        bytes.push_back(char(high << 4 | low));
-    }
-    return bytes;
-}
 
 Result<std::vector<TlsKey>> parse_keys(std::string_view text) {
     std::vector<TlsKey> keys;

@@ -22,11 +22,6 @@ struct TlsKey {
     bool operator==(const TlsKey&) const = default;
 };
 
-// Returns two lowercase hexadecimal digits for each byte.
-std::string encode_hex(std::string_view bytes);
-// Returns the bytes, or nothing unless `digits` consists of pairs of hexadecimal digits.
-std::optional<std::string> decode_hex(std::string_view digits);
-
 // Parses the contents of a key file, skipping empty lines and lines that start with '#'. An error
 // message identifies the invalid line but never contains a secret.
 Result<std::vector<TlsKey>> parse_keys(std::string_view text);

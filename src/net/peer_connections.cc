@@ -269,15 +269,9 @@ std::vector<PeerConnectionState> PeerConnections::states() const {
     return result;
 }
 
-void PeerConnections::schedule_change_notification() {
-    if (change_pending_) return;
-    change_pending_ = true;
-    loop_.defer([this, weak = std::weak_ptr(alive_)] {
-        if (weak.expired()) return;
-        change_pending_ = false;
-        const std::vector<Fd> sockets_to_close = std::exchange(sockets_to_close_, {});
-        on_changed_(connected_peers());
-    });
+void PeerConnections::report_change() {
+    const std::vector<Fd> sockets_to_close = std::exchange(sockets_to_close_, {});
+    on_changed_(connected_peers());
 }
 
 // Starts a non-blocking connect() to one of the peer's addresses. On failure, returns an empty Fd
@@ -366,7 +360,7 @@ void PeerConnections::disconnect(Peer& peer) {
     if (peer.stream) peer.stream->close();
     peer.stream.reset();
     peer.failback.reset_probes();
-    if (peer.is_reported_up()) schedule_change_notification();
+    if (peer.is_reported_up()) change_report_.schedule();
     peer.end_move();
     peer.is_up = false;
 }
@@ -436,7 +430,7 @@ void PeerConnections::handle_acceptor_proof(Peer& peer, std::string_view payload
     peer.is_up = true;
     peer.failures = 0;
     ASSENT_INFO("connection to node {} at {} is up", peer.node.value, peer.address().text());
-    if (!peer.is_moving()) schedule_change_notification();
+    if (!peer.is_moving()) change_report_.schedule();
     for (auto& push : peer.end_move()) {
         if (!push(*peer.stream)) return schedule_reconnect(peer, "the send queue is full");
     }

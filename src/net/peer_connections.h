@@ -173,7 +173,7 @@ class PeerConnections {
     void connect_back(Peer& peer, const Address& address);
     void log_refused(const std::string& source, const std::string& reason);
     void tick();
-    void schedule_change_notification();
+    void report_change();
     int64_t backoff_delay_us(size_t rounds);
 
     Loop& loop_;
@@ -194,12 +194,9 @@ class PeerConnections {
     int64_t last_tick_us_ = 0;
     // The refusals that have been logged, each as the source followed by the reason.
     std::set<std::string> logged_refusals_;
-    bool change_pending_ = false;
+    DeferredCall change_report_{loop_, [this] { report_change(); }};
     // The sockets of failed connections, which are closed after `on_changed_` has been called.
     std::vector<Fd> sockets_to_close_;
-    // Deferred calls hold a weak reference to this pointer, so that they can detect that the object
-    // has been destroyed.
-    std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);
 };
 
 }  // namespace assent::net

@@ -4,6 +4,8 @@
 #include <gnutls/crypto.h>
 #include <gnutls/gnutls.h>
 
+#include "base/hex.h"
+
 namespace assent::net {
 namespace {
 

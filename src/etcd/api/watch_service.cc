@@ -70,12 +70,11 @@ class WatchService::Impl {
     Impl(Loop& loop, Replica& replica, const Options& options, CheckAccess check_access)
         : loop_(loop), replica_(replica), options_(options),
           check_access_(std::move(check_access)) {
-        replica_.observe([this, alive = std::weak_ptr(alive_)] {
-            if (alive.expired()) return;
+        replica_.observe(lifetime_.wrap([this] {
             // The index must see every event before a later compaction removes it.
             follow_store();
-            if (!is_run_scheduled_) run();
-        });
+            if (!next_run_.is_scheduled()) run();
+        }));
     }
 
     ~Impl() { loop_.cancel(timer_); }
@@ -197,12 +196,7 @@ class WatchService::Impl {
     }
 
     void schedule_run() {
-        if (ready_.empty() || std::exchange(is_run_scheduled_, true)) return;
-        loop_.defer([this, alive = std::weak_ptr(alive_)] {
-            if (alive.expired()) return;
-            is_run_scheduled_ = false;
-            run();
-        });
+        if (!ready_.empty()) next_run_.schedule();
     }
 
     void run() {
@@ -664,10 +658,10 @@ class WatchService::Impl {
         const int64_t now_us = raw_now_us();
         if (now_us - probed_at_us_ < probe_interval_us()) return;
         probed_at_us_ = now_us;
-        replica_.wait_until_current(options_.stale_after_us, [this, alive = std::weak_ptr(alive_),
-                                                              now_us](const Status& status) {
-            if (!alive.expired()) record_barrier(now_us, status);
-        });
+        replica_.wait_until_current(options_.stale_after_us,
+                                    lifetime_.wrap([this, now_us](const Status& status) {
+                                        record_barrier(now_us, status);
+                                    }));
     }
 
     void check_streams() {
@@ -715,8 +709,7 @@ class WatchService::Impl {
     Replica& replica_;
     const Options options_;
     const CheckAccess check_access_;
-    // Callbacks that cannot be cancelled use this to detect that the service has been destroyed.
-    const std::shared_ptr<bool> alive_ = std::make_shared<bool>();
+    Lifetime lifetime_;
 
     std::unordered_set<StreamPtr> streams_;
     std::map<WatchSelection, Group> groups_;
@@ -733,7 +726,7 @@ class WatchService::Impl {
     std::shared_ptr<const AuthTable> checked_auth_ = replica_.store().auth();
 
     std::deque<StreamPtr> ready_;
-    bool is_run_scheduled_ = false;
+    DeferredCall next_run_{loop_, [this] { run(); }};
     // The time at which the current run ends.
     int64_t deadline_us_ = 0;
     // The chunks of the current run, by group, first and last revision and size limit.

@@ -151,7 +151,6 @@ class LedgerReplica final : public AttachedReplica {
     void connect_machine();
     void run_maintenance();
 
-    void schedule_requests();
     void send_requests();
     void finish_proposal(const WriteBatcher::Proposal& proposal, const assent_reply_t& reply);
     void request_barrier();
@@ -168,9 +167,6 @@ class LedgerReplica final : public AttachedReplica {
     Loop& loop_;
     const ReplicaOptions options_;
     const FatalFn on_fatal_;
-    // Deferred calls cannot be cancelled, so they use this to detect that the replica was
-    // destroyed.
-    const std::shared_ptr<bool> lifetime_ = std::make_shared<bool>();
 
     // The application's handle, whose writes are stamped.
     Handle application_;
@@ -204,7 +200,7 @@ class LedgerReplica final : public AttachedReplica {
     // The tokens of the writes whose acceptance waits for the disk, by index.
     std::map<uint64_t, uint64_t> delayed_acceptances_;
     bool has_unreported_writes_ = false;
-    bool are_requests_scheduled_ = false;
+    DeferredCall request_sender_{loop_, [this] { run_guarded([this] { send_requests(); }); }};
 
     size_t unsaved_bytes_ = 0;
     // The step of the entry that is being applied.
@@ -392,7 +388,7 @@ void LedgerReplica::handle_confirm(const assent_entry_t* entry) {
 
 void LedgerReplica::complete_call(uint64_t serial, const Status& status, pb::CommandResult& result,
                                   MissingValues& missing) {
-    if (status == kPostponed) schedule_requests();
+    if (status == kPostponed) request_sender_.schedule();
     if (missing.targets.empty()) return batcher_.complete_call(serial, status, result);
     struct Completion {
         pb::CommandResult result;
@@ -530,7 +526,7 @@ void LedgerReplica::load_snapshot(uint64_t snapshot, int fd, uint64_t length, Po
 
 void LedgerReplica::write(pb::Command command, int64_t timeout_us, WriteDone done) {
     batcher_.add(std::move(command), raw_now_us() + timeout_us, std::move(done));
-    schedule_requests();
+    request_sender_.schedule();
 }
 
 void LedgerReplica::forward(pb::Command command, int64_t timeout_us, WriteDone done) {
@@ -557,16 +553,7 @@ void LedgerReplica::wait_until_current(int64_t timeout_us, ReadDone done) {
     if (uint64_t index = 0; assent_read_index(application_.get(), &index) == CS_OK)
         return barrier_.wait_for_index(index, deadline_us, std::move(done));
     barrier_.wait_for_master(deadline_us, std::move(done));
-    schedule_requests();
-}
-
-void LedgerReplica::schedule_requests() {
-    if (std::exchange(are_requests_scheduled_, true)) return;
-    loop_.defer([this, lifetime = std::weak_ptr(lifetime_)] {
-        if (lifetime.expired()) return;
-        are_requests_scheduled_ = false;
-        run_guarded([this] { send_requests(); });
-    });
+    request_sender_.schedule();
 }
 
 void LedgerReplica::send_requests() {
@@ -585,7 +572,7 @@ void LedgerReplica::send_requests() {
 void LedgerReplica::finish_proposal(const WriteBatcher::Proposal& proposal,
                                     const assent_reply_t& reply) {
     batcher_.finish_proposal(proposal);
-    schedule_requests();
+    request_sender_.schedule();
     if (is_refused_for_size(reply)) return batcher_.split_proposal(proposal);
     if (const Status status = to_write_status(reply); !status.is_ok()) {
         for (const uint64_t serial : proposal.serials) batcher_.fail_call(serial, status);
@@ -597,7 +584,7 @@ void LedgerReplica::request_barrier() {
     application_.request_barrier(kDaemonTimeoutUs, [this](const assent_reply_t& reply) {
         const bool has_succeeded = reply.outcome == ASSENT_ANSWERED;
         barrier_.finish_request(has_succeeded);
-        if (has_succeeded) schedule_requests();
+        if (has_succeeded) request_sender_.schedule();
     });
 }
 

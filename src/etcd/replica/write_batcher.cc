@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "etcd/replica/entries.h"
+#include "wire/scan.h"
 
 namespace assent::etcd {
 
@@ -24,10 +25,8 @@ size_t select_lane(const pb::Command& command) {
 
 // Appends an encoded command to an encoded pb::Entry.
 void append_command(std::string& entry, const std::string& command) {
-    entry += char(pb::Entry::kCommandsFieldNumber << 3 | 2);
-    size_t length = command.size();
-    for (; length >= 0x80; length >>= 7) entry += char(length | 0x80);
-    entry += char(length);
+    wire::put_varint(pb::Entry::kCommandsFieldNumber << 3 | 2, entry);
+    wire::put_varint(command.size(), entry);
     entry += command;
 }
 

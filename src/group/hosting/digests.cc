@@ -3,9 +3,9 @@
 #include <algorithm>
 #include <utility>
 
+#include "base/hex.h"
 #include "core/digest.h"
 #include "core/quorum.h"
-#include "group/hex.h"
 #include "group/history.h"
 
 namespace assent {
@@ -132,8 +132,8 @@ std::string Digests::check_divergence(Index index) const {
     if (!is_majority(core_.config(), is_witness)) return {};
     // This text is stored on disk by ports::Ledger::record_divergence().
     return fmt::format("at index {}, the digest of its {} is {}, but a majority reports {}",
-                       index.value, span_ == 0 ? "state" : "recent write results", hex(*own),
-                       hex(*majority));
+                       index.value, span_ == 0 ? "state" : "recent write results", format_hex(*own),
+                       format_hex(*majority));
 }
 
 std::optional<Mismatch> Digests::mismatch() const {

@@ -4,8 +4,8 @@
 #include <array>
 #include <nlohmann/json.hpp>
 
+#include "base/hex.h"
 #include "core/text.h"
-#include "group/hex.h"
 #include "group/status/descriptions.h"
 
 namespace assent {
@@ -79,7 +79,7 @@ Json member_json(const GroupStatus& status, const Progress& progress) {
     if (const auto reported = status.reports.versions.find(progress.node);
         reported != status.reports.versions.end())
         json["version"] = reported->second;
-    json["ledger_id"] = hex(progress.ledger.value);
+    json["ledger_id"] = format_hex(progress.ledger.value);
     json["votes"] = progress.votes;
     json["present"] = progress.present;
     json["durable"] = known ? Json(progress.durable.value) : Json();
@@ -157,7 +157,7 @@ Json arbiters_json(const GroupStatus& status) {
         const auto conflict =
             found == status.arbiter_conflicts.end() ? ports::ArbiterConflict() : found->second;
         list.push_back({{"address", arbiter.address},
-                        {"id", arbiter.id ? Json(hex(arbiter.id.value)) : Json()},
+                        {"id", arbiter.id ? Json(format_hex(arbiter.id.value)) : Json()},
                         {"reachable", arbiter.reachable},
                         {"can_store", arbiter.reachable && arbiter.problem.empty()},
                         {"problem", arbiter.problem},
@@ -277,7 +277,7 @@ std::string node_state_name(const ReplicaView& view) {
 }
 
 std::string format_cluster_id(const ClusterId& id) {
-    return id ? hex(id.high) + hex(id.low) : std::string();
+    return id ? format_hex(id.high) + format_hex(id.low) : std::string();
 }
 
 std::string describe_mismatch(const Mismatch& mismatch) {

@@ -10,6 +10,7 @@
 #include <nlohmann/json.hpp>
 #include <set>
 
+#include "base/hex.h"
 #include "core/arbiters/arbiter_record.h"
 #include "programs/assentctl/output/encoding.h"
 #include "programs/assentctl/output/table.h"
@@ -22,8 +23,6 @@ using ctl::escape_text;
 using ctl::Json;
 
 constexpr size_t kShortIdDigits = 8;
-
-std::string hex(uint64_t number) { return fmt::format("{:016x}", number); }
 
 // Formats a count with a singular or plural noun, such as "2 clusters".
 std::string format_count(size_t n, const char* noun) {
@@ -206,7 +205,7 @@ std::string status_json(const pb::ArbiterStatus& status) {
     json["clusters"] = Json::array();
     for (const auto& entry : status.clusters()) {
         Json cluster{{"key", entry.cluster().identity()},
-                     {"arbiter", hex(entry.cluster().arbiter())}};
+                     {"arbiter", format_hex(entry.cluster().arbiter())}};
         ctl::add_bytes(cluster, "name", entry.cluster().name());
         cluster["heard_ms"] =
             entry.cluster().heard_ms() ? Json(entry.cluster().heard_ms()) : Json();
@@ -222,7 +221,8 @@ std::string status_json(const pb::ArbiterStatus& status) {
         for (const auto& record : entry.groups()) {
             Json group;
             ctl::add_bytes(group, "name", record.name());
-            group["cluster_id"] = hex(record.cluster_high()) + hex(record.cluster_low());
+            group["cluster_id"] =
+                format_hex(record.cluster_high()) + format_hex(record.cluster_low());
             group["ballot"] = record.ballot();
             group["voted_for"] =
                 record.voted_for().node() ? Json(record.voted_for().node()) : Json();
@@ -231,7 +231,8 @@ std::string status_json(const pb::ArbiterStatus& status) {
             group["generation"] = record.in_sync().generation();
             group["in_sync"] = Json::array();
             for (const auto& m : record.in_sync().members())
-                group["in_sync"].push_back({{"node", m.node()}, {"ledger_id", hex(m.ledger())}});
+                group["in_sync"].push_back(
+                    {{"node", m.node()}, {"ledger_id", format_hex(m.ledger())}});
             group["if_it_goes"] = describe_effect_of_stop(entry, record);
             cluster["groups"].push_back(group);
         }

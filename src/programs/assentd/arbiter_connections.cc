@@ -1,6 +1,7 @@
 #include "programs/assentd/arbiter_connections.h"
 
 #include "base/clock.h"
+#include "base/hex.h"
 #include "base/log.h"
 #include "net/token_key.h"
 
@@ -18,7 +19,7 @@ constexpr uint64_t kReportRequestId = 0;
 
 net::TlsKey arbiter_key(const std::string& key) {
     if (key.size() != kArbiterKeyBytes) return {};
-    return {net::encode_hex(key.substr(0, kKeyIdentityBytes)), key.substr(kKeyIdentityBytes)};
+    return {encode_hex(key.substr(0, kKeyIdentityBytes)), key.substr(kKeyIdentityBytes)};
 }
 
 std::string arbiter_key_line(const std::string& key) {
@@ -64,15 +65,14 @@ void ArbiterConnections::set_key(const std::string& key) {
 void ArbiterConnections::set_group_addresses(const std::string& group,
                                              const std::vector<std::string>& addresses) {
     addresses_by_group_[group] = {addresses.begin(), addresses.end()};
-    loop_.defer([this, alive = std::weak_ptr<bool>(alive_), group] {
-        if (alive.expired()) return;
+    loop_.defer(lifetime_.wrap([this, group] {
         update_connections();
         for (const std::string& address : addresses_by_group_[group]) {
             const auto arbiter = arbiters_.find(address);
             if (arbiter != arbiters_.end() && arbiter->second.id)
                 deliver_event_(group, describe_connection(address));
         }
-    });
+    }));
 }
 
 void ArbiterConnections::update_connections() {

@@ -114,7 +114,7 @@ class ArbiterConnections {
     std::map<std::string, Arbiter> arbiters_;  // by address
     std::map<std::string, std::string> placement_problems_;
     uint64_t last_request_id_ = 0;
-    std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);
+    Lifetime lifetime_;
 };
 
 }  // namespace assent

@@ -60,13 +60,6 @@ void throw_on_fault(const ledger::MaybeFault& fault) {
     if (fault) throw Failure(fmt::format("cannot quarantine the group's data: {}", fault->text));
 }
 
-void write_synced_file(ledger::Env& env, const std::string& path, const std::string& text) {
-    auto file = env.open(path, ledger::Env::Access::create);
-    if (!file) throw Failure(fmt::format("cannot quarantine the group's data: {}", file.error()));
-    throw_on_fault((*file)->write_at(0, text));
-    throw_on_fault((*file)->sync());
-}
-
 std::string prepend_checksum(const std::string& bytes) {
     return fmt::format("{:08x}\n{}", crc32c(bytes.data(), bytes.size()), bytes);
 }
@@ -130,8 +123,8 @@ void request_quarantine(ledger::Env& env, const std::string& dir, const std::str
 }
 
 void request_retirement(ledger::Env& env, const std::string& dir, const std::string& record) {
-    write_synced_file(env, dir + kNextRetirementFile, prepend_checksum(record));
-    throw_on_fault(env.sync_dir(dir));
+    throw_on_fault(
+        ledger::replace_file_durably(env, dir + kNextRetirementFile, prepend_checksum(record)));
     write_marker(env, dir, kReplacedDataPrefix,
                  "'assentctl restore' has replaced this data with a backup");
 }
@@ -207,13 +200,14 @@ void quarantine_store(ledger::Env& env, const std::string& dir, const std::strin
     const std::string quarantine_dir = dir + "/" + new_quarantine_name(dir, kQuarantinePrefix);
     try {
         fs::create_directory(quarantine_dir);
-        write_synced_file(env, quarantine_dir + "/why", reason + "\n");
+        throw_on_fault(ledger::replace_file_durably(env, quarantine_dir + "/why", reason + "\n"));
         throw_on_fault(env.sync_dir(dir));
         fs::rename(store, quarantine_dir / fs::path(store).filename());
     } catch (const std::runtime_error& error) {
         // The directory is removed so that repeated starts do not accumulate empty ones.
         std::error_code ignored_error;
         fs::remove(quarantine_dir + "/why", ignored_error);
+        fs::remove(quarantine_dir + "/why.new", ignored_error);
         fs::remove(quarantine_dir, ignored_error);
         throw Failure(
             fmt::format("cannot quarantine the damaged store {}: {}. Check the disk and "

@@ -9,6 +9,7 @@
 #include <cstring>
 #include <fstream>
 
+#include "base/hex.h"
 #include "programs/gateway/responses.h"
 
 namespace assent::gateway {
@@ -93,7 +94,7 @@ std::optional<std::string> Gateway::authenticate(const http::Request& request) c
         colon == std::string::npos)
         return std::nullopt;
     const std::string user = header.substr(kScheme.size(), colon - kScheme.size());
-    const std::optional<std::string> offered = net::decode_hex(header.substr(colon + 1));
+    const std::optional<std::string> offered = decode_hex(header.substr(colon + 1));
     const std::string* secret = keys_.secret_of(user);
     const bool is_valid = secret && offered && secret->size() == offered->size() &&
                           gnutls_memcmp(secret->data(), offered->data(), secret->size()) == 0;

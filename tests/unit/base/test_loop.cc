@@ -245,5 +245,18 @@ TEST(Loop, StopBeforeRunAffectsOnlyTheNextRun) {
     EXPECT_FALSE(timed_out);
 }
 
+TEST(DeferredCall, RunsOncePerBatchUnlessDestroyed) {
+    Loop loop;
+    int calls = 0;
+    DeferredCall call(loop, [&] { ++calls; });
+    call.schedule();
+    call.schedule();
+    DeferredCall(loop, [] { ADD_FAILURE() << "a cancelled call has run"; }).schedule();
+    loop.stop();
+    loop.run();
+    EXPECT_EQ(calls, 1);
+    EXPECT_FALSE(call.is_scheduled());
+}
+
 }  // namespace
 }  // namespace assent

@@ -1,4 +1,5 @@
 // Tests the synchronous ledger store in normal operation and on a full disk.
+#include "ledger/directory.h"
 #include "ledger_helpers.h"
 
 namespace assent::ledger {
@@ -17,6 +18,23 @@ class LedgerStore : public ::testing::Test {
     RecoveryInfo recovery_;
     std::unique_ptr<Store> store_;
 };
+
+TEST(ReplaceFileDurably, LeavesOldOrNewContentsAfterCrashAtAnyStep) {
+    using Op = FaultEnv::Op;
+    for (uint64_t seed = 1; seed <= 20; ++seed) {
+        for (const Op step : {Op::open, Op::write, Op::sync, Op::rename, Op::sync_dir}) {
+            FaultEnv env(seed);
+            ASSERT_FALSE(replace_file_durably(env, "/dir/file", "old"));
+            env.crash(FaultEnv::Loss::everything);
+            ASSERT_EQ(env.contents("/dir/file"), "old");
+            env.fail(step);
+            ASSERT_TRUE(replace_file_durably(env, "/dir/file", "newer"));
+            env.crash();
+            const std::string contents = env.contents("/dir/file");
+            EXPECT_TRUE(contents == "old" || (step == Op::sync_dir && contents == "newer"));
+        }
+    }
+}
 
 TEST_F(LedgerStore, CreatesAndReopensLedger) {
     open();

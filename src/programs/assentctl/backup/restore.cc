@@ -9,6 +9,7 @@
 #include <sstream>
 #include <thread>
 
+#include "base/hex.h"
 #include "corosync/conf_file.h"
 #include "net/key_file.h"
 #include "programs/assentctl/backup/archive.h"
@@ -62,7 +63,7 @@ std::string decode_arbiter_key(const Manifest& manifest) {
         return {};
     std::string digits = manifest.arbiter_key;
     std::erase(digits, ':');
-    return net::decode_hex(digits).value_or("");
+    return decode_hex(digits).value_or("");
 }
 
 // Returns what the restored group still lacks, or an empty string.

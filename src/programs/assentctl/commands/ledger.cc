@@ -8,6 +8,7 @@
 #include <nlohmann/json.hpp>
 
 #include "base/failure.h"
+#include "base/hex.h"
 #include "ledger/replay.h"
 #include "wire/entry_codec.h"
 
@@ -29,7 +30,7 @@ const char* entry_kind_name(EntryKind kind) {
 }
 
 std::string format_cluster_id(const ClusterId& id) {
-    return fmt::format("{:016x}{:016x}", id.high, id.low);
+    return format_hex(id.high) + format_hex(id.low);
 }
 
 std::string format_voter_ids(const std::vector<Voter>& voters) {

@@ -8,6 +8,7 @@
 #include <nlohmann/json.hpp>
 #include <optional>
 
+#include "base/hex.h"
 #include "programs/assentctl/backup/archive.h"
 #include "programs/assentctl/commands/daemon_access.h"
 
@@ -66,7 +67,7 @@ pb::Reply run_transfer(lib::Client& client, pb::Request request, TransferDeadlin
 }
 
 std::string format_snapshot_cluster_id(const SnapshotHeader& header) {
-    return fmt::format("{:016x}{:016x}", header.cluster_high, header.cluster_low);
+    return format_hex(header.cluster_high) + format_hex(header.cluster_low);
 }
 
 CommandOutput format_snapshot_header(const SnapshotHeader& header, const char* label,

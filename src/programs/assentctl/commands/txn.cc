@@ -7,6 +7,7 @@
 #include <cstring>
 #include <nlohmann/json.hpp>
 
+#include "base/hex.h"
 #include "kv/write.h"
 
 namespace assent::ctl {
@@ -153,7 +154,7 @@ const char* op_name(pb::KvOp::Kind kind) {
     return "";
 }
 
-std::string format_lease(uint64_t secret) { return fmt::format("{:016x}", secret); }
+std::string format_lease(uint64_t secret) { return format_hex(secret); }
 
 uint64_t parse_lease(std::string_view text) {
     uint64_t secret = 0;

@@ -14,6 +14,7 @@
 
 #include "base/clock.h"
 #include "base/failure.h"
+#include "base/hex.h"
 #include "programs/assentctl/argv.h"
 #include "programs/assentctl/lock/process_tree.h"
 
@@ -21,7 +22,7 @@ namespace assent::ctl {
 namespace {
 
 std::string claim_tag(const std::string& group, const std::string& claim) {
-    return fmt::format("{:016x}", std::hash<std::string>()(group + '\0' + claim));
+    return format_hex(std::hash<std::string>()(group + '\0' + claim));
 }
 
 // Returns the path of claim-guard. Searches the build tree, a relocated installation and the

@@ -5,6 +5,8 @@
 #include <charconv>
 #include <nlohmann/json.hpp>
 
+#include "base/hex.h"
+
 namespace assent::ctl {
 namespace {
 
@@ -36,10 +38,7 @@ size_t sequence_length(std::string_view bytes) {
     return 0;
 }
 
-void add_hex_escape(char byte, std::string& text) {
-    static constexpr char kDigits[] = "0123456789abcdef";
-    text += {'\\', 'x', kDigits[static_cast<uint8_t>(byte) >> 4], kDigits[byte & 15]};
-}
+void add_hex_escape(char byte, std::string& text) { text += "\\x" + encode_hex({&byte, 1}); }
 
 bool is_c1_control(std::string_view sequence) {
     return sequence.size() == 2 && sequence[0] == '\xc2' &&
