@@ -197,12 +197,12 @@ class Application {
     virtual void end_save() {}
     // Accepts the next chunk of an incoming snapshot. Returns an error if the data is invalid or
     // cannot be stored.
-    virtual Result<bool> load_snapshot_chunk([[maybe_unused]] std::string_view bytes) {
+    virtual Result<void> load_snapshot_chunk([[maybe_unused]] std::string_view bytes) {
         return Error{"this application does not support loading snapshots"};
     }
     // Atomically and durably replaces the state with the loaded snapshot. Returns an error and
     // changes nothing if the snapshot is incomplete or is not the state of `cluster` at `index`.
-    virtual Result<bool> install_snapshot([[maybe_unused]] Index index,
+    virtual Result<void> install_snapshot([[maybe_unused]] Index index,
                                           [[maybe_unused]] const ClusterId& cluster) {
         return Error{"this application does not support loading snapshots"};
     }

@@ -56,7 +56,7 @@ struct SnapshotStepResult {
 // Executes `step` and returns its result, if it has one. Call it on the application thread.
 inline std::optional<SnapshotStepResult> run_snapshot_step(const SnapshotStep& step,
                                                            Application& application) {
-    const auto make_result = [&step](const Result<bool>& result) {
+    const auto make_result = [&step](const Result<void>& result) {
         return SnapshotStepResult{step.kind, step.id, step.bytes.size(),
                                   result ? Result<SnapshotChunk>(SnapshotChunk())
                                          : Result<SnapshotChunk>(Error{result.error()})};

@@ -3,6 +3,7 @@
 // why, and what to do about it.
 #pragma once
 
+#include <optional>
 #include <stdexcept>
 #include <string>
 #include <utility>
@@ -27,6 +28,9 @@ class Failure : public std::runtime_error {
 // The error case of a Result.
 struct Error {
     std::string text;
+    // True if disk space, file descriptors or memory ran out. Nothing is damaged in that case, and
+    // the operation may succeed later. Only the file operations of src/ledger set this flag.
+    bool is_shortage = false;
 };
 
 // Holds either a value or an Error, and converts to true if it holds a value. Accessing the
@@ -45,6 +49,22 @@ template <typename T> class [[nodiscard]] Result {
 
   private:
     std::variant<T, Error> value_or_error_;
+};
+
+// The result of an operation that has no value. It converts to true on success, which is also its
+// default state. Accessing the error of a success throws std::bad_optional_access.
+template <> class [[nodiscard]] Result<void> {
+  public:
+    Result() = default;
+    Result(Error error) : error_(std::move(error)) {}  // NOLINT(google-explicit-constructor)
+    explicit operator bool() const { return !error_; }
+    const std::string& error() const { return error_.value().text; }
+    // Returns the complete Error, for passing it on.
+    Error& failure() { return error_.value(); }
+    const Error& failure() const { return error_.value(); }
+
+  private:
+    std::optional<Error> error_;
 };
 
 }  // namespace assent

@@ -503,8 +503,9 @@ bool Group::try_reply_immediately(uint64_t session, const pb::Request& request) 
         reply.set_reason("a restore is setting this node's data aside");
     } else if (request.has_restore()) {
         reply.set_code(pb::BAD_REQUEST);
-        reply.set_reason(validate_operator_request(request, attached_));
-        if (reply.reason().empty())
+        if (const Result<void> valid = validate_operator_request(request, attached_); !valid)
+            reply.set_reason(valid.error());
+        else
             reply = restore_coordinator_.handle_request(request.restore(), connections_);
         reply.set_id(request.id());
     } else if (request.has_record_backup()) {

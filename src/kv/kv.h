@@ -62,10 +62,10 @@ class Kv : public KvApplicationBase {
         return machine_.save_snapshot_chunk(bytes);
     }
     void end_save() override { machine_.end_save(); }
-    Result<bool> load_snapshot_chunk(std::string_view bytes) override {
+    Result<void> load_snapshot_chunk(std::string_view bytes) override {
         return machine_.load_snapshot_chunk(bytes);
     }
-    Result<bool> install_snapshot(Index index, const ClusterId& cluster) override {
+    Result<void> install_snapshot(Index index, const ClusterId& cluster) override {
         return machine_.install_snapshot(index, cluster);
     }
     void end_load() override { machine_.end_load(); }

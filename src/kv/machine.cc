@@ -108,35 +108,36 @@ void Machine::load_results() {
     });
 }
 
-// Returns the reason why a write exceeds a size limit, or an empty string.
-std::string Machine::check_sizes(const Write& write) const {
+// Returns an error if a write exceeds a size limit.
+Result<void> Machine::check_sizes(const Write& write) const {
     if (write.parsed) {
         const pb::KvOpen& terms =
             write.parsed->has_open() ? write.parsed->open() : write.parsed->txn().open();
         if (terms.ByteSizeLong() > kMaxTermsBytes)
-            return "write rejected: its KvOpen message has fields of the wrong type. Encode it as "
-                   "kv.proto specifies";
+            return Error{
+                "write rejected: its KvOpen message has fields of the wrong type. Encode it as "
+                "kv.proto specifies"};
     }
     if (write.kind == WriteKind::txn) {
         uint64_t bytes = 0;
         for (const pb::KvOp& op : write.parsed->txn().ops()) bytes += op.value().size();
         if (bytes <= limits_.max_write_bytes) return {};
-        return fmt::format(
-            "the total size of the values in the transaction is {} bytes, but "
-            "max_write_bytes is {}",
-            bytes, limits_.max_write_bytes);
+        return Error{
+            fmt::format("the total size of the values in the transaction is {} bytes, but "
+                        "max_write_bytes is {}",
+                        bytes, limits_.max_write_bytes)};
     }
     const size_t bytes =
         std::max(write.value.value_or("").size(), write.old_value.value_or("").size());
     if (bytes <= limits_.max_write_bytes) return {};
-    return fmt::format("the value is {} bytes long, but max_write_bytes is {}", bytes,
-                       limits_.max_write_bytes);
+    return Error{fmt::format("the value is {} bytes long, but max_write_bytes is {}", bytes,
+                             limits_.max_write_bytes)};
 }
 
 Result<WriteTraits> Machine::inspect_write(std::string_view request, ValueSizes* sizes) const {
     const auto write = decode_write(request);
     if (!write) return Error{write.error()};
-    if (std::string error = check_sizes(*write); !error.empty()) return Error{error};
+    if (const Result<void> result = check_sizes(*write); !result) return result.failure();
     const bool is_renewal = write->kind == WriteKind::renew;
     const bool is_removal = write->kind == WriteKind::del || write->kind == WriteKind::end;
     return WriteTraits{
@@ -312,12 +313,12 @@ Result<SnapshotChunk> Machine::save_snapshot_chunk(size_t bytes) {
     }
 }
 
-Result<bool> Machine::load_snapshot_chunk(std::string_view bytes) {
+Result<void> Machine::load_snapshot_chunk(std::string_view bytes) {
     if (!loader_) loader_.emplace(store_);
     return loader_->add_chunk(bytes);
 }
 
-Result<bool> Machine::install_snapshot(Index index, const ClusterId& cluster) {
+Result<void> Machine::install_snapshot(Index index, const ClusterId& cluster) {
     if (!loader_) return Error{"cannot install the snapshot: no data was loaded"};
     if (auto status = loader_->check_complete(index, cluster); !status) return status;
     serializer_.reset();
@@ -326,7 +327,7 @@ Result<bool> Machine::install_snapshot(Index index, const ClusterId& cluster) {
     loader_.reset();
     load_state();
     leases_.record_store_replaced(applied_index_);
-    return true;
+    return {};
 }
 
 void Machine::end_load() {

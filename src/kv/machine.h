@@ -55,8 +55,8 @@ class Machine {
     static bool is_secrets_query(std::string_view request);
     Result<SnapshotChunk> save_snapshot_chunk(size_t bytes);
     void end_save() { serializer_.reset(); }
-    Result<bool> load_snapshot_chunk(std::string_view bytes);
-    Result<bool> install_snapshot(Index index, const ClusterId& cluster);
+    Result<void> load_snapshot_chunk(std::string_view bytes);
+    Result<void> install_snapshot(Index index, const ClusterId& cluster);
     void end_load();
 
   private:
@@ -65,7 +65,7 @@ class Machine {
         uint64_t bytes;
     };
 
-    std::string check_sizes(const Write& write) const;
+    Result<void> check_sizes(const Write& write) const;
     void load_state();
     void check_format();
     Index load_number(std::string_view key);

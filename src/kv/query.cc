@@ -50,7 +50,7 @@ std::optional<Result<std::string>> Machine::query_from_store(std::string_view re
                                                              Index applied) {
     const auto key = find_key_to_get(request);
     if (!key) return {};
-    if (std::string error = key_error(*key); !error.empty()) return Error{error};
+    if (const Result<void> result = validate_key(*key); !result) return result.failure();
     key_.assign(kDataPrefix).append(*key);
     const bool found = store_.get_without_caching(key_, value_);
     return encode_get_reply(found ? std::optional<std::string_view>(value_) : std::nullopt,
@@ -79,8 +79,7 @@ Result<std::string> Machine::query(std::string_view request, Index applied) {
     }
     switch (query.what_case()) {
         case pb::KvQuery::kGet:
-            if (std::string error = key_error(query.get().key()); !error.empty())
-                return Error{error};
+            if (const Result<void> result = validate_key(query.get().key()); !result) return result.failure();
             return encode_get_reply(read_value(query.get().key()), applied);
         case pb::KvQuery::kScan: {
             const Scans::Scan cursor = find_or_start_scan(query.scan(), applied);

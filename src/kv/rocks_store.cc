@@ -727,10 +727,11 @@ void RocksStore::merge_small_files() {
 
 // ---- Loading a snapshot
 
-Result<bool> RocksStore::load(std::string_view key, std::string_view value) {
+Result<void> RocksStore::load(std::string_view key, std::string_view value) {
     bytes_since_space_check_ += key.size() + value.size();
     if (!loader_ || bytes_since_space_check_ >= kSpaceCheckIntervalBytes) {
-        if (std::string error = check_space_for_snapshot(); !error.empty()) return Error{error};
+        if (const Result<void> result = check_space_for_snapshot(); !result)
+            return result.failure();
         bytes_since_space_check_ = 0;
     }
     if (!loader_)
@@ -740,27 +741,27 @@ Result<bool> RocksStore::load(std::string_view key, std::string_view value) {
 }
 
 // Converts a loader status to a Result. An error does not affect the live store.
-Result<bool> RocksStore::to_load_result(const rocksdb::Status& status) const {
-    if (status.ok()) return true;
+Result<void> RocksStore::to_load_result(const rocksdb::Status& status) const {
+    if (status.ok()) return {};
     return Error{
         fmt::format("cannot write the snapshot to {}.new: {}", options_.dir, status.ToString())};
 }
 
-// Returns an error message if there is too little space to continue loading, or an empty string.
+// Returns an error if there is too little space to continue loading.
 // The live store and the ledger still need space until the snapshot is complete.
-std::string RocksStore::check_space_for_snapshot() const {
+Result<void> RocksStore::check_space_for_snapshot() const {
     std::error_code error;
     const auto space = std::filesystem::space(options_.dir, error);
     const uint64_t reserved_bytes = reserved_space(space);
     if (error || space.available >= reserved_bytes) return {};
-    return fmt::format(
+    return Error{fmt::format(
         "the file system containing {} does not have enough space for a snapshot alongside the "
         "current store: {} MiB are available, and {} MiB must remain free",
-        options_.dir, space.available >> 20, reserved_bytes >> 20);
+        options_.dir, space.available >> 20, reserved_bytes >> 20)};
 }
 
-Result<bool> RocksStore::install(Index applied) {
-    if (std::string error = check_space_for_snapshot(); !error.empty()) return Error{error};
+Result<void> RocksStore::install(Index applied) {
+    if (const Result<void> result = check_space_for_snapshot(); !result) return result.failure();
     if (auto finished = to_load_result(loader_->finish()); !finished) return finished;
     loader_.reset();
     prefetched_.reset();
@@ -779,7 +780,7 @@ Result<bool> RocksStore::install(Index applied) {
     active_copy_.reset();
     applied_ = applied;
     durable_ = applied.value;
-    return true;
+    return {};
 }
 
 void RocksStore::abort_load() {

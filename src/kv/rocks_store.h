@@ -94,8 +94,8 @@ class RocksStore : public KvStore {
     void erase(std::string_view key) override;
     void commit(Index applied, uint64_t entry_bytes) override;
     uint64_t estimated_bytes() const override;
-    Result<bool> load(std::string_view key, std::string_view value) override;
-    Result<bool> install(Index applied) override;
+    Result<void> load(std::string_view key, std::string_view value) override;
+    Result<void> install(Index applied) override;
     void abort_load() override;
     std::string name() const override { return "the kv store in " + options_.dir; }
 
@@ -108,8 +108,8 @@ class RocksStore : public KvStore {
     void open();
     void finish_pending_install() const;
     void ensure_nonzero_sequence_number();
-    std::string check_space_for_snapshot() const;
-    Result<bool> to_load_result(const rocksdb::Status& status) const;
+    Result<void> check_space_for_snapshot() const;
+    Result<void> to_load_result(const rocksdb::Status& status) const;
     bool try_reopen_writable();
     bool has_too_many_files() const;
     bool can_defer_flush() const;

@@ -57,7 +57,7 @@ std::string SnapshotSerializer::next_chunk(size_t bytes) {
     return out;
 }
 
-Result<bool> SnapshotLoader::add_chunk(std::string_view bytes) {
+Result<void> SnapshotLoader::add_chunk(std::string_view bytes) {
     partial_record_ += bytes;
     std::string_view input(partial_record_);
     while (input.size() >= kRecordHeaderBytes) {
@@ -86,10 +86,10 @@ Result<bool> SnapshotLoader::add_chunk(std::string_view bytes) {
     }
     if (ended_ && !input.empty()) return invalid_snapshot("there is data after the end marker");
     partial_record_.erase(0, partial_record_.size() - input.size());
-    return true;
+    return {};
 }
 
-Result<bool> SnapshotLoader::load_record(std::string_view key, std::string_view value) {
+Result<void> SnapshotLoader::load_record(std::string_view key, std::string_view value) {
     if (key <= last_key_) return invalid_snapshot("the keys are not in ascending order");
     last_key_ = key;
     const bool is_number = key == kFormatKey || key == kAppliedKey || key == kDiscardedResultsKey ||
@@ -107,7 +107,7 @@ Result<bool> SnapshotLoader::load_record(std::string_view key, std::string_view 
 }
 
 // Checks the format of the snapshot, and gives the loaded store the current format.
-Result<bool> SnapshotLoader::load_format(uint64_t format) {
+Result<void> SnapshotLoader::load_format(uint64_t format) {
     if (format < kMinSnapshotFormat || format > kFormat)
         return Error{
             fmt::format("the kv snapshot has format {}, but this assentd supports only formats {} "
@@ -129,7 +129,7 @@ bool SnapshotLoader::track_lease(std::string_view key, std::string_view value) {
            leases_.insert(lease.terms().secret()).second;
 }
 
-Result<bool> SnapshotLoader::check_complete(Index index, const ClusterId& cluster) const {
+Result<void> SnapshotLoader::check_complete(Index index, const ClusterId& cluster) const {
     if (!ended_) return invalid_snapshot("the end marker is missing");
     if (!has_format_) return invalid_snapshot("the format key is missing");
     if (!missing_leases_.empty()) return invalid_snapshot("a key refers to a missing lease");
@@ -138,7 +138,7 @@ Result<bool> SnapshotLoader::check_complete(Index index, const ClusterId& cluste
     const bool is_other_cluster =
         !cluster_.empty() && cluster_ != encode_number(cluster.high) + encode_number(cluster.low);
     if (cluster && is_other_cluster) return invalid_snapshot("it belongs to another cluster");
-    return true;
+    return {};
 }
 
 }  // namespace assent::kv

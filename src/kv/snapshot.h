@@ -34,14 +34,14 @@ class SnapshotLoader {
   public:
     explicit SnapshotLoader(KvStore& store) : store_(store) {}
     // Consumes the next chunk. Returns an error if the data is invalid or there is no disk space.
-    Result<bool> add_chunk(std::string_view bytes);
+    Result<void> add_chunk(std::string_view bytes);
     // Returns an error if the snapshot is incomplete or cannot be the state of `cluster` at
     // `index`. The snapshot's own index may be lower if no write lies between the two.
-    Result<bool> check_complete(Index index, const ClusterId& cluster) const;
+    Result<void> check_complete(Index index, const ClusterId& cluster) const;
 
   private:
-    Result<bool> load_record(std::string_view key, std::string_view value);
-    Result<bool> load_format(uint64_t format);
+    Result<void> load_record(std::string_view key, std::string_view value);
+    Result<void> load_format(uint64_t format);
     bool track_lease(std::string_view key, std::string_view value);
 
     KvStore& store_;

@@ -77,10 +77,10 @@ class KvStore {
 
     // Adds a key to the incoming snapshot. Keys must arrive in ascending order and remain invisible
     // until install(). Returns an error if there is not enough disk space.
-    virtual Result<bool> load(std::string_view key, std::string_view value) = 0;
+    virtual Result<void> load(std::string_view key, std::string_view value) = 0;
     // Atomically and durably replaces the contents with the loaded snapshot. No view may exist.
     // Returns an error if there is not enough disk space.
-    virtual Result<bool> install(Index applied) = 0;
+    virtual Result<void> install(Index applied) = 0;
     // Discards the keys that were loaded but not installed.
     virtual void abort_load() = 0;
 

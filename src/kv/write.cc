@@ -19,7 +19,7 @@ constexpr const char* kDuplicateField = "it has a duplicate field";
 
 // Decodes fields 1, 2 and 3, which have the protobuf type `bytes`, into `key`, `second` and
 // `third`. A null pointer means that the operation has no such field.
-Result<bool> decode_fields(std::string_view body, std::string_view& key,
+Result<void> decode_fields(std::string_view body, std::string_view& key,
                            std::optional<std::string_view>* second,
                            std::optional<std::string_view>* third) {
     wire::Scanner scan(body);
@@ -34,10 +34,10 @@ Result<bool> decode_fields(std::string_view body, std::string_view& key,
     }
     if (!scan.ok()) return malformed(kTruncated);
     key = found.value_or(std::string_view());
-    return true;
+    return {};
 }
 
-Result<bool> decode_body(std::string_view body, Write& write) {
+Result<void> decode_body(std::string_view body, Write& write) {
     switch (write.kind) {
         case WriteKind::put: {
             auto decoded = decode_fields(body, write.key, &write.value, nullptr);
@@ -80,47 +80,51 @@ const char* check_schema(std::string_view bytes, const MessageSchema& schema) {
     return scan.ok() ? nullptr : kTruncated;
 }
 
-std::string validate(const pb::KvOpen& open) {
-    if (!open.secret()) return "a lease requires a non-zero secret";
+Result<void> validate(const pb::KvOpen& open) {
+    if (!open.secret()) return Error{"a lease requires a non-zero secret"};
     if (open.ttl_ms() < kMinTtlMs || open.ttl_ms() > kMaxTtlMs)
-        return "the TTL of a lease must be between one second and one week";
+        return Error{"the TTL of a lease must be between one second and one week"};
     if (!pb::KvEndsWith_IsValid(open.ends_with()))
-        return "this version does not support the lease's 'ends_with' value";
+        return Error{"this version does not support the lease's 'ends_with' value"};
     if (open.ends_with() != pb::KV_SESSION && (!open.owner().node() || !open.owner().boot()))
-        return "a lease that is tied to a process, host or boot must be opened through assentd on "
-               "the same host";
-    if (open.claim().size() > kMaxClaimBytes) return "a claim name must not exceed 256 bytes";
-    return open.holder().size() > kMaxHolderBytes ? "a holder name must not exceed 128 bytes" : "";
+        return Error{
+            "a lease that is tied to a process, host or boot must be opened through assentd on "
+            "the same host"};
+    if (open.claim().size() > kMaxClaimBytes)
+        return Error{"a claim name must not exceed 256 bytes"};
+    if (open.holder().size() > kMaxHolderBytes)
+        return Error{"a holder name must not exceed 128 bytes"};
+    return {};
 }
 
-std::string validate(const pb::KvTxn& txn) {
+Result<void> validate(const pb::KvTxn& txn) {
     if (txn.ops().empty() || txn.ops_size() > kMaxOperations)
-        return "a transaction must have 1 to 128 operations";
+        return Error{"a transaction must have 1 to 128 operations"};
     for (const pb::KvOp& op : txn.ops()) {
         if (op.kind() == pb::KvOp::NONE || !pb::KvOp::Kind_IsValid(op.kind()))
-            return "the transaction contains an operation that this version does not support";
+            return Error{
+                "the transaction contains an operation that this version does not support"};
         if (op.lease() && op.kind() != pb::KvOp::PUT)
-            return "only a put operation can have a lease";
-        if (std::string error = key_error(op.key()); !error.empty()) return error;
+            return Error{"only a put operation can have a lease"};
+        if (Result<void> result = validate_key(op.key()); !result) return result;
     }
-    if (!txn.open().claim().empty()) return "a transaction cannot acquire a claim";
-    return txn.has_open() ? validate(txn.open()) : "";
+    if (!txn.open().claim().empty()) return Error{"a transaction cannot acquire a claim"};
+    return txn.has_open() ? validate(txn.open()) : Result<void>();
 }
 
-std::string validate(const pb::KvWrite& write) {
+Result<void> validate(const pb::KvWrite& write) {
     if (write.has_txn()) return validate(write.txn());
     if (write.has_open()) return validate(write.open());
     if (write.has_end()) {
         const int leases = write.end().leases_size();
-        return leases < 1 || leases > kMaxOperations ? "a KvEnd message must list 1 to 128 leases"
-                                                     : "";
+        if (leases >= 1 && leases <= kMaxOperations) return {};
+        return Error{"a KvEnd message must list 1 to 128 leases"};
     }
     const pb::KvEndsWith ends_with = write.renew().ends_with();
     const bool is_supported =
         ends_with == pb::KV_SESSION || ends_with == pb::KV_HOST || ends_with == pb::KV_BOOT;
-    return is_supported
-               ? ""
-               : "when renewing a lease, 'ends_with' can be changed only to 'host' or 'boot'";
+    if (is_supported) return {};
+    return Error{"when renewing a lease, 'ends_with' can be changed only to 'host' or 'boot'"};
 }
 
 Result<Write> decode_extended_write(std::string_view request, Write write) {
@@ -128,17 +132,18 @@ Result<Write> decode_extended_write(std::string_view request, Write write) {
     if (const char* error = check_schema(request, kWriteSchema)) return malformed(error);
     auto parsed = std::make_shared<pb::KvWrite>();
     if (!parsed->ParseFromArray(request.data(), int(request.size()))) return malformed(kTruncated);
-    if (std::string error = validate(*parsed); !error.empty()) return Error{error};
+    if (const Result<void> result = validate(*parsed); !result) return result.failure();
     write.parsed = std::move(parsed);
     return write;
 }
 
 }  // namespace
 
-std::string key_error(std::string_view key) {
-    if (key.empty()) return "the key is empty: a key must be 1 to 4096 bytes long";
+Result<void> validate_key(std::string_view key) {
+    if (key.empty()) return Error{"the key is empty: a key must be 1 to 4096 bytes long"};
     if (key.size() <= kMaxKeyBytes) return {};
-    return fmt::format("the key is {} bytes long: a key must be 1 to 4096 bytes long", key.size());
+    return Error{
+        fmt::format("the key is {} bytes long: a key must be 1 to 4096 bytes long", key.size())};
 }
 
 Result<Write> decode_write(std::string_view request) {
@@ -153,7 +158,8 @@ Result<Write> decode_write(std::string_view request) {
     if (!scan.ok()) return malformed(kTruncated);
     if (is_extended_kind(write.kind)) return decode_extended_write(request, std::move(write));
     if (auto decoded = decode_body(body, write); !decoded) return Error{decoded.error()};
-    if (write.key.empty() || write.key.size() > kMaxKeyBytes) return Error{key_error(write.key)};
+    if (write.key.empty() || write.key.size() > kMaxKeyBytes)
+        return validate_key(write.key).failure();
     return write;
 }
 

@@ -66,7 +66,7 @@ bool refers_to_version(const pb::KvOp& op);
 std::optional<std::string> redact_secrets(std::string_view request,
                                           const std::function<uint64_t(uint64_t)>& hash_secret);
 
-// Returns an error message if `key` is invalid, and an empty string otherwise.
-std::string key_error(std::string_view key);
+// Returns an error if `key` is invalid.
+Result<void> validate_key(std::string_view key);
 
 }  // namespace assent::kv

@@ -9,7 +9,7 @@
 
 namespace assent::ledger {
 
-MaybeFault make_durable_directory(Env& env, const std::string& path, mode_t mode) {
+Result<void> make_durable_directory(Env& env, const std::string& path, mode_t mode) {
     const bool created = ::mkdir(path.c_str(), mode) == 0;
     // Override the umask, because members of the 'assent' group must be able to reach the socket.
     if (created ? ::chmod(path.c_str(), mode) != 0 : errno != EEXIST)
@@ -24,16 +24,16 @@ MaybeFault make_durable_directory(Env& env, const std::string& path, mode_t mode
                           ::stat(parent.c_str(), &parent_info) == 0 &&
                           directory_info.st_dev != parent_info.st_dev;
     // A mount point was not created by this program, so its directory entry needs no sync.
-    return is_mount ? MaybeFault() : env.sync_dir(parent);
+    return is_mount ? Result<void>() : env.sync_dir(parent);
 }
 
-MaybeFault replace_file_durably(Env& env, const std::string& path, std::string_view contents) {
+Result<void> replace_file_durably(Env& env, const std::string& path, std::string_view contents) {
     const std::string temporary_path = path + ".new";
     auto file = env.open(temporary_path, Env::Access::create);
     if (!file) return Error{file.error()};
-    if (MaybeFault fault = (*file)->write_at(0, contents)) return fault;
-    if (MaybeFault fault = (*file)->sync()) return fault;
-    if (MaybeFault fault = env.rename(temporary_path, path)) return fault;
+    if (Result<void> result = (*file)->write_at(0, contents); !result) return result;
+    if (Result<void> result = (*file)->sync(); !result) return result;
+    if (Result<void> result = env.rename(temporary_path, path); !result) return result;
     return env.sync_dir(path.substr(0, path.rfind('/')));
 }
 

@@ -10,11 +10,11 @@ namespace assent::ledger {
 // Creates the directory `path` if it does not exist, and syncs its parent. The parent is synced
 // even if the directory exists, because the process that created it may have crashed before the
 // sync.
-MaybeFault make_durable_directory(Env& env, const std::string& path, mode_t mode);
+Result<void> make_durable_directory(Env& env, const std::string& path, mode_t mode);
 
 // Replaces the file `path` atomically through the temporary file `path`.new, and blocks until the
 // contents and the name are durable. `path` must include its directory. After a fault, the file has
 // either its old or its new contents.
-MaybeFault replace_file_durably(Env& env, const std::string& path, std::string_view contents);
+Result<void> replace_file_durably(Env& env, const std::string& path, std::string_view contents);
 
 }  // namespace assent::ledger

@@ -19,11 +19,10 @@
 namespace assent::ledger {
 namespace {
 
-Fault errno_fault(const std::string& action, const std::string& path, int error) {
+Error errno_fault(const std::string& action, const std::string& path, int error) {
     const bool is_shortage =
         error == ENOSPC || error == EDQUOT || error == EMFILE || error == ENFILE || error == ENOMEM;
-    return {Error{fmt::format("cannot {} {}: {}", action, path, std::strerror(error))},
-            is_shortage};
+    return {fmt::format("cannot {} {}: {}", action, path, std::strerror(error)), is_shortage};
 }
 
 class PosixFile : public File {
@@ -45,7 +44,7 @@ class PosixFile : public File {
         return bytes_read;
     }
 
-    MaybeFault write_at(uint64_t offset, std::string_view bytes) override {
+    Result<void> write_at(uint64_t offset, std::string_view bytes) override {
         while (!bytes.empty()) {
             const ssize_t n = ::pwrite(fd_.get(), bytes.data(), bytes.size(), off_t(offset));
             if (n < 0 && errno == EINTR) continue;
@@ -57,7 +56,7 @@ class PosixFile : public File {
         return {};
     }
 
-    MaybeFault write_pages(uint64_t offset, std::string_view bytes) override {
+    Result<void> write_pages(uint64_t offset, std::string_view bytes) override {
         if (!direct_ && can_use_direct_io_) direct_ = DirectWriter::open(fd_.get());
         if (direct_ && direct_->write(offset, bytes)) return {};
         can_use_direct_io_ = false;
@@ -67,7 +66,7 @@ class PosixFile : public File {
 
     void release_page_writer() override { direct_.reset(); }
 
-    MaybeFault write_zeros(uint64_t offset, size_t size) override {
+    Result<void> write_zeros(uint64_t offset, size_t size) override {
         alignas(kPageBytes) static std::array<char, 1 << 20> zeros;
         const int flags = ::fcntl(fd_.get(), F_GETFL);
         if (::fcntl(fd_.get(), F_SETFL, flags | O_DIRECT) != 0)
@@ -83,10 +82,10 @@ class PosixFile : public File {
         (void)::fcntl(fd_.get(), F_SETFL, flags);
         // If the direct write failed, a buffered write either finishes the job or reports the
         // error.
-        return size > 0 ? File::write_zeros(offset, size) : MaybeFault();
+        return size > 0 ? File::write_zeros(offset, size) : Result<void>();
     }
 
-    MaybeFault sync() override {
+    Result<void> sync() override {
         // Never retry a failed sync, because the kernel reports a lost page only once.
         if (::fdatasync(fd_.get()) != 0) return errno_fault("sync", path_, errno);
         return {};
@@ -98,7 +97,7 @@ class PosixFile : public File {
         return uint64_t(info.st_size);
     }
 
-    MaybeFault drop_cache() override {
+    Result<void> drop_cache() override {
         const int error = ::posix_fadvise(fd_.get(), 0, 0, POSIX_FADV_DONTNEED);
         // The call is only advisory, so a file system that does not support it is acceptable.
         if (error != 0 && error != EINVAL && error != ENOSYS)
@@ -151,18 +150,18 @@ class PosixEnv : public Env {
         return names;
     }
 
-    MaybeFault rename(const std::string& from, const std::string& to) override {
+    Result<void> rename(const std::string& from, const std::string& to) override {
         if (::rename(from.c_str(), to.c_str()) != 0)
             return errno_fault(fmt::format("rename {} to", from), to, errno);
         return {};
     }
 
-    MaybeFault unlink(const std::string& path) override {
+    Result<void> unlink(const std::string& path) override {
         if (::unlink(path.c_str()) != 0) return errno_fault("remove", path, errno);
         return {};
     }
 
-    MaybeFault sync_dir(const std::string& dir) override {
+    Result<void> sync_dir(const std::string& dir) override {
         if (!sync_directory(dir)) return errno_fault("sync the directory", dir, errno);
         return {};
     }

@@ -16,19 +16,6 @@ namespace assent::ledger {
 
 constexpr size_t kPageBytes = 4096;
 
-// An I/O error. Its text names the affected file.
-struct Fault : Error {
-    Fault(Error error, bool is_shortage = false)
-        : Error(std::move(error)), is_shortage(is_shortage) {
-    }  // NOLINT(google-explicit-constructor)
-    // True if disk space, file descriptors or memory ran out. Nothing is damaged in that case, and
-    // the operation may succeed later.
-    bool is_shortage = false;
-};
-
-// The result of an I/O operation: empty on success, otherwise the error.
-using MaybeFault = std::optional<Fault>;
-
 // The free and total size of a file system in bytes.
 struct FileSystemSpace {
     uint64_t free = UINT64_MAX;
@@ -48,25 +35,25 @@ class File {
     virtual Result<size_t> read_at(uint64_t offset, char* to, size_t size) = 0;
     // Writes all of `bytes` and extends the file if necessary. After an error, any part of the data
     // may have been written.
-    virtual MaybeFault write_at(uint64_t offset, std::string_view bytes) = 0;
+    virtual Result<void> write_at(uint64_t offset, std::string_view bytes) = 0;
     // Like write_at(), but may bypass the page cache. Use it for data that is synced immediately
     // and rarely read. The range must already exist in the file and must end on a page boundary.
-    virtual MaybeFault write_pages(uint64_t offset, std::string_view bytes) {
+    virtual Result<void> write_pages(uint64_t offset, std::string_view bytes) {
         return write_at(offset, bytes);
     }
     // Releases the buffer and the file descriptor that write_pages() uses.
     virtual void release_page_writer() {}
     // Writes zeros, bypassing the page cache if the file system supports it. `offset` and `size`
     // must be multiples of the page size.
-    virtual MaybeFault write_zeros(uint64_t offset, size_t size) {
+    virtual Result<void> write_zeros(uint64_t offset, size_t size) {
         return write_at(offset, std::string(size, '\0'));
     }
     // Calls fdatasync. After an error, any earlier write may be lost, even if a retry succeeds.
-    virtual MaybeFault sync() = 0;
+    virtual Result<void> sync() = 0;
     virtual Result<uint64_t> size() = 0;
     // Drops the file's cached pages, so that later reads return what is on the disk and not what a
     // failed sync left in the cache. Call it after sync().
-    virtual MaybeFault drop_cache() = 0;
+    virtual Result<void> drop_cache() = 0;
 };
 
 // The directory operations of a file system.
@@ -88,10 +75,10 @@ class Env {
     virtual Result<std::unique_ptr<File>> open(const std::string& path, Access access) = 0;
     // Returns the names in a directory, in unspecified order.
     virtual Result<std::vector<std::string>> list(const std::string& dir) = 0;
-    virtual MaybeFault rename(const std::string& from, const std::string& to) = 0;
-    virtual MaybeFault unlink(const std::string& path) = 0;
+    virtual Result<void> rename(const std::string& from, const std::string& to) = 0;
+    virtual Result<void> unlink(const std::string& path) = 0;
     // Makes all earlier creations, renames and removals of files in `dir` durable.
-    virtual MaybeFault sync_dir(const std::string& dir) = 0;
+    virtual Result<void> sync_dir(const std::string& dir) = 0;
     // Returns the size of the file system that contains `dir`, or unlimited space if it is unknown.
     virtual FileSystemSpace space(const std::string& dir) = 0;
     // Returns true only if `path` definitely no longer exists. A file can be deleted while it is

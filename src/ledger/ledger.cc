@@ -156,10 +156,10 @@ class ThreadedLedger : public Ledger {
             if (!batch.empty()) busy_since_us_ = queued_since_us_;
             const bool stop = stop_;
             lock.unlock();
-            MaybeFault fault = process_batch(batch, stop);
+            Result<void> result = process_batch(batch, stop);
             // Free the entries outside the lock.
             batch.clear();
-            if (!fault) fault = run_periodic_checks();
+            if (result) result = run_periodic_checks();
             lock.lock();
             stats_.syncs = store_->syncs();
             stats_.bytes = store_->bytes();
@@ -168,9 +168,9 @@ class ThreadedLedger : public Ledger {
             stats_.exceeds_retention = store_->exceeds_retention();
             stats_.is_low_on_space = is_low_on_space();
             stats_.compaction_point = store_->outline().compaction_point.index;
-            if (fault && stopped_waiting_for_space_) return;
+            if (!result && stopped_waiting_for_space_) return;
             // After a failure, the thread exits and no further request completes.
-            if (fault) return fail(lock, fault->text);
+            if (!result) return fail(lock, result.error());
             busy_since_us_ = 0;
             if (stop) return;
         }
@@ -178,22 +178,22 @@ class ThreadedLedger : public Ledger {
 
     // Writes and syncs `batch`, deletes unneeded segments, and then either closes the store or
     // performs one step of preallocating the next segment.
-    MaybeFault process_batch(const std::vector<Persist>& batch, bool stop) {
+    Result<void> process_batch(const std::vector<Persist>& batch, bool stop) {
         if (!batch.empty()) {
-            if (MaybeFault fault = store_->write(batch)) return fault;
+            if (Result<void> result = store_->write(batch); !result) return result;
             const int64_t start_us = monotonic_us();
-            if (MaybeFault fault = store_->sync()) return fault;
+            if (Result<void> result = store_->sync(); !result) return result;
             complete(batch.back().seq, uint64_t(monotonic_us() - start_us));
             // If the next segment could not be created, the remaining space can run out before the
             // next periodic check.
             if (!store_->shortage_reason().empty()) check_space();
         }
-        if (MaybeFault fault = store_->compact(is_low_on_space())) return fault;
+        if (Result<void> result = store_->compact(is_low_on_space()); !result) return result;
         if (stop) return store_->close();
         const bool should_prepare =
             should_prepare_segment() && (batch.empty() || store_->needs_next_segment_urgently());
         if (!should_prepare) return {};
-        if (MaybeFault fault = store_->prepare_next_segment()) return fault;
+        if (Result<void> result = store_->prepare_next_segment(); !result) return result;
         can_prepare_segment_ = store_->shortage_reason().empty();
         // Report the shortage to the core immediately.
         if (!can_prepare_segment_) check_space();
@@ -212,7 +212,7 @@ class ThreadedLedger : public Ledger {
     // Updates the disk space status and verifies that the ledger has not been deleted. Runs at most
     // once per kCheckInterval. Entries that are written to a deleted file would be acknowledged and
     // then lost when the process exits.
-    MaybeFault run_periodic_checks() {
+    Result<void> run_periodic_checks() {
         const auto now = std::chrono::steady_clock::now();
         if (now - last_check_ < kCheckInterval) return {};
         last_check_ = now;

@@ -14,9 +14,9 @@ namespace {
 Result<BlockError> read_copy(File& file, Env::Access access, StateBlock& block) {
     // Sync and drop the cache first, because a failed sync may have left data only in the cache.
     if (access == Env::Access::write) {
-        if (const MaybeFault fault = file.sync()) return *fault;
+        if (const Result<void> result = file.sync(); !result) return result.failure();
     }
-    if (const MaybeFault fault = file.drop_cache()) return *fault;
+    if (const Result<void> result = file.drop_cache(); !result) return result.failure();
     std::string bytes(kBlockBytes, '\0');
     auto bytes_read = file.read_at(0, bytes.data(), bytes.size());
     if (!bytes_read) return Error{bytes_read.error()};
@@ -66,38 +66,39 @@ bool StateFile::load(StateBlock& block, Env::Access access) {
     }
     // Sync the directory even if both files existed, because the process that created them may have
     // been killed before it synced the directory.
-    if (const MaybeFault fault = env_.sync_dir(dir_)) throw Failure(fault->text);
+    if (const Result<void> result = env_.sync_dir(dir_); !result) throw Failure(result.error());
     return true;
 }
 
-MaybeFault StateFile::format(const StateBlock& block) {
+Result<void> StateFile::format(const StateBlock& block) {
     for (int copy = 0; copy < 2; ++copy) {
         auto file = env_.open(path(copy) + ".new", Env::Access::create);
         if (!file) return Error{file.error()};
         files_[copy] = std::move(*file);
-        if (MaybeFault fault = write(*files_[copy], block)) return fault;
+        if (Result<void> result = write(*files_[copy], block); !result) return result;
     }
     for (int copy = 0; copy < 2; ++copy) {
-        if (MaybeFault fault = env_.rename(path(copy) + ".new", path(copy))) return fault;
+        if (Result<void> result = env_.rename(path(copy) + ".new", path(copy)); !result)
+            return result;
     }
     return env_.sync_dir(dir_);
 }
 
-MaybeFault StateFile::save(const StateBlock& block) {
+Result<void> StateFile::save(const StateBlock& block) {
     for (int copy : {1 - intact_copy_, intact_copy_}) {
-        if (MaybeFault fault = write(*files_[copy], block)) return fault;
+        if (Result<void> result = write(*files_[copy], block); !result) return result;
         intact_copy_ = copy;
     }
     return {};
 }
 
-MaybeFault StateFile::write(File& file, const StateBlock& block) {
+Result<void> StateFile::write(File& file, const StateBlock& block) {
     ++syncs_;
-    if (MaybeFault fault = file.write_at(0, encode_state(block))) return fault;
-    MaybeFault fault = file.sync();
+    if (Result<void> result = file.write_at(0, encode_state(block)); !result) return result;
+    Result<void> result = file.sync();
     // A failed sync must not be retried, because a later success would prove nothing (rule R4).
-    if (fault) fault->is_shortage = false;
-    return fault;
+    if (!result) result.failure().is_shortage = false;
+    return result;
 }
 
 }  // namespace assent::ledger

@@ -17,15 +17,15 @@ class StateFile {
     // Access::read, no file is modified, and format() and save() must not be called afterwards.
     bool load(StateBlock& block, Env::Access access = Env::Access::write);
     // Creates both files. After a crash, either no file exists or at least one file is intact.
-    MaybeFault format(const StateBlock& block);
+    Result<void> format(const StateBlock& block);
     // Writes and syncs both copies. Requires a successful load() or format().
-    MaybeFault save(const StateBlock& block);
+    Result<void> save(const StateBlock& block);
     uint64_t syncs() const { return syncs_; }
 
     static constexpr const char* kNames[2] = {"state-a", "state-b"};
 
   private:
-    MaybeFault write(File& file, const StateBlock& block);
+    Result<void> write(File& file, const StateBlock& block);
     std::string path(int copy) const { return dir_ + "/" + kNames[copy]; }
 
     Env& env_;

@@ -15,12 +15,12 @@ namespace {
 // The number of bytes to read for the last entry of a range when its size is unknown.
 constexpr uint64_t kLastEntryReadBytes = 64 << 10;
 
-void throw_on_fault(const MaybeFault& fault) {
-    if (!fault) return;
+void throw_on_fault(const Result<void>& result) {
+    if (result) return;
     throw Failure(
         fmt::format("{}. What to do: make sure that the disk is healthy and has free space, then "
                     "restart assentd. Restarting will not lose any data.",
-                    fault->text));
+                    result.error()));
 }
 
 // Reads consecutive entries, starting with index `from`, from the records at `offsets`. `end` is
@@ -177,16 +177,17 @@ void Store::clean_up_leftover_files() {
     throw_on_fault(recycle_segments(unused));
 }
 
-MaybeFault Store::fail(Error error) {
-    if (!error_) error_ = std::move(error);
-    return error_;
+Result<void> Store::fail(Error error) {
+    // The failure is permanent, even if a shortage has caused it.
+    if (!error_) error_ = Error{std::move(error.text)};
+    return *error_;
 }
 
-MaybeFault Store::save_state() {
+Result<void> Store::save_state() {
     ++state_.sequence;
     // Overwriting the state files can run out of space on a copy-on-write file system.
-    while (MaybeFault fault = state_file_.save(state_)) {
-        if (!wait_for_retry(*fault)) return fail(*fault);
+    for (Result<void> result; !(result = state_file_.save(state_));) {
+        if (!wait_for_retry(result.failure())) return fail(result.failure());
     }
     return {};
 }

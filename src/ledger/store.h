@@ -28,17 +28,17 @@ class Store {
 
     // Writes the persist requests in order, except that the last NodeState in the batch is written
     // and synced first. The records are neither durable nor readable until sync() returns.
-    MaybeFault write(std::span<const Persist> batch);
+    Result<void> write(std::span<const Persist> batch);
     // Makes all written records durable with one fdatasync of the current segment. Earlier segments
     // were synced when they became full.
-    MaybeFault sync();
+    Result<void> sync();
 
     // See Ledger::release().
     void release(Index applied);
     // Removes the segments that are no longer needed. Must not be called between write() and
     // sync(). If `is_low_on_space` is set, it also removes spare files and the segments retained
     // for peers.
-    MaybeFault compact(bool is_low_on_space = false);
+    Result<void> compact(bool is_low_on_space = false);
     // Returns whether the store keeps more old segments than LedgerOptions::retain_bytes requires,
     // as of the last compact().
     bool exceeds_retention() const {
@@ -52,7 +52,7 @@ class Store {
     bool needs_next_segment_urgently() const;
     // Performs one step of preallocating the next segment, which writes at most 1 MiB. If a space
     // waiter is set, a lack of space is reported by shortage() and is not an error.
-    MaybeFault prepare_next_segment();
+    Result<void> prepare_next_segment();
     // Returns why the next segment could not be created, or an empty string if there is no problem.
     const std::string& shortage_reason() const { return shortage_reason_; }
     // Returns whether less than a quarter of the current segment is still free.
@@ -65,7 +65,7 @@ class Store {
     void set_space_waiter(SpaceWaiter waiter) { space_waiter_ = std::move(waiter); }
     // Syncs all data and appends a close record, so that the next recovery can distinguish damage
     // to the last batch from an incomplete write.
-    MaybeFault close();
+    Result<void> close();
 
     // Reads durable entries; see Ledger::read(). On error, `*unreadable` is set if the entry is
     // stored but cannot be read.
@@ -98,31 +98,32 @@ class Store {
     std::string path(const std::string& name) const { return options_.dir + "/" + name; }
 
     // Records the first error, which makes all later writes fail, and returns it.
-    MaybeFault fail(Error error);
-    bool wait_for_retry(const Fault& fault) {
-        return fault.is_shortage && space_waiter_ && space_waiter_(fault.text);
+    Result<void> fail(Error error);
+    bool wait_for_retry(const Error& error) {
+        return error.is_shortage && space_waiter_ && space_waiter_(error.text);
     }
-    MaybeFault save_state();
+    Result<void> save_state();
     // Writing records (store_write.cc).
-    MaybeFault append_request(const Persist& request);
-    MaybeFault append_entry(const Entry& entry, bool accepted);
-    MaybeFault append_compaction_point(const CompactionPoint& compaction_point, bool resets_ledger);
+    Result<void> append_request(const Persist& request);
+    Result<void> append_entry(const Entry& entry, bool accepted);
+    Result<void> append_compaction_point(const CompactionPoint& compaction_point,
+                                         bool resets_ledger);
     template <typename Encode>
-    MaybeFault append_record(RecordHeader header, const Encode& encode, Location& location);
-    MaybeFault append_empty_record(RecordKind kind, Index index, Epoch epoch = {});
+    Result<void> append_record(RecordHeader header, const Encode& encode, Location& location);
+    Result<void> append_empty_record(RecordKind kind, Index index, Epoch epoch = {});
     void append_start_record();
     void seal_record(size_t record_start, RecordHeader header);
     uint64_t end_offset() const { return offset_ + buffer_.size(); }
     bool has_room_for(uint64_t bytes) const;
-    MaybeFault switch_segment();
-    MaybeFault flush();
+    Result<void> switch_segment();
+    Result<void> flush();
     // Managing segment files (store_segments.cc).
-    MaybeFault abandon_next_segment(Fault fault);
-    MaybeFault create_next_segment(bool run_to_completion);
-    MaybeFault install_segment(const std::string& from, std::unique_ptr<File> file);
+    Result<void> abandon_next_segment(Error error);
+    Result<void> create_next_segment(bool run_to_completion);
+    Result<void> install_segment(const std::string& from, std::unique_ptr<File> file);
     std::vector<Segment> drop_segments();
-    MaybeFault recycle_segments(const std::vector<Segment>& dropped,
-                                size_t max_spares = kMaxSpares);
+    Result<void> recycle_segments(const std::vector<Segment>& dropped,
+                                  size_t max_spares = kMaxSpares);
 
     // A change to table_ that is deferred until its record is durable.
     struct TableChange {

@@ -22,31 +22,31 @@ bool Store::needs_next_segment_urgently() const {
     return needs_next_segment() && end_offset() > current_.capacity / 4;
 }
 
-MaybeFault Store::prepare_next_segment() {
-    if (error_) return error_;
-    MaybeFault fault = create_next_segment(false);
-    if (fault && fault->is_shortage && space_waiter_) return {};
-    return fault ? fail(*fault) : fault;
+Result<void> Store::prepare_next_segment() {
+    if (error_) return *error_;
+    Result<void> result = create_next_segment(false);
+    if (!result && result.failure().is_shortage && space_waiter_) return {};
+    return result ? result : fail(result.failure());
 }
 
 // Handles a failure to create the next segment. After a resource shortage, deletes the partial
 // file, which holds no ledger data, and records the reason. Any other error puts the store into the
 // failed state.
-MaybeFault Store::abandon_next_segment(Fault fault) {
-    if (!fault.is_shortage || !space_waiter_) return fail(fault);
+Result<void> Store::abandon_next_segment(Error error) {
+    if (!error.is_shortage || !space_waiter_) return fail(error);
     if (new_file_) {
         new_file_.reset();
         // A failure is harmless, because the next attempt truncates the file.
         (void)env_.unlink(path("new"));
     }
-    shortage_reason_ = fault.text;
-    return fault;
+    shortage_reason_ = error.text;
+    return error;
 }
 
 // Creates the next segment from a spare file or by writing zeros, unless it already exists. If
 // `run_to_completion` is false, each call writes at most kZeroStepBytes bytes.
-MaybeFault Store::create_next_segment(bool run_to_completion) {
-    if (error_) return error_;
+Result<void> Store::create_next_segment(bool run_to_completion) {
+    if (error_) return *error_;
     if (state_.last_segment >= std::max<uint64_t>(state_.first_segment, current_.number + 1ull)) {
         shortage_reason_.clear();
         return {};
@@ -62,14 +62,14 @@ MaybeFault Store::create_next_segment(bool run_to_completion) {
         const FileSystemSpace space = env_.space(options_.dir);
         if (space_waiter_ && space.free < space.reserve() + options_.segment_bytes) {
             return abandon_next_segment(
-                {Error{fmt::format("the file system of {} has {} MiB left, but the next ledger "
-                                   "segment needs {} MiB",
-                                   options_.dir, space.free >> 20,
-                                   (space.reserve() + options_.segment_bytes) >> 20)},
+                {fmt::format("the file system of {} has {} MiB left, but the next ledger "
+                             "segment needs {} MiB",
+                             options_.dir, space.free >> 20,
+                             (space.reserve() + options_.segment_bytes) >> 20),
                  true});
         }
         auto file = env_.open(path("new"), Env::Access::create);
-        if (!file) return abandon_next_segment({Error{file.error()}, true});
+        if (!file) return abandon_next_segment({file.error(), true});
         new_file_ = std::move(*file);
         zeroed_bytes_ = 0;
         shortage_reason_.clear();
@@ -78,12 +78,13 @@ MaybeFault Store::create_next_segment(bool run_to_completion) {
         // Write real zeros instead of calling fallocate(), because the first sync of a block that
         // is only allocated requires a journal write.
         const uint64_t step = std::min(kZeroStepBytes, options_.segment_bytes - zeroed_bytes_);
-        if (MaybeFault fault = new_file_->write_zeros(zeroed_bytes_, step))
-            return abandon_next_segment(*fault);
+        if (Result<void> result = new_file_->write_zeros(zeroed_bytes_, step); !result)
+            return abandon_next_segment(result.failure());
         zeroed_bytes_ += step;
         if (run_to_completion && zeroed_bytes_ < options_.segment_bytes) continue;
         ++sync_count_;
-        if (MaybeFault fault = new_file_->sync()) return abandon_next_segment(*fault);
+        if (Result<void> result = new_file_->sync(); !result)
+            return abandon_next_segment(result.failure());
         if (zeroed_bytes_ == options_.segment_bytes)
             return install_segment(path("new"), std::move(new_file_));
     } while (run_to_completion);
@@ -92,7 +93,7 @@ MaybeFault Store::create_next_segment(bool run_to_completion) {
 
 // Turns the full-size file `from` into the next segment. The segment becomes part of the ledger
 // only when the state block lists it, and by then its header and its name are durable.
-MaybeFault Store::install_segment(const std::string& from, std::unique_ptr<File> file) {
+Result<void> Store::install_segment(const std::string& from, std::unique_ptr<File> file) {
     const auto number = uint32_t(state_.last_segment + 1);
     SegmentBlock block{state_.state.ledger, number, options_.segment_bytes};
     while (!block.salt) {
@@ -101,12 +102,14 @@ MaybeFault Store::install_segment(const std::string& from, std::unique_ptr<File>
     }
     const std::string to = path(segment_name(number));
     ++sync_count_;
-    if (MaybeFault fault = file->write_at(0, encode_segment(block))) return fail(*fault);
-    if (MaybeFault fault = file->sync()) return fail(*fault);
-    if (MaybeFault fault = env_.rename(from, to)) return abandon_next_segment(*fault);
-    if (MaybeFault fault = env_.sync_dir(options_.dir)) return fail(*fault);
+    if (Result<void> result = file->write_at(0, encode_segment(block)); !result)
+        return fail(result.failure());
+    if (Result<void> result = file->sync(); !result) return fail(result.failure());
+    if (Result<void> result = env_.rename(from, to); !result)
+        return abandon_next_segment(result.failure());
+    if (Result<void> result = env_.sync_dir(options_.dir); !result) return fail(result.failure());
     state_.last_segment = number;
-    if (MaybeFault fault = save_state()) return fault;
+    if (Result<void> result = save_state(); !result) return result;
     segment_file_bytes_ += block.capacity;
     shortage_reason_.clear();
     const std::lock_guard guard(mutex_);
@@ -115,11 +118,12 @@ MaybeFault Store::install_segment(const std::string& from, std::unique_ptr<File>
     return {};
 }
 
-MaybeFault Store::compact(bool is_low_on_space) {
-    if (error_) return error_;
+Result<void> Store::compact(bool is_low_on_space) {
+    if (error_) return *error_;
     if (is_low_on_space) {
         for (const std::string& name : std::exchange(spares_, {})) {
-            if (MaybeFault fault = env_.unlink(path(name))) return fail(*fault);
+            if (Result<void> result = env_.unlink(path(name)); !result)
+                return fail(result.failure());
         }
     }
     retained_segments_ = is_low_on_space ? 0
@@ -127,7 +131,7 @@ MaybeFault Store::compact(bool is_low_on_space) {
                                                options_.segment_bytes;
     const std::vector<Segment> dropped = drop_segments();
     if (dropped.empty()) return {};
-    if (MaybeFault fault = save_state()) return fault;
+    if (Result<void> result = save_state(); !result) return result;
     return recycle_segments(dropped, is_low_on_space ? 0 : kMaxSpares);
 }
 
@@ -170,7 +174,7 @@ std::vector<Segment> Store::drop_segments() {
 
 // Renames dropped segments to spare files, up to `max_spares`, and deletes the others. The state
 // block that excludes them must already be durable.
-MaybeFault Store::recycle_segments(const std::vector<Segment>& dropped, size_t max_spares) {
+Result<void> Store::recycle_segments(const std::vector<Segment>& dropped, size_t max_spares) {
     std::vector<std::string> spares;
     for (const Segment& segment : dropped) {
         auto file = env_.open(segment.path, Env::Access::read);
@@ -179,16 +183,17 @@ MaybeFault Store::recycle_segments(const std::vector<Segment>& dropped, size_t m
         if (!size) return fail(Error{size.error()});
         if (*size == options_.segment_bytes && spares_.size() + spares.size() < max_spares) {
             spares.push_back(spare_name(segment.number));
-            if (MaybeFault fault = env_.rename(segment.path, path(spares.back())))
-                return fail(*fault);
-        } else if (MaybeFault fault = env_.unlink(segment.path)) {
-            return fail(*fault);
+            if (Result<void> result = env_.rename(segment.path, path(spares.back())); !result)
+                return fail(result.failure());
+        } else if (Result<void> result = env_.unlink(segment.path); !result) {
+            return fail(result.failure());
         }
     }
     // Sync the directory before a spare is reused, because a crash could otherwise leave one file
     // under two names.
     if (!dropped.empty()) {
-        if (MaybeFault fault = env_.sync_dir(options_.dir)) return fail(*fault);
+        if (Result<void> result = env_.sync_dir(options_.dir); !result)
+            return fail(result.failure());
     }
     spares_.insert(spares_.end(), spares.begin(), spares.end());
     return {};

@@ -16,8 +16,8 @@ constexpr size_t kMaxIdleBufferBytes = 4 << 20;
 
 }  // namespace
 
-MaybeFault Store::write(std::span<const Persist> batch) {
-    if (error_) return error_;
+Result<void> Store::write(std::span<const Persist> batch) {
+    if (error_) return *error_;
     const NodeState* state = nullptr;
     bool has_records = false;
     for (const Persist& request : batch) {
@@ -33,44 +33,47 @@ MaybeFault Store::write(std::span<const Persist> batch) {
                 options_.dir)});
         }
         state_.state = *state;
-        if (MaybeFault fault = save_state()) return fault;
+        if (Result<void> result = save_state(); !result) return result;
     }
     if (!has_records) return {};
     for (const Persist& request : batch) {
-        if (MaybeFault fault = append_request(request)) return fail(*fault);
+        if (Result<void> result = append_request(request); !result) return fail(result.failure());
     }
     return flush();
 }
 
-MaybeFault Store::append_request(const Persist& request) {
+Result<void> Store::append_request(const Persist& request) {
     if (request.truncate_from && outline_.would_truncate(request.truncate_from)) {
-        if (MaybeFault fault = append_empty_record(RecordKind::truncate, request.truncate_from))
-            return fault;
+        if (Result<void> result = append_empty_record(RecordKind::truncate, request.truncate_from);
+            !result)
+            return result;
         outline_.truncate(request.truncate_from);
         changes_.push_back({request.truncate_from, {}, true});
     }
     if (request.compaction_point) {
-        if (MaybeFault fault =
-                append_compaction_point(*request.compaction_point, request.resets_ledger))
-            return fault;
+        if (Result<void> result =
+                append_compaction_point(*request.compaction_point, request.resets_ledger);
+            !result)
+            return result;
     }
     for (const EntryPtr& entry : request.append) {
         // If the accepted index is that of the last appended entry, set a flag on that entry
         // instead of writing a separate record.
         const bool accepted = request.accepted_index && *request.accepted_index == entry->index &&
                               entry == request.append.back();
-        if (MaybeFault fault = append_entry(*entry, accepted)) return fault;
+        if (Result<void> result = append_entry(*entry, accepted); !result) return result;
     }
     if (request.accepted_index && *request.accepted_index != outline_.accepted_index) {
-        if (MaybeFault fault =
-                append_empty_record(RecordKind::accepted_index, *request.accepted_index))
-            return fault;
+        if (Result<void> result =
+                append_empty_record(RecordKind::accepted_index, *request.accepted_index);
+            !result)
+            return result;
         outline_.accepted_index = *request.accepted_index;
     }
     return {};
 }
 
-MaybeFault Store::append_entry(const Entry& entry, bool accepted) {
+Result<void> Store::append_entry(const Entry& entry, bool accepted) {
     if (!outline_.can_append(entry.position())) {
         return Error{fmt::format(
             "internal error: cannot append entry {} to the ledger in {}, which ends at {}",
@@ -82,28 +85,30 @@ MaybeFault Store::append_entry(const Entry& entry, bool accepted) {
     header.flags = accepted ? kAcceptedFlag : 0;
     header.index = entry.index.value;
     header.epoch = entry.epoch.value;
-    if (MaybeFault fault = append_record(
-            header, [&entry](std::string& to) { wire::encode_entry(entry, to); }, location))
-        return fault;
+    if (Result<void> result = append_record(
+            header, [&entry](std::string& to) { wire::encode_entry(entry, to); }, location);
+        !result)
+        return result;
     changes_.push_back({entry.index, location});
     outline_.append(entry.position());
     if (accepted) outline_.accepted_index = entry.index;
     return {};
 }
 
-MaybeFault Store::append_compaction_point(const CompactionPoint& compaction_point,
-                                          bool resets_ledger) {
+Result<void> Store::append_compaction_point(const CompactionPoint& compaction_point,
+                                            bool resets_ledger) {
     RecordHeader header;
     header.kind = resets_ledger ? RecordKind::begin : RecordKind::compaction_point;
     header.index = compaction_point.position.index.value;
     header.epoch = compaction_point.position.epoch.value;
-    if (MaybeFault fault = append_record(
+    if (Result<void> result = append_record(
             header,
             [&compaction_point](std::string& to) {
                 wire::encode_compaction_point(compaction_point, to);
             },
-            compaction_point_))
-        return fault;
+            compaction_point_);
+        !result)
+        return result;
     outline_.compaction_point = compaction_point.position;
     if (!resets_ledger) return {};
     outline_.begin_after(compaction_point.position);
@@ -112,9 +117,9 @@ MaybeFault Store::append_compaction_point(const CompactionPoint& compaction_poin
 }
 
 template <typename Encode>
-MaybeFault Store::append_record(RecordHeader header, const Encode& encode, Location& location) {
+Result<void> Store::append_record(RecordHeader header, const Encode& encode, Location& location) {
     if (segment_ended_) {
-        if (MaybeFault fault = switch_segment()) return fault;
+        if (Result<void> result = switch_segment(); !result) return result;
     }
     if (end_offset() == kBlockBytes) append_start_record();
     size_t record_start = buffer_.size();
@@ -129,7 +134,7 @@ MaybeFault Store::append_record(RecordHeader header, const Encode& encode, Locat
         const std::string payload = buffer_.substr(record_start + kRecordHeaderBytes);
         buffer_.resize(record_start);
         if (!has_room_for(record_bytes(uint32_t(payload.size())))) {
-            if (MaybeFault fault = switch_segment()) return fault;
+            if (Result<void> result = switch_segment(); !result) return result;
             append_start_record();
         }
         record_start = buffer_.size();
@@ -140,9 +145,9 @@ MaybeFault Store::append_record(RecordHeader header, const Encode& encode, Locat
     return {};
 }
 
-MaybeFault Store::append_empty_record(RecordKind kind, Index index, Epoch epoch) {
+Result<void> Store::append_empty_record(RecordKind kind, Index index, Epoch epoch) {
     if (segment_ended_ || !has_room_for(kRecordHeaderBytes)) {
-        if (MaybeFault fault = switch_segment()) return fault;
+        if (Result<void> result = switch_segment(); !result) return result;
     }
     if (end_offset() == kBlockBytes) append_start_record();
     const size_t record_start = buffer_.size();
@@ -183,7 +188,7 @@ bool Store::has_room_for(uint64_t bytes) const {
 
 // Ends the current segment and switches to the next one. The full segment is synced before the next
 // one receives any record, so that only the last segment can contain an incomplete write.
-MaybeFault Store::switch_segment() {
+Result<void> Store::switch_segment() {
     if (!segment_ended_) {
         const size_t record_start = buffer_.size();
         buffer_.append(kRecordHeaderBytes, '\0');
@@ -191,17 +196,17 @@ MaybeFault Store::switch_segment() {
         header.kind = RecordKind::end;
         seal_record(record_start, header);
         segment_ended_ = true;
-        if (MaybeFault fault = flush()) return fault;
+        if (Result<void> result = flush(); !result) return result;
         ++sync_count_;
-        if (MaybeFault fault = current_.file->sync()) return fail(*fault);
+        if (Result<void> result = current_.file->sync(); !result) return fail(result.failure());
         needs_sync_ = false;
         current_.file->release_page_writer();
     }
-    while (MaybeFault fault = create_next_segment(true)) {
-        if (error_ || !wait_for_retry(*fault)) return fail(*fault);
+    for (Result<void> result; !(result = create_next_segment(true));) {
+        if (error_ || !wait_for_retry(result.failure())) return fail(result.failure());
         // All earlier records are durable now, so try to free space by dropping unneeded segments.
-        if (MaybeFault cleanup_fault = sync()) return cleanup_fault;
-        if (MaybeFault cleanup_fault = compact(true)) return cleanup_fault;
+        if (Result<void> cleanup = sync(); !cleanup) return cleanup;
+        if (Result<void> cleanup = compact(true); !cleanup) return cleanup;
     }
     current_ =
         segments_.at(current_.number == 0 ? uint32_t(state_.first_segment) : current_.number + 1);
@@ -210,7 +215,7 @@ MaybeFault Store::switch_segment() {
     return {};
 }
 
-MaybeFault Store::flush() {
+Result<void> Store::flush() {
     if (buffer_.empty()) return {};
     const size_t size = buffer_.size();
     const uint64_t page_end = (end_offset() + kPageBytes - 1) / kPageBytes * kPageBytes;
@@ -219,9 +224,9 @@ MaybeFault Store::flush() {
     if (is_preallocated) buffer_.resize(page_end - offset_, '\0');
     needs_sync_ = true;
     File& file = *current_.file;
-    while (MaybeFault fault = is_preallocated ? file.write_pages(offset_, buffer_)
-                                              : file.write_at(offset_, buffer_)) {
-        if (!wait_for_retry(*fault)) return fail(*fault);
+    for (Result<void> result; !(result = is_preallocated ? file.write_pages(offset_, buffer_)
+                                                         : file.write_at(offset_, buffer_));) {
+        if (!wait_for_retry(result.failure())) return fail(result.failure());
     }
     bytes_ += size;
     offset_ += size;
@@ -238,11 +243,11 @@ MaybeFault Store::flush() {
     return {};
 }
 
-MaybeFault Store::sync() {
-    if (error_) return error_;
+Result<void> Store::sync() {
+    if (error_) return *error_;
     if (needs_sync_) {
         ++sync_count_;
-        if (MaybeFault fault = current_.file->sync()) return fail(*fault);
+        if (Result<void> result = current_.file->sync(); !result) return fail(result.failure());
         needs_sync_ = false;
         synced_offset_ = offset_;
     }
@@ -259,19 +264,20 @@ MaybeFault Store::sync() {
     return {};
 }
 
-MaybeFault Store::close() {
-    if (error_) return error_;
+Result<void> Store::close() {
+    if (error_) return *error_;
     const bool has_room = !segment_ended_ && end_offset() > kBlockBytes &&
                           end_offset() + 2 * kRecordHeaderBytes <= current_.capacity;
     if (has_room) {
-        if (MaybeFault fault = sync()) return fault;
-        if (MaybeFault fault =
-                append_empty_record(RecordKind::close, outline_.last.index, outline_.last.epoch))
-            return fail(*fault);
-        if (MaybeFault fault = flush()) return fault;
+        if (Result<void> result = sync(); !result) return result;
+        if (Result<void> result =
+                append_empty_record(RecordKind::close, outline_.last.index, outline_.last.epoch);
+            !result)
+            return fail(result.failure());
+        if (Result<void> result = flush(); !result) return result;
     }
-    if (MaybeFault fault = sync()) return fault;
-    fail(Error{fmt::format("the ledger in {} is closed", options_.dir)});
+    if (Result<void> result = sync(); !result) return result;
+    (void)fail(Error{fmt::format("the ledger in {} is closed", options_.dir)});
     lock_.reset();
     return {};
 }

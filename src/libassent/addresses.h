@@ -9,6 +9,8 @@
 #include <string>
 #include <vector>
 
+#include "base/failure.h"
+
 namespace assent {
 
 inline bool is_path(const std::string& address) { return address.find('/') != std::string::npos; }
@@ -33,17 +35,16 @@ inline bool is_port(const std::string& text) {
     return text.size() <= 5 && std::stoi(text) >= 1 && std::stoi(text) <= 65535;
 }
 
-// Returns a description of what makes `address` invalid, or an empty string if it is valid.
-inline std::string validate_address(const std::string& address) {
-    if (address.empty()) return "no daemon address was given";
-    if (is_path(address))
-        return address.size() < sizeof(sockaddr_un::sun_path)
-                   ? ""
-                   : fmt::format("the socket path '{}' is too long", address);
+// Returns an error that describes what makes `address` invalid.
+inline Result<void> validate_address(const std::string& address) {
+    if (address.empty()) return Error{"no daemon address was given"};
+    if (is_path(address)) {
+        if (address.size() < sizeof(sockaddr_un::sun_path)) return {};
+        return Error{fmt::format("the socket path '{}' is too long", address)};
+    }
     const size_t colon = address.rfind(':');
-    const bool is_valid =
-        colon != std::string::npos && colon > 0 && is_port(address.substr(colon + 1));
-    return is_valid ? "" : fmt::format("'{}' is neither a socket path nor HOST:PORT", address);
+    if (colon != std::string::npos && colon > 0 && is_port(address.substr(colon + 1))) return {};
+    return Error{fmt::format("'{}' is neither a socket path nor HOST:PORT", address)};
 }
 
 // Returns the first socket path in the address list, or an empty string. An application attaches

@@ -84,15 +84,14 @@ const char* spool_directory(const char* configured) {
     return value_or_default(configured, value_or_default(tmp, "/var/tmp"));
 }
 
-// Replaces NULL and 0 with the defaults. Returns an error message, or an empty string if the model
-// is valid.
-std::string apply_defaults_and_validate(assent_model_v1_data_t& model) {
+// Replaces NULL and 0 with the defaults. Returns an error if the model is invalid.
+assent::Result<void> apply_defaults_and_validate(assent_model_v1_data_t& model) {
     constexpr uint32_t kKnownFlags = ASSENT_FAIL_FAST | ASSENT_LATE_DIGESTS | ASSENT_STAMP_WRITES |
                                      ASSENT_DELEGATE_LEASE | ASSENT_USE_DISK_RESERVE |
                                      ASSENT_NAME_CALLER | ASSENT_NAME_QUERIES |
                                      ASSENT_PREFER_SNAPSHOTS | ASSENT_COMMON_DIGESTS;
     if (model.flags & ~kKnownFlags)
-        return "'flags' contains a flag that this version of libassent does not support";
+        return assent::Error{"'flags' contains a flag that this version of libassent does not support"};
     model.address = value_or_default(model.address, "/run/assent/assentd.sock");
     model.group = value_or_default(model.group, "kv");
     model.program = value_or_default(model.program, program_invocation_short_name);
@@ -103,23 +102,23 @@ std::string apply_defaults_and_validate(assent_model_v1_data_t& model) {
     if (!model.max_queued_bytes) model.max_queued_bytes = 16u << 20;
     const std::vector<std::string> addresses = assent::split_addresses(model.address);
     if (addresses.empty() || addresses.size() > kMaxAddresses)
-        return "'address' must contain between 1 and 64 daemon addresses";
+        return assent::Error{"'address' must contain between 1 and 64 daemon addresses"};
     for (const std::string& address : addresses) {
-        if (std::string error = assent::validate_address(address); !error.empty()) return error;
+        if (assent::Result<void> result = assent::validate_address(address); !result) return result;
     }
     if (std::strlen(model.group) > kMaxGroupNameBytes)
-        return "the group name is longer than 128 bytes";
-    if (model.timeout_ms > kMaxTimeoutMs) return "'timeout_ms' exceeds the maximum of one hour";
+        return assent::Error{"the group name is longer than 128 bytes"};
+    if (model.timeout_ms > kMaxTimeoutMs) return assent::Error{"'timeout_ms' exceeds the maximum of one hour"};
     if (model.max_outstanding > kMaxOutstanding)
-        return "'max_outstanding' exceeds the maximum of 4096";
+        return assent::Error{"'max_outstanding' exceeds the maximum of 4096"};
     if (model.max_queued_bytes < kMinQueuedBytes || model.max_queued_bytes > kMaxQueuedBytes)
-        return "'max_queued_bytes' must be between 64 KiB and 1 GiB";
+        return assent::Error{"'max_queued_bytes' must be between 64 KiB and 1 GiB"};
     return {};
 }
 
 cs_error_t open_handle(assent_handle_t* handle, assent_model_v1_data_t model, void* context) {
-    if (std::string error = apply_defaults_and_validate(model); !error.empty())
-        return set_error(CS_ERR_INVALID_PARAM, std::move(error));
+    if (const assent::Result<void> result = apply_defaults_and_validate(model); !result)
+        return set_error(CS_ERR_INVALID_PARAM, result.error());
     HandleTable& registry = table();
     const std::lock_guard lock(registry.mutex);
     const assent_handle_t number = ++registry.last_handle;

@@ -105,8 +105,8 @@ void DaemonSession::start_attempt(Time now) {
     started_at_ = now;
     next_tick_ = now + timeout_;
     state_ = State::connecting;
-    if (const std::string error = validate_address(current_endpoint()); !error.empty())
-        return fail(pb::USAGE, error);
+    if (const Result<void> valid = validate_address(current_endpoint()); !valid)
+        return fail(pb::USAGE, valid.error());
     if (is_path(current_endpoint())) {
         sockaddr_un address{};
         address.sun_family = AF_UNIX;

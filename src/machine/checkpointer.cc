@@ -336,25 +336,25 @@ void Checkpointer::cancel_snapshot(const char* reason) {
 
 void Checkpointer::load_snapshot(uint64_t token, int fd, uint64_t index,
                                  const assent_cluster_id_t& cluster) {
-    std::string error;
+    Result<void> result;
     try {
-        error = install_snapshot(fd, index, cluster);
+        result = install_snapshot(fd, index, cluster);
     } catch (const std::exception& fatal_error) {
         (void)assent_snapshot_loaded(handle_, token, fatal_error.what());
         throw;
     }
-    if (!error.empty()) logger_.write(LOG_ERR, "cannot load a snapshot: {}", error);
-    (void)assent_snapshot_loaded(handle_, token, error.empty() ? nullptr : error.c_str());
+    if (!result) logger_.write(LOG_ERR, "cannot load a snapshot: {}", result.error());
+    (void)assent_snapshot_loaded(handle_, token, result ? nullptr : result.error().c_str());
 }
 
-std::string Checkpointer::install_snapshot(int fd, uint64_t index,
+Result<void> Checkpointer::install_snapshot(int fd, uint64_t index,
                                            const assent_cluster_id_t& cluster) {
     const MappedCheckpoint snapshot(fd);
     if (!snapshot.damage().empty())
-        return "the snapshot is damaged or is not from a state machine: " + snapshot.damage();
+        return Error{"the snapshot is damaged or is not from a state machine: " + snapshot.damage()};
     const pb::MachineState tables = StateMachine::read_tables(snapshot.body());
     if (std::string problem = machine_.versions().explain_missing_fields(tables); !problem.empty())
-        return problem;
+        return Error{problem};
     logger_.write(LOG_NOTICE, "loading a snapshot of {:.1f} MiB at index {}",
                   to_mebibytes(snapshot.file_bytes()), index);
     // A running checkpoint would later replace the new state on disk with the old one.
@@ -364,7 +364,7 @@ std::string Checkpointer::install_snapshot(int fd, uint64_t index,
         size = directory_.stage(make_header(index, cluster),
                                 [&snapshot](const Sink& sink) { sink(snapshot.body()); });
     } catch (const FatalError& error) {
-        return error.what();
+        return Error{error.what()};
     }
     // The old checkpoint is replaced only after the application has loaded the new state, so that a
     // snapshot which stops the replica does not also prevent its restart.

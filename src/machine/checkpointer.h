@@ -8,6 +8,7 @@
 #include <optional>
 #include <string>
 
+#include "base/failure.h"
 #include "libassent/reactor.h"
 #include "machine/checkpoint_file.h"
 #include "machine/checkpoint_pacer.h"
@@ -95,9 +96,8 @@ class Checkpointer {
     void start_digest_job(uint64_t requested_index);
     void finish_digest(const ForkedJob::Outcome& outcome, lib::Time now);
     void tick_capture(lib::Time now);
-    // Replaces the state with a snapshot. Returns why that was not possible, in which case nothing
-    // has changed, or an empty string.
-    std::string install_snapshot(int fd, uint64_t index, const assent_cluster_id_t& cluster);
+    // Replaces the state with a snapshot. After an error, nothing has changed.
+    Result<void> install_snapshot(int fd, uint64_t index, const assent_cluster_id_t& cluster);
     pb::CheckpointHeader make_header(uint64_t index, const assent_cluster_id_t& cluster) const;
     void start_job(Job& job, uint64_t index, int fd, const ForkedJob::Work& work);
     bool is_checkpoint_due() const;

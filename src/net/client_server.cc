@@ -104,11 +104,11 @@ ClientServer::~ClientServer() {
     for (auto& [id, closing] : closing_streams_) closing.stream->close();
 }
 
-std::string ClientServer::listen(const std::vector<Address>& addresses) {
+Result<void> ClientServer::listen(const std::vector<Address>& addresses) {
     std::erase_if(tcp_endpoints_, [&](const TcpEndpoint& endpoint) {
         return std::find(addresses.begin(), addresses.end(), endpoint.address) == addresses.end();
     });
-    std::string error;
+    Result<void> result;
     for (const Address& address : addresses) {
         if (std::any_of(tcp_endpoints_.begin(), tcp_endpoints_.end(),
                         [&](const TcpEndpoint& endpoint) { return endpoint.address == address; }))
@@ -121,10 +121,10 @@ std::string ClientServer::listen(const std::vector<Address>& addresses) {
                      enqueue_connection(std::move(socket), from);
                  })});
         } catch (const Failure& failure) {
-            error = failure.what();
+            result = Error{failure.what()};
         }
     }
-    return error;
+    return result;
 }
 
 // Queues a new connection for admission. Users and remote hosts take turns, so that a client that

@@ -127,9 +127,8 @@ class ClientServer {
     ClientServer& operator=(const ClientServer&) = delete;
 
     // Replaces the set of TCP addresses on which the server listens. Port 0 lets the kernel choose.
-    // Returns an empty string on success. If an address cannot be bound, returns the error and
-    // still listens on the other addresses; the caller may retry.
-    std::string listen(const std::vector<Address>& addresses);
+    // If an address cannot be bound, returns the error and still listens on the other addresses; the caller may retry.
+    Result<void> listen(const std::vector<Address>& addresses);
     // Requires new TCP clients to authenticate with a key from the file at `path`. Does nothing if
     // `path` is empty. Throws Failure if TLS 1.3 is not available.
     void require_keys(const std::string& path);

@@ -66,7 +66,7 @@ void check_copies(const std::string* copies) {
     ASSENT_ASSERT(loaded.first_segment >= 1 && loaded.first_segment <= loaded.last_segment + 1);
     // The sequence number saturates at its maximum.
     if (loaded.sequence + 1 < UINT32_MAX) ++loaded.sequence;
-    ASSENT_ASSERT(!file.save(loaded));
+    ASSENT_ASSERT(file.save(loaded));
     env.crash();
     ASSENT_ASSERT(StateFile(env, kDir).load(reloaded) && reloaded == loaded);
 }
@@ -86,7 +86,7 @@ void check_write_gap(fuzz::Input& input) {
     const ports::WriteGap gap = load_write_gap(env, kDir, ledger_id);
     if (!gap.after && !gap.upto) return;
     ASSENT_ASSERT(!load_write_gap(env, kDir, LedgerId(43)).upto);
-    ASSENT_ASSERT(!store_write_gap(env, kDir, ledger_id, gap));
+    ASSENT_ASSERT(store_write_gap(env, kDir, ledger_id, gap));
     env.crash();
     ASSENT_ASSERT(env.contents(path) == text);
 }

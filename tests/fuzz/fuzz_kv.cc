@@ -49,7 +49,7 @@ void check_write(std::string_view bytes) {
         ASSENT_ASSERT(!write.error().empty());
         return;
     }
-    ASSENT_ASSERT(write->parsed || kv::key_error(write->key).empty());
+    ASSENT_ASSERT(write->parsed || kv::validate_key(write->key));
     pb::KvWrite parsed;
     ASSENT_ASSERT(parsed.ParseFromArray(bytes.data(), int(bytes.size())));
     check_parsed(*write, parsed);

@@ -18,7 +18,7 @@ const std::string kFiles[] = {fuzz::ledger_path("state-a"), fuzz::ledger_path("s
 using Contents = std::vector<std::string>;
 
 void keep(Store& store, const Persist& unit) {
-    ASSENT_ASSERT(!store.write(std::span(&unit, 1)) && !store.sync());
+    ASSENT_ASSERT(store.write(std::span(&unit, 1)) && store.sync());
 }
 
 Contents make_valid_ledger() {

@@ -77,7 +77,7 @@ inline bool check_recovery(ledger::FaultEnv& env) {
     Persist unit;
     unit.append.push_back(entry_after(opened.last, "on"));
     const Position added = unit.append[0]->position();
-    ASSENT_ASSERT(!store->write(std::span(&unit, 1)) && !store->sync());
+    ASSENT_ASSERT(store->write(std::span(&unit, 1)) && store->sync());
     ASSENT_ASSERT(bool(store->read(added.index, added.index, 1)));
     store.reset();
     env.crash();

@@ -86,7 +86,7 @@ void validate_operation(const Operation& operation) {
 
 }  // namespace
 
-Result<bool> read_history(std::istream& in, const std::string& name, History& history) {
+Result<void> read_history(std::istream& in, const std::string& name, History& history) {
     std::string line;
     for (size_t number = 1; std::getline(in, line); ++number) {
         if (line.empty()) continue;
@@ -99,7 +99,7 @@ Result<bool> read_history(std::istream& in, const std::string& name, History& hi
         }
     }
     if (in.bad()) return Error{fmt::format("cannot read {}", name)};
-    return true;
+    return {};
 }
 
 }  // namespace assent::lincheck

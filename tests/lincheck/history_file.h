@@ -12,6 +12,6 @@ namespace assent::lincheck {
 
 // Appends the operations in `in` to `history`. On failure, the error gives `name`, the line number
 // and the cause.
-Result<bool> read_history(std::istream& in, const std::string& name, History& history);
+Result<void> read_history(std::istream& in, const std::string& name, History& history);
 
 }  // namespace assent::lincheck

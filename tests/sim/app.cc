@@ -44,7 +44,7 @@ void App::open() {
     for (const auto& [index, key] : writes_) written_[key] = index;
 }
 
-Result<bool> App::install_snapshot(Index index, const ClusterId& cluster) {
+Result<void> App::install_snapshot(Index index, const ClusterId& cluster) {
     auto installed = machine_->install_snapshot(index, cluster);
     if (!installed) return installed;
     loaded_ = index;
@@ -52,7 +52,7 @@ Result<bool> App::install_snapshot(Index index, const ClusterId& cluster) {
     writes_ = checks_.writes(index);
     written_.clear();
     for (const auto& [at, key] : writes_) written_[key] = at;
-    return true;
+    return {};
 }
 
 void App::wipe() {

@@ -12,7 +12,6 @@ namespace assent::sim {
 namespace {
 
 using ledger::FaultEnv;
-using ledger::MaybeFault;
 using ledger::Store;
 
 constexpr const char* kLedgerDirectory = "/ledger";
@@ -298,9 +297,9 @@ template <typename F> bool Disk::run_operation(F&& operation) {
     ExitCause cause = ExitCause::failure;
     std::string reason;
     try {
-        const MaybeFault error = operation();
-        if (!error) return true;
-        reason = error->text;
+        const Result<void> result = operation();
+        if (result) return true;
+        reason = result.error();
     } catch (const SimulatedCrash&) {
         cause = consume_crash();
         reason = "crashed during a disk operation";

@@ -29,11 +29,11 @@ void MemoryStore::crash() {
     staged_.clear();
 }
 
-Result<bool> MemoryStore::install(Index applied) {
+Result<void> MemoryStore::install(Index applied) {
     disk_ = std::exchange(staged_, {});
     durable_ = applied;
     crash();
-    return true;
+    return {};
 }
 
 bool MemoryStore::get(std::string_view key, std::string& value) {

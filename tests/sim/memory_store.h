@@ -26,11 +26,11 @@ class MemoryStore : public kv::KvStore {
     void erase(std::string_view key) override;
     void commit(Index applied, uint64_t weight) override;
     uint64_t estimated_bytes() const override { return 0; }
-    Result<bool> load(std::string_view key, std::string_view value) override {
+    Result<void> load(std::string_view key, std::string_view value) override {
         staged_[std::string(key)] = value;
-        return true;
+        return {};
     }
-    Result<bool> install(Index applied) override;
+    Result<void> install(Index applied) override;
     void abort_load() override { staged_.clear(); }
     std::string name() const override { return "the kv store of the simulator"; }
 

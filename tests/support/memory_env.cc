@@ -54,7 +54,7 @@ class FaultEnv::MemoryFile : public File {
         return from.at.copy(to, size, offset);
     }
 
-    MaybeFault write_at(uint64_t offset, std::string_view bytes) override {
+    Result<void> write_at(uint64_t offset, std::string_view bytes) override {
         const std::lock_guard guard(env_.mutex_);
         if (is_stale() || !writable_) return unusable_error();
         if (env_.should_fail(Op::write, path_)) {
@@ -69,11 +69,11 @@ class FaultEnv::MemoryFile : public File {
               std::string(bytes.substr(0, bytes.size() -
                                               std::min<uint64_t>(growth - space, bytes.size()))));
         if (space < growth)
-            return Fault(Error{"cannot write " + path_ + ": No space left on device"}, true);
+            return Error{"cannot write " + path_ + ": No space left on device", true};
         return {};
     }
 
-    MaybeFault sync() override {
+    Result<void> sync() override {
         const std::lock_guard guard(env_.mutex_);
         if (is_stale()) return unusable_error();
         const bool failed = env_.should_fail(Op::sync, path_);
@@ -91,7 +91,7 @@ class FaultEnv::MemoryFile : public File {
         return uint64_t(inode_->cached.at.size());
     }
 
-    MaybeFault drop_cache() override {
+    Result<void> drop_cache() override {
         const std::lock_guard guard(env_.mutex_);
         if (is_stale()) return unusable_error();
         inode_->cached = inode_->durable;
@@ -215,7 +215,7 @@ Result<std::vector<std::string>> FaultEnv::list(const std::string& dir) {
     return names;
 }
 
-MaybeFault FaultEnv::rename(const std::string& from, const std::string& to) {
+Result<void> FaultEnv::rename(const std::string& from, const std::string& to) {
     const std::lock_guard guard(mutex_);
     if (should_fail(Op::rename, from)) return Error{"cannot rename " + from + ": made to fail"};
     const auto it = names_.find(from);
@@ -226,7 +226,7 @@ MaybeFault FaultEnv::rename(const std::string& from, const std::string& to) {
     return {};
 }
 
-MaybeFault FaultEnv::unlink(const std::string& path) {
+Result<void> FaultEnv::unlink(const std::string& path) {
     const std::lock_guard guard(mutex_);
     if (should_fail(Op::unlink, path)) return Error{"cannot remove " + path + ": made to fail"};
     if (names_.erase(path) == 0)
@@ -235,7 +235,7 @@ MaybeFault FaultEnv::unlink(const std::string& path) {
     return {};
 }
 
-MaybeFault FaultEnv::sync_dir(const std::string& dir) {
+Result<void> FaultEnv::sync_dir(const std::string& dir) {
     const std::lock_guard guard(mutex_);
     if (should_fail(Op::sync_dir, dir))
         return Error{"cannot sync the directory " + dir + ": made to fail"};

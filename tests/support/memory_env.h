@@ -38,9 +38,9 @@ class FaultEnv : public Env {
 
     Result<std::unique_ptr<File>> open(const std::string& path, Access access) override;
     Result<std::vector<std::string>> list(const std::string& dir) override;
-    MaybeFault rename(const std::string& from, const std::string& to) override;
-    MaybeFault unlink(const std::string& path) override;
-    MaybeFault sync_dir(const std::string& dir) override;
+    Result<void> rename(const std::string& from, const std::string& to) override;
+    Result<void> unlink(const std::string& path) override;
+    Result<void> sync_dir(const std::string& dir) override;
     FileSystemSpace space(const std::string& dir) override;
     Result<std::unique_ptr<Lock>> lock(const std::string& dir) override;
 

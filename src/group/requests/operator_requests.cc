@@ -11,18 +11,19 @@ bool is_operator_request(const pb::Request& request) {
            request.has_new_history() || request.has_skip();
 }
 
-std::string validate_operator_request(const pb::Request& request, bool is_attached) {
+Result<void> validate_operator_request(const pb::Request& request, bool is_attached) {
     if (request.has_skip() && !is_attached)
-        return "writes to the built-in store cannot be skipped. Select the group of an attached "
-               "application with -g";
+        return Error{
+            "writes to the built-in store cannot be skipped. Select the group of an attached "
+            "application with -g"};
     const uint64_t minimum =
         std::max({request.restore().min_fencing_number(), request.recover().min_fencing_number(),
                   request.new_history().min_fencing_number()});
     if (minimum > kMaxRequestedFencingNumber)
-        return fmt::format("invalid minimum fencing number {}: expected at most {}", minimum,
-                           kMaxRequestedFencingNumber);
+        return Error{fmt::format("invalid minimum fencing number {}: expected at most {}", minimum,
+                                 kMaxRequestedFencingNumber)};
     if (request.restore().snapshot().point().fencing_number() >> 53)
-        return "the snapshot's fencing number is invalid. Restore another snapshot";
+        return Error{"the snapshot's fencing number is invalid. Restore another snapshot"};
     return {};
 }
 

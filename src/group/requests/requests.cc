@@ -105,8 +105,8 @@ Result<WriteTraits> Requests::validate(const pb::Request& request) const {
         if (request.outcome().client().random() == 0 || request.outcome().sequence() == 0)
             return Error{"an outcome request requires a non-zero client ID and sequence number"};
     } else if (is_operator_request(request)) {
-        std::string error = validate_operator_request(request, !host_.is_built_in());
-        if (!error.empty()) return Error{error};
+        const Result<void> valid = validate_operator_request(request, !host_.is_built_in());
+        if (!valid) return valid.failure();
     } else if (!request.has_read() && !request.has_history_end()) {
         return Error{
             "the request type is not supported by this version, or it cannot be forwarded"};

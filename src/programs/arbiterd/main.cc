@@ -130,9 +130,10 @@ void serve(const Arguments& arguments) {
     }
     // Sync the new directory, because the arbiter could vote twice if a power failure erased its
     // records.
-    if (const auto fault =
-            ledger::make_durable_directory(ledger::posix_env(), arguments.state_dir, 0750))
-        throw Failure(fault->text);
+    if (const auto result =
+            ledger::make_durable_directory(ledger::posix_env(), arguments.state_dir, 0750);
+        !result)
+        throw Failure(result.error());
     ServerLimits limits;
     const size_t descriptors = raise_descriptor_limit();
     limits.connections =

@@ -12,7 +12,6 @@ namespace assent::arbiter {
 
 using ledger::Env;
 using ledger::kBlockBytes;
-using ledger::MaybeFault;
 using ledger::RecordKind;
 
 namespace {
@@ -49,10 +48,10 @@ bool RecordFile::load(const std::function<void(std::string_view)>& on_batch) {
     file_.file = value_or_throw(env_.open(path_, Env::Access::write));
     // Sync the directory and the file, and drop the cached pages. This ensures that the data we
     // read is durable, and was not merely left in the page cache by a failed sync.
-    MaybeFault fault = env_.sync_dir(dir_);
-    if (!fault) fault = file_.file->sync();
-    if (!fault) fault = file_.file->drop_cache();
-    if (fault) throw Failure(fmt::format("{}.{}", fault->text, kAdvice));
+    Result<void> result = env_.sync_dir(dir_);
+    if (result) result = file_.file->sync();
+    if (result) result = file_.file->drop_cache();
+    if (!result) throw Failure(fmt::format("{}.{}", result.error(), kAdvice));
     file_.bytes = value_or_throw(file_.file->size());
 
     const auto make_damage_error = [this](uint64_t offset) {
@@ -97,7 +96,7 @@ size_t RecordFile::available_bytes() const {
                : remaining - 2 * kEmptyRecordBytes - ledger::kRecordAlign;
 }
 
-MaybeFault RecordFile::write(RecordKind kind, std::string_view batch) {
+Result<void> RecordFile::write(RecordKind kind, std::string_view batch) {
     std::string bytes(ledger::kRecordHeaderBytes, '\0');
     bytes += batch;
     ledger::RecordHeader header{.prev_crc = previous_crc_,
@@ -105,39 +104,38 @@ MaybeFault RecordFile::write(RecordKind kind, std::string_view batch) {
                                 .durable_offset = uint32_t(append_offset_),
                                 .kind = kind};
     finish_record(bytes, 0, header);
-    if (MaybeFault fault = file_.file->write_at(append_offset_, bytes)) return fault;
+    if (Result<void> result = file_.file->write_at(append_offset_, bytes); !result) return result;
     if (kind == RecordKind::close) return {};
     append_offset_ += bytes.size();
     previous_crc_ = header.crc;
     return {};
 }
 
-MaybeFault RecordFile::append(std::string_view batch) {
-    MaybeFault fault = write(RecordKind::entry, batch);
-    if (!fault) fault = file_.file->sync();
-    if (!fault) fault = write(RecordKind::close, {});
+Result<void> RecordFile::append(std::string_view batch) {
+    Result<void> result = write(RecordKind::entry, batch);
+    if (result) result = file_.file->sync();
+    if (result) result = write(RecordKind::close, {});
     // Never retry an append. The space was preallocated, so a full disk is not the cause, and a
     // successful sync after a failed one does not prove that the data is durable.
-    if (fault) fault->is_shortage = false;
-    return fault;
+    if (!result) result.failure().is_shortage = false;
+    return result;
 }
 
-MaybeFault RecordFile::test_disk() {
-    MaybeFault fault = write(RecordKind::close, {});
-    if (!fault) fault = file_.file->sync();
-    return fault;
+Result<void> RecordFile::test_disk() {
+    Result<void> result = write(RecordKind::close, {});
+    if (result) result = file_.file->sync();
+    return result;
 }
 
-MaybeFault RecordFile::replace(std::string_view batch) {
+Result<void> RecordFile::replace(std::string_view batch) {
     if (batch.size() > ledger::kMaxPayloadBytes)
-        return ledger::Fault(
-            Error{fmt::format(
-                "{} would exceed the size limit because this arbiter has too many clusters",
-                path_)},
-            true);
+        return Error{
+            fmt::format("{} would exceed the size limit because this arbiter has too many clusters",
+                        path_),
+            true};
     const std::string temporary_path = path_ + ".new";
     auto file = env_.open(temporary_path, Env::Access::create_secret);
-    if (!file) return ledger::Fault(Error{file.error()}, true);
+    if (!file) return Error{file.error(), true};
     ledger::SegmentBlock block{LedgerId(random_number()), kSegmentNumber, 0,
                                uint32_t(random_number())};
     block.capacity = kBlockBytes + 2 * ledger::record_bytes(uint32_t(batch.size())) + kMinFreeBytes;
@@ -147,16 +145,18 @@ MaybeFault RecordFile::replace(std::string_view batch) {
                   path_,          std::move(*file)};
     next.append_offset_ = kBlockBytes;
     ledger::File& output = *next.file_.file;
-    if (MaybeFault fault = output.write_at(0, encode_segment(block))) return fault;
-    if (MaybeFault fault = next.write(RecordKind::entry, batch)) return fault;
-    if (MaybeFault fault = output.write_at(next.append_offset_,
-                                           std::string(block.capacity - next.append_offset_, '\0')))
-        return fault;
-    if (MaybeFault fault = output.sync()) return fault;
-    if (MaybeFault fault = env_.rename(temporary_path, path_)) return fault;
-    if (MaybeFault fault = env_.sync_dir(dir_)) {
-        fault->is_shortage = false;
-        return fault;
+    if (Result<void> result = output.write_at(0, encode_segment(block)); !result) return result;
+    if (Result<void> result = next.write(RecordKind::entry, batch); !result) return result;
+    if (Result<void> result =
+            output.write_at(next.append_offset_,
+                            std::string(block.capacity - next.append_offset_, '\0'));
+        !result)
+        return result;
+    if (Result<void> result = output.sync(); !result) return result;
+    if (Result<void> result = env_.rename(temporary_path, path_); !result) return result;
+    if (Result<void> result = env_.sync_dir(dir_); !result) {
+        result.failure().is_shortage = false;
+        return result;
     }
     file_ = std::move(next.file_);
     append_offset_ = next.append_offset_;

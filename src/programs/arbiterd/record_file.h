@@ -32,19 +32,19 @@ class RecordFile {
     // Returns the size in bytes of the largest batch that append() can write.
     size_t available_bytes() const;
     // Appends a batch and syncs it. After an error, the file must not be used again.
-    ledger::MaybeFault append(std::string_view batch);
+    Result<void> append(std::string_view batch);
     // Durably replaces the file with one that contains only `batch`. If it fails for lack of disk
     // space or another resource, the old file is intact. After other errors, either file may be on
     // disk.
-    ledger::MaybeFault replace(std::string_view batch);
+    Result<void> replace(std::string_view batch);
     // Writes and syncs the `close` record, which tests the disk without using up space. After an
     // error, the file must not be used again.
-    ledger::MaybeFault test_disk();
+    Result<void> test_disk();
     // Returns whether the file system has room for the new file that replace() will need.
     bool has_space_for_replacement() const { return env_.space(dir_).free >= file_.capacity; }
 
   private:
-    ledger::MaybeFault write(ledger::RecordKind kind, std::string_view batch);
+    Result<void> write(ledger::RecordKind kind, std::string_view batch);
 
     ledger::Env& env_;
     const std::string path_;

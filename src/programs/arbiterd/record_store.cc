@@ -50,13 +50,14 @@ RecordStore::RecordStore(ledger::Env& env, const std::string& dir, const StoreLi
     RecordFile file(env, dir);
     std::map<uint64_t, std::string> identities;
     if (!file.load([&](std::string_view batch) { load(batch, identities); })) {
-        if (const ledger::MaybeFault fault = file.replace(""))
-            throw Failure(fmt::format("cannot create the arbiter's records file: {}", fault->text));
-    } else if (const ledger::MaybeFault fault = file.test_disk()) {
+        if (const Result<void> result = file.replace(""); !result)
+            throw Failure(
+                fmt::format("cannot create the arbiter's records file: {}", result.error()));
+    } else if (const Result<void> result = file.test_disk(); !result) {
         // Otherwise an arbiter that has exited after a failed write would restart and seem healthy.
         throw Failure(
             fmt::format("cannot write the arbiter's records: {}. Check the disk and the system log",
-                        fault->text));
+                        result.error()));
     }
     for (auto& [identity, cluster] : clusters_) {
         group_count_ += cluster.groups.size();

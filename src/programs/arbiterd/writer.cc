@@ -93,9 +93,9 @@ void Writer::run() {
 
 // Returns false if the disk has failed.
 bool Writer::test_disk() {
-    const ledger::MaybeFault fault = file_.test_disk();
-    if (fault) report_failure(fault->text);
-    return !fault;
+    const Result<void> result = file_.test_disk();
+    if (!result) report_failure(result.error());
+    return bool(result);
 }
 
 void Writer::report_failure(const std::string& error) {
@@ -108,13 +108,14 @@ void Writer::report_failure(const std::string& error) {
 // Writes one batch, waiting for disk space if necessary. Returns false if the write failed or the
 // writer was stopped while waiting.
 bool Writer::write_batch(std::string batch, bool is_full_state) {
-    ledger::MaybeFault fault;
-    while ((fault = is_full_state ? file_.replace(batch) : file_.append(batch))) {
-        if (!fault->is_shortage) {
-            report_failure(fault->text);
+    for (;;) {
+        const Result<void> result = is_full_state ? file_.replace(batch) : file_.append(batch);
+        if (result) break;
+        if (!result.failure().is_shortage) {
+            report_failure(result.error());
             return false;
         }
-        if (!wait_for_space(fault->text)) return false;
+        if (!wait_for_space(result.error())) return false;
     }
     available_bytes_ = file_.available_bytes();
     const std::lock_guard guard(mutex_);

@@ -30,13 +30,13 @@ constexpr int64_t kHandoverTimeoutUs = 2'000'000;
 constexpr char kKeyExchangeGroup[] = ".links";
 
 void create_directory_or_throw(const std::string& path, mode_t mode) {
-    const ledger::MaybeFault fault =
+    const Result<void> result =
         ledger::make_durable_directory(ledger::posix_env(), path, mode);
-    if (!fault) return;
+    if (result) return;
     throw Failure(
         fmt::format("{}. Start assentd with its systemd unit or as root, or pass writable "
                     "directories with --state-dir and --run-dir",
-                    fault->text));
+                    result.error()));
 }
 
 }  // namespace
@@ -161,8 +161,8 @@ void Daemon::open_groups() {
                                       });
     server_->require_keys(config_->client_port ? config_->client_keys : "");
     server_->set_world_accessible(permissions_.has_additional_local_users());
-    if (const std::string error = listen_for_clients(); !error.empty())
-        ASSENT_WARNING("client_port: {}; retrying", error);
+    if (const Result<void> result = listen_for_clients(); !result)
+        ASSENT_WARNING("client_port: {}; retrying", result.error());
     arbiters_ = std::make_unique<ArbiterConnections>(
         loop_, cluster_->local, cluster_->name, [this] { return make_node_report(); },
         [this](const std::string& group, Event event) {
@@ -263,12 +263,12 @@ void Daemon::register_flush_hook() {
 }
 
 // Listens for remote clients on this host's first address, which may have changed since the last
-// call. Returns an error message, or an empty string on success.
-std::string Daemon::listen_for_clients() {
+// call.
+Result<void> Daemon::listen_for_clients() {
     const std::vector<std::string> ips = own_addresses().ips;
     if (!config_->client_port || ips.empty()) return {};
     const Result<net::Address> address = net::Address::parse(ips.front(), config_->client_port);
-    return address ? server_->listen({*address}) : address.error();
+    return address ? server_->listen({*address}) : Error{address.error()};
 }
 
 // Joins the CPG group in which nodes exchange TLS keys. This node multicasts its key after every
@@ -382,7 +382,7 @@ void Daemon::run_periodic_tasks() {
     refresh_permissions();
     // The local address may have changed.
     set_peers();
-    listen_for_clients();
+    (void)listen_for_clients();
     update_arbiter_key();
     update_nodes_serving_all_groups();
     const pb::Hosts hosts = host_reports_->current_reports();

@@ -92,7 +92,7 @@ class Daemon : private ports::Clients, private ports::Peers {
     std::string explain_closed_group(const std::string& name) const;
     std::string bootstrap_file() const { return options_.state_dir + "/bootstrap.once"; }
     void maybe_remove_bootstrap_file();
-    std::string listen_for_clients();
+    Result<void> listen_for_clients();
     void register_flush_hook();
     void on_frame(NodeId from, net::FrameKind kind, std::string_view payload);
     void on_connections(const std::vector<NodeId>& up);

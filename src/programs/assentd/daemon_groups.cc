@@ -53,8 +53,8 @@ void Daemon::retire_group(const std::string& name, const std::string& record) {
 }
 
 std::unique_ptr<HostedGroup> Daemon::open_group_files(const HostedGroupOptions& options) {
-    if (const auto fault = ledger::make_durable_directory(env_, options.state_dir, 0750))
-        throw Failure(fault->text + ". Check the disk and the owner of the state directory");
+    if (const auto result = ledger::make_durable_directory(env_, options.state_dir, 0750); !result)
+        throw Failure(result.error() + ". Check the disk and the owner of the state directory");
     return std::make_unique<HostedGroup>(loop_, env_, options);
 }
 
@@ -208,8 +208,8 @@ void Daemon::maybe_remove_bootstrap_file() {
         if (::unlink(bootstrap_file().c_str()) != 0 && errno != ENOENT)
             ASSENT_ERROR("cannot remove {}: {}. Remove the file", bootstrap_file(),
                          std::strerror(errno));
-        if (const ledger::MaybeFault fault = env_.sync_dir(options_.state_dir))
-            ASSENT_ERROR("{}. Check the disk", fault->text);
+        if (const Result<void> result = env_.sync_dir(options_.state_dir); !result)
+            ASSENT_ERROR("{}. Check the disk", result.error());
         return std::function<void()>([] {});
     });
 }

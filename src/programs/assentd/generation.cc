@@ -30,10 +30,10 @@ void advance_generation(ledger::Env& env, const std::string& group_directory, ui
                         "and this node fetches the group from the others",
                         path));
     if (recorded >= generation) return;
-    const auto check = [&group_directory](const ledger::MaybeFault& fault) {
-        if (fault)
+    const auto check = [&group_directory](const Result<void>& result) {
+        if (!result)
             throw Failure(fmt::format("cannot set aside {}: {}. Check the disk", group_directory,
-                                      fault->text));
+                                      result.error()));
     };
     const std::string parent = std::filesystem::path(group_directory).parent_path();
     if (may_exist(group_directory)) {

@@ -341,15 +341,15 @@ bool HostedGroup::record_invalid_from(Index from) {
 // Runs on the reader's thread, because the loop must not wait for the disk.
 void HostedGroup::record_gap(const ports::WriteGap& gap) {
     reader_->submit(uint64_t(ports::Reader::write_gap), [this, gap]() -> std::function<void()> {
-        return [this, gap, fault = store_write_gap(env_, options_.state_dir, ledger_id_, gap)] {
-            if (!fault) write_gap_ = gap;
-            if (fault && !write_gap_failed_) {
+        return [this, gap, result = store_write_gap(env_, options_.state_dir, ledger_id_, gap)] {
+            if (result) write_gap_ = gap;
+            if (!result && !write_gap_failed_) {
                 ASSENT_WARNING(
                     "group {}: cannot drop cancelled writes from the ledger: {}. Retrying; check "
                     "the disk",
-                    options_.name, fault->text);
+                    options_.name, result.error());
             }
-            write_gap_failed_ = fault.has_value();
+            write_gap_failed_ = !result;
         };
     });
 }

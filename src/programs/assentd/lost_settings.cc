@@ -57,14 +57,11 @@ std::string advice_to_restore(const StoredState& stored) {
            (stored.last_settings ? "; " + stored.record_path() + " has a copy. " : ". ");
 }
 
-// Replaces last-settings.conf atomically and durably. Returns an error message, or an empty string
-// on success.
-std::string write_record(ledger::Env& env, const StoredState& stored) {
-    const ledger::MaybeFault fault =
-        ledger::replace_file_durably(env, stored.record_path(),
-                                     kRecordHeader + format_assent_conf(
-                                                         stored.last_settings.value_or(Section())));
-    return fault ? fault->text : "";
+// Replaces last-settings.conf atomically and durably.
+Result<void> write_record(ledger::Env& env, const StoredState& stored) {
+    return ledger::replace_file_durably(
+        env, stored.record_path(),
+        kRecordHeader + format_assent_conf(stored.last_settings.value_or(Section())));
 }
 
 }  // namespace
@@ -156,11 +153,11 @@ void SettingsRecorder::update(const StoredState& stored) {
 
 void SettingsRecorder::wait() {
     if (!result_.valid()) return;
-    const std::string error = result_.get();
-    if (!error.empty() && !has_logged_failure_)
-        ASSENT_WARNING("cannot record the settings, retrying: {}", error);
-    has_logged_failure_ = !error.empty();
-    recorded_settings_ = error.empty() ? pending_settings_ : std::nullopt;
+    const Result<void> written = result_.get();
+    if (!written && !has_logged_failure_)
+        ASSENT_WARNING("cannot record the settings, retrying: {}", written.error());
+    has_logged_failure_ = !written;
+    recorded_settings_ = written ? pending_settings_ : std::nullopt;
 }
 
 }  // namespace assent

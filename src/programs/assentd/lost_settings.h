@@ -59,7 +59,7 @@ class SettingsRecorder {
     ledger::Env& env_;
     std::optional<Section> recorded_settings_;
     std::optional<Section> pending_settings_;
-    std::future<std::string> result_;
+    std::future<Result<void>> result_;
     bool has_logged_failure_ = false;
 };
 

@@ -56,8 +56,9 @@ bool is_assentd_file(const std::string& file) {
            file == "write-gap" || file.starts_with("segment-") || file.starts_with("spare-");
 }
 
-void throw_on_fault(const ledger::MaybeFault& fault) {
-    if (fault) throw Failure(fmt::format("cannot quarantine the group's data: {}", fault->text));
+void throw_on_fault(const Result<void>& result) {
+    if (!result)
+        throw Failure(fmt::format("cannot quarantine the group's data: {}", result.error()));
 }
 
 std::string prepend_checksum(const std::string& bytes) {
@@ -242,8 +243,8 @@ Index load_invalid_from_index(const std::string& dir) {
     return Index(from);
 }
 
-ledger::MaybeFault store_write_gap(ledger::Env& env, const std::string& dir, LedgerId ledger_id,
-                                   const ports::WriteGap& gap) {
+Result<void> store_write_gap(ledger::Env& env, const std::string& dir, LedgerId ledger_id,
+                             const ports::WriteGap& gap) {
     return ledger::replace_file_durably(env, dir + kWriteGapFile, encode_write_gap(ledger_id, gap));
 }
 

@@ -70,7 +70,7 @@ Arguments parse_arguments(int argc, char** argv) {
         throw Failure(fmt::format("{}; see 'assent-exporter --help'", error.what()), EX_USAGE);
     }
     arguments.port = parse_port(port);
-    if (!is_path(arguments.socket) || !validate_address(arguments.socket).empty())
+    if (!is_path(arguments.socket) || !validate_address(arguments.socket))
         throw Failure(
             fmt::format(
                 "invalid value '{}' for --socket: expected the path of the local assentd socket",

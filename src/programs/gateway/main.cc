@@ -57,7 +57,7 @@ Settings parse_settings(int argc, char** argv) {
     } catch (const CLI::ParseError& error) {
         throw Failure(fmt::format("{}; see 'assent-gateway --help'", error.what()), EX_USAGE);
     }
-    if (!is_path(settings.socket) || !validate_address(settings.socket).empty())
+    if (!is_path(settings.socket) || !validate_address(settings.socket))
         throw Failure(
             fmt::format(
                 "invalid value '{}' for --socket: expected the path of the local assentd socket",

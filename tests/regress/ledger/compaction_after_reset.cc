@@ -17,7 +17,7 @@ TEST(LedgerReset, ObsoleteSegmentsAreDroppedAlthoughNothingIsApplied) {
         write_and_sync(*store, make_compaction_unit({Epoch(1), Index(reset_index)}, 1, true));
         ASSERT_EQ(read_all_entries(*store).size(), 0u);
         write_and_sync(*store, make_append_unit(reset_index + 1, 100));
-        ASSERT_FALSE(store->compact(true));
+        ASSERT_TRUE(store->compact(true));
         reset_index += 1000;
     }
     EXPECT_LT(store->kept_bytes(), 10u * 4096) << "only the last 100 entries are in the ledger";

@@ -35,7 +35,7 @@ TEST(ForgedRecord, IsIgnoredInReusedSegmentFile) {
                      forge_records(ledger, 2, options.segment_bytes));
     store = Store::open(env, options, opened);
     write_and_sync(*store, make_append_unit(1, 20, 1, 1000));
-    while (store->needs_next_segment()) ASSERT_FALSE(store->prepare_next_segment());
+    while (store->needs_next_segment()) ASSERT_TRUE(store->prepare_next_segment());
     ASSERT_TRUE(env.exists(segment_path(2)));
     ASSERT_FALSE(env.exists(std::string(kDir) + "/" + spare_name(1)));
     store.reset();

@@ -21,10 +21,10 @@ TEST(DurableDirectory, ParentIsSyncedEvenIfDirectoryExists) {
         parent_syncs += op == FaultEnv::Op::sync_dir && std::filesystem::equivalent(path, parent);
     });
     const std::string directory = std::string(parent) + "/kv";
-    EXPECT_FALSE(make_durable_directory(env, directory, 0750));
+    EXPECT_TRUE(make_durable_directory(env, directory, 0750));
     EXPECT_TRUE(std::filesystem::is_directory(directory));
     EXPECT_EQ(parent_syncs, 1);
-    EXPECT_FALSE(make_durable_directory(env, directory, 0750));
+    EXPECT_TRUE(make_durable_directory(env, directory, 0750));
     EXPECT_EQ(parent_syncs, 2)
         << "an incarnation that crashed before the sync may have created the directory";
     std::filesystem::remove_all(parent);

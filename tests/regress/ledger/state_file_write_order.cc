@@ -25,7 +25,7 @@ void load_and_fail_to_save(FaultEnv& env, uint64_t sequence, uint64_t nth) {
     ASSERT_TRUE(file.load(loaded));
     EXPECT_GE(loaded.state.ballot, Epoch(1));
     env.fail(FaultEnv::Op::write, nth);
-    EXPECT_TRUE(file.save(make_state_block(sequence, sequence)));
+    EXPECT_FALSE(file.save(make_state_block(sequence, sequence)));
     env.crash(FaultEnv::Loss::nothing);
 }
 
@@ -36,7 +36,7 @@ TEST(StateFileRegression, OnlyIntactCopyIsOverwrittenLast) {
             StateFile file(env, "/ledger");
             StateBlock none;
             ASSERT_FALSE(file.load(none));
-            ASSERT_FALSE(file.format(make_state_block(1, 1)));
+            ASSERT_TRUE(file.format(make_state_block(1, 1)));
         }
         env.crash(FaultEnv::Loss::nothing);
         for (uint64_t start = 2; start <= 8; ++start) {

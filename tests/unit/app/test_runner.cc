@@ -141,9 +141,10 @@ class TestApplication : public Application {
             return "much@" + std::to_string(applied.value);
         };
     }
-    Result<bool> install_snapshot(Index index, const ClusterId&) override {
+    Result<void> install_snapshot(Index index, const ClusterId&) override {
         applied_ = index;
-        return call_log_->installed = true;
+        call_log_->installed = true;
+        return {};
     }
     uint64_t digest() override { return applied_.value * 3; }
     DigestJob prepare_digest() override {

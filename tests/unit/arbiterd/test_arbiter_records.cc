@@ -30,14 +30,14 @@ struct Script {
         RecordFile file(env, kDir);
         if (!file.load([](std::string_view) {})) {
             in_flight = "first";
-            ASSERT_FALSE(file.replace(in_flight));
+            ASSERT_TRUE(file.replace(in_flight));
             acknowledged = {in_flight};
         }
         for (size_t n = acknowledged.size(); n < batches; ++n) {
             in_flight = batch(n);
             const bool is_full_state = in_flight.size() > file.available_bytes();
             if (is_full_state) in_flight = "all up to " + std::to_string(n);
-            ASSERT_FALSE(is_full_state ? file.replace(in_flight) : file.append(in_flight));
+            ASSERT_TRUE(is_full_state ? file.replace(in_flight) : file.append(in_flight));
             if (is_full_state) acknowledged.clear();
             acknowledged.push_back(in_flight);
         }
@@ -83,7 +83,7 @@ TEST(ArbiterRecords, SurviveCrashAtAnyStep) {
             EXPECT_EQ(load_batches(env), after);
             RecordFile file(env, kDir);
             if (file.load([](std::string_view) {}) && file.available_bytes() > 10) {
-                ASSERT_FALSE(file.append("the next"));
+                ASSERT_TRUE(file.append("the next"));
                 env.crash(loss);
                 ASSERT_FALSE(load_batches(env).empty());
                 EXPECT_EQ(load_batches(env).back(), "the next");
@@ -128,11 +128,11 @@ TEST(ArbiterRecords, FailedReplaceOnFullDiskKeepsOldFile) {
     RecordFile file(env, kDir);
     ASSERT_TRUE(file.load([](std::string_view) {}));
     env.set_free_bytes(1000);
-    const ledger::MaybeFault fault = file.replace("all");
-    ASSERT_TRUE(fault);
-    EXPECT_TRUE(fault->is_shortage);
+    const Result<void> result = file.replace("all");
+    ASSERT_FALSE(result);
+    EXPECT_TRUE(result.failure().is_shortage);
     // An append still succeeds, because its space is preallocated.
-    EXPECT_FALSE(file.append("one more"));
+    EXPECT_TRUE(file.append("one more"));
     script.acknowledged.push_back("one more");
     env.crash(Loss::everything);
     EXPECT_EQ(load_batches(env), script.acknowledged);

@@ -26,13 +26,13 @@ class LedgerFiles : public testing::Test {
         const auto store = ledger::Store::open(ledger::posix_env(), options, opened);
         Persist unit;
         unit.append = {entry(1, 1, "lost"), entry(2, 1, "too")};
-        ASSERT_FALSE(store->write(std::span(&unit, 1)));
+        ASSERT_TRUE(store->write(std::span(&unit, 1)));
         Persist later;
         later.truncate_from = Index(2);
         later.append = {entry(2, 2, "kept")};
-        ASSERT_FALSE(store->write(std::span(&later, 1)));
-        ASSERT_FALSE(store->sync());
-        ASSERT_FALSE(store->close());
+        ASSERT_TRUE(store->write(std::span(&later, 1)));
+        ASSERT_TRUE(store->sync());
+        ASSERT_TRUE(store->close());
     }
     void TearDown() override { std::filesystem::remove_all(directory_); }
 

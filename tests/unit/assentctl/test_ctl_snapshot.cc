@@ -24,10 +24,10 @@ class SnapshotFile : public testing::Test {
     void TearDown() override { std::filesystem::remove_all(directory_); }
     void write() {
         SnapshotWriter writer(path_, "jobs");
-        ASSERT_EQ(writer.open(), "");
-        ASSERT_EQ(writer.append("one "), "");
-        ASSERT_EQ(writer.append("two"), "");
-        ASSERT_EQ(writer.finish(1, 2, 42, {3, 4, 5}), "");
+        ASSERT_TRUE(writer.open());
+        ASSERT_TRUE(writer.append("one "));
+        ASSERT_TRUE(writer.append("two"));
+        ASSERT_TRUE(writer.finish(1, 2, 42, {3, 4, 5}));
     }
     std::string contents() const {
         std::ifstream in(path_, std::ios::binary);
@@ -87,8 +87,8 @@ TEST_F(SnapshotFile, UnfinishedWriterRemovesTemporaryFile) {
     const std::string before = contents();
     {
         SnapshotWriter writer(path_, "jobs");
-        ASSERT_EQ(writer.open(), "");
-        ASSERT_EQ(writer.append("something else"), "");
+        ASSERT_TRUE(writer.open());
+        ASSERT_TRUE(writer.append("something else"));
         EXPECT_EQ(count_files(), 2u);
     }
     EXPECT_EQ(count_files(), 1u);
@@ -106,13 +106,13 @@ TEST_F(SnapshotFile, OnlyOwnerCanReadFile) {
 TEST_F(SnapshotFile, DoesNotReplaceNonRegularFile) {
     ASSERT_EQ(::symlink("/dev/null", path_.c_str()), 0);
     SnapshotWriter writer(path_, "jobs");
-    EXPECT_NE(writer.open().find("is not a regular file"), std::string::npos);
+    EXPECT_NE(writer.open().error().find("is not a regular file"), std::string::npos);
     ::unlink(path_.c_str());
 }
 
 TEST_F(SnapshotFile, ReportsMissingDirectory) {
     SnapshotWriter writer(directory_ + "/none/file", "jobs");
-    EXPECT_NE(writer.open().find("none"), std::string::npos);
+    EXPECT_NE(writer.open().error().find("none"), std::string::npos);
 }
 
 TEST(SnapshotOptions, ParsesSubcommands) {

@@ -36,12 +36,12 @@ class BlockingReadEnv : public ledger::FaultEnv {
             if (disk.ready.valid()) disk.ready.wait();
             return file->read_at(offset, to, size);
         }
-        ledger::MaybeFault write_at(uint64_t offset, std::string_view bytes) override {
+        Result<void> write_at(uint64_t offset, std::string_view bytes) override {
             return file->write_at(offset, bytes);
         }
-        ledger::MaybeFault sync() override { return file->sync(); }
+        Result<void> sync() override { return file->sync(); }
         Result<uint64_t> size() override { return file->size(); }
-        ledger::MaybeFault drop_cache() override { return file->drop_cache(); }
+        Result<void> drop_cache() override { return file->drop_cache(); }
 
         BlockingReadEnv& disk;
         std::unique_ptr<ledger::File> file;

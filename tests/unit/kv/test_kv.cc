@@ -189,7 +189,7 @@ TEST_F(KvTest, LargeResultsSplitBatch) {
 }
 
 // Copies a snapshot from one store to another in chunks. The test can corrupt the last chunk.
-Result<bool> copy_snapshot(Kv& from, Kv& to, Index index, bool damage = false) {
+Result<void> copy_snapshot(Kv& from, Kv& to, Index index, bool damage = false) {
     for (;;) {
         auto chunk = from.save_snapshot_chunk(1000);
         if (!chunk) return Error{chunk.error()};

@@ -291,7 +291,7 @@ class SnapshotOnFullDisk : public FullDisk {
         FullDisk::TearDown();
     }
     // Loads all chunks of the other store's snapshot, and returns the first error.
-    Result<bool> load_all() {
+    Result<void> load_all() {
         for (;;) {
             const auto chunk = other_->save_snapshot_chunk(1 << 20);
             if (!chunk) return Error{chunk.error()};
@@ -299,7 +299,7 @@ class SnapshotOnFullDisk : public FullDisk {
             if (auto status = kv_->load_snapshot_chunk(chunk->bytes); !status) return status;
         }
         other_->end_save();
-        return true;
+        return {};
     }
 
     std::unique_ptr<Kv> other_;

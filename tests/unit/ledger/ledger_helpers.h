@@ -86,11 +86,11 @@ inline std::vector<EntryPtr> read_all_entries(const Store& store) {
 }
 
 inline void write_and_sync(Store& store, const Persist& unit) {
-    ASSERT_FALSE(store.write(std::span(&unit, 1)));
-    ASSERT_FALSE(store.sync());
+    ASSERT_TRUE(store.write(std::span(&unit, 1)));
+    ASSERT_TRUE(store.sync());
 }
 
-inline MaybeFault compact(Store& store, Index applied, bool is_low_on_space = false) {
+inline Result<void> compact(Store& store, Index applied, bool is_low_on_space = false) {
     store.release(applied);
     return store.compact(is_low_on_space);
 }

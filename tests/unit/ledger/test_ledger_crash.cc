@@ -39,7 +39,7 @@ class Schedule {
             if (!open()) continue;
             for (int step = 0; step < 40 && one_in(60) == false && step_once(); ++step) {
             }
-            if (store_ && one_in(5) && !store_->close()) set_reported_state(possible_.back());
+            if (store_ && one_in(5) && store_->close()) set_reported_state(possible_.back());
             crash();
         }
         open();
@@ -204,9 +204,9 @@ class Schedule {
             if (!entry) return false;
             const Persist compaction_point =
                 make_compaction_unit(entry->front()->position(), random_() % 100);
-            if (store_->write(std::span(&compaction_point, 1)) || store_->sync()) return false;
+            if (!store_->write(std::span(&compaction_point, 1)) || !store_->sync()) return false;
             dropped_ = limit;
-            if (compact(*store_, Index(limit))) return false;
+            if (!compact(*store_, Index(limit))) return false;
             reported_.base_position = store_->outline().last;
             reported_.entries.erase(reported_.entries.begin(),
                                     reported_.entries.lower_bound(store_->first().value));
@@ -219,12 +219,12 @@ class Schedule {
         for (Model& possible : possible_) {
             if (possible.state != model.state) possible.state = reported_.state;
         }
-        if (store_->write(batch)) return false;
+        if (!store_->write(batch)) return false;
         for (Model& possible : possible_) possible.state = model.state;
         // Sometimes crash before the sync.
-        if (one_in(30) || store_->sync()) return false;
+        if (one_in(30) || !store_->sync()) return false;
         set_reported_state(model);
-        return !store_->needs_next_segment() || one_in(2) || !store_->prepare_next_segment();
+        return !store_->needs_next_segment() || one_in(2) || store_->prepare_next_segment();
     }
 
     std::mt19937_64 random_;

@@ -96,7 +96,7 @@ TEST_F(LedgerRecovery, ReportsOffsetOfAnyFlippedBitBeforeLastBatch) {
 
 TEST_F(LedgerRecovery, DetectsCorruptionOfLastBatchAfterCleanShutdown) {
     write_and_sync(open(), make_append_unit(1, 3));
-    ASSERT_FALSE(store_->close());
+    ASSERT_TRUE(store_->close());
     stop();
     const auto records = list_records(1);
     ASSERT_EQ(records.back().kind, RecordKind::close);
@@ -129,7 +129,7 @@ TEST_F(LedgerRecovery, StaleRecordsDoNotFollowRewrittenRecord) {
         ASSERT_LT(size, 8000u);
         const auto names = env_.list(kDir);
         for (const std::string& name : *names)
-            ASSERT_FALSE(env_.unlink(std::string(kDir) + "/" + name));
+            ASSERT_TRUE(env_.unlink(std::string(kDir) + "/" + name));
         write_and_sync(open(), make_append_unit(1, 3));
         stop();
         write_and_sync(open(), make_append_unit(4, 3, 1, size));
@@ -171,7 +171,7 @@ TEST_F(LedgerRecovery, RejectsDamagedMissingForeignOrTruncatedFiles) {
     expect_refused_at(path, 3000);
     env_.set_contents(path, env_.contents(segment_path(1)));
     EXPECT_NE(refusal().find("copied or renamed"), std::string::npos);
-    ASSERT_FALSE(env_.unlink(path));
+    ASSERT_TRUE(env_.unlink(path));
     EXPECT_NE(refusal().find("cannot open " + path), std::string::npos);
     env_.set_contents(path, intact);
     // The third file to be opened is segment 1, after state-a and state-b.
@@ -232,7 +232,7 @@ TEST_F(LedgerRecovery, OneValidCopyOfBallotIsSufficient) {
         open();
         EXPECT_EQ(recovery_.state, *unit.state);
         stop();
-        ASSERT_FALSE(env_.unlink(path));
+        ASSERT_TRUE(env_.unlink(path));
         open();
         EXPECT_EQ(recovery_.state, *unit.state);
         EXPECT_EQ(env_.contents(std::string(kDir) + "/state-a"),
@@ -248,9 +248,9 @@ TEST_F(LedgerRecovery, RejectsLedgerWithoutValidCopyOfBallot) {
     env_.flip_bit(a, 100, 2);
     env_.set_contents(b, old.substr(0, 100));
     EXPECT_NE(refusal().find("no valid copy of the ballot"), std::string::npos);
-    ASSERT_FALSE(env_.unlink(b));
+    ASSERT_TRUE(env_.unlink(b));
     EXPECT_NE(refusal().find("no valid copy of the ballot"), std::string::npos);
-    ASSERT_FALSE(env_.unlink(a));
+    ASSERT_TRUE(env_.unlink(a));
     EXPECT_NE(refusal().find("are missing"), std::string::npos);
     env_.set_contents(a, old);
     EXPECT_EQ(refusal(), "");
@@ -282,7 +282,7 @@ TEST_F(LedgerRecovery, TornBallotFallsBackToPreviousBallot) {
     write_and_sync(*store_, unit);
     unit.state->ballot = Epoch(10);
     env_.fail(FaultEnv::Op::sync);
-    EXPECT_TRUE(store_->write(std::span(&unit, 1)));
+    EXPECT_FALSE(store_->write(std::span(&unit, 1)));
     stop();
     env_.crash();
     const std::string a = std::string(kDir) + "/state-a";
@@ -294,7 +294,7 @@ TEST_F(LedgerRecovery, TornBallotFallsBackToPreviousBallot) {
 TEST_F(LedgerRecovery, RecoverySyncsEverythingItFinds) {
     write_and_sync(open(), make_append_unit(1, 3));
     const Persist unit = make_append_unit(4, 3);
-    ASSERT_FALSE(store_->write(std::span(&unit, 1)));
+    ASSERT_TRUE(store_->write(std::span(&unit, 1)));
     stop();
     // Only the process crashes, so its writes remain in the page cache.
     env_.crash(FaultEnv::Loss::nothing);
@@ -310,10 +310,10 @@ TEST_F(LedgerRecovery, IgnoresCachedDataOfFailedSync) {
     for (int i = 0; i < 20; ++i) {
         const uint64_t last = open().outline().last.index.value;
         const Persist unit = make_append_unit(last + 1, 3);
-        ASSERT_FALSE(store_->write(std::span(&unit, 1)));
+        ASSERT_TRUE(store_->write(std::span(&unit, 1)));
         env_.fail(FaultEnv::Op::sync);
-        EXPECT_TRUE(store_->sync());
-        EXPECT_TRUE(store_->sync());
+        EXPECT_FALSE(store_->sync());
+        EXPECT_FALSE(store_->sync());
         stop();
         env_.crash(FaultEnv::Loss::nothing);
         const uint64_t found = open().outline().last.index.value;

@@ -24,11 +24,11 @@ TEST(ReplaceFileDurably, LeavesOldOrNewContentsAfterCrashAtAnyStep) {
     for (uint64_t seed = 1; seed <= 20; ++seed) {
         for (const Op step : {Op::open, Op::write, Op::sync, Op::rename, Op::sync_dir}) {
             FaultEnv env(seed);
-            ASSERT_FALSE(replace_file_durably(env, "/dir/file", "old"));
+            ASSERT_TRUE(replace_file_durably(env, "/dir/file", "old"));
             env.crash(FaultEnv::Loss::everything);
             ASSERT_EQ(env.contents("/dir/file"), "old");
             env.fail(step);
-            ASSERT_TRUE(replace_file_durably(env, "/dir/file", "newer"));
+            ASSERT_FALSE(replace_file_durably(env, "/dir/file", "newer"));
             env.crash();
             const std::string contents = env.contents("/dir/file");
             EXPECT_TRUE(contents == "old" || (step == Op::sync_dir && contents == "newer"));
@@ -78,9 +78,9 @@ TEST_F(LedgerStore, AppendsAndReads) {
 
 TEST_F(LedgerStore, EntriesAreUnreadableUntilDurable) {
     const Persist unit = make_append_unit(1, 3);
-    ASSERT_FALSE(open().write(std::span(&unit, 1)));
+    ASSERT_TRUE(open().write(std::span(&unit, 1)));
     EXPECT_FALSE(store_->read(Index(1), Index(3), 1 << 20));
-    ASSERT_FALSE(store_->sync());
+    ASSERT_TRUE(store_->sync());
     EXPECT_TRUE(store_->read(Index(1), Index(3), 1 << 20));
 }
 
@@ -169,13 +169,13 @@ TEST_F(LedgerStore, PersistsNodeState) {
 TEST_F(LedgerStore, RejectsNonConsecutiveEntry) {
     write_and_sync(open(), make_append_unit(1, 3, 5));
     const Persist hole = make_append_unit(5, 1, 5);
-    EXPECT_TRUE(store_->write(std::span(&hole, 1)));
+    EXPECT_FALSE(store_->write(std::span(&hole, 1)));
     const Persist valid_unit = make_append_unit(4, 1, 5);
     // After the error, even a valid write fails.
-    EXPECT_TRUE(store_->write(std::span(&valid_unit, 1)));
+    EXPECT_FALSE(store_->write(std::span(&valid_unit, 1)));
     open();
     const Persist older = make_append_unit(4, 1, 4);
-    EXPECT_TRUE(store_->write(std::span(&older, 1)));
+    EXPECT_FALSE(store_->write(std::span(&older, 1)));
 }
 
 TEST_F(LedgerStore, SpansAndCompactsSegments) {
@@ -186,11 +186,11 @@ TEST_F(LedgerStore, SpansAndCompactsSegments) {
     open();
     expect_entries(*store_, 1, 200);
     EXPECT_TRUE(env_.exists(segment_path(1)));
-    ASSERT_FALSE(compact(*store_, Index(149)));
+    ASSERT_TRUE(compact(*store_, Index(149)));
     EXPECT_TRUE(env_.exists(segment_path(1)))
         << "a segment must not be dropped without a compaction point";
     write_and_sync(*store_, make_compaction_unit({Epoch(1), Index(180)}));
-    ASSERT_FALSE(compact(*store_, Index(149)));
+    ASSERT_TRUE(compact(*store_, Index(149)));
     EXPECT_FALSE(env_.exists(segment_path(1)));
     EXPECT_FALSE(store_->read(Index(1), Index(5), 1 << 20));
     const Index first = store_->outline().first;
@@ -203,7 +203,7 @@ TEST_F(LedgerStore, SpansAndCompactsSegments) {
     EXPECT_EQ(recovery_.compaction_point->position, (Position{Epoch(1), Index(180)}));
     expect_entries(*store_, first.value, 201 - first.value);
     // Even if the application has applied everything, compaction stops at the compaction point.
-    ASSERT_FALSE(compact(*store_, Index(100000)));
+    ASSERT_TRUE(compact(*store_, Index(100000)));
     EXPECT_LE(store_->first(), Index(181));
     EXPECT_TRUE(store_->read(Index(181), Index(200), 1));
 }
@@ -225,10 +225,10 @@ TEST_F(LedgerStore, CanCompactAllEntries) {
     };
     EXPECT_EQ(store_->kept_bytes(), on_disk())
         << "the oversized segment must be counted with its actual size";
-    ASSERT_FALSE(compact(*store_, Index(100)));
+    ASSERT_TRUE(compact(*store_, Index(100)));
     EXPECT_EQ(store_->first(), Index(101));
     write_and_sync(*store_, make_compaction_unit({Epoch(1), Index(100)}, 200));
-    ASSERT_FALSE(compact(*store_, Index(100)));
+    ASSERT_TRUE(compact(*store_, Index(100)));
     EXPECT_EQ(store_->kept_bytes(), on_disk());
     open();
     EXPECT_EQ(store_->kept_bytes(), on_disk());
@@ -247,9 +247,9 @@ TEST_F(LedgerStore, RetainsEntriesForLaggingPeers) {
     open();
     for (uint64_t i = 1; i <= 300; ++i) write_and_sync(*store_, make_append_unit(i, 1));
     write_and_sync(*store_, make_compaction_unit({Epoch(1), Index(300)}));
-    ASSERT_FALSE(compact(*store_, Index(10)));
+    ASSERT_TRUE(compact(*store_, Index(10)));
     EXPECT_TRUE(store_->exceeds_retention()) << "the application still needs the oldest segment";
-    ASSERT_FALSE(compact(*store_, Index(300)));
+    ASSERT_TRUE(compact(*store_, Index(300)));
     EXPECT_FALSE(store_->exceeds_retention());
     uint64_t segment_count = 0;
     for (uint64_t n = 1; n < 100; ++n) segment_count += env_.exists(segment_path(n));
@@ -258,9 +258,9 @@ TEST_F(LedgerStore, RetainsEntriesForLaggingPeers) {
     // The count may also include the preallocated next segment.
     EXPECT_LE(segment_count, 5u);
     EXPECT_GT(store_->first(), Index(1));
-    ASSERT_FALSE(compact(*store_, Index(300),
-                         // A node that is low on space retains nothing for its peers.
-                         true));
+    ASSERT_TRUE(compact(*store_, Index(300),
+                        // A node that is low on space retains nothing for its peers.
+                        true));
     EXPECT_GT(store_->first(), Index(280));
     EXPECT_LE(store_->kept_bytes(), 3u * 4096);
     EXPECT_LE(env_.list(kDir)->size(), 2u + 1u + 3u);
@@ -282,7 +282,7 @@ TEST_F(LedgerStore, ResetsToCompactionPoint) {
     write_and_sync(*store_, make_truncate_unit(1001));
     EXPECT_EQ(store_->outline().last, (Position{Epoch(3), Index(1000)}));
     write_and_sync(*store_, make_append_unit(1001, 2, 5));
-    ASSERT_FALSE(compact(*store_, Index(1000)));
+    ASSERT_TRUE(compact(*store_, Index(1000)));
     open();
     expect_entries(*store_, 1001, 2, 5);
 }
@@ -295,7 +295,7 @@ TEST_F(LedgerStore, IgnoresOldRecordsInReusedSegment) {
         // All records have the same size, so that old records start exactly where new ones would.
         for (int i = 0; i < 30; ++i) write_and_sync(*store_, make_append_unit(++last, 1));
         write_and_sync(*store_, make_compaction_unit({Epoch(1), Index(last)}));
-        ASSERT_FALSE(compact(*store_, Index(last)));
+        ASSERT_TRUE(compact(*store_, Index(last)));
         store_.reset();
         env_.crash();
         open();
@@ -312,8 +312,8 @@ TEST_F(LedgerStore, BatchCanSpanSegments) {
         batch.push_back(make_append_unit(1 + i * 10, 10));
         batch.back().accepted_index = Index(5 + i * 10);
     }
-    ASSERT_FALSE(open().write(batch));
-    ASSERT_FALSE(store_->sync());
+    ASSERT_TRUE(open().write(batch));
+    ASSERT_TRUE(store_->sync());
     expect_entries(*store_, 1, 300);
     open();
     expect_entries(*store_, 1, 300);
@@ -330,7 +330,7 @@ TEST_F(LedgerStore, StoresEntriesLargerThanSegment) {
     ASSERT_EQ(entries.size(), 7u);
     EXPECT_EQ(entries[3]->data.size(), 100001u);
     write_and_sync(*store_, make_compaction_unit({Epoch(1), Index(6)}));
-    ASSERT_FALSE(compact(*store_, Index(6)));
+    ASSERT_TRUE(compact(*store_, Index(6)));
     EXPECT_EQ(store_->outline().first, Index(6));
 }
 
@@ -354,7 +354,7 @@ TEST_F(LedgerStore, PreallocatesNextSegmentInSteps) {
     write_and_sync(open(), make_append_unit(1, 20, 1, 100000));
     ASSERT_TRUE(store_->needs_next_segment());
     int steps = 0;
-    for (; store_->needs_next_segment(); ++steps) ASSERT_FALSE(store_->prepare_next_segment());
+    for (; store_->needs_next_segment(); ++steps) ASSERT_TRUE(store_->prepare_next_segment());
     EXPECT_EQ(steps, 4);
     EXPECT_TRUE(env_.exists(segment_path(2)));
     open();
@@ -370,15 +370,15 @@ TEST_F(LedgerStore, SyncsOncePerBatch) {
     const uint64_t before = env_.operations(FaultEnv::Op::sync);
     std::vector<Persist> batch;
     for (uint64_t i = 2; i < 102; ++i) batch.push_back(make_append_unit(i, 1));
-    ASSERT_FALSE(store_->write(batch));
-    ASSERT_FALSE(store_->sync());
+    ASSERT_TRUE(store_->write(batch));
+    ASSERT_TRUE(store_->sync());
     EXPECT_EQ(env_.operations(FaultEnv::Op::sync), before + 1);
 }
 
 TEST_F(LedgerStore, LocksDirectory) {
     open();
     EXPECT_NE(open_error_message(env_, options_).find("in use"), std::string::npos);
-    ASSERT_FALSE(store_->close());
+    ASSERT_TRUE(store_->close());
     EXPECT_EQ(open_error_message(env_, options_), "");
 }
 
@@ -387,7 +387,7 @@ TEST_F(LedgerStore, InspectionVisitsRecords) {
     unit.accepted_index = Index(2);
     write_and_sync(open(), unit);
     write_and_sync(*store_, make_truncate_unit(3));
-    ASSERT_FALSE(store_->close());
+    ASSERT_TRUE(store_->close());
     std::string kinds;
     inspect_ledger(env_, kDir,
                    [&](const Segment&, uint32_t, const RecordHeader& h, std::string_view) {
@@ -408,7 +408,7 @@ TEST_F(LedgerStore, WaitsForSpaceOnFullDisk) {
     env_.set_free_bytes(1000);
     write_and_sync(*store_, make_append_unit(1, 100, 1, 200));
     ASSERT_TRUE(store_->needs_next_segment());
-    ASSERT_FALSE(store_->prepare_next_segment());
+    ASSERT_TRUE(store_->prepare_next_segment());
     EXPECT_NE(store_->shortage_reason(), "");
     EXPECT_FALSE(store_->is_segment_nearly_full());
     EXPECT_EQ(waited, 0u);
@@ -444,11 +444,11 @@ TEST_F(LedgerStore, FailedPreallocationReleasesItsSpace) {
     open();
     store_->set_space_waiter([](const std::string&) { return true; });
     write_and_sync(*store_, make_append_unit(1, 20, 1, 100000));
-    ASSERT_FALSE(store_->prepare_next_segment());
+    ASSERT_TRUE(store_->prepare_next_segment());
     EXPECT_TRUE(env_.exists(std::string(kDir) + "/new"));
     env_.set_free_bytes(1 << 20);
     for (int i = 0; i < 4 && store_->shortage_reason().empty(); ++i)
-        ASSERT_FALSE(store_->prepare_next_segment());
+        ASSERT_TRUE(store_->prepare_next_segment());
     EXPECT_NE(store_->shortage_reason(), "");
     EXPECT_FALSE(env_.exists(std::string(kDir) + "/new"));
 }
@@ -458,10 +458,10 @@ TEST_F(LedgerStore, DoesNotRetryFailedSync) {
     open();
     store_->set_space_waiter(
         [](const std::string&) -> bool { throw std::runtime_error("it waits"); });
-    ASSERT_FALSE(store_->write(std::vector<Persist>{make_append_unit(1, 1)}));
+    ASSERT_TRUE(store_->write(std::vector<Persist>{make_append_unit(1, 1)}));
     env_.fail(FaultEnv::Op::sync);
-    EXPECT_TRUE(store_->sync());
-    EXPECT_TRUE(store_->sync());
+    EXPECT_FALSE(store_->sync());
+    EXPECT_FALSE(store_->sync());
 }
 
 }  // namespace

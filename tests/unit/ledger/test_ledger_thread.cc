@@ -70,14 +70,14 @@ TEST(PosixFile, WritePagesMatchesWriteAt) {
                                      run == 0 ? Env::Access::create : Env::Access::write);
         ASSERT_TRUE(file);
         if (run == 0) {
-            ASSERT_FALSE((*file)->write_at(0, expected));
+            ASSERT_TRUE((*file)->write_at(0, expected));
         }
         for (size_t end = run * 1000, number = 0; end + (700 << 10) < kSize; ++number) {
             const size_t size = number % 7 == 6 ? 600 << 10 : 1 + random() % 9000;
             std::string bytes(size, char('a' + number % 26));
             bytes.resize((end + size + kPageBytes - 1) / kPageBytes * kPageBytes - end, '\0');
             expected.replace(end, bytes.size(), bytes);
-            ASSERT_FALSE((*file)->write_pages(end, bytes));
+            ASSERT_TRUE((*file)->write_pages(end, bytes));
             std::string read(bytes.size() + std::min<size_t>(end, 5000), '\0');
             const size_t from = end + bytes.size() - read.size();
             ASSERT_EQ(*(*file)->read_at(from, read.data(), read.size()), read.size());

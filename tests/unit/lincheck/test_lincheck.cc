@@ -490,7 +490,7 @@ TEST(Lincheck, IsInconclusiveWhenLimitIsExceeded) {
 
 // Tests of the history file parser.
 
-Result<bool> read(const std::string& text, History& history) {
+Result<void> read(const std::string& text, History& history) {
     std::istringstream in(text);
     return read_history(in, "a.json", history);
 }

@@ -68,7 +68,7 @@ TEST_F(ClientServerTest, RejectsFramesOfWrongSessionType) {
 TEST_F(ClientServerTest, RejectsAttachOverTcp) {
     ClientServerOptions config = options();
     start_server(config);
-    ASSERT_EQ(server_->listen({*Address::parse("127.0.0.1", 0)}), "");
+    ASSERT_TRUE(server_->listen({*Address::parse("127.0.0.1", 0)}));
     const Fd fd = connect_to("127.0.0.1", server_->tcp_port());
     send(fd, hello_frame() + attach_frame());
     FrameReader reader(64u << 20);

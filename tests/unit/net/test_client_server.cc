@@ -334,7 +334,7 @@ TEST_F(ClientServerTest, ReservesSessionsForTrustedUsers) {
     config.quotas.sessions = 4;
     config.quotas.reserved_sessions = 2;
     start_server(config);
-    ASSERT_EQ(server_->listen({*Address::parse("127.0.0.1", 0)}), "");
+    ASSERT_TRUE(server_->listen({*Address::parse("127.0.0.1", 0)}));
     const Fd one = connect_to("127.0.0.1", server_->tcp_port());
     const Fd two = connect_to("127.0.0.1", server_->tcp_port());
     const Fd three = connect_to("127.0.0.1", server_->tcp_port());
@@ -503,7 +503,7 @@ TEST_F(ClientServerTest, ServesSessionOverTcp) {
     ClientServerOptions config = options();
     config.path.clear();
     start_server(config);
-    ASSERT_EQ(server_->listen({*Address::parse("127.0.0.1", 0)}), "");
+    ASSERT_TRUE(server_->listen({*Address::parse("127.0.0.1", 0)}));
     const Fd fd = connect_to("127.0.0.1", server_->tcp_port());
     send(fd, hello_frame() + write_frame(1));
     EXPECT_EQ(receive(fd).hello().node(), 3u);
@@ -560,14 +560,14 @@ TEST_F(ClientServerTest, RecreatesRemovedSocketFile) {
 TEST_F(ClientServerTest, ListenReplacesTcpAddresses) {
     start_server(options());
     const Address one = *Address::parse("127.0.0.1", 0);
-    ASSERT_EQ(server_->listen({one}), "");
+    ASSERT_TRUE(server_->listen({one}));
     const uint16_t port = server_->tcp_port();
-    EXPECT_EQ(server_->listen({one}), "") << "listening on the same address again has no effect";
+    EXPECT_TRUE(server_->listen({one})) << "listening on the same address again has no effect";
     EXPECT_EQ(server_->tcp_port(), port);
-    EXPECT_NE(server_->listen({*Address::parse("192.0.2.1", port)}), "")
+    EXPECT_FALSE(server_->listen({*Address::parse("192.0.2.1", port)}))
         << "the address is not local";
     EXPECT_EQ(server_->tcp_port(), 0) << "the previous listener was closed";
-    ASSERT_EQ(server_->listen({*Address::parse("127.0.0.2", port)}), "");
+    ASSERT_TRUE(server_->listen({*Address::parse("127.0.0.2", port)}));
     connect_to("127.0.0.2", port);
 }
 

@@ -22,9 +22,9 @@ constexpr uint64_t kChunkBytes = 256 << 10;
 constexpr uint64_t kWindowBytes = 1 << 20;
 
 // Sends `request` and returns its reply. `on_frame` handles each frame that arrives before the
-// reply, and returns an error message to abort the transfer, or an empty string to continue.
+// reply, and returns an error to abort the transfer.
 pb::Reply run_transfer(lib::Client& client, pb::Request request, TransferDeadline& time_limit,
-                       const std::function<std::string(const pb::ServerFrame&)>& on_frame) {
+                       const std::function<Result<void>(const pb::ServerFrame&)>& on_frame) {
     std::optional<pb::Reply> final_reply;
     bool is_waiting_for_application = request.has_snapshot_restore();
     TimePoint next_notice = Clock::now() + kRestoreNoticeDelay;
@@ -38,10 +38,10 @@ pb::Reply run_transfer(lib::Client& client, pb::Request request, TransferDeadlin
             fmt::print(stderr, "assentctl: group {}: {} MiB transferred\n", client.session.group(),
                        bytes >> 20);
         }
-        const std::string error = final_reply ? "" : on_frame(frame);
-        if (error.empty()) return;
+        const Result<void> result = final_reply ? Result<void>() : on_frame(frame);
+        if (result) return;
         final_reply.emplace().set_code(pb::OTHER_ERROR);
-        final_reply->set_reason(error);
+        final_reply->set_reason(result.error());
         client.session.stop();
     };
     const auto on_reply = [&final_reply](pb::Reply&& reply) { final_reply = std::move(reply); };
@@ -86,14 +86,13 @@ CommandOutput format_snapshot_header(const SnapshotHeader& header, const char* l
             ""};
 }
 
-// Sends chunks from the offset `sent` up to `end_offset`, and advances `sent`. Returns an error
-// message, or an empty string on success.
-std::string send_chunks(lib::DaemonSession& session, const SnapshotReader& reader, uint64_t id,
+// Sends chunks from the offset `sent` up to `end_offset`, and advances `sent`.
+Result<void> send_chunks(lib::DaemonSession& session, const SnapshotReader& reader, uint64_t id,
                         uint64_t& sent, uint64_t end_offset) {
     while (sent < end_offset) {
         auto data = reader.read(sent, size_t(std::min(kChunkBytes, end_offset - sent)));
-        if (!data) return data.error();
-        if (data->empty()) return "the snapshot file was truncated during the transfer";
+        if (!data) return Error{data.error()};
+        if (data->empty()) return Error{"the snapshot file was truncated during the transfer"};
         pb::ClientFrame frame;
         frame.mutable_snapshot_chunk()->set_id(id);
         frame.mutable_snapshot_chunk()->set_offset(sent);
@@ -112,7 +111,7 @@ pb::Reply send_snapshot(lib::Client& client, TransferDeadline& time_limit,
     pb::Reply reply =
         run_transfer(client, std::move(request), time_limit, [&](const pb::ServerFrame& frame) {
             const pb::SnapshotTaken& ack = frame.snapshot_taken();
-            if (!frame.has_snapshot_taken()) return std::string();
+            if (!frame.has_snapshot_taken()) return Result<void>();
             return send_chunks(client.session, reader, ack.id(), sent,
                                std::min(header.bytes, ack.bytes() + kWindowBytes));
         });
@@ -196,22 +195,22 @@ pb::Reply wait_until_current(lib::Client& client, const TransferDeadline& time_l
 }
 
 pb::Reply stream_snapshot(lib::Client& client, TransferDeadline& time_limit,
-                          const std::function<std::string(const std::string&)>& consume) {
+                          const std::function<Result<void>(const std::string&)>& consume) {
     pb::Request request;
     request.mutable_snapshot_save();
     uint64_t received_bytes = 0;
     const pb::Reply reply =
         run_transfer(client, std::move(request), time_limit, [&](const pb::ServerFrame& frame) {
             const pb::SnapshotChunk& chunk = frame.snapshot_chunk();
-            if (!frame.has_snapshot_chunk()) return std::string();
+            if (!frame.has_snapshot_chunk()) return Result<void>();
             if (chunk.offset() != received_bytes)
-                return std::string("received the snapshot chunks out of order");
-            std::string error = consume(chunk.data());
+                return Result<void>(Error{"received the snapshot chunks out of order"});
+            Result<void> result = consume(chunk.data());
             pb::ClientFrame ack;
             ack.mutable_snapshot_taken()->set_id(chunk.id());
             ack.mutable_snapshot_taken()->set_bytes(received_bytes += chunk.data().size());
             client.session.push(ack);
-            return error;
+            return result;
         });
     require_done(reply, "cannot save group " + client.session.group());
     return reply;
@@ -219,8 +218,8 @@ pb::Reply stream_snapshot(lib::Client& client, TransferDeadline& time_limit,
 
 SnapshotHeader save_snapshot(lib::Client& client, TransferDeadline& time_limit,
                              const std::string& path) {
-    const auto throw_on_error = [](const std::string& error) {
-        if (!error.empty()) throw Failure(error);
+    const auto throw_on_error = [](const Result<void>& result) {
+        if (!result) throw Failure(result.error());
     };
     const std::string failed_action = "cannot save group " + client.session.group();
     time_limit.record_progress();

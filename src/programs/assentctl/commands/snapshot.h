@@ -26,10 +26,10 @@ struct TransferDeadline {
 pb::Reply wait_until_current(lib::Client& client, const TransferDeadline& time_limit);
 
 // Passes the state of this node's application to `consume` in pieces, and returns the final reply.
-// `consume` returns an error message or an empty string. The client must be connected. Throws
+// An error of `consume` aborts the transfer. The client must be connected. Throws
 // Failure.
 pb::Reply stream_snapshot(lib::Client& client, TransferDeadline& time_limit,
-                          const std::function<std::string(const std::string&)>& consume);
+                          const std::function<Result<void>(const std::string&)>& consume);
 
 // Saves the state of this node's application in the file `path`, whether or not it is current.
 // Throws Failure.

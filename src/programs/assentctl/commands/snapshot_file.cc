@@ -65,39 +65,41 @@ std::string SnapshotWriter::describe_error(const char* action) const {
     return fmt::format("{} {}: {}", action, temporary_path_, std::strerror(errno));
 }
 
-std::string SnapshotWriter::open() {
+Result<void> SnapshotWriter::open() {
     struct stat existing {};
     if (::lstat(path_.c_str(), &existing) == 0 && !S_ISREG(existing.st_mode))
-        return fmt::format(
+        return Error{fmt::format(
             "cannot save the snapshot: {} exists and is not a regular file. Choose another name",
-            path_);
+            path_)};
     temporary_path_ = path_ + ".XXXXXX";
     file_ = Fd(::mkostemp(temporary_path_.data(), O_CLOEXEC));
-    return file_ ? std::string() : describe_error("cannot create");
+    if (!file_) return Error{describe_error("cannot create")};
+    return {};
 }
 
-std::string SnapshotWriter::append(const std::string& data) {
+Result<void> SnapshotWriter::append(const std::string& data) {
     if (!write_all(file_.get(), data, encoded_header_size(header_) + header_.bytes))
-        return describe_error("cannot write");
+        return Error{describe_error("cannot write")};
     header_.checksum = crc32c(data, header_.checksum);
     header_.bytes += data.size();
     return {};
 }
 
-std::string SnapshotWriter::finish(uint64_t cluster_high, uint64_t cluster_low, uint64_t index,
-                                   const SnapshotHistory& history) {
+Result<void> SnapshotWriter::finish(uint64_t cluster_high, uint64_t cluster_low, uint64_t index,
+                                    const SnapshotHistory& history) {
     header_.history = history;
     header_.cluster_high = cluster_high;
     header_.cluster_low = cluster_low;
     header_.index = index;
     if (!write_all(file_.get(), encode_snapshot_header(header_), 0) || ::fsync(file_.get()) != 0)
-        return describe_error("cannot write");
+        return Error{describe_error("cannot write")};
     if (::rename(temporary_path_.c_str(), path_.c_str()) != 0)
-        return describe_error("cannot rename");
+        return Error{describe_error("cannot rename")};
     is_renamed_ = true;
     const Fd directory(::open(parent_directory(path_).c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
     if (!directory || ::fsync(directory.get()) != 0)
-        return fmt::format("cannot sync the directory of {}: {}", path_, std::strerror(errno));
+        return Error{
+            fmt::format("cannot sync the directory of {}: {}", path_, std::strerror(errno))};
     return {};
 }
 

@@ -20,13 +20,12 @@ class SnapshotWriter {
     SnapshotWriter(const SnapshotWriter&) = delete;
     SnapshotWriter& operator=(const SnapshotWriter&) = delete;
 
-    // Creates the temporary file. Like append() and finish(), it returns an error message, or an
-    // empty string on success.
-    std::string open();
-    std::string append(const std::string& data);
+    // Creates the temporary file.
+    Result<void> open();
+    Result<void> append(const std::string& data);
     // Writes the header, syncs the file and renames it to its final name.
-    std::string finish(uint64_t cluster_high, uint64_t cluster_low, uint64_t index,
-                       const SnapshotHistory& history = {});
+    Result<void> finish(uint64_t cluster_high, uint64_t cluster_low, uint64_t index,
+                        const SnapshotHistory& history = {});
     const SnapshotHeader& header() const { return header_; }
 
   private:

@@ -98,7 +98,7 @@ class ReplicaAccess {
         std::string bytes;
         stream_snapshot(client_, time_limit_, [&bytes](const std::string& data) {
             bytes += data;
-            return std::string();
+            return Result<void>();
         });
         return bytes;
     }
