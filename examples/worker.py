@@ -15,7 +15,7 @@ import sys
 from typing import Optional
 
 from assent import AssentError, Client
-from assent_kv import Claim, Taken, delete, get, if_absent, if_claim, if_value, put, txn
+from assent.kv import Claim, Taken, delete, get, if_absent, if_claim, if_value, put, txn
 
 COUNT = b"queue/count"
 

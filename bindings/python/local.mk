@@ -1,44 +1,38 @@
 # The Python bindings, which load the C library.
-dist_assentpython_DATA = bindings/python/assent_kv.py
-EXTRA_DIST += bindings/python/assent.py
-assentmachinedir = $(assentpythondir)/assent_machine
-dist_assentmachine_DATA = bindings/python/assent_machine/__init__.py \
-	bindings/python/assent_machine/_client.py \
-	bindings/python/assent_machine/_codec.py \
-	bindings/python/assent_machine/_context.py \
-	bindings/python/assent_machine/_definition.py \
-	bindings/python/assent_machine/_errors.py \
-	bindings/python/assent_machine/_host.py \
-	bindings/python/assent_machine/_native.py \
-	bindings/python/assent_machine/_perturb.py \
-	bindings/python/assent_machine/_replica.py \
-	bindings/python/assent_machine/_types.py \
-	bindings/python/assent_machine/_watch.py \
-	bindings/python/assent_machine/py.typed \
-	bindings/python/assent_machine/testing.py
+assentpackagedir = $(assentpythondir)/assent
+dist_assentpackage_DATA = bindings/python/assent/kv.py bindings/python/assent/py.typed
+EXTRA_DIST += bindings/python/assent/__init__.py
+assentmachinedir = $(assentpackagedir)/machine
+dist_assentmachine_DATA = bindings/python/assent/machine/__init__.py \
+	bindings/python/assent/machine/_client.py \
+	bindings/python/assent/machine/_codec.py \
+	bindings/python/assent/machine/_context.py \
+	bindings/python/assent/machine/_definition.py \
+	bindings/python/assent/machine/_errors.py \
+	bindings/python/assent/machine/_host.py \
+	bindings/python/assent/machine/_marks.py \
+	bindings/python/assent/machine/_native.py \
+	bindings/python/assent/machine/_perturb.py \
+	bindings/python/assent/machine/_replica.py \
+	bindings/python/assent/machine/_types.py \
+	bindings/python/assent/machine/_watch.py \
+	bindings/python/assent/machine/testing.py
 
 # The installed module loads libassent from this directory, so that it works without ldconfig and
 # with any prefix. If the value is empty, the module relies on the dynamic linker's search path.
 python_libdir = $(libdir)
-# Type checkers ignore the hints of an installed module that is not a package (PEP 561), so each of
-# these modules is also linked into a stub package.
-python_stubs = assent assent_kv
 install-python:
-	$(MKDIR_P) '$(DESTDIR)$(assentpythondir)'
+	$(MKDIR_P) '$(DESTDIR)$(assentpackagedir)'
 	$(SED) 's|^_LIBRARY_DIRECTORY = ""|_LIBRARY_DIRECTORY = "$(python_libdir)"|' \
-	    $(top_srcdir)/bindings/python/assent.py >'$(DESTDIR)$(assentpythondir)/assent.py'
-	chmod 644 '$(DESTDIR)$(assentpythondir)/assent.py'
-	for module in $(python_stubs); do \
-	    $(MKDIR_P) "$(DESTDIR)$(assentpythondir)/$$module-stubs" && \
-	    ln -sf ../$$module.py "$(DESTDIR)$(assentpythondir)/$$module-stubs/__init__.pyi" || exit; \
-	done
+	    $(top_srcdir)/bindings/python/assent/__init__.py \
+	    >'$(DESTDIR)$(assentpackagedir)/__init__.py'
+	chmod 644 '$(DESTDIR)$(assentpackagedir)/__init__.py'
 	@test -n '$(DESTDIR)' || \
 	    $(PYTHON) -c 'import sys; sys.exit(sys.argv[1] not in sys.path)' '$(assentpythondir)' \
 	    || \
 	    echo 'Note: $(PYTHON) does not search $(assentpythondir). Add it to PYTHONPATH.'
 uninstall-python:
-	rm -f '$(DESTDIR)$(assentpythondir)/assent.py'
-	for module in $(python_stubs); do rm -rf "$(DESTDIR)$(assentpythondir)/$$module-stubs"; done
+	rm -f '$(DESTDIR)$(assentpackagedir)/__init__.py'
 .PHONY: install-python uninstall-python
 
 allocator_pythondir = $(docdir)/examples/allocator

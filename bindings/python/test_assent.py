@@ -567,7 +567,7 @@ class TestAsyncCallbacks(unittest.TestCase):
 
 class TestImport(unittest.TestCase):
     def test_old_python_is_told_the_required_version(self) -> None:
-        for module in ("assent", "assent_kv", "assent_machine", "assent_machine.testing"):
+        for module in ("assent", "assent.kv", "assent.machine", "assent.machine.testing"):
             program = f"import sys; sys.version_info = (3, 9); import {module}"
             result = subprocess.run(
                 [sys.executable, "-B", "-c", program],

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Tests assent_machine and its test kit without a daemon. Run it from the build directory."""
+"""Tests assent.machine and its test kit without a daemon. Run it from the build directory."""
 
 from __future__ import annotations
 
@@ -36,12 +36,12 @@ DIRECTORY = os.path.dirname(os.path.abspath(__file__))
 os.environ.setdefault("ASSENT_LIBRARY", os.path.abspath("src/libassent/.libs/libassent.so"))
 sys.path.insert(0, DIRECTORY)
 
-import assent_machine as am
-from assent_machine import Context, Event, Refused, _native, command, on_event, query
-from assent_machine._client import Request
-from assent_machine._codec import Mismatch, Use, Writer, make_codec, parse
-from assent_machine._host import Host
-from assent_machine.testing import Divergence, TestCluster
+import assent.machine as am
+from assent.machine import Context, Event, Refused, _native, command, on_event, query
+from assent.machine._client import Request
+from assent.machine._codec import Mismatch, Use, Writer, make_codec, parse
+from assent.machine._host import Host
+from assent.machine.testing import Divergence, TestCluster
 
 
 class Colour(enum.Enum):
@@ -419,7 +419,7 @@ class HostTest(unittest.TestCase):
         return _native.call_for_reply(library.machine_step, machine, step)
 
     def test_exception_has_a_fixed_message_and_a_logged_traceback(self) -> None:
-        with self.assertLogs("assent_machine", logging.ERROR) as logs:
+        with self.assertLogs("assent.machine", logging.ERROR) as logs:
             _, reply = self.step(Host(Bank), Bank.fail, "key")
         assert reply
         self.assertEqual(reply.message, "fail raised KeyError; see the log of a replica")
@@ -449,7 +449,7 @@ class ReplicaTest(unittest.TestCase):
     def setUp(self) -> None:
         self.directory = self.enterContext(tempfile.TemporaryDirectory())
         self.address = os.path.join(self.directory, "absent.sock")
-        self.enterContext(mock.patch.object(logging.getLogger("assent_machine"), "disabled", True))
+        self.enterContext(mock.patch.object(logging.getLogger("assent.machine"), "disabled", True))
 
     def open_replica(self) -> am.Replica[Bank]:
         return am.Replica(Bank, "bank", self.directory, address=self.address)
@@ -540,7 +540,7 @@ class ReplicaTest(unittest.TestCase):
             running.remove(mastership.fencing_number)
             raise RuntimeError("the task is restarted unless it was cancelled")
 
-        self.enterContext(mock.patch("assent_machine._replica._TASK_RETRY_SECONDS", 0))
+        self.enterContext(mock.patch("assent.machine._replica._TASK_RETRY_SECONDS", 0))
         with am.Replica(Bank, "bank", self.directory, address=self.address, master_task=work) as r:
             report_mastership = r._options.mastership
             report_mastership(None, 1)

@@ -3,7 +3,7 @@
 
 from dataclasses import dataclass, field
 
-from assent_machine import Context, Refused, command, query
+from assent.machine import Context, Refused, command, query
 
 
 class PoolEmpty(Refused):
@@ -46,7 +46,7 @@ def main() -> None:
     import argparse
     import logging
 
-    from assent_machine import Client, Error, Replica
+    from assent.machine import Client, Error, Replica
 
     parser = argparse.ArgumentParser(
         usage="%(prog)s [-s SOCKET] [-g GROUP] serve DIRECTORY | allocate OWNER SECONDS"

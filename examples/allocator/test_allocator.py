@@ -3,7 +3,7 @@
 import pytest
 
 from allocator import NoLease, Pool, PoolEmpty
-from assent_machine.testing import TestCluster
+from assent.machine.testing import TestCluster
 
 
 def test_owners_get_different_addresses() -> None:

@@ -16,7 +16,7 @@ import threading
 import time
 from dataclasses import dataclass
 
-import assent_machine as machine
+import assent.machine as machine
 from allocator import Pool
 
 GROUP = "kv"

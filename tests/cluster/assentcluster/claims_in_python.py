@@ -1,4 +1,4 @@
-"""Tests bindings/python/assent_kv.py against the local assentd. Exits with 0 on success."""
+"""Tests bindings/python/assent/kv.py against the local assentd. Exits with 0 on success."""
 
 import asyncio
 import contextlib
@@ -6,7 +6,7 @@ import subprocess
 import time
 
 from assent import Client
-from assent_kv import (
+from assent.kv import (
     Claim,
     Found,
     Lost,

@@ -10,7 +10,7 @@ import sys
 import time
 from dataclasses import dataclass, field
 
-from assent_machine import Context, Replica, command, query
+from assent.machine import Context, Replica, command, query
 
 
 @dataclass

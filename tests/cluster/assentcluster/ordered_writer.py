@@ -9,7 +9,7 @@ import sys
 from collections import deque
 
 from assent import Client
-from assent_kv import put, txn
+from assent.kv import put, txn
 
 WINDOW = 256
 

@@ -1,4 +1,4 @@
-"""A service on assent_machine for test_machine_python.py.
+"""A service on assent.machine for test_machine_python.py.
 
 Usage: python_service.py NODE DIRECTORY. Node 1 uses run(), node 2 uses asyncio, and node 3 uses its
 own loop. All of them exit with 0 after SIGTERM.
@@ -13,7 +13,7 @@ import signal
 import sys
 from dataclasses import dataclass, field
 
-from assent_machine import Client, Context, Event, Refused, Replica, command, on_event, query
+from assent.machine import Client, Context, Event, Refused, Replica, command, on_event, query
 
 
 class Missing(Refused):

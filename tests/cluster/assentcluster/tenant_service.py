@@ -13,7 +13,7 @@ from decimal import Decimal
 from ipaddress import IPv4Address
 from uuid import UUID
 
-from assent_machine import Context, Error, Refused, Replica, command, on_upgrade, query, was
+from assent.machine import Context, Error, Refused, Replica, command, on_upgrade, query, was
 
 
 class QuotaExceeded(Refused):

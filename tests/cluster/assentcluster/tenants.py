@@ -14,11 +14,11 @@ DEADLINE_S = 30
 
 
 class Tenants:
-    """`api` is the module assent_machine, and `classes` is the module of the service."""
+    """`api` is the module assent.machine, and `classes` is the module of the service."""
 
     def __init__(self, cluster, replicas, stack):
         self.cluster, self.replicas, self.stack = cluster, replicas, stack
-        self.api = example.python_binding(cluster.build, "assent_machine")
+        self.api = example.python_binding(cluster.build, "assent.machine")
         self.classes = importlib.import_module("assentcluster.tenant_service")
 
     def open_client(self, node, cls=object, timeout=DEADLINE_S):

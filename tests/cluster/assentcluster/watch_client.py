@@ -12,7 +12,7 @@ import sys
 import threading
 from contextlib import suppress
 
-from assent_machine import Client, NoResult, NotDone, OutcomeUnknown
+from assent.machine import Client, NoResult, NotDone, OutcomeUnknown
 
 COUNTERS = ("a", "b", "c")
 is_stopping = threading.Event()

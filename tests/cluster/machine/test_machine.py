@@ -35,7 +35,7 @@ class Service:
         self.cluster, self.replicas, self.stack = cluster, replicas.by_node, stack
         self.directories = replicas.store
         example.python_binding(cluster.build)
-        self.api = importlib.import_module("assent_machine")
+        self.api = importlib.import_module("assent.machine")
         self.clients = {host.node: self.open_client(host) for host in cluster}
 
     def open_client(self, host, group=GROUP, timeout=DEADLINE_S, **options):

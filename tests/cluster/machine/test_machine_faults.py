@@ -26,7 +26,7 @@ class Service:
     def __init__(self, cluster, replicas, stack):
         self.cluster, self.replicas = cluster, replicas
         example.python_binding(cluster.build)
-        self.api = importlib.import_module("assent_machine")
+        self.api = importlib.import_module("assent.machine")
         self.clients = {
             host.node: stack.enter_context(
                 self.api.Client(object, "kv", address=host.unix_socket, timeout=20)

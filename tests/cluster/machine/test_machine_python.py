@@ -41,9 +41,9 @@ TIMEOUT_S = 20
 
 
 def import_modules(cluster):
-    """Returns assent_machine and the module of the service, bound to the library of the build."""
+    """Returns assent.machine and the module of the service, bound to the library of the build."""
     example.python_binding(cluster.build)
-    return map(importlib.import_module, ("assent_machine", "assentcluster.python_service"))
+    return map(importlib.import_module, ("assent.machine", "assentcluster.python_service"))
 
 
 def start_service(cluster):
@@ -179,7 +179,7 @@ def test_allocators_in_both_languages_call_each_other():
                 assert refused.returncode == 108 and "bob has no lease" in refused.stderr
 
             remote = f"Client(object, 'kv', address='{cluster[1].address}:5408', key='{KEYS}')"
-            script = f"from assent_machine import Client; print({remote}.call('list'))"
+            script = f"from assent.machine import Client; print({remote}.call('list'))"
             printed = cluster[2].run(*python, "-c", script, timeout=TIMEOUT_S).stdout
             assert printed == "{'alice': '192.0.2.1'}\n"
 
@@ -205,8 +205,8 @@ def test_second_join_and_command_that_stops_every_replica():
         # keepalives proves that the first timeout has passed.
         client.join(0.5)
         client.join(600)
-        program = f"""import assent_machine, os
-client = assent_machine.Client(object, "kv", address="{address}", timeout={TIMEOUT_S})
+        program = f"""import assent.machine, os
+client = assent.machine.Client(object, "kv", address="{address}", timeout={TIMEOUT_S})
 client.join(1)
 os._exit(0)"""
         environment = {**os.environ, **cluster.build.python_environment()}

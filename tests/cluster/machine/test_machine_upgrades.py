@@ -83,7 +83,7 @@ def test_trial_rollback_and_migration():
         assert difference in map(json.loads, lines)
 
         os.environ["PATH"] += ":" + os.path.dirname(tenants.cluster.build.program("assentctl"))
-        kit = importlib.import_module("assent_machine.testing").TestCluster(classes.Release2)
+        kit = importlib.import_module("assent.machine.testing").TestCluster(classes.Release2)
         kit.load_backup(backup)
         assert (kit.call("list_names"), kit.state.quota) == (["a", "b"], 8)
 

@@ -177,7 +177,7 @@ class Callers:
     """Calls the commands that `make_call` returns through every node, and records the outcomes."""
 
     def __init__(self, cluster: Cluster, make_call) -> None:
-        self.machine = example.python_binding(cluster.build, "assent_machine")
+        self.machine = example.python_binding(cluster.build, "assent.machine")
         self.clients = [
             self.machine.Client(object, "kv", address=host.unix_socket, timeout=4)
             for host in cluster

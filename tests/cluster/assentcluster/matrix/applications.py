@@ -115,7 +115,7 @@ class Kv(Application):
 class Machine(Application):
     def __init__(self, build):
         super().__init__(build)
-        self._api = example.python_binding(build, "assent_machine")
+        self._api = example.python_binding(build, "assent.machine")
 
     def create_process(self, host):
         program = os.path.join(os.path.dirname(__file__), "machine.py")

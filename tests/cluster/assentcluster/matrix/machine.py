@@ -7,7 +7,7 @@ import logging
 import sys
 from dataclasses import dataclass, field
 
-from assent_machine import Context, Replica, command, query
+from assent.machine import Context, Replica, command, query
 
 # The terms in which this process has been master. They are not part of the replicated state.
 masterships = []

@@ -13,6 +13,7 @@ from typing import Any, Callable, NoReturn, Sequence, TypeVar, cast, overload
 from ._codec import SCALARS, Codec, Mismatch, Record, SchemaBuilder, Use, Writer
 from ._codec import get_field_hints, make_codec, packers, parse
 from ._context import Context
+from ._marks import get_mark, set_mark
 from ._native import Kind, MethodFlag
 
 _F = TypeVar("_F", bound=Callable[..., Any])
@@ -182,10 +183,7 @@ class Method:
 
 
 def get_method(function: Any) -> Method:
-    method = getattr(function, "_assent_method", None)
-    if not isinstance(method, Method):
-        name = getattr(function, "__qualname__", repr(function))
-        raise TypeError(f"{name} is not a method that is marked with @command or @query")
+    method: Method = get_mark(function)
     return method
 
 
@@ -200,7 +198,7 @@ def _mark(function: _F, kind: Kind, **options: Any) -> _F:
     method = Method(function, kind, **options)
     with suppress(NameError):
         method.signature
-    setattr(function, "_assent_method", method)
+    set_mark(function, method)
     return cast(_F, method)
 
 

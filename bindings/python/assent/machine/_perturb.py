@@ -27,6 +27,8 @@ import time
 import types
 from typing import Any, Callable, Iterator
 
+_PACKAGE_DIRECTORY = os.path.dirname(os.path.dirname(__file__))
+
 _CLOCK = "the clock (use context.now)"
 _RANDOM = "a random number (use context.random)"
 _ADDRESS = "id(), which is an address (use a counter in the state)"
@@ -262,7 +264,7 @@ def _find_application_files(cls: type) -> set[str]:
     """Returns the files of the modules that define `cls` and of those that they import, except
     the standard library and other installed packages.
     """
-    foreign = (sysconfig.get_path("stdlib") + os.sep, os.path.dirname(__file__) + os.sep)
+    foreign = (sysconfig.get_path("stdlib") + os.sep, _PACKAGE_DIRECTORY + os.sep)
     packages = {base.__module__.partition(".")[0] for base in cls.__mro__}
     files: set[str] = set()
     pending = [base.__module__ for base in cls.__mro__]
@@ -274,7 +276,7 @@ def _find_application_files(cls: type) -> set[str]:
         is_foreign = file.startswith(foreign[1:] if is_installed else foreign)
         if is_foreign or (is_installed and name.partition(".")[0] not in packages):
             continue
-        if file.endswith(".py") and file not in files and name != "assent":
+        if file.endswith(".py") and file not in files:
             files.add(file)
             for value in list(namespace.values()):
                 if isinstance(value, types.ModuleType):

@@ -12,6 +12,7 @@ import assent
 
 from . import _native
 from ._codec import Mismatch
+from ._marks import get_mark
 from ._types import EPOCH
 
 _P = ParamSpec("_P")
@@ -150,9 +151,7 @@ class Context:
         Replaces any earlier timer of the same name. A negative delay means 0. Raises TypeError if
         `name` is not a str or the arguments do not match, and RuntimeError in a query.
         """
-        from ._definition import get_method  # that module imports this one
-
-        key, target = _encode_name(name), get_method(method)
+        key, target = _encode_name(name), get_mark(method)
         try:
             arguments = target.signature.encode_arguments(args, kwargs)
             # Arguments that cannot be decoded would stop the replicas when the timer is due.

@@ -12,18 +12,9 @@
     Replica(Counter, group="counter", directory="/var/lib/counter").run()  # on every node
     Client(Counter, "counter").call(Counter.add, 5)                        # in any process
 
-The module assent_machine.testing tests such a class without a daemon. The reference is
+The module assent.machine.testing tests such a class without a daemon. The reference is
 doc/reference/python-state-machine.md.
 """
-
-import sys
-
-# This check precedes the imports, because they fail with obscure errors on older versions.
-if sys.version_info < (3, 11):
-    raise ImportError(
-        f"assent_machine needs Python 3.11 or later, but this is Python {sys.version.split()[0]}. "
-        "Run the program with a newer interpreter."
-    )
 
 from ._client import AsyncClient, Client
 from ._codec import was

@@ -92,7 +92,7 @@ class Replica(Generic[_S]):
     """Keeps this node's object of a state machine equal to the objects on the other nodes.
 
     Call run(), await serve(), or call dispatch() whenever fileno() is readable. Only stop() and
-    close() may be called from other threads. Messages go to the logger "assent_machine".
+    close() may be called from other threads. Messages go to the logger "assent.machine".
     """
 
     def __init__(

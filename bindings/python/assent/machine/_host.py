@@ -17,7 +17,7 @@ from ._definition import Definition, Method
 from ._errors import Refused, ReplicaError
 from ._native import Kind, Status, encode_text
 
-logger = logging.getLogger("assent_machine")
+logger = logging.getLogger("assent.machine")
 
 # These exceptions depend on the process's memory and stack, so other replicas may not raise them.
 # They stop the replica only in a command, because validation and queries change nothing.

@@ -10,7 +10,7 @@ import os
 import threading
 import time
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, Callable, Concatenate, Generic, ParamSpec, TypeVar, overload
+from typing import Any, Callable, Concatenate, Generic, ParamSpec, Protocol, TypeVar, overload
 
 import assent
 
@@ -21,9 +21,6 @@ from ._definition import get_method, get_version
 from ._errors import Invalid, NoResult, NotDone, OutcomeUnknown, make_error
 from ._native import Kind, Reply, Status
 from ._watch import AsyncWatch, Mailbox, Watch
-
-if TYPE_CHECKING:
-    from ._replica import Replica
 
 _P = ParamSpec("_P")
 _R = TypeVar("_R")
@@ -279,6 +276,16 @@ class Caller(Generic[_S]):
         raise _make_timeout_error(method, timeout)
 
 
+class LocalReplica(Protocol):
+    """The part of a Replica that a client in the same process uses."""
+
+    def _open_client(self, client: Connection[Any], options: Any) -> None:
+        ...
+
+    def _forget_client(self, client: Connection[Any]) -> None:
+        ...
+
+
 class Connection(Generic[_S]):
     """Owns an assent_client_t, and keeps it alive while any thread uses it."""
 
@@ -292,7 +299,7 @@ class Connection(Generic[_S]):
         address: str | None = None,
         key: str | os.PathLike[str] | None = None,
         timeout: float = 5.0,
-        replica: Replica[_S] | None = None,
+        replica: LocalReplica | None = None,
         fencing_number: int = 0,
     ) -> None:
         """Opens a client without waiting for the daemon. It reconnects whenever necessary.
