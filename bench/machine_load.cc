@@ -81,7 +81,7 @@ class AsyncTarget : public bench::Target, private lib::Reactor::Source {
     AsyncTarget(lib::Reactor& reactor, const std::string& address,
                 const bench::BenchOptions& options)
         : client_(options.group, {.address = address,
-                                  .key = options.key_file,
+                                  .key_file = options.key_file,
                                   .timeout = std::chrono::seconds(10)}) {
         if (!reactor.add(client_.fd(), EPOLLIN, *this)) throw Failure("cannot poll a client");
     }

@@ -719,7 +719,7 @@ class Redis(System):
     def measure(self, *arguments, **options):
         """Opens one connection per outstanding write, because WAIT blocks its connection."""
         words = [str(argument) for argument in arguments]
-        if "-c" in words or (words[0] == "get" and "--no-load" in words):
+        if "-c" in words or (words[0] == "get" and "--no-preload" in words):
             return super().measure(*words, **options)
         number = words[words.index("-n") + 1] if "-n" in words else "64"
         return super().measure(*words, "-c", min(int(number), 1000), **options)

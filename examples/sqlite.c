@@ -230,9 +230,9 @@ static void on_prepare(assent_handle_t h, const assent_entry_t *entry, void *con
     const char *reason = try_write(entry);
     (void)context;
     if (reason)
-        assent_reject(h, entry->ask, reason);
+        assent_reject(h, entry->prepare_token, reason);
     else
-        assent_accept(h, entry->ask);
+        assent_accept(h, entry->prepare_token);
 }
 
 static void on_confirm(assent_handle_t h, const assent_entry_t *entry, void *context) {

@@ -15,7 +15,7 @@ import sys
 from typing import Optional
 
 from assent import AssentError, Client
-from assent.kv import Claim, Taken, delete, get, if_absent, if_claim, if_value, put, txn
+from assent.kv import Claim, ClaimTaken, delete, get, if_absent, if_claim, if_value, put, txn
 
 COUNT = b"queue/count"
 
@@ -38,7 +38,7 @@ async def add(client: Client, text: str) -> None:
                     put(b"queue/job/%d" % number, text.encode()),
                 ],
             )
-        ).done:
+        ).succeeded:
             return
 
 
@@ -60,10 +60,10 @@ async def attempt(client: Client, number: int) -> bool:
             finished = await txn(
                 client, [if_claim(claim), delete(key), put(b"queue/done/%d" % number, result)]
             )
-            if finished.done:
+            if finished.succeeded:
                 print("done", number, flush=True)
-            return finished.done
-    except Taken:
+            return finished.succeeded
+    except ClaimTaken:
         return False
     except AssentError as error:  # the next attempt finds out whether the job was completed
         print(f"job {number}: {error}", file=sys.stderr)

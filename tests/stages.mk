@@ -115,8 +115,11 @@ check-nemesis-long: all
 check-parallel-make:
 	$(top_srcdir)/tests/tools/parallel-make
 
+check-pip: src/libassent/libassent.la
+	$(top_srcdir)/tests/tools/pip-install src/libassent/.libs/libassent.so
+
 # The other stages run the tests, so two of them suffice to show that the tarball's build works.
-check-dist:
+check-dist: check-pip
 	$(MAKE) $(AM_MAKEFLAGS) distcheck TESTS='tests/unit/core/test_core tests/unit/wire/test_wire' \
 	    DISTCHECK_CONFIGURE_FLAGS="CXX='$(CXX)' CXXFLAGS='$(CXXFLAGS)' LDFLAGS='$(LDFLAGS)'"
 
@@ -130,4 +133,4 @@ check-package:
 .PHONY: check-allocator check-asan check-cluster check-cluster-ci check-cluster-long \
 	check-cluster-quick check-dist check-format check-man check-nemesis-ci check-nemesis-long \
 	check-package check-parallel-make check-scripts check-simulations check-tidy check-tsan \
-	check-matrix check-unit
+	check-matrix check-pip check-unit

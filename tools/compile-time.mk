@@ -26,7 +26,7 @@ brief_tests = tests/unit/% tests/regress/% tests/scenario/% tests/sim/test_% exa
 	tests/cluster/%_probe.$(OBJEXT) tests/cluster/assent_test_history-% tests/cluster/claims.% \
 	tests/cluster/allocator.% tests/cluster/machine.% tests/cluster/ledger_dump.% \
 	tests/cluster/switch/test_fabric.%
-unoptimized_objects = $(filter-out $(optimized_objects), \
+unoptimized_objects = $(filter-out $(optimized_objects) tests/unit/kv/bench_kv%, \
 	$(filter $(if $(is_unoptimized),%,$(brief_tests)),$(all_objects)))
 
 $(optimized_objects): CXXFLAGS := $(call with_optimization,-O1)

@@ -1,7 +1,7 @@
 #!/usr/bin/python3
 """counter FILE [SOCKET [GROUP]]: a replicated, non-negative counter. Write +5 or -3 to it."""
 import asyncio, json, os, re, sys
-from assent import Application, Attachment, Cannot, Cluster, Entry
+from assent import Application, Attachment, Refusal, ClusterId, Entry
 
 
 class Counter(Application):
@@ -29,9 +29,9 @@ class Counter(Application):
 
     def prepare(self, entry: Entry) -> None:  # with max_pending=1, all earlier writes are applied
         if not re.fullmatch(rb"[+-]\d{1,18}", entry.data):
-            raise Cannot("neither +N nor -N")
+            raise Refusal("neither +N nor -N")
         if self.store["sum"] + int(entry.data) < 0:
-            raise Cannot(f"the sum is {self.store['sum']}")
+            raise Refusal(f"the sum is {self.store['sum']}")
 
     def confirm(self, entry: Entry) -> bytes:
         self.save(applied=entry.index, sum=self.store["sum"] + int(entry.data))
@@ -43,7 +43,7 @@ class Counter(Application):
     def query(self, data: bytes) -> bytes:
         return str(self.store["sum"]).encode()
 
-    def attached(self, state: Attachment, reason: str, cluster: Cluster) -> None:
+    def attached(self, state: Attachment, reason: str, cluster: ClusterId) -> None:
         if state == Attachment.REFUSED:
             raise SystemExit(reason)
         if state == Attachment.ATTACHED:
@@ -53,7 +53,7 @@ class Counter(Application):
 async def main() -> None:
     async with Counter(*sys.argv[1:]) as counter:
         counter.attach(
-            counter.store["applied"], Cluster(counter.store["high"], counter.store["low"])
+            counter.store["applied"], ClusterId(counter.store["high"], counter.store["low"])
         )
         await counter.wait_closed()
 

@@ -21,9 +21,9 @@ from assent import (
     Application,
     AssentError,
     Attachment,
-    Cannot,
+    Refusal,
     Client,
-    Cluster,
+    ClusterId,
     Entry,
     Error,
     Later,
@@ -40,7 +40,7 @@ class App(Application):
 
     def prepare(self, entry: Entry) -> None:
         if entry.data == b"bad":
-            raise Cannot("it is bad")
+            raise Refusal("it is bad")
         if entry.data == b"bug":
             raise RuntimeError("a bug")
 
@@ -55,12 +55,12 @@ class App(Application):
 
     def query(self, data: bytes) -> bytes:
         if data == b"name":
-            raise Cannot("no such file: " + os.fsdecode(b"caf\xe9"))
+            raise Refusal("no such file: " + os.fsdecode(b"caf\xe9"))
         if data == b"bug":
             raise KeyError("a bug")
         return bytes(2 << 20) if data == b"all" else data + b"!"
 
-    def attached(self, state: Attachment, reason: str, cluster: Cluster) -> None:
+    def attached(self, state: Attachment, reason: str, cluster: ClusterId) -> None:
         self.lines.append(f"{state.name} {cluster.low}")
 
     def digest(self, index: int) -> int:
@@ -82,7 +82,7 @@ class LateApp(App):
         os.write(fd, "\n".join(self.lines).encode())
         return 7
 
-    def snapshot_load(self, fd: int, length: int, index: int, cluster: Cluster) -> None:
+    def snapshot_load(self, fd: int, length: int, index: int, cluster: ClusterId) -> None:
         text = os.read(fd, 1000)
         if text == b"bug":
             raise OSError("a bug")
@@ -100,7 +100,7 @@ class SlowApp(Application):
     async def wait_for_gate(self, data: bytes) -> bytes:
         await self.gates[data].wait()
         if data == b"bad":
-            raise Cannot("it is bad")
+            raise Refusal("it is bad")
         if data == b"bug":
             raise RuntimeError("a bug")
         self.lines.append(data.decode())
@@ -125,7 +125,7 @@ class SlowApp(Application):
         os.write(fd, await self.wait_for_gate(b"state"))
         return 7
 
-    async def snapshot_load(self, fd: int, length: int, index: int, cluster: Cluster) -> None:
+    async def snapshot_load(self, fd: int, length: int, index: int, cluster: ClusterId) -> None:
         await self.wait_for_gate(os.read(fd, length))
 
 
@@ -249,7 +249,7 @@ class TestClient(unittest.TestCase):
             reply = await write_task
             self.assertEqual((reply.outcome, reply.id), (Outcome.CONFIRMED, write_id))
             with self.assertRaises(AssentError):
-                await client.write_as(write_id, b"data", first_wanted=2)
+                await client.write_as(write_id, b"data", first_unanswered=2)
 
     @async_test
     async def test_a_full_queue_makes_writes_wait(self) -> None:
@@ -390,7 +390,7 @@ class TestApplication(unittest.TestCase):
             async with Daemon() as daemon, InMemory("jobs", daemon.path) as app:
                 with warnings.catch_warnings(record=True) as caught:
                     warnings.simplefilter("always", RuntimeWarning)
-                    app.attach(stored, Cluster(9, 9))
+                    app.attach(stored, ClusterId(9, 9))
                 peer = await daemon.application()
                 peer.send(_4=message(_3=message(_1=4, _15=b"good")))
                 self.assertEqual(parse((await peer.receive_application())[3][0]), expected)

@@ -54,9 +54,9 @@ static void prepare(assent_handle_t handle, const assent_entry_t *entry, void *c
     snprintf(text, sizeof text, "%.*s", (int)entry->length, (const char *)entry->data);
     if (entry->length < sizeof text && !strchr(text, '\n') && sscanf(text, "%*s %d%n", &amount, &used) == 1 &&
         !text[used])
-        assent_accept(handle, entry->ask);
+        assent_accept(handle, entry->prepare_token);
     else
-        assent_reject(handle, entry->ask, "not NAME AMOUNT");
+        assent_reject(handle, entry->prepare_token, "not NAME AMOUNT");
 }
 
 /* Applies a confirmed write. This replaces the deliver callback of CPG. */

@@ -52,7 +52,7 @@ typedef struct {
  * are the client ID. All fields are 0 if the write was never sent.
  */
 typedef struct {
-    uint64_t birth;
+    uint64_t creation_index;
     uint64_t random;
     uint64_t sequence;
 } assent_write_id_t;
@@ -103,7 +103,7 @@ typedef void (*assent_reply_fn_t)(assent_handle_t handle, const assent_reply_t* 
 
 /* ---- Options and callbacks of a handle ---- */
 
-/** The sender of a request, as the daemon has authenticated it. See ASSENT_NAME_CALLER. */
+/** The sender of a request, as the daemon has authenticated it. See ASSENT_IDENTIFY_CALLER. */
 typedef struct {
     /**
      * "user:NAME" for a Unix user in /etc/passwd, "uid:NUMBER" for another Unix user,
@@ -121,7 +121,7 @@ typedef struct {
     /**
      * The token for assent_accept() or assent_reject(). It is 0 except in the 'prepare' callback.
      */
-    uint64_t ask;
+    uint64_t prepare_token;
     const void* data;
     size_t length;
     /**
@@ -210,8 +210,8 @@ enum assent_model_flag {
     ASSENT_STAMP_WRITES = 4,
     ASSENT_DELEGATE_LEASE = 8,
     ASSENT_USE_DISK_RESERVE = 16,
-    ASSENT_NAME_CALLER = 32,
-    ASSENT_NAME_QUERIES = 64,
+    ASSENT_IDENTIFY_CALLER = 32,
+    ASSENT_TRACK_QUERIES = 64,
     ASSENT_PREFER_SNAPSHOTS = 128,
     ASSENT_COMMON_DIGESTS = 256
 };
@@ -324,7 +324,7 @@ typedef struct {
     void (*promised)(assent_handle_t handle, const assent_entry_t* entry, void* context);
 
     /** The path of the TLS key file for TCP addresses. */
-    const char* key;
+    const char* key_file;
 
     /**
      * Asks the application to make its state durable up to at least 'index', because the ledger
@@ -408,9 +408,9 @@ cs_error_t assent_initialize(assent_handle_t* handle, const char* address, const
  *   applications to each write of this handle.
  * - `ASSENT_DELEGATE_LEASE`: the application may answer linearizable reads itself while its node is
  *   master, at the price of a slower failover. See assent_read_index().
- * - `ASSENT_NAME_CALLER`: the application learns who has sent the reads and the stamped writes of
+ * - `ASSENT_IDENTIFY_CALLER`: the application learns who has sent the reads and the stamped writes of
  *   this handle. See assent_query_caller_get().
- * - `ASSENT_NAME_QUERIES`: the application calls assent_query_begin() around every query.
+ * - `ASSENT_TRACK_QUERIES`: the application calls assent_query_begin() around every query.
  * - `ASSENT_PREFER_SNAPSHOTS`: an empty application receives a snapshot instead of replaying the
  *   ledger, provided that another node has a healthy application.
  * - `ASSENT_COMMON_DIGESTS`: the application's digests are comparable with those of its other
@@ -797,13 +797,13 @@ cs_error_t assent_write_wait(assent_handle_t handle, const void* data, size_t le
  * the reply reports the outcome and result of the first attempt.
  *
  * @par Rules for the caller
- * - Take `id->birth` and `id->random` from one reply to assent_identity() for the same group. Never
+ * - Take `id->creation_index` and `id->random` from one reply to assent_identity() for the same group. Never
  *   generate these values yourself. Choose `id->sequence` yourself, starting at 1.
  * - Save the ID and the data durably before you first submit the write, and never use one ID for
  *   different data. If you reuse an ID with different data, the new data is not written.
  * - Use a client ID in only one program at a time. Keep it secret, because anyone with write
  *   permission who knows it can write as this client.
- * - Set `first_wanted` to the lowest sequence number whose outcome you have not yet recorded, or to
+ * - Set `first_unanswered` to the lowest sequence number whose outcome you have not yet recorded, or to
  *   0 if you have recorded the outcomes of all earlier writes. The group permanently forgets all
  *   earlier outcomes, and keeps at most 4096 outcomes per client ID.
  * - Obtain a new client ID when you know the outcomes of all your writes and you have been idle for
@@ -864,13 +864,13 @@ cs_error_t assent_write_wait(assent_handle_t handle, const void* data, size_t le
  *   callback is called.
  * @retval CS_ERR_TOO_BIG The request exceeds the `max_request_bytes` limit that assent_state_get()
  *   reports. Nothing was submitted.
- * @retval CS_ERR_INVALID_PARAM `id` is NULL or invalid, `first_wanted` is greater than its sequence
+ * @retval CS_ERR_INVALID_PARAM `id` is NULL or invalid, `first_unanswered` is greater than its sequence
  *   number, `data` is NULL but `length` is not 0, or `timeout_ms` exceeds one hour.
  * @retval CS_ERR_NO_MEMORY Out of memory. Retry later under the same ID.
  * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
  */
 cs_error_t assent_write_as(assent_handle_t handle, const assent_write_id_t* id,
-                           uint64_t first_wanted, const void* data, size_t length,
+                           uint64_t first_unanswered, const void* data, size_t length,
                            uint32_t timeout_ms, assent_reply_fn_t done, void* user);
 
 /**
@@ -884,7 +884,7 @@ cs_error_t assent_write_as(assent_handle_t handle, const assent_write_id_t* id,
  * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
  */
 cs_error_t assent_write_as_wait(assent_handle_t handle, const assent_write_id_t* id,
-                                uint64_t first_wanted, const void* data, size_t length,
+                                uint64_t first_unanswered, const void* data, size_t length,
                                 uint32_t timeout_ms, assent_reply_t** reply);
 
 /**
@@ -1151,7 +1151,7 @@ typedef enum {
     /** A confirmed write. */
     ASSENT_WATCH_WRITE = 1,
     /** All confirmed writes up to 'index' have been reported. */
-    ASSENT_WATCH_UPTO = 2,
+    ASSENT_WATCH_PROGRESS = 2,
     /** The watch has ended. This is its last event. */
     ASSENT_WATCH_ENDED = 3,
     /**
@@ -1202,7 +1202,7 @@ typedef void (*assent_watch_fn_t)(assent_handle_t handle, const assent_watched_t
  * - `ASSENT_WATCH_WRITE`: the `index`, `epoch`, `id`, `data` and `length` fields describe a write.
  *   `id.random` is a hash of the client's secret. It is the same for all writes of one client, but
  *   cannot be used to write as that client.
- * - `ASSENT_WATCH_UPTO`: all confirmed writes up to `index` have been reported, so a later watch
+ * - `ASSENT_WATCH_PROGRESS`: all confirmed writes up to `index` have been reported, so a later watch
  *   can start after it.
  * - `ASSENT_WATCH_ENDED`: this is the last event. The `error`, `code` and `reason` fields describe
  *   the cause.
@@ -1368,7 +1368,7 @@ typedef struct {
 typedef enum {
     /** The claim has not been granted yet. */
     ASSENT_CLAIM_WAITING = 0,
-    /** The claim is held. No other client can acquire it for the next 'good_ms' milliseconds. */
+    /** The claim is held. No other client can acquire it for the next 'valid_for_ms' milliseconds. */
     ASSENT_CLAIM_HELD = 1,
     /** No renewal was confirmed in time. Stop using the protected resource. */
     ASSENT_CLAIM_IN_DOUBT = 2,
@@ -1385,12 +1385,12 @@ typedef struct {
      * The fencing number, which is greater than that of every earlier holder. It is 0 until the
      * claim is granted.
      */
-    uint64_t number;
+    uint64_t fencing_number;
     /**
      * How long the claim is guaranteed to remain held, measured from the time of the call. This is
      * at most half the TTL.
      */
-    uint32_t good_ms;
+    uint32_t valid_for_ms;
     /** For ASSENT_CLAIM_ENDED, one of the errors that assent_claim() describes. */
     cs_error_t error;
     int32_t code;
@@ -1422,8 +1422,8 @@ typedef void (*assent_claim_fn_t)(assent_handle_t handle, uint64_t claim,
  * If `changed` is not NULL, it is called with the handle, the ID, the new state and `user` whenever
  * `state->stage` changes:
  *
- * - `ASSENT_CLAIM_HELD`: you hold the claim, and `state->number` is its fencing number. No other
- *   client can acquire the claim for the next `state->good_ms` milliseconds.
+ * - `ASSENT_CLAIM_HELD`: you hold the claim, and `state->fencing_number` is its fencing number. No other
+ *   client can acquire the claim for the next `state->valid_for_ms` milliseconds.
  * - `ASSENT_CLAIM_IN_DOUBT`: no renewal was confirmed in time. Stop using the protected resource
  *   immediately. Later, the claim either ends or returns to `ASSENT_CLAIM_HELD` with the same
  *   fencing number.
@@ -1465,7 +1465,7 @@ typedef void (*assent_claim_fn_t)(assent_handle_t handle, uint64_t claim,
  *     }
  *     for (int step = 0; step < 10; step++) {
  *         if (assent_claim_check(handle, claim, &state) != CS_OK ||
- *             state.good_ms < 1000)
+ *             state.valid_for_ms < 1000)
  *             break;
  *         printf("step %d with number %llu\n", step, (unsigned long long)number);
  *     }
@@ -1488,7 +1488,7 @@ cs_error_t assent_claim(assent_handle_t handle, const assent_claim_options_t* op
  *
  * Works like assent_claim(), but blocks until the claim is held or `timeout_ms` has expired. A
  * timeout of 0 selects the handle's default. On success, the function stores the fencing number in
- * `*number`, unless `number` is NULL. After an error, there is nothing to release.
+ * `*fencing_number`, unless `fencing_number` is NULL. After an error, there is nothing to release.
  *
  * @return If the claim ends during the wait, the function returns the cause, as described in
  *   assent_claim(). Otherwise it returns one of the following:
@@ -1502,7 +1502,7 @@ cs_error_t assent_claim(assent_handle_t handle, const assent_claim_options_t* op
  * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
  */
 cs_error_t assent_claim_wait(assent_handle_t handle, const assent_claim_options_t* options,
-                             uint32_t timeout_ms, uint64_t* claim, uint64_t* number);
+                             uint32_t timeout_ms, uint64_t* claim, uint64_t* fencing_number);
 
 /**
  * @brief Get the current state of a claim.
@@ -1558,7 +1558,7 @@ typedef struct {
     const char* name;
     const char* holder;
     /** The fencing number, or 0 if the client is waiting. */
-    uint64_t number;
+    uint64_t fencing_number;
     /**
      * The wall-clock time at which the client acquired the claim or began waiting for it, in
      * milliseconds since the Unix epoch.
@@ -1606,7 +1606,7 @@ cs_error_t assent_claims_wait(assent_handle_t handle, const char* prefix, uint32
  * name. For each claim, the holder comes first, followed by the waiters in queue order.
  *
  * Each claimant has the `name`, `holder`, `ends_with` and `ttl_ms` that were passed to
- * assent_claim(). `number` is its fencing number, or 0 if it is waiting. `node` is its node ID, or
+ * assent_claim(). `fencing_number` is its fencing number, or 0 if it is waiting. `node` is its node ID, or
  * 0 if it connected over TCP. `since_ms` is the wall-clock time at which it acquired the claim or
  * began waiting for it, in milliseconds since the Unix epoch.
  *
@@ -1813,7 +1813,7 @@ cs_error_t assent_application_detach(assent_handle_t handle);
 /**
  * @brief Accept a prepared write.
  *
- * Accepts a write that was passed to the `prepare` callback. `token` is the `ask` field of the
+ * Accepts a write that was passed to the `prepare` callback. `token` is the `prepare_token` field of the
  * entry. You may respond during the callback or later, from any thread. To reject the write, call
  * assent_reject().
  *
@@ -1855,9 +1855,9 @@ cs_error_t assent_application_detach(assent_handle_t handle);
  *                     void *context)
  * {
  *     if (entry->length >= 4 && memcmp(entry->data, "add ", 4) == 0)
- *         assent_accept(handle, entry->ask);
+ *         assent_accept(handle, entry->prepare_token);
  *     else
- *         assent_reject(handle, entry->ask, "expected 'add TEXT'");
+ *         assent_reject(handle, entry->prepare_token, "expected 'add TEXT'");
  * }
  * @endcode
  *
@@ -1874,7 +1874,7 @@ cs_error_t assent_accept(assent_handle_t handle, uint64_t token);
  * @brief Reject a prepared write.
  *
  * Rejects a write that was passed to the `prepare` callback. As in assent_accept(), `token` is the
- * `ask` field of the entry. The client receives `reason` if the write is cancelled. `reason` may be
+ * `prepare_token` field of the entry. The client receives `reason` if the write is cancelled. `reason` may be
  * NULL, and is truncated to 1024 bytes.
  *
  * A single rejection does not determine the outcome. If a majority accepts the write, it is
@@ -2006,7 +2006,7 @@ cs_error_t assent_query_park(assent_handle_t handle, uint64_t query);
 /**
  * @brief Name the query that the application is running.
  *
- * An application with the flag `ASSENT_NAME_QUERIES` calls this function before it runs a query,
+ * An application with the flag `ASSENT_TRACK_QUERIES` calls this function before it runs a query,
  * and again with 0 afterwards. If the application crashes, only the named query is suspected of
  * being the cause, and its other queries are sent to another node. The call needs no system call.
  *

@@ -86,8 +86,8 @@ struct TxnAnswer : Answer {
 struct Claimant {
     std::string name;
     std::string holder;
-    // The fencing number, or 0 if the client is waiting.
-    uint64_t number = 0;
+    // 0 if the client is waiting.
+    uint64_t fencing_number = 0;
     uint64_t since_ms = 0;
     uint32_t node = 0;
 };
@@ -99,30 +99,30 @@ class Claim {
   public:
     Claim(Claim&& other) noexcept
         : handle_(other.handle_), claim_id_(std::exchange(other.claim_id_, 0)),
-          number_(other.number_), ttl_ms_(other.ttl_ms_) {}
+          fencing_number_(other.fencing_number_), ttl_ms_(other.ttl_ms_) {}
     Claim& operator=(Claim&&) = delete;
     ~Claim() { release(); }
 
     // Returns the claim ID, which ASSENT_PUT uses to attach a key to the claim.
     uint64_t get() const { return claim_id_; }
-    uint64_t number() const { return number_; }
+    uint64_t fencing_number() const { return fencing_number_; }
     // Returns how long the claim is guaranteed to remain held, and sends a renewal if one is due.
     // If the result is 0, stop using the protected resource.
-    uint32_t good_ms() const noexcept {
+    uint32_t valid_for_ms() const noexcept {
         assent_claim_state_t state{};
         state.size = sizeof state;
-        return assent_claim_check(handle_, claim_id_, &state) == CS_OK ? state.good_ms : 0;
+        return assent_claim_check(handle_, claim_id_, &state) == CS_OK ? state.valid_for_ms : 0;
     }
     // Throws an Exception with CS_ERR_FAILED_OPERATION if the claim is no longer guaranteed to be
     // held.
     void require_held() const {
-        if (good_ms() == 0)
+        if (valid_for_ms() == 0)
             throw Exception(CS_ERR_FAILED_OPERATION,
                             "the claim is lost: it was released, or not renewed in time");
     }
     // Calls `work` while a background thread renews the claim. Throws like require_held() if the
     // claim is not held before or after the call. `work` is not interrupted if the claim is lost,
-    // so long-running work must check good_ms() itself.
+    // so long-running work must check valid_for_ms() itself.
     template <typename Work> void run(Work&& work) const {
         require_held();
         const Renewer renewer(handle_, claim_id_, ttl_ms_);
@@ -164,7 +164,7 @@ class Claim {
             while (!wake_.wait_for(lock, std::chrono::milliseconds(is_overdue ? 1 : 20),
                                    [this] { return stopping_; })) {
                 is_overdue = assent_claim_check(handle, claim_id, &state) == CS_OK &&
-                             state.good_ms > 0 && state.good_ms < ttl_ms / 8 * 3;
+                             state.valid_for_ms > 0 && state.valid_for_ms < ttl_ms / 8 * 3;
             }
         }
 
@@ -176,11 +176,11 @@ class Claim {
 
     friend class Handle;
     Claim(assent_handle_t handle, uint64_t claim_id, uint64_t number, uint32_t ttl_ms)
-        : handle_(handle), claim_id_(claim_id), number_(number), ttl_ms_(ttl_ms) {}
+        : handle_(handle), claim_id_(claim_id), fencing_number_(number), ttl_ms_(ttl_ms) {}
 
     assent_handle_t handle_;
     uint64_t claim_id_;
-    uint64_t number_;
+    uint64_t fencing_number_;
     uint32_t ttl_ms_;
 };
 
@@ -276,10 +276,10 @@ class Handle {
     }
     // Submits a write under an ID that the caller preserves across restarts. See assent_write_as()
     // for the rules.
-    bool write_as(const assent_write_id_t& id, uint64_t first_wanted, std::string_view data,
+    bool write_as(const assent_write_id_t& id, uint64_t first_unanswered, std::string_view data,
                   Done done = nullptr, uint32_t timeout_ms = 0) {
         return submit(std::move(done), [&](assent_reply_fn_t fn, void* user) {
-            return assent_write_as(handle_, &id, first_wanted, data.data(), data.size(), timeout_ms,
+            return assent_write_as(handle_, &id, first_unanswered, data.data(), data.size(), timeout_ms,
                                    fn, user);
         });
     }
@@ -296,10 +296,10 @@ class Handle {
                                     reply);
         });
     }
-    Answer write_as_wait(const assent_write_id_t& id, uint64_t first_wanted, std::string_view data,
+    Answer write_as_wait(const assent_write_id_t& id, uint64_t first_unanswered, std::string_view data,
                          uint32_t timeout_ms = 0) {
         return wait([&](assent_reply_t** reply) {
-            return assent_write_as_wait(handle_, &id, first_wanted, data.data(), data.size(),
+            return assent_write_as_wait(handle_, &id, first_unanswered, data.data(), data.size(),
                                         timeout_ms, reply);
         });
     }
@@ -338,7 +338,7 @@ class Handle {
         std::vector<Claimant> claimants;
         const auto add = [](const assent_claimant_t* c, void* output) {
             static_cast<std::vector<Claimant>*>(output)->push_back(
-                {c->name, c->holder, c->number, c->since_ms, c->node});
+                {c->name, c->holder, c->fencing_number, c->since_ms, c->node});
         };
         assent_reply_t* raw = nullptr;
         const cs_error_t error = assent_claims_wait(handle_, prefix.c_str(), timeout_ms, &raw);
@@ -381,7 +381,7 @@ class Handle {
     bool answer(uint64_t query, std::string_view data) {
         return check_response(assent_answer(handle_, query, nullptr, data.data(), data.size()));
     }
-    bool cannot_answer(uint64_t query, const std::string& error) {
+    bool refuse_query(uint64_t query, const std::string& error) {
         return check_response(assent_answer(handle_, query, error.c_str(), nullptr, 0));
     }
     bool snapshot_saved(uint64_t snapshot, uint64_t index, const char* error = nullptr) {

@@ -41,55 +41,55 @@ class Refused : public Error {
 };
 
 // The base class of the errors that have nothing but a status and a default exit code.
-template <assent_call_status_t kStatus, int kExitCode> struct ErrorWith : Error {
-    explicit ErrorWith(const std::string& message, int exit_code = kExitCode)
+template <assent_call_status_t kStatus, int kExitCode> struct ErrorWithStatus : Error {
+    explicit ErrorWithStatus(const std::string& message, int exit_code = kExitCode)
         : Error(kStatus, exit_code, message) {}
 };
 
 // The validation function of the command threw an exception, so the command did not run.
-struct Rejected : ErrorWith<ASSENT_CALL_REJECTED, 109> {
-    using ErrorWith::ErrorWith;
+struct Rejected : ErrorWithStatus<ASSENT_CALL_REJECTED, 109> {
+    using ErrorWithStatus::ErrorWithStatus;
 };
 
 // The method is unknown or its arguments are malformed, so nothing ran.
-struct Invalid : ErrorWith<ASSENT_CALL_INVALID, 65> {
-    using ErrorWith::ErrorWith;
+struct Invalid : ErrorWithStatus<ASSENT_CALL_INVALID, 65> {
+    using ErrorWithStatus::ErrorWithStatus;
 };
 
 // The command needs a version of the application that not all voters run, so it did not run.
-struct Unsupported : ErrorWith<ASSENT_CALL_UNSUPPORTED, 78> {
-    using ErrorWith::ErrorWith;
+struct Unsupported : ErrorWithStatus<ASSENT_CALL_UNSUPPORTED, 78> {
+    using ErrorWithStatus::ErrorWithStatus;
 };
 
 // The method threw an exception other than Refused. The changes that it made before then remain.
-struct Failed : ErrorWith<ASSENT_CALL_FAILED, 1> {
-    using ErrorWith::ErrorWith;
+struct Failed : ErrorWithStatus<ASSENT_CALL_FAILED, 1> {
+    using ErrorWithStatus::ErrorWithStatus;
 };
 
 // The method ran, but its result is too large, is no longer known, or has an unexpected type.
-struct NoResult : ErrorWith<ASSENT_CALL_NO_RESULT, 1> {
-    using ErrorWith::ErrorWith;
+struct NoResult : ErrorWithStatus<ASSENT_CALL_NO_RESULT, 1> {
+    using ErrorWithStatus::ErrorWithStatus;
 };
 
 // The client's membership or fencing number has ended, so the command did not run.
-struct Fenced : ErrorWith<ASSENT_CALL_FENCED, 108> {
-    using ErrorWith::ErrorWith;
+struct Fenced : ErrorWithStatus<ASSENT_CALL_FENCED, 108> {
+    using ErrorWithStatus::ErrorWithStatus;
 };
 
 // The call did not reach the replicas and had no effect, so it is safe to retry.
-struct NotDone : ErrorWith<ASSENT_CALL_NOT_DONE, 1> {
-    using ErrorWith::ErrorWith;
+struct NotDone : ErrorWithStatus<ASSENT_CALL_NOT_DONE, 1> {
+    using ErrorWithStatus::ErrorWithStatus;
 };
 
 // The command timed out, and may or may not take effect.
-struct OutcomeUnknown : ErrorWith<ASSENT_CALL_UNKNOWN, 112> {
-    using ErrorWith::ErrorWith;
+struct OutcomeUnknown : ErrorWithStatus<ASSENT_CALL_UNKNOWN, 112> {
+    using ErrorWithStatus::ErrorWithStatus;
 };
 
 // A replica cannot start or continue. A command may throw this to stop its replica after a failure
 // that the other replicas may not share. std::bad_alloc has the same effect.
-struct Fatal : ErrorWith<ASSENT_CALL_FATAL, 1> {
-    using ErrorWith::ErrorWith;
+struct Fatal : ErrorWithStatus<ASSENT_CALL_FATAL, 1> {
+    using ErrorWithStatus::ErrorWithStatus;
 };
 
 }  // namespace errors

@@ -2,7 +2,7 @@
  * @file
  * @brief The state machine runtime of libassent, on which the C++ and Python interfaces are built.
  *
- * Application authors should use <assent/machine.hpp> or the Python module assent_machine. This
+ * Application authors should use <assent/machine.hpp> or the Python package assent.machine. This
  * header is for authors of bindings to other languages.
  *
  * A binding describes the author's class in an assent_machine_type_t. A replica then keeps one
@@ -432,7 +432,7 @@ typedef struct {
     const char* group;
     /** One or more daemon addresses, and the key file for TCP. See assent_model_initialize(). */
     const char* address;
-    const char* key;
+    const char* key_file;
     /**
      * A replica in this process, which provides the defaults for 'group' and 'address'. While the
      * replica holds a delegated lease, it answers queries without the daemon. A blocking call in

@@ -250,7 +250,7 @@ struct ClientOptions {
     // One or more daemon addresses, and the key file for TCP; see assent_model_initialize(3). The
     // default is the local daemon.
     std::string address{};
-    std::string key{};
+    std::string key_file{};
     // The time limit of each call.
     std::chrono::milliseconds timeout{5000};
     // If not 0, commands fail with Fenced unless this is the group's current fencing number.

@@ -74,8 +74,8 @@ tests:
       - {series: 'assent_member_votes{instance="a",group="kv",node="3"}', values: 1x20}
       - {series: 'assent_member_healthy{instance="a",group="kv",node="2"}', values: 0x20}
       - {series: 'assent_member_healthy{instance="a",group="kv",node="3"}', values: 1x20}
-      - {series: 'assent_member_holds_up_writes{instance="a",group="kv",node="2"}', values: 1x20}
-      - {series: 'assent_member_holds_up_writes{instance="a",group="kv",node="3"}', values: 0x20}
+      - {series: 'assent_member_is_bottleneck{instance="a",group="kv",node="2"}', values: 1x20}
+      - {series: 'assent_member_is_bottleneck{instance="a",group="kv",node="3"}', values: 0x20}
       - {series: 'assent_member_disk_full{instance="a",group="kv",node="2"}', values: 1x20}
       - {series: 'assent_member_disk_full{instance="a",group="kv",node="3"}', values: 0x20}
       - {series: 'assent_member_in_sync{instance="a",group="kv",node="2"}', values: 0x20}

@@ -63,7 +63,7 @@ groups:
             Group {{ $labels.group }}: node {{ $labels.node }} is not accepting writes or is lagging
           description: "Run 'assentctl status' on the master to see the node's state."
       - alert: AssentNodeHoldsUpWrites
-        expr: assent_member_holds_up_writes == 1 and ignoring (node) assent_is_master == 1
+        expr: assent_member_is_bottleneck == 1 and ignoring (node) assent_is_master == 1
         for: 5m
         labels: {severity: warning}
         annotations:

@@ -35,7 +35,7 @@ struct Options {
     // The master timeout (T), which must be longer than the read lease.
     int64_t master_timeout_us = 1'000'000;
     // Voters that are offline for longer than this are removed until they return. 0 disables this.
-    int64_t shrink_after_us = 0;
+    int64_t remove_voter_after_us = 0;
     // How long the master waits for a PROPOSE to carry a new confirm index before it sends a
     // heartbeat instead.
     int64_t confirm_delay_us = 5'000;

@@ -171,17 +171,17 @@ struct Reason {
 constexpr const char* to_string(ProblemKind kind) {
     switch (kind) {
         case ProblemKind::none: return "";
-        case ProblemKind::absent: return "not there";
-        case ProblemKind::different_ledger: return "other ledger";
-        case ProblemKind::rolled_back: return "older copy";
-        case ProblemKind::diverged: return "another history";
+        case ProblemKind::absent: return "offline";
+        case ProblemKind::different_ledger: return "different ledger";
+        case ProblemKind::rolled_back: return "rolled back";
+        case ProblemKind::diverged: return "different history";
         case ProblemKind::application: return "application";
         case ProblemKind::unresponsive: return "silent";
         case ProblemKind::rejecting: return "rejecting";
         case ProblemKind::behind: return "behind";
         case ProblemKind::slow: return "slow";
         case ProblemKind::has_ledger: return "has a ledger already";
-        case ProblemKind::nodelist_mismatch: return "other nodelist";
+        case ProblemKind::nodelist_mismatch: return "different nodelist";
     }
     // The value was sent by a node with a later version.
     return "not well";

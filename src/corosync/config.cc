@@ -106,8 +106,8 @@ bool parse_listen(DaemonConfig& config, const std::string& text) {
            inet_pton(AF_INET6, text.c_str(), address) == 1;
 }
 
-bool parse_ack_path(DaemonConfig& config, const std::string& text) {
-    config.ack_path = text == "cpg" ? AckPath::cpg : AckPath::automatic;
+bool parse_ack_transport(DaemonConfig& config, const std::string& text) {
+    config.ack_transport = text == "cpg" ? AckTransport::cpg : AckTransport::automatic;
     return text == "cpg" || text == "auto";
 }
 
@@ -194,7 +194,7 @@ const KeyRules<DaemonConfig>& daemon_key_rules() {
         {"heartbeat_ms", number_rule(&DaemonConfig::heartbeat_ms, 10, 10'000)},
         {"master_timeout_ms", number_rule(&DaemonConfig::master_timeout_ms, 100, 120'000)},
         {"request_timeout_ms", number_rule(&DaemonConfig::request_timeout_ms, 100, 600'000)},
-        {"shrink_after_ms", number_rule(&DaemonConfig::shrink_after_ms, 0, 86'400'000)},
+        {"remove_voter_after_ms", number_rule(&DaemonConfig::remove_voter_after_ms, 0, 86'400'000)},
         {"max_write_bytes", size_rule(&DaemonConfig::max_write_bytes, kKiB, 2 * kMiB)},
         {"ledger_segment_bytes", size_rule(&DaemonConfig::ledger_segment_bytes, kMiB, kGiB)},
         {"ledger_retain_bytes", size_rule(&DaemonConfig::ledger_retain_bytes, kMiB, 1024 * kGiB)},
@@ -207,7 +207,7 @@ const KeyRules<DaemonConfig>& daemon_key_rules() {
               config.tls = text == "on" || text == "yes" || !config.tls_keys.empty();
               return config.tls || text == "off" || text == "no";
           }}},
-        {"ack_path", {"auto or cpg", parse_ack_path}},
+        {"ack_transport", {"auto or cpg", parse_ack_transport}},
         {"replication", {"auto or cpg", parse_replication}},
         {"log_level", {"error, warning, notice, info or debug", parse_log_level}},
         {"arbiter_1", arbiter_rule()},
@@ -350,6 +350,13 @@ class ConfigParser {
     template <typename Target>
     void report_unknown_key(const std::string& path, const KeyRules<Target>& rules,
                             const std::string& key) {
+        static const std::map<std::string, std::string> kSuccessors{{"ack_path", "ack_transport"},
+                                                                    {"shrink_after_ms",
+                                                                     "remove_voter_after_ms"}};
+        if (const auto successor = kSuccessors.find(key);
+            successor != kSuccessors.end() && rules.contains(successor->second))
+            return add_problem(fmt::format("the key {} has been renamed; replace it with {}",
+                                           quote("assent." + path), successor->second));
         std::string nearest;
         // Suggest only names that are at most three edits away.
         size_t best_distance = 4;

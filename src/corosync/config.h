@@ -16,7 +16,7 @@ enum class ApplicationKind : uint8_t { kv, attached };
 
 // The transport for acks. `automatic` uses TCP and falls back to CPG if there is no peer
 // connection. `cpg` always uses CPG.
-enum class AckPath : uint8_t { automatic, cpg };
+enum class AckTransport : uint8_t { automatic, cpg };
 
 // The preferred path of proposals and acks: peer connections, or CPG.
 enum class ReplicationMode : uint8_t { automatic, cpg };
@@ -51,7 +51,7 @@ struct DaemonConfig {
     int64_t heartbeat_ms = 100;
     int64_t master_timeout_ms = 1000;
     int64_t request_timeout_ms = 5000;
-    int64_t shrink_after_ms = 0;  // 0 disables shrinking.
+    int64_t remove_voter_after_ms = 0;  // 0 disables shrinking.
     // The size limits for a write to a kv group and to an attached application. The setting
     // max_write_bytes changes both. The second default is higher, because assent-etcd must accept
     // requests of 1.5 MiB, as etcd does.
@@ -65,7 +65,7 @@ struct DaemonConfig {
     // The key file for the connections between nodes. If empty, the keys are exchanged through
     // corosync, which must then encrypt its traffic.
     std::string tls_keys;
-    AckPath ack_path = AckPath::automatic;
+    AckTransport ack_transport = AckTransport::automatic;
     ReplicationMode replication = ReplicationMode::automatic;
     // A syslog level, or -1 to use the level from the command line.
     int log_level = -1;

@@ -491,12 +491,12 @@ bool Group::try_reply_immediately(uint64_t session, const pb::Request& request) 
     if (request.has_status() || request.has_members()) {
         reply.set_json(status_json(request.has_members()));
         if (const WriteAvailability& now = availability(); !now.can_write) {
-            reply.set_write_code(master() || now.blocked ? pb::NO_MAJORITY : pb::NO_MASTER);
+            reply.set_write_availability(master() || now.blocked ? pb::NO_MAJORITY : pb::NO_MASTER);
             reply.set_reason(describe(now.reason));
         }
     } else if (request.has_identity()) {
         const ClientId id = create_client_id();
-        reply.mutable_client()->set_birth(id.created_at.value);
+        reply.mutable_client()->set_creation_index(id.created_at.value);
         reply.mutable_client()->set_random(id.random);
     } else if (participant_.is_retiring()) {
         reply.set_code(pb::BUSY);
@@ -536,7 +536,7 @@ void Group::on_snapshot_request(uint64_t session, const pb::Request& request) {
 }
 
 void Group::on_request_frame(uint64_t session, const pb::ClientFrame& frame) {
-    if (frame.has_watch_taken()) watches_.handle_ack(session, frame.watch_taken());
+    if (frame.has_watch_ack()) watches_.handle_ack(session, frame.watch_ack());
     if (frame.has_watch_stop()) watches_.stop(session, frame.watch_stop());
     host_->snapshots().handle_client_frame(session, frame);
 }
@@ -671,7 +671,7 @@ LeaseKeeper::Hooks Group::lease_hooks() {
 void Group::end_leases(const std::vector<Lease>& leases) {
     if (!daemon_client_id_.random) daemon_client_id_ = create_client_id();
     pb::Request request;
-    request.mutable_client()->set_birth(daemon_client_id_.created_at.value);
+    request.mutable_client()->set_creation_index(daemon_client_id_.created_at.value);
     request.mutable_client()->set_random(daemon_client_id_.random);
     request.set_sequence(++daemon_sequence_);
     request.set_first_unanswered(daemon_sequence_);
@@ -816,7 +816,7 @@ pb::GroupReport Group::report(bool with_status) {
     group_report.set_has_writers(
         bool(requests_->write_latencies().recent_percentiles(now_us, Timings::kRecentWindowUs)));
     if (is_master()) identify_bottleneck(application, now_us, group_report);
-    log_bottleneck(NodeId(group_report.holds_up()), group_report.why());
+    log_bottleneck(NodeId(group_report.bottleneck()), group_report.bottleneck_reason());
     if (with_status) group_report.set_status(status_json(false));
     return group_report;
 }
@@ -825,14 +825,14 @@ void Group::identify_bottleneck(const Latencies& application, int64_t now_us,
                                 pb::GroupReport& report) {
     if (const NodeId node =
             find_starved_node(reports_, options_.node, availability().critical_nodes)) {
-        report.set_holds_up(node.value);
-        report.set_why(describe_starvation(reports_.times[node]));
+        report.set_bottleneck(node.value);
+        report.set_bottleneck_reason(describe_starvation(reports_.times[node]));
     } else if (const auto slow =
                    timings_.bottleneck(options_.node, config(), requests_->write_latencies(),
                                        application, now_us)) {
         if (has_stopped_application(replica_->status().peers, slow->node)) return;
-        report.set_holds_up(slow->node.value);
-        report.set_why(describe_bottleneck(*slow, reports_.times[slow->node]));
+        report.set_bottleneck(slow->node.value);
+        report.set_bottleneck_reason(describe_bottleneck(*slow, reports_.times[slow->node]));
     }
 }
 

@@ -199,7 +199,7 @@ struct ArbiterConflict {
     bool is_refused_as_clone = false;
     // The IP addresses of the clones that the arbiter refuses in favor of this cluster, or empty if
     // there are none.
-    std::string refused_copies;
+    std::string refused_clones;
 };
 
 // The connections to the arbiters of one group (rule R13). Connection changes and responses reach

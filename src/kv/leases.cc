@@ -18,7 +18,7 @@ std::string lease_key(uint64_t id) { return std::string(kLeasePrefix) + encode_n
 // Returns whether the lease ends when its last key is detached. A lease that has been renewed does
 // not, because its client is still using it and may attach more keys.
 bool ends_with_last_key(const pb::KvLease& lease) {
-    return lease.opened_by_txn() && lease.renewed() == lease.id();
+    return lease.opened_by_txn() && lease.renewal_index() == lease.id();
 }
 
 pb::KvResult make_result(pb::KvStatus status) {
@@ -30,7 +30,7 @@ pb::KvResult make_result(pb::KvStatus status) {
 pb::KvResult make_lease_result(const pb::KvLease& lease) {
     pb::KvResult result;
     result.set_id(lease.id());
-    result.set_number(lease.number());
+    result.set_fencing_number(lease.fencing_number());
     result.set_ttl_ms(lease.terms().ttl_ms());
     return result;
 }
@@ -73,7 +73,7 @@ Leases::LeaseState& Leases::add(pb::KvLease&& lease) {
     const pb::KvOpen& terms = state.lease.terms();
     update_charge(state);
     leases_with_claim_ += !terms.claim().empty();
-    claims_held_ += state.lease.number() != 0;
+    claims_held_ += state.lease.fencing_number() != 0;
     queue_[{terms.claim(), state.lease.id()}] = &state;
     return state;
 }
@@ -86,7 +86,7 @@ void Leases::remove(uint64_t secret) {
     store_.erase(lease_key(lease.id()));
     used_bytes(lease.terms()) -= state.charged_bytes;
     leases_with_claim_ -= !lease.terms().claim().empty();
-    claims_held_ -= lease.number() != 0;
+    claims_held_ -= lease.fencing_number() != 0;
     changes_.push_back({LeaseChange::Kind::ended});
     changes_.back().lease.id = Index(lease.id());
     leases_by_secret_.erase(secret);
@@ -169,24 +169,24 @@ void Leases::save(LeaseState& state) {
 
 void Leases::report_change(const pb::KvLease& lease) {
     const pb::KvOwner& owner = lease.terms().owner();
-    changes_.push_back(
-        {LeaseChange::Kind::set,
-         {Index(lease.id()), Index(lease.renewed()), lease.terms().secret(), lease.number(),
-          int64_t(lease.terms().ttl_ms()) * 1000, LeaseScope(lease.terms().ends_with()),
-          NodeId(owner.node()), BootIdentity{owner.boot(), owner.pid_namespace()}, owner.pid()}});
+    changes_.push_back({LeaseChange::Kind::set,
+                        {Index(lease.id()), Index(lease.renewal_index()), lease.terms().secret(),
+                         lease.fencing_number(), int64_t(lease.terms().ttl_ms()) * 1000,
+                         LeaseScope(lease.terms().ends_with()), NodeId(owner.node()),
+                         BootIdentity{owner.boot(), owner.pid_namespace()}, owner.pid()}});
 }
 
 pb::KvResult Leases::open(const pb::KvOpen& terms, Index index, Opener opener) {
     if (const auto existing = leases_by_secret_.find(terms.secret());
         existing != leases_by_secret_.end()) {
-        existing->second.lease.set_renewed(index.value);
+        existing->second.lease.set_renewal_index(index.value);
         save(existing->second);
         return make_lease_result(existing->second.lease);
     }
     const LeaseState* holder = find_first_in_queue(terms.claim());
     if (holder && terms.no_wait()) {
         pb::KvResult conflict = make_result(pb::KV_COMPARE_FAILED);
-        conflict.set_number(holder->lease.number());
+        conflict.set_fencing_number(holder->lease.fencing_number());
         conflict.set_holder(holder->lease.terms().holder());
         return conflict;
     }
@@ -195,9 +195,9 @@ pb::KvResult Leases::open(const pb::KvOpen& terms, Index index, Opener opener) {
     pb::KvLease lease;
     *lease.mutable_terms() = terms;
     lease.set_id(index.value);
-    lease.set_renewed(index.value);
+    lease.set_renewal_index(index.value);
     lease.set_opened_by_txn(opener == Opener::txn);
-    if (!holder && !terms.claim().empty()) lease.set_number(fencing_number_);
+    if (!holder && !terms.claim().empty()) lease.set_fencing_number(fencing_number_);
     LeaseState& state = add(std::move(lease));
     save(state);
     return make_lease_result(state.lease);
@@ -211,14 +211,15 @@ pb::KvResult Leases::renew(const pb::KvRenew& renewal, Index index) {
     // means that a delayed write has opened the lease again. A different fencing number means that
     // a restore from backup has undone the grant.
     if ((renewal.id() && renewal.id() != lease.id()) ||
-        (renewal.number() && renewal.number() != lease.number()))
+        (renewal.fencing_number() && renewal.fencing_number() != lease.fencing_number()))
         return make_result(pb::KV_LEASE_ENDED);
-    lease.set_renewed(index.value);
+    lease.set_renewal_index(index.value);
     if (renewal.ends_with() != pb::KV_SESSION && lease.terms().owner().boot())
         lease.mutable_terms()->set_ends_with(renewal.ends_with());
     save(found->second);
-    return renewal.id() && renewal.number() == lease.number() ? pb::KvResult()
-                                                              : make_lease_result(lease);
+    return renewal.id() && renewal.fencing_number() == lease.fencing_number()
+               ? pb::KvResult()
+               : make_lease_result(lease);
 }
 
 // All listed leases are removed before any claim is granted, so that each claim is granted at most
@@ -230,7 +231,7 @@ std::vector<std::string> Leases::end(const pb::KvEnd& end, Index index) {
         const auto found = leases_by_secret_.find(target.secret());
         if (found == leases_by_secret_.end()) continue;
         const pb::KvLease& lease = found->second.lease;
-        if (target.renewed() && target.renewed() != lease.renewed()) continue;
+        if (target.renewal_index() && target.renewal_index() != lease.renewal_index()) continue;
         std::set<std::string>& attached = found->second.keys;
         // Both containers are sorted, so the next key can often be found without a search.
         auto next = keys_.end();
@@ -239,14 +240,14 @@ std::vector<std::string> Leases::end(const pb::KvEnd& end, Index index) {
             if (next == keys_.end() || next->first != keys.back()) next = keys_.find(keys.back());
             next = erase_key(next);
         }
-        if (lease.number()) claims.push_back(lease.terms().claim());
+        if (lease.fencing_number()) claims.push_back(lease.terms().claim());
         remove(target.secret());
     }
     for (const std::string& claim : claims) {
         LeaseState* next = find_first_in_queue(claim);
         if (!next) continue;
         ++claims_held_;
-        next->lease.set_number(fencing_number_);
+        next->lease.set_fencing_number(fencing_number_);
         next->lease.mutable_terms()->set_now_ms(end.now_ms());
         save(*next);
     }
@@ -293,7 +294,7 @@ void Leases::end_unused_leases() {
 
 uint64_t Leases::fencing_number_of(const std::string& claim) const {
     const LeaseState* holder = find_first_in_queue(claim);
-    return holder ? holder->lease.number() : 0;
+    return holder ? holder->lease.fencing_number() : 0;
 }
 
 void Leases::list(const pb::KvClaims& query, bool with_secrets, pb::KvAnswer& answer) const {
@@ -320,7 +321,7 @@ std::string Leases::encode_lease_end(const std::vector<Lease>& leases, int64_t w
     for (const Lease& lease : leases) {
         pb::KvEnd::Lease& target = *write.mutable_end()->add_leases();
         target.set_secret(lease.secret);
-        target.set_renewed(lease.renewal_index.value);
+        target.set_renewal_index(lease.renewal_index.value);
     }
     return write.SerializeAsString();
 }

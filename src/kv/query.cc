@@ -79,7 +79,8 @@ Result<std::string> Machine::query(std::string_view request, Index applied) {
     }
     switch (query.what_case()) {
         case pb::KvQuery::kGet:
-            if (const Result<void> result = validate_key(query.get().key()); !result) return result.failure();
+            if (const Result<void> result = validate_key(query.get().key()); !result)
+                return result.failure();
             return encode_get_reply(read_value(query.get().key()), applied);
         case pb::KvQuery::kScan: {
             const Scans::Scan cursor = find_or_start_scan(query.scan(), applied);
@@ -132,7 +133,7 @@ std::string Machine::read_page(const pb::KvScan& scan, const Scans::Scan& cursor
 
 std::string Machine::encode_scan_expired(Index applied) const {
     pb::KvAnswer answer;
-    answer.set_status(pb::KV_SCAN_GONE);
+    answer.set_status(pb::KV_SCAN_EXPIRED);
     answer.set_index(applied.value);
     return answer.SerializeAsString();
 }

@@ -106,10 +106,10 @@ Result<GetAnswer> decode_get(std::string_view answer) {
 Result<ScanAnswer> decode_scan(std::string_view answer) {
     pb::KvAnswer parsed;
     if (!parse(answer, parsed)) return invalid_reply("an answer");
-    if (parsed.status() != pb::KV_OK && parsed.status() != pb::KV_SCAN_GONE)
+    if (parsed.status() != pb::KV_OK && parsed.status() != pb::KV_SCAN_EXPIRED)
         return invalid_reply("an answer");
     ScanAnswer out;
-    out.is_expired = parsed.status() == pb::KV_SCAN_GONE;
+    out.is_expired = parsed.status() == pb::KV_SCAN_EXPIRED;
     out.scan = parsed.scan();
     out.index = Index(parsed.index());
     out.has_more = parsed.more();

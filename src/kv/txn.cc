@@ -57,7 +57,7 @@ void Machine::check_txn(const pb::KvTxn& txn, pb::KvResult& result) {
             op.lease() && op.lease() != txn.open().secret() && !leases_.contains_secret(op.lease());
         if (!lease_ended && is_condition_met(op)) continue;
         result.set_status(lease_ended ? pb::KV_LEASE_ENDED : pb::KV_COMPARE_FAILED);
-        result.set_failed(uint32_t(i + 1));
+        result.set_failed_operation(uint32_t(i + 1));
         return;
     }
     if (!leases_.has_room_for(txn)) result.set_status(pb::KV_TOO_LARGE);

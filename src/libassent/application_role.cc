@@ -38,7 +38,7 @@ assent_entry_t view_entry(const pb::ToApplication::Prepare& message, uint64_t to
     assent_entry_t entry{};
     entry.index = message.index();
     entry.epoch = message.epoch();
-    entry.ask = token;
+    entry.prepare_token = token;
     entry.data = data_or_null(message.data());
     entry.length = message.data().size();
     entry.time_us = message.stamp().time_us();
@@ -126,7 +126,7 @@ void ApplicationRole::on_up() {
         attach.set_clock_us(LeaseReader::clock_sample_us());
     }
     attach.set_progress_page(true);
-    attach.set_names_queries(model_.flags & ASSENT_NAME_QUERIES);
+    attach.set_tracks_queries(model_.flags & ASSENT_TRACK_QUERIES);
     attach.set_prefers_snapshots(model_.flags & ASSENT_PREFER_SNAPSHOTS);
     attach.set_has_common_digests(model_.flags & ASSENT_COMMON_DIGESTS);
     attach.set_longest_lease_ms(longest_lease_ms_);
@@ -323,7 +323,7 @@ void ApplicationRole::on_message(pb::ToApplication&& message, size_t bytes) {
         case pb::ToApplication::kSnapshotLoad:
         case pb::ToApplication::kSnapshotChunk:
         case pb::ToApplication::kSnapshotEnd:
-        case pb::ToApplication::kSnapshotTaken:
+        case pb::ToApplication::kSnapshotAck:
         case pb::ToApplication::kSnapshotAbort: return on_snapshot(std::move(message));
         default: return;  // Messages that a later version adds must be safe to ignore.
     }
@@ -338,7 +338,8 @@ void ApplicationRole::on_prepare(pb::ToApplication::Prepare&& prepare, size_t by
     undecided_writes_[received->message.index()] = received;
     const auto begin = [this, write = received.get()] {
         return write->generation == generation_ &&
-               begin_prepare(write->token, write->message.index(), write->message.ask()) &&
+               begin_prepare(write->token, write->message.index(),
+                             write->message.prepare_token()) &&
                (!write->message.promised() || accept(write->token) == CS_OK);
     };
     const auto run = [this, write = received.get()] {
@@ -399,11 +400,11 @@ bool ApplicationRole::begin_prepare(uint64_t token, uint64_t index, uint64_t req
         pb::FromApplication from;
         if (cancelled_indexes_.contains(index)) {
             from.mutable_reject()->set_index(index);
-            from.mutable_reject()->set_ask(request_id);
+            from.mutable_reject()->set_prepare_token(request_id);
             from.mutable_reject()->set_reason("it was cancelled");
         } else {
             from.mutable_accept()->set_index(index);
-            from.mutable_accept()->set_ask(request_id);
+            from.mutable_accept()->set_prepare_token(request_id);
         }
         send(std::move(from));
         return false;
@@ -529,8 +530,8 @@ void ApplicationRole::on_snapshot(pb::ToApplication&& message) {
         snapshots_.begin_load(token, message.snapshot_load());
     } else if (message.has_snapshot_chunk()) {
         snapshots_.handle_chunk(message.snapshot_chunk());
-    } else if (message.has_snapshot_taken()) {
-        snapshots_.handle_ack(message.snapshot_taken());
+    } else if (message.has_snapshot_ack()) {
+        snapshots_.handle_ack(message.snapshot_ack());
     } else if (message.has_snapshot_abort()) {
         snapshots_.abort_save(message.snapshot_abort().id());
     } else if (ApplicationSnapshots::Load* load = snapshots_.handle_end(message.snapshot_end())) {
@@ -557,11 +558,11 @@ void ApplicationRole::send(pb::FromApplication&& message) {
 void ApplicationRole::queue_accept(uint64_t index, uint64_t request_id) {
     pb::FromApplication::Accept& queued = *accept_frame_.mutable_application()->mutable_accept();
     const bool can_extend = has_queued_accepts_ && index == queued.index() + 1 &&
-                            request_id == queued.ask() + 1 &&
+                            request_id == queued.prepare_token() + 1 &&
                             queued.preceding() < max_preceding_accepts_;
     if (!can_extend) send_queued_accepts();
     queued.set_index(index);
-    queued.set_ask(request_id);
+    queued.set_prepare_token(request_id);
     queued.set_preceding(can_extend ? queued.preceding() + 1 : 0);
     has_queued_accepts_ = true;
 }
@@ -583,7 +584,7 @@ cs_error_t ApplicationRole::reject(uint64_t token, const char* reason) {
     if (it == pending_prepares_.end()) return CS_ERR_NOT_EXIST;
     pb::FromApplication from;
     from.mutable_reject()->set_index(it->second.index);
-    from.mutable_reject()->set_ask(it->second.request_id);
+    from.mutable_reject()->set_prepare_token(it->second.request_id);
     from.mutable_reject()->set_reason(truncate_reason(reason));
     pending_prepares_.erase(it);
     send(std::move(from));

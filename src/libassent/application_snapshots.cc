@@ -97,7 +97,7 @@ bool ApplicationSnapshots::finish_save(uint64_t token, uint64_t index, const cha
     return true;
 }
 
-void ApplicationSnapshots::handle_ack(const pb::SnapshotTaken& taken) {
+void ApplicationSnapshots::handle_ack(const pb::SnapshotAck& taken) {
     if (save_ && save_->id == taken.id())
         save_->acked_bytes =
             std::min(std::max(save_->acked_bytes, taken.bytes()), save_->sent_bytes);
@@ -127,7 +127,7 @@ void ApplicationSnapshots::send_chunks(size_t room) {
         pb::SnapshotChunk& chunk = *message.mutable_snapshot_chunk();
         chunk.set_id(save_->id);
         chunk.set_offset(save_->sent_bytes);
-        chunk.set_about_bytes(save_->length);
+        chunk.set_estimated_bytes(save_->length);
         chunk.mutable_data()->resize(size);
         const ssize_t n = ::pread(save_->file.get(), chunk.mutable_data()->data(), size,
                                   off_t(save_->sent_bytes));
@@ -197,8 +197,8 @@ void ApplicationSnapshots::handle_chunk(const pb::SnapshotChunk& chunk) {
         return;
     load_->acked_bytes = load_->received_bytes;
     pb::FromApplication message;
-    message.mutable_snapshot_taken()->set_id(load_->id);
-    message.mutable_snapshot_taken()->set_bytes(load_->received_bytes);
+    message.mutable_snapshot_ack()->set_id(load_->id);
+    message.mutable_snapshot_ack()->set_bytes(load_->received_bytes);
     send_(std::move(message));
 }
 

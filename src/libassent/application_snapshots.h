@@ -30,7 +30,7 @@ class ApplicationSnapshots {
     // Starts sending the snapshot, or reports `error` to the daemon. Returns false if the daemon no
     // longer expects this snapshot.
     bool finish_save(uint64_t token, uint64_t index, const char* error);
-    void handle_ack(const pb::SnapshotTaken& taken);
+    void handle_ack(const pb::SnapshotAck& taken);
     void abort_save(uint64_t id);
     // Sends as many chunks as the flow control window allows, up to about `room` bytes.
     void send_chunks(size_t room);

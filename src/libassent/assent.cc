@@ -88,14 +88,15 @@ const char* spool_directory(const char* configured) {
 assent::Result<void> apply_defaults_and_validate(assent_model_v1_data_t& model) {
     constexpr uint32_t kKnownFlags = ASSENT_FAIL_FAST | ASSENT_LATE_DIGESTS | ASSENT_STAMP_WRITES |
                                      ASSENT_DELEGATE_LEASE | ASSENT_USE_DISK_RESERVE |
-                                     ASSENT_NAME_CALLER | ASSENT_NAME_QUERIES |
+                                     ASSENT_IDENTIFY_CALLER | ASSENT_TRACK_QUERIES |
                                      ASSENT_PREFER_SNAPSHOTS | ASSENT_COMMON_DIGESTS;
     if (model.flags & ~kKnownFlags)
-        return assent::Error{"'flags' contains a flag that this version of libassent does not support"};
+        return assent::Error{
+            "'flags' contains a flag that this version of libassent does not support"};
     model.address = value_or_default(model.address, "/run/assent/assentd.sock");
     model.group = value_or_default(model.group, "kv");
     model.program = value_or_default(model.program, program_invocation_short_name);
-    model.key = value_or_default(model.key, "");
+    model.key_file = value_or_default(model.key_file, "");
     model.spool = spool_directory(model.spool);
     if (!model.timeout_ms) model.timeout_ms = 5'000;
     if (!model.max_outstanding) model.max_outstanding = 1'024;
@@ -108,7 +109,8 @@ assent::Result<void> apply_defaults_and_validate(assent_model_v1_data_t& model) 
     }
     if (std::strlen(model.group) > kMaxGroupNameBytes)
         return assent::Error{"the group name is longer than 128 bytes"};
-    if (model.timeout_ms > kMaxTimeoutMs) return assent::Error{"'timeout_ms' exceeds the maximum of one hour"};
+    if (model.timeout_ms > kMaxTimeoutMs)
+        return assent::Error{"'timeout_ms' exceeds the maximum of one hour"};
     if (model.max_outstanding > kMaxOutstanding)
         return assent::Error{"'max_outstanding' exceeds the maximum of 4096"};
     if (model.max_queued_bytes < kMinQueuedBytes || model.max_queued_bytes > kMaxQueuedBytes)
@@ -146,7 +148,7 @@ pb::Request read_request(assent_read_level_t level, uint64_t index, const void* 
 
 pb::Request outcome_request(const assent_write_id_t& id) {
     pb::Request request;
-    request.mutable_outcome()->mutable_client()->set_birth(id.birth);
+    request.mutable_outcome()->mutable_client()->set_creation_index(id.creation_index);
     request.mutable_outcome()->mutable_client()->set_random(id.random);
     request.mutable_outcome()->set_sequence(id.sequence);
     return request;
@@ -192,23 +194,24 @@ bool is_valid_write_id(const assent_write_id_t* id) {
     return id && id->random != 0 && id->sequence != 0;
 }
 
-cs_error_t check_write_id(const assent_write_id_t* id, uint64_t first_wanted) {
+cs_error_t check_write_id(const assent_write_id_t* id, uint64_t first_unanswered) {
     if (!is_valid_write_id(id))
         return invalid_argument(
-            "invalid write ID: use the 'birth' and 'random' values from assent_identity() and a "
+            "invalid write ID: use the 'creation_index' and 'random' values from assent_identity() "
+            "and a "
             "sequence number of at least 1");
-    return first_wanted <= id->sequence
+    return first_unanswered <= id->sequence
                ? CS_OK
-               : invalid_argument("'first_wanted' is greater than the sequence number in 'id'");
+               : invalid_argument("'first_unanswered' is greater than the sequence number in 'id'");
 }
 
-pb::Request write_request_with_id(const assent_write_id_t& id, uint64_t first_wanted,
+pb::Request write_request_with_id(const assent_write_id_t& id, uint64_t first_unanswered,
                                   const void* data, size_t length) {
     pb::Request request = write_request(data, length);
-    request.mutable_client()->set_birth(id.birth);
+    request.mutable_client()->set_creation_index(id.creation_index);
     request.mutable_client()->set_random(id.random);
     request.set_sequence(id.sequence);
-    request.set_first_unanswered(first_wanted ? first_wanted : id.sequence);
+    request.set_first_unanswered(first_unanswered ? first_unanswered : id.sequence);
     return request;
 }
 
@@ -339,26 +342,28 @@ cs_error_t assent_write_wait(assent_handle_t handle, const void* data, size_t le
 }
 
 cs_error_t assent_write_as(assent_handle_t handle, const assent_write_id_t* id,
-                           uint64_t first_wanted, const void* data, size_t length,
+                           uint64_t first_unanswered, const void* data, size_t length,
                            uint32_t timeout_ms, assent_reply_fn_t done, void* user) {
     return with_handle(handle, [&](Handle& self) {
-        if (const cs_error_t error = check_write_id(id, first_wanted); error != CS_OK) return error;
+        if (const cs_error_t error = check_write_id(id, first_unanswered); error != CS_OK)
+            return error;
         if (const cs_error_t error = check_request(data, length, timeout_ms); error != CS_OK)
             return error;
-        return self.submit(write_request_with_id(*id, first_wanted, data, length), timeout_ms, done,
-                           user);
+        return self.submit(write_request_with_id(*id, first_unanswered, data, length), timeout_ms,
+                           done, user);
     });
 }
 
 cs_error_t assent_write_as_wait(assent_handle_t handle, const assent_write_id_t* id,
-                                uint64_t first_wanted, const void* data, size_t length,
+                                uint64_t first_unanswered, const void* data, size_t length,
                                 uint32_t timeout_ms, assent_reply_t** reply) {
     if (reply) *reply = nullptr;
     return with_handle(handle, [&](Handle& self) {
-        if (const cs_error_t error = check_write_id(id, first_wanted); error != CS_OK) return error;
+        if (const cs_error_t error = check_write_id(id, first_unanswered); error != CS_OK)
+            return error;
         if (const cs_error_t error = check_request(data, length, timeout_ms); error != CS_OK)
             return error;
-        return call_and_wait(self, write_request_with_id(*id, first_wanted, data, length),
+        return call_and_wait(self, write_request_with_id(*id, first_unanswered, data, length),
                              timeout_ms, reply);
     });
 }

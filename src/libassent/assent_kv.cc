@@ -97,7 +97,7 @@ cs_error_t assent_claim(assent_handle_t handle, const assent_claim_options_t* op
 }
 
 cs_error_t assent_claim_wait(assent_handle_t handle, const assent_claim_options_t* options,
-                             uint32_t timeout_ms, uint64_t* claim, uint64_t* number) {
+                             uint32_t timeout_ms, uint64_t* claim, uint64_t* fencing_number) {
     return with_handle(handle, [&](Handle& self) {
         pb::KvOpen terms;
         assent::lib::ClaimState state;
@@ -114,7 +114,7 @@ cs_error_t assent_claim_wait(assent_handle_t handle, const assent_claim_options_
             return set_error(CS_ERR_TIMEOUT, state.reason.empty()
                                                  ? "timed out waiting for the claim"
                                                  : state.reason);
-        if (number) *number = state.number;
+        if (fencing_number) *fencing_number = state.number;
         return CS_OK;
     });
 }
@@ -189,10 +189,10 @@ cs_error_t assent_claims_each(const assent_reply_t* reply,
         for (const pb::KvLease& lease : answer.leases()) {
             const pb::KvOpen& terms = lease.terms();
             const assent_claimant_t claimant{
-                sizeof claimant,       assent_ends_with_t(terms.ends_with() & 3),
-                terms.claim().c_str(), terms.holder().c_str(),
-                lease.number(),        terms.now_ms(),
-                terms.owner().node(),  terms.ttl_ms()};
+                sizeof claimant,        assent_ends_with_t(terms.ends_with() & 3),
+                terms.claim().c_str(),  terms.holder().c_str(),
+                lease.fencing_number(), terms.now_ms(),
+                terms.owner().node(),   terms.ttl_ms()};
             each(&claimant, user);
         }
         return answer.more() ? set_error(CS_ERR_TOO_BIG,

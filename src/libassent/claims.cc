@@ -64,9 +64,11 @@ void set_error_from_txn_result(pb::Reply& reply) {
     // comparisons.
     reply.set_code(result.status() == pb::KV_TOO_LARGE ? pb::BAD_REQUEST : pb::COMPARE_FAILED);
     if (result.status() == pb::KV_COMPARE_FAILED)
-        reply.set_reason(fmt::format("the comparison in operation {} failed", result.failed()));
+        reply.set_reason(
+            fmt::format("the comparison in operation {} failed", result.failed_operation()));
     else if (result.status() == pb::KV_LEASE_ENDED)
-        reply.set_reason(fmt::format("the lease in operation {} has ended", result.failed()));
+        reply.set_reason(
+            fmt::format("the lease in operation {} has ended", result.failed_operation()));
     else
         reply.set_reason(
             "the transaction either reads more than 2 MiB or exceeds the storage limit for leases");
@@ -225,8 +227,8 @@ ClaimState Claims::state_of(const Claim& claim) const {
     if (auto [code, reason] = requests_.find_last_failure(claim.open_request_id); code != pb::DONE)
         return {
             holder.stage(boot_now_us()), 0, holder.terms().secret(), 0, code, std::move(reason)};
-    return {holder.stage(boot_now_us()), holder.number(), holder.terms().secret(),
-            holder.good_until_us(),      holder.code(),   holder.reason()};
+    return {holder.stage(boot_now_us()), holder.fencing_number(), holder.terms().secret(),
+            holder.good_until_us(),      holder.code(),           holder.reason()};
 }
 
 std::optional<ClaimState> Claims::state(uint64_t claim) const {

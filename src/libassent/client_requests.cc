@@ -351,7 +351,7 @@ void ClientRequests::on_reply(pb::Reply&& reply, Time now) {
         pending.request.has_write() && reply.code() == pb::UNKNOWN && reply.index() == 0;
     const bool is_newly_undecided =
         undecided && !std::exchange(pending.may_have_taken_effect, true);
-    if (reply.forgotten() && reply.code() == pb::BUSY && pending.client_id &&
+    if (reply.client_id_expired() && reply.code() == pb::BUSY && pending.client_id &&
         !pending.may_have_taken_effect)
         discard_write_id(pending);
     if (should_retry(pending, reply, now)) {
@@ -423,7 +423,7 @@ std::pair<pb::Code, std::string> ClientRequests::find_last_failure(uint64_t id) 
 }
 
 bool ClientRequests::should_retry(const Pending& pending, const pb::Reply& reply, Time now) {
-    if (reply.forgotten() && pending.may_have_taken_effect)
+    if (reply.client_id_expired() && pending.may_have_taken_effect)
         return false;  // No master can know the outcome.
     if (pending.request.has_write() && reply.code() == pb::UNKNOWN) return reply.index() == 0;
     if (pending.repeat == AllowRetry::no) return false;

@@ -42,7 +42,7 @@ Handle::Handle(assent_handle_t handle, const assent_model_v1_data_t& model, void
                             model.program,
                             {model.max_outstanding, model.max_queued_bytes, false,
                              (model.flags & ASSENT_FAIL_FAST) != 0, true},
-                            key_file(model.key)}),
+                            key_file(model.key_file)}),
       application_(model_, io_reactor_, events_, first_socket_path(address_), model.program,
                    model.spool) {
     owner_.handle = handle;
@@ -222,7 +222,7 @@ void Handle::finalize() {
 // handle's settings.
 void Handle::set_write_options(pb::Request& request) const {
     request.set_stamp(request.has_write() && (model_.flags & ASSENT_STAMP_WRITES));
-    if ((model_.flags & ASSENT_NAME_CALLER) && (request.has_write() || request.has_read()))
+    if ((model_.flags & ASSENT_IDENTIFY_CALLER) && (request.has_write() || request.has_read()))
         request.mutable_caller();
     request.set_may_use_disk_reserve(request.has_write() && may_use_disk_reserve_);
     request.set_ordered(request.has_write() && request.sequence() == 0);
@@ -456,11 +456,11 @@ assent_reply_t view_of(const pb::Reply& reply, pb::Request::WhatCase request_typ
     view.index = reply.index();
     view.epoch = reply.epoch();
     if (is_write || is_outcome_request)
-        view.id = {reply.client().birth(), reply.client().random(), reply.sequence()};
+        view.id = {reply.client().creation_index(), reply.client().random(), reply.sequence()};
     if (request_type == pb::Request::kIdentity && reply.code() == pb::DONE)
-        view.id = {reply.client().birth(), reply.client().random(), 1};
+        view.id = {reply.client().creation_index(), reply.client().random(), 1};
     const bool status = request_type == pb::Request::kStatus && reply.code() == pb::DONE;
-    if (status) view.code = reply.write_code();
+    if (status) view.code = reply.write_availability();
     const std::string& data = status ? reply.json() : reply.result();
     view.data = data.empty() ? nullptr : data.data();
     view.length = data.size();
@@ -481,9 +481,10 @@ assent_claim_state_t view_of(const ClaimState& state) {
     assent_claim_state_t view{};
     view.size = sizeof view;
     view.stage = assent_claim_stage_t(state.stage);
-    view.number = state.stage == Holder::Stage::waiting ? 0 : state.number;
+    view.fencing_number = state.stage == Holder::Stage::waiting ? 0 : state.number;
     if (state.stage == Holder::Stage::held)
-        view.good_ms = uint32_t(std::max<int64_t>(state.good_until_us - boot_now_us(), 0) / 1000);
+        view.valid_for_ms =
+            uint32_t(std::max<int64_t>(state.good_until_us - boot_now_us(), 0) / 1000);
     view.error = state.stage == Holder::Stage::ended ? to_cs_error(state.code) : CS_OK;
     view.code = state.code;
     view.reason = state.reason.c_str();

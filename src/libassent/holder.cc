@@ -28,7 +28,7 @@ std::optional<std::string> Holder::take_due_write(int64_t now_us, uint64_t wall_
     if (id_) {
         write.mutable_renew()->set_secret(terms_.secret());
         write.mutable_renew()->set_id(id_);
-        write.mutable_renew()->set_number(fencing_number_);
+        write.mutable_renew()->set_fencing_number(fencing_number_);
         if (is_converting_) write.mutable_renew()->set_ends_with(terms_.ends_with());
     } else {
         *write.mutable_open() = terms_;
@@ -60,7 +60,7 @@ void Holder::handle_confirmed_write(const std::string& bytes, int64_t now_us) {
         return end(pb::BUSY, "the group has reached its maximum number of leases");
     if (result.status() == pb::KV_COMPARE_FAILED)
         return end(pb::COMPARE_FAILED, fmt::format("the claim is held by {} (fencing number {})",
-                                                   result.holder(), result.number()));
+                                                   result.holder(), result.fencing_number()));
     if (!readable || result.status() != pb::KV_OK || (!id_ && !result.id()))
         return end(
             pb::BAD_REQUEST,
@@ -72,7 +72,7 @@ void Holder::handle_confirmed_write(const std::string& bytes, int64_t now_us) {
     good_until_us_ = sent_at_us_ + ttl_us() / 2;
     next_write_us_ = sent_at_us_ + ttl_us() / kRenewalsPerTtl;
     is_converted_ = is_converted_ || is_converting_;
-    record_fencing_number(result.number(), now_us);
+    record_fencing_number(result.fencing_number(), now_us);
 }
 
 // A lease keeps its fencing number until it ends, so the number is valid even if it comes from a

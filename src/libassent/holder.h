@@ -2,9 +2,9 @@
 // the claim is guaranteed to be held. It performs no I/O, so the simulator can run it too.
 //
 // Safety: a node ends a lease only when one TTL has elapsed on its own clock since it applied the
-// last renewal (see group/hosting/lease_keeper.h). The holder relies on the lease for only half a TTL,
-// measured from just before it sent that renewal. This is safe even if the holder's clock runs 30%
-// slow and the node's clock runs 30% fast.
+// last renewal (see group/hosting/lease_keeper.h). The holder relies on the lease for only half a
+// TTL, measured from just before it sent that renewal. This is safe even if the holder's clock runs
+// 30% slow and the node's clock runs 30% fast.
 #pragma once
 
 #include <optional>
@@ -45,7 +45,7 @@ class Holder {
     static std::string make_release_write(uint64_t secret, uint64_t wall_ms);
 
     Stage stage(int64_t now_us) const;
-    uint64_t number() const { return fencing_number_; }
+    uint64_t fencing_number() const { return fencing_number_; }
     int64_t good_until_us() const { return good_until_us_; }
     // Returns whether the lease ended before the claim was granted, so that a new Holder can retry.
     bool expired_while_waiting() const {

@@ -171,7 +171,8 @@ void Subscriptions::report_write(uint64_t id, const Watch& watch, const pb::Watc
         assent_watched_t notification = make_watch_event(ASSENT_WATCH_WRITE);
         notification.index = write.index();
         notification.epoch = write.epoch();
-        notification.id = {write.client().birth(), write.client().random(), write.sequence()};
+        notification.id = {write.client().creation_index(), write.client().random(),
+                           write.sequence()};
         notification.data = write.data().empty() ? nullptr : write.data().data();
         notification.length = write.data().size();
         notification.position = position.c_str();
@@ -187,14 +188,14 @@ void Subscriptions::report_progress(uint64_t id, const Watch& watch, uint64_t up
         if (it == table_.end()) return false;
         if (it->second.request == request) {
             pb::ClientFrame frame;
-            frame.mutable_watch_taken()->set_id(request);
-            frame.mutable_watch_taken()->set_upto(upto);
+            frame.mutable_watch_ack()->set_id(request);
+            frame.mutable_watch_ack()->set_upto(upto);
             session_.push(frame);
         }
         return true;
     };
     event.run = [this, upto, position = position_text(watch), fn = watch.fn, user = watch.user] {
-        assent_watched_t notification = make_watch_event(ASSENT_WATCH_UPTO);
+        assent_watched_t notification = make_watch_event(ASSENT_WATCH_PROGRESS);
         notification.index = upto;
         notification.position = position.c_str();
         fn(events_.owner.handle, &notification, user);

@@ -235,7 +235,7 @@ void Coordinator::remove_silent_members() {
         write.set_format(kFormat);
         write.set_client(client);
         write.mutable_leave()->set_epoch(master_epoch_);
-        write.mutable_leave()->set_joined_at(member.joined_at());
+        write.mutable_leave()->set_join_index(member.join_index());
         const std::string bytes = write.SerializeAsString();
         // The reply is ignored, because a later pass retries the removal if it fails.
         if (assent_write(handle_, bytes.data(), bytes.size(), 0, nullptr, nullptr) != CS_OK) return;

@@ -52,7 +52,7 @@ MachineClient::MachineClient(const assent_client_options_t& options, Replica* re
       address_(options.address ? options.address
                : replica       ? replica->address()
                                : ""),
-      key_(options.key ? options.key : ""),
+      key_file_(options.key_file ? options.key_file : ""),
       timeout_(options.timeout_ms ? options.timeout_ms : kDefaultCallTimeoutMs),
       handle_(make_model(), nullptr),
       batcher_({handle_.get(), id_, options.fencing_number, timeout_ / 10}, mutex_,
@@ -78,7 +78,7 @@ assent_model_v1_data_t MachineClient::make_model() const {
     assent_model_v1_data_t model{};
     model.group = group_.c_str();
     model.address = address_.c_str();
-    model.key = key_.c_str();
+    model.key_file = key_file_.c_str();
     model.timeout_ms = uint32_t(timeout_.count());
     model.max_outstanding = 4'096;
     return model;

@@ -62,7 +62,7 @@ class MachineClient {
     Replica* const replica_;
     const std::string group_;
     const std::string address_;
-    const std::string key_;
+    const std::string key_file_;
     const std::chrono::milliseconds timeout_;
     const uint64_t id_ = generate_client_id();
     const OwnedHandle handle_;

@@ -56,7 +56,7 @@ class OwnedHandle {
     OwnedHandle(assent_model_v1_data_t model, void* context) {
         model.model = ASSENT_MODEL_V1;
         model.size = sizeof model;
-        model.flags |= ASSENT_STAMP_WRITES | ASSENT_NAME_CALLER;
+        model.flags |= ASSENT_STAMP_WRITES | ASSENT_IDENTIFY_CALLER;
         require_ok(assent_model_initialize(&handle_, ASSENT_MODEL_V1, &model, context));
         require_ok(assent_fd_get(handle_, &fd_));
     }

@@ -111,7 +111,7 @@ assent_model_v1_data_t Replica::make_model(const assent_replica_options_t& optio
     // Only the Coordinator writes through this handle. Timers, members and the master's task must
     // keep working on nearly full disks, because they release resources.
     model.flags = (options.flags & ASSENT_DELEGATE_LEASE) | ASSENT_LATE_DIGESTS |
-                  ASSENT_USE_DISK_RESERVE | ASSENT_NAME_QUERIES | ASSENT_PREFER_SNAPSHOTS |
+                  ASSENT_USE_DISK_RESERVE | ASSENT_TRACK_QUERIES | ASSENT_PREFER_SNAPSHOTS |
                   ASSENT_COMMON_DIGESTS;
     model.address = options.address;
     model.group = options.group;
@@ -270,8 +270,8 @@ void Replica::parse_write(std::string_view payload) {
 void Replica::handle_prepare(const assent_entry_t* entry) {
     parse_write(view_bytes(entry->data, entry->length));
     const std::optional<std::string> rejection = machine_.validate(write_, read_stamp(*entry));
-    require_response_sent(rejection ? assent_reject(handle_.get(), entry->ask, rejection->c_str())
-                                    : assent_accept(handle_.get(), entry->ask));
+    require_response_sent(rejection ? assent_reject(handle_.get(), entry->prepare_token, rejection->c_str())
+                                    : assent_accept(handle_.get(), entry->prepare_token));
 }
 
 // A follower receives the confirmation of one write together with the next write. It accepts the

@@ -535,7 +535,7 @@ void StateMachine::add_member(const pb::MachineWrite& write, uint32_t node,
     member.set_node(node);
     member.set_replica(is_replica);
     member.set_timeout_ms(timeout_ms);
-    member.set_joined_at(applied_index_);
+    member.set_join_index(applied_index_);
     report_event(is_replica ? ASSENT_NODE_JOINED : ASSENT_CLIENT_JOINED, write.client(), node);
 }
 
@@ -547,7 +547,7 @@ void StateMachine::handle_leave(const pb::MachineWrite& write, const WriteStamp&
         return;
     const bool is_voluntary = leave.epoch() == 0;
     if (is_voluntary ||
-        (leave.epoch() == stamp.epoch && leave.joined_at() == member->second.joined_at()))
+        (leave.epoch() == stamp.epoch && leave.join_index() == member->second.join_index()))
         remove_member(member);
 }
 

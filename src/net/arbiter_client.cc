@@ -150,13 +150,13 @@ void ArbiterClient::handle_frame(std::string_view frame) {
 }
 
 void ArbiterClient::handle_notice(const wire::ArbiterNotice& notice) {
-    if (refused_clones_.empty() && !notice.refused_copies.empty()) {
+    if (refused_clones_.empty() && !notice.refused_clones.empty()) {
         ASSENT_WARNING(
             "arbiter {} is rejecting a clone of this cluster at {}. Stop the clone, or disconnect "
             "it from the arbiter; see assent-arbiterd(8)",
-            endpoint_, notice.refused_copies);
+            endpoint_, notice.refused_clones);
     }
-    refused_clones_ = notice.refused_copies;
+    refused_clones_ = notice.refused_clones;
     if (!notice.probe) return;
     const auto stream = stream_;  // flush() may end the connection
     stream->push(wire::encode(wire::ArbiterRequestFrame{0, {}, {}, ArbiterQuery{}, notice.probe}),

@@ -101,7 +101,7 @@ class ClientServer {
     using AttachFn = std::function<void(const SessionInfo&, const pb::Attach&, pb::AttachReply&)>;
     using AttachedFn = std::function<void(SessionId)>;
     using ApplicationFn = std::function<void(SessionId, const pb::FromApplication&)>;
-    // Handles a frame that continues a pending request, such as WatchTaken or SnapshotChunk. The
+    // Handles a frame that continues a pending request, such as WatchAck or SnapshotChunk. The
     // server drops such a frame if the request is not pending.
     using ContinuationFn = std::function<void(SessionId, const pb::ClientFrame&)>;
     // Called when an established session has closed. Its pending requests need no reply.
@@ -127,7 +127,8 @@ class ClientServer {
     ClientServer& operator=(const ClientServer&) = delete;
 
     // Replaces the set of TCP addresses on which the server listens. Port 0 lets the kernel choose.
-    // If an address cannot be bound, returns the error and still listens on the other addresses; the caller may retry.
+    // If an address cannot be bound, returns the error and still listens on the other addresses;
+    // the caller may retry.
     Result<void> listen(const std::vector<Address>& addresses);
     // Requires new TCP clients to authenticate with a key from the file at `path`. Does nothing if
     // `path` is empty. Throws Failure if TLS 1.3 is not available.

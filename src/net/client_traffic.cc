@@ -27,10 +27,10 @@ std::string encode_watched_prefix(uint64_t id, size_t size) {
 // Returns the ID of the request that the frame continues, or nothing if it is not a continuation.
 std::optional<uint64_t> continued_request_id(const pb::ClientFrame& frame) {
     switch (frame.what_case()) {
-        case pb::ClientFrame::kWatchTaken: return frame.watch_taken().id();
+        case pb::ClientFrame::kWatchAck: return frame.watch_ack().id();
         case pb::ClientFrame::kWatchStop: return frame.watch_stop().id();
         case pb::ClientFrame::kSnapshotChunk: return frame.snapshot_chunk().id();
-        case pb::ClientFrame::kSnapshotTaken: return frame.snapshot_taken().id();
+        case pb::ClientFrame::kSnapshotAck: return frame.snapshot_ack().id();
         default: return std::nullopt;
     }
 }

@@ -105,7 +105,7 @@ std::string encode(const ArbiterResponseFrame& frame) {
     encoded.set_disk_problem(frame.disk_problem.substr(0, kMaxRefusalBytes));
     if (frame.notice) {
         encoded.mutable_notice()->set_probe(frame.notice->probe);
-        encoded.mutable_notice()->set_refused_copies(frame.notice->refused_copies);
+        encoded.mutable_notice()->set_refused_clones(frame.notice->refused_clones);
     }
     if (!frame.refused.empty()) return encoded.SerializeAsString();
     encoded.set_ballot(frame.record.ballot.value);
@@ -175,9 +175,9 @@ Result<ArbiterResponseFrame> decode_arbiter_response(std::string_view bytes) {
         return malformed_arbiter_message("the description of the disk problem is too long");
     frame.disk_problem = encoded.disk_problem();
     if (encoded.has_notice()) {
-        if (encoded.notice().refused_copies().size() > kMaxRefusalBytes)
+        if (encoded.notice().refused_clones().size() > kMaxRefusalBytes)
             return malformed_arbiter_message("the list of rejected cluster clones is too long");
-        frame.notice = ArbiterNotice{encoded.notice().probe(), encoded.notice().refused_copies()};
+        frame.notice = ArbiterNotice{encoded.notice().probe(), encoded.notice().refused_clones()};
     }
     return frame;
 }

@@ -44,7 +44,7 @@ struct ArbiterNotice {
     // If not 0, the node must echo this number immediately to prove that it is alive.
     uint64_t probe = 0;
     // The IP addresses of any clones of this cluster that the arbiter has recently rejected.
-    std::string refused_copies;
+    std::string refused_clones;
     bool operator==(const ArbiterNotice&) const = default;
 };
 

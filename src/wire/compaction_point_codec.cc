@@ -30,7 +30,7 @@ bool are_runs_valid(const std::vector<EpochRun>& runs, const Position& last) {
 }
 
 Result<ClientRecord> client_of(const pb::ClientRecord& from, const Position& last) {
-    ClientRecord record{{Index(from.birth()), from.random()},
+    ClientRecord record{{Index(from.creation_index()), from.random()},
                         from.first_unanswered(),
                         Index(from.last_written()),
                         {}};
@@ -88,7 +88,7 @@ void encode_compaction_point(const CompactionPoint& compaction_point, std::strin
     encoded.set_horizon(compaction_point.clients.horizon.value);
     for (const ClientRecord& client : compaction_point.clients.clients) {
         pb::ClientRecord* record = encoded.add_clients();
-        record->set_birth(client.id.created_at.value);
+        record->set_creation_index(client.id.created_at.value);
         record->set_random(client.id.random);
         record->set_first_unanswered(client.first_unanswered);
         record->set_last_written(client.last_written.value);

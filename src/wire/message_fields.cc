@@ -161,7 +161,7 @@ struct BodyEncoder {
         body.set_full(message.disk_full);
         body.set_application_state(to_string(message.application));
         body.set_loaded_bytes(message.loading.bytes);
-        body.set_about_bytes(message.loading.estimated_total_bytes);
+        body.set_estimated_bytes(message.loading.estimated_total_bytes);
         if (message.availability) fill(*message.availability, *body.mutable_availability());
         for (const PeerObservation& known : message.observations) {
             pb::Known* k = body.add_known();
@@ -316,7 +316,7 @@ Result<Message> status_of(const pb::Status& body) {
     message.reply_requested = body.answer_wanted();
     message.disk_low = body.no_space();
     message.disk_full = body.full();
-    message.loading = {body.loaded_bytes(), body.about_bytes()};
+    message.loading = {body.loaded_bytes(), body.estimated_bytes()};
     if (body.has_availability()) message.availability = availability(body.availability());
     for (const pb::Known& k : body.known()) {
         const ReportedProgress earlier{Epoch(k.ballot()), position(k.durable()),

@@ -43,7 +43,7 @@ static void requests(void) {
 
 static void model(void) {
     SIZE(assent_entry_t);
-    FIELD(assent_entry_t, ask);
+    FIELD(assent_entry_t, prepare_token);
     FIELD(assent_entry_t, data);
     FIELD(assent_entry_t, time_us);
     FIELD(assent_entry_t, seed);
@@ -86,7 +86,7 @@ static void model(void) {
     FIELD(assent_model_v1_data_t, snapshot_load);
     FIELD(assent_model_v1_data_t, digest);
     FIELD(assent_model_v1_data_t, promised);
-    FIELD(assent_model_v1_data_t, key);
+    FIELD(assent_model_v1_data_t, key_file);
     FIELD(assent_model_v1_data_t, checkpoint);
     FIELD(assent_model_v1_data_t, version);
     FIELD(assent_model_v1_data_t, validity);
@@ -97,8 +97,8 @@ static void model(void) {
     NUMBER(ASSENT_USE_DISK_RESERVE);
     NUMBER(ASSENT_READ_BARRIER);
     NUMBER(ASSENT_READ_NEAREST);
-    NUMBER(ASSENT_NAME_CALLER);
-    NUMBER(ASSENT_NAME_QUERIES);
+    NUMBER(ASSENT_IDENTIFY_CALLER);
+    NUMBER(ASSENT_TRACK_QUERIES);
     NUMBER(ASSENT_PREFER_SNAPSHOTS);
     NUMBER(ASSENT_COMMON_DIGESTS);
 }
@@ -112,8 +112,8 @@ static void claims(void) {
     FIELD(assent_claim_options_t, ttl_ms);
     SIZE(assent_claim_state_t);
     FIELD(assent_claim_state_t, stage);
-    FIELD(assent_claim_state_t, number);
-    FIELD(assent_claim_state_t, good_ms);
+    FIELD(assent_claim_state_t, fencing_number);
+    FIELD(assent_claim_state_t, valid_for_ms);
     FIELD(assent_claim_state_t, error);
     FIELD(assent_claim_state_t, code);
     FIELD(assent_claim_state_t, reason);
@@ -121,7 +121,7 @@ static void claims(void) {
     FIELD(assent_claimant_t, ends_with);
     FIELD(assent_claimant_t, name);
     FIELD(assent_claimant_t, holder);
-    FIELD(assent_claimant_t, number);
+    FIELD(assent_claimant_t, fencing_number);
     FIELD(assent_claimant_t, since_ms);
     FIELD(assent_claimant_t, node);
     FIELD(assent_claimant_t, ttl_ms);
@@ -196,7 +196,7 @@ static void machines(void) {
     FIELD(assent_client_options_t, timeout_ms);
     FIELD(assent_client_options_t, group);
     FIELD(assent_client_options_t, address);
-    FIELD(assent_client_options_t, key);
+    FIELD(assent_client_options_t, key_file);
     FIELD(assent_client_options_t, replica);
     FIELD(assent_client_options_t, fencing_number);
     SIZE(assent_call_t);
@@ -266,7 +266,7 @@ int main(void) {
     NUMBER(ASSENT_READ_LOCAL);
     NUMBER(ASSENT_READ_APPLIED_AFTER);
     NUMBER(ASSENT_WATCH_WRITE);
-    NUMBER(ASSENT_WATCH_UPTO);
+    NUMBER(ASSENT_WATCH_PROGRESS);
     NUMBER(ASSENT_WATCH_ENDED);
     NUMBER(ASSENT_WATCH_DELETED);
     NUMBER(ASSENT_WATCH_DELETED_UNKNOWN);

@@ -268,18 +268,18 @@ class Application {
                 response.mutable_digest()->set_value(store_.digest());
                 break;
             case pb::ToApplication::kSnapshotSave: return start_snapshot(message.snapshot_save());
-            case pb::ToApplication::kSnapshotTaken:
-                if (message.snapshot_taken().id() == snapshot_.id)
-                    send_snapshot_chunks(message.snapshot_taken().bytes());
+            case pb::ToApplication::kSnapshotAck:
+                if (message.snapshot_ack().id() == snapshot_.id)
+                    send_snapshot_chunks(message.snapshot_ack().bytes());
                 return;
             case pb::ToApplication::kSnapshotAbort: snapshot_ = {}; return;
             case pb::ToApplication::kSnapshotLoad: return store_.discard_snapshot();
             case pb::ToApplication::kSnapshotChunk:
                 store_.exit_if_requested();
                 store_.append_snapshot_data(message.snapshot_chunk().data());
-                response.mutable_snapshot_taken()->set_id(message.snapshot_chunk().id());
-                response.mutable_snapshot_taken()->set_bytes(
-                    message.snapshot_chunk().offset() + message.snapshot_chunk().data().size());
+                response.mutable_snapshot_ack()->set_id(message.snapshot_chunk().id());
+                response.mutable_snapshot_ack()->set_bytes(message.snapshot_chunk().offset() +
+                                                           message.snapshot_chunk().data().size());
                 break;
             case pb::ToApplication::kSnapshotEnd:
                 if (message.snapshot_end().code() != pb::DONE) return store_.discard_snapshot();
@@ -345,11 +345,11 @@ class Application {
         }
         if (targets_node(request.data(), "reject", node_) || store_.should_reject()) {
             response.mutable_reject()->set_index(request.index());
-            response.mutable_reject()->set_ask(request.ask());
+            response.mutable_reject()->set_prepare_token(request.prepare_token());
             response.mutable_reject()->set_reason("node " + node_ + " does not want it");
         } else {
             response.mutable_accept()->set_index(request.index());
-            response.mutable_accept()->set_ask(request.ask());
+            response.mutable_accept()->set_prepare_token(request.prepare_token());
         }
     }
 

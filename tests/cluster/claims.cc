@@ -22,19 +22,19 @@ assent_claim_options_t make_options(const char* holder, uint32_t ttl_ms, uint32_
 
 void test_claim_passes_to_waiter(assent::Handle& handle, assent::Handle& other_handle) {
     std::optional<assent::Claim> first = handle.claim_wait("cc", make_options("one", 600'000));
-    MUST(first && first->good_ms() > 0 && first->good_ms() <= 300'000);
+    MUST(first && first->valid_for_ms() > 0 && first->valid_for_ms() <= 300'000);
     MUST(!other_handle.claim_wait("cc", make_options("no", 0, ASSENT_CLAIM_NO_WAIT)));
     MUST(!other_handle.claim_wait("cc", make_options("late", 600'000), 100));
     uint64_t next_number = 0;
     std::thread next([&] {
         next_number =
-            other_handle.claim_wait("cc", make_options("other", 0), 20'000).value().number();
+            other_handle.claim_wait("cc", make_options("other", 0), 20'000).value().fencing_number();
     });
     for (std::vector<assent::Claimant> claimants;
          claimants.size() != 2 || claimants[1].holder != "other";)
         claimants = handle.claims_wait("cc");
 
-    MUST(handle.txn_wait({op(ASSENT_IF_CLAIM, "cc", {}, first->number()),
+    MUST(handle.txn_wait({op(ASSENT_IF_CLAIM, "cc", {}, first->fencing_number()),
                           op(ASSENT_PUT, "cc/k", "v", first->get())}));
     const assent::TxnAnswer failed =
         handle.txn_wait({op(ASSENT_IF_ABSENT, "cc/k"), op(ASSENT_GET_VERSION, "cc/k")});
@@ -42,7 +42,7 @@ void test_claim_passes_to_waiter(assent::Handle& handle, assent::Handle& other_h
     MUST(failed.found.at(0).value == "v" && failed.found[0].version);
     MUST(first->release());
     next.join();
-    MUST(next_number > first->number() && handle.claims_wait("cc").empty());
+    MUST(next_number > first->fencing_number() && handle.claims_wait("cc").empty());
     MUST(!handle.txn_wait({op(ASSENT_GET, "cc/k")}).found.at(0).value);
 }
 
@@ -62,8 +62,8 @@ void test_claim_expires_without_dispatch(assent::Handle& handle, assent::Handle&
     while (assent_claim_check(handle.get(), claim, &state) == CS_OK &&
            state.stage != ASSENT_CLAIM_HELD)
         std::this_thread::sleep_for(std::chrono::milliseconds(1));
-    MUST(other_handle.claim_wait("cc", make_options("other", 0), 20'000).value().number() >
-         state.number);
+    MUST(other_handle.claim_wait("cc", make_options("other", 0), 20'000).value().fencing_number() >
+         state.fencing_number);
     while (stages.empty() || stages.back() != ASSENT_CLAIM_ENDED) handle.dispatch(CS_DISPATCH_ONE);
     MUST(stages.front() != ASSENT_CLAIM_HELD);
     MUST(assent_claim_check(handle.get(), claim, &state) == CS_OK &&
@@ -82,7 +82,7 @@ void test_blocking_work_keeps_claim(assent::Handle& handle, assent::Handle& othe
     try {
         claim->run([&] {
             MUST(std::system("assentctl release cc --force") == 0);
-            while (claim->good_ms()) std::this_thread::sleep_for(std::chrono::milliseconds(1));
+            while (claim->valid_for_ms()) std::this_thread::sleep_for(std::chrono::milliseconds(1));
         });
     } catch (const assent::Exception& lost) {
         error = lost.error();

@@ -49,7 +49,7 @@ static void request_freeze(int number) {
 
 static void on_prepare(assent_handle_t handle, const assent_entry_t* entry, void* context) {
     (void)context;
-    assent_accept(handle, entry->ask);
+    assent_accept(handle, entry->prepare_token);
 }
 
 static void on_confirm(assent_handle_t handle, const assent_entry_t* entry, void* context) {

@@ -38,6 +38,8 @@ tests_cluster_test_fabric_LDADD = $(GTEST_LIBS)
 
 EXTRA_DIST += tests/cluster/claims tests/cluster/core tests/cluster/etcd \
 	tests/cluster/integrations tests/cluster/machine tests/cluster/programs
+# Without this rule, make would try to build these directories from claims.cc and machine.cc.
+tests/cluster/claims tests/cluster/machine: ;
 EXTRA_DIST += tests/cluster/ageing tests/cluster/bench-snapshot tests/cluster/claims-nemesis \
 	tests/cluster/corosync-conf tests/cluster/day tests/cluster/etcd-snapshots \
 	tests/cluster/nemesis tests/cluster/old-data tools/convert-etcd-snapshot

@@ -230,7 +230,7 @@ int main(int argc, char** argv) try {
     const bool is_remote = words[0] == "remote";
     assent::Client<Journal> client(words.at(1),
                                    {.address = is_remote ? words.at(2) : "",
-                                    .key = is_remote ? "/etc/corosync/clients.keys" : "",
+                                    .key_file = is_remote ? "/etc/corosync/clients.keys" : "",
                                     .timeout = 20s});
     if (is_remote) {
         report("stamped on node " + to_string(client.call(&Journal::stamp).node));

@@ -62,9 +62,10 @@ struct SessionModel {
         pending_prepares.erase(index);
     }
     void prepare(const LedgerModel& ledger, const pb::ToApplication::Prepare& p) {
-        ASSENT_ASSERT(!loading && p.index() > last_delivered && p.ask() > last_prepare_id);
+        ASSENT_ASSERT(!loading && p.index() > last_delivered &&
+                      p.prepare_token() > last_prepare_id);
         ASSENT_ASSERT(p.data() == ledger.at(p.index()).data);
-        last_prepare_id = pending_prepares[p.index()] = p.ask();
+        last_prepare_id = pending_prepares[p.index()] = p.prepare_token();
         ASSENT_ASSERT(pending_prepares.size() <= max_pending);
     }
     void digest(const LedgerModel& ledger, uint64_t index) {
@@ -329,8 +330,8 @@ class Group : public test::FakeEnvironment, public HostListener {
             frame.mutable_snapshot_chunk()->set_offset(input.number(2));
             frame.mutable_snapshot_chunk()->set_data(std::string(input.piece()));
         } else {
-            frame.mutable_snapshot_taken()->set_id(id);
-            frame.mutable_snapshot_taken()->set_bytes(input.number(3));
+            frame.mutable_snapshot_ack()->set_id(id);
+            frame.mutable_snapshot_ack()->set_bytes(input.number(3));
         }
         host_->snapshots().handle_client_frame(id, frame);
     }
@@ -415,8 +416,8 @@ pb::FromApplication Group::make_snapshot_message(uint8_t selector, fuzz::Input& 
         m.mutable_snapshot_end()->set_index(input.byte());
         m.mutable_snapshot_end()->set_bytes(input.number(2));
     } else if (selector == 2) {
-        m.mutable_snapshot_taken()->set_id(id);
-        m.mutable_snapshot_taken()->set_bytes(input.number(2));
+        m.mutable_snapshot_ack()->set_id(id);
+        m.mutable_snapshot_ack()->set_bytes(input.number(2));
     } else {
         m.mutable_snapshot_loaded()->set_id(id);
         m.mutable_snapshot_loaded()->set_code(pb::Code(input.byte()));
@@ -435,11 +436,11 @@ pb::FromApplication Group::make_valid_message(fuzz::Input& input) const {
         case 0:
         case 1:
             m.mutable_accept()->set_index(asked.first);
-            m.mutable_accept()->set_ask(asked.second);
+            m.mutable_accept()->set_prepare_token(asked.second);
             break;
         case 2:
             m.mutable_reject()->set_index(asked.first);
-            m.mutable_reject()->set_ask(asked.second);
+            m.mutable_reject()->set_prepare_token(asked.second);
             m.mutable_reject()->set_reason(std::string(input.piece()));
             break;
         case 3:

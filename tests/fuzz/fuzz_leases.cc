@@ -27,7 +27,7 @@ std::string claims_of(kv::Machine& machine) {
     ASSENT_ASSERT(answer.ParseFromString(bytes));
     std::string before;
     for (const pb::KvLease& lease : answer.leases())
-        ASSENT_ASSERT((lease.number() != 0) ==
+        ASSENT_ASSERT((lease.fencing_number() != 0) ==
                       (std::exchange(before, lease.terms().claim()) != lease.terms().claim()));
     return bytes;
 }

@@ -35,7 +35,7 @@ struct SessionModel {
         const pb::ToApplication& m = frame.application();
         switch (m.what_case()) {
             case pb::ToApplication::kPrepare:
-                pending_prepares.emplace(m.prepare().index(), m.prepare().ask());
+                pending_prepares.emplace(m.prepare().index(), m.prepare().prepare_token());
                 break;
             case pb::ToApplication::kConfirm:
                 last_delivered = std::max(last_delivered, m.confirm().index());
@@ -55,9 +55,9 @@ struct SessionModel {
                     std::max({uint64_t(m.snapshot_save().window_bytes()), save.chunk, uint64_t(1)});
                 break;
             }
-            case pb::ToApplication::kSnapshotTaken: {
-                Save& save = saves[m.snapshot_taken().id()];
-                save.acknowledged = std::max(save.acknowledged, m.snapshot_taken().bytes());
+            case pb::ToApplication::kSnapshotAck: {
+                Save& save = saves[m.snapshot_ack().id()];
+                save.acknowledged = std::max(save.acknowledged, m.snapshot_ack().bytes());
                 break;
             }
             default: break;
@@ -71,9 +71,11 @@ struct SessionModel {
     void on_library_message(const pb::FromApplication& m) {
         switch (m.what_case()) {
             case pb::FromApplication::kAccept:
-                return once(pending_prepares, std::pair(m.accept().index(), m.accept().ask()));
+                return once(pending_prepares,
+                            std::pair(m.accept().index(), m.accept().prepare_token()));
             case pb::FromApplication::kReject:
-                return once(pending_prepares, std::pair(m.reject().index(), m.reject().ask()));
+                return once(pending_prepares,
+                            std::pair(m.reject().index(), m.reject().prepare_token()));
             case pb::FromApplication::kAnswer: return once(queries, m.answer().id());
             case pb::FromApplication::kPong: return once(pings, m.pong().id());
             case pb::FromApplication::kDigest: return once(digests, m.digest().index());
@@ -87,8 +89,8 @@ struct SessionModel {
             case pb::FromApplication::kSnapshotEnd:
                 ASSENT_ASSERT(saves.count(m.snapshot_end().id()));
                 break;
-            case pb::FromApplication::kSnapshotTaken:
-                ASSENT_ASSERT(loads.count(m.snapshot_taken().id()));
+            case pb::FromApplication::kSnapshotAck:
+                ASSENT_ASSERT(loads.count(m.snapshot_ack().id()));
                 break;
             case pb::FromApplication::kSnapshotLoaded:
                 ASSENT_ASSERT(loads.count(m.snapshot_loaded().id()));
@@ -137,9 +139,9 @@ struct FakeApplication {
     static assent_model_v1_data_t model() {
         assent_model_v1_data_t m{};
         m.prepare = [](assent_handle_t, const assent_entry_t* e, void* c) {
-            ASSENT_ASSERT(e->index > of(c).delivered && e->ask > of(c).last_token);
-            of(c).last_token = e->ask;
-            of(c).asks.push_back(e->ask);
+            ASSENT_ASSERT(e->index > of(c).delivered && e->prepare_token > of(c).last_token);
+            of(c).last_token = e->prepare_token;
+            of(c).asks.push_back(e->prepare_token);
         };
         m.confirm = [](assent_handle_t, const assent_entry_t* e, void* c) {
             of(c).check_decided_entry(e->index);
@@ -336,7 +338,7 @@ std::string Library::make_valid_message(fuzz::Input& input) {
         case 0: m.mutable_joined()->set_cluster_high(number); break;
         case 1:
             m.mutable_prepare()->set_index(number);
-            m.mutable_prepare()->set_ask(input.byte());
+            m.mutable_prepare()->set_prepare_token(input.byte());
             m.mutable_prepare()->set_data(text());
             break;
         case 2:
@@ -372,8 +374,8 @@ std::string Library::make_valid_message(fuzz::Input& input) {
             m.mutable_snapshot_end()->set_code(selector & 16 ? pb::OTHER_ERROR : pb::DONE);
             break;
         case 13:
-            m.mutable_snapshot_taken()->set_id(number);
-            m.mutable_snapshot_taken()->set_bytes(input.byte());
+            m.mutable_snapshot_ack()->set_id(number);
+            m.mutable_snapshot_ack()->set_bytes(input.byte());
             break;
         case 14:
             if (selector & 16)

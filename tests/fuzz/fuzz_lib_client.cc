@@ -57,7 +57,7 @@ struct ProtocolModel {
             has_hello_reply = true;
             return;
         }
-        ASSENT_ASSERT(frame.has_request() || frame.has_watch_taken() || frame.has_watch_stop());
+        ASSENT_ASSERT(frame.has_request() || frame.has_watch_ack() || frame.has_watch_stop());
         if (!frame.has_request()) return;
         const pb::Request& r = frame.request();
         ASSENT_ASSERT(r.group() == "kv" && unanswered.insert(r.id()).second);
@@ -66,7 +66,7 @@ struct ProtocolModel {
         ASSENT_ASSERT(r.sequence() > 0 && r.first_unanswered() > 0 &&
                       r.first_unanswered() <= r.sequence());
         ASSENT_ASSERT(r.predecessor() < r.sequence());
-        const WriteId id(r.client().birth(), r.client().random(), r.sequence());
+        const WriteId id(r.client().creation_index(), r.client().random(), r.sequence());
         const auto known = content.emplace(id, r.write().data()).first;
         ASSENT_ASSERT(ids_repeat || known->second == r.write().data());
     }
@@ -95,7 +95,7 @@ struct WatchModel {
             ASSENT_ASSERT(lib::WatchPosition::parse(position->to_text()) == position);
         if (w->event == ASSENT_WATCH_WRITE || is_deletion)
             ASSENT_ASSERT(w->index >= self.from);
-        else if (w->event == ASSENT_WATCH_UPTO)
+        else if (w->event == ASSENT_WATCH_PROGRESS)
             self.from = std::max(self.from, w->index + 1);
         else
             self.is_finished = true;

@@ -152,7 +152,7 @@ pb::Request request(uint64_t id) {
     pb::Request r;
     r.set_id(id);
     r.set_group("kv");
-    r.mutable_client()->set_birth(3);
+    r.mutable_client()->set_creation_index(3);
     r.mutable_client()->set_random(77);
     return r;
 }
@@ -181,7 +181,7 @@ pb::Reply reply(pb::Code code, const std::string& result, const std::string& jso
     r.set_reason(code == pb::DONE ? "" : "a reason");
     r.set_index(12);
     r.set_epoch(3);
-    r.mutable_client()->set_birth(3);
+    r.mutable_client()->set_creation_index(3);
     r.mutable_client()->set_random(77);
     r.set_sequence(1);
     r.set_result(result);
@@ -306,7 +306,8 @@ void ctl_seeds(Seeds& seeds) {
 constexpr const char* kConf =
     "totem {\n    version: 2\n}\nassent {\n    groups: kv orders\n    port: 5500\n    listen: "
     "10.0.0.1\n"
-    "    max_write_bytes: 1M\n    ack_path: cpg\n    tls: off\n    # a comment\n    orders {\n     "
+    "    max_write_bytes: 1M\n    ack_transport: cpg\n    tls: off\n    # a comment\n    orders "
+    "{\n     "
     "   user: shop\n"
     "        priority: 10\n    }\n}\n";
 
@@ -455,15 +456,15 @@ void library_seeds(Seeds& seeds) {
 
 void snapshot_seeds(Seeds& seeds) {
     for (const std::string& group :
-         {std::string("jobs"), std::string(), std::string(ctl::kMaxGroupNameBytes, 'g')}) {
+         {std::string("jobs"), std::string(), std::string(kMaxGroupNameBytes, 'g')}) {
         const std::string state = group.empty() ? "" : "the state";
-        const ctl::SnapshotHeader header{1, 2, 12, state.size(), crc32c(state), group};
-        seeds["fuzz_snapshot"].push_back('\0' + ctl::encode_snapshot_header(header) + state);
+        const SnapshotHeader header{1, 2, 12, state.size(), crc32c(state), group};
+        seeds["fuzz_snapshot"].push_back('\0' + encode_snapshot_header(header) + state);
     }
-    seeds["fuzz_snapshot"].push_back('\1' + ctl::encode_snapshot_header({1, 2, 12, 5, 0, "jobs"}) +
+    seeds["fuzz_snapshot"].push_back('\1' + encode_snapshot_header({1, 2, 12, 5, 0, "jobs"}) +
                                      "state");
     seeds["fuzz_snapshot"].push_back(
-        '\1' + ctl::encode_snapshot_header({1, 2, 12, UINT64_MAX, 0, "jobs"}) + "state");
+        '\1' + encode_snapshot_header({1, 2, 12, UINT64_MAX, 0, "jobs"}) + "state");
 }
 
 void etcd_http_seeds(Seeds& seeds) {

@@ -118,10 +118,10 @@ void AttachedApp::handle(const pb::ToApplication::Prepare& prepare) {
     if (rejection.empty()) {
         hooks_.on_accept({Epoch(prepare.epoch()), Index(prepare.index())});
         response.mutable_accept()->set_index(prepare.index());
-        response.mutable_accept()->set_ask(prepare.ask());
+        response.mutable_accept()->set_prepare_token(prepare.prepare_token());
     } else {
         response.mutable_reject()->set_index(prepare.index());
-        response.mutable_reject()->set_ask(prepare.ask());
+        response.mutable_reject()->set_prepare_token(prepare.prepare_token());
         response.mutable_reject()->set_reason(rejection);
     }
     hooks_.send(std::move(response));

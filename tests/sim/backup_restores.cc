@@ -227,7 +227,7 @@ void BackupRestores::send_write() {
     if (!session) return;
     pb::Request request;
     request.set_id(++request_count_);
-    request.mutable_client()->set_birth(
+    request.mutable_client()->set_creation_index(
         world_.node(node).replica().highest_known_confirmed().value);
     request.mutable_client()->set_random(world_.random().next() | 1);
     request.set_sequence(1);

@@ -125,7 +125,7 @@ pb::Request Claimants::make_write(NodeId at, std::string data) {
     pb::Request request;
     request.set_id(++requests_);
     if (world_.node(at).is_running())
-        request.mutable_client()->set_birth(
+        request.mutable_client()->set_creation_index(
             world_.node(at).replica().highest_known_confirmed().value);
     request.mutable_client()->set_random(world_.random().next() | 1);
     request.set_sequence(1);
@@ -218,7 +218,8 @@ void Claimants::check(Claimant& claimant) {
     if (claimant.holder->stage(clock_us(claimant)) != HolderStage::held) return;
     claimant.was_held = true;
     const std::string& name = claimant.holder->terms().claim();
-    const uint64_t number = claimant.holder->number(), secret = claimant.holder->terms().secret();
+    const uint64_t number = claimant.holder->fencing_number(),
+                   secret = claimant.holder->terms().secret();
     const std::string subject = fmt::format("the claim {} with number {}", name, number);
     if (number <= claimant.number_before_restore)
         world_.fail_divergence(
@@ -234,7 +235,7 @@ void Claimants::check(Claimant& claimant) {
     for (const Claimant& other : claimants_) {
         if (&other != &claimant && relies_on_claim(other) && other.holder->terms().claim() == name)
             fail(fmt::format("I10: {} is held at the same time as number {}", subject,
-                             other.holder->number()));
+                             other.holder->fencing_number()));
     }
 }
 

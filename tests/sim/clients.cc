@@ -247,7 +247,7 @@ pb::Request Clients::request_of(const Client& client, const Op& op) {
     if (world_.random().permille(setup_.short_deadline_permille))
         request.set_deadline_ms(uint64_t(world_.random().between(30, 1'500)));
     const auto identify = [&client](pb::ClientIdentity& id) {
-        id.set_birth(client.id.created_at.value);
+        id.set_creation_index(client.id.created_at.value);
         id.set_random(client.id.random);
     };
     if (op.read) {
@@ -304,7 +304,7 @@ void Clients::handle_reply(size_t client_index, const pb::Reply& reply) {
     // The reply carries a new client ID.
     if (reply.client().random() && !reply.sequence()) {
         if (client.ops.empty()) {
-            client.id = {Index(reply.client().birth()), reply.client().random()};
+            client.id = {Index(reply.client().creation_index()), reply.client().random()};
             client.next_sequence = client.first_unanswered = 1;
             client.seen.clear();
         }
@@ -380,7 +380,7 @@ void Clients::handle_write_reply(size_t client_index, uint64_t number, const pb:
             // unavailable.
             if (reply.index() && world_.random().one_in(2))
                 return handle_confirmed(client_index, number, reply);
-            if (reply.forgotten() && setup_.table_evicts) {
+            if (reply.client_id_expired() && setup_.table_evicts) {
                 ++unknown_;
                 return finish(client_index, number, lincheck::Outcome::unknown);
             }
@@ -411,11 +411,11 @@ void Clients::handle_refused(size_t client_index, uint64_t number, const pb::Rep
     Op& op = client.ops.at(number);
     --op.uncertain_attempts;
     const bool skips_retry =
-        reply.forgotten() || world_.random().permille(setup_.no_retry_permille);
+        reply.client_id_expired() || world_.random().permille(setup_.no_retry_permille);
     if (op.uncertain_attempts || op.must_complete || !skips_retry)
         return schedule_retry(client_index, number, world_.random().between(1'000, 100'000));
     expect_no_effect(client, op, "not done (" + op.last_reply + ")");
-    if (reply.forgotten() && client.ops.size() == 1) client.id = ClientId();
+    if (reply.client_id_expired() && client.ops.size() == 1) client.id = ClientId();
     finish(client_index, number, lincheck::Outcome::cancelled);
 }
 

@@ -261,7 +261,7 @@ void Incidents::send_write_to_any_node() {
 
 pb::Request Incidents::make_write() {
     pb::Request request;
-    request.mutable_client()->set_birth(world_.cluster().decided().value);
+    request.mutable_client()->set_creation_index(world_.cluster().decided().value);
     request.mutable_client()->set_random(world_.random().next() | 1);
     request.set_sequence(1);
     request.set_stamp(true);

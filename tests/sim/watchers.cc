@@ -117,8 +117,8 @@ void Watchers::handle_watched(size_t watcher_index, const pb::Watched& watched) 
         return watch_later(watcher_index);
     }
     pb::ClientFrame frame;
-    frame.mutable_watch_taken()->set_id(watcher.request);
-    frame.mutable_watch_taken()->set_upto(watched.upto());
+    frame.mutable_watch_ack()->set_id(watcher.request);
+    frame.mutable_watch_ack()->set_upto(watched.upto());
     sessions_.send_frame(watcher.session, frame);
 }
 

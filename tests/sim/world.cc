@@ -172,7 +172,7 @@ bool World::can_lose(NodeId n) const {
     // The bootstrap needs all nodes.
     if (!cluster_.config()) return false;
     // The node may soon be one of the last two voters.
-    if (setup_.options.shrink_after_us) return false;
+    if (setup_.options.remove_voter_after_us) return false;
     // The node may be the only one that has all entries.
     if (setup_.arbiters) return false;
     std::vector<NodeId> without = ever_rolled_back_nodes();

@@ -127,7 +127,7 @@ class AssentError(Exception):
         self.error = _to_error(error)
 
 
-class Cannot(Exception):
+class Refusal(Exception):
     """Raise this in Application.prepare to reject a write, or in Application.query to refuse a
     query. The client receives the message as the reason.
     """
@@ -137,13 +137,13 @@ class Cannot(Exception):
 class WriteId:
     """Identifies a write. In a reply, `random` is the client's secret, so repr() omits it."""
 
-    birth: int
+    creation_index: int
     random: int = field(repr=False)
     sequence: int
 
 
 @dataclass(frozen=True)
-class Cluster:
+class ClusterId:
     high: int = 0
     low: int = 0
 
@@ -179,7 +179,7 @@ class Entry:
     node: int = 0
     version: int = 0
     elapsed_us: int = 0
-    history: Cluster = Cluster()
+    history: ClusterId = ClusterId()
     fencing_number: int = 0
     skipped_steps: tuple[int, ...] = ()
 
@@ -225,7 +225,7 @@ class State:
     queued_bytes: int
     max_queued_bytes: int
     max_request_bytes: int
-    cluster: Cluster
+    cluster: ClusterId
     delivered: int
     applied: int
     connects: int
@@ -239,7 +239,7 @@ class _Cluster(ctypes.Structure):
 
 
 class _WriteId(ctypes.Structure):
-    _fields_ = [("birth", c_uint64), ("random", c_uint64), ("sequence", c_uint64)]
+    _fields_ = [("creation_index", c_uint64), ("random", c_uint64), ("sequence", c_uint64)]
 
 
 class _Reply(ctypes.Structure):
@@ -261,7 +261,7 @@ class _Entry(ctypes.Structure):
     _fields_ = [
         ("index", c_uint64),
         ("epoch", c_uint64),
-        ("ask", c_uint64),
+        ("prepare_token", c_uint64),
         ("data", c_void_p),
         ("length", c_size_t),
         ("time_us", c_uint64),
@@ -325,7 +325,7 @@ class _Watched(ctypes.Structure):
     ]
 
 
-_WATCH_WRITE, _WATCH_UPTO, _WATCH_ENDED, _WATCH_DELETED, _WATCH_DELETED_UNKNOWN = range(1, 6)
+_WATCH_WRITE, _WATCH_PROGRESS, _WATCH_ENDED, _WATCH_DELETED, _WATCH_DELETED_UNKNOWN = range(1, 6)
 _WATCH_DELETED_KEYS = 1
 
 _ReplyFn = CFUNCTYPE(None, c_uint64, POINTER(_Reply), c_void_p)
@@ -371,7 +371,7 @@ class _Model(ctypes.Structure):
         ("snapshot_load", _LoadFn),
         ("digest", _IndexFn),
         ("promised", _EntryFn),
-        ("key", c_char_p),
+        ("key_file", c_char_p),
         ("checkpoint", _IndexFn),
         ("version", c_uint32),
         ("reserved", c_uint32),
@@ -443,13 +443,13 @@ def _bytes(address: Optional[int], length: int) -> bytes:
 
 
 def _id(i: _WriteId) -> WriteId:
-    return WriteId(i.birth, i.random, i.sequence)
+    return WriteId(i.creation_index, i.random, i.sequence)
 
 
 def _entry(entry: Any) -> Entry:
     e = entry.contents
     stamp = e.time_us, e.seed, e.node, e.version, e.elapsed_us
-    history = Cluster(e.history.high, e.history.low)
+    history = ClusterId(e.history.high, e.history.low)
     skipped = tuple(e.skipped_steps[: e.skipped_step_count])
     data = _bytes(e.data, e.length)
     return Entry(e.index, e.epoch, data, *stamp, history, e.fencing_number, skipped)
@@ -492,7 +492,7 @@ class _Handle:
         address: Optional[str],
         timeout_ms: int,
         max_pending: int,
-        key: Optional[str] = None,
+        key_file: Optional[str] = None,
         flags: int = 0,
         program: Optional[str] = None,
     ) -> None:
@@ -501,7 +501,7 @@ class _Handle:
             size=ctypes.sizeof(_Model),
             flags=flags,
             group=group.encode(),
-            key=key.encode() if key else None,
+            key_file=key_file.encode() if key_file else None,
             address=address.encode() if address else None,
             timeout_ms=timeout_ms,
             max_pending=max_pending,
@@ -548,7 +548,7 @@ class _Handle:
             s.queued_bytes,
             s.max_queued_bytes,
             s.max_request_bytes,
-            Cluster(s.cluster.high, s.cluster.low),
+            ClusterId(s.cluster.high, s.cluster.low),
             s.delivered,
             s.applied,
             s.connects,
@@ -620,21 +620,21 @@ class Client(_Handle):
         group: str = "kv",
         address: Optional[str] = None,
         timeout_ms: int = 0,
-        key: Optional[str] = None,
+        key_file: Optional[str] = None,
         fail_fast: bool = False,
         program: Optional[str] = None,
         stamp_writes: bool = False,
         use_disk_reserve: bool = False,
     ) -> None:
-        """`address` is one or more daemon addresses, separated by commas and tried in order. `key`
-        is the key file for TCP addresses. With `fail_fast`, requests fail immediately if there is
-        no master, majority or daemon. `program` is the name in the daemon's log and status.
+        """`address` is one or more daemon addresses, separated by commas and tried in order.
+        `key_file` is needed for TCP addresses. With `fail_fast`, requests fail immediately if there
+        is no master, majority or daemon. `program` is the name in the daemon's log and status.
         With `stamp_writes`, the master adds a stamp to each write; see Entry. With
         `use_disk_reserve`, the writes are accepted even if the ledgers' disks are nearly full.
         """
         flags = (_FAIL_FAST if fail_fast else 0) | (_STAMP_WRITES if stamp_writes else 0)
         flags |= _USE_DISK_RESERVE if use_disk_reserve else 0
-        super().__init__(group, address, timeout_ms, 0, key, flags, program)
+        super().__init__(group, address, timeout_ms, 0, key_file, flags, program)
         self._pending: dict[int, asyncio.Future[Reply]] = {}
         self._watches: dict[int, asyncio.Queue[Optional[Watched]]] = {}
         self._errors: dict[int, AssentError] = {}
@@ -712,18 +712,18 @@ class Client(_Handle):
         return reply.id
 
     async def write_as(
-        self, write: WriteId, data: bytes, first_wanted: int = 0, timeout_ms: int = 0
+        self, write: WriteId, data: bytes, first_unanswered: int = 0, timeout_ms: int = 0
     ) -> Reply:
         """Like write(), but with an ID that you supply. After a crash, you can resubmit the write
         and receive the outcome of the first attempt. See assent_write_as(3) for the rules.
         """
-        write_id = _WriteId(write.birth, write.random, write.sequence)
+        write_id = _WriteId(write.creation_index, write.random, write.sequence)
         return await self._request(
             lambda n: int(
                 _library().assent_write_as(
                     self._handle,
                     byref(write_id),
-                    first_wanted,
+                    first_unanswered,
                     data,
                     len(data),
                     timeout_ms,
@@ -754,7 +754,7 @@ class Client(_Handle):
         return Status(reply.code == 0, reply.code, reply.reason, json.loads(reply.data))
 
     async def outcome(self, write: WriteId, timeout_ms: int = 0) -> Reply:
-        write_id = _WriteId(write.birth, write.random, write.sequence)
+        write_id = _WriteId(write.creation_index, write.random, write.sequence)
         return await self._request(
             lambda n: int(
                 _library().assent_outcome(self._handle, byref(write_id), timeout_ms, self._done, n)
@@ -907,7 +907,7 @@ class Application(_Handle):
     # ---- Methods to override
 
     def prepare(self, entry: Entry) -> Later[None]:
-        """Return to accept the write permanently, or raise Cannot to reject it. assent_accept(3)
+        """Return to accept the write permanently, or raise Refusal to reject it. assent_accept(3)
         explains what the decision may depend on.
         """
         return None
@@ -924,7 +924,7 @@ class Application(_Handle):
         raise NotImplementedError
 
     def query(self, data: bytes) -> Later[bytes]:
-        """Returns an answer of at most 1 MiB, or raises Cannot. Any other exception is reported to
+        """Returns an answer of at most 1 MiB, or raises Refusal. Any other exception is reported to
         the client and to the event loop's exception handler.
         """
         raise NotImplementedError
@@ -949,7 +949,7 @@ class Application(_Handle):
         are applied.
         """
 
-    def attached(self, state: Attachment, reason: str, cluster: Cluster) -> None:
+    def attached(self, state: Attachment, reason: str, cluster: ClusterId) -> None:
         """Reports a change of the attachment. Save `cluster` in the store."""
 
     def validity(self, valid: bool, reason: str) -> None:
@@ -961,7 +961,7 @@ class Application(_Handle):
         """Writes the complete state to `fd` and returns its applied index."""
         raise NotImplementedError
 
-    def snapshot_load(self, fd: int, length: int, index: int, cluster: Cluster) -> Later[None]:
+    def snapshot_load(self, fd: int, length: int, index: int, cluster: ClusterId) -> Later[None]:
         """Durably replaces the state with the snapshot in `fd`, whose applied index is `index`."""
         raise NotImplementedError
 
@@ -976,7 +976,7 @@ class Application(_Handle):
 
     # ---- Methods to call
 
-    def attach(self, applied: int = 0, cluster: Cluster = Cluster()) -> None:
+    def attach(self, applied: int = 0, cluster: ClusterId = ClusterId()) -> None:
         _check(
             _library().assent_application_attach(
                 self._handle, None, applied, byref(_Cluster(cluster.high, cluster.low))
@@ -1080,15 +1080,15 @@ class Application(_Handle):
     # ---- Callbacks from the library. Their arguments are valid only until they return.
 
     def _prepare(self, _handle: int, entry: Any, _context: int) -> None:
-        def steps(write: Entry, ask: int) -> _Steps:
+        def steps(write: Entry, token: int) -> _Steps:
             try:
                 yield self.prepare(write)
-            except Cannot as cause:
-                _library().assent_reject(self._handle, ask, _reason(cause))
+            except Refusal as cause:
+                _library().assent_reject(self._handle, token, _reason(cause))
             else:
-                _library().assent_accept(self._handle, ask)
+                _library().assent_accept(self._handle, token)
 
-        self._enqueue_call(steps(_entry(entry), entry.contents.ask))
+        self._enqueue_call(steps(_entry(entry), entry.contents.prepare_token))
 
     def _promised(self, _handle: int, entry: Any, _context: int) -> None:
         self._notify(self.promised, _entry(entry))
@@ -1115,7 +1115,7 @@ class Application(_Handle):
             answer = yield self.query(data)
             if not isinstance(answer, bytes):
                 raise TypeError(f"the answer is {type(answer).__name__}, not bytes")
-        except Cannot as cause:
+        except Refusal as cause:
             _library().assent_answer(self._handle, query, _reason(cause), None, 0)
         except Exception as error:  # pylint: disable=broad-except
             # A query changes no state, so report the error to the client and keep running.
@@ -1138,7 +1138,7 @@ class Application(_Handle):
             self.attached,
             Attachment(s.state),
             _text(s.reason),
-            Cluster(s.cluster.high, s.cluster.low),
+            ClusterId(s.cluster.high, s.cluster.low),
         )
 
     def _digest(self, _handle: int, index: int, _context: int) -> None:
@@ -1165,9 +1165,9 @@ class Application(_Handle):
         cluster: Any,
         _context: int,
     ) -> None:
-        def steps(cluster_id: Cluster) -> _Steps:
+        def steps(cluster_id: ClusterId) -> _Steps:
             yield self.snapshot_load(fd, length, index, cluster_id)
             if _library().assent_snapshot_loaded(self._handle, snapshot, None) == OK:
                 self._durable_index = index
 
-        self._enqueue_call(steps(Cluster(cluster.contents.high, cluster.contents.low)))
+        self._enqueue_call(steps(ClusterId(cluster.contents.high, cluster.contents.low)))

@@ -47,11 +47,11 @@ class Stage(enum.IntEnum):
     ENDED = 3
 
 
-class Taken(AssentError):
+class ClaimTaken(AssentError):
     """Raised if another client holds the claim and `wait` is False."""
 
 
-class Lost(AssentError):
+class ClaimLost(AssentError):
     """The claim could no longer be relied on while the body of `async with` was running."""
 
 
@@ -73,8 +73,8 @@ class _State(ctypes.Structure):
     _fields_ = [
         ("size", c_uint32),
         ("stage", c_int),
-        ("number", c_uint64),
-        ("good_ms", c_uint32),
+        ("fencing_number", c_uint64),
+        ("valid_for_ms", c_uint32),
         ("error", c_int),
         ("code", c_int32),
         ("reason", c_char_p),
@@ -87,7 +87,7 @@ class _Claimant(ctypes.Structure):
         ("ends_with", c_int),
         ("name", c_char_p),
         ("holder", c_char_p),
-        ("number", c_uint64),
+        ("fencing_number", c_uint64),
         ("since_ms", c_uint64),
         ("node", c_uint32),
         ("ttl_ms", c_uint32),
@@ -145,7 +145,8 @@ class Claim:
 
     `async with` waits for the claim and releases it after the body. A thread renews it meanwhile,
     so the body may block. If the claim is lost, the body is cancelled at its next `await`, and
-    `async with` raises Lost. Blocking code cannot be cancelled, so it must check `good_ms`.
+    `async with` raises ClaimLost. Blocking code cannot be cancelled, so it must check
+    `valid_for_ms`.
 
     After a plain take(), the claim is renewed only while the event loop runs.
     """
@@ -160,7 +161,7 @@ class Claim:
         wait: bool = True,
     ) -> None:
         self.name = name
-        self.number = 0  # the fencing number, once it is held
+        self.fencing_number = 0  # until the claim is held
         self._client = client
         self._options = _Options(
             ctypes.sizeof(_Options),
@@ -176,8 +177,8 @@ class Claim:
         self._body: Optional[_BodySupervisor] = None
 
     async def take(self) -> None:
-        """Waits until the claim is granted. Use asyncio.wait_for() to set a timeout. Raises Taken
-        or AssentError.
+        """Waits until the claim is granted. Use asyncio.wait_for() to set a timeout. Raises
+        ClaimTaken or AssentError.
         """
         _check(
             _library().assent_claim(
@@ -188,19 +189,19 @@ class Claim:
         try:
             while (state := self._state()).stage != Stage.HELD:
                 if state.stage == Stage.ENDED:
-                    raise (Taken if state.error == _EXIST else AssentError)(
+                    raise (ClaimTaken if state.error == _EXIST else AssentError)(
                         state.error, _text(state.reason)
                     )
                 await self._wait_for_change()
         except BaseException:
             self._release(None, 0)
             raise
-        self.number = state.number
+        self.fencing_number = state.fencing_number
 
     @property
-    def good_ms(self) -> int:
+    def valid_for_ms(self) -> int:
         """How long the claim is guaranteed to be held. At 0, stop using the protected resource."""
-        return int(self._state().good_ms) if self._claim_id.value else 0
+        return int(self._state().valid_for_ms) if self._claim_id.value else 0
 
     async def lost(self) -> None:
         """Waits until the claim is no longer guaranteed to be held."""
@@ -252,7 +253,7 @@ class Claim:
         ):
             raise lost from value
 
-    def _loss(self) -> Optional[Lost]:
+    def _loss(self) -> Optional[ClaimLost]:
         """Returns the exception to raise if the claim was neither released nor is still held."""
         if not self._claim_id.value:
             return None
@@ -268,7 +269,9 @@ class Claim:
         except AssentError as error:
             reason = str(error)
         subject = "the lease" if self.name is None else f"the claim {self.name}"
-        return Lost(Error.FAILED_OPERATION, f"{subject} was lost while it was in use: {reason}")
+        return ClaimLost(
+            Error.FAILED_OPERATION, f"{subject} was lost while it was in use: {reason}"
+        )
 
     def changed(self) -> None:
         """Wakes the tasks that wait for a change of stage. The library calls this method."""
@@ -310,7 +313,7 @@ class _BodySupervisor:
     def __init__(self, claim: Claim) -> None:
         task = asyncio.current_task()
         assert task is not None
-        self.lost: Optional[Lost] = None  # set when the body is cancelled
+        self.lost: Optional[ClaimLost] = None  # set when the body is cancelled
         self._claim = claim
         self._task = task
         self._finished = threading.Event()
@@ -334,7 +337,7 @@ class _BodySupervisor:
                 return
             # The renewal or its reply may be behind megabytes of other requests or replies, and a
             # step transfers only one socket buffer.
-            is_overdue = 0 < state.good_ms < self._claim._ttl_s * 375
+            is_overdue = 0 < state.valid_for_ms < self._claim._ttl_s * 375
 
     async def _cancel_on_loss(self) -> None:
         while self._claim._claim_id.value:
@@ -349,7 +352,7 @@ class _BodySupervisor:
 class Claimant:
     name: str
     holder: str
-    number: int  # the fencing number, or 0 if the client is waiting
+    fencing_number: int  # 0 if the client is waiting
     since_ms: int
     node: int
 
@@ -369,7 +372,7 @@ async def claims(client: Client, prefix: str = "", timeout_ms: int = 0) -> list[
         _library().assent_claims_each,
         reply,
         _Claimant,
-        lambda c: Claimant(_text(c.name), _text(c.holder), c.number, c.since_ms, c.node),
+        lambda c: Claimant(_text(c.name), _text(c.holder), c.fencing_number, c.since_ms, c.node),
     )
 
 
@@ -399,7 +402,7 @@ def if_absent(key: bytes) -> Op:
 
 def if_claim(claim: Claim) -> Op:
     """Requires that `claim` is still held, so that a holder that was paused cannot write."""
-    return Op(4, (claim.name or "").encode(), number=claim.number)
+    return Op(4, (claim.name or "").encode(), number=claim.fencing_number)
 
 
 def get(key: bytes, version: bool = False) -> Op:
@@ -426,7 +429,7 @@ class Found:
 
 @dataclass(frozen=True)
 class TxnResult:
-    done: bool  # False if a comparison failed, so nothing was changed
+    succeeded: bool  # False if a comparison failed, so nothing was changed
     found: list[Found]  # the results of the gets, from the state before the transaction
     reply: Reply
 

@@ -110,11 +110,14 @@ class Connection : public std::enable_shared_from_this<Connection> {
     Connection(assent_replica_t* replica, const std::string& group, const ClientOptions& options,
                const Description* description)
         : description_(description) {
-        const assent_client_options_t converted = {
-            sizeof converted,           static_cast<uint32_t>(clamp_ms(options.timeout, 1)),
-            null_if_empty(group),       null_if_empty(options.address),
-            null_if_empty(options.key), replica,
-            options.fencing_number};
+        const assent_client_options_t converted = {sizeof converted,
+                                                   static_cast<uint32_t>(
+                                                       clamp_ms(options.timeout, 1)),
+                                                   null_if_empty(group),
+                                                   null_if_empty(options.address),
+                                                   null_if_empty(options.key_file),
+                                                   replica,
+                                                   options.fencing_number};
         check(assent_client_open(&converted, &handle_));
     }
     Connection(const Connection&) = delete;

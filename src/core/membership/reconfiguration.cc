@@ -253,10 +253,10 @@ std::vector<Voter> Reconfiguration::plan_voters() {
 
 bool Reconfiguration::has_been_absent_too_long(NodeId node) const {
     // With arbiters, an absent node remains a voter and is only removed from the in-sync set.
-    if (!options_.shrink_after_us || log_.has_arbiters()) return false;
+    if (!options_.remove_voter_after_us || log_.has_arbiters()) return false;
     const auto absent = absent_since_us_.find(node);
     return absent != absent_since_us_.end() &&
-           context_.elapsed_us(absent->second) >= options_.shrink_after_us;
+           context_.elapsed_us(absent->second) >= options_.remove_voter_after_us;
 }
 
 // A node catches up before it becomes a voter, so that adding it does not stall writes (Ongaro's

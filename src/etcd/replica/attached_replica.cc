@@ -235,7 +235,7 @@ LedgerReplica::LedgerReplica(Loop& loop, const ReplicaOptions& options, FatalFn 
         for (const std::string& address : options_.other_daemons) addresses += "," + address;
         assent_model_v1_data_t model = make_client_model();
         model.address = addresses.c_str();
-        if (!options_.other_daemons_key.empty()) model.key = options_.other_daemons_key.c_str();
+        if (!options_.other_daemons_key.empty()) model.key_file = options_.other_daemons_key.c_str();
         any_daemon_client_.emplace(loop, model, nullptr, make_dispatch_handler());
         model.flags = ASSENT_USE_DISK_RESERVE;
         any_daemon_reserve_client_.emplace(loop, model, nullptr, make_dispatch_handler());
@@ -338,11 +338,11 @@ void LedgerReplica::handle_prepare(const assent_entry_t* entry) {
     const Status status = parsed_entries_.try_emplace(entry->index, *entry).first->second.status;
     if (parsed_entries_.size() > kMaxParsedEntries) parsed_entries_.erase(entry->index);
     if (!status.is_ok())
-        (void)assent_reject(application_.get(), entry->ask, status.message.c_str());
+        (void)assent_reject(application_.get(), entry->prepare_token, status.message.c_str());
     else if (storage_.get_queued_bytes() > kMaxUnsavedBytes)
-        delayed_acceptances_[entry->index] = entry->ask;
+        delayed_acceptances_[entry->index] = entry->prepare_token;
     else
-        (void)assent_accept(application_.get(), entry->ask);
+        (void)assent_accept(application_.get(), entry->prepare_token);
 }
 
 void LedgerReplica::handle_confirm(const assent_entry_t* entry) {
@@ -592,7 +592,7 @@ void LedgerReplica::expire_lease(const pb::Lease& lease, int64_t timeout_us, Rea
     pb::Entry entry = make_entry();
     pb::Command& command = *entry.add_commands();
     command.mutable_expire()->set_id(lease.id());
-    command.mutable_expire()->set_renewed(lease.renewed());
+    command.mutable_expire()->set_renewal_index(lease.renewal_index());
     Handle& handle = any_daemon_reserve_client_ ? *any_daemon_reserve_client_ : reserve_client_;
     handle.write(entry.SerializeAsString(), timeout_us,
                  [done = std::move(done)](const assent_reply_t& reply) {

@@ -68,7 +68,7 @@ void Maintenance::expire_leases(StateMachine& machine, int64_t lease_clock_us) {
         }
         pb::Command command;
         command.mutable_expire()->set_id(id);
-        command.mutable_expire()->set_renewed(found->second.lease.renewed());
+        command.mutable_expire()->set_renewal_index(found->second.lease.renewal_index());
         ++expiries_in_flight_;
         replica_.write(std::move(command), kMaintenanceTimeoutUs,
                        [this, id](const Status& status, pb::CommandResult&) {

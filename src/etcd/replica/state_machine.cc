@@ -159,7 +159,7 @@ void StateMachine::update_lease_deadline(int64_t id, uint64_t index) {
     const auto found = store_.leases().find(id);
     if (found == store_.leases().end())
         lease_deadlines_.remove(id);
-    else if (found->second.lease.renewed() == index)
+    else if (found->second.lease.renewal_index() == index)
         lease_deadlines_.renew(id, found->second.lease.ttl_s(), read_lease_clock_());
 }
 

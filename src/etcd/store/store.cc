@@ -239,7 +239,7 @@ class Store::State {
         pb::Lease lease;
         lease.set_id(request.id());
         lease.set_ttl_s(std::max(request.ttl(), kMinLeaseTtlSeconds));
-        lease.set_renewed(index);
+        lease.set_renewal_index(index);
         lease.mutable_holder()->set_node(caller.node());
         lease.mutable_holder()->set_uid(caller.uid());
         report_lease(lease.id(), lease.ttl_s(), result);
@@ -255,7 +255,7 @@ class Store::State {
             return {};
         }
         pb::Lease lease = state->lease;
-        lease.set_renewed(index);
+        lease.set_renewal_index(index);
         if (lease.holder().node() != caller.node() || lease.holder().uid() != caller.uid()) {
             lease.mutable_holder()->set_node(0);
         }
@@ -278,7 +278,7 @@ class Store::State {
 
     Status expire_lease(const pb::ExpireLease& request, WorkMeter& work) {
         if (!data.leases().find(request.id())) return kLeaseNotFound;
-        if (data.leases().find(request.id())->lease.renewed() != request.renewed()) {
+        if (data.leases().find(request.id())->lease.renewal_index() != request.renewal_index()) {
             return {Code::failed_precondition, "assent-etcd: the lease was renewed meanwhile"};
         }
         return revoke_lease(request.id(), work);

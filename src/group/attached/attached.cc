@@ -51,7 +51,7 @@ constexpr int64_t kPeerWaitUs = 3'000'000;
 
 bool is_snapshot_message(const pb::FromApplication& message) {
     return message.has_snapshot_chunk() || message.has_snapshot_end() ||
-           message.has_snapshot_taken() || message.has_snapshot_loaded();
+           message.has_snapshot_ack() || message.has_snapshot_loaded();
 }
 
 }  // namespace
@@ -105,7 +105,7 @@ void AttachedHost::attach(const AttachingProcess& process, const pb::Attach& att
         core_.run(event::ApplicationVersion{version_});
     longest_lease_ms_ = attach.longest_lease_ms();
     has_common_digests_ = attach.has_common_digests();
-    names_queries_ = attach.names_queries();
+    tracks_queries_ = attach.tracks_queries();
     const bool wants_snapshot =
         attach.prefers_snapshots() && attach.snapshots() && !highest_store_index(attach);
     initial_source_ = wants_snapshot ? InitialSource::undecided : InitialSource::ledger;
@@ -393,7 +393,7 @@ void AttachedHost::interrupt_running_queries() {
     for (auto it = queries_.begin(); it != queries_.end();) {
         auto& [token, query] = *it;
         const bool was_running =
-            query.is_sent && (query.id == current_id || !names_queries_ || !progress_page_);
+            query.is_sent && (query.id == current_id || !tracks_queries_ || !progress_page_);
         if (!was_running || (query.is_watch && !std::exchange(query.is_suspect, true))) {
             ++it;
             continue;
@@ -753,7 +753,7 @@ bool AttachedHost::is_running_query(Token token) const {
     if (found == queries_.end())
         return std::count(interrupted_queries_.begin(), interrupted_queries_.end(), token) != 0;
     const PendingQuery& query = found->second;
-    if (query.is_sent && query.is_watch && names_queries_ && !core_.is_application_healthy())
+    if (query.is_sent && query.is_watch && tracks_queries_ && !core_.is_application_healthy())
         return query.id == read_current_query();
     return query.is_sent || query.is_suspect;
 }

@@ -246,7 +246,7 @@ class AttachedHost final : public ApplicationHost {
     // The application version that was last reported to the core.
     uint32_t version_ = 0;
     bool has_common_digests_ = false;
-    bool names_queries_ = false;
+    bool tracks_queries_ = false;
     std::shared_ptr<const pb::ApplicationReport> report_;
 
     // How an empty store with Attach.prefers_snapshots obtains the writes that it has missed.

@@ -152,7 +152,7 @@ void SocketSession::send_prepare(const EntryPtr& entry, bool is_promised, int64_
     pb::ToApplication message;
     pb::ToApplication::Prepare& prepare = *message.mutable_prepare();
     prepare.set_index(entry->index.value);
-    prepare.set_ask(request_id);
+    prepare.set_prepare_token(request_id);
     prepare.set_epoch(entry->epoch.value);
     prepare.set_promised(is_promised);
     prepare.set_data(entry->data);
@@ -278,7 +278,8 @@ std::string SocketSession::handle_message(const pb::FromApplication::Accept& acc
                            accept.preceding(), accept.index());
     std::string violation;
     for (uint64_t count = accept.preceding() + 1; count > 0 && violation.empty(); --count)
-        violation = record_acceptance(accept.index() - (count - 1), accept.ask() - (count - 1));
+        violation =
+            record_acceptance(accept.index() - (count - 1), accept.prepare_token() - (count - 1));
     return violation;
 }
 
@@ -299,7 +300,7 @@ std::string SocketSession::record_acceptance(uint64_t index, uint64_t request_id
 
 std::string SocketSession::handle_message(const pb::FromApplication::Reject& reject) {
     PrepareRequest* request = nullptr;
-    std::string violation = find_prepare(reject.index(), reject.ask(), request);
+    std::string violation = find_prepare(reject.index(), reject.prepare_token(), request);
     if (!request) return violation;
     // A rejection never overrides an earlier result. In particular, an acceptance cannot be
     // revoked.

@@ -172,8 +172,8 @@ std::string ApplicationHost::handle_snapshot_message(const pb::FromApplication& 
         case pb::FromApplication::kSnapshotChunk:
             return snapshots_.handle_saved_chunk(message.snapshot_chunk());
         case pb::FromApplication::kSnapshotEnd: return handle_snapshot_end(message.snapshot_end());
-        case pb::FromApplication::kSnapshotTaken:
-            return snapshots_.handle_load_ack(message.snapshot_taken());
+        case pb::FromApplication::kSnapshotAck:
+            return snapshots_.handle_load_ack(message.snapshot_ack());
         default: return handle_snapshot_loaded(message.snapshot_loaded());
     }
 }

@@ -58,7 +58,7 @@ pb::Reply make_reply(const pb::Request& request, pb::Code code, const std::strin
 }
 
 ClientId client_of(const pb::ClientIdentity& identity) {
-    return {Index(identity.birth()), identity.random()};
+    return {Index(identity.creation_index()), identity.random()};
 }
 
 // Builds a request for the result of a write that was confirmed at `index`.
@@ -801,7 +801,7 @@ void Requests::finish(PendingRequest& pending, pb::Code code, const std::string&
     message.set_index(pending.index.value);
     message.set_epoch(pending.epoch.value);
     if (!result.empty()) message.set_result(result);
-    message.set_forgotten(pending.client_id_expired);
+    message.set_client_id_expired(pending.client_id_expired);
     message.set_no_result(pending.is_result_unknown);
     if (pending.barrier_point) *message.mutable_point() = *pending.barrier_point;
     update_statistics(pending, code);

@@ -12,8 +12,8 @@ void BuiltInSnapshots::handle_message(const pb::ToApplication& message) {
         const auto& save = message.snapshot_save();
         save_ = Save{save.id(), save.chunk_bytes(), save.window_bytes(), 0, 0, {}, 0, true};
         submit_step_({Kind::save, save_->id, save_->chunk_bytes});
-    } else if (message.has_snapshot_taken() && save_) {
-        save_->acked_bytes = std::max(save_->acked_bytes, message.snapshot_taken().bytes());
+    } else if (message.has_snapshot_ack() && save_) {
+        save_->acked_bytes = std::max(save_->acked_bytes, message.snapshot_ack().bytes());
         send_chunks();
     } else if (message.has_snapshot_abort() && save_) {
         save_.reset();
@@ -48,8 +48,8 @@ void BuiltInSnapshots::handle_completed_step(SnapshotStepResult&& completed) {
         return finish_load(completed.chunk ? "" : completed.chunk.error());
     load_->acked_bytes += completed.size;
     pb::FromApplication message;
-    message.mutable_snapshot_taken()->set_id(load_->id);
-    message.mutable_snapshot_taken()->set_bytes(load_->acked_bytes);
+    message.mutable_snapshot_ack()->set_id(load_->id);
+    message.mutable_snapshot_ack()->set_bytes(load_->acked_bytes);
     send_to_host_(message);
 }
 
@@ -82,7 +82,7 @@ void BuiltInSnapshots::send_chunks() {
         pb::SnapshotChunk& chunk = *message.mutable_snapshot_chunk();
         chunk.set_id(save_->id);
         chunk.set_offset(save_->sent_bytes);
-        chunk.set_about_bytes(save_->estimated_bytes);
+        chunk.set_estimated_bytes(save_->estimated_bytes);
         chunk.set_data(save_->unsent_data.substr(offset, size));
         offset += size;
         save_->sent_bytes += size;

@@ -67,7 +67,7 @@ void PeerSnapshots::handle_incoming(NodeId from, const pb::Forwarded& forwarded,
                     .first;
         // Respond before the first chunk, so that the receiver can measure the round-trip time.
         pb::ServerFrame response;
-        response.mutable_snapshot_taken();
+        response.mutable_snapshot_ack();
         send_to_receiver(found->second, response);
         const Snapshots::Client client{0, forwarded.key(), kNever, &found->second};
         if (mismatched_nodes_.empty() || std::ranges::count(mismatched_nodes_, from))
@@ -83,8 +83,8 @@ void PeerSnapshots::handle_incoming(NodeId from, const pb::Forwarded& forwarded,
     if (frame.has_watch_stop()) return remove_receiver(found);
     receiver.window = std::clamp(forwarded.snapshot_window(), SnapshotWindow::kMinBytes,
                                  SnapshotWindow::kMaxBytes);
-    if (frame.has_snapshot_taken()) {
-        const uint64_t acked_bytes = frame.snapshot_taken().bytes();
+    if (frame.has_snapshot_ack()) {
+        const uint64_t acked_bytes = frame.snapshot_ack().bytes();
         while (!receiver.unacked_chunks.empty() &&
                receiver.unacked_chunks.front().offset() < acked_bytes)
             receiver.unacked_chunks.pop_front();
@@ -96,7 +96,7 @@ void PeerSnapshots::handle_incoming(NodeId from, const pb::Forwarded& forwarded,
         pb::ServerFrame resend;
         // Show the receiver that this node is alive, because the application may take a long time
         // to produce the first chunk.
-        resend.mutable_snapshot_taken();
+        resend.mutable_snapshot_ack();
         send_to_receiver(receiver, resend);
         // The receiver may have sent this request while chunks were still in flight. Resending a
         // large window is expensive, so wait for the next request.
@@ -129,8 +129,8 @@ void PeerSnapshots::grant_credit(Receiver& receiver) {
     if (credit <= receiver.credited_bytes) return;
     receiver.credited_bytes = credit;
     pb::ClientFrame frame;
-    frame.mutable_snapshot_taken()->set_id(receiver.key);
-    frame.mutable_snapshot_taken()->set_bytes(credit);
+    frame.mutable_snapshot_ack()->set_id(receiver.key);
+    frame.mutable_snapshot_ack()->set_bytes(credit);
     host_->snapshots().handle_peer_frame(receiver, frame);
 }
 
@@ -147,7 +147,7 @@ void PeerSnapshots::send_to_receiver(const Receiver& receiver, const pb::ServerF
     forwarded.set_copy(receiver.transfer_id);
     forwarded.set_digest(receiver.digest);
     forwarded.set_epoch_digest(receiver.epoch_digest);
-    if (frame.has_snapshot_taken()) forwarded.set_at_work(host_->status().state != AppState::hung);
+    if (frame.has_snapshot_ack()) forwarded.set_at_work(host_->status().state != AppState::hung);
     frame.SerializeToString(forwarded.mutable_to_client());
     peers_.forward(receiver.node, forwarded.SerializeAsString());
 }
@@ -189,11 +189,11 @@ void PeerSnapshots::handle_restore_reply(const pb::Reply& reply) {
 
 // Handles the local application's acknowledgement of consumed chunks.
 void PeerSnapshots::handle_application_ack(const pb::ServerFrame& frame) {
-    if (!incoming_ || !frame.has_snapshot_taken()) return;
+    if (!incoming_ || !frame.has_snapshot_ack()) return;
     incoming_->last_progress_us = clock_.raw_us();
     if (!std::exchange(incoming_->is_application_ready, true))
         return send_request(incoming_->last_progress_us);
-    incoming_->consumed_bytes = frame.snapshot_taken().bytes();
+    incoming_->consumed_bytes = frame.snapshot_ack().bytes();
     incoming_->window.record_progress(incoming_->consumed_bytes, incoming_->last_progress_us);
     // Do not throttle on a high-latency path, because a delayed acknowledgement would leave the
     // path idle for a whole round trip.
@@ -261,8 +261,8 @@ void PeerSnapshots::send_due_acks() {
 void PeerSnapshots::send_ack() {
     incoming_->last_ack_us = clock_.raw_us();
     pb::ClientFrame frame;
-    frame.mutable_snapshot_taken()->set_id(incoming_->key);
-    frame.mutable_snapshot_taken()->set_bytes(incoming_->consumed_bytes);
+    frame.mutable_snapshot_ack()->set_id(incoming_->key);
+    frame.mutable_snapshot_ack()->set_bytes(incoming_->consumed_bytes);
     send_to_sender(frame);
 }
 
@@ -282,7 +282,7 @@ void PeerSnapshots::handle_incoming(const pb::ServerFrame& frame, const pb::Forw
     if (frame.has_snapshot_chunk()) return handle_incoming(frame.snapshot_chunk());
     // Measure the round-trip time only before the first chunk, because later responses may have
     // been queued behind chunks.
-    if (frame.has_snapshot_taken() && !incoming_->received.bytes)
+    if (frame.has_snapshot_ack() && !incoming_->received.bytes)
         incoming_->window.record_round_trip(incoming_->last_contact_us -
                                             incoming_->last_request_us);
     if (!frame.has_reply() || incoming_->end.index) return;
@@ -311,7 +311,7 @@ void PeerSnapshots::handle_incoming(const pb::SnapshotChunk& chunk) {
         return fail("received a snapshot chunk that is empty, too long, or outside the window");
     incoming_->last_progress_us = clock_.raw_us();
     incoming_->received.bytes += chunk.data().size();
-    incoming_->received.estimated_total_bytes = chunk.about_bytes();
+    incoming_->received.estimated_total_bytes = chunk.estimated_bytes();
     incoming_->buffered_chunks.push_back(chunk);
     deliver_buffered_chunks();
 }

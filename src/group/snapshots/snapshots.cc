@@ -89,8 +89,8 @@ void Snapshots::reply(pb::Code code, const std::string& reason, Index index,
 void Snapshots::send_ack_to_client(uint64_t bytes) {
     if (!client_) return;
     pb::ServerFrame frame;
-    frame.mutable_snapshot_taken()->set_id(client_->request);
-    frame.mutable_snapshot_taken()->set_bytes(bytes);
+    frame.mutable_snapshot_ack()->set_id(client_->request);
+    frame.mutable_snapshot_ack()->set_bytes(bytes);
     send(frame);
 }
 
@@ -108,13 +108,13 @@ void Snapshots::handle_client_input(const pb::ClientFrame& frame) {
     if (frame.has_snapshot_chunk() && frame.snapshot_chunk().id() == client_->request &&
         phase_ == Phase::loading) {
         handle_client_input(frame.snapshot_chunk());
-    } else if (frame.has_snapshot_taken() && frame.snapshot_taken().id() == client_->request &&
+    } else if (frame.has_snapshot_ack() && frame.snapshot_ack().id() == client_->request &&
                phase_ == Phase::saving) {
         acked_bytes_ =
-            std::max(acked_bytes_, std::min(transferred_bytes_, frame.snapshot_taken().bytes()));
+            std::max(acked_bytes_, std::min(transferred_bytes_, frame.snapshot_ack().bytes()));
         pb::ToApplication message;
-        message.mutable_snapshot_taken()->set_id(id_);
-        message.mutable_snapshot_taken()->set_bytes(acked_bytes_);
+        message.mutable_snapshot_ack()->set_id(id_);
+        message.mutable_snapshot_ack()->set_bytes(acked_bytes_);
         send_to_application(std::move(message));
     }
 }
@@ -220,7 +220,7 @@ std::string Snapshots::handle_save_end(const pb::SnapshotEnd& end, Index deliver
     return {};
 }
 
-std::string Snapshots::handle_load_ack(const pb::SnapshotTaken& taken) {
+std::string Snapshots::handle_load_ack(const pb::SnapshotAck& taken) {
     if (taken.id() > id_)
         return "the application acknowledged chunks of a snapshot that was not sent";
     if (taken.id() != id_ || !is_loading()) return {};

@@ -97,7 +97,7 @@ class Snapshots {
     // recorded as the end of the snapshot; see ApplicationSession::last_equivalent_index().
     std::string handle_save_end(const pb::SnapshotEnd& end, Index delivered,
                                 const pb::HistoryPoint& last);
-    std::string handle_load_ack(const pb::SnapshotTaken& taken);
+    std::string handle_load_ack(const pb::SnapshotAck& taken);
     enum class LoadResult : uint8_t { stale, protocol_error, failed, done };
     // If this returns LoadResult::done, the host must resume delivery from the index of
     // current_restore(). If it returns `done` or `failed`, the host must call finish_restore().

@@ -31,8 +31,8 @@ Reports extract_reports(const pb::Hosts& hosts, const std::string& group, NodeId
             if (node != master) continue;
             for (const pb::AckTimes& ack : report.acks())
                 reports.times[NodeId(ack.node())].ack = percentiles_of(ack.times());
-            reports.bottleneck = NodeId(report.holds_up());
-            reports.bottleneck_reason = report.why();
+            reports.bottleneck = NodeId(report.bottleneck());
+            reports.bottleneck_reason = report.bottleneck_reason();
         }
     }
     return reports;

@@ -91,7 +91,7 @@ Json member_json(const GroupStatus& status, const Progress& progress) {
     json["loading"] = progress.loading == LoadProgress()
                           ? Json()
                           : Json{{"bytes", progress.loading.bytes},
-                                 {"about_bytes", progress.loading.estimated_total_bytes}};
+                                 {"estimated_bytes", progress.loading.estimated_total_bytes}};
     json["bytes_per_second"] =
         rate == status.rates.end() ? Json() : Json(rate->second.bytes_per_second);
     json["application"] = application_state(status, progress.node, progress.application);
@@ -161,11 +161,11 @@ Json arbiters_json(const GroupStatus& status) {
                         {"reachable", arbiter.reachable},
                         {"can_store", arbiter.reachable && arbiter.problem.empty()},
                         {"problem", arbiter.problem},
-                        {"agrees", arbiter.up_to_date && !conflict.is_refused_as_clone},
-                        {"refused_as_copy", conflict.is_refused_as_clone},
-                        {"refused_copies",
-                         conflict.refused_copies.empty() ? Json() : Json(conflict.refused_copies)},
-                        {"same_as", duplicate_address_json(status.view.arbiters, arbiter)}});
+                        {"up_to_date", arbiter.up_to_date && !conflict.is_refused_as_clone},
+                        {"refused_as_clone", conflict.is_refused_as_clone},
+                        {"refused_clones",
+                         conflict.refused_clones.empty() ? Json() : Json(conflict.refused_clones)},
+                        {"duplicate_of", duplicate_address_json(status.view.arbiters, arbiter)}});
     }
     return list;
 }
@@ -191,7 +191,7 @@ Json connections_json(const GroupStatus& status) {
                         {"up", connection.up},
                         {"address", connection.address},
                         {"reason", connection.error},
-                        {"keys", connection.keys},
+                        {"key_source", connection.keys},
                         {"small_packets", connection.small_segments},
                         {"sent_bytes", connection.traffic.sent_bytes},
                         {"received_bytes", connection.traffic.received_bytes},
@@ -367,8 +367,8 @@ std::string status_json(const GroupStatus& status) {
     json["restoring"] = status.is_restoring;
     json["last_backup_ms"] = status.last_backup_ms;
     if (const Ancestor& old = view.config.ancestor; old.cluster)
-        json["founded_from"] = {{"cluster_id", format_cluster_id(old.cluster)},
-                                {"index", old.last_index.value}};
+        json["ancestor"] = {{"cluster_id", format_cluster_id(old.cluster)},
+                            {"index", old.last_index.value}};
     json["node"] = status.node.value;
     if (const auto own = status.reports.versions.find(status.node);
         own != status.reports.versions.end())
@@ -380,9 +380,9 @@ std::string status_json(const GroupStatus& status) {
     json["master"] = view.master ? Json(view.master.value) : Json();
     json["can_write"] = view.availability.can_write;
     json["can_read"] = view.availability.can_read;
-    json["survives"] = view.availability.tolerated_failures;
-    json["needed"] = node_list_json(view.availability.critical_nodes);
-    json["survives_reason"] = describe(view.availability.tolerance_reason);
+    json["tolerated_failures"] = view.availability.tolerated_failures;
+    json["critical_nodes"] = node_list_json(view.availability.critical_nodes);
+    json["tolerance_reason"] = describe(view.availability.tolerance_reason);
     json["in_sync"] = node_list_json(view.in_sync);
     json["in_sync_for_all_groups"] =
         status.nodes_serving_all_groups ? node_list_json(*status.nodes_serving_all_groups) : Json();
@@ -396,17 +396,17 @@ std::string status_json(const GroupStatus& status) {
     json["index"] = {{"first", status.first.value},       {"last", view.last.index.value},
                      {"durable", view.durable.value},     {"stored", view.stored.value},
                      {"confirmed", view.confirmed.value}, {"applied", view.applied.value}};
-    json["foreign"] = view.foreign_node ? Json(view.foreign_node.value) : Json();
+    json["foreign_node"] = view.foreign_node ? Json(view.foreign_node.value) : Json();
     json["config_problem"] = !status.config_problem.empty() || !view.foreign_node
                                  ? status.config_problem
                                  : describe_foreign_cluster(view.foreign_node);
-    json["set_aside"] = status.ledger.quarantined;
+    json["quarantined"] = status.ledger.quarantined;
     json["replaced_data"] = status.ledger.replaced;
     json["mismatch"] = mismatch_json(status.mismatch);
     json["voters"] = member_list_json(status, true);
     json["observers"] = member_list_json(status, false);
-    json["steps"] = voter_changes_json(status);
-    json["holds_up"] = bottleneck_json(status.reports);
+    json["voter_changes"] = voter_changes_json(status);
+    json["bottleneck"] = bottleneck_json(status.reports);
     json["links"] = connections_json(status);
     json["replication"] = replication_json(status.replication);
     json["application"] = {{"kind", status.application_kind},
@@ -422,7 +422,7 @@ std::string status_json(const GroupStatus& status) {
                       {"retain_bytes", status.ledger.retain_bytes},
                       {"quota_bytes", status.ledger.quota_bytes},
                       {"disk_free_bytes", status.ledger.free_bytes},
-                      {"kept_for", describe_retention(status)}};
+                      {"retention_reason", describe_retention(status)}};
     if (const std::optional<LeaseUsage>& usage = status.leases) {
         json["leases"] = {{"count", usage->leases},
                           {"keys", usage->keys},
@@ -458,8 +458,8 @@ std::string members_json(const GroupStatus& status) {
     json["observers"] = member_list_json(status, false);
     json["in_sync"] = node_list_json(status.view.in_sync);
     json["arbiters"] = arbiters_json(status);
-    json["steps"] = voter_changes_json(status);
-    json["holds_up"] = bottleneck_json(status.reports);
+    json["voter_changes"] = voter_changes_json(status);
+    json["bottleneck"] = bottleneck_json(status.reports);
     return serialize(json);
 }
 
@@ -476,7 +476,7 @@ StatusKeys status_keys(const GroupStatus& status) {
     put("quorate", static_cast<uint8_t>(view.quorate));
     put("can_write", static_cast<uint8_t>(view.availability.can_write));
     put("can_read", static_cast<uint8_t>(view.availability.can_read));
-    put("survives", view.availability.tolerated_failures);
+    put("tolerated_failures", view.availability.tolerated_failures);
     put("index.last", view.last.index.value);
     put("index.stored", view.stored.value);
     put("index.confirmed", view.confirmed.value);
@@ -498,7 +498,7 @@ StatusKeys status_keys(const GroupStatus& status) {
         if (!progress.voter) continue;
         put(voter + "present", static_cast<uint8_t>(progress.present));
         if (!is_progress_known(status, progress)) continue;
-        put(voter + "acked", progress.accepted.value);
+        put(voter + "accepted", progress.accepted.value);
         put(voter + "lag", lag_of(view, progress));
     }
     return keys;

@@ -39,7 +39,7 @@ void Watches::add_write(pb::Watched& watched, const Entry& entry) {
     pb::WatchedWrite& write = *watched.add_writes();
     write.set_index(entry.index.value);
     write.set_epoch(entry.epoch.value);
-    write.mutable_client()->set_birth(entry.client.created_at.value);
+    write.mutable_client()->set_creation_index(entry.client.created_at.value);
     auto& [client, client_hash] = client_hashes_[entry.client.random % client_hashes_.size()];
     if (client != entry.client.random) {
         client = entry.client.random;
@@ -239,7 +239,7 @@ std::string Watches::check_limits(uint64_t session, const ports::User& user) con
     return {};
 }
 
-void Watches::handle_ack(uint64_t session, const pb::WatchTaken& ack) {
+void Watches::handle_ack(uint64_t session, const pb::WatchAck& ack) {
     const auto found = watches_.find({session, ack.id()});
     // The watch may have ended while the acknowledgement was in flight.
     if (found == watches_.end()) return;

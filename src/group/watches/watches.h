@@ -42,7 +42,7 @@ struct WatchOptions {
     // The maximum number of watches of one untrusted user.
     size_t max_watches_per_user = 512;
     size_t max_watches_per_session = 64;
-    // The default limit on bytes that are sent but not acknowledged with WatchTaken.
+    // The default limit on bytes that are sent but not acknowledged with WatchAck.
     uint64_t window_bytes = 1 << 20;
     uint64_t max_window_bytes = 8 << 20;
     // The maximum size of one ledger read.
@@ -71,7 +71,7 @@ class Watches {
     // Starts a watch, or refuses it if a limit has been reached.
     void start_watch(uint64_t session, const pb::Request& request);
     // Handles a client's acknowledgement, which frees space in the watch's window.
-    void handle_ack(uint64_t session, const pb::WatchTaken& ack);
+    void handle_ack(uint64_t session, const pb::WatchAck& ack);
     void stop(uint64_t session, const pb::WatchStop& stop);
     void on_session_closed(uint64_t session);
     void handle_history_end(const pb::Reply& reply);

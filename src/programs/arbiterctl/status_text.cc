@@ -100,11 +100,11 @@ std::map<uint32_t, std::set<std::string>> addresses_by_node(
 
 std::string format_warnings(const pb::ArbiterClusterStatus& cluster) {
     std::string text;
-    if (cluster.refused_copies_size() > 0) {
+    if (cluster.refused_clones_size() > 0) {
         text += fmt::format(
             "Refusing a clone of cluster {} at {}. Stop the clone, or disconnect it from this "
             "arbiter.\n",
-            display_name(cluster.cluster()), fmt::join(cluster.refused_copies(), ", "));
+            display_name(cluster.cluster()), fmt::join(cluster.refused_clones(), ", "));
     }
     for (const auto& [node, addresses] : addresses_by_node(cluster)) {
         if (addresses.size() < 2) continue;
@@ -197,26 +197,26 @@ std::string status_text(const pb::ArbiterStatus& status, int64_t now_ms) {
 
 std::string status_json(const pb::ArbiterStatus& status) {
     Json json{{"schema", 1},
-              {"software", status.software()},
+              {"version", status.software()},
               {"started_ms", status.started_ms()},
               {"port", status.port()},
               {"syncs", status.syncs()}};
-    json["trouble"] = status.trouble().empty() ? Json() : Json(status.trouble());
+    json["problem"] = status.trouble().empty() ? Json() : Json(status.trouble());
     json["clusters"] = Json::array();
     for (const auto& entry : status.clusters()) {
         Json cluster{{"key", entry.cluster().identity()},
                      {"arbiter", format_hex(entry.cluster().arbiter())}};
         ctl::add_bytes(cluster, "name", entry.cluster().name());
-        cluster["heard_ms"] =
+        cluster["last_contact_ms"] =
             entry.cluster().heard_ms() ? Json(entry.cluster().heard_ms()) : Json();
         cluster["nodes"] = Json::array();
         for (const auto& n : entry.nodes()) {
-            Json node{{"node", n.node()}, {"address", n.address()}, {"software", n.software()}};
+            Json node{{"node", n.node()}, {"address", n.address()}, {"version", n.software()}};
             ctl::add_bytes(node, "arbiter_address", n.arbiter_address());
             cluster["nodes"].push_back(node);
         }
-        cluster["refused_copies"] =
-            std::vector<std::string>(entry.refused_copies().begin(), entry.refused_copies().end());
+        cluster["refused_clones"] =
+            std::vector<std::string>(entry.refused_clones().begin(), entry.refused_clones().end());
         cluster["groups"] = Json::array();
         for (const auto& record : entry.groups()) {
             Json group;
@@ -226,14 +226,14 @@ std::string status_json(const pb::ArbiterStatus& status) {
             group["ballot"] = record.ballot();
             group["voted_for"] =
                 record.voted_for().node() ? Json(record.voted_for().node()) : Json();
-            group["given_up"] = is_abandoned(record);
+            group["abandoned"] = is_abandoned(record);
             group["epoch"] = is_abandoned(record) ? Json() : Json(record.in_sync().epoch());
             group["generation"] = record.in_sync().generation();
             group["in_sync"] = Json::array();
             for (const auto& m : record.in_sync().members())
                 group["in_sync"].push_back(
                     {{"node", m.node()}, {"ledger_id", format_hex(m.ledger())}});
-            group["if_it_goes"] = describe_effect_of_stop(entry, record);
+            group["effect_of_stop"] = describe_effect_of_stop(entry, record);
             cluster["groups"].push_back(group);
         }
         json["clusters"].push_back(cluster);

@@ -157,7 +157,7 @@ void ControlServer::fill_status(const ClusterRecord& cluster, pb::ArbiterCluster
         node->set_arbiter_address(connected.arbiter_address);
     }
     for (const std::string& ip : server_.refused_clone_addresses(cluster))
-        to->add_refused_copies(ip);
+        to->add_refused_clones(ip);
     for (const auto& [id, group] : cluster.groups) to_proto(cluster, id, group, to->add_groups());
 }
 

@@ -372,7 +372,7 @@ void Server::send_notice(Id id, uint64_t probe) {
     const Connection& connection = *connections_.at(id);
     wire::ArbiterNotice notice{probe, {}};
     for (const std::string& ip : refused_clone_addresses(*connection.cluster))
-        notice.refused_copies += (notice.refused_copies.empty() ? "" : ", ") + ip;
+        notice.refused_clones += (notice.refused_clones.empty() ? "" : ", ") + ip;
     wire::ArbiterResponseFrame frame;
     frame.notice = std::move(notice);
     // If the queue is full, the node is not reading, and tick() closes the connection.

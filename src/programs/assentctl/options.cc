@@ -446,7 +446,7 @@ void OptionParser::add_claim_commands() {
                           "run a command while holding a claim, and stop it if the claim is lost");
     lock->add_option(
             "COMMAND", options.command,
-            "the command and its arguments; $ASSENT_CLAIM_NUMBER contains the fencing number")
+            "the command and its arguments; $ASSENT_FENCING_NUMBER contains the fencing number")
         ->required()
         ->type_name("");
     for (CLI::App* sub : {claim, lock}) {

@@ -30,8 +30,7 @@ constexpr int64_t kHandoverTimeoutUs = 2'000'000;
 constexpr char kKeyExchangeGroup[] = ".links";
 
 void create_directory_or_throw(const std::string& path, mode_t mode) {
-    const Result<void> result =
-        ledger::make_durable_directory(ledger::posix_env(), path, mode);
+    const Result<void> result = ledger::make_durable_directory(ledger::posix_env(), path, mode);
     if (result) return;
     throw Failure(
         fmt::format("{}. Start assentd with its systemd unit or as root, or pass writable "
@@ -397,12 +396,12 @@ void Daemon::run_periodic_tasks() {
     keys["version"] = std::string(software_version());
     keys["config_problem"] = config_problem();
     if (quorum_device_.registered || !quorum_device_.problem.empty()) {
-        keys["device.given"] = static_cast<uint8_t>(quorum_device_.has_voted_yes);
+        keys["device.cast"] = static_cast<uint8_t>(quorum_device_.has_voted_yes);
         keys["device.counted"] = static_cast<uint8_t>(quorum_device_.is_counted);
         keys["device.votes"] = quorum_device_.device_votes;
         keys["device.quorum"] = quorum_device_.quorum;
         keys["device.total_votes"] = quorum_device_.total_votes;
-        keys["device.trouble"] = quorum_device_.problem;
+        keys["device.problem"] = quorum_device_.problem;
     }
     keys["updated_ms"] = static_cast<uint64_t>(wall_now_ms());
     corosync_->publish(std::move(keys));

@@ -102,7 +102,7 @@ class Daemon : private ports::Clients, private ports::Peers {
     void handle_arbiter_key_request(const net::SessionInfo& session, const pb::Request& request);
     void update_arbiter_key();
     void announce_arbiters_to_groups();
-    // Keeps an arbiter on another node's host from counting towards `survives`.
+    // Keeps an arbiter on another node's host from counting towards the fault tolerance.
     void check_arbiter_placement();
     NodeReport make_node_report() const;
     void update_nodes_serving_all_groups();

@@ -114,7 +114,7 @@ void Daemon::on_hello(const net::SessionInfo& session, const pb::Hello& hello,
     reply.set_cluster_high((*hosted)->cluster().high);
     reply.set_cluster_low((*hosted)->cluster().low);
     ClientId id = (*hosted)->create_client_id();
-    reply.mutable_client()->set_birth(id.created_at.value);
+    reply.mutable_client()->set_creation_index(id.created_at.value);
     reply.mutable_client()->set_random(id.random);
 }
 

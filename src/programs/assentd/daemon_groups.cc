@@ -30,8 +30,8 @@ HostedGroupOptions Daemon::make_group_options(const GroupConfig& group) {
     options.core.read_lease_us = config_->lease_ms * 1000;
     options.core.heartbeat_us = config_->heartbeat_ms * 1000;
     options.core.master_timeout_us = config_->master_timeout_ms * 1000;
-    options.core.shrink_after_us = config_->shrink_after_ms * 1000;
-    options.ack_by_cpg = config_->ack_path == AckPath::cpg;
+    options.core.remove_voter_after_us = config_->remove_voter_after_ms * 1000;
+    options.ack_by_cpg = config_->ack_transport == AckTransport::cpg;
     options.replicate_by_cpg = config_->replication == ReplicationMode::cpg;
     options.attached = group.application == ApplicationKind::attached;
     options.user = group.user;

@@ -83,7 +83,7 @@ void HostReports::send_report(NodeId to) {
 bool HostReports::reload_digests() {
     const bool conf_changed = conf_watch_.take_change();
     if (!assent_conf_watch_.take_change() && !conf_changed) return false;
-    local_report_.clear_conf();
+    local_report_.clear_config_digests();
     is_in_conf_file_ = true;
     std::ifstream file(conf_);
     std::stringstream text;
@@ -94,7 +94,7 @@ bool HostReports::reload_digests() {
             is_in_conf_file_ = might_contain_node(keys, NodeId(local_report_.node()));
             const Section settings = read_assent_conf(assent_conf_);
             for (const std::string name : kSections)
-                local_report_.add_conf(digest(without_per_node_differences(
+                local_report_.add_config_digests(digest(without_per_node_differences(
                     name == "assent" && !settings.empty() ? settings : section_of(keys, name))));
         }
     } catch (const Failure&) {
@@ -114,7 +114,8 @@ void HostReports::on_connections(const std::vector<NodeId>& up) {
 void HostReports::on_report(NodeId from, const std::string& bytes) {
     pb::Host host;
     const bool is_valid =
-        host.ParseFromString(bytes) && (host.conf_size() == 0 || host.conf_size() == kSectionCount);
+        host.ParseFromString(bytes) &&
+        (host.config_digests_size() == 0 || host.config_digests_size() == kSectionCount);
     if (!is_valid || host.version().size() > kMaxVersionLength) return;
     host.set_node(from.value);
     host.set_clock_offset_ms(host.wall_ms() ? int64_t(host.wall_ms() - uint64_t(wall_now_ms()))

@@ -103,7 +103,7 @@ Arguments parse_arguments(int argc, char** argv) {
     add_option("--log-level", "LEVEL", level, "error, warning, notice, info or debug");
     add_option("--watchdog", "SECONDS", watchdog,
                "kill the daemon if it hangs for this long; 0 disables the watchdog");
-    app.add_flag("--remove-keys", arguments.remove_keys,
+    app.add_flag("--remove-cmap-keys", arguments.remove_keys,
                  "remove stale assentd status keys from cmap, then exit");
     try {
         app.parse(argc, argv);

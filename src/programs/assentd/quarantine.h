@@ -51,7 +51,7 @@ Index load_invalid_from_index(const std::string& dir);
 
 // See ports::Ledger::record_gap(). Blocks until the gap is durable.
 Result<void> store_write_gap(ledger::Env& env, const std::string& dir, LedgerId ledger_id,
-                                   const ports::WriteGap& gap);
+                             const ports::WriteGap& gap);
 // Returns an empty gap if the file is missing, is damaged or belongs to another ledger.
 ports::WriteGap load_write_gap(ledger::Env& env, const std::string& dir, LedgerId ledger_id);
 

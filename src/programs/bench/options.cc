@@ -82,7 +82,7 @@ void add_options(CLI::App& app, BenchOptions& options, std::string& level, std::
         ->check(CLI::IsMember({"master", "local"}).description(""))
         ->capture_default_str()
         ->type_name("master|local");
-    app.add_flag("!--no-load", options.should_preload,
+    app.add_flag("!--no-preload", options.should_preload,
                  "do not write the keys before the measurement");
     app.add_option("--seed", options.seed, "the seed of the random number generator")
         ->capture_default_str()

@@ -139,7 +139,7 @@ void Fencer::finish_fencing() {
 void Fencer::expire_remaining_leases(int64_t deadline_us) {
     std::erase_if(leases_, [&current = replica_.store().leases()](const pb::Lease& lease) {
         const auto it = current.find(lease.id());
-        return it == current.end() || it->second.lease.renewed() != lease.renewed();
+        return it == current.end() || it->second.lease.renewal_index() != lease.renewal_index();
     });
     if (leases_.empty() || raw_now_us() >= deadline_us) return watch_after(0);
     expire_leases(replica_, leases_, fmt::format("node {} was fenced", config_.node), timeout_us_,

@@ -168,7 +168,7 @@ void AbandonedLeases::expire(const std::string& reason, std::function<void()> do
     });
     std::erase_if(*leases, [this](const pb::Lease& lease) {
         const auto it = revoked_.find(lease.id());
-        return it != revoked_.end() && it->second == lease.renewed();
+        return it != revoked_.end() && it->second == lease.renewal_index();
     });
     worker_.submit(
         [leases, users = seen_users_]() mutable {
@@ -181,7 +181,7 @@ void AbandonedLeases::expire(const std::string& reason, std::function<void()> do
             expire_leases(replica_, std::move(*leases),
                           reason + ", and the holder's Unix user has no process left", timeout_us_,
                           done, [this](const pb::Lease& lease) {
-                              revoked_[lease.id()] = lease.renewed();
+                              revoked_[lease.id()] = lease.renewal_index();
                           });
         });
 }

@@ -133,7 +133,7 @@ Html draw_arbiters(const std::vector<StatusValue>& arbiters, double y) {
     for (size_t i = 0; i < arbiters.size(); ++i) {
         const StatusValue& arbiter = arbiters[i];
         const Severity severity = !arbiter["reachable"].is_true() ? Severity::bad
-                                  : arbiter["agrees"].is_true()   ? Severity::good
+                                  : arbiter["up_to_date"].is_true()   ? Severity::good
                                                                   : Severity::busy;
         out += html(
             R"svg(<g class="node arbiter {}" transform="translate({:.0f} {:.0f})">)svg"

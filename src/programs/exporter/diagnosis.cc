@@ -43,8 +43,8 @@ std::string describe_progress(const StatusValue& row) {
     if (const StatusValue loading = row["loading"]) {
         text = fmt::format("The node is receiving a snapshot: {}",
                            format_size(loading["bytes"].as_uint()));
-        if (loading["about_bytes"].is_true())
-            text += fmt::format(" of about {}", format_size(loading["about_bytes"].as_uint()));
+        if (loading["estimated_bytes"].is_true())
+            text += fmt::format(" of about {}", format_size(loading["estimated_bytes"].as_uint()));
     } else if (row["lag"].is_true()) {
         text = fmt::format("The node is {} entries behind",
                            format_count(double(row["lag"].as_uint())));
@@ -72,9 +72,9 @@ void check_member(const StatusValue& status, const Member& member, Findings& fin
                             reason.empty() ? condition.details : reason + " " + condition.details});
     }
     if (!member.row["present"].is_true()) return;
-    if (status["holds_up"]["node"].as_uint() == member.node) {
+    if (status["bottleneck"]["node"].as_uint() == member.node) {
         findings.push_back({Severity::warning, describe_member(member) + " is delaying writes",
-                            to_sentence(status["holds_up"]["reason"].as_string())});
+                            to_sentence(status["bottleneck"]["reason"].as_string())});
     } else if (member.row["disk"].as_string() == "slow") {
         findings.push_back(
             {Severity::warning, describe_member(member) + " has a slow disk",
@@ -121,15 +121,15 @@ void check_network(const StatusValue& status, Findings& findings) {
     }
     for (const StatusValue& arbiter : status["arbiters"].items()) {
         const std::string name = "Arbiter " + arbiter["address"].as_string();
-        if (arbiter["refused_as_copy"].is_true())
+        if (arbiter["refused_as_clone"].is_true())
             findings.push_back({Severity::warning,
                                 name + " rejects this node as a clone of another cluster",
                                 "See 'Clones of a cluster' in assent-arbiterd(8)."});
-        else if (const std::string clones = arbiter["refused_copies"].as_string(); !clones.empty())
+        else if (const std::string clones = arbiter["refused_clones"].as_string(); !clones.empty())
             findings.push_back({Severity::warning,
                                 name + " rejects a clone of this cluster at " + clones,
                                 "Stop the clone, or disconnect it from the arbiter."});
-        else if (const std::string other = arbiter["same_as"].as_string(); !other.empty())
+        else if (const std::string other = arbiter["duplicate_of"].as_string(); !other.empty())
             findings.push_back(
                 {Severity::warning, name + " is the same arbiter as " + other,
                  "The arbiter has only one vote. Configure only one address for each arbiter."});
@@ -140,7 +140,7 @@ void check_network(const StatusValue& status, Findings& findings) {
         else if (const std::string problem = arbiter["problem"].as_string(); !problem.empty())
             findings.push_back(
                 {Severity::warning, name + " may be unable to store a vote", to_sentence(problem)});
-        else if (!arbiter["agrees"].is_true())
+        else if (!arbiter["up_to_date"].is_true())
             findings.push_back(
                 {Severity::busy, name + " has not recorded the current in-sync set yet",
                  "Do not rely on this arbiter's vote until it has recorded the set."});
@@ -153,14 +153,14 @@ void check_configuration(const StatusValue& status, Findings& findings) {
     if (const std::string problem = status["config_problem"].as_string(); !problem.empty())
         findings.push_back(
             {Severity::warning, "The configuration needs attention", to_sentence(problem)});
-    for (const StatusValue& directory : status["set_aside"].items()) {
+    for (const StatusValue& directory : status["quarantined"].items()) {
         findings.push_back(
             {Severity::warning, "Damaged or conflicting data was quarantined",
              fmt::format(
                  "The data is in {}. See the file \"why\" in that directory for the reason.",
                  directory.as_string())});
     }
-    for (const StatusValue& step : status["steps"].items()) {
+    for (const StatusValue& step : status["voter_changes"].items()) {
         const std::string node_prefix =
             step["node"] ? fmt::format("node {}: ", step["node"].as_uint()) : "";
         findings.push_back({Severity::busy, "A voter change is in progress",
@@ -182,17 +182,17 @@ bool lacks_majority(const StatusValue& status) {
 // Returns true if writes succeed now but would stop after one more node failure. A single-node
 // cluster is excluded, because it is not expected to be redundant.
 bool lacks_redundancy(const StatusValue& status) {
-    return status["can_write"].is_true() && !status["survives"].is_true() &&
+    return status["can_write"].is_true() && !status["tolerated_failures"].is_true() &&
            status["voters"].items().size() > 1;
 }
 
 std::string describe_fault_tolerance(const StatusValue& status) {
-    const uint64_t tolerated_failures = status["survives"].as_uint();
+    const uint64_t tolerated_failures = status["tolerated_failures"].as_uint();
     if (tolerated_failures == 1) return "The cluster can tolerate the failure of any one node.";
     if (tolerated_failures > 1)
         return fmt::format("The cluster can tolerate the failure of any {} nodes.",
                            tolerated_failures);
-    const std::string needed = format_nodes(status["needed"], " or ");
+    const std::string needed = format_nodes(status["critical_nodes"], " or ");
     if (needed.empty()) return "The cluster cannot tolerate another failure.";
     return fmt::format("The cluster cannot tolerate another failure: writes will stop if {} fails.",
                        needed);
@@ -267,7 +267,7 @@ Diagnosis diagnose(const GroupSample& group) {
     check_network(group.status, findings);
     check_configuration(group.status, findings);
     if (findings.empty() && lacks_redundancy(group.status)) {
-        const std::string reason = group.status["survives_reason"].as_string();
+        const std::string reason = group.status["tolerance_reason"].as_string();
         findings.push_back(
             {Severity::warning, "The cluster has no redundancy",
              !reason.empty() ? to_sentence(reason)

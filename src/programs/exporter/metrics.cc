@@ -167,7 +167,7 @@ void write_availability_metrics(MetricsWriter& out) {
     out.add_field_metric("quorate", "1 if corosync is quorate on this node.", "quorate");
     out.add_field_metric("survivable_losses",
                          "Number of additional node failures that the cluster can tolerate.",
-                         "survives");
+                         "tolerated_failures");
     out.add_group_metric(
         "nodes_in_sync_for_all_groups",
         "Number of nodes that are in sync for all groups and run their applications.",
@@ -202,7 +202,9 @@ void write_availability_metrics(MetricsWriter& out) {
                              return !status["config_problem"].as_string().empty();
                          });
     out.add_group_metric("voter_changes_pending", "Number of voter changes in progress.",
-                         [](const StatusValue& status) { return array_size(status["steps"]); });
+                         [](const StatusValue& status) {
+                             return array_size(status["voter_changes"]);
+                         });
 }
 
 void write_histogram(MetricsWriter& out, const char* key, const char* help) {
@@ -227,7 +229,7 @@ void write_request_and_ledger_metrics(MetricsWriter& out) {
                             "whole group; 'unknown' covers only this node's clients.",
                             "writes", "outcome", {"confirmed", "cancelled", "unknown"});
     out.add_labelled_fields("reads_total", "Reads received by this node, by how they were served.",
-                            "reads", "way", {"master", "forwarded", "local"});
+                            "reads", "path", {"master", "forwarded", "local"});
     write_histogram(out, "write", "Time from the arrival of a write on this node to its reply.");
     write_histogram(out, "read", "Time from the arrival of a read on this node to its reply.");
     write_histogram(out, "disk",
@@ -247,9 +249,11 @@ void write_request_and_ledger_metrics(MetricsWriter& out) {
                          "quota_bytes");
     out.add_field_metric("disk_free_bytes", "Free space on the file system of this node's ledger.",
                          "ledger", "disk_free_bytes");
-    out.add_group_metric("ledgers_set_aside",
+    out.add_group_metric("quarantined_directories",
                          "Number of quarantine directories with damaged or conflicting data.",
-                         [](const StatusValue& status) { return array_size(status["set_aside"]); });
+                         [](const StatusValue& status) {
+                             return array_size(status["quarantined"]);
+                         });
 }
 
 void write_lease_metrics(MetricsWriter& out) {
@@ -321,10 +325,10 @@ void write_member_metrics(MetricsWriter& out) {
         [](StatusRef, MemberRef member) -> Number {
             return member.row["disk"].as_string() == "slow";
         });
-    out.add_member_metric("member_holds_up_writes",
+    out.add_member_metric("member_is_bottleneck",
                           "1 if the master reports that this member is delaying writes.",
                           [](StatusRef status, MemberRef member) -> Number {
-                              return status["holds_up"]["node"].as_uint() == member.node;
+                              return status["bottleneck"]["node"].as_uint() == member.node;
                           });
     out.add_member_metric("member_in_sync",
                           "1 if the member is in the in-sync set, meaning that the arbiters would "
@@ -422,7 +426,7 @@ void write_network_metrics(MetricsWriter& out) {
     write_arbiter_metric(out, "reachable", "1 if the arbiter responds to this node.");
     write_arbiter_metric(out, "can_store", "1 if the arbiter responds and its disk works.");
     write_arbiter_metric(
-        out, "agrees",
+        out, "up_to_date",
         "1 if the arbiter is eligible to vote and has recorded the latest in-sync set.");
 }
 

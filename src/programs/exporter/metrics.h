@@ -1,5 +1,5 @@
-// Renders the response to /metrics. tests/cluster/programs/test_exporter.py checks that assent-exporter(8)
-// lists exactly these metrics.
+// Renders the response to /metrics. tests/cluster/programs/test_exporter.py checks that
+// assent-exporter(8) lists exactly these metrics.
 #pragma once
 
 #include <string>

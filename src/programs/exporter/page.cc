@@ -108,7 +108,7 @@ Html render_connection_cell(const StatusValue& status, const Member& member) {
     for (const StatusValue& link : status["links"].items()) {
         if (link["node"].as_uint() != member.node) continue;
         if (!link["up"].is_true()) return render_cell("Connection", "down", "", Severity::bad);
-        std::string text = link["keys"].as_string() == "none" ? "up, not encrypted" : "up";
+        std::string text = link["key_source"].as_string() == "none" ? "up, not encrypted" : "up";
         if (link["small_packets"].is_true()) text += ", drops large packets";
         return render_cell("Connection", text, link["address"].as_string());
     }

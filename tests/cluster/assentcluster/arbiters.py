@@ -125,9 +125,9 @@ class Arbiters:
         def have_agreed():
             status = self.cluster.wait_master(nodes).status()
             return (
-                not status["steps"]
+                not status["voter_changes"]
                 and status["in_sync"] == nodes
-                and sum(not arbiter["agrees"] for arbiter in status["arbiters"]) <= max_lagging
+                and sum(not arbiter["up_to_date"] for arbiter in status["arbiters"]) <= max_lagging
             )
 
         wait_for(

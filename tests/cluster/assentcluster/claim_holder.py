@@ -40,7 +40,7 @@ def run_under_lock(server, run, mode):
             os.wait()
             return 0
         os.setsid()
-    write(server, run, int(os.environ["ASSENT_CLAIM_NUMBER"]))
+    write(server, run, int(os.environ["ASSENT_FENCING_NUMBER"]))
     return 0
 
 

@@ -9,8 +9,8 @@ from assent import Client
 from assent.kv import (
     Claim,
     Found,
-    Lost,
-    Taken,
+    ClaimLost,
+    ClaimTaken,
     claims,
     delete,
     get,
@@ -29,7 +29,7 @@ async def wait_until(condition):
 
 
 async def check_blocking_body_keeps_claim(client):
-    assert (await txn(client, [put(b"py/large", bytes(1_000_000))])).done
+    assert (await txn(client, [put(b"py/large", bytes(1_000_000))])).succeeded
     async with Claim(client, "py-blocks", ttl_ms=4000):
         # The replies to the renewals queue up behind those to the reads.
         reads = [
@@ -44,18 +44,18 @@ async def check_blocking_body_keeps_claim(client):
 
 async def check_loss_raises(client):
     async def blocks(claim):
-        while claim.good_ms:
+        while claim.valid_for_ms:
             time.sleep(0.01)
 
     async def waits(_):
         await asyncio.Event().wait()
 
     for body in (blocks, waits):
-        with contextlib.suppress(Lost):
+        with contextlib.suppress(ClaimLost):
             async with Claim(client, "py-lost") as claim:
                 subprocess.run(["assentctl", "release", "py-lost", "--force"], check=True)
                 await body(claim)
-            raise AssertionError(f"Lost was not raised for the body {body.__name__}()")
+            raise AssertionError(f"ClaimLost was not raised for the body {body.__name__}()")
 
     async with Claim(client, "py-lost") as claim:
         assert await claim.release(), "a release inside the body is not a loss"
@@ -65,11 +65,11 @@ async def main():
     async with Client() as client, Client() as other:
 
         async def names():
-            return [(c.holder, c.number) for c in await claims(client, "py")]
+            return [(c.holder, c.fencing_number) for c in await claims(client, "py")]
 
         async with Claim(client, "py", holder="one", ttl_ms=600_000) as first:
-            assert first.good_ms > 0
-            with contextlib.suppress(Taken):
+            assert first.valid_for_ms > 0
+            with contextlib.suppress(ClaimTaken):
                 await Claim(other, "py", wait=False).take()
                 raise AssertionError("two clients hold the same claim")
             with contextlib.suppress(asyncio.TimeoutError):
@@ -80,7 +80,7 @@ async def main():
             second_acquired = asyncio.create_task(second.take())
 
             async def is_queued():
-                return await names() == [("one", first.number), ("other", 0)]
+                return await names() == [("one", first.fencing_number), ("other", 0)]
 
             await wait_until(is_queued)
             assert (
@@ -93,7 +93,7 @@ async def main():
                         put(b"py/e", b""),
                     ],
                 )
-            ).done
+            ).succeeded
             found = (
                 await txn(other, [get(b"py/k", version=True), get(b"py/e"), get(b"py/none")])
             ).found
@@ -104,16 +104,16 @@ async def main():
             ], found
             assert not (
                 await txn(other, [if_version(b"py/k", found[0].version + 1), delete(b"py/k")])
-            ).done
+            ).succeeded
         await second_acquired
-        assert second.number > first.number and first.good_ms == 0
+        assert second.fencing_number > first.fencing_number and first.valid_for_ms == 0
         stale_write = await txn(client, [if_claim(first), get(b"py/k"), put(b"py/late", b"1")])
-        assert not stale_write.done and stale_write.found[0].value is None, stale_write
+        assert not stale_write.succeeded and stale_write.found[0].value is None, stale_write
 
         release = await asyncio.create_subprocess_exec("assentctl", "release", "py", "--force")
         assert await release.wait() == 0
         await second.lost()
-        assert second.good_ms == 0 and await second.release()
+        assert second.valid_for_ms == 0 and await second.release()
 
         await check_blocking_body_keeps_claim(client)
         await check_loss_raises(client)

@@ -239,7 +239,7 @@ class Cluster:
             has_pending_change = any(
                 item.get("node") not in absent
                 for view in views
-                for item in view["steps"] + view["observers"]
+                for item in view["voter_changes"] + view["observers"]
             )
             if (
                 has_pending_change

@@ -431,7 +431,7 @@ def older_copy(rng, size):
         wait_for(
             lambda: any(
                 text in (reason_for_no_master(context.cluster[node]) or "")
-                for text in ("rolled back", "older copy")
+                for text in ("rolled back",)
             ),
             60,
             f"node {node} to detect that its ledger was rolled back",

@@ -174,8 +174,8 @@ def move_arbiter(operator, new, addresses):
 
     def has_moved():
         status = node.status()
-        return not status["steps"] and sorted(
-            entry["address"] for entry in status["arbiters"] if entry["agrees"]
+        return not status["voter_changes"] and sorted(
+            entry["address"] for entry in status["arbiters"] if entry["up_to_date"]
         ) == sorted(addresses)
 
     wait_for(has_moved, 30, "the new arbiter to agree with the master", interval=0.1)
@@ -187,7 +187,7 @@ def restore_arbiter(operator, arbiter):
     node = operator.names["alpha"]
 
     def agreeing_ids():
-        return {entry["id"] for entry in node.status()["arbiters"] if entry["agrees"]}
+        return {entry["id"] for entry in node.status()["arbiters"] if entry["up_to_date"]}
 
     before = agreeing_ids()
     wipe(arbiter)

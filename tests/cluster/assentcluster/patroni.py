@@ -268,8 +268,8 @@ class Lab(Databases):
         observed = (
             status["master"],
             status["in_sync"],
-            status["steps"],
-            status["arbiters"][0]["agrees"],
+            status["voter_changes"],
+            status["arbiters"][0]["up_to_date"],
         )
         if observed != (master, [1, 2], [], True):
             raise ValueError(f"store degraded or master is not node {master}: {status}")

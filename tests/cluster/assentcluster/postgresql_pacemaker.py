@@ -13,12 +13,7 @@ from .runbook import Operator, sections
 from .wait import wait_for
 
 DOCUMENT = os.path.join(TOP, "doc/how-to/postgresql-pacemaker.md")
-BLOCKS = {
-    "Install": 11,
-    "Every day": 2,
-    "Bring a machine back": 2,
-    "Force a promotion": 1,
-}
+BLOCKS = {"Install": 11, "Every day": 2, "Bring a machine back": 2, "Force a promotion": 1}
 RECORD_KEY = "postgresql/postgres"
 # A fake fence agent. It delegates the metadata action to the real agent. Instead of using IPMI, it
 # creates a file that tells the test to power off the host with the given address.
@@ -218,11 +213,11 @@ class Lab(Databases):
         def have_agreed():
             # Only the master knows whether the arbiter agrees.
             status = self.status(self.status(node)["master"])
-            if (status["in_sync"], status["arbiters"][0]["agrees"], status["steps"]) != (
-                nodes,
-                True,
-                [],
-            ):
+            if (
+                status["in_sync"],
+                status["arbiters"][0]["up_to_date"],
+                status["voter_changes"],
+            ) != (nodes, True, []):
                 raise ValueError(status)
             return True
 

@@ -48,7 +48,7 @@ class Recorder(assent.Application):
 
 async def main(store, version):
     async with Recorder(store, int(version)) as app:
-        app.attach(app.saved["applied"], assent.Cluster(*app.saved["cluster"]))
+        app.attach(app.saved["applied"], assent.ClusterId(*app.saved["cluster"]))
         await app.wait_closed()
 
 

@@ -141,7 +141,7 @@ def test_lock_kills_command_before_next_holder_starts():
     """
     stubborn = (
         "trap '' TERM; child=$(setsid sleep 600 >/dev/null & echo $!); echo "
-        "$ASSENT_CLAIM_NUMBER $$ $child $PPID; exec sleep 600"
+        "$ASSENT_FENCING_NUMBER $$ $child $PPID; exec sleep 600"
     )
     with Cluster() as cluster, ProcessGroup() as processes:
         master = cluster.start()
@@ -177,7 +177,7 @@ def test_lock_kills_command_before_next_holder_starts():
                 "--",
                 "sh",
                 "-c",
-                f"echo $ASSENT_CLAIM_NUMBER; ! test -e /proc/{command} && ! "
+                f"echo $ASSENT_FENCING_NUMBER; ! test -e /proc/{command} && ! "
                 f"test -e /proc/{child}",
             )
             wait_holders(master, "x", ["first", "second"])
@@ -390,7 +390,7 @@ def test_transactions_and_leased_keys_work_on_follower():
         failed = txn(
             'if value a "one\\x09two"', f"if version a {version}", "del b", "get b", "get c"
         )
-        assert (failed.rc, failed.json["failed"]) == (108, 2), str(failed)
+        assert (failed.rc, failed.json["failed_operation"]) == (108, 2), str(failed)
         assert (
             failed.json["found"] == [{"key": "b", "value": "2"}, {"key": "c", "value": None}]
             and host.get("b") == "2"
@@ -406,7 +406,7 @@ def test_transactions_and_leased_keys_work_on_follower():
             assert host.ctl("put", "--lease", term, key, "v").rc == 0
         assert host.put("kept", "for good").rc == 0
         wait_for(lambda: host.get("brief") is None, 20, "the key to be deleted with its lease")
-        assert host.ctl("lease", "renew", lease).json["number"] == int(number)
+        assert host.ctl("lease", "renew", lease).json["fencing_number"] == int(number)
 
         shown = wait_for(
             lambda: next(iter([line for line in output_lines(watch) if "leased" in line]), None),
@@ -456,7 +456,7 @@ def test_fencing_numbers_grow_after_restore():
                     "--",
                     "sh",
                     "-c",
-                    "echo $ASSENT_CLAIM_NUMBER",
+                    "echo $ASSENT_FENCING_NUMBER",
                     timeout=20,
                 )
             )

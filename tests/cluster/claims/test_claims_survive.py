@@ -12,7 +12,7 @@ from test_claims import ProcessGroup, output_lines, wait_fencing_number
 DEFAULT_TOKEN_MS = 3000
 CLIENT_PORT = 5408
 # The command prints the fencing number, and then a line every second.
-JOB = ("sh", "-c", "echo $ASSENT_CLAIM_NUMBER; while sleep 1; do echo running; done")
+JOB = ("sh", "-c", "echo $ASSENT_FENCING_NUMBER; while sleep 1; do echo running; done")
 # A holder stops 5 seconds after its last confirmed renewal.
 SECONDS_TO_SURVIVE = 7
 

@@ -13,7 +13,7 @@ AHEAD = 5 * 10**15
 
 
 def take_number(host):
-    locked = host.ctl("lock", "x", "--", "printenv", "ASSENT_CLAIM_NUMBER", as_json=False)
+    locked = host.ctl("lock", "x", "--", "printenv", "ASSENT_FENCING_NUMBER", as_json=False)
     assert locked.rc == 0, str(locked)
     return int(locked.out)
 

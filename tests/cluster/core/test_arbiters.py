@@ -286,22 +286,22 @@ def test_arbiter_refuses_copy_of_cluster():
 
             for copy in copies:
                 wait_for(
-                    lambda copy=copy: "arbiter-refuses-copy" in get_finding_ids(copy),
+                    lambda copy=copy: "arbiter-refuses-clone" in get_finding_ids(copy),
                     40,
                     "the clone to report that it is refused",
                     interval=0.2,
                 )
                 assert "REFUSES this node" in copy.ctl("status", as_json=False).out
-                assert not copy.status()["arbiters"][0]["agrees"]
+                assert not copy.status()["arbiters"][0]["up_to_date"]
             for host in cluster:
                 wait_for(
-                    lambda host=host: "cluster-copied" in get_finding_ids(host),
+                    lambda host=host: "cluster-cloned" in get_finding_ids(host),
                     20,
                     "the original to report the clone",
                     interval=0.2,
                 )
                 assert "refuses a CLONE" in host.ctl("status", as_json=False).out
-            refused = arbiters[0].status()["clusters"][0]["refused_copies"]
+            refused = arbiters[0].status()["clusters"][0]["refused_clones"]
             assert len(refused) == 2, refused
 
             master = cluster.wait_master()
@@ -315,7 +315,7 @@ def test_arbiter_refuses_copy_of_cluster():
                 20,
                 "the arbiter to accept the restarted node",
             )
-            assert all(copy.status()["arbiters"][0]["refused_as_copy"] for copy in copies)
+            assert all(copy.status()["arbiters"][0]["refused_as_clone"] for copy in copies)
         finally:
             for copy in copies:
                 copy.close()
@@ -339,7 +339,7 @@ def test_arbiter_with_two_addresses_is_reported_as_duplicate():
             20,
             "assentctl check to report the duplicate",
         )
-        assert not get_finding_ids(master) & {"cluster-copied", "arbiter-refuses-copy"}
+        assert not get_finding_ids(master) & {"cluster-cloned", "arbiter-refuses-clone"}
         assert f"(same arbiter as {alias})" in master.ctl("status", as_json=False).out
         assert "under several addresses" in arbiters[0].ctl("status").stdout
 
@@ -362,4 +362,4 @@ def test_arbiter_with_and_without_port_is_reported_as_duplicate():
             20,
             "assentctl check to report the duplicate",
         )
-        assert not get_finding_ids(master) & {"cluster-copied", "arbiter-refuses-copy"}
+        assert not get_finding_ids(master) & {"cluster-cloned", "arbiter-refuses-clone"}

@@ -228,7 +228,7 @@ def has_detected_rollback(host):
     if result.rc == 0 and result.json["value"] == "new":
         return True
     status = host.ctl("status").out
-    return "rolled back" in status or "older copy" in status
+    return "rolled back" in status
 
 
 @pytest.mark.time_limit(90)

@@ -49,7 +49,9 @@ def test_kv_snapshot_is_restored(store_format):
         entries = host.ctl("scan").json["entries"]
         assert [(entry["key"], entry["value"]) for entry in entries] == sorted(expected)
         assert host.status()["leases"]["keys"] == (1 if store_format == 3 else 0)
-        locked = host.ctl("lock", "x", "--", "sh", "-c", "echo $ASSENT_CLAIM_NUMBER", as_json=False)
+        locked = host.ctl(
+            "lock", "x", "--", "sh", "-c", "echo $ASSENT_FENCING_NUMBER", as_json=False
+        )
         assert int(locked.out) >= start_us, "fencing numbers must follow the master's clock"
 
 

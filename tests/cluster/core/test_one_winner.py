@@ -217,10 +217,10 @@ def test_applications_stopped_on_different_nodes_are_reported():
         for host in site.cluster:
             site.wait_write(host.node, "kv")
             site.wait_text(host.node, "no node is in sync for all groups")
-            wait_outages(host, "groups-split", "no-spare")
+            wait_outages(host, "groups-split", "no-fault-tolerance")
         site.servers[1, "etcd1"].start()
         for host in site.cluster:
-            wait_outages(host, "no-spare")
+            wait_outages(host, "no-fault-tolerance")
 
 
 def test_idle_cluster_notices_arbiter_that_cannot_store():
@@ -265,7 +265,7 @@ def test_master_reports_follower_without_arbiter():
         site.wait_text(
             1, "writes stop without node 1, because node 2 cannot reach enough usable arbiters"
         )
-        wait_outages(site.cluster[1], "no-spare")
+        wait_outages(site.cluster[1], "no-fault-tolerance")
 
 
 def test_drain_moves_all_masters_or_none():

@@ -53,7 +53,7 @@ def test_one_node_recovers_after_majority_is_lost():
         show_plan, recover = operator.steps("The majority is lost", 2)
         plan = show_plan(cluster[1])
         assert (
-            "node 2 (not there), node 3 (not there)" in plan
+            "node 2 (offline), node 3 (offline)" in plan
             and "kept: all of this node's ledger" in plan
         ), plan
         cluster.write_conf(nodes=[1])
@@ -79,7 +79,7 @@ def test_one_node_recovers_after_majority_is_lost():
         cluster[2].daemon.start()
         cluster.wait_voters([1, 2])
         check_data_and_writes([cluster[1], cluster[2]])
-        assert cluster[2].status()["founded_from"]["cluster_id"] == old
+        assert cluster[2].status()["ancestor"]["cluster_id"] == old
 
 
 @pytest.mark.time_limit(60)
@@ -170,7 +170,7 @@ def test_conflicting_backup_is_quarantined():
             "the restored node to have the same keys as the others",
         )
         cluster.wait_voters([1, 2, 3])
-        quarantined = last.status()["set_aside"]
+        quarantined = last.status()["quarantined"]
         assert len(quarantined) == 1 and os.path.isdir(
             f"{last.state_directory}/kv/{os.path.basename(quarantined[0])}/kv"
         ), quarantined
@@ -214,4 +214,4 @@ def test_node_with_lost_writes_quarantines_its_data():
             30,
             "nodes 1 and 2 to have the same keys",
         )
-        assert len(cluster[1].status()["set_aside"]) == 1
+        assert len(cluster[1].status()["quarantined"]) == 1

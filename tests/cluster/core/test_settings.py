@@ -30,9 +30,9 @@ def findings(host):
         "conf-not-portable",
         "files-differ",
         "not-reloaded",
-        "not-taken-over",
+        "settings-rejected",
         "settings-lost",
-        "stale-keys",
+        "stale-cmap-keys",
     }
     return {finding["id"] for finding in host.ctl("check").json["findings"]} & relevant
 

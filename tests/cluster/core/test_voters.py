@@ -37,7 +37,9 @@ def test_node_with_wiped_disk_becomes_voter_again():
                 )
                 before = after
             wait_for(
-                lambda: cluster[1].status()["survives"] == 1, 10, "the cluster to survive one loss"
+                lambda: cluster[1].status()["tolerated_failures"] == 1,
+                10,
+                "the cluster to survive one loss",
             )
             load.wait_confirmed(time.monotonic())
         assert set(load.counts()) == {"confirmed"}, load.counts()
@@ -78,7 +80,7 @@ def test_cluster_grows_to_five_and_shrinks_to_three():
         with Load(cluster, nodes=[1, 2, 3], patient=True) as load:
             reload(cluster, [1, 2, 3, 4, 5])
             steps = wait_for(
-                lambda: cluster[2].ctl("members").json["steps"],
+                lambda: cluster[2].ctl("members").json["voter_changes"],
                 20,
                 "the steps that wait for the new hosts",
             )
@@ -152,7 +154,7 @@ def test_voters_shrink_to_two_and_grow_back_to_five():
     return.
     """
     with Cluster(
-        5, realtime=False, assent="shrink_after_ms: 1000", quorum=LAST_MAN_STANDING
+        5, realtime=False, assent="remove_voter_after_ms: 1000", quorum=LAST_MAN_STANDING
     ) as cluster:
         cluster.start()
         cluster.wait_voters()

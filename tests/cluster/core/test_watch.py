@@ -146,7 +146,7 @@ def test_remote_watch_resumes_after_silent_disconnect():
         cluster.start()
         client_host, server = cluster[3], cluster[1]
         where = [f"{cluster[node].address}:5408" for node in (1, 2)]
-        with_key = LIBRARY_WATCH.replace("WHERE", f"WHERE, key={key!r}")
+        with_key = LIBRARY_WATCH.replace("WHERE", f"WHERE, key_file={key!r}")
         with library_watch(client_host, with_key, where[0]) as api_watch, assentctl_watch(
             client_host, "--key-file", key, where=",".join(where)
         ) as cli_watch:

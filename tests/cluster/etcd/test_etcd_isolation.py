@@ -253,6 +253,4 @@ def test_other_clients_overtake_queued_scans():
                 data = connection.recv(1 << 20)
                 assert data, "the server closed the connection"
                 responses += data
-            assert (
-                0 < responses.count(b"/399") < scan_count
-            ), "a client waited for all scans"
+            assert 0 < responses.count(b"/399") < scan_count, "a client waited for all scans"

@@ -33,10 +33,10 @@ def wait_group_running(pacemakers, above):
             "attrd_updater", "-n", "assent-claim-mine", "-Q", check=False
         ).stdout
         return (
-            claim["number"] > above
-            and f'value="{claim["number"]}"' in attribute
+            claim["fencing_number"] > above
+            and f'value="{claim["fencing_number"]}"' in attribute
             and holder.resource_start_time()
-            and (holder, claim["number"])
+            and (holder, claim["fencing_number"])
         )
 
     return wait_for(

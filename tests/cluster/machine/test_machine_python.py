@@ -178,7 +178,7 @@ def test_allocators_in_both_languages_call_each_other():
                 refused = run("release", "bob")
                 assert refused.returncode == 108 and "bob has no lease" in refused.stderr
 
-            remote = f"Client(object, 'kv', address='{cluster[1].address}:5408', key='{KEYS}')"
+            remote = f"Client(object, 'kv', address='{cluster[1].address}:5408', key_file='{KEYS}')"
             script = f"from assent.machine import Client; print({remote}.call('list'))"
             printed = cluster[2].run(*python, "-c", script, timeout=TIMEOUT_S).stdout
             assert printed == "{'alice': '192.0.2.1'}\n"

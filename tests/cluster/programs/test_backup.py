@@ -35,7 +35,9 @@ def start_pair():
 
 
 def wait_redundant(cluster):
-    wait_for(lambda: all(host.status()["survives"] for host in cluster), 60, "full redundancy")
+    wait_for(
+        lambda: all(host.status()["tolerated_failures"] for host in cluster), 60, "full redundancy"
+    )
 
 
 def put(host, value):
@@ -204,7 +206,7 @@ def test_absent_node_cannot_continue_with_the_arbiter():
         assert cluster[2].put("k", "old history").rc != 0
         cluster.switch.heal()
         wait_redundant(cluster)
-        assert cluster[2].get("k") == "saved" and not cluster[2].status()["set_aside"]
+        assert cluster[2].get("k") == "saved" and not cluster[2].status()["quarantined"]
         [replaced] = cluster[2].status()["replaced_data"]
         assert int(cluster[2].run("du", "-sm", replaced).stdout.split()[0]) < 20
 

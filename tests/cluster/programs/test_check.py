@@ -77,6 +77,6 @@ def test_check_reports_configuration_problems():
 
         cluster.write_conf(assent="")
         reload(node1)
-        wait_findings(node1, "stale-keys")
+        wait_findings(node1, "stale-cmap-keys")
         node1.run("corosync-cmapctl", "-d", "assent.port")
         wait_findings(node1)

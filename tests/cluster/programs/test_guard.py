@@ -94,9 +94,7 @@ def test_guard_kills_hung_daemon_and_removes_its_keys():
         del host.daemon.argv[-2:]
         cluster.start()
         wait_for(
-            lambda: has_key(host, "runtime.assent.kv.state"),
-            5,
-            "node 3 to publish its cmap keys",
+            lambda: has_key(host, "runtime.assent.kv.state"), 5, "node 3 to publish its cmap keys"
         )
         assert len(host.guards()) == 1
 
@@ -127,9 +125,9 @@ def test_guard_kills_hung_daemon_and_removes_its_keys():
         assert read_runtime_keys(host)
         host.run(sys.executable, "-c", ADD_KEY_DURING_LISTING)
         # assentd deletes each key exactly once, so the surviving key needs another run.
-        host.run(cluster.build.program("assentd"), "--remove-keys")
+        host.run(cluster.build.program("assentd"), "--remove-cmap-keys")
         assert read_runtime_keys(host).splitlines() == ["runtime.assent.zz.reason (u8) = 1"]
-        host.run(cluster.build.program("assentd"), "--remove-keys")
+        host.run(cluster.build.program("assentd"), "--remove-cmap-keys")
         assert not read_runtime_keys(host)
         host.daemon.start()
         cluster.wait_master()

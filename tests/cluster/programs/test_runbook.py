@@ -173,7 +173,7 @@ def wait_reported_slow(hosts, slow, cause):
 
     def reported_reason():
         reports = [
-            host.ctl(verb).json["holds_up"] for host in hosts for verb in ("status", "members")
+            host.ctl(verb).json["bottleneck"] for host in hosts for verb in ("status", "members")
         ]
         if not all(
             report and report["node"] == slow.node and cause in report["reason"]
@@ -235,7 +235,7 @@ def test_slow_disk_is_reported_when_it_delays_writes():
                 reports = [
                     host.ctl(verb).json for host in cluster for verb in ("status", "members")
                 ]
-                assert not any(report["holds_up"] for report in reports), reports
+                assert not any(report["bottleneck"] for report in reports), reports
                 return all(
                     find_voter(report, slow)["disk_us"]["p50"]
                     >= 300_000

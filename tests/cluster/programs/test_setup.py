@@ -93,7 +93,7 @@ def test_five_commands_set_up_a_pair_whose_node_can_be_replaced():
     with fresh_hosts(3) as (operator, arbiter, alpha, beta, spare):
         key = jobs.install_key(operator, [alpha], "clients.keys", "web")
         set_up_pair(operator, arbiter)
-        assert alpha.status()["survives"] == 1
+        assert alpha.status()["tolerated_failures"] == 1
         assert "all nodes are online" in operator.join(spare, "--replace", 1)
         lose_host(beta, alpha)
         wait_for(lambda: alpha.corosync_view() == (True, [1]), 30, "the device to give quorum")
@@ -163,7 +163,7 @@ def test_arbiter_on_a_node_does_not_count():
         wait_for(lambda: len(alpha.status()["in_sync"] + beta.status()["in_sync"]) > 1, 30, "a set")
         assert "together with node 1" in beta.status()["arbiters"][0]["problem"]
         operator.ctl(alpha, "-t 2 node drain", 106)
-        assert alpha.status()["survives"] == 0
+        assert alpha.status()["tolerated_failures"] == 0
         arbiter.kill()
 
 

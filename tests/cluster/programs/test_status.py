@@ -32,7 +32,7 @@ def test_status_explains_why_writes_are_refused():
         master = cluster.start()
         follower1, follower2 = cluster.others(master.node)
         wait_for(
-            lambda: all(host.status()["survives"] == 1 for host in cluster),
+            lambda: all(host.status()["tolerated_failures"] == 1 for host in cluster),
             10,
             "all nodes to report that the cluster survives one failure",
         )
@@ -96,7 +96,7 @@ def test_fault_tolerance_accounts_for_quorum_device():
         master = cluster.start()
 
         def survives(losses):
-            return all(host.status()["survives"] == losses for host in cluster)
+            return all(host.status()["tolerated_failures"] == losses for host in cluster)
 
         wait_for(
             lambda: survives(0), 10, "all nodes to report that the cluster survives no failure"

@@ -88,7 +88,7 @@ TEST(RecoveryPlan, DoesNotCountPeerOfAnotherClusterTowardsMajority) {
         << reason_of(plan);
 }
 
-// With shrink_after, this node was removed from the voters while it was down, and does not know
+// With remove_voter_after, this node was removed from the voters while it was down, and does not know
 // that. Node 2 knows, and the only other voter is lost. The recovery must run on node 2.
 TEST(RecoveryPlan, DirectsRemovedVoterToPeerWithNewerLedger) {
     Bench bench(3, Bench::member_state(1), ledger_with_writes(3, 6));

@@ -207,9 +207,9 @@ TEST(RolledBackLedger, DoesNotCountTowardsMajorityWhileVoterIsMissing) {
     bench.receive(2, status);
     bench.sleep(2'000'000);
     bench.receive(2, status);
-    EXPECT_NE(describe(bench.status().availability.reason)
-                  .find("node 2 (older copy), node 3 (not there)"),
-              std::string::npos)
+    EXPECT_NE(
+        describe(bench.status().availability.reason).find("node 2 (rolled back), node 3 (offline)"),
+        std::string::npos)
         << describe(bench.status().availability.reason);
     bench.deliver(event::Recover{Token(1), false});
     const std::vector<Response> responses = bench.take_responses();
@@ -253,7 +253,7 @@ TEST(RolledBackLedger, FormerSoleVoterDoesNotElectItself) {
         ASSERT_EQ(bench.view().role, Role::follower);
     }
     EXPECT_TRUE(bench.view().state.rolled_back);
-    EXPECT_NE(describe(bench.status().availability.reason).find("node 1 (older copy)"),
+    EXPECT_NE(describe(bench.status().availability.reason).find("node 1 (rolled back)"),
               std::string::npos)
         << describe(bench.status().availability.reason);
 }

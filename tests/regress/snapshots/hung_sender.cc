@@ -16,7 +16,7 @@ class HungSnapshotSenderTest : public IncomingSnapshotFixture {
     // number of snapshot loads that were started.
     size_t count_loads_within(int64_t us, bool is_saving = false) {
         pb::ServerFrame acknowledgement;
-        acknowledgement.mutable_snapshot_taken();
+        acknowledgement.mutable_snapshot_ack();
         size_t before = to_sender_.size();
         to_application_.clear();
         for (const int64_t end_us = now_us + us; now_us < end_us; now_us += 500'000) {

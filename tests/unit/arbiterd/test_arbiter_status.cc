@@ -80,7 +80,7 @@ TEST(ArbiterStatus, ReportsDiskErrorFirst) {
 
 TEST(ArbiterStatus, ReportsRefusedCopyAndDuplicateAddress) {
     pb::ArbiterStatus report = status();
-    report.mutable_clusters(0)->add_refused_copies("192.0.2.7");
+    report.mutable_clusters(0)->add_refused_clones("192.0.2.7");
     for (const char* address : {"third:5409", "192.0.2.3:5409"}) {
         pb::ArbiterNodeStatus& node = *report.mutable_clusters(1)->add_nodes();
         node.set_node(5);
@@ -90,7 +90,7 @@ TEST(ArbiterStatus, ReportsRefusedCopyAndDuplicateAddress) {
     EXPECT_TRUE(contains(text, "Refusing a clone of cluster shop (shop0123) at 192.0.2.7")) << text;
     EXPECT_TRUE(contains(text, "under several addresses (192.0.2.3:5409, third:5409)")) << text;
     EXPECT_TRUE(contains(text, "3 nodes are connected")) << text;
-    EXPECT_EQ(nlohmann::json::parse(status_json(report))["clusters"][0]["refused_copies"][0],
+    EXPECT_EQ(nlohmann::json::parse(status_json(report))["clusters"][0]["refused_clones"][0],
               "192.0.2.7");
 }
 
@@ -99,7 +99,7 @@ TEST(ArbiterStatus, RendersJson) {
     EXPECT_EQ(json["schema"], 1);
     EXPECT_EQ(json["clusters"][1]["groups"][0]["in_sync"][0]["node"], 5);
     EXPECT_EQ(json["clusters"][0]["nodes"].size(), 2u);
-    EXPECT_TRUE(json["trouble"].is_null());
+    EXPECT_TRUE(json["problem"].is_null());
 }
 
 TEST(ArbiterStatus, EmptyArbiterExplainsHowToAddCluster) {

@@ -30,13 +30,13 @@ inline pb::Host make_host(uint32_t node) {
     pb::Host h;
     h.set_node(node);
     h.set_version("1.0");
-    for (uint32_t i = 0; i < 4; i++) h.add_conf(100 + i);
+    for (uint32_t i = 0; i < 4; i++) h.add_config_digests(100 + i);
     return h;
 }
 
 // Returns the status of one arbiter.
 inline Json make_arbiter(const std::string& address, bool reachable = true) {
-    return {{"address", address}, {"reachable", reachable}, {"agrees", reachable}};
+    return {{"address", address}, {"reachable", reachable}, {"up_to_date", reachable}};
 }
 
 struct TestFacts : Facts {

@@ -98,7 +98,7 @@ TEST(BenchOptions, ParsesOptionsAndAppliesDefaults) {
     EXPECT_EQ(parsed.options.daemons, (std::vector<std::string>{"/a", "b:1"}));
     EXPECT_EQ(parsed.options.pids, (std::vector<pid_t>{1, 2}));
     EXPECT_TRUE(parsed.options.should_preload);
-    parsed = parse_options({"-s", "/a", "get", "-n", "3", "--no-load"});
+    parsed = parse_options({"-s", "/a", "get", "-n", "3", "--no-preload"});
     ASSERT_TRUE(parsed.should_run) << parsed.text;
     EXPECT_EQ(parsed.options.operation, Operation::get);
     EXPECT_EQ(parsed.options.connections, 3u);

@@ -111,20 +111,21 @@ TEST(SplitFindings, ReportsTieBreakersThatCanChooseOppositeSides) {
 }
 
 TEST(SplitFindings, ReportsQuorumOnSideWithoutMajority) {
-    expect_outage(
-        "quorum-without-store",
-        {{"ffsplit", 2, {kFfsplit}},
-         {"lms", 2, {kLms}},
-         {"two_node", 2, {kTwoNode}},
-         {"auto_tie_breaker", 2, {kTieBreaker}},
-         {"ffsplit on four nodes", 4, {kFfsplit}},
-         {"auto_tie_breaker on four nodes", 4, {kTieBreaker}},
-         {"auto_tie_breaker after two failures", 3, {kTieBreaker, kWaitForAll}},
-         {"last_man_standing", 4, {kLastManStanding}},
-         {"voters shrink too late", 5, {kLastManStanding, {{"assent.shrink_after_ms", "60000"}}}},
-         {"arbiters disable shrinking",
-          5,
-          {kLastManStanding, kArbiter, {{"assent.shrink_after_ms", "1000"}}}}});
+    expect_outage("quorum-without-store",
+                  {{"ffsplit", 2, {kFfsplit}},
+                   {"lms", 2, {kLms}},
+                   {"two_node", 2, {kTwoNode}},
+                   {"auto_tie_breaker", 2, {kTieBreaker}},
+                   {"ffsplit on four nodes", 4, {kFfsplit}},
+                   {"auto_tie_breaker on four nodes", 4, {kTieBreaker}},
+                   {"auto_tie_breaker after two failures", 3, {kTieBreaker, kWaitForAll}},
+                   {"last_man_standing", 4, {kLastManStanding}},
+                   {"voters shrink too late",
+                    5,
+                    {kLastManStanding, {{"assent.remove_voter_after_ms", "60000"}}}},
+                   {"arbiters disable shrinking",
+                    5,
+                    {kLastManStanding, kArbiter, {{"assent.remove_voter_after_ms", "1000"}}}}});
 }
 
 TEST(SplitFindings, ReportsOwnDeviceThatCannotGiveQuorumToTheMajority) {
@@ -153,7 +154,7 @@ TEST(SplitFindings, AcceptsSafeConfigurations) {
         {"last_man_standing on three nodes", 3, {kLastManStanding}},
         {"last_man_standing with shrinking voters",
          5,
-         {kLastManStanding, {{"assent.shrink_after_ms", "5000"}}}},
+         {kLastManStanding, {{"assent.remove_voter_after_ms", "5000"}}}},
         {"a large cluster", 64, {}}};
     for (const SplitCase& split_case : cases)
         EXPECT_EQ(finding_ids(cluster_with(split_case.nodes, split_case.settings)), Ids())

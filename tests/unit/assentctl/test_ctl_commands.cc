@@ -137,7 +137,7 @@ struct CtlScan : CtlCommands {
     }
     void queue_discarded_scan() {
         pb::KvAnswer answer;
-        answer.set_status(pb::KV_SCAN_GONE);
+        answer.set_status(pb::KV_SCAN_EXPIRED);
         queue_answer(answer);
     }
     pb::KvScan scan_request(size_t n) {

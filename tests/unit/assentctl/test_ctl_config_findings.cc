@@ -92,10 +92,10 @@ TEST(Findings, ReportsFileThatDiffersFromRunningConfiguration) {
     EXPECT_EQ(finding_ids(observed), Ids{"not-reloaded"});
     observed = healthy_cluster();
     (*observed.running_conf)["assent.lease_msec"] = "1";
-    EXPECT_EQ(finding_ids(observed), Ids{"stale-keys"});
+    EXPECT_EQ(finding_ids(observed), Ids{"stale-cmap-keys"});
     // assentd reports the same problem, which must not add a second finding.
     observed.status["config_problem"] = "there is no key assent.lease_msec";
-    EXPECT_EQ(finding_ids(observed), Ids{"stale-keys"});
+    EXPECT_EQ(finding_ids(observed), Ids{"stale-cmap-keys"});
     observed = healthy_cluster();
     // assentd reads this key from corosync, which has not reloaded the file.
     (*observed.file_conf)["assent.client_port"] = "5408";
@@ -146,16 +146,16 @@ TEST(Findings, ReportsSettingsThatDaemonCouldNotApply) {
     observed.status["config_problem"] = "";
     EXPECT_EQ(finding_ids(observed), Ids());
     observed.status["config_problem"] = "there is no key \"assent.heartbeat\"";
-    EXPECT_EQ(finding_ids(observed), Ids{"not-taken-over"});
+    EXPECT_EQ(finding_ids(observed), Ids{"settings-rejected"});
     EXPECT_NE(find_problems(observed)[0].cause.find("assent.heartbeat"), std::string::npos);
 }
 
 TEST(Findings, ReportsDifferentFilesAndVersions) {
     TestFacts observed = healthy_cluster();
-    observed.hosts[2].set_conf(2, 7);
+    observed.hosts[2].set_config_digests(2, 7);
     EXPECT_EQ(finding_ids(observed), Ids{"files-differ"});
     EXPECT_NE(find_problems(observed)[0].cause.find("node 3: quorum"), std::string::npos);
-    observed.hosts[2].clear_conf();
+    observed.hosts[2].clear_config_digests();
     EXPECT_EQ(finding_ids(observed), Ids{"files-differ"});
     observed = healthy_cluster();
     observed.hosts[1].set_version("2.0");

@@ -17,7 +17,7 @@ TEST(Findings, ReportsDivergedNodeAndMismatch) {
 TEST(Findings, ReportsNodesThatAreNotVoters) {
     TestFacts observed = healthy_cluster();
     observed.status["voters"].erase(2);
-    EXPECT_EQ(finding_ids(observed), Ids{"no-voters"});
+    EXPECT_EQ(finding_ids(observed), Ids{"non-voters"});
     EXPECT_EQ(find_problems(observed)[0].severity, Severity::advice);
     observed.status["voters"].erase(1);
     EXPECT_EQ(find_problems(observed).at(0).severity, Severity::outage);
@@ -79,28 +79,29 @@ TEST(Findings, ReportsArbitersOnClusterNodes) {
 
 TEST(Findings, ReportsIndispensableNodeWhenAllAreOnline) {
     TestFacts observed = healthy_cluster();
-    observed.status["survives"] = 0;
-    observed.status["needed"] = {3};
-    EXPECT_EQ(finding_ids(observed), Ids{"no-spare"});
+    observed.status["tolerated_failures"] = 0;
+    observed.status["critical_nodes"] = {3};
+    EXPECT_EQ(finding_ids(observed), Ids{"no-fault-tolerance"});
     EXPECT_NE(find_problems(observed)[0].cause.find("without node 3"), std::string::npos);
-    observed.status["survives"] = 1;
+    observed.status["tolerated_failures"] = 1;
     EXPECT_EQ(finding_ids(observed), Ids());
-    observed.status["survives"] = 0;
+    observed.status["tolerated_failures"] = 0;
     observed.status["voters"] =
         Json::parse(R"([{"node":1,"disk":""},{"node":2,"disk":"nearly full"},{"node":3}])");
     EXPECT_EQ(finding_ids(observed), Ids{"disk-full"}) << "only the root cause must be reported";
     // Without an arbiter, it is normal that both of two nodes are needed.
     TestFacts two = healthy_cluster(2);
-    two.status["survives"] = 0;
-    two.status["needed"] = {1, 2};
-    EXPECT_EQ(finding_ids(two), Ids{"no-spare"}) << "an arbiter should make two nodes redundant";
+    two.status["tolerated_failures"] = 0;
+    two.status["critical_nodes"] = {1, 2};
+    EXPECT_EQ(finding_ids(two), Ids{"no-fault-tolerance"})
+        << "an arbiter should make two nodes redundant";
     two.status["arbiters"] = Json::array();
     EXPECT_EQ(finding_ids(two), Ids{"no-arbiters"});
 }
 
 TEST(Findings, ReportsNodeOfAnotherCluster) {
     TestFacts observed = healthy_cluster();
-    observed.status["foreign"] = 3;
+    observed.status["foreign_node"] = 3;
     observed.status["config_problem"] = "node 3 belongs to another cluster";
     EXPECT_EQ(finding_ids(observed), Ids{"two-clusters"});
 }

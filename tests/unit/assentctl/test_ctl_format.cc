@@ -170,7 +170,7 @@ pb::Reply reply(pb::Code code, const std::string& reason, uint64_t index, uint64
     r.set_index(index);
     r.set_epoch(index ? 3 : 0);
     if (random == 0) return r;
-    r.mutable_client()->set_birth(12);
+    r.mutable_client()->set_creation_index(12);
     r.mutable_client()->set_random(random);
     r.set_sequence(1);
     return r;
@@ -284,14 +284,14 @@ TEST(CtlStatus, FormatsSummaryBeforeDetails) {
         EXPECT_NE(text.find(part), std::string::npos) << part;
     }
     EXPECT_EQ(text.find("observers"), std::string::npos);
-    status["survives"] = 0u;
-    status["needed"] = Json::array();
+    status["tolerated_failures"] = 0u;
+    status["critical_nodes"] = Json::array();
     EXPECT_EQ(status_line("survives:", status), "survives:    no further failure");
-    status["needed"] = {1, 3};
+    status["critical_nodes"] = {1, 3};
     EXPECT_NE(status_line("survives:", status)
                   .find("no further failure: writes stop without node 1 or node 3"),
               std::string::npos);
-    status["survives"] = 1u;
+    status["tolerated_failures"] = 1u;
     EXPECT_EQ(status_line("survives:", status), "survives:    the loss of any one node");
     EXPECT_EQ(status_line("ATTENTION:", status), "");
     status["voters"][1]["application"] = "rejecting";
@@ -312,7 +312,7 @@ TEST(CtlStatus, FormatsSummaryBeforeDetails) {
     EXPECT_NE(format_status(status, false)
                   .find("master, disk nearly full, catching up: 700 entries/s, about 3 s left\n"),
               std::string::npos);
-    status["voters"][1]["loading"] = {{"bytes", 100u << 20}, {"about_bytes", 500u << 20}};
+    status["voters"][1]["loading"] = {{"bytes", 100u << 20}, {"estimated_bytes", 500u << 20}};
     status["voters"][1]["bytes_per_second"] = 40u << 20;
     EXPECT_NE(format_status(status, false)
                   .find("receiving a snapshot: 100 of about 500 MiB, 40 MiB/s, about 3 s left\n"),
@@ -331,7 +331,7 @@ TEST(CtlStatus, FormatsSummaryBeforeDetails) {
 TEST(CtlStatus, ShowsMembershipChanges) {
     Json members = Json::parse(kStatus);
     members["reason"] = "the links are down";
-    members["steps"] =
+    members["voter_changes"] =
         Json::parse(R"([{"node":4,"change":"becomes a voter","waits_for":"it is not there"}])");
     const std::string text = format_members(members);
     for (const char* part :
@@ -344,7 +344,7 @@ TEST(CtlStatus, ShowsLedgerSizeAndRetention) {
     status["index"] = {{"first", 30u}, {"last", 50u}, {"confirmed", 47u}};
     status["ledger"] = {{"bytes", 70u << 20},
                         {"quota_bytes", 8192ull << 20},
-                        {"kept_for", "nodes that may be away"}};
+                        {"retention_reason", "nodes that may be away"}};
     EXPECT_EQ(format_ledger_status(status),
               "size:        70 MiB of at most 8192 MiB\n"
               "entries:     30 to 50, decided up to 47\n"

@@ -193,13 +193,13 @@ TEST(Findings, ReportsExpectedVotesThatDifferFromNodelist) {
 TEST(Findings, ReportsReloadThatWouldUndoLastManStanding) {
     TestFacts observed = healthy_cluster(4);
     set_key(observed, "quorum.last_man_standing", "1");
-    set_key(observed, "assent.shrink_after_ms", "5000");
+    set_key(observed, "assent.remove_voter_after_ms", "5000");
     observed.votes =
         VoteCounts{.expected = 3, .highest_expected_votes = 3, .quorum = 2, .total = 3};
     EXPECT_EQ(finding_ids(observed), Ids()) << "three of four votes already form a majority";
     observed.votes =
         VoteCounts{.expected = 2, .highest_expected_votes = 2, .quorum = 2, .total = 2};
-    EXPECT_EQ(finding_ids(observed), Ids{"reload-fells"});
+    EXPECT_EQ(finding_ids(observed), Ids{"reload-loses-quorum"});
     EXPECT_NE(find_problems(observed)[0].remedy.find("quorumtool -e 2"), std::string::npos);
 }
 
@@ -232,7 +232,7 @@ TEST(Findings, ReportsCommonClusterNameWithQnetd) {
     set_key(observed, "quorum.device.votes", "1");
     observed.votes = VoteCounts{3, 3, 2};
     set_key(observed, "totem.cluster_name", "debian");
-    EXPECT_EQ(finding_ids(observed), (Ids{"two-tie-breakers", "qnetd-name"}));
+    EXPECT_EQ(finding_ids(observed), (Ids{"two-tie-breakers", "qnetd-cluster-name"}));
 }
 
 }  // namespace

@@ -12,5 +12,5 @@ tests_unit_assentd_test_group_CPPFLAGS = $(group_test_cppflags)
 tests_unit_assentd_test_group_SOURCES = tests/unit/base/run_loop.h \
 	tests/unit/group/fake_environment.h \
 	tests/unit/assentd/test_group.cc
-tests_unit_assentd_test_group_LDADD = tests/support/libmemory_env.a $(src_programs_assentd_assentd_LDADD) \
-	$(GTEST_LIBS)
+tests_unit_assentd_test_group_LDADD = tests/support/libmemory_env.a \
+	$(src_programs_assentd_assentd_LDADD) $(GTEST_LIBS)

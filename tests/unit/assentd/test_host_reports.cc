@@ -36,17 +36,17 @@ struct HostsTest : ::testing::Test {
 TEST_F(HostsTest, DigestsIgnoreFormattingAndPerNodeKeys) {
     write_conf("totem {\n token: 1000\n}\nlogging {\n debug: on\n}\n");
     const pb::Host before = own();
-    ASSERT_EQ(before.conf_size(), 4);
+    ASSERT_EQ(before.config_digests_size(), 4);
     write_conf("# the same\ntotem {\n    token:   1000\n}\nlogging {\n}\n");
     EXPECT_EQ(own().SerializeAsString(), before.SerializeAsString());
     write_conf("totem {\n token: 1000\n}\nquorum {\n two_node: 1\n}\n");
-    EXPECT_EQ(own().conf(0), before.conf(0));
-    EXPECT_NE(own().conf(2), before.conf(2));
+    EXPECT_EQ(own().config_digests(0), before.config_digests(0));
+    EXPECT_NE(own().config_digests(2), before.config_digests(2));
     write_conf("totem {\n");
-    EXPECT_EQ(own().conf_size(), 0);
+    EXPECT_EQ(own().config_digests_size(), 0);
     const auto assent = [this](const std::string& lines) {
         write_conf("assent {\n" + lines + "}\n");
-        return own().conf(3);
+        return own().config_digests(3);
     };
     EXPECT_EQ(assent("listen: 10.0.0.1\nlease_ms: 200\nkv {\npriority: 10\n}\n"),
               assent("listen: 10.0.0.2\nlease_ms: 200\n"))
@@ -57,7 +57,7 @@ TEST_F(HostsTest, DigestsIgnoreFormattingAndPerNodeKeys) {
 TEST_F(HostsTest, ListSeparatorsDoNotChangeTheDigest) {
     const auto digest_of = [this](const std::string& groups, const std::string& readers) {
         write_conf("assent {\ngroups: " + groups + "\nkv {\nread: " + readers + "\n}\n}\n");
-        return own().conf(3);
+        return own().config_digests(3);
     };
     const uint32_t sent_by_0_9_0 = crc32c(std::string_view("groups:kv etcd\nkv.read:a b\n"));
     EXPECT_EQ(digest_of("kv,etcd", "a,b"), sent_by_0_9_0);
@@ -68,12 +68,12 @@ TEST_F(HostsTest, ListSeparatorsDoNotChangeTheDigest) {
 
 TEST_F(HostsTest, DigestIsTheSameForEitherFile) {
     write_conf("totem {\n}\nassent {\ngroups: kv etcd\n}\n");
-    const uint32_t in_corosync_conf = own().conf(3);
+    const uint32_t in_corosync_conf = own().config_digests(3);
     write_conf("totem {\n}\n");
-    EXPECT_NE(own().conf(3), in_corosync_conf);
+    EXPECT_NE(own().config_digests(3), in_corosync_conf);
     std::ofstream(assent_conf) << "assent {\ngroups: kv,etcd\nlisten: 10.0.0.1\n}\n";
     hosts.refresh();
-    EXPECT_EQ(own().conf(3), in_corosync_conf);
+    EXPECT_EQ(own().config_digests(3), in_corosync_conf);
 }
 
 TEST_F(HostsTest, SendsReportToNewConnectionsAndAfterFileChange) {
@@ -83,7 +83,7 @@ TEST_F(HostsTest, SendsReportToNewConnectionsAndAfterFileChange) {
     EXPECT_EQ(sent[1].first, 3u);
     write_conf("totem {\n}\n");
     ASSERT_EQ(sent.size(), 4u);
-    EXPECT_EQ(sent[3].second.conf_size(), 4);
+    EXPECT_EQ(sent[3].second.config_digests_size(), 4);
     hosts.refresh();
     EXPECT_EQ(sent.size(), 4u);
 }

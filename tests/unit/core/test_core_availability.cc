@@ -135,7 +135,7 @@ TEST(AvailabilityReason, NamesInheritedWriteThatCannotBeDecided) {
         bench.receive(2, Ack{epoch, bench.view().last.index, Index(1), {{Index(2), "no"}}});
     }
     EXPECT_NE(describe(bench.status().availability.reason)
-                  .find("node 2 (rejecting), node 3 (not there); the write at index 2 may have "
+                  .find("node 2 (rejecting), node 3 (offline); the write at index 2 may have "
                         "been confirmed by an earlier master"),
               std::string::npos)
         << describe(bench.status().availability.reason);
@@ -160,7 +160,7 @@ TEST_F(AvailabilityTest, VoterWithNewLedgerCountsAsAbsent) {
     bench_.receive_from_incarnation(3, LedgerId(999), 9'000,
                                     status_with_application(AppState::healthy));
     EXPECT_FALSE(progress_of(3).present);
-    EXPECT_EQ(progress_of(3).application, "other ledger");
+    EXPECT_EQ(progress_of(3).application, "different ledger");
     EXPECT_EQ(bench_.status().availability.tolerated_failures, 0u);
 }
 
@@ -318,7 +318,7 @@ TEST(AvailabilityReason, NamesAbsentOutgoingVotersOfJointConfig) {
     bench.deliver(event::View{RingId{NodeId(1), 4}, {NodeId(1)}});
     bench.deliver(event::Quorum{true});
     EXPECT_NE(
-        describe(bench.status().availability.reason).find("node 2 (not there), node 3 (not there)"),
+        describe(bench.status().availability.reason).find("node 2 (offline), node 3 (offline)"),
         std::string::npos)
         << describe(bench.status().availability.reason);
 }

@@ -48,7 +48,8 @@ class ProposalWindowTest : public testing::Test {
         return confirmed * kWriteBytes * 1'000'000 / uint64_t(duration_us);
     }
 
-    // Queues a message on the master's uplink, which all followers share, and schedules the responses.
+    // Queues a message on the master's uplink, which all followers share, and schedules the
+    // responses.
     void transmit(const RoutedMessage& out) {
         for (NodeId node : out.route.connections) {
             link_free_us_ = std::max(link_free_us_, now_us_);

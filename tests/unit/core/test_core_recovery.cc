@@ -38,7 +38,7 @@ TEST(Recovery, ForcedRecoveryCreatesSingleVoterClusterFromLocalLedger) {
     bench.deliver(event::Recover{Token(1), false});
     const Response plan = take_only_response(bench);
     EXPECT_EQ(plan.kind, ResponseKind::needs_force);
-    EXPECT_NE(reason_of(plan).find("node 2 (not there), node 3 (not there)"), std::string::npos)
+    EXPECT_NE(reason_of(plan).find("node 2 (offline), node 3 (offline)"), std::string::npos)
         << reason_of(plan);
     EXPECT_NE(reason_of(plan).find("up to entry 4; the outcomes of the entries after 3"),
               std::string::npos)

@@ -261,7 +261,7 @@ TEST_F(VotersTest, RemovedMasterHandsOver) {
 
 TEST(Voters, ShrinkAfterRemovesAbsentNodeAndAddsItOnReturn) {
     Options options = Bench::default_options();
-    options.shrink_after_us = 3'000'000;
+    options.remove_voter_after_us = 3'000'000;
     Bench bench(3, Bench::empty_state(), {}, options);
     bench.become_master_of_three();
     bench.run_as_master(300'000, {2, 3});

@@ -64,7 +64,7 @@ TEST(DaemonConfig, EmptySectionGivesOneGroupWithDefaults) {
     EXPECT_EQ(config.request_timeout_ms, 5000);
     EXPECT_EQ(config.max_write_bytes, 1u << 20);
     EXPECT_EQ(config.ledger_segment_bytes, 64u << 20);
-    EXPECT_EQ(config.ack_path, AckPath::automatic);
+    EXPECT_EQ(config.ack_transport, AckTransport::automatic);
     EXPECT_EQ(config.replication, ReplicationMode::automatic);
     EXPECT_TRUE(config.warnings.empty());
 }
@@ -84,7 +84,7 @@ TEST(DaemonConfig, ParsesAllKeys) {
                                               {"heartbeat_ms", "50"},
                                               {"master_timeout_ms", "2000"},
                                               {"request_timeout_ms", "700"},
-                                              {"shrink_after_ms", "5000"},
+                                              {"remove_voter_after_ms", "5000"},
                                               {"log_level", "debug"},
                                               {"max_write_bytes", "64k"},
                                               {"ledger_segment_bytes", "16M"},
@@ -95,7 +95,7 @@ TEST(DaemonConfig, ParsesAllKeys) {
                                               {"kv.read", "alice  @staff key:web"},
                                               {"kv.write", "*"},
                                               {"jobs-2.admin", "key:ops"},
-                                              {"ack_path", "cpg"},
+                                              {"ack_transport", "cpg"},
                                               {"replication", "cpg"},
                                               {"kv.priority", "3"},
                                               {"jobs-2.application", "kv"},
@@ -105,7 +105,7 @@ TEST(DaemonConfig, ParsesAllKeys) {
     EXPECT_EQ(config.groups[1].name, "jobs-2");
     EXPECT_EQ(config.groups[1].user, "jobsd");
     EXPECT_EQ(config.port, 6000);
-    EXPECT_EQ(config.shrink_after_ms, 5000);
+    EXPECT_EQ(config.remove_voter_after_ms, 5000);
     EXPECT_EQ(config.log_level, LOG_DEBUG);
     EXPECT_EQ(config.listen, "fd00::7");
     EXPECT_EQ(config.client_port, 6001);
@@ -123,8 +123,14 @@ TEST(DaemonConfig, ParsesAllKeys) {
     EXPECT_EQ(config.ledger_segment_bytes, 16u << 20);
     EXPECT_EQ(config.ledger_retain_bytes, 32u << 20);
     EXPECT_EQ(config.ledger_quota_bytes, 1u << 30);
-    EXPECT_EQ(config.ack_path, AckPath::cpg);
+    EXPECT_EQ(config.ack_transport, AckTransport::cpg);
     EXPECT_EQ(config.replication, ReplicationMode::cpg);
+}
+
+TEST(DaemonConfig, RenamedKeyErrorNamesSuccessor) {
+    EXPECT_TRUE(contains_text(config_error({{"ack_path", "cpg"}}), "with ack_transport"));
+    EXPECT_TRUE(
+        contains_text(config_error({{"shrink_after_ms", "1"}}), "with remove_voter_after_ms"));
 }
 
 TEST(DaemonConfig, UnknownKeyErrorSuggestsNearestKey) {
@@ -162,7 +168,7 @@ TEST(DaemonConfig, InvalidValueErrorNamesKeyAndRange) {
         {"ledger_quota_bytes", "1M"},
         {"listen", "ring0"},
         {"listen", ""},
-        {"ack_path", "tcp"},
+        {"ack_transport", "tcp"},
         {"replication", "tcp"},
         {"groups", ""},
         {"groups", "kv kv"},

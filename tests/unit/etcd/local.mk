@@ -1,7 +1,8 @@
 check_PROGRAMS += tests/unit/etcd/test_etcd_store
 tests_unit_etcd_test_etcd_store_CPPFLAGS = $(etcd_cppflags)
 tests_unit_etcd_test_etcd_store_SOURCES = tests/unit/etcd/test_etcd_store.cc
-tests_unit_etcd_test_etcd_store_LDADD = src/etcd/store/libetcd_store.a $(etcd_base_libs) $(GTEST_LIBS)
+tests_unit_etcd_test_etcd_store_LDADD = src/etcd/store/libetcd_store.a $(etcd_base_libs) \
+	$(GTEST_LIBS)
 
 check_PROGRAMS += tests/unit/etcd/test_etcd_replica
 tests_unit_etcd_test_etcd_replica_CPPFLAGS = $(etcd_cppflags)

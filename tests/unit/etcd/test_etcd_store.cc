@@ -241,8 +241,8 @@ TEST_F(EtcdStore, LeaseRemembersItsOnlyHolder) {
 
     const uint64_t renewed = index;
     apply("put { key: 'a' lease: 7 }");
-    EXPECT_EQ(run("expire { id: 7 renewed: 2 }").code, Code::failed_precondition);
-    apply("expire { id: 7 renewed: " + std::to_string(renewed) + " }");
+    EXPECT_EQ(run("expire { id: 7 renewal_index: 2 }").code, Code::failed_precondition);
+    apply("expire { id: 7 renewal_index: " + std::to_string(renewed) + " }");
     EXPECT_EQ(result.other().header().revision(), 3);
     EXPECT_FALSE(store->find("a"));
     EXPECT_EQ(run("revoke { ID: 7 }"), kLeaseNotFound);

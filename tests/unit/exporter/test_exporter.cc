@@ -17,7 +17,7 @@ using Json = nlohmann::json;
 // Returns the status of node 1, the master of a healthy three-node cluster.
 Json healthy_status() {
     Json status = Json::parse(
-        R"({"node": 1, "master": 1, "state": "master", "can_write": true, "survives": 1,
+        R"({"node": 1, "master": 1, "state": "master", "can_write": true, "tolerated_failures": 1,
         "sessions": 4, "version": "1.0", "cluster_id": "c1", "view": {"members": [1, 2, 3]},
         "writes": {"confirmed": 1000}, "links": [{"node": 2, "up": true}, {"node": 3, "up": true}],
         "latency": {"write": {"count": 10, "sum_us": 5000,
@@ -139,9 +139,9 @@ TEST(ExporterMetrics, NodeWithReplacedDiskIsReportedOnce) {
 // status.
 Json status_with_many_problems() {
     return status_with(
-        R"({"/can_write": false, "/reason": "r", "/config_problem": "c", "/set_aside": ["f"],
+        R"({"/can_write": false, "/reason": "r", "/config_problem": "c", "/quarantined": ["f"],
         "/in_sync": [1], "/application": {"reason": "r"}, "/voters/0/application": "hung",
-        "/voters/1/disk": "slow", "/dead_paths": [[2, 3]], "/holds_up": {"node": 2, "reason": "r"},
+        "/voters/1/disk": "slow", "/dead_paths": [[2, 3]], "/bottleneck": {"node": 2, "reason": "r"},
         "/links/0/address": "a", "/links/1": {"node": 3, "up": false, "reason": "r"},
         "/arbiters": [{"address": "a", "reachable": false}],
         "/steps": [{"node": 2, "change": "c", "waits_for": "w"}]})");
@@ -200,7 +200,7 @@ TEST(ExporterDiagnosis, HeadlineShowsTheMostSevereFinding) {
         {R"({"/voters/1/disk": "nearly full"})", Severity::warning,
          "Node 2 (beta) is low on disk space"},
         {R"({"/voters/1/disk": "slow"})", Severity::warning, "Node 2 (beta) has a slow disk"},
-        {R"({"/holds_up": {"node": 2}})", Severity::warning, "Node 2 (beta) is delaying writes"},
+        {R"({"/bottleneck": {"node": 2}})", Severity::warning, "Node 2 (beta) is delaying writes"},
         {R"({"/links/0/up": false})", Severity::warning, "No connection to node 2"},
         {R"({"/dead_paths": [[2, 3]]})", Severity::warning,
          "No network path between node 2 and node 3"},
@@ -227,7 +227,7 @@ TEST(ExporterPage, ShowsCatchUpProgress) {
                    status_with(R"({"/voters/1/lag": 12345, "/voters/1/seconds_left": 7})"))),
                "The node is 12,345 entries behind; about 7 s remaining.");
     EXPECT_HAS(render_single_sample(make_sample(status_with(
-                   R"({"/voters/1/loading": {"bytes": 5242880, "about_bytes": 2147483648}})"))),
+                   R"({"/voters/1/loading": {"bytes": 5242880, "estimated_bytes": 2147483648}})"))),
                "5 MiB of about 2.0 GiB.");
 }
 

@@ -44,7 +44,7 @@ struct FakeApplication {
         const auto n = [](uint64_t i) { return std::to_string(i); };
         switch (m.what_case()) {
             case pb::ToApplication::kPrepare:
-                prepare_ids[m.prepare().index()] = m.prepare().ask();
+                prepare_ids[m.prepare().index()] = m.prepare().prepare_token();
                 return (m.prepare().promised() ? "promised " : "prepare ") + n(m.prepare().index());
             case pb::ToApplication::kConfirm:
                 if (m.confirm().prepared())
@@ -60,7 +60,7 @@ struct FakeApplication {
             case pb::ToApplication::kSnapshotLoad: return "load " + n(m.snapshot_load().index());
             case pb::ToApplication::kSnapshotChunk: return "chunk " + m.snapshot_chunk().data();
             case pb::ToApplication::kSnapshotEnd: return "end " + n(m.snapshot_end().code());
-            case pb::ToApplication::kSnapshotTaken: return "taken " + n(m.snapshot_taken().bytes());
+            case pb::ToApplication::kSnapshotAck: return "taken " + n(m.snapshot_ack().bytes());
             case pb::ToApplication::kSnapshotAbort: return "abort";
             case pb::ToApplication::kDigest: return "digest " + n(m.digest().index());
             default: return {};
@@ -219,7 +219,7 @@ class AttachedTest : public testing::Test, public FakeEnvironment, public HostLi
                                            uint64_t request_id = 0) {
         pb::FromApplication m;
         m.mutable_accept()->set_index(index);
-        m.mutable_accept()->set_ask(request_id ? request_id : app.prepare_ids.at(index));
+        m.mutable_accept()->set_prepare_token(request_id ? request_id : app.prepare_ids.at(index));
         return m;
     }
     void accept(const FakeApplication& app, uint64_t index, uint64_t request_id = 0) {
@@ -228,7 +228,7 @@ class AttachedTest : public testing::Test, public FakeEnvironment, public HostLi
     void reject(const FakeApplication& app, uint64_t index, const std::string& reason) {
         pb::FromApplication m;
         m.mutable_reject()->set_index(index);
-        m.mutable_reject()->set_ask(app.prepare_ids.at(index));
+        m.mutable_reject()->set_prepare_token(app.prepare_ids.at(index));
         m.mutable_reject()->set_reason(reason);
         send_from(app, m);
     }

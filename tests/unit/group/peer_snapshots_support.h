@@ -35,7 +35,7 @@ class IncomingSnapshotFixture : public testing::Test, public FakeEnvironment, pu
         pb::ClientFrame frame;
         EXPECT_TRUE(frame.ParseFromString(f.to_server()));
         if (frame.has_request()) to_sender_.push_back(f);
-        if (frame.has_snapshot_taken()) acked_bytes_ = frame.snapshot_taken().bytes();
+        if (frame.has_snapshot_ack()) acked_bytes_ = frame.snapshot_ack().bytes();
         return true;
     }
 
@@ -59,7 +59,7 @@ class IncomingSnapshotFixture : public testing::Test, public FakeEnvironment, pu
     void receive_and_consume(const std::string& data, int64_t work_us) {
         chunk(5, sent_, data);
         now_us += work_us;
-        pb::SnapshotTaken taken;
+        pb::SnapshotAck taken;
         taken.set_id(to_application_.front().snapshot_load().id());
         taken.set_bytes(sent_);
         ASSERT_EQ(snapshots_.handle_load_ack(taken), "");

@@ -81,7 +81,7 @@ class RequestsTest : public testing::Test, public FakeEnvironment, public NullHo
     static pb::Request write(uint64_t sequence = 1, const std::string& data = "x") {
         pb::Request r;
         r.set_id(500 + sequence);
-        r.mutable_client()->set_birth(kClient.created_at.value);
+        r.mutable_client()->set_creation_index(kClient.created_at.value);
         r.mutable_client()->set_random(kClient.random);
         r.set_sequence(sequence);
         r.set_first_unanswered(1);
@@ -99,7 +99,7 @@ class RequestsTest : public testing::Test, public FakeEnvironment, public NullHo
     static pb::Request outcome() {
         pb::Request r;
         r.set_id(700);
-        r.mutable_outcome()->mutable_client()->set_birth(kClient.created_at.value);
+        r.mutable_outcome()->mutable_client()->set_creation_index(kClient.created_at.value);
         r.mutable_outcome()->mutable_client()->set_random(kClient.random);
         r.mutable_outcome()->set_sequence(4);
         return r;

@@ -77,8 +77,8 @@ TEST_F(AttachedSnapshotTest, SaveStreamsChunksToClient) {
     EXPECT_EQ(to_client_[1].snapshot_chunk().id(), 7u)
         << "the chunk carries the client's request ID";
     pb::ClientFrame taken;
-    taken.mutable_snapshot_taken()->set_id(7);
-    taken.mutable_snapshot_taken()->set_bytes(5);
+    taken.mutable_snapshot_ack()->set_id(7);
+    taken.mutable_snapshot_ack()->set_bytes(5);
     host_->snapshots().handle_client_frame(kClient, taken);
     EXPECT_EQ(app.take_messages(), (Strings{"taken 5"}));
     EXPECT_TRUE(replies_.empty());
@@ -172,7 +172,7 @@ TEST_F(AttachedSnapshotTest, DeliveryContinuesAfterRestoredIndex) {
     restore(1, 5);
     EXPECT_EQ(app.take_messages(), (Strings{"load 1"}));
     ASSERT_EQ(to_client_.size(), 1u);
-    EXPECT_TRUE(to_client_[0].has_snapshot_taken()) << "the client may start sending";
+    EXPECT_TRUE(to_client_[0].has_snapshot_ack()) << "the client may start sending";
     decide(4);
     EXPECT_EQ(app.take_messages(), Strings{}) << "no entry is delivered during the load";
     EXPECT_EQ(host_->status().state, AppState::loading);
@@ -287,10 +287,10 @@ TEST_F(AttachedSnapshotTest, RefusesChunksOutsideWindow) {
     restore(1, 2 * window);
     send_chunk(0, std::string(window, 'x'));
     pb::FromApplication taken;
-    taken.mutable_snapshot_taken()->set_id(1);
-    taken.mutable_snapshot_taken()->set_bytes(100);
+    taken.mutable_snapshot_ack()->set_id(1);
+    taken.mutable_snapshot_ack()->set_bytes(100);
     send_from(app, taken);
-    EXPECT_EQ(to_client_.back().snapshot_taken().bytes(), 100u);
+    EXPECT_EQ(to_client_.back().snapshot_ack().bytes(), 100u);
     send_chunk(window, std::string(100, 'x'));
     EXPECT_TRUE(replies_.empty());
     send_chunk(window + 100, "x");

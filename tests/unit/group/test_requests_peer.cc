@@ -68,7 +68,7 @@ TEST_F(RequestsTest, RetriesAtNextMasterAfterNotMasterReply) {
     peer_is_not_master(sent_.at(0));
     ASSERT_EQ(sent_.size(), 2u);
     EXPECT_EQ(sent_[1].to, NodeId(3));
-    EXPECT_EQ(sent_[1].request().client().birth(), kClient.created_at.value);
+    EXPECT_EQ(sent_[1].request().client().creation_index(), kClient.created_at.value);
     EXPECT_EQ(sent_[1].request().client().random(), kClient.random);
     EXPECT_EQ(sent_[1].request().sequence(), 6u);
     // The request had no effect on node 2, so this node may report that it had no effect.
@@ -365,7 +365,7 @@ TEST_F(RequestsTest, RefusesWriteOfExpiredClientImmediately) {
     request(write());
     answer(last_event<event::Submit>().token, ResponseKind::client_expired);
     EXPECT_EQ(only_reply().code(), pb::BUSY) << "the write had no effect";
-    EXPECT_TRUE(only_reply().forgotten());
+    EXPECT_TRUE(only_reply().client_id_expired());
     replies_.clear();
     request(outcome());
     answer(last_event<event::QueryOutcome>().token, ResponseKind::client_expired);

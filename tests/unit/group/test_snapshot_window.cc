@@ -62,7 +62,7 @@ class TransferNode : public FakeEnvironment, public NullHost {
     // Lets the application consume as much as one full chunk.
     void load() {
         if (loaded == delivered_) return;
-        pb::SnapshotTaken taken;
+        pb::SnapshotAck taken;
         taken.set_id(load_id_);
         taken.set_bytes(loaded = std::min(loaded + Snapshots::kChunkBytes, delivered_));
         EXPECT_EQ(snapshots_.handle_load_ack(taken), "");
@@ -82,7 +82,7 @@ class TransferNode : public FakeEnvironment, public NullHost {
   private:
     void to_application(const pb::ToApplication& message) {
         if (message.has_snapshot_save()) save_id_ = message.snapshot_save().id();
-        if (message.has_snapshot_taken()) credit_ = message.snapshot_taken().bytes();
+        if (message.has_snapshot_ack()) credit_ = message.snapshot_ack().bytes();
         if (message.has_snapshot_load()) load_id_ = message.snapshot_load().id();
         if (message.has_snapshot_chunk()) delivered_ += message.snapshot_chunk().data().size();
         if (!message.has_snapshot_end()) return;

@@ -60,7 +60,7 @@ GroupStatus sample() {
     v.peers[1].has_space = false;
     s.rates[NodeId(2)] = {700, 3};
     v.peers[2].present = false;
-    v.peers[2].application = "not there";
+    v.peers[2].application = "offline";
     v.peers[3].application = "no link";
     return s;
 }
@@ -90,21 +90,7 @@ TEST(Status, ReportsOverdueCheckpoint) {
 
 TEST(Status, JsonHasDocumentedFields) {
     Json j = Json::parse(status_json(sample()));
-    EXPECT_EQ(keys_of(j), (std::vector<std::string>{
-                              "application",    "arbiters",       "can_read",
-                              "can_write",      "cluster_id",     "config_problem",
-                              "dead_paths",     "epoch",          "fencing_number",
-                              "foreign",        "group",          "history_id",
-                              "holds_up",       "in_sync",        "in_sync_for_all_groups",
-                              "index",          "last_backup_ms", "latency",
-                              "ledger",         "links",          "master",
-                              "master_changes", "mismatch",       "needed",
-                              "node",           "observers",      "quorate",
-                              "reads",          "reason",         "replaced_data",
-                              "replication",    "restoring",      "schema",
-                              "sessions",       "set_aside",      "state",
-                              "steps",          "survives",       "survives_reason",
-                              "view",           "voters",         "writes"}));
+    EXPECT_EQ(keys_of(j), (std::vector<std::string>{"application", "arbiters", "bottleneck", "can_read", "can_write", "cluster_id", "config_problem", "critical_nodes", "dead_paths", "epoch", "fencing_number", "foreign_node", "group", "history_id", "in_sync", "in_sync_for_all_groups", "index", "last_backup_ms", "latency", "ledger", "links", "master", "master_changes", "mismatch", "node", "observers", "quarantined", "quorate", "reads", "reason", "replaced_data", "replication", "restoring", "schema", "sessions", "state", "tolerance_reason", "tolerated_failures", "view", "voter_changes", "voters", "writes"}));
     EXPECT_EQ(j["schema"], 1);
     EXPECT_EQ(j["group"], "kv");
     EXPECT_EQ(j["cluster_id"], "00000000000000010000000000abcdef");
@@ -128,8 +114,8 @@ TEST(Status, JsonHasDocumentedFields) {
     EXPECT_EQ(j["epoch"], 4);
     EXPECT_EQ(j["master"], 1);
     EXPECT_EQ(j["view"], Json::parse(R"({"ring":"1.58","members":[1,2,4],"changes":9})"));
-    EXPECT_EQ(j["survives"], 0);
-    EXPECT_EQ(j["needed"], Json::parse("[1,2]"));
+    EXPECT_EQ(j["tolerated_failures"], 0);
+    EXPECT_EQ(j["critical_nodes"], Json::parse("[1,2]"));
     EXPECT_EQ(j["dead_paths"], Json::parse("[[2,4]]"));
     EXPECT_EQ(j["index"],
               Json::parse(
@@ -149,7 +135,7 @@ TEST(Status, JsonHasDocumentedFields) {
         "present":true,"durable":41,"accepted":40,"lag":10,"per_second":700,"bytes_per_second":0,"seconds_left":3,
         "loading":null,"application":"hung","disk":"nearly full","sync_us":null,
         "disk_us":null,"application_us":null,"ack_us":null})"));
-    EXPECT_EQ(j["voters"][2]["application"], "not there");
+    EXPECT_EQ(j["voters"][2]["application"], "offline");
     // The lag of a node that is ahead of the master must not wrap around.
     EXPECT_EQ(j["voters"][2]["lag"], 0);
     ASSERT_EQ(j["observers"].size(), 1u);
@@ -212,7 +198,7 @@ TEST(Status, EstimatesSnapshotTransferTime) {
     catch_up.sample(12'000'000, s.view);
     s.rates = catch_up.rates();
     const Json row = Json::parse(status_json(s))["voters"][0];
-    EXPECT_EQ(row["loading"], (Json{{"bytes", 140 << 20}, {"about_bytes", 500 << 20}}));
+    EXPECT_EQ(row["loading"], (Json{{"bytes", 140 << 20}, {"estimated_bytes", 500 << 20}}));
     EXPECT_EQ(row["bytes_per_second"], 20 << 20);
     EXPECT_EQ(row["seconds_left"], 18);
     const auto speed = [&](int64_t now_us, uint64_t mib) {
@@ -232,34 +218,34 @@ TEST(Status, ExplainsWhyOldestEntriesAreKept) {
     s.first = Index(30);
     s.ledger.compaction_point = Index(45);
     s.ledger.retain_bytes = 64 << 20;
-    const auto kept_for = [&s] {
-        return Json::parse(status_json(s))["ledger"]["kept_for"].get<std::string>();
+    const auto retention_reason = [&s] {
+        return Json::parse(status_json(s))["ledger"]["retention_reason"].get<std::string>();
     };
     s.application.durable = Index(35);
     const std::string tail =
         "nodes that may be offline: at least the last 64 MiB (assent.ledger_retain_bytes)";
-    EXPECT_EQ(kept_for(), tail + "; currently needed by node 2")
+    EXPECT_EQ(retention_reason(), tail + "; currently needed by node 2")
         << "the application's index is irrelevant, and node 4 needs a snapshot";
     s.view.peers[2].durable = Index(38);
-    EXPECT_EQ(kept_for(), tail + "; currently needed by node 2, node 3 (offline)");
+    EXPECT_EQ(retention_reason(), tail + "; currently needed by node 2, node 3 (offline)");
     s.view.peers[2].durable = Index();
-    EXPECT_EQ(kept_for(), tail + "; currently needed by node 2")
+    EXPECT_EQ(retention_reason(), tail + "; currently needed by node 2")
         << "the progress of node 3 is unknown";
     s.view.role = Role::follower;
-    EXPECT_EQ(kept_for(), tail);
+    EXPECT_EQ(retention_reason(), tail);
 
     s.ledger.exceeds_retention = true;
     const std::string application = "the local application (its durable index is 35)";
-    EXPECT_EQ(kept_for(), application);
+    EXPECT_EQ(retention_reason(), application);
     s.ledger_held_for = NodeId(3);
-    EXPECT_EQ(kept_for(), "node 3, which is catching up");
+    EXPECT_EQ(retention_reason(), "node 3, which is catching up");
     s.ledger_held_for = NodeId();
     s.ledger.is_space_low = true;
     const std::string no_space =
         "; there is not enough disk space to keep entries for offline nodes";
-    EXPECT_EQ(kept_for(), application + no_space);
+    EXPECT_EQ(retention_reason(), application + no_space);
     s.application.durable = Index(46);
-    EXPECT_EQ(kept_for(), "nothing (the newest entries are always kept)" + no_space);
+    EXPECT_EQ(retention_reason(), "nothing (the newest entries are always kept)" + no_space);
 }
 
 TEST(Status, ProgressOfOthersIsNullOnFollower) {
@@ -305,8 +291,7 @@ TEST(Status, ToleratesInvalidUtf8) {
 TEST(Status, MembersJsonHasOnlyMembership) {
     Json j = Json::parse(members_json(sample()));
     EXPECT_EQ(keys_of(j),
-              (std::vector<std::string>{"arbiters", "cluster_id", "group", "holds_up", "in_sync",
-                                        "observers", "reason", "schema", "steps", "voters"}));
+              (std::vector<std::string>{"arbiters", "bottleneck", "cluster_id", "group", "in_sync", "observers", "reason", "schema", "voter_changes", "voters"}));
     EXPECT_EQ(j["voters"], Json::parse(status_json(sample()))["voters"]);
 }
 
@@ -333,7 +318,7 @@ TEST(Status, CmapKeys) {
         {"kv.quorate", uint8_t{1}},
         {"kv.can_write", uint8_t{1}},
         {"kv.can_read", uint8_t{1}},
-        {"kv.survives", uint32_t{0}},
+        {"kv.tolerated_failures", uint32_t{0}},
         {"kv.index.last", uint64_t{50}},
         {"kv.index.stored", uint64_t{48}},
         {"kv.index.confirmed", uint64_t{47}},
@@ -350,13 +335,13 @@ TEST(Status, CmapKeys) {
         {"kv.application.state", "healthy"},
         {"kv.application.reason", ""},
         {"kv.voter.1.present", uint8_t{1}},
-        {"kv.voter.1.acked", uint64_t{50}},
+        {"kv.voter.1.accepted", uint64_t{50}},
         {"kv.voter.1.lag", uint64_t{0}},
         {"kv.voter.2.present", uint8_t{1}},
-        {"kv.voter.2.acked", uint64_t{40}},
+        {"kv.voter.2.accepted", uint64_t{40}},
         {"kv.voter.2.lag", uint64_t{10}},
         {"kv.voter.3.present", uint8_t{0}},
-        {"kv.voter.3.acked", uint64_t{60}},
+        {"kv.voter.3.accepted", uint64_t{60}},
         {"kv.voter.3.lag", uint64_t{0}},
     };
     EXPECT_EQ(keys, expected);
@@ -368,9 +353,9 @@ TEST(Status, FollowersPublishNoProgressOfOthers) {
     s.view.role = Role::follower;
     StatusKeys keys = status_keys(s);
     EXPECT_TRUE(keys.contains("kv.voter.1.present"));
-    EXPECT_FALSE(keys.contains("kv.voter.1.acked"));
+    EXPECT_FALSE(keys.contains("kv.voter.1.accepted"));
     EXPECT_FALSE(keys.contains("kv.voter.1.lag"));
-    EXPECT_TRUE(keys.contains("kv.voter.2.acked"));
+    EXPECT_TRUE(keys.contains("kv.voter.2.accepted"));
 }
 
 TEST(StatusMismatch, ShowsDifferingNodesAsInconsistent) {

@@ -156,7 +156,7 @@ TEST(Reports, TakesBottleneckOnlyFromMaster) {
         host.set_node(n);
         pb::GroupReport& report = *host.add_groups();
         report.set_group("kv");
-        report.set_holds_up(n + 1);
+        report.set_bottleneck(n + 1);
         *report.mutable_disk() = to_proto_times({n, n});
         host.add_groups()->set_group("other");
     }

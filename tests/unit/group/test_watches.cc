@@ -89,7 +89,7 @@ class WatchesTest : public testing::Test, public FakeEnvironment {
         return watchers_[{session, id}];
     }
     void acknowledge(uint64_t upto, uint64_t id = 1) {
-        pb::WatchTaken taken;
+        pb::WatchAck taken;
         taken.set_id(id);
         taken.set_upto(upto);
         watches_->handle_ack(kSession, taken);

@@ -114,7 +114,7 @@ class LeasesTest : public ::testing::Test {
         LeaseList all;
         const pb::KvAnswer answer = run_query(query.SerializeAsString());
         for (const pb::KvLease& lease : answer.leases())
-            all.emplace_back(lease.terms().secret(), lease.number());
+            all.emplace_back(lease.terms().secret(), lease.fencing_number());
         return all;
     }
     // Continues with a state machine that is loaded from a snapshot of the current state.
@@ -167,8 +167,8 @@ TEST_F(LeasesTest, BatchEndsAfterDeletingManyLeasedKeys) {
 }
 
 TEST_F(LeasesTest, ClaimIsGrantedToLongestWaiter) {
-    EXPECT_EQ(open(7, "a").number(), 1u);
-    for (const uint64_t secret : {9, 3, 5}) EXPECT_EQ(open(secret, "a").number(), 0u);
+    EXPECT_EQ(open(7, "a").fencing_number(), 1u);
+    for (const uint64_t secret : {9, 3, 5}) EXPECT_EQ(open(secret, "a").fencing_number(), 0u);
     EXPECT_EQ(open(9, "a").id(), 2u) << "a reopened lease must keep its place in the queue";
     reload_from_snapshot();
     end({7, 9});
@@ -176,7 +176,7 @@ TEST_F(LeasesTest, ClaimIsGrantedToLongestWaiter) {
         << "a waiter that ends together with the holder must not be granted the claim";
     end({5});
     end({3});
-    EXPECT_EQ(open(7, "a").number(), 9u);
+    EXPECT_EQ(open(7, "a").fencing_number(), 9u);
 }
 
 TEST_F(LeasesTest, RenewalOverridesEndThatPredatesIt) {
@@ -211,8 +211,9 @@ TEST_F(LeasesTest, TxnReadsStateBeforeItsOwnWrites) {
                                                 op(Op::GET, "a"), op(Op::IF_ABSENT, "b")}));
     EXPECT_EQ(done.status(), pb::KV_OK);
     EXPECT_TRUE(done.items(0).has_value() && done.items(0).value().empty());
-    EXPECT_EQ(write(encode_txn({op(Op::DELETE, "a"), op(Op::IF_VALUE, "b", "")})).failed(), 2u);
-    EXPECT_EQ(write(encode_txn({op(Op::IF_CLAIM, "nobody's", "", 0)})).failed(), 1u);
+    EXPECT_EQ(
+        write(encode_txn({op(Op::DELETE, "a"), op(Op::IF_VALUE, "b", "")})).failed_operation(), 2u);
+    EXPECT_EQ(write(encode_txn({op(Op::IF_CLAIM, "nobody's", "", 0)})).failed_operation(), 1u);
     EXPECT_EQ(get("a"), "1");
 }
 
@@ -270,18 +271,18 @@ TEST_F(LeasesTest, NumbersExceedTheBaseInAnOldSnapshot) {
     store_->put(kFencingBaseKey, encode_number(7'000 << 1 | 1));
     write(encode_put("a", "1"));
     reload_from_snapshot();
-    EXPECT_EQ(open(1, "a").number(), 100'007'002u);
+    EXPECT_EQ(open(1, "a").fencing_number(), 100'007'002u);
 }
 
 TEST_F(LeasesTest, NumbersGrowAfterARestoreFromBackup) {
     begin_epoch(5'000'000);
-    EXPECT_EQ(open(1, "a").number(), 5'000'000'001u);
+    EXPECT_EQ(open(1, "a").fencing_number(), 5'000'000'001u);
     open(2, "a");
     const auto restore = back_up();
-    const uint64_t lost = open(3, "b").number();
+    const uint64_t lost = open(3, "b").fencing_number();
     restore();
     begin_epoch(5'000'001);
-    EXPECT_GT(open(4, "b").number(), lost);
+    EXPECT_GT(open(4, "b").fencing_number(), lost);
     end({1});
     EXPECT_GT(list_leases().front().second, lost)
         << "the number of a waiter from before the backup";
@@ -311,7 +312,7 @@ TEST_F(LeasesTest, ClientClocksDoNotMoveNumbers) {
     begin_epoch(5'000'000);
     pb::KvOpen terms = make_terms(1, "a");
     terms.set_now_ms(9'000'000);
-    EXPECT_EQ(write(encode_open(terms)).number(), 5'000'000'001u);
+    EXPECT_EQ(write(encode_open(terms)).fencing_number(), 5'000'000'001u);
 }
 
 TEST_F(LeasesTest, RenewalsAndExpiriesMayUseTheDiskReserve) {
@@ -358,7 +359,7 @@ TEST_F(LeasesTest, FullLeaseQuotaBlocksNeitherClaimsNorRefreshes) {
         ASSERT_LT(++secret, 20'000u);
     while (open(++secret).status() == pb::KV_OK) ASSERT_LT(secret, 20'000u);
     EXPECT_LE(machine_->lease_usage().lease_bytes, kLeaseQuotaBytes);
-    EXPECT_NE(open(++secret, "claim").number(), 0u);
+    EXPECT_NE(open(++secret, "claim").fencing_number(), 0u);
     EXPECT_EQ(write(leased_put(key(1), ++secret)).status(), pb::KV_OK);
     EXPECT_EQ(write(encode_txn({op(Op::PUT, key(2), "again", 2)})).status(), pb::KV_OK);
     EXPECT_EQ(write(leased_put("new", ++secret)).status(), pb::KV_TOO_LARGE);
@@ -457,7 +458,7 @@ TEST_F(HolderTest, TrustsClaimForHalfTtlFromSendTime) {
     EXPECT_EQ(holder.stage(5 * kSecond), Stage::in_doubt);
     round(holder, 9 * kSecond, 9 * kSecond);
     EXPECT_EQ(holder.stage(13 * kSecond), Stage::held);
-    EXPECT_EQ(holder.number(), 1u);
+    EXPECT_EQ(holder.fencing_number(), 1u);
 }
 
 TEST_F(HolderTest, GrantUndoneByRestoreEndsLease) {
@@ -485,7 +486,7 @@ TEST_F(HolderTest, IgnoresGrantInNewSessionIfLeaseWasLostInRestore) {
     grant.set_index(20);
     holder.handle_wait_reply(grant, 0);
     EXPECT_EQ(holder.stage(0), Stage::waiting);
-    EXPECT_EQ(holder.number(), 0u);
+    EXPECT_EQ(holder.fencing_number(), 0u);
     round(holder, 1, 1);
     EXPECT_TRUE(holder.expired_while_waiting());
 }

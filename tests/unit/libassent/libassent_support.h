@@ -115,7 +115,7 @@ class Peer {
         frame.mutable_hello()->set_node(3);
         frame.mutable_hello()->set_cluster_high(cluster);
         frame.mutable_hello()->set_cluster_low(cluster);
-        frame.mutable_hello()->mutable_client()->set_birth(5);
+        frame.mutable_hello()->mutable_client()->set_creation_index(5);
         frame.mutable_hello()->mutable_client()->set_random(client);
         send(frame);
     }
@@ -150,7 +150,7 @@ class Peer {
     void prepare(uint64_t index, uint64_t request_id, const std::string& data = "data") const {
         send_application([&](auto& m) {
             m.mutable_prepare()->set_index(index);
-            m.mutable_prepare()->set_ask(request_id);
+            m.mutable_prepare()->set_prepare_token(request_id);
             m.mutable_prepare()->set_data(data);
         });
     }

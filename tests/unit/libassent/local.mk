@@ -3,7 +3,8 @@ libassent_test_libs = src/libassent/libassent.la src/net/libassent_net.a \
 	src/net/libassent_channel.la src/wire/libassent_wire.a src/base/libassent_base.a \
 	$(proto_libs) $(GNUTLS_LIBS) $(QB_LIBS) $(GTEST_LIBS)
 
-check_PROGRAMS += tests/unit/libassent/test_libassent_client tests/unit/libassent/test_libassent_application
+check_PROGRAMS += tests/unit/libassent/test_libassent_client \
+	tests/unit/libassent/test_libassent_application
 tests_unit_libassent_test_libassent_client_CPPFLAGS = $(AM_CPPFLAGS) \
 	$(PROTOBUF_CFLAGS)
 nodist_tests_unit_libassent_test_libassent_client_SOURCES = \
@@ -27,4 +28,5 @@ check_PROGRAMS += tests/unit/libassent/test_lib_session
 tests_unit_libassent_test_lib_session_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS)
 tests_unit_libassent_test_lib_session_SOURCES = tests/unit/libassent/test_lib_session.cc \
 	tests/unit/libassent/libassent_support.h
-tests_unit_libassent_test_lib_session_LDADD = src/libassent/libassent_client.la $(libassent_test_libs)
+tests_unit_libassent_test_lib_session_LDADD = src/libassent/libassent_client.la \
+	$(libassent_test_libs)

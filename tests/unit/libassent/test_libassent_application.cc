@@ -30,7 +30,7 @@ struct App {
         m.prepare = [](assent_handle_t, const assent_entry_t* e, void* c) {
             of(c).note("prepare " + std::to_string(e->index) + " " +
                        std::string(static_cast<const char*>(e->data), e->length));
-            of(c).prepare_tokens.push_back(e->ask);
+            of(c).prepare_tokens.push_back(e->prepare_token);
         };
         m.confirm = [](assent_handle_t, const assent_entry_t* e, void* c) {
             of(c).note("confirm " + std::to_string(e->index));
@@ -152,7 +152,9 @@ TEST_F(LibassentApplication, CombinesConsecutiveAcceptsUpToDaemonsLimit) {
     const std::string path = daemon.path();
     assent_model_v1_data_t model = App::model(path);
     model.prepare = [](assent_handle_t h, const assent_entry_t* e, void*) {
-        EXPECT_EQ(e->index == 5 ? assent_reject(h, e->ask, "no") : assent_accept(h, e->ask), CS_OK);
+        EXPECT_EQ(e->index == 5 ? assent_reject(h, e->prepare_token, "no")
+                                : assent_accept(h, e->prepare_token),
+                  CS_OK);
     };
     ASSERT_EQ(assent_finalize(handle), CS_OK);
     ASSERT_EQ(assent_model_initialize(&handle, ASSENT_MODEL_V1, &model, &app), CS_OK);
@@ -208,11 +210,11 @@ TEST_F(LibassentApplication, DeliversEntriesAndSendsResponses) {
     EXPECT_EQ(assent_accept(handle, app.prepare_tokens[0]), CS_OK);
     pb::FromApplication message = peer.receive_application(handle);
     EXPECT_EQ(message.reject().index(), 12u);
-    EXPECT_EQ(message.reject().ask(), 2u);
+    EXPECT_EQ(message.reject().prepare_token(), 2u);
     EXPECT_EQ(message.reject().reason(), "no");
     message = peer.receive_application(handle);
     EXPECT_EQ(message.accept().index(), 11u);
-    EXPECT_EQ(message.accept().ask(), 1u);
+    EXPECT_EQ(message.accept().prepare_token(), 1u);
     peer.confirm(11);
     peer.cancel(12, "nobody wants it");
     wait_for("cancel 12 nobody wants it");
@@ -283,7 +285,7 @@ TEST_F(LibassentApplication, ReportsEarlierAcceptsThroughPromisedCallback) {
     const auto promise = [](Peer& peer) {
         peer.send_application([](auto& m) {
             m.mutable_prepare()->set_index(1);
-            m.mutable_prepare()->set_ask(1);
+            m.mutable_prepare()->set_prepare_token(1);
             m.mutable_prepare()->set_promised(true);
             m.mutable_prepare()->set_data("old");
         });
@@ -350,15 +352,15 @@ TEST_F(LibassentApplication, AnswersRepeatedPrepareForDeliveredEntry) {
     for (const uint64_t index : {1, 2}) {
         other.send_application([index](auto& m) {
             m.mutable_prepare()->set_index(index);
-            m.mutable_prepare()->set_ask(40 + index);
+            m.mutable_prepare()->set_prepare_token(40 + index);
         });
     }
     const pb::FromApplication first = other.receive_application(handle),
                               second = other.receive_application(handle);
     EXPECT_EQ(first.accept().index(), 1u);
-    EXPECT_EQ(first.accept().ask(), 41u);
+    EXPECT_EQ(first.accept().prepare_token(), 41u);
     EXPECT_EQ(second.reject().index(), 2u);
-    EXPECT_EQ(second.reject().ask(), 42u);
+    EXPECT_EQ(second.reject().prepare_token(), 42u);
     EXPECT_TRUE(app.prepare_tokens.empty());
 }
 
@@ -397,7 +399,7 @@ TEST_F(LibassentApplication, WithdrawInvalidatesPrepareTokens) {
     EXPECT_EQ(app.count("withdraw 9"), 0u) << "no write was prepared at index 9 or later";
     EXPECT_EQ(assent_accept(handle, app.prepare_tokens[1]), CS_ERR_NOT_EXIST);
     EXPECT_EQ(assent_accept(handle, app.prepare_tokens[2]), CS_OK);
-    EXPECT_EQ(peer.receive_application(handle).accept().ask(), 3u);
+    EXPECT_EQ(peer.receive_application(handle).accept().prepare_token(), 3u);
     peer.confirm(1);
     wait_for("confirm 1");
     EXPECT_EQ(assent_accept(handle, app.prepare_tokens[0]), CS_ERR_NOT_EXIST)
@@ -494,8 +496,8 @@ TEST_F(LibassentApplication, SnapshotSaveRespectsFlowControlWindow) {
     EXPECT_EQ(received.size(), 20u);
     EXPECT_TRUE(peer.is_silent(handle)) << "the window is full";
     peer.send_application([](auto& m) {
-        m.mutable_snapshot_taken()->set_id(1);
-        m.mutable_snapshot_taken()->set_bytes(10);
+        m.mutable_snapshot_ack()->set_id(1);
+        m.mutable_snapshot_ack()->set_bytes(10);
     });
     const pb::FromApplication last = peer.receive_application(handle);
     EXPECT_EQ(last.snapshot_chunk().offset(), 20u);
@@ -557,7 +559,7 @@ class LibassentLoad : public LibassentApplication {
 TEST_F(LibassentLoad, CompleteSnapshotReplacesState) {
     Peer peer = attach();
     load(peer, 1, "state", 5);
-    EXPECT_EQ(peer.receive_application(handle).snapshot_taken().bytes(), 5u);
+    EXPECT_EQ(peer.receive_application(handle).snapshot_ack().bytes(), 5u);
     wait_for("load state 50 9");
     EXPECT_EQ(assent_snapshot_loaded(handle, app.snapshots[0], nullptr), CS_OK);
     EXPECT_TRUE(peer.receive_application(handle).has_snapshot_loaded());
@@ -575,7 +577,7 @@ TEST_F(LibassentLoad, PartialSnapshotIsNeverDelivered) {
     EXPECT_TRUE(message.has_snapshot_loaded());
     EXPECT_EQ(message.snapshot_loaded().code(), pb::OTHER_ERROR);
     load(peer, 2, "state", 5);
-    EXPECT_TRUE(peer.receive_application(handle).has_snapshot_taken());
+    EXPECT_TRUE(peer.receive_application(handle).has_snapshot_ack());
     wait_for("load state 50 9");
     EXPECT_EQ(assent_snapshot_loaded(handle, app.snapshots[0], "disk full"), CS_OK);
     EXPECT_EQ(peer.receive_application(handle).snapshot_loaded().reason(), "disk full");
@@ -587,7 +589,7 @@ TEST_F(LibassentLoad, PartialSnapshotIsNeverDelivered) {
 TEST_F(LibassentLoad, DetachCancelsTransfersButKeepsFilesOpen) {
     Peer peer = attach();
     load(peer, 1, "state", 5);
-    EXPECT_TRUE(peer.receive_application(handle).has_snapshot_taken());
+    EXPECT_TRUE(peer.receive_application(handle).has_snapshot_ack());
     wait_for("load state 50 9");
     request_save(peer, 1);
     wait_for("save");

@@ -141,7 +141,7 @@ TEST_F(LibassentClient, KeepsClientIdAfterUnknownOutcomeUntilLaterWriteIsConfirm
 void send_identity(const Peer& peer, uint64_t request, uint64_t random) {
     pb::ServerFrame frame;
     frame.mutable_reply()->set_id(request);
-    frame.mutable_reply()->mutable_client()->set_birth(8);
+    frame.mutable_reply()->mutable_client()->set_creation_index(8);
     frame.mutable_reply()->mutable_client()->set_random(random);
     peer.send(frame);
 }
@@ -150,7 +150,7 @@ void forgotten(const Peer& peer, uint64_t request, pb::Code code) {
     pb::ServerFrame frame;
     frame.mutable_reply()->set_id(request);
     frame.mutable_reply()->set_code(code);
-    frame.mutable_reply()->set_forgotten(true);
+    frame.mutable_reply()->set_client_id_expired(true);
     peer.send(frame);
 }
 
@@ -254,7 +254,7 @@ TEST_F(LibassentClient, WriteAsUsesCallerSuppliedId) {
     ASSERT_EQ(assent_identity(handle, 20'000, record_reply, &got), CS_OK);
     send_identity(peer, peer.request(handle).id(), 77);
     assent_write_id_t id = next().id;
-    EXPECT_EQ(id.birth, 8u);
+    EXPECT_EQ(id.creation_index, 8u);
     EXPECT_EQ(id.random, 77u);
     EXPECT_EQ(id.sequence, 1u);
     id.sequence = 5;

@@ -15,7 +15,7 @@ struct InCpp {
         assent_model_v1_data_t options{};
         options.address = path.c_str();
         Callbacks callbacks;
-        callbacks.prepare = [this](const assent_entry_t& entry) { handle->accept(entry.ask); };
+        callbacks.prepare = [this](const assent_entry_t& entry) { handle->accept(entry.prepare_token); };
         callbacks.confirm = [this](const assent_entry_t& entry) {
             if (bytes_of(entry) == "bad") throw std::runtime_error("what a callback throws");
             indexes.push_back(entry.index);

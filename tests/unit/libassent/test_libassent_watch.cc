@@ -33,8 +33,8 @@ TEST_F(LibassentClient, WatchReportsWritesInOrder) {
     EXPECT_EQ(request.watch().from(), 3u);
     show(peer, request.id(), {3, 5}, 6);
     const pb::ClientFrame taken = peer.receive(handle);
-    EXPECT_EQ(taken.watch_taken().id(), request.id());
-    EXPECT_EQ(taken.watch_taken().upto(), 6u);
+    EXPECT_EQ(taken.watch_ack().id(), request.id());
+    EXPECT_EQ(taken.watch_ack().upto(), 6u);
     peer.close();
     peer = daemon.client(handle, 12);
     request = peer.request(handle);
@@ -43,9 +43,9 @@ TEST_F(LibassentClient, WatchReportsWritesInOrder) {
     dispatch_until(handle, [&] { return seen.events.size() == 5; });
     const std::vector<std::pair<assent_watch_event_t, uint64_t>> wanted{{ASSENT_WATCH_WRITE, 3},
                                                                         {ASSENT_WATCH_WRITE, 5},
-                                                                        {ASSENT_WATCH_UPTO, 6},
+                                                                        {ASSENT_WATCH_PROGRESS, 6},
                                                                         {ASSENT_WATCH_WRITE, 7},
-                                                                        {ASSENT_WATCH_UPTO, 7}};
+                                                                        {ASSENT_WATCH_PROGRESS, 7}};
     EXPECT_EQ(seen.events, wanted);
     (void)peer.receive(handle);
     peer.reply(request.id(), pb::OTHER_ERROR, "the ledger begins later");
@@ -101,8 +101,8 @@ TEST_F(LibassentClient, WatchReportsUnknownKeysBeforeTheirWrite) {
     frame.mutable_watched()->add_writes()->set_index(4);
     peer.send(frame);
     EXPECT_TRUE(dispatch_until(handle, [&] { return events.size() == 3; }));
-    EXPECT_EQ(events,
-              (std::vector{ASSENT_WATCH_DELETED_UNKNOWN, ASSENT_WATCH_WRITE, ASSENT_WATCH_UPTO}));
+    EXPECT_EQ(events, (std::vector{ASSENT_WATCH_DELETED_UNKNOWN, ASSENT_WATCH_WRITE,
+                                   ASSENT_WATCH_PROGRESS}));
 }
 
 // assent_watch(3) lists these codes. The library retries after any other code.

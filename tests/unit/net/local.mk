@@ -2,8 +2,9 @@ net_test_libs = src/libassent/libassent_client.la src/net/libassent_net.a \
 	src/net/libassent_channel.la src/wire/libassent_wire.a src/core/libassent_core.a \
 	src/base/libassent_base.a $(proto_libs) $(QB_LIBS) $(GNUTLS_LIBS) $(GTEST_LIBS)
 
-check_PROGRAMS += tests/unit/net/test_frames tests/unit/net/test_keys tests/unit/net/test_peer_connections \
-	tests/unit/net/test_client_server tests/unit/net/test_client
+check_PROGRAMS += tests/unit/net/test_frames tests/unit/net/test_keys \
+	tests/unit/net/test_peer_connections tests/unit/net/test_client_server \
+	tests/unit/net/test_client
 nodist_tests_unit_net_test_frames_SOURCES = tests/unit/net/test_frames.parts.cc
 EXTRA_tests_unit_net_test_frames_SOURCES = tests/unit/net/test_frames.cc \
 	tests/unit/net/test_key_file.cc \

@@ -81,7 +81,7 @@ class EchoServer {
                 reply.set_reason("there is no group nosuch");
             }
             if (!in_cluster || hello.group().empty()) return;
-            reply.mutable_client()->set_birth(10);
+            reply.mutable_client()->set_creation_index(10);
             reply.mutable_client()->set_random(++clients_);
         };
         handlers.on_request = [&](const net::SessionInfo& info, pb::Request&& request) {
@@ -181,7 +181,7 @@ TEST(Client, CallsOverUnixSocketAndTcp) {
         const pb::Reply reply = test_client.call(write(std::string(1u << 20, 'x')));
         EXPECT_EQ(reply.code(), pb::DONE) << reply.reason();
         EXPECT_EQ(reply.result().size(), 1u << 20);
-        EXPECT_EQ(reply.client().birth(), 10u);
+        EXPECT_EQ(reply.client().creation_index(), 10u);
         EXPECT_EQ(reply.sequence(), 1u);
         const pb::Request received = server.take_requests().at(0);
         EXPECT_EQ(received.group(), "kv");
@@ -406,7 +406,7 @@ TEST(Client, RenewalOvertakesQueuedWrites) {
     TestClient test_client(server.path());
     pb::KvResult opened;
     opened.set_id(1);
-    opened.set_number(1);
+    opened.set_fencing_number(1);
     server.will_return_once(opened.SerializeAsString());
     pb::KvOpen terms;
     terms.set_claim("x");

@@ -51,7 +51,7 @@ TEST_F(ClientServerTest, ExchangesContinuationFramesUntilReply) {
     start_server(options());
     const Fd fd = open_session();
     pb::ClientFrame taken;
-    taken.mutable_watch_taken()->set_id(4);
+    taken.mutable_watch_ack()->set_id(4);
     send(fd, write_frame(4) + framed(taken));
     ASSERT_TRUE(until([&] { return continuations_.size() == 1; }));
     const SessionId id = requests_[0].first;

@@ -297,7 +297,7 @@ class Connection(Generic[_S]):
         group: str | None = None,
         *,
         address: str | None = None,
-        key: str | os.PathLike[str] | None = None,
+        key_file: str | os.PathLike[str] | None = None,
         timeout: float = 5.0,
         replica: LocalReplica | None = None,
         fencing_number: int = 0,
@@ -305,7 +305,7 @@ class Connection(Generic[_S]):
         """Opens a client without waiting for the daemon. It reconnects whenever necessary.
 
         `machine` is the class of the state machine, or `object` if you call methods only by name.
-        `address` lists one or more daemons, and `key` is the key file for TCP addresses. `timeout`
+        `address` lists one or more daemons, and `key_file` is needed for TCP addresses. `timeout`
         limits each call, in seconds. A `replica` in this process provides the group and the
         address, and closes the client when it is closed. With a `fencing_number`, commands run only
         while that number is current.
@@ -324,7 +324,7 @@ class Connection(Generic[_S]):
             timeout_ms=_native.to_milliseconds(timeout),
             group=group.encode() if group else None,
             address=os.fsencode(address) if address else None,
-            key=os.fsencode(key) if key else None,
+            key_file=os.fsencode(key_file) if key_file else None,
             fencing_number=fencing_number,
         )
         if replica is None:

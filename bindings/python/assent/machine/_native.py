@@ -150,7 +150,7 @@ class ClientOptions(ctypes.Structure):
         ("timeout_ms", c_uint32),
         ("group", c_char_p),
         ("address", c_char_p),
-        ("key", c_char_p),
+        ("key_file", c_char_p),
         ("replica", c_void_p),
         ("fencing_number", c_uint64),
     ]

@@ -92,12 +92,13 @@ std::string describe_pending_work(Json& status) {
                                application);
         }
     }
-    for (Json& step : status["steps"]) {
+    for (Json& step : status["voter_changes"]) {
         if (step["node"].is_null() || is_running(step["node"]))
             return fmt::format("{}; {}", std::string(step["change"]),
                                std::string(step["waits_for"]));
     }
-    if (!status["arbiters"].empty() && status["voters"].size() > 1 && status["survives"] == 0)
+    if (!status["arbiters"].empty() && status["voters"].size() > 1 &&
+        status["tolerated_failures"] == 0)
         return "the arbiters have not recorded the restored group";
     return {};
 }

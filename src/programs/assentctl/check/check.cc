@@ -244,19 +244,21 @@ std::string format_findings_text(const std::vector<Finding>& findings, const Fac
 
 std::string format_findings_json(const std::vector<Finding>& findings, bool has_serious_finding,
                                  const Facts& facts) {
-    Json json{{"schema", 1}, {"hurts", has_serious_finding}, {"findings", Json::array()}};
+    Json json{{"schema", 1},
+              {"has_serious_findings", has_serious_finding},
+              {"findings", Json::array()}};
     for (const Finding& finding : findings) {
         json["findings"].push_back({{"id", finding.id},
                                     {"severity", severity_name(finding.severity)},
-                                    {"what", finding.consequence},
-                                    {"why", finding.cause},
+                                    {"consequence", finding.consequence},
+                                    {"cause", finding.cause},
                                     {"remedy", finding.remedy}});
         if (!finding.group.empty()) json["findings"].back()["group"] = finding.group;
         if (!finding.configuration.empty())
             json["findings"].back()["configuration"] = finding.configuration;
     }
-    json["looked_at"] = facts.checked_sources;
-    json["not_seen"] = facts.unchecked_sources;
+    json["checked"] = facts.checked_sources;
+    json["unchecked"] = facts.unchecked_sources;
     return dump_json(json) + "\n";
 }
 

@@ -251,7 +251,7 @@ void ProblemFinder::check_stale_keys(const Section& file, const Section& running
                    "run on each node: install -m 644 /var/lib/assent/last-settings.conf "
                    "/etc/assent/assent.conf && systemctl reload assentd. See \"Lost settings\" in "
                    "assent.conf(5)");
-    add("stale-keys", Severity::outage,
+    add("stale-cmap-keys", Severity::outage,
         "assentd will either use keys that are no longer in corosync.conf or refuse to start",
         "corosync keeps removed keys until it restarts: " + join_list(stale),
         "if another tool removed the keys, restore them. Otherwise run this command for each key "
@@ -276,11 +276,13 @@ void ProblemFinder::check_host_differences() {
                                                std::abs(offset_s),
                                                offset_s > 0 ? "ahead" : "behind"));
         std::string sections;
-        for (int i = 0; i < local_host.conf_size() && i < 4; i++) {
-            if (i < host.conf_size() && host.conf(i) != local_host.conf(i))
+        for (int i = 0; i < local_host.config_digests_size() && i < 4; i++) {
+            if (i < host.config_digests_size() &&
+                host.config_digests(i) != local_host.config_digests(i))
                 sections += std::string(" ") + kSections[i];
         }
-        if (local_host.conf_size() && !host.conf_size()) sections = " (invalid or missing)";
+        if (local_host.config_digests_size() && !host.config_digests_size())
+            sections = " (invalid or missing)";
         if (!sections.empty())
             differing_nodes.push_back(fmt::format("node {}:{}", host.node(), sections));
     }

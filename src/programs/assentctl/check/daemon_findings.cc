@@ -161,16 +161,16 @@ void ProblemFinder::check_arbiter_conflicts() {
     for (const Json& arbiter : arbiter_list) {
         if (!arbiter.is_object() || !arbiter.value("address", Json()).is_string()) continue;
         const std::string address = arbiter["address"].get<std::string>();
-        if (arbiter.value("refused_as_copy", Json()) == Json(true))
+        if (arbiter.value("refused_as_clone", Json()) == Json(true))
             refusing_arbiters.push_back(address);
-        if (const Json clone_addresses = arbiter.value("refused_copies", Json());
+        if (const Json clone_addresses = arbiter.value("refused_clones", Json());
             clone_addresses.is_string())
             clone_reports.push_back(fmt::format("arbiter {} refuses a clone at {}", address,
                                                 clone_addresses.get<std::string>()));
-        if (arbiter.value("same_as", Json()).is_string()) duplicates.push_back(address);
+        if (arbiter.value("duplicate_of", Json()).is_string()) duplicates.push_back(address);
     }
     if (!refusing_arbiters.empty())
-        add("arbiter-refuses-copy", Severity::outage,
+        add("arbiter-refuses-clone", Severity::outage,
             "an arbiter refuses this node as a clone of another cluster",
             "a cluster with the same key and node IDs was already connected to " +
                 join_list(refusing_arbiters),
@@ -179,7 +179,7 @@ void ProblemFinder::check_arbiter_conflicts() {
             "See "
             "assent-arbiterd(8)");
     if (!clone_reports.empty())
-        add("cluster-copied", Severity::outage,
+        add("cluster-cloned", Severity::outage,
             "a clone of this cluster could take its place at the arbiter while this cluster is "
             "down",
             join_list(clone_reports),
@@ -206,8 +206,8 @@ void ProblemFinder::check_arbiter_availability() {
     std::vector<std::string> unreachable_arbiters;
     for (const Json& arbiter : arbiter_list) {
         if (!arbiter.is_object() || arbiter.value("reachable", Json()) != Json(false)) continue;
-        // An arbiter that refuses this node is reported as "arbiter-refuses-copy".
-        if (arbiter.value("refused_as_copy", Json()) == Json(true)) continue;
+        // An arbiter that refuses this node is reported as "arbiter-refuses-clone".
+        if (arbiter.value("refused_as_clone", Json()) == Json(true)) continue;
         const Json address = arbiter.value("address", Json());
         unreachable_arbiters.push_back(address.is_string() ? address.get<std::string>() : "?");
     }
@@ -255,7 +255,7 @@ void ProblemFinder::check_split_groups() {
 }
 
 void ProblemFinder::check_foreign_cluster() {
-    const Json other = status_.value("foreign", Json());
+    const Json other = status_.value("foreign_node", Json());
     if (!other.is_number()) return;
     add("two-clusters", Severity::danger,
         "two separate clusters are accepting writes, each from its own clients",
@@ -373,9 +373,9 @@ void ProblemFinder::check_slow_disks() {
 
 // Reports data that was quarantined after disks were restored from a backup (rule R16).
 void ProblemFinder::check_quarantine() {
-    const Json directories = status_.value("set_aside", Json::array());
+    const Json directories = status_.value("quarantined", Json::array());
     if (!directories.is_array() || directories.empty() || !directories.front().is_string()) return;
-    add("data-set-aside", Severity::advice,
+    add("data-quarantined", Severity::advice,
         "the quarantined directory may hold the only copy of confirmed writes, and it uses disk "
         "space",
         "this node found data that is damaged or conflicts with that of the other nodes, and "
@@ -388,11 +388,11 @@ void ProblemFinder::check_quarantine() {
 // Reports that assentd could not apply new settings and is still using the old ones.
 void ProblemFinder::check_rejected_settings() {
     const Json problem = status_.value("config_problem", Json());
-    if (!problem.is_string() || problem.get<std::string>().empty() || has_finding("stale-keys") ||
+    if (!problem.is_string() || problem.get<std::string>().empty() || has_finding("stale-cmap-keys") ||
         has_finding("conf-broken") || has_finding("two-clusters") ||
         has_finding("assent-conf-broken") || has_finding("settings-lost"))
         return;
-    add("not-taken-over", Severity::outage,
+    add("settings-rejected", Severity::outage,
         "assentd is not using the settings in the configuration files",
         escape_text(problem.get<std::string>()),
         "test the files with 'assentd -t', then reload or restart assentd, one node at a time");
@@ -401,9 +401,9 @@ void ProblemFinder::check_rejected_settings() {
 // Reports that the cluster cannot survive another failure even though all voters are online. The
 // cause is an unhealthy application or connection, an unusable arbiter, or unequal votes.
 void ProblemFinder::check_fault_tolerance() {
-    const Json needed_nodes = status_.value("needed", Json::array());
+    const Json needed_nodes = status_.value("critical_nodes", Json::array());
     const size_t min_nodes = status_.value("arbiters", Json::array()).empty() ? 3 : 2;
-    if (status_.value("survives", Json()) != Json(0) || !needed_nodes.is_array() ||
+    if (status_.value("tolerated_failures", Json()) != Json(0) || !needed_nodes.is_array() ||
         nodes_.size() < min_nodes)
         return;
     std::vector<std::string> names;
@@ -415,13 +415,13 @@ void ProblemFinder::check_fault_tolerance() {
         return finding.id.starts_with("arbiter-") && finding.severity == Severity::outage;
     };
     if (std::ranges::any_of(findings_, is_arbiter_outage)) return;
-    if (const Json reason = status_.value("survives_reason", Json());
+    if (const Json reason = status_.value("tolerance_reason", Json());
         reason.is_string() && reason != Json("")) {
-        return add("no-spare", Severity::outage, "one more failure will stop all writes",
+        return add("no-fault-tolerance", Severity::outage, "one more failure will stop all writes",
                    escape_text(reason.get<std::string>()),
                    "check the arbiters in 'assentctl status' on each node");
     }
-    add("no-spare", Severity::outage, "one more failure will stop all writes",
+    add("no-fault-tolerance", Severity::outage, "one more failure will stop all writes",
         "no write can be confirmed without " + join_list(names),
         "check the voters in 'assentctl status' for an unhealthy application or connection, or for "
         "a node that has more votes than the others. The vote counts were taken from corosync when "
@@ -429,7 +429,7 @@ void ProblemFinder::check_fault_tolerance() {
 }
 
 // Reports nodes in the nodelist that are not voters, for example because they were offline for
-// longer than shrink_after_ms or have not caught up.
+// longer than remove_voter_after_ms or have not caught up.
 void ProblemFinder::check_non_voters() {
     const Json voters = status_.value("voters", Json::array());
     if (!voters.is_array() || voters.empty()) return;
@@ -447,7 +447,7 @@ void ProblemFinder::check_non_voters() {
     }
     if (non_voters.empty()) return;
     const bool is_half_or_more = 2 * non_voters.size() >= nodes_.size();
-    add("no-voters", is_half_or_more || absent ? Severity::outage : Severity::advice,
+    add("non-voters", is_half_or_more || absent ? Severity::outage : Severity::advice,
         "only some of the cluster's nodes confirm writes, so confirmed writes could be lost if "
         "those nodes fail permanently",
         fmt::format("of the {} nodes, the following are not currently voters: {}", nodes_.size(),

@@ -77,9 +77,9 @@ struct Finding {
     // A stable identifier that scripts can match, such as "two-node".
     std::string id{};
     Severity severity = Severity::advice;
-    // The effect that the problem has or will have. Its JSON key is "what".
+    // The effect that the problem has or will have.
     std::string consequence{};
-    // The observed cause of the problem. Its JSON key is "why".
+    // The observed cause of the problem.
     std::string cause{};
     std::string remedy{};
     // The lines of corosync.conf that the remedy refers to, if any.

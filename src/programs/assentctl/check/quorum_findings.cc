@@ -280,7 +280,7 @@ void ProblemFinder::check_last_man_standing() {
         facts_.votes->expected >= node_votes)
         return;
     if (facts_.votes->total > node_votes / 2) return;
-    add("reload-fells", Severity::outage,
+    add("reload-loses-quorum", Severity::outage,
         "the remaining nodes will lose quorum at the next reload of corosync, until more nodes "
         "return",
         fmt::format("last_man_standing has lowered the expected votes from {} to {}, but a reload "
@@ -325,7 +325,7 @@ void ProblemFinder::check_qnetd_cluster_name() {
     const std::string name = get_value(conf_, "totem.cluster_name");
     if (get_value(conf_, "quorum.device.model") != "net" || !kCommonClusterNames.contains(name))
         return;
-    add("qnetd-name", Severity::advice,
+    add("qnetd-cluster-name", Severity::advice,
         "another cluster with the same name on the same qnetd server would displace this cluster "
         "and take "
         "its vote",

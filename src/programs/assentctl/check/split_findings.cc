@@ -52,7 +52,7 @@ GroupRules configured_group_rules(const ClusterSetup& setup) {
     }
     rules.has_arbiters = !setup.assent.arbiters.empty();
     rules.last_man = setup.assent.last_man_standing;
-    const auto shrink_ms = uint64_t(setup.assent.shrink_after_ms);
+    const auto shrink_ms = uint64_t(setup.assent.remove_voter_after_ms);
     rules.shrinks_before_quorum_drops =
         !rules.has_arbiters && shrink_ms > 0 && shrink_ms <= last_man_window_ms(setup);
     return rules;
@@ -199,7 +199,7 @@ std::optional<Finding> find_vote_conflict(const ClusterSetup& setup,
                     "corosync's "
                     "quorum does. Then reload corosync, and restart assentd on one node at a time";
                 finding.configuration =
-                    fmt::format("assent {{\n    shrink_after_ms: {}\n}}\n",
+                    fmt::format("assent {{\n    remove_voter_after_ms: {}\n}}\n",
                                 std::max<uint64_t>(last_man_window_ms(setup) / 2, 1));
             } else if (!has_arbiters && rules.quorum_group.voters.size() > 1) {
                 finding.cause +=

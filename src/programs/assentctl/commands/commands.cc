@@ -206,7 +206,7 @@ CommandOutput run_outcome(const CommandLine& options, CommandContext& context) {
         return format_failure(ExitCode::usage, reason, options);
     }
     pb::Request request;
-    request.mutable_outcome()->mutable_client()->set_birth(client->created_at);
+    request.mutable_outcome()->mutable_client()->set_creation_index(client->created_at);
     request.mutable_outcome()->mutable_client()->set_random(client->random);
     request.mutable_outcome()->set_sequence(options.sequence);
     return format_outcome_reply(context.send_request(std::move(request)), options, context);

@@ -96,9 +96,9 @@ std::string describe_other_groups(const CommandLine& options,
     for (const std::string& group : groups) {
         if (group == options.group) continue;
         const pb::Reply reply = send_once(options, group, request, deadline);
-        const char* state = reply.code() != pb::DONE         ? "status unavailable"
-                            : reply.write_code() == pb::DONE ? "can write"
-                                                             : "CANNOT WRITE";
+        const char* state = reply.code() != pb::DONE                 ? "status unavailable"
+                            : reply.write_availability() == pb::DONE ? "can write"
+                                                                     : "CANNOT WRITE";
         text += fmt::format("  {}: {}\n", escape_text(group), state);
     }
     return text.empty() ? "" : "\nother groups (select one with -g GROUP):\n" + text;

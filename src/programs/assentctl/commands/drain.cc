@@ -33,7 +33,7 @@ std::string explain_dependence(const Json& status) {
         if (read_status_text(voter, "disk") == "nearly full")
             causes.push_back(fmt::format("the disk of node {} is nearly full", node.dump()));
     }
-    if (std::string reason = read_status_text(status, "survives_reason"); !reason.empty())
+    if (std::string reason = read_status_text(status, "tolerance_reason"); !reason.empty())
         causes.push_back(std::move(reason));
     if (!causes.empty()) return fmt::to_string(fmt::join(causes, " and "));
     if (voters.size() == 1) return "it has no other voter";
@@ -47,9 +47,9 @@ std::string find_drain_obstacle(const std::string& group, const Json& status) {
         return fmt::format("group {} may need this node, because it cannot write: {}", group,
                            read_status_text(status, "reason"));
     }
-    const Json survives = status.value("survives", Json());
+    const Json survives = status.value("tolerated_failures", Json());
     if (survives.is_number() && survives > 0) return {};
-    const Json needed = status.value("needed", Json::array());
+    const Json needed = status.value("critical_nodes", Json::array());
     if (!needed.empty() && !std::count(needed.begin(), needed.end(), status.value("node", Json())))
         return {};
     return fmt::format("stopping this node would stop group {}, because {}", group,

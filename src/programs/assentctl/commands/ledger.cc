@@ -94,7 +94,7 @@ std::string format_entry(const Entry& entry, const CommandLine& options) {
         add_bytes(json, "data", entry.data);
     }
     if (entry.kind == EntryKind::cancel) {
-        json["of"] = entry.cancel.index.value;
+        json["target"] = entry.cancel.index.value;
         json["reason"] = entry.data;
     }
     if (entry.config) json["cluster_id"] = format_cluster_id(entry.config->cluster);

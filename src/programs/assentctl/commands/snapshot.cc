@@ -34,7 +34,7 @@ pb::Reply run_transfer(lib::Client& client, pb::Request request, TransferDeadlin
         if (Clock::now() >= next_notice) {
             next_notice = Clock::now() + kRestoreNoticeDelay;
             const uint64_t bytes =
-                std::max(frame.snapshot_chunk().offset(), frame.snapshot_taken().bytes());
+                std::max(frame.snapshot_chunk().offset(), frame.snapshot_ack().bytes());
             fmt::print(stderr, "assentctl: group {}: {} MiB transferred\n", client.session.group(),
                        bytes >> 20);
         }
@@ -88,7 +88,7 @@ CommandOutput format_snapshot_header(const SnapshotHeader& header, const char* l
 
 // Sends chunks from the offset `sent` up to `end_offset`, and advances `sent`.
 Result<void> send_chunks(lib::DaemonSession& session, const SnapshotReader& reader, uint64_t id,
-                        uint64_t& sent, uint64_t end_offset) {
+                         uint64_t& sent, uint64_t end_offset) {
     while (sent < end_offset) {
         auto data = reader.read(sent, size_t(std::min(kChunkBytes, end_offset - sent)));
         if (!data) return Error{data.error()};
@@ -110,8 +110,8 @@ pb::Reply send_snapshot(lib::Client& client, TransferDeadline& time_limit,
     uint64_t sent = 0;
     pb::Reply reply =
         run_transfer(client, std::move(request), time_limit, [&](const pb::ServerFrame& frame) {
-            const pb::SnapshotTaken& ack = frame.snapshot_taken();
-            if (!frame.has_snapshot_taken()) return Result<void>();
+            const pb::SnapshotAck& ack = frame.snapshot_ack();
+            if (!frame.has_snapshot_ack()) return Result<void>();
             return send_chunks(client.session, reader, ack.id(), sent,
                                std::min(header.bytes, ack.bytes() + kWindowBytes));
         });
@@ -207,8 +207,8 @@ pb::Reply stream_snapshot(lib::Client& client, TransferDeadline& time_limit,
                 return Result<void>(Error{"received the snapshot chunks out of order"});
             Result<void> result = consume(chunk.data());
             pb::ClientFrame ack;
-            ack.mutable_snapshot_taken()->set_id(chunk.id());
-            ack.mutable_snapshot_taken()->set_bytes(received_bytes += chunk.data().size());
+            ack.mutable_snapshot_ack()->set_id(chunk.id());
+            ack.mutable_snapshot_ack()->set_bytes(received_bytes += chunk.data().size());
             client.session.push(ack);
             return result;
         });

@@ -138,7 +138,8 @@ CommandOutput submit_txn(const pb::KvWrite& txn, const CommandLine& options,
     if (options.format == OutputFormat::text) return output;
     Json json = write_reply_to_json(reply, options);
     if (options.subcommand == Subcommand::txn) {
-        json["failed"] = result.failed() ? Json(result.failed()) : Json();
+        json["failed_operation"] =
+            result.failed_operation() ? Json(result.failed_operation()) : Json();
         json["found"] = read_items;
     }
     output.out = dump_json(json) + "\n";

@@ -164,7 +164,7 @@ class WatchPrinter {
         }
         // Buffer the output until the end of a batch of events, so that each batch needs only one
         // write.
-        if ((is_finished_ || event.event == ASSENT_WATCH_UPTO) && !pending_text_.empty() &&
+        if ((is_finished_ || event.event == ASSENT_WATCH_PROGRESS) && !pending_text_.empty() &&
             !emit_(std::exchange(pending_text_, {}))) {
             is_finished_ = true;
             output_ = format_failure(ExitCode::error,

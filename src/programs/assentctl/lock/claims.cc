@@ -329,7 +329,7 @@ std::string format_granted_claim(const CommandLine& options, const lib::ClaimSta
                (with_lease ? format_lease(state.secret) : "") + "\n";
     Json json{{"schema", 1}};
     if (is_claim) add_bytes(json, "name", options.key);
-    if (is_claim) json["number"] = state.number;
+    if (is_claim) json["fencing_number"] = state.number;
     if (with_lease) json["lease"] = format_lease(state.secret);
     return dump_json(json) + "\n";
 }
@@ -375,12 +375,12 @@ Json claims_to_json(const pb::KvAnswer& listing) {
     Json claims = Json::array();
     for (const pb::KvLease& lease : listing.leases()) {
         Json item = Json::object();
-        if (lease.number()) add_bytes(item, "name", lease.terms().claim());
-        if (lease.number()) item["number"] = lease.number();
+        if (lease.fencing_number()) add_bytes(item, "name", lease.terms().claim());
+        if (lease.fencing_number()) item["fencing_number"] = lease.fencing_number();
         add_bytes(item, "holder", lease.terms().holder());
         item["node"] = lease.terms().owner().node() ? Json(lease.terms().owner().node()) : Json();
         item["age_s"] = lease_age_s(lease);
-        if (lease.number()) {
+        if (lease.fencing_number()) {
             item["ends_with"] = lease_scope_name(lease);
             item["ttl_ms"] = lease.terms().ttl_ms();
             item["waiting"] = Json::array();
@@ -506,11 +506,11 @@ CommandOutput run_claims(const CommandLine& options, CommandContext& context) {
     std::vector<TableRow> rows{{"CLAIM", "NUMBER", "HOLDER", "NODE", "AGE", "ENDS WITH"}};
     for (const pb::KvLease& lease : listing.leases()) {
         const uint32_t node = lease.terms().owner().node();
-        rows.push_back({lease.number() ? escape_text(lease.terms().claim()) : "",
-                        lease.number() ? std::to_string(lease.number()) : "waiting",
+        rows.push_back({lease.fencing_number() ? escape_text(lease.terms().claim()) : "",
+                        lease.fencing_number() ? std::to_string(lease.fencing_number()) : "waiting",
                         escape_text(lease.terms().holder()), node ? std::to_string(node) : "-",
                         fmt::format("{} s", lease_age_s(lease)),
-                        lease.number() ? lease_scope_name(lease) : ""});
+                        lease.fencing_number() ? lease_scope_name(lease) : ""});
     }
     return {ExitCode::done, format_table(rows), ""};
 }
@@ -596,8 +596,8 @@ CommandOutput run_lease_renew_or_end(const CommandLine& options, CommandContext&
         return {ExitCode::done,
                 fmt::format("renewed: valid for {:.1f} s\n", double(valid_ms / 100) / 10), ""};
     Json json = write_reply_to_json(reply, options);
-    json["number"] = result.number() ? Json(result.number()) : Json();
-    json["good_ms"] = valid_ms;
+    json["fencing_number"] = result.fencing_number() ? Json(result.fencing_number()) : Json();
+    json["valid_for_ms"] = valid_ms;
     return {ExitCode::done, dump_json(json) + "\n", ""};
 }
 

@@ -181,7 +181,7 @@ class Guard {
     [[noreturn]] void exec_command() const {
         ::sigprocmask(SIG_SETMASK, &original_mask_, nullptr);
         ::setenv("ASSENT_CLAIM", setup_.claim.c_str(), 1);
-        ::setenv("ASSENT_CLAIM_NUMBER", std::to_string(permit_.number).c_str(), 1);
+        ::setenv("ASSENT_FENCING_NUMBER", std::to_string(permit_.number).c_str(), 1);
         const std::vector<char*> argv = make_argv(setup_.command);
         ::execvp(argv[0], argv.data());
         const int error = errno;

@@ -56,7 +56,8 @@ void JobControl::renew_until_ended() {
         const pb::Reply reply = client.call(lib::make_write_request(write.SerializeAsString()),
                                             start_time + attempt_timeout);
         if (pb::KvResult result; reply.code() == pb::DONE && !reply.no_result()) {
-            if (!result.ParseFromString(reply.result()) || result.number() != permit.number) return;
+            if (!result.ParseFromString(reply.result()) || result.fencing_number() != permit.number)
+                return;
             permit.good_until_us = sent_us + ttl_us() / 2;
             guard_.send_permit(permit);
         } else if (client.session.up() && client.session.server_count() > 1) {

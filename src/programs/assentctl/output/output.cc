@@ -96,7 +96,8 @@ Json number_or_null(uint64_t number) { return number ? Json(number) : Json(nullp
 // Returns the formatted client ID in `reply`, or nothing if the write was never sent.
 std::optional<std::string> find_client_id(const pb::Reply& reply) {
     if (reply.client().random() == 0) return std::nullopt;
-    return format_client_id(ClientIdParts{reply.client().birth(), reply.client().random()});
+    return format_client_id(
+        ClientIdParts{reply.client().creation_index(), reply.client().random()});
 }
 
 CommandOutput format_unknown_outcome(const pb::Reply& reply, const CommandLine& options) {

@@ -56,12 +56,12 @@ std::string format_mib(const Json& json, const char* name) {
 
 // Describes the progress of a snapshot transfer to `node`.
 std::string format_snapshot_progress(const Json& node) {
-    const Json& total_bytes = field_at(node, {"loading", "about_bytes"});
+    const Json& total_bytes = field_at(node, {"loading", "estimated_bytes"});
     const Json& speed = field_at(node, {"bytes_per_second"});
     const Json& seconds_left = field_at(node, {"seconds_left"});
     std::string text = "receiving a snapshot: " + format_mib(field_at(node, {"loading"}), "bytes");
     if (total_bytes.is_number_unsigned() && total_bytes > 0)
-        text += " of about " + format_mib(field_at(node, {"loading"}), "about_bytes");
+        text += " of about " + format_mib(field_at(node, {"loading"}), "estimated_bytes");
     text += " MiB";
     if (speed.is_number_unsigned() && speed > 0)
         text += fmt::format(", {} MiB/s", format_mib(node, "bytes_per_second"));
@@ -144,7 +144,7 @@ std::string format_latency_section(const Json& json) {
 }
 
 std::string format_slow_node_line(const Json& json) {
-    const Json& slow_node = field_at(json, {"holds_up"});
+    const Json& slow_node = field_at(json, {"bottleneck"});
     if (!slow_node.is_object()) return "";
     return fmt::format("SLOW:        node {} is delaying writes: {}\n",
                        format_cell(slow_node, {"node"}), get_text(slow_node, "reason"));
@@ -175,7 +175,7 @@ std::string format_permissions(const Json& session) {
 // Returns the list of membership changes in progress, or an empty string if there are none.
 std::string format_membership_changes(const Json& json) {
     std::string text;
-    for (const Json& step : field_at(json, {"steps"})) {
+    for (const Json& step : field_at(json, {"voter_changes"})) {
         const Json& node = field_at(step, {"node"});
         text += fmt::format("  {}{}; {}\n",
                             node.is_number() ? fmt::format("node {}: ", format_cell(node)) : "",
@@ -208,16 +208,16 @@ std::string format_node_list(const Json& nodes, const char* separator) {
 // Returns the line that states how many nodes can fail, or an empty string if this node cannot
 // write.
 std::string format_fault_tolerance_line(const Json& status) {
-    const Json& tolerated_failures = field_at(status, {"survives"});
+    const Json& tolerated_failures = field_at(status, {"tolerated_failures"});
     if (!get_flag(status, "can_write") || !tolerated_failures.is_number_unsigned()) return "";
     if (tolerated_failures == 1) return "survives:    the loss of any one node\n";
     if (tolerated_failures != 0)
         return fmt::format("survives:    the loss of any {} nodes\n",
                            format_cell(tolerated_failures));
     std::string text = "survives:    no further failure";
-    if (const Json& needed = field_at(status, {"needed"}); !needed.empty())
+    if (const Json& needed = field_at(status, {"critical_nodes"}); !needed.empty())
         text += ": writes stop without " + format_node_list(needed, " or ");
-    if (const std::string reason = get_text(status, "survives_reason"); !reason.empty())
+    if (const std::string reason = get_text(status, "tolerance_reason"); !reason.empty())
         text += ", because " + reason;
     return text + "\n";
 }
@@ -249,16 +249,16 @@ std::string format_network_line(const Json& status) {
 // Returns the remark that follows an arbiter's address, or an empty string if the arbiter is
 // healthy.
 std::string format_arbiter_remark(const Json& arbiter) {
-    if (get_flag(arbiter, "refused_as_copy"))
+    if (get_flag(arbiter, "refused_as_clone"))
         return " (REFUSES this node as a clone of another cluster)";
-    if (const std::string clones = get_text(arbiter, "refused_copies"); !clones.empty())
+    if (const std::string clones = get_text(arbiter, "refused_clones"); !clones.empty())
         return fmt::format(" (refuses a CLONE of this cluster at {})", escape_text(clones));
-    if (const std::string other = get_text(arbiter, "same_as"); !other.empty())
+    if (const std::string other = get_text(arbiter, "duplicate_of"); !other.empty())
         return fmt::format(" (same arbiter as {})", escape_text(other));
     if (!get_flag(arbiter, "reachable")) return " (not responding)";
     if (const std::string problem = get_text(arbiter, "problem"); !problem.empty())
         return fmt::format(" (NOT USABLE: {})", problem);
-    return get_flag(arbiter, "agrees") ? "" : " (not up to date)";
+    return get_flag(arbiter, "up_to_date") ? "" : " (not up to date)";
 }
 
 // Returns the lines that show the in-sync set and the arbiters, or an empty string if no arbiters
@@ -290,7 +290,9 @@ std::string format_connections_line(const Json& status) {
                             format_cell(link, {"node"}), format_cell(link, {"reason"}));
     }
     const Json& links = field_at(status, {"links"});
-    const auto is_unencrypted = [](const Json& link) { return field_at(link, {"keys"}) == "none"; };
+    const auto is_unencrypted = [](const Json& link) {
+        return field_at(link, {"key_source"}) == "none";
+    };
     if (std::any_of(links.begin(), links.end(), is_unencrypted))
         text += (text.empty() ? "" : "; ") + std::string("not encrypted (tls: off)");
     return text.empty() ? "" : "connections: " + text + "\n";
@@ -386,7 +388,7 @@ std::string format_status(const Json& status, bool use_color) {
     text += "can read:    " + format_yes_or_no(get_flag(status, "can_read"), reason, use_color);
     if (!get_text(status, "config_problem").empty())
         text += fmt::format("ATTENTION:   {}\n", get_text(status, "config_problem"));
-    for (const Json& directory : field_at(status, {"set_aside"}))
+    for (const Json& directory : field_at(status, {"quarantined"}))
         text += fmt::format(
             "quarantined: {} (damaged or conflicting data; see the file \"why\" "
             "there)\n",
@@ -496,7 +498,8 @@ std::string format_ledger_status(const Json& status) {
         "   {}\n",
         format_mib(ledger, "bytes"), format_mib(ledger, "quota_bytes"),
         format_cell(status, {"index", "first"}), format_cell(status, {"index", "last"}),
-        format_cell(status, {"index", "confirmed"}), format_cell(status, {"ledger", "kept_for"}));
+        format_cell(status, {"index", "confirmed"}),
+        format_cell(status, {"ledger", "retention_reason"}));
 }
 
 }  // namespace assent::ctl

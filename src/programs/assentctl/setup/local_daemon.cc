@@ -55,10 +55,10 @@ GroupState parse_group_state(const std::string& json) try {
     state.reason = status.at("reason");
     state.local_problem = describe_local_problem(status);
     state.is_application_absent = status.at("application").at("state") == "absent";
-    state.survives_failure = status.at("survives") != 0;
-    status.at("needed").get_to(state.needed_nodes);
+    state.survives_failure = status.at("tolerated_failures") != 0;
+    status.at("critical_nodes").get_to(state.needed_nodes);
     status.at("view").at("members").get_to(state.online_nodes);
-    for (const Json& step : status.at("steps")) {
+    for (const Json& step : status.at("voter_changes")) {
         if (step.at("node").is_null())
             state.voter_change = step.value("change", "") + "; " + step.value("waits_for", "");
     }
@@ -73,7 +73,7 @@ GroupState parse_group_state(const std::string& json) try {
         state.arbiters.insert(address);
         if (arbiter.at("reachable") != true) continue;
         state.reachable_arbiters.insert(address);
-        if (arbiter.at("agrees") == true) state.agreeing_arbiters.insert(address);
+        if (arbiter.at("up_to_date") == true) state.agreeing_arbiters.insert(address);
     }
     return state;
 } catch (const Json::exception& error) {
@@ -123,7 +123,7 @@ void wait_until_settled() {
         pb::Hosts reports;
         if (!reports.ParseFromString(call_daemon("", std::move(request)).result())) return true;
         const auto has_local_files = [&reports](const pb::Host& host) {
-            return std::ranges::equal(host.conf(), reports.hosts(0).conf());
+            return std::ranges::equal(host.config_digests(), reports.hosts(0).config_digests());
         };
         const auto reaches_arbiters = [](const std::string& group) {
             const GroupState state = query_group_state(group);

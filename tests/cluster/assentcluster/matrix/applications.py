@@ -100,7 +100,7 @@ class Kv(Application):
         return {entry["key"]: entry["value"] for entry in entries}
 
     def take_fencing_number(self, host):
-        command = ("lock", "fence", "printenv", "ASSENT_CLAIM_NUMBER")
+        command = ("lock", "fence", "printenv", "ASSENT_FENCING_NUMBER")
         return int(self._run_ctl(host, *command, as_json=False).out)
 
     def hold(self, host, key, value, ttl_s):

@@ -200,7 +200,7 @@ class Deployment:
         """Returns the findings of `assentctl check` that are more severe than advice, by ID."""
         result = host.ctl("check", timeout=20, limit=DEADLINE_S)
         findings = result.json["findings"]
-        problems = {item["id"]: item["why"] for item in findings if item["severity"] != "advice"}
+        problems = {item["id"]: item["cause"] for item in findings if item["severity"] != "advice"}
         assert result.rc == (1 if problems else 0), str(result)
         return problems
 

@@ -61,7 +61,9 @@ def drain(deployment, host):
     drain_node = deployment.operator.steps("Restart", 4)[0]
     other_voter = [*deployment.arbiters, *deployment.list_others(host)][0]
     other_voter.daemon.kill()
-    deployment.wait(lambda: host.status()["survives"] == 0, "the loss of a voter to be noticed")
+    deployment.wait(
+        lambda: host.status()["tolerated_failures"] == 0, "the loss of a voter to be noticed"
+    )
     refusal = host.ctl("node", "drain", timeout=3, as_json=False, limit=DEADLINE_S)
     assert refusal.rc == 106 and "would stop group kv" in refusal.err, str(refusal)
     assert host.status()["master"] == host.node, "the refused command has moved the master"
