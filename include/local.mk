@@ -3,7 +3,8 @@ assentinclude_HEADERS += include/assent/errors.hpp include/assent/machine.hpp \
 	include/assent/testing.hpp
 assentdetaildir = $(assentincludedir)/detail
 assentdetail_HEADERS = include/assent/detail/client.hpp include/assent/detail/description.hpp \
-	include/assent/detail/encoding.hpp include/assent/detail/methods.hpp \
+	include/assent/detail/encoding.hpp include/assent/detail/handle.hpp \
+	include/assent/detail/methods.hpp \
 	include/assent/detail/names.hpp include/assent/detail/schema.hpp \
 	include/assent/detail/replica.hpp include/assent/detail/test_clock.hpp \
 	include/assent/detail/test_replicas.hpp include/assent/detail/test_values.hpp \

@@ -1,5 +1,5 @@
 // A header-only C++ wrapper for libassent. Handles close themselves, callbacks are std::function
-// objects, and errors are reported as exceptions. Each method has the contract of the corresponding
+// objects, and errors throw LibraryError. Each method has the contract of the corresponding
 // function in assent.h.
 //
 // Exceptions never pass through the C library. If a callback throws, the handle is finalized so
@@ -10,6 +10,8 @@
 
 #include <assent/assent.h>
 
+#include <assent/detail/handle.hpp>
+#include <assent/errors.hpp>
 #include <chrono>
 #include <condition_variable>
 #include <cstring>
@@ -18,28 +20,16 @@
 #include <memory>
 #include <mutex>
 #include <optional>
-#include <stdexcept>
 #include <string>
 #include <string_view>
 #include <thread>
-#include <unordered_map>
 #include <utility>
 #include <vector>
 
 namespace assent {
 
-class Exception : public std::runtime_error {
-  public:
-    Exception(cs_error_t error, const std::string& what)
-        : std::runtime_error(what), error_(error) {}
-    cs_error_t error() const { return error_; }
-
-  private:
-    cs_error_t error_;
-};
-
 inline void check(cs_error_t error) {
-    if (error != CS_OK) throw Exception(error, assent_error_detail());
+    if (error != CS_OK) throw LibraryError(error, assent_error_detail());
 }
 
 // A copy of an assent_reply_t that owns its data.
@@ -63,7 +53,7 @@ struct Answer {
 };
 
 inline std::string_view bytes_of(const assent_entry_t& entry) {
-    return {static_cast<const char*>(entry.data ? entry.data : ""), entry.length};
+    return detail::view_bytes(entry.data, entry.length);
 }
 
 // Builds an operation for txn_wait(). The operation refers to `key` and `value` without copying
@@ -113,12 +103,12 @@ class Claim {
         state.size = sizeof state;
         return assent_claim_check(handle_, claim_id_, &state) == CS_OK ? state.valid_for_ms : 0;
     }
-    // Throws an Exception with CS_ERR_FAILED_OPERATION if the claim is no longer guaranteed to be
+    // Throws a LibraryError with CS_ERR_FAILED_OPERATION if the claim is no longer guaranteed to be
     // held.
     void require_held() const {
         if (valid_for_ms() == 0)
-            throw Exception(CS_ERR_FAILED_OPERATION,
-                            "the claim is lost: it was released, or not renewed in time");
+            throw LibraryError(CS_ERR_FAILED_OPERATION,
+                               "the claim is lost: it was released, or not renewed in time");
     }
     // Calls `work` while a background thread renews the claim. Throws like require_held() if the
     // claim is not held before or after the call. `work` is not interrupted if the claim is lost,
@@ -213,25 +203,20 @@ class Handle {
     // ignored.
     explicit Handle(Callbacks callbacks = {}, assent_model_v1_data_t options = {})
         : shared_(std::make_unique<SharedState>(std::move(callbacks))) {
-        options.model = ASSENT_MODEL_V1;
-        options.size = sizeof options;
         install_callbacks(options);
-        check(assent_model_initialize(&handle_, ASSENT_MODEL_V1, &options, shared_.get()));
+        handle_ = shared_->handle.emplace(options, shared_.get(), check).get();
     }
     Handle(Handle&& other) noexcept
         : handle_(std::exchange(other.handle_, 0)), shared_(std::move(other.shared_)) {}
     Handle& operator=(Handle&& other) noexcept {
-        if (this != &other) {
-            finalize();
-            handle_ = std::exchange(other.handle_, 0);
-            shared_ = std::move(other.shared_);
-        }
+        shared_ = std::move(other.shared_);
+        handle_ = std::exchange(other.handle_, 0);
         return *this;
     }
     Handle(const Handle&) = delete;
     Handle& operator=(const Handle&) = delete;
     // The handle must not be destroyed while another thread is dispatching it.
-    ~Handle() { finalize(); }
+    ~Handle() = default;
 
     assent_handle_t get() const { return handle_; }
     int fd() const {
@@ -251,7 +236,7 @@ class Handle {
     }
     // Closes the handle. This may be called from a callback.
     void finalize() noexcept {
-        if (handle_) (void)assent_finalize(std::exchange(handle_, 0));
+        if (std::exchange(handle_, 0)) shared_->handle->finalize();
     }
     assent_state_t state() const {
         assent_state_t state{};
@@ -279,8 +264,8 @@ class Handle {
     bool write_as(const assent_write_id_t& id, uint64_t first_unanswered, std::string_view data,
                   Done done = nullptr, uint32_t timeout_ms = 0) {
         return submit(std::move(done), [&](assent_reply_fn_t fn, void* user) {
-            return assent_write_as(handle_, &id, first_unanswered, data.data(), data.size(), timeout_ms,
-                                   fn, user);
+            return assent_write_as(handle_, &id, first_unanswered, data.data(), data.size(),
+                                   timeout_ms, fn, user);
         });
     }
     // The blocking methods do not throw if the request itself fails. Check the returned Answer.
@@ -296,8 +281,8 @@ class Handle {
                                     reply);
         });
     }
-    Answer write_as_wait(const assent_write_id_t& id, uint64_t first_unanswered, std::string_view data,
-                         uint32_t timeout_ms = 0) {
+    Answer write_as_wait(const assent_write_id_t& id, uint64_t first_unanswered,
+                         std::string_view data, uint32_t timeout_ms = 0) {
         return wait([&](assent_reply_t** reply) {
             return assent_write_as_wait(handle_, &id, first_unanswered, data.data(), data.size(),
                                         timeout_ms, reply);
@@ -419,33 +404,12 @@ class Handle {
 
   private:
     using Reply = std::unique_ptr<assent_reply_t, void (*)(assent_reply_t*)>;
-    struct SharedState;
-    struct Completion {
-        SharedState* shared;
-        Done done;
-    };
+    // The state whose address must not change when the Handle is moved.
     struct SharedState {
         explicit SharedState(Callbacks c) : callbacks(std::move(c)) {}
         Callbacks callbacks;
         std::exception_ptr thrown;
-        std::mutex mutex;
-        // The callbacks of the requests that are still waiting for a reply.
-        std::unordered_map<Completion*, std::unique_ptr<Completion>> waiting;
-
-        Completion* add(Done done) {
-            std::unique_ptr<Completion> completion(new Completion{this, std::move(done)});
-            Completion* const name = completion.get();
-            const std::lock_guard<std::mutex> lock(mutex);
-            waiting.emplace(name, std::move(completion));
-            return name;
-        }
-        std::unique_ptr<Completion> remove(Completion* name) noexcept {
-            const std::lock_guard<std::mutex> lock(mutex);
-            const auto found = waiting.find(name);
-            std::unique_ptr<Completion> completion = std::move(found->second);
-            waiting.erase(found);
-            return completion;
-        }
+        std::optional<detail::OwnedHandle> handle;
     };
 
     template <typename Fn>
@@ -463,18 +427,15 @@ class Handle {
         return true;
     }
     template <typename Call> bool submit(Done done, Call&& call) {
-        Completion* const completion = done && shared_ ? shared_->add(std::move(done)) : nullptr;
-        const cs_error_t error = call(completion ? &on_reply : nullptr, completion);
-        if (error == CS_OK) return true;
-        if (completion) (void)shared_->remove(completion);
+        if (!shared_) check(call(nullptr, nullptr));
+        if (done)
+            done = [shared = shared_.get(), done = std::move(done)](const assent_reply_t& reply) {
+                run_callback(shared->handle->get(), shared, [&] { done(reply); });
+            };
+        const cs_error_t error = shared_->handle->submit(done, call);
         if (error == CS_ERR_TRY_AGAIN) return false;
         check(error);
         return true;
-    }
-    static void on_reply(assent_handle_t handle, const assent_reply_t* reply, void* user) {
-        Completion* const name = static_cast<Completion*>(user);
-        const std::unique_ptr<Completion> completion = name->shared->remove(name);
-        run_callback(handle, completion->shared, [&] { completion->done(*reply); });
     }
     template <typename Call> static Answer wait(Call&& call) {
         assent_reply_t* raw = nullptr;

@@ -1,4 +1,6 @@
-// The exceptions of <assent/machine.hpp>. Each class stands for one assent_call_status_t.
+// The exceptions of the C++ interfaces, which all derive from assent::Error. Each class after
+// LibraryError stands for one assent_call_status_t. Mistakes in the use of an interface throw the
+// standard std::logic_error or std::invalid_argument instead.
 #ifndef ASSENT_ERRORS_HPP
 #define ASSENT_ERRORS_HPP
 
@@ -11,7 +13,7 @@ namespace assent {
 // The inline namespace keeps these symbols distinct from the library's internal ones.
 inline namespace errors {
 
-// The base class of all errors of calls and replicas.
+// The base class of all errors of handles, calls and replicas.
 class Error : public std::runtime_error {
   public:
     Error(assent_call_status_t status, int exit_code, const std::string& message)
@@ -24,6 +26,18 @@ class Error : public std::runtime_error {
   private:
     assent_call_status_t status_;
     int exit_code_;
+};
+
+// A function of <assent/assent.h> has failed, or a claim of <assent/assent.hpp> has been lost.
+class LibraryError : public Error {
+  public:
+    LibraryError(cs_error_t error, const std::string& message)
+        : Error(ASSENT_CALL_FAILED, 1, message), error_(error) {}
+
+    cs_error_t error() const { return error_; }
+
+  private:
+    cs_error_t error_;
 };
 
 // The method ran and refused because of the current state. A method must throw this before it

@@ -1,7 +1,7 @@
 #include "machine/checkpointer.h"
 
 #include "machine/fatal_error.h"
-#include "machine/owned_handle.h"
+#include "machine/handle_helpers.h"
 
 namespace assent::machine {
 
@@ -348,10 +348,11 @@ void Checkpointer::load_snapshot(uint64_t token, int fd, uint64_t index,
 }
 
 Result<void> Checkpointer::install_snapshot(int fd, uint64_t index,
-                                           const assent_cluster_id_t& cluster) {
+                                            const assent_cluster_id_t& cluster) {
     const MappedCheckpoint snapshot(fd);
     if (!snapshot.damage().empty())
-        return Error{"the snapshot is damaged or is not from a state machine: " + snapshot.damage()};
+        return Error{"the snapshot is damaged or is not from a state machine: " +
+                     snapshot.damage()};
     const pb::MachineState tables = StateMachine::read_tables(snapshot.body());
     if (std::string problem = machine_.versions().explain_missing_fields(tables); !problem.empty())
         return Error{problem};

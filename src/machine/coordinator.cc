@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "machine/owned_handle.h"
+#include "machine/handle_helpers.h"
 #include "machine/protocol.h"
 
 namespace assent::machine {

@@ -8,7 +8,7 @@ namespace assent::machine {
 
 KeepaliveThread::KeepaliveThread(const assent_model_v1_data_t& model, uint64_t client,
                                  std::chrono::milliseconds timeout)
-    : handle_(model, nullptr) {
+    : handle_(open_handle(model, nullptr)) {
     pb::MachineQuery query;
     query.set_format(kFormat);
     query.set_client(client);

@@ -7,7 +7,7 @@
 #include <mutex>
 #include <thread>
 
-#include "machine/owned_handle.h"
+#include "machine/handle_helpers.h"
 
 namespace assent::machine {
 

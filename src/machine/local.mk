@@ -17,7 +17,7 @@ machine_sources = \
 	src/machine/machine_api.cc \
 	src/machine/machine_client.cc src/machine/machine_client.h \
 	src/machine/output.cc src/machine/output.h \
-	src/machine/owned_handle.h \
+	src/machine/handle_helpers.h \
 	src/machine/parked_watches.cc src/machine/parked_watches.h \
 	src/machine/protocol.h \
 	src/machine/replay_check.cc src/machine/replay_check.h \

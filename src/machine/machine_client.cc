@@ -54,7 +54,7 @@ MachineClient::MachineClient(const assent_client_options_t& options, Replica* re
                                : ""),
       key_file_(options.key_file ? options.key_file : ""),
       timeout_(options.timeout_ms ? options.timeout_ms : kDefaultCallTimeoutMs),
-      handle_(make_model(), nullptr),
+      handle_(open_handle(make_model(), nullptr)),
       batcher_({handle_.get(), id_, options.fencing_number, timeout_ / 10}, mutex_,
                [this](CallPtr call) { handle_finished(std::move(call)); }),
       watches_(handle_.get(), id_, mutex_) {}

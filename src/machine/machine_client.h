@@ -15,7 +15,7 @@
 #include "machine/call_batcher.h"
 #include "machine/client_watches.h"
 #include "machine/keepalive_thread.h"
-#include "machine/owned_handle.h"
+#include "machine/handle_helpers.h"
 #include "machine/replica.h"
 
 namespace assent::machine {

@@ -1,7 +1,7 @@
 #include "machine/parked_watches.h"
 
 #include "machine/hash.h"
-#include "machine/owned_handle.h"
+#include "machine/handle_helpers.h"
 #include "machine/protocol.h"
 
 namespace assent::machine {

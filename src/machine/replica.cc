@@ -66,7 +66,7 @@ Replica::Replica(const assent_replica_options_t& options, const assent_machine_t
                [this](std::string_view source, const pb::MachineResult& result) {
                    log_failure(source, result);
                }),
-      handle_(make_model(options, machine_.type().version), this),
+      handle_(open_handle(make_model(options, machine_.type().version), this)),
       checkpointer_(options, handle_.get(), machine_, logger_),
       coordinator_(options, handle_.get(), machine_, logger_), watches_(handle_.get(), machine_),
       should_signal_readiness_(options.flags & ASSENT_SIGNAL_READINESS) {
@@ -270,8 +270,9 @@ void Replica::parse_write(std::string_view payload) {
 void Replica::handle_prepare(const assent_entry_t* entry) {
     parse_write(view_bytes(entry->data, entry->length));
     const std::optional<std::string> rejection = machine_.validate(write_, read_stamp(*entry));
-    require_response_sent(rejection ? assent_reject(handle_.get(), entry->prepare_token, rejection->c_str())
-                                    : assent_accept(handle_.get(), entry->prepare_token));
+    require_response_sent(
+        rejection ? assent_reject(handle_.get(), entry->prepare_token, rejection->c_str())
+                  : assent_accept(handle_.get(), entry->prepare_token));
 }
 
 // A follower receives the confirmation of one write together with the next write. It accepts the

@@ -16,7 +16,7 @@
 #include "machine/checkpointer.h"
 #include "machine/coordinator.h"
 #include "machine/logger.h"
-#include "machine/owned_handle.h"
+#include "machine/handle_helpers.h"
 #include "machine/parked_watches.h"
 #include "machine/result_cache.h"
 #include "machine/state_machine.h"

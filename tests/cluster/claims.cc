@@ -27,8 +27,9 @@ void test_claim_passes_to_waiter(assent::Handle& handle, assent::Handle& other_h
     MUST(!other_handle.claim_wait("cc", make_options("late", 600'000), 100));
     uint64_t next_number = 0;
     std::thread next([&] {
-        next_number =
-            other_handle.claim_wait("cc", make_options("other", 0), 20'000).value().fencing_number();
+        next_number = other_handle.claim_wait("cc", make_options("other", 0), 20'000)
+                          .value()
+                          .fencing_number();
     });
     for (std::vector<assent::Claimant> claimants;
          claimants.size() != 2 || claimants[1].holder != "other";)
@@ -84,7 +85,7 @@ void test_blocking_work_keeps_claim(assent::Handle& handle, assent::Handle& othe
             MUST(std::system("assentctl release cc --force") == 0);
             while (claim->valid_for_ms()) std::this_thread::sleep_for(std::chrono::milliseconds(1));
         });
-    } catch (const assent::Exception& lost) {
+    } catch (const assent::LibraryError& lost) {
         error = lost.error();
     }
     MUST(error == CS_ERR_FAILED_OPERATION);

@@ -132,7 +132,7 @@ class LedgerReplica final : public AttachedReplica {
 
     assent_model_v1_data_t make_client_model(uint32_t flags = 0) const;
     assent_model_v1_data_t make_application_model() const;
-    Handle::DispatchedFn make_dispatch_handler();
+    DispatchedHandle::DispatchedFn make_dispatch_handler();
 
     void handle_prepare(const assent_entry_t* entry);
     void handle_confirm(const assent_entry_t* entry);
@@ -169,13 +169,13 @@ class LedgerReplica final : public AttachedReplica {
     const FatalFn on_fatal_;
 
     // The application's handle, whose writes are stamped.
-    Handle application_;
+    DispatchedHandle application_;
     // A handle for the stamped writes that may use the ledger's disk reserve.
-    Handle reserve_client_;
+    DispatchedHandle reserve_client_;
     // Handles without stamps, whose requests do not queue behind the application's writes.
-    Handle local_client_;
-    std::optional<Handle> any_daemon_client_;
-    std::optional<Handle> any_daemon_reserve_client_;
+    DispatchedHandle local_client_;
+    std::optional<DispatchedHandle> any_daemon_client_;
+    std::optional<DispatchedHandle> any_daemon_reserve_client_;
     // Declared after the handles, because its threads use the descriptors of their snapshots.
     Storage storage_;
     std::unique_ptr<StateMachine> machine_;
@@ -235,7 +235,8 @@ LedgerReplica::LedgerReplica(Loop& loop, const ReplicaOptions& options, FatalFn 
         for (const std::string& address : options_.other_daemons) addresses += "," + address;
         assent_model_v1_data_t model = make_client_model();
         model.address = addresses.c_str();
-        if (!options_.other_daemons_key.empty()) model.key_file = options_.other_daemons_key.c_str();
+        if (!options_.other_daemons_key.empty())
+            model.key_file = options_.other_daemons_key.c_str();
         any_daemon_client_.emplace(loop, model, nullptr, make_dispatch_handler());
         model.flags = ASSENT_USE_DISK_RESERVE;
         any_daemon_reserve_client_.emplace(loop, model, nullptr, make_dispatch_handler());
@@ -319,7 +320,7 @@ assent_model_v1_data_t LedgerReplica::make_application_model() const {
     return model;
 }
 
-Handle::DispatchedFn LedgerReplica::make_dispatch_handler() {
+DispatchedHandle::DispatchedFn LedgerReplica::make_dispatch_handler() {
     return [this](cs_error_t error) {
         run_guarded([&] {
             if (error != CS_OK)
@@ -532,7 +533,7 @@ void LedgerReplica::write(pb::Command command, int64_t timeout_us, WriteDone don
 void LedgerReplica::forward(pb::Command command, int64_t timeout_us, WriteDone done) {
     if (!any_daemon_client_ || !can_forward(command))
         return write(std::move(command), timeout_us, std::move(done));
-    Handle& handle =
+    DispatchedHandle& handle =
         may_use_disk_reserve(command) ? *any_daemon_reserve_client_ : *any_daemon_client_;
     handle.write(encode_forwarded_entry(std::move(command)), timeout_us,
                  [done = std::move(done)](const assent_reply_t& reply) {
@@ -561,7 +562,7 @@ void LedgerReplica::send_requests() {
     while (auto next = batcher_.take_proposal()) {
         const auto proposal = std::make_shared<WriteBatcher::Proposal>(std::move(*next));
         const int64_t remaining_us = proposal->deadline_us - raw_now_us();
-        Handle& handle = proposal->may_use_disk_reserve ? reserve_client_ : application_;
+        DispatchedHandle& handle = proposal->may_use_disk_reserve ? reserve_client_ : application_;
         handle.write(proposal->data, remaining_us - std::min(kRefusalMarginUs, remaining_us / 10),
                      [this, proposal](const assent_reply_t& reply) {
                          finish_proposal(*proposal, reply);
@@ -593,7 +594,8 @@ void LedgerReplica::expire_lease(const pb::Lease& lease, int64_t timeout_us, Rea
     pb::Command& command = *entry.add_commands();
     command.mutable_expire()->set_id(lease.id());
     command.mutable_expire()->set_renewal_index(lease.renewal_index());
-    Handle& handle = any_daemon_reserve_client_ ? *any_daemon_reserve_client_ : reserve_client_;
+    DispatchedHandle& handle =
+        any_daemon_reserve_client_ ? *any_daemon_reserve_client_ : reserve_client_;
     handle.write(entry.SerializeAsString(), timeout_us,
                  [done = std::move(done)](const assent_reply_t& reply) {
                      done(to_write_status(reply));

@@ -4,8 +4,8 @@
 #include <assent/assent.h>
 
 #include <algorithm>
+#include <assent/detail/handle.hpp>
 #include <functional>
-#include <list>
 #include <string_view>
 
 #include "base/failure.h"
@@ -13,100 +13,69 @@
 
 namespace assent::etcd {
 
-inline std::string_view view_bytes(const void* data, size_t length) {
-    return {static_cast<const char*>(data), length};
-}
+using detail::view_bytes;
 
 // Use a handle only on the loop's thread. Each request's callback is called exactly once, unless
 // the handle is destroyed first. If the library refuses a request, the callback is called at once
 // with ASSENT_NOT_DONE and the library's error.
-class Handle {
+class DispatchedHandle {
   public:
-    using ReplyFn = std::function<void(const assent_reply_t&)>;
+    using ReplyFn = detail::OwnedHandle::ReplyFn;
     // Receives the result of assent_dispatch().
     using DispatchedFn = std::function<void(cs_error_t)>;
 
     // Throws Failure if an option is invalid.
-    Handle(Loop& loop, assent_model_v1_data_t model, void* context, DispatchedFn on_dispatched)
-        : loop_(loop), on_dispatched_(std::move(on_dispatched)) {
-        model.model = ASSENT_MODEL_V1;
-        model.size = sizeof model;
-        model.program = "assent-etcd";
-        if (assent_model_initialize(&handle_, ASSENT_MODEL_V1, &model, context) != CS_OK)
-            throw Failure(std::string("cannot use assentd: ") + assent_error_detail(), kExitConfig);
-        (void)assent_fd_get(handle_, &fd_);
-        loop_.add_fd(fd_, Priority::high, EPOLLIN, [this](uint32_t) {
-            on_dispatched_(assent_dispatch(handle_, CS_DISPATCH_ALL));
-        });
+    DispatchedHandle(Loop& loop, const assent_model_v1_data_t& model, void* context,
+                     DispatchedFn on_dispatched)
+        : loop_(loop), on_dispatched_(std::move(on_dispatched)),
+          handle_(add_program_name(model), context, require_open) {
+        loop_.add_fd(handle_.fd(), Priority::high, EPOLLIN,
+                     [this](uint32_t) { on_dispatched_(assent_dispatch(get(), CS_DISPATCH_ALL)); });
     }
-    Handle(const Handle&) = delete;
-    ~Handle() {
-        loop_.del_fd(fd_);
-        (void)assent_finalize(handle_);
-    }
+    ~DispatchedHandle() { loop_.del_fd(handle_.fd()); }
 
-    assent_handle_t get() const { return handle_; }
+    assent_handle_t get() const { return handle_.get(); }
 
     void write(std::string_view data, int64_t timeout_us, ReplyFn done) {
-        Request* request = add_request(std::move(done));
-        check_queued(request, assent_write(handle_, data.data(), data.size(),
-                                           to_timeout_ms(timeout_us), deliver_reply, request));
+        submit(assent_write, timeout_us, done, data.data(), data.size());
     }
     void request_barrier(int64_t timeout_us, ReplyFn done) {
-        Request* request = add_request(std::move(done));
-        check_queued(request, assent_read(handle_, ASSENT_READ_BARRIER, 0, nullptr, 0,
-                                          to_timeout_ms(timeout_us), deliver_reply, request));
+        submit(assent_read, timeout_us, done, ASSENT_READ_BARRIER, uint64_t(0), nullptr, size_t(0));
     }
-    void get_status(int64_t timeout_us, ReplyFn done) {
-        Request* request = add_request(std::move(done));
-        check_queued(request,
-                     assent_status(handle_, to_timeout_ms(timeout_us), deliver_reply, request));
-    }
+    void get_status(int64_t timeout_us, ReplyFn done) { submit(assent_status, timeout_us, done); }
     void move_master(uint32_t node, int64_t timeout_us, ReplyFn done) {
-        Request* request = add_request(std::move(done));
-        check_queued(request, assent_move_master(handle_, node, to_timeout_ms(timeout_us),
-                                                 deliver_reply, request));
+        submit(assent_move_master, timeout_us, done, node);
     }
 
   private:
-    struct Request {
-        Handle* owner = nullptr;
-        ReplyFn done;
-        std::list<Request>::iterator position;
-    };
-
-    static uint32_t to_timeout_ms(int64_t timeout_us) {
-        return uint32_t(std::clamp<int64_t>(timeout_us / 1000, 1, 3'600'000));
+    static assent_model_v1_data_t add_program_name(assent_model_v1_data_t model) {
+        model.program = "assent-etcd";
+        return model;
+    }
+    static void require_open(cs_error_t error) {
+        if (error != CS_OK)
+            throw Failure(std::string("cannot use assentd: ") + assent_error_detail(), kExitConfig);
     }
 
-    static void deliver_reply(assent_handle_t, const assent_reply_t* reply, void* user) {
-        Request& request = *static_cast<Request*>(user);
-        const ReplyFn done = std::move(request.done);
-        request.owner->requests_.erase(request.position);
-        done(*reply);
-    }
-
-    Request* add_request(ReplyFn done) {
-        requests_.push_front({this, std::move(done), {}});
-        requests_.front().position = requests_.begin();
-        return &requests_.front();
-    }
-
-    void check_queued(Request* request, cs_error_t error) {
+    // `arguments` are those that `function` takes between the handle and the timeout.
+    template <typename Function, typename... Arguments>
+    void submit(Function function, int64_t timeout_us, ReplyFn& done, Arguments... arguments) {
+        const auto timeout_ms = uint32_t(std::clamp<int64_t>(timeout_us / 1000, 1, 3'600'000));
+        const cs_error_t error = handle_.submit(done, [&](assent_reply_fn_t fn, void* user) {
+            return function(get(), arguments..., timeout_ms, fn, user);
+        });
         if (error == CS_OK) return;
         const std::string reason = assent_error_detail();
         assent_reply_t reply{};
         reply.outcome = ASSENT_NOT_DONE;
         reply.error = error;
         reply.reason = reason.c_str();
-        deliver_reply(handle_, &reply, request);
+        done(reply);
     }
 
     Loop& loop_;
     const DispatchedFn on_dispatched_;
-    assent_handle_t handle_ = 0;
-    int fd_ = -1;
-    std::list<Request> requests_;
+    detail::OwnedHandle handle_;
 };
 
 }  // namespace assent::etcd

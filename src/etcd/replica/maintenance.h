@@ -14,7 +14,7 @@ namespace assent::etcd {
 class Maintenance {
   public:
     // The arguments must outlive this object. `stamped_handle` has ASSENT_STAMP_WRITES.
-    Maintenance(const ReplicaOptions& options, Replica& replica, Handle& stamped_handle)
+    Maintenance(const ReplicaOptions& options, Replica& replica, DispatchedHandle& stamped_handle)
         : options_(options), replica_(replica), stamped_handle_(stamped_handle) {}
 
     // Starts the work that is due. Call it regularly on every node, with the monotonic time and
@@ -37,7 +37,7 @@ class Maintenance {
 
     const ReplicaOptions& options_;
     Replica& replica_;
-    Handle& stamped_handle_;
+    DispatchedHandle& stamped_handle_;
 
     size_t expiries_in_flight_ = 0;
     // These two members describe the previous call of run_due_tasks().

@@ -15,7 +15,9 @@ struct InCpp {
         assent_model_v1_data_t options{};
         options.address = path.c_str();
         Callbacks callbacks;
-        callbacks.prepare = [this](const assent_entry_t& entry) { handle->accept(entry.prepare_token); };
+        callbacks.prepare = [this](const assent_entry_t& entry) {
+            handle->accept(entry.prepare_token);
+        };
         callbacks.confirm = [this](const assent_entry_t& entry) {
             if (bytes_of(entry) == "bad") throw std::runtime_error("what a callback throws");
             indexes.push_back(entry.index);
@@ -57,8 +59,8 @@ TEST(LibassentHpp, CallbackExceptionFinalizesHandleAndIsRethrown) {
         EXPECT_EQ(peer.receive_application(0).applied().index(), 1u);
         EXPECT_TRUE(peer.wait_for_close(0))
             << "the session must close as if the application had crashed";
-        EXPECT_THROW(handle.dispatch(), Exception);
-        EXPECT_THROW(handle.applied(2, 2), Exception);
+        EXPECT_THROW(handle.dispatch(), LibraryError);
+        EXPECT_THROW(handle.applied(2, 2), LibraryError);
         handle.finalize();
     }
 }
@@ -67,13 +69,13 @@ TEST(LibassentHpp, HandlesAreMoved) {
     ScriptedDaemon daemon;
     daemon.start();
     InCpp app(daemon.path());
-    EXPECT_THROW(app.handle->applied(99, 99), Exception);
+    EXPECT_THROW(app.handle->applied(99, 99), LibraryError);
     EXPECT_FALSE(app.handle->accept(4711));
     Handle moved = std::move(*app.handle);
     EXPECT_GE(moved.fd(), 0);
-    EXPECT_THROW(app.handle->fd(), Exception);
-    EXPECT_THROW(app.handle->dispatch(), Exception);
-    EXPECT_THROW(app.handle->write("x", [](const assent_reply_t&) {}), Exception);
+    EXPECT_THROW(app.handle->fd(), LibraryError);
+    EXPECT_THROW(app.handle->dispatch(), LibraryError);
+    EXPECT_THROW(app.handle->write("x", [](const assent_reply_t&) {}), LibraryError);
     moved = Handle();
     EXPECT_GE(moved.fd(), 0);
 }
@@ -111,7 +113,7 @@ TEST(LibassentHpp, AnswerOwnsCopyOfReply) {
     EXPECT_EQ(answer.data, "result");
     EXPECT_EQ(handle.state().outstanding, 0u);
     EXPECT_EQ(handle.write_wait("x", 50).outcome, ASSENT_UNKNOWN);
-    EXPECT_THROW(handle.write_wait("x", 3'600'001), Exception);
+    EXPECT_THROW(handle.write_wait("x", 3'600'001), LibraryError);
     EXPECT_FALSE(handle.dispatch(CS_DISPATCH_ONE_NONBLOCKING));
 }
 

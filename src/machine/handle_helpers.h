@@ -1,11 +1,11 @@
-// A libassent handle that is finalized on destruction.
+// Helpers for the use of a libassent handle by a replica or a client.
 #pragma once
 
 #include <assent/assent.h>
 #include <sys/random.h>
 
+#include <assent/detail/handle.hpp>
 #include <exception>
-#include <string_view>
 
 #include "machine/fatal_error.h"
 
@@ -38,10 +38,6 @@ class QueryScope {
     const int exception_count_ = std::uncaught_exceptions();
 };
 
-inline std::string_view view_bytes(const void* data, size_t length) {
-    return {static_cast<const char*>(data), length};
-}
-
 // Returns a random client ID other than 0.
 inline uint64_t generate_client_id() {
     uint64_t id = 0;
@@ -49,28 +45,14 @@ inline uint64_t generate_client_id() {
     return id ? id : 1;
 }
 
-class OwnedHandle {
-  public:
-    // Opens a handle whose requests are stamped and name their caller. Throws FatalError if an
-    // option is invalid.
-    OwnedHandle(assent_model_v1_data_t model, void* context) {
-        model.model = ASSENT_MODEL_V1;
-        model.size = sizeof model;
-        model.flags |= ASSENT_STAMP_WRITES | ASSENT_IDENTIFY_CALLER;
-        require_ok(assent_model_initialize(&handle_, ASSENT_MODEL_V1, &model, context));
-        require_ok(assent_fd_get(handle_, &fd_));
-    }
-    OwnedHandle(const OwnedHandle&) = delete;
-    ~OwnedHandle() { finalize(); }
+using detail::OwnedHandle;
+using detail::view_bytes;
 
-    assent_handle_t get() const { return handle_; }
-    int fd() const { return fd_; }
-    // Closes the handle early. Any thread may call this, and later uses of the handle fail.
-    void finalize() const { (void)assent_finalize(handle_); }
-
-  private:
-    assent_handle_t handle_ = 0;
-    int fd_ = -1;
-};
+// Opens a handle whose requests are stamped and identify their caller. Throws FatalError if an
+// option is invalid.
+inline OwnedHandle open_handle(assent_model_v1_data_t model, void* context) {
+    model.flags |= ASSENT_STAMP_WRITES | ASSENT_IDENTIFY_CALLER;
+    return {model, context, require_ok};
+}
 
 }  // namespace assent::machine
