@@ -4,7 +4,7 @@
 #include <algorithm>
 #include <cmath>
 
-#include "programs/exporter/number_format.h"
+#include "diagnosis/number_format.h"
 
 namespace assent::exporter {
 namespace {
@@ -138,10 +138,10 @@ Html render_charts(const std::deque<ChartPoint>& points) {
     const std::vector<Curve> latency{{&ChartPoint::disk_mean_us, "disk", "disk"},
                                      {&ChartPoint::write_mean_us, "mean", "main"},
                                      {&ChartPoint::write_p99_us, "p99", "tail"}};
-    Html out =
-        render_chart("Writes per second", points, rate, make_rate_axis(points), format_count);
+    Html out = render_chart("Writes per second", points, rate, make_rate_axis(points),
+                            diagnosis::format_count);
     out += render_chart("Write latency on this node", points, latency,
-                        make_latency_axis(points, latency), format_duration);
+                        make_latency_axis(points, latency), diagnosis::format_duration);
     return out;
 }
 

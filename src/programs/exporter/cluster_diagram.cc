@@ -5,8 +5,8 @@
 #include <cmath>
 #include <numbers>
 
+#include "diagnosis/number_format.h"
 #include "programs/exporter/diagnosis.h"
-#include "programs/exporter/number_format.h"
 
 namespace assent::exporter {
 namespace {
@@ -93,7 +93,7 @@ Html draw_line(const StatusValue& status, const MemberPosition& a, const MemberP
                 R"svg(<rect x="-33" y="-11" width="66" height="22" rx="11"/>)svg"
                 R"svg(<text y="4.5">{}</text></g>)svg",
                 kind, (a.x + b.x) / 2, (a.y + b.y) / 2,
-                kind == "replicating" ? format_duration(*ack_us) : kind);
+                kind == "replicating" ? diagnosis::format_duration(*ack_us) : kind);
     return out;
 }
 
@@ -132,9 +132,9 @@ Html draw_arbiters(const std::vector<StatusValue>& arbiters, double y) {
     const double slot_width = kWidth / double(arbiters.size());
     for (size_t i = 0; i < arbiters.size(); ++i) {
         const StatusValue& arbiter = arbiters[i];
-        const Severity severity = !arbiter["reachable"].is_true() ? Severity::bad
-                                  : arbiter["up_to_date"].is_true()   ? Severity::good
-                                                                  : Severity::busy;
+        const Severity severity = !arbiter["reachable"].is_true()   ? Severity::bad
+                                  : arbiter["up_to_date"].is_true() ? Severity::good
+                                                                    : Severity::busy;
         out += html(
             R"svg(<g class="node arbiter {}" transform="translate({:.0f} {:.0f})">)svg"
             "<title>{}</title>"

@@ -1,5 +1,5 @@
-// Derives human-readable findings from the status of a group. All strings are plain text, which the
-// status page escapes.
+// Presents the problems that diagnosis/rules.h finds in the status of a group. All strings are
+// plain text, which the status page escapes.
 #pragma once
 
 #include <string>

@@ -9,8 +9,7 @@ exporter_sources = \
 	src/programs/exporter/html.h \
 	src/programs/exporter/metrics.cc src/programs/exporter/metrics.h \
 	src/programs/exporter/page.cc src/programs/exporter/page.h \
-	src/programs/exporter/sample.cc src/programs/exporter/sample.h \
-	src/programs/exporter/number_format.cc src/programs/exporter/number_format.h
+	src/programs/exporter/sample.h
 if SINGLE_FILES
 src_programs_exporter_libassent_exporter_a_SOURCES = $(exporter_sources)
 else
@@ -35,6 +34,7 @@ EXTRA_src_programs_exporter_assent_exporter_SOURCES = $(exporter_program_sources
 endif
 src_programs_exporter_assent_exporter_LDADD = \
 	src/programs/exporter/libassent_exporter.a \
+	src/diagnosis/libassent_diagnosis.a \
 	src/http/libassent_http.a \
 	src/libassent/libassent_client.la \
 	src/net/libassent_channel.la \

@@ -4,10 +4,10 @@
 #include <algorithm>
 #include <ctime>
 
+#include "diagnosis/number_format.h"
 #include "programs/exporter/charts.h"
 #include "programs/exporter/cluster_diagram.h"
 #include "programs/exporter/diagnosis.h"
-#include "programs/exporter/number_format.h"
 
 namespace assent::exporter {
 namespace {
@@ -99,9 +99,10 @@ Html render_latency_cell(const char* label, const StatusValue& percentiles,
     const Severity severity = warning.empty() ? Severity::good : Severity::warning;
     if (!percentiles) return render_cell(label, warning.empty() ? "–" : warning, "", severity);
     return render_cell(label,
-                       format_duration(double(percentiles["p50"].as_uint())) +
+                       diagnosis::format_duration(double(percentiles["p50"].as_uint())) +
                            (warning.empty() ? "" : ", " + warning),
-                       "p99 " + format_duration(double(percentiles["p99"].as_uint())), severity);
+                       "p99 " + diagnosis::format_duration(double(percentiles["p99"].as_uint())),
+                       severity);
 }
 
 Html render_connection_cell(const StatusValue& status, const Member& member) {
@@ -129,7 +130,7 @@ Html render_member_row(const StatusValue& status, const Member& member) {
              css_class(condition.severity), display_name(member), member.node, role);
     row += render_cell("State", condition.summary, sync_state, condition.severity);
     row += render_connection_cell(status, member);
-    row += render_cell("Lag", lag ? format_count(double(lag.as_uint())) : "–",
+    row += render_cell("Lag", lag ? diagnosis::format_count(double(lag.as_uint())) : "–",
                        !lag.is_true()       ? ""
                        : lag.as_uint() == 1 ? "entry"
                                             : "entries");
@@ -164,11 +165,11 @@ Html render_statistics(const StatusValue& status) {
         return html("<div><dt>{}</dt><dd>{}<small>{}</small></dd></div>", name, text, caption);
     };
     const auto format_value = [](const StatusValue& value) {
-        return format_count(double(value.as_uint()));
+        return diagnosis::format_count(double(value.as_uint()));
     };
     const StatusValue ledger = status["ledger"], index = status["index"];
-    Html items = render_item("Ledger size", format_size(ledger["bytes"].as_uint()),
-                             "quota: " + format_size(ledger["quota_bytes"].as_uint()));
+    Html items = render_item("Ledger size", diagnosis::format_size(ledger["bytes"].as_uint()),
+                             "quota: " + diagnosis::format_size(ledger["quota_bytes"].as_uint()));
     items += render_item("Confirmed index", format_value(index["confirmed"]),
                          "applied on this node: " + format_value(index["applied"]));
     items += render_item("Master changes", format_value(status["master_changes"]),

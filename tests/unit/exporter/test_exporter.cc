@@ -4,10 +4,10 @@
 
 #include <nlohmann/json.hpp>
 
+#include "diagnosis/number_format.h"
 #include "programs/exporter/diagnosis.h"
 #include "programs/exporter/metrics.h"
 #include "programs/exporter/page.h"
-#include "programs/exporter/number_format.h"
 
 namespace assent::exporter {
 namespace {
@@ -144,7 +144,7 @@ Json status_with_many_problems() {
         "/voters/1/disk": "slow", "/dead_paths": [[2, 3]], "/bottleneck": {"node": 2, "reason": "r"},
         "/links/0/address": "a", "/links/1": {"node": 3, "up": false, "reason": "r"},
         "/arbiters": [{"address": "a", "reachable": false}],
-        "/steps": [{"node": 2, "change": "c", "waits_for": "w"}]})");
+        "/voter_changes": [{"node": 2, "change": "c", "waits_for": "w"}]})");
 }
 
 Json transform_leaves(Json json, const std::function<Json(const Json&)>& transform) {
@@ -194,6 +194,14 @@ TEST(ExporterDiagnosis, HeadlineShowsTheMostSevereFinding) {
         {"{}", Severity::good, "Healthy"},
         {R"({"/voters/2/present": false, "/voters/1/application": "behind"})", Severity::warning,
          "Node 3 (gamma) is unreachable"},
+        {R"({"/voters/2/present": false, "/quarantined": ["old"]})", Severity::warning,
+         "Node 3 (gamma) is unreachable"},
+        {R"({"/voters/2/present": false,
+             "/observers": [{"node": 3, "present": true, "application": "behind"}]})",
+         Severity::busy, "Node 3 is catching up"},
+        {R"({"/observers": [{"node": 4, "present": true, "application": "healthy",
+                             "disk": "nearly full"}]})",
+         Severity::warning, "Node 4 is low on disk space"},
         {R"({"/voters/1/application": "behind"})", Severity::busy, "Node 2 (beta) is catching up"},
         {R"({"/voters/1/application": "hung"})", Severity::warning,
          "Node 2 (beta) cannot accept writes: application hung"},
@@ -207,7 +215,8 @@ TEST(ExporterDiagnosis, HeadlineShowsTheMostSevereFinding) {
         {R"({"/arbiters": [{"address": "a", "reachable": false}]})", Severity::warning,
          "Arbiter a is not responding"},
         {R"({"/master": 2})", Severity::good, "Healthy, as seen from this node"},
-        {R"({"/survives": 0})", Severity::warning, "The cluster has no redundancy"},
+        {R"({"/tolerated_failures": 0, "/critical_nodes": [1]})", Severity::warning,
+         "The cluster has no redundancy"},
         {R"({"/config_problem": "x"})", Severity::warning, "The configuration needs attention"},
         {R"({"/can_write": false, "/voters/1/present": false})", Severity::bad,
          "This node cannot write"},
@@ -220,6 +229,11 @@ TEST(ExporterDiagnosis, HeadlineShowsTheMostSevereFinding) {
         EXPECT_EQ(headline.summary, test_case.headline) << test_case.changes;
         EXPECT_EQ(headline.severity, test_case.level) << test_case.changes;
     }
+}
+
+TEST(ExporterPage, ShowsWhyAConnectionIsDown) {
+    const Json status = status_with(R"({"/links/0/up": false, "/links/0/reason": "wrong key"})");
+    EXPECT_HAS(render_single_sample(make_sample(status)), "node 2 (wrong key)");
 }
 
 TEST(ExporterPage, ShowsCatchUpProgress) {
@@ -306,8 +320,10 @@ TEST(ExporterHistory, DiscardsOldPointsAndRemovedGroups) {
 }
 
 TEST(ExporterNumberFormat, FormatsCountsAndDurations) {
-    EXPECT_EQ(format_count(999) + " " + format_count(1234567), "999 1,234,567");
-    EXPECT_EQ(format_duration(470) + ", " + format_duration(141'000) + ", " + format_duration(2e6),
+    EXPECT_EQ(diagnosis::format_count(999) + " " + diagnosis::format_count(1234567),
+              "999 1,234,567");
+    EXPECT_EQ(diagnosis::format_duration(470) + ", " + diagnosis::format_duration(141'000) + ", " +
+                  diagnosis::format_duration(2e6),
               "0.47 ms, 141 ms, 2.0 s");
 }
 

@@ -90,7 +90,48 @@ TEST(Status, ReportsOverdueCheckpoint) {
 
 TEST(Status, JsonHasDocumentedFields) {
     Json j = Json::parse(status_json(sample()));
-    EXPECT_EQ(keys_of(j), (std::vector<std::string>{"application", "arbiters", "bottleneck", "can_read", "can_write", "cluster_id", "config_problem", "critical_nodes", "dead_paths", "epoch", "fencing_number", "foreign_node", "group", "history_id", "in_sync", "in_sync_for_all_groups", "index", "last_backup_ms", "latency", "ledger", "links", "master", "master_changes", "mismatch", "node", "observers", "quarantined", "quorate", "reads", "reason", "replaced_data", "replication", "restoring", "schema", "sessions", "state", "tolerance_reason", "tolerated_failures", "view", "voter_changes", "voters", "writes"}));
+    EXPECT_EQ(keys_of(j), (std::vector<std::string>{"application",
+                                                    "arbiters",
+                                                    "bottleneck",
+                                                    "can_read",
+                                                    "can_write",
+                                                    "cluster_id",
+                                                    "config_problem",
+                                                    "critical_nodes",
+                                                    "dead_paths",
+                                                    "epoch",
+                                                    "fencing_number",
+                                                    "foreign_node",
+                                                    "group",
+                                                    "history_id",
+                                                    "in_sync",
+                                                    "in_sync_for_all_groups",
+                                                    "index",
+                                                    "last_backup_ms",
+                                                    "latency",
+                                                    "ledger",
+                                                    "links",
+                                                    "master",
+                                                    "master_changes",
+                                                    "mismatch",
+                                                    "node",
+                                                    "observers",
+                                                    "quarantined",
+                                                    "quorate",
+                                                    "reads",
+                                                    "reason",
+                                                    "replaced_data",
+                                                    "replication",
+                                                    "restoring",
+                                                    "schema",
+                                                    "sessions",
+                                                    "state",
+                                                    "tolerance_reason",
+                                                    "tolerated_failures",
+                                                    "view",
+                                                    "voter_changes",
+                                                    "voters",
+                                                    "writes"}));
     EXPECT_EQ(j["schema"], 1);
     EXPECT_EQ(j["group"], "kv");
     EXPECT_EQ(j["cluster_id"], "00000000000000010000000000abcdef");
@@ -107,7 +148,7 @@ TEST(Status, JsonHasDocumentedFields) {
                           {"up", true},
                           {"address", "10.0.0.2:5407"},
                           {"reason", ""},
-                          {"keys", "corosync"},
+                          {"key_source", "corosync"},
                           {"small_packets", false}}));
     EXPECT_EQ(j["links"][1]["reason"], "10.0.0.3:5407: no PONG");
     EXPECT_EQ(j["quorate"], true);
@@ -290,8 +331,9 @@ TEST(Status, ToleratesInvalidUtf8) {
 
 TEST(Status, MembersJsonHasOnlyMembership) {
     Json j = Json::parse(members_json(sample()));
-    EXPECT_EQ(keys_of(j),
-              (std::vector<std::string>{"arbiters", "bottleneck", "cluster_id", "group", "in_sync", "observers", "reason", "schema", "voter_changes", "voters"}));
+    EXPECT_EQ(keys_of(j), (std::vector<std::string>{"arbiters", "bottleneck", "cluster_id", "group",
+                                                    "in_sync", "observers", "reason", "schema",
+                                                    "voter_changes", "voters"}));
     EXPECT_EQ(j["voters"], Json::parse(status_json(sample()))["voters"]);
 }
 

@@ -21,12 +21,7 @@
 namespace assent::ctl {
 
 std::string join_list(const std::vector<std::string>& items) {
-    std::string text;
-    for (size_t i = 0; i < items.size() && i < kMaxListedItems; i++)
-        text += (i ? ", " : "") + escape_text(items[i]);
-    if (items.size() > kMaxListedItems)
-        text += fmt::format(" and {} more", items.size() - kMaxListedItems);
-    return text;
+    return escape_text(diagnosis::join_list(items));
 }
 
 uint32_t sum_node_votes(const std::vector<Node>& nodes) {
@@ -115,8 +110,8 @@ const char* severity_name(Severity severity) {
         case Severity::danger: return "danger";
         case Severity::outage: return "outage";
         case Severity::advice: return "advice";
+        default: return "";
     }
-    return "";
 }
 
 std::vector<Finding> find_problems(const Facts& facts, const Json& status) {

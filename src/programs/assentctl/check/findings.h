@@ -10,6 +10,7 @@
 
 #include "corosync/cluster.h"
 #include "corosync/query.h"
+#include "diagnosis/rules.h"
 #include "programs/assentctl/check/cluster_tools.h"
 #include "programs/assentctl/output/encoding.h"
 #include "proto/host.pb.h"
@@ -62,15 +63,7 @@ struct Facts {
     std::vector<std::string> unchecked_sources;
 };
 
-// The severity of a finding, from most to least severe.
-enum class Severity {
-    // Two partitions can both stay active, replicas differ, or unauthorized hosts can gain access.
-    danger,
-    // Writes stop, either now or at the next failure, reload or restart.
-    outage,
-    // The cluster works, but its setup can be improved.
-    advice,
-};
+using diagnosis::Severity;
 
 // One problem that `assentctl check` reports.
 struct Finding {

@@ -10,11 +10,10 @@ namespace assent::ctl {
 
 // The "slow-token" finding is reported if corosync takes longer than this to detect a dead host.
 constexpr uint32_t kMaxFailureDetectionMs = 3'000;
-constexpr size_t kMaxListedItems = 5;
 constexpr const char* kCopyAndReload =
     "copy one corosync.conf to all nodes, then run: corosync-cfgtool -R";
 
-// Joins the first few items with commas, and states how many were omitted.
+// Like diagnosis::join_list(), but escapes the result for a terminal.
 std::string join_list(const std::vector<std::string>& items);
 
 uint32_t sum_node_votes(const std::vector<Node>& nodes);
@@ -81,27 +80,8 @@ class ProblemFinder {
     // These functions are defined in daemon_findings.cc.
     void check_daemon();
     void check_group();
-    bool is_member(const std::string& node) const;
-    bool check_missing_voters();
-    std::string remedy_for_refused_writes() const;
-    void check_connections();
-    void check_path_mtu();
-    void check_arbiter_conflicts();
-    void check_arbiter_availability();
-    void check_arbiter_disks();
-    void check_split_groups();
-    void check_foreign_cluster();
-    void check_divergence();
-    void check_full_disks();
-    uint64_t status_number(const char* object, const char* key) const;
-    void check_quota(const char* id, const char* object, const char* consequence,
-                     const char* remedy);
-    void check_quotas();
-    void check_slow_disks();
-    void check_quarantine();
-    void check_rejected_settings();
-    void check_fault_tolerance();
-    void check_non_voters();
+    bool is_member(uint64_t node) const;
+    diagnosis::HostFacts describe_host() const;
 
     const Facts& facts_;
     const Json& status_;

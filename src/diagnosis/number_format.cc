@@ -1,9 +1,9 @@
 // Implements the number formats of the status page.
-#include "programs/exporter/number_format.h"
+#include "diagnosis/number_format.h"
 
 #include <fmt/format.h>
 
-namespace assent::exporter {
+namespace assent::diagnosis {
 
 std::string format_count(double count) {
     std::string text = fmt::format("{:.0f}", count);
@@ -22,4 +22,4 @@ std::string format_size(uint64_t bytes) {
     return fmt::format("{:.1f} GiB", double(bytes) / (1u << 30));
 }
 
-}  // namespace assent::exporter
+}  // namespace assent::diagnosis

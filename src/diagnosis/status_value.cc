@@ -1,11 +1,10 @@
-// Implements the accessors for the status JSON, which tolerate missing fields.
-#include "programs/exporter/sample.h"
+#include "diagnosis/status_value.h"
 
 #include <algorithm>
 #include <map>
 #include <nlohmann/json.hpp>
 
-namespace assent::exporter {
+namespace assent::diagnosis {
 
 StatusValue StatusValue::parse(const std::string& json) {
     auto parsed =
@@ -62,4 +61,4 @@ bool has_node(const StatusValue& nodes, uint64_t node) {
     });
 }
 
-}  // namespace assent::exporter
+}  // namespace assent::diagnosis

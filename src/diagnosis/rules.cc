@@ -1,0 +1,612 @@
+#include "diagnosis/rules.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+
+#include "diagnosis/number_format.h"
+
+namespace assent::diagnosis {
+namespace {
+
+using Names = std::vector<std::string>;
+
+constexpr size_t kMaxListedItems = 5;
+// The number of ring changes per minute that indicates an unstable network. A normal cluster start
+// also causes a few changes.
+constexpr uint64_t kUnstableRingChanges = 6;
+constexpr const char* kNextFailureStopsWrites = "the next host failure may stop all writes";
+constexpr const char* kFewArbitersRemain = "if another arbiter fails, too few may remain";
+constexpr const char* kLedgerQuotaStopsWrites =
+    "this node will refuse writes once its ledger reaches its quota";
+
+std::string name_node(const StatusValue& id) { return fmt::format("node {}", id.as_uint()); }
+
+Names name_nodes(const StatusValue& ids) {
+    Names names;
+    for (const StatusValue& id : ids.items()) names.push_back(name_node(id));
+    return names;
+}
+
+// Some rows of the lists "voters" and "observers", which a rule has selected.
+struct Rows : std::vector<StatusValue> {
+    std::string list_nodes() const {
+        Names names;
+        for (const StatusValue& row : *this) names.push_back(name_node(row["node"]));
+        return join_list(names);
+    }
+    // Returns a title such as "Node 2 (beta) is unreachable". It includes the node ID, because
+    // messages from assentd identify nodes by ID.
+    std::string make_title(const std::string& predicate) const {
+        std::string title;
+        for (const StatusValue& row : *this) {
+            const std::string name = row["name"].as_string();
+            title +=
+                fmt::format("{} {}{} {}", title.empty() ? "Node" : "; node", row["node"].as_uint(),
+                            name.empty() ? "" : " (" + name + ")", predicate);
+        }
+        return title;
+    }
+};
+
+std::string describe_progress(const StatusValue& row) {
+    std::string text = "the node is receiving the entries that it missed";
+    if (const StatusValue loading = row["loading"]) {
+        text = fmt::format("the node is receiving a snapshot: {}",
+                           format_size(loading["bytes"].as_uint()));
+        if (loading["estimated_bytes"].is_true())
+            text += fmt::format(" of about {}", format_size(loading["estimated_bytes"].as_uint()));
+    } else if (row["lag"].is_true()) {
+        text = fmt::format("the node is {} entries behind",
+                           format_count(double(row["lag"].as_uint())));
+        if (row["per_second"].is_true())
+            text += fmt::format(" and is processing {} entries per second",
+                                format_count(double(row["per_second"].as_uint())));
+    }
+    if (row["seconds_left"].is_true())
+        text += fmt::format("; about {} s remaining", row["seconds_left"].as_uint());
+    return text;
+}
+
+// Runs the rules in a fixed order, because later rules omit problems that earlier ones explain.
+class RuleRunner {
+  public:
+    RuleRunner(const StatusValue& status, const HostFacts& facts)
+        : status_(status), facts_(facts), arbiters_(status["arbiters"].items()) {}
+
+    std::vector<Problem> run() && {
+        check_foreign_cluster();
+        check_divergence();
+        check_rejected_settings();
+        check_quarantine();
+        check_full_disks();
+        check_quotas();
+        check_slow_disks();
+        check_path_mtu();
+        check_non_voters();
+        check_connections();
+        check_arbiter_conflicts();
+        check_missing_arbiter();
+        check_unreachable_arbiters();
+        check_arbiter_disks();
+        check_split_groups();
+        check_refused_writes();
+        const bool has_missing_voters = check_missing_voters();
+        for (const Member& member : list_members(status_)) check_member(member);
+        if (!has_missing_voters) check_fault_tolerance();
+        check_network();
+        check_changes_in_progress();
+        return std::move(problems_);
+    }
+
+  private:
+    void add(Problem problem) { problems_.push_back(std::move(problem)); }
+
+    bool has_problem(std::string_view id) const {
+        return std::ranges::count(problems_, id, &Problem::id) > 0 ||
+               std::ranges::count(facts_.known_problems, id) > 0;
+    }
+
+    size_t count_nodes() const {
+        return facts_.nodelist.empty() ? status_["voters"].items().size() : facts_.nodelist.size();
+    }
+
+    // Returns the voters and observers that are present and report the state `disk`.
+    Rows select_members_by_disk(std::string_view disk) const {
+        Rows rows;
+        for (const Member& member : list_members(status_)) {
+            if (!member.row["present"].is_false() && member.row["disk"].as_string() == disk)
+                rows.push_back(member.row);
+        }
+        return rows;
+    }
+
+    // Returns the addresses of the selected arbiters.
+    template <typename Predicate> Names select_arbiters(const Predicate& is_selected) const {
+        Names addresses;
+        for (const StatusValue& arbiter : arbiters_) {
+            if (is_selected(arbiter)) addresses.push_back(arbiter["address"].as_string());
+        }
+        return addresses;
+    }
+
+    // ---- Data and settings
+
+    void check_foreign_cluster() {
+        if (!status_["foreign_node"].is_true()) return;
+        add({"two-clusters", Severity::danger, "The nodes belong to different clusters",
+             "two separate clusters are accepting writes, each from its own clients",
+             name_node(status_["foreign_node"]) + " belongs to a different cluster than this node",
+             "decide which cluster to keep (see cluster_id in 'assentctl -o json status'). If you "
+             "do not need the other cluster's data, stop assentd on its nodes, move the group's "
+             "directory in /var/lib/assent aside, and start assentd again"});
+    }
+
+    void check_divergence() {
+        Rows diverged;
+        for (const Member& member : list_members(status_)) {
+            const bool is_local = member.node == status_["node"].as_uint();
+            if (member.row["application"].as_string() == "diverged" ||
+                (is_local && status_["application"]["state"].as_string() == "diverged"))
+                diverged.push_back(member.row);
+        }
+        if (!diverged.empty())
+            add({"diverged", Severity::danger, diverged.make_title("has diverged"),
+                 "a replica has incorrect data, so it does not count towards a majority",
+                 "the store's digest differs from that of the majority on " + diverged.list_nodes(),
+                 "run 'assentctl snapshot save FILE' on a healthy node, and 'assentctl snapshot "
+                 "restore FILE' on each diverged node. See 'A replica has diverged' in the "
+                 "runbook"});
+        const StatusValue mismatch = status_["mismatch"];
+        if (!mismatch["nodes"]) return;
+        add({"replicas-differ", Severity::danger, "The replicas have diverged",
+             "reads return different data depending on which node serves them",
+             fmt::format("{} report different digests at index {}, and no digest has a majority",
+                         join_list(name_nodes(mismatch["nodes"])), mismatch["index"].as_uint()),
+             "if an application is attached, check that it is deterministic. Decide which node has "
+             "the correct data, run 'assentctl snapshot save FILE' there, and 'assentctl snapshot "
+             "restore FILE' on the other nodes"});
+    }
+
+    void check_rejected_settings() {
+        const std::string problem = status_["config_problem"].as_string();
+        if (problem.empty() || has_problem("stale-cmap-keys") || has_problem("conf-broken") ||
+            has_problem("two-clusters") || has_problem("assent-conf-broken") ||
+            has_problem("settings-lost"))
+            return;
+        add({"settings-rejected", Severity::outage, "The configuration needs attention",
+             "assentd is not using the settings in the configuration files", problem,
+             "test the files with 'assentd -t', then reload or restart assentd, one node at a "
+             "time"});
+    }
+
+    void check_quarantine() {
+        Names directories;
+        for (const StatusValue& directory : status_["quarantined"].items())
+            directories.push_back(directory.as_string());
+        if (directories.empty()) return;
+        add({"data-quarantined", Severity::advice, "Damaged or conflicting data was quarantined",
+             "the quarantined directory may hold the only copy of confirmed writes, and it uses "
+             "disk space",
+             "this node found data that is damaged or conflicts with that of the other nodes, and "
+             "quarantined it in " +
+                 join_list(directories),
+             "read the file \"why\" in that directory, and inspect any ledger in it with "
+             "'assentctl -o json ledger dump --dir DIRECTORY'. Then remove the directory"});
+    }
+
+    // ---- Disks and quotas
+
+    void check_full_disks() {
+        const Rows full = select_members_by_disk("nearly full");
+        if (full.empty()) return;
+        add({"disk-full", Severity::outage, full.make_title("is low on disk space"),
+             "the affected nodes are not accepting new writes and are falling behind",
+             "the disk that holds /var/lib/assent is nearly full, or the ledger has reached its "
+             "quota, on " +
+                 full.list_nodes(),
+             "free disk space or enlarge the file system. Run 'assentctl ledger status' on those "
+             "nodes to see the size of the ledger and why its entries are retained"});
+    }
+
+    // Adds a problem if at least 80% of the quota in status[object] is in use.
+    void check_quota(const char* id, const char* object, const char* consequence,
+                     const char* remedy) {
+        const uint64_t used_bytes = status_[object]["bytes"].as_uint();
+        const uint64_t quota = status_[object]["quota_bytes"].as_uint();
+        if (!quota || used_bytes < quota / 5 * 4) return;
+        add({id, Severity::outage, fmt::format("The quota for the {} is nearly used up", object),
+             consequence,
+             fmt::format("{} MiB of the {} MiB quota for the {} is in use", used_bytes >> 20,
+                         quota >> 20, object),
+             remedy});
+    }
+
+    void check_quotas() {
+        check_quota("lease-quota", "leases",
+                    "new leases and leased keys will be refused once their quota is reached",
+                    "find unused leases with 'assentctl lease list', and end them with 'assentctl "
+                    "lease end'");
+        check_quota("claim-quota", "claims",
+                    "new claims will be refused once their quota is reached",
+                    "find unused claims with 'assentctl claims', and end them with 'assentctl "
+                    "release'");
+        const StatusValue application = status_["application"], ledger = status_["ledger"];
+        if (application["checkpoint_overdue"].is_true())
+            add({"checkpoint-overdue", Severity::outage, "A checkpoint is overdue",
+                 kLedgerQuotaStopsWrites,
+                 "the application has not delivered the checkpoint that assentd requested, so the "
+                 "ledger cannot drop old entries",
+                 "check the application's log and the free space on its disk"});
+        // Entries that are retained only for other nodes are dropped before the quota is reached.
+        const bool can_drop_entries =
+            ledger["bytes"].as_uint() / 5 * 4 <= ledger["retain_bytes"].as_uint() &&
+            application["state"].as_string() == "healthy";
+        if (has_problem("disk-full") || can_drop_entries) return;
+        check_quota("ledger-quota", "ledger", kLedgerQuotaStopsWrites,
+                    "run 'assentctl ledger status' to see why entries are kept, or raise "
+                    "assent.ledger_quota_bytes");
+    }
+
+    void check_slow_disks() {
+        const Rows slow = select_members_by_disk("slow");
+        if (slow.empty()) return;
+        Names names;
+        for (const StatusValue& row : slow)
+            names.push_back(
+                fmt::format("{} ({} ms)", name_node(row["node"]), row["sync_us"].as_uint() / 1000));
+        add({"disk-slow", Severity::advice, slow.make_title("has a slow disk"),
+             "writes will be delayed by the slow disk whenever another node is offline",
+             fmt::format("syncing the disk that holds /var/lib/assent is much slower on {} than on "
+                         "the other nodes",
+                         join_list(names)),
+             "check the load of that disk (iostat -x 1) and its health (smartctl -a)"});
+    }
+
+    // ---- The network
+
+    void check_path_mtu() {
+        Names paths;
+        for (const StatusValue& link : status_["links"].items()) {
+            if (link["small_packets"].is_true())
+                paths.push_back(name_node(link["node"]) + " at " + link["address"].as_string());
+        }
+        if (paths.empty()) return;
+        add({"path-mtu", Severity::advice, "A network path drops large packets",
+             "large writes and snapshot transfers on this path are slower, and corosync may also "
+             "lose packets",
+             fmt::format("packets larger than 1,200 bytes do not reach {}, but smaller ones do, so "
+                         "the path's MTU is lower than that of the local interface",
+                         join_list(paths)),
+             "find the largest packet size that gets through by running 'ping -M do -s 1400 "
+             "ADDRESS' with decreasing sizes. Then set the interface's MTU and 'netmtu' in "
+             "corosync.conf accordingly"});
+    }
+
+    // A node outside the view is reported as missing instead.
+    void check_connections() {
+        Names nodes, causes;
+        for (const StatusValue& link : status_["links"].items()) {
+            if (!link["up"].is_false() ||
+                !has_node(status_["view"]["members"], link["node"].as_uint()))
+                continue;
+            const std::string reason = link["reason"].as_string();
+            nodes.push_back(name_node(link["node"]));
+            causes.push_back(nodes.back() + (reason.empty() ? "" : " (" + reason + ")"));
+        }
+        if (nodes.empty()) return;
+        add({"no-link", Severity::outage, "No connection to " + join_list(nodes),
+             "requests from clients on one side of the connection cannot reach the master and are "
+             "refused",
+             "no TCP connection with " + join_list(causes),
+             "check that assentd is running there, that its port (5407) is open, and that the "
+             "'port' setting is the same on all nodes"});
+    }
+
+    void check_network() {
+        for (const StatusValue& path : status_["dead_paths"].items()) {
+            const Names ends = name_nodes(path);
+            if (ends.size() != 2) continue;
+            add({"dead-path", Severity::symptom,
+                 fmt::format("No network path between {} and {}", ends[0], ends[1]), "",
+                 "other nodes can reach both of them",
+                 "check the network between these two nodes"});
+        }
+        const uint64_t ring_changes = status_["view"]["changes"].as_uint();
+        if (ring_changes < kUnstableRingChanges) return;
+        add({"ring-unstable", Severity::symptom, "The corosync membership is unstable", "",
+             fmt::format("it changed {} times in the last minute", ring_changes),
+             "see in the corosync log which node keeps leaving and rejoining"});
+    }
+
+    // ---- Arbiters
+
+    void check_arbiter_conflicts() {
+        const Names refusing = select_arbiters(
+            [](const StatusValue& arbiter) { return arbiter["refused_as_clone"].is_true(); });
+        if (!refusing.empty())
+            add({"arbiter-refuses-clone", Severity::outage, "An arbiter rejects this node",
+                 "an arbiter refuses this node as a clone of another cluster",
+                 "a cluster with the same key and node IDs was already connected to " +
+                     join_list(refusing),
+                 "if this cluster is the clone, disconnect it from the original cluster's "
+                 "arbiters. If this cluster is the original, stop the clone and then restart "
+                 "assentd on this node. See assent-arbiterd(8)"});
+        Names clone_reports;
+        for (const StatusValue& arbiter : arbiters_) {
+            if (const std::string clones = arbiter["refused_clones"].as_string(); !clones.empty())
+                clone_reports.push_back(fmt::format("arbiter {} refuses a clone at {}",
+                                                    arbiter["address"].as_string(), clones));
+        }
+        if (!clone_reports.empty())
+            add({"cluster-cloned", Severity::outage, "An arbiter rejects a clone of this cluster",
+                 "a clone of this cluster could take its place at the arbiter while this cluster "
+                 "is down",
+                 join_list(clone_reports),
+                 "stop the clone, or disconnect it from the arbiter. See assent-arbiterd(8)"});
+        const Names duplicates = select_arbiters(
+            [](const StatusValue& arbiter) { return bool(arbiter["duplicate_of"]); });
+        if (!duplicates.empty())
+            add({"arbiter-duplicate", Severity::outage, "One arbiter has several addresses",
+                 "one arbiter is configured under several addresses, but it counts only once",
+                 "the same arbiter responds at " + join_list(duplicates),
+                 "keep one address per arbiter in the settings. If the arbiter's host was cloned, "
+                 "wipe the clone: see assent-arbiterd(8)"});
+    }
+
+    void check_missing_arbiter() {
+        if (!arbiters_.empty() || count_nodes() != 2 || facts_.prevents_arbiters) return;
+        add({"no-arbiters", Severity::advice, "The cluster has no redundancy",
+             "the loss of either host will stop all writes",
+             "the cluster has two nodes and no arbiter to record which of them is in sync",
+             "install assent-arbiterd on one or three other hosts (see assent-arbiterd(8)). Do not "
+             "combine arbiters with corosync-qdevice or two_node"});
+    }
+
+    // An arbiter that refuses this node is reported as "arbiter-refuses-clone".
+    void check_unreachable_arbiters() {
+        const Names unreachable = select_arbiters([](const StatusValue& arbiter) {
+            return arbiter["reachable"].is_false() && !arbiter["refused_as_clone"].is_true();
+        });
+        if (unreachable.empty()) return;
+        const bool has_majority = 2 * unreachable.size() < arbiters_.size();
+        add({"arbiter-missing", has_majority ? Severity::advice : Severity::outage,
+             unreachable.size() == 1 ? fmt::format("Arbiter {} is not responding", unreachable[0])
+                                     : "Several arbiters are not responding",
+             has_majority ? kFewArbitersRemain : kNextFailureStopsWrites,
+             fmt::format("{} arbiters are configured, but this node cannot reach {}",
+                         arbiters_.size(), join_list(unreachable)),
+             "check that assent-arbiterd is running there, that its port (5409) is open, and that "
+             "it has the key printed by 'assentctl arbiter key'"});
+    }
+
+    void check_arbiter_disks() {
+        Names failures;
+        size_t working_count = 0;
+        for (const StatusValue& arbiter : arbiters_) {
+            if (arbiter["can_store"].is_true()) ++working_count;
+            if (const std::string problem = arbiter["problem"].as_string(); !problem.empty())
+                failures.push_back(fmt::format("{} ({})", arbiter["address"].as_string(), problem));
+        }
+        if (failures.empty() || has_problem("arbiter-on-node")) return;
+        const bool has_majority = 2 * working_count > arbiters_.size();
+        add({"arbiter-disk", has_majority ? Severity::advice : Severity::outage,
+             "An arbiter may be unable to store a vote",
+             has_majority ? kFewArbitersRemain : kNextFailureStopsWrites,
+             "these arbiters may be unable to store a vote: " + join_list(failures),
+             "check the disk, its free space and the system log on those hosts. To replace a disk, "
+             "see 'Move or restore an arbiter' in the runbook"});
+    }
+
+    // ---- Voters
+
+    // Reports nodes in the nodelist that are not voters, for example because they were offline for
+    // longer than remove_voter_after_ms or have not caught up.
+    void check_non_voters() {
+        const std::vector<StatusValue> voters = status_["voters"].items();
+        if (voters.empty()) return;
+        const StatusValue members = status_["view"]["members"];
+        Names non_voters;
+        bool is_any_absent = false;
+        for (const HostFacts::ListedNode& node : facts_.nodelist) {
+            const auto is_node = [&](const StatusValue& row) {
+                return row["node"].as_uint() == node.id;
+            };
+            if (std::ranges::any_of(voters, is_node) || !node.has_votes || !node.id) continue;
+            non_voters.push_back(fmt::format("node {}", node.id));
+            is_any_absent |= !members.items().empty() && !has_node(members, node.id);
+        }
+        if (non_voters.empty()) return;
+        const bool is_half_or_more = 2 * non_voters.size() >= count_nodes();
+        add({"non-voters", is_half_or_more || is_any_absent ? Severity::outage : Severity::advice,
+             "Some nodes are not voters",
+             "only some of the cluster's nodes confirm writes, so confirmed writes could be lost "
+             "if those nodes fail permanently",
+             fmt::format("of the {} nodes, the following are not currently voters: {}",
+                         count_nodes(), join_list(non_voters)),
+             is_any_absent ? "start corosync and assentd on those nodes. They will then become "
+                             "voters automatically"
+                           : "run 'assentctl members' to see what they are waiting for"});
+    }
+
+    void check_split_groups() {
+        const StatusValue nodes = status_["in_sync_for_all_groups"];
+        if (!nodes || !nodes.items().empty()) return;
+        add({"groups-split", Severity::outage, "No node is in sync for all groups",
+             "after a split or the loss of a node, some groups may be unable to write",
+             "no node is in sync for all groups and runs their applications",
+             "start assentd and the applications of all groups on all nodes, and wait until they "
+             "have caught up. The status of each group shows the nodes that it needs"});
+    }
+
+    // Returns true if the voters that are present hold at most half of the votes.
+    bool lacks_majority() const {
+        uint64_t present_votes = 0, total_votes = 0;
+        for (const StatusValue& voter : status_["voters"].items()) {
+            total_votes += voter["votes"].as_uint();
+            if (voter["present"].is_true()) present_votes += voter["votes"].as_uint();
+        }
+        return total_votes > 0 && 2 * present_votes <= total_votes;
+    }
+
+    const char* select_remedy_for_refused_writes() const {
+        const bool is_quorate = !status_["quorate"].is_false();
+        if (is_quorate && has_problem("disk-full"))
+            return "free space on those disks. If writes are still refused, run: assentctl status";
+        if (is_quorate)
+            return "run 'assentctl status' to see which nodes or applications are missing";
+        if (has_problem("arbiter-missing"))
+            return "start the arbiters or the other nodes. If they are permanently lost, run: "
+                   "assentctl recover plan";
+        return "start corosync on the other nodes. If it is running, check that its UDP port "
+               "(5405) is open and that /etc/corosync/authkey is the same on all nodes. If the "
+               "nodes are permanently lost, run: assentctl recover plan";
+    }
+
+    void check_refused_writes() {
+        if (!status_["can_write"].is_false()) return;
+        const std::string reason = status_["reason"].as_string();
+        add({"no-writes", Severity::outage,
+             lacks_majority() ? "No majority: this node cannot write" : "This node cannot write",
+             "writes are currently refused", reason.empty() ? "the reason is unknown" : reason,
+             select_remedy_for_refused_writes()});
+    }
+
+    // Returns true if any voter is offline.
+    bool check_missing_voters() {
+        Rows unreachable, absent;
+        // A node whose disk was replaced is not missing, although its former ledger is.
+        for (const Member& member : list_members(status_)) {
+            const StatusValue& row = member.row;
+            if (!member.is_voter || !row["present"].is_false()) continue;
+            const bool is_reachable =
+                facts_.is_reachable && facts_.is_reachable(row["node"].as_uint());
+            (is_reachable ? absent : unreachable).push_back(row);
+        }
+        const Severity severity = has_problem("no-writes") ? Severity::symptom : Severity::outage;
+        const char* const consequence = "one more failure may stop all writes";
+        if (!unreachable.empty())
+            add({"voter-missing", severity, unreachable.make_title("is unreachable"), consequence,
+                 (facts_.is_reachable ? "corosync on this host cannot reach "
+                                      : "this node cannot reach assentd on ") +
+                     unreachable.list_nodes(),
+                 "check that the host and its network are up, then run on that host: " +
+                     facts_.start_command});
+        if (!absent.empty())
+            add({"voter-missing", severity, absent.make_title("is not participating"), consequence,
+                 "assentd is not participating on " + absent.list_nodes(),
+                 "start it on that host: " + facts_.start_command});
+        return !unreachable.empty() || !absent.empty();
+    }
+
+    void check_member(const Member& member) {
+        using Kind = MemberCondition::Kind;
+        const Rows self{{member.row}};
+        const MemberCondition condition = classify_member(member);
+        const bool is_local = member.node == status_["node"].as_uint();
+        const std::string reason = is_local ? status_["application"]["reason"].as_string() : "";
+        if (condition.kind == Kind::catching_up) {
+            add({"catching-up", Severity::progress, self.make_title("is catching up"), "",
+                 describe_progress(member.row), ""});
+        } else if (condition.kind == Kind::unhealthy) {
+            add({"member-unhealthy", Severity::symptom,
+                 self.make_title("cannot accept writes: " + condition.label), "", reason,
+                 condition.remedy});
+        } else if (condition.kind == Kind::unreachable && !member.is_voter) {
+            add({"observer-missing", Severity::symptom, self.make_title("is unreachable"), "", "",
+                 condition.remedy});
+        }
+        if (status_["bottleneck"]["node"].as_uint() == member.node &&
+            condition.kind != Kind::unreachable)
+            add({"bottleneck", Severity::symptom, self.make_title("is delaying writes"), "",
+                 status_["bottleneck"]["reason"].as_string(), ""});
+    }
+
+    // Reports that the cluster cannot survive another failure even though all voters are online.
+    // The cause is an unhealthy application or connection, an unusable arbiter, or unequal votes.
+    void check_fault_tolerance() {
+        const Names critical_nodes = name_nodes(status_["critical_nodes"]);
+        if (!status_["tolerated_failures"].is_false() || critical_nodes.empty() ||
+            count_nodes() < (arbiters_.empty() ? 3u : 2u))
+            return;
+        const auto is_arbiter_outage = [](const Problem& problem) {
+            return problem.id.starts_with("arbiter-") && problem.severity == Severity::outage;
+        };
+        if (has_problem("no-writes") || has_problem("disk-full") || has_problem("device-silent") ||
+            has_problem("arbiter-on-node") || std::ranges::any_of(problems_, is_arbiter_outage))
+            return;
+        const std::string reason = status_["tolerance_reason"].as_string();
+        add({"no-fault-tolerance", Severity::outage, "The cluster has no redundancy",
+             "one more failure will stop all writes",
+             reason.empty() ? "no write can be confirmed without " + join_list(critical_nodes)
+                            : reason,
+             reason.empty()
+                 ? "check the voters in 'assentctl status' for an unhealthy application or "
+                   "connection, or for a node that has more votes than the others. The vote counts "
+                   "were taken from corosync when the cluster first started"
+                 : "check the arbiters in 'assentctl status' on each node"});
+    }
+
+    void check_changes_in_progress() {
+        for (const StatusValue& change : status_["voter_changes"].items())
+            add({"voter-change", Severity::progress, "A voter change is in progress", "",
+                 fmt::format("{}{}; {}", change["node"] ? name_node(change["node"]) + ": " : "",
+                             change["change"].as_string(), change["waits_for"].as_string()),
+                 ""});
+        const auto is_behind = [](const StatusValue& arbiter) {
+            return arbiter["can_store"].is_true() && arbiter["up_to_date"].is_false() &&
+                   !arbiter["refused_as_clone"].is_true();
+        };
+        for (const std::string& address : select_arbiters(is_behind))
+            add({"arbiter-behind", Severity::progress,
+                 fmt::format("Arbiter {} has not recorded the current in-sync set yet", address),
+                 "", "its vote cannot be relied on until it has recorded the set", ""});
+    }
+
+    const StatusValue& status_;
+    const HostFacts& facts_;
+    const std::vector<StatusValue> arbiters_;
+    std::vector<Problem> problems_;
+};
+
+}  // namespace
+
+std::vector<Problem> find_problems(const StatusValue& status, const HostFacts& facts) {
+    return RuleRunner(status, facts).run();
+}
+
+MemberCondition classify_member(const Member& member) {
+    using Kind = MemberCondition::Kind;
+    const StatusValue& row = member.row;
+    const std::string state = row["application"].as_string();
+    if (!row["present"].is_true())
+        return {Kind::unreachable, "unreachable",
+                "check that its host is up and that corosync and assentd are running on it"};
+    const bool is_reducing_lag = state == "healthy" && row["seconds_left"].is_true();
+    if (row["loading"] || state == "behind" || state == "loading" || is_reducing_lag)
+        return {Kind::catching_up, "catching up"};
+    if (state == "healthy") return {Kind::healthy, state};
+    if (state == "absent")
+        return {Kind::unhealthy, "no application",
+                "start the application that attaches to this group"};
+    if (state == "no link")
+        return {Kind::unhealthy, "no connection",
+                "check that the firewall allows TCP connections between that node and the master"};
+    if (state == "silent")
+        return {Kind::unhealthy, state,
+                "check why its assentd does not respond, although the node is a corosync member"};
+    const bool is_application_state = state == "hung" || state == "failed" || state == "diverged";
+    return {Kind::unhealthy, is_application_state ? "application " + state : state,
+            "run 'assentctl status' on that node, and read its assentd log"};
+}
+
+std::string join_list(const std::vector<std::string>& items) {
+    std::string text;
+    for (size_t i = 0; i < items.size() && i < kMaxListedItems; ++i)
+        text += (i ? ", " : "") + items[i];
+    if (items.size() > kMaxListedItems)
+        text += fmt::format(" and {} more", items.size() - kMaxListedItems);
+    return text;
+}
+
+}  // namespace assent::diagnosis
