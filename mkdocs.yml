@@ -48,6 +48,7 @@ nav:
       - reference/cpp-state-machine.md
       - reference/python-state-machine.md
       - reference/glossary.md
+      - reference/stability.md
       - reference/application-protocol.md
       - reference/wire-format.md
       - reference/ledger-format.md
