@@ -37,6 +37,9 @@ etcd_protos = proto/etcd.proto proto/etcd_store.proto
 all_protos = $(protos) $(etcd_protos)
 generated = $(all_protos:.proto=.pb.cc) $(all_protos:.proto=.pb.h)
 EXTRA_DIST += $(all_protos)
+# The client protocol, for clients that do not use libassent.
+protodir = $(includedir)/assent/proto
+proto_DATA = proto/client.proto proto/host.proto proto/kv.proto proto/machine.proto
 CLEANFILES += $(generated)
 
 proto/%.pb.cc proto/%.pb.h: $(top_srcdir)/proto/%.proto
@@ -244,7 +247,7 @@ EXTRA_DIST += tests/package/kubeadm tests/package/lab tests/package/operations
 check-cluster-tools:
 	$(top_srcdir)/tests/package/cluster-tools $(TO:%=--packages %) $(WORDS)
 .PHONY: check-cluster-tools
-EXTRA_DIST += tests/package/cluster-tools tests/package/datacenter.py
+EXTRA_DIST += tests/package/cluster-tools tests/package/datacenter.py tests/package/journal.py
 EXTRA_DIST += tests/package/hosts.py tests/package/load tests/package/prepare tests/package/readme \
 	tests/package/upgrade tests/package/versions debian/assent-arbiter.lintian-overrides \
 	debian/assent-arbiter.postrm debian/assent.lintian-overrides \
@@ -291,7 +294,7 @@ fuzz fuzz-merge:
 endif
 
 clean-local:
-	rm -rf fuzz-work html planted site-sources
+	rm -rf fuzz-work html planted rpm site-sources
 
 .PHONY: bench-etcd bench-machine
 .PHONY: bench-arbiter bench-locks bench-peers bench-programs everything unit-tests check-mutants \
@@ -416,9 +419,20 @@ EXTRA_DIST += debian/assent-exporter.install debian/assent-exporter.lintian-over
 	debian/assent-gateway.lintian-overrides debian/assent-gateway.postinst
 EXTRA_DIST += README.md CONTRIBUTING.md COPYING autogen.sh check demo .ci/run tools/install-deps \
 	tools/layers tools/mutants tests/sim/mutant-seeds tools/version NEWS tools/python-site-dir \
-	tools/check-fresh tools/restrict-programs tools/summarize-failure \
+	pyproject.toml tools/check-fresh tools/restrict-programs tools/summarize-failure \
 	tools/debian-mirror .clang-format .clang-tidy .shellcheckrc tests/cluster/conftest.py \
 	tests/cluster/pytest.ini tests/cluster/assentcluster
 dist-hook:
 	$(top_srcdir)/tools/version >'$(distdir)/.version'
 AM_DISTCHECK_CONFIGURE_FLAGS = --with-initdir='$${prefix}/etc/init.d'
+
+# ---- RPM packages, which are written to rpm/RPMS and rpm/SRPMS: make rpm [RPMBUILD_FLAGS=--nodeps]
+EXTRA_DIST += assent.spec.in tests/package/rpm
+rpm: dist
+	$(MKDIR_P) rpm
+	$(SED) -e "s/[@]version[@]/$$($(top_srcdir)/tools/version)/" -e 's/[@]distdir[@]/$(distdir)/' \
+	    -e "s/[@]date[@]/$$(LC_ALL=C date '+%a %b %d %Y')/" \
+	    $(top_srcdir)/assent.spec.in >rpm/assent.spec
+	env -u MAKEFLAGS -u MAKELEVEL rpmbuild -ba --define '_topdir $(abs_top_builddir)/rpm' \
+	    --define '_sourcedir $(abs_top_builddir)' $(RPMBUILD_FLAGS) rpm/assent.spec
+.PHONY: rpm
