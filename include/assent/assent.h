@@ -392,7 +392,7 @@ cs_error_t assent_initialize(assent_handle_t* handle, const char* address, const
  * on its own host.
  *
  * @par Encryption
- * `data->key` is the path of a file that contains pre-shared keys in psktool(1) format. If the
+ * `data->key_file` is the path of a file that contains pre-shared keys in psktool(1) format. If the
  * daemon refuses a key, the library tries the next one. The file is read for each connection, so
  * you can change it at any time. The default is the value of the `ASSENT_KEY` environment variable,
  * or /etc/assent/client.key if that file exists. If there is no key file or the path is `off`, TCP
@@ -408,7 +408,8 @@ cs_error_t assent_initialize(assent_handle_t* handle, const char* address, const
  *   applications to each write of this handle.
  * - `ASSENT_DELEGATE_LEASE`: the application may answer linearizable reads itself while its node is
  *   master, at the price of a slower failover. See assent_read_index().
- * - `ASSENT_IDENTIFY_CALLER`: the application learns who has sent the reads and the stamped writes of
+ * - `ASSENT_IDENTIFY_CALLER`: the application learns who has sent the reads and the stamped writes
+ * of
  *   this handle. See assent_query_caller_get().
  * - `ASSENT_TRACK_QUERIES`: the application calls assent_query_begin() around every query.
  * - `ASSENT_PREFER_SNAPSHOTS`: an empty application receives a snapshot instead of replaying the
@@ -664,7 +665,7 @@ const char* assent_error_detail(void);
  *
  * Returns the version of the library that is loaded at run time.
  *
- * @return A static string such as "0.9.1".
+ * @return A static string such as "0.10.0".
  */
 const char* assent_version(void);
 
@@ -797,13 +798,15 @@ cs_error_t assent_write_wait(assent_handle_t handle, const void* data, size_t le
  * the reply reports the outcome and result of the first attempt.
  *
  * @par Rules for the caller
- * - Take `id->creation_index` and `id->random` from one reply to assent_identity() for the same group. Never
+ * - Take `id->creation_index` and `id->random` from one reply to assent_identity() for the same
+ * group. Never
  *   generate these values yourself. Choose `id->sequence` yourself, starting at 1.
  * - Save the ID and the data durably before you first submit the write, and never use one ID for
  *   different data. If you reuse an ID with different data, the new data is not written.
  * - Use a client ID in only one program at a time. Keep it secret, because anyone with write
  *   permission who knows it can write as this client.
- * - Set `first_unanswered` to the lowest sequence number whose outcome you have not yet recorded, or to
+ * - Set `first_unanswered` to the lowest sequence number whose outcome you have not yet recorded,
+ * or to
  *   0 if you have recorded the outcomes of all earlier writes. The group permanently forgets all
  *   earlier outcomes, and keeps at most 4096 outcomes per client ID.
  * - Obtain a new client ID when you know the outcomes of all your writes and you have been idle for
@@ -864,7 +867,8 @@ cs_error_t assent_write_wait(assent_handle_t handle, const void* data, size_t le
  *   callback is called.
  * @retval CS_ERR_TOO_BIG The request exceeds the `max_request_bytes` limit that assent_state_get()
  *   reports. Nothing was submitted.
- * @retval CS_ERR_INVALID_PARAM `id` is NULL or invalid, `first_unanswered` is greater than its sequence
+ * @retval CS_ERR_INVALID_PARAM `id` is NULL or invalid, `first_unanswered` is greater than its
+ * sequence
  *   number, `data` is NULL but `length` is not 0, or `timeout_ms` exceeds one hour.
  * @retval CS_ERR_NO_MEMORY Out of memory. Retry later under the same ID.
  * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
@@ -1202,7 +1206,8 @@ typedef void (*assent_watch_fn_t)(assent_handle_t handle, const assent_watched_t
  * - `ASSENT_WATCH_WRITE`: the `index`, `epoch`, `id`, `data` and `length` fields describe a write.
  *   `id.random` is a hash of the client's secret. It is the same for all writes of one client, but
  *   cannot be used to write as that client.
- * - `ASSENT_WATCH_PROGRESS`: all confirmed writes up to `index` have been reported, so a later watch
+ * - `ASSENT_WATCH_PROGRESS`: all confirmed writes up to `index` have been reported, so a later
+ * watch
  *   can start after it.
  * - `ASSENT_WATCH_ENDED`: this is the last event. The `error`, `code` and `reason` fields describe
  *   the cause.
@@ -1368,7 +1373,7 @@ typedef struct {
 typedef enum {
     /** The claim has not been granted yet. */
     ASSENT_CLAIM_WAITING = 0,
-    /** The claim is held. No other client can acquire it for the next 'valid_for_ms' milliseconds. */
+    /** The claim is held. No other client can acquire it for 'valid_for_ms' milliseconds. */
     ASSENT_CLAIM_HELD = 1,
     /** No renewal was confirmed in time. Stop using the protected resource. */
     ASSENT_CLAIM_IN_DOUBT = 2,
@@ -1422,7 +1427,8 @@ typedef void (*assent_claim_fn_t)(assent_handle_t handle, uint64_t claim,
  * If `changed` is not NULL, it is called with the handle, the ID, the new state and `user` whenever
  * `state->stage` changes:
  *
- * - `ASSENT_CLAIM_HELD`: you hold the claim, and `state->fencing_number` is its fencing number. No other
+ * - `ASSENT_CLAIM_HELD`: you hold the claim, and `state->fencing_number` is its fencing number. No
+ * other
  *   client can acquire the claim for the next `state->valid_for_ms` milliseconds.
  * - `ASSENT_CLAIM_IN_DOUBT`: no renewal was confirmed in time. Stop using the protected resource
  *   immediately. Later, the claim either ends or returns to `ASSENT_CLAIM_HELD` with the same
@@ -1606,9 +1612,9 @@ cs_error_t assent_claims_wait(assent_handle_t handle, const char* prefix, uint32
  * name. For each claim, the holder comes first, followed by the waiters in queue order.
  *
  * Each claimant has the `name`, `holder`, `ends_with` and `ttl_ms` that were passed to
- * assent_claim(). `fencing_number` is its fencing number, or 0 if it is waiting. `node` is its node ID, or
- * 0 if it connected over TCP. `since_ms` is the wall-clock time at which it acquired the claim or
- * began waiting for it, in milliseconds since the Unix epoch.
+ * assent_claim(). `fencing_number` is its fencing number, or 0 if it is waiting. `node` is its node
+ * ID, or 0 if it connected over TCP. `since_ms` is the wall-clock time at which it acquired the
+ * claim or began waiting for it, in milliseconds since the Unix epoch.
  *
  * @retval CS_OK Success.
  * @retval CS_ERR_TOO_BIG Only the first 2000 claimants were reported. Use a longer prefix.
@@ -1813,9 +1819,9 @@ cs_error_t assent_application_detach(assent_handle_t handle);
 /**
  * @brief Accept a prepared write.
  *
- * Accepts a write that was passed to the `prepare` callback. `token` is the `prepare_token` field of the
- * entry. You may respond during the callback or later, from any thread. To reject the write, call
- * assent_reject().
+ * Accepts a write that was passed to the `prepare` callback. `token` is the `prepare_token` field
+ * of the entry. You may respond during the callback or later, from any thread. To reject the write,
+ * call assent_reject().
  *
  * By accepting a write, you promise that it can be applied after all earlier writes. This promise
  * is irrevocable, even across restarts of the application, the daemon and the host.
@@ -1874,8 +1880,8 @@ cs_error_t assent_accept(assent_handle_t handle, uint64_t token);
  * @brief Reject a prepared write.
  *
  * Rejects a write that was passed to the `prepare` callback. As in assent_accept(), `token` is the
- * `prepare_token` field of the entry. The client receives `reason` if the write is cancelled. `reason` may be
- * NULL, and is truncated to 1024 bytes.
+ * `prepare_token` field of the entry. The client receives `reason` if the write is cancelled.
+ * `reason` may be NULL, and is truncated to 1024 bytes.
  *
  * A single rejection does not determine the outcome. If a majority accepts the write, it is
  * confirmed and is delivered to this application too. A write that stays undecided is prepared
