@@ -360,7 +360,7 @@ cs_error_t assent_machine_load(assent_machine_t* machine, const void* data, size
     return run_api_call([&] {
         require_pointers(machine, data);
         if (length < sizeof(uint64_t)) throw FatalError("the saved state is truncated");
-        const std::string_view bytes = view_bytes(data, length);
+        const std::string_view bytes(static_cast<const char*>(data), length);
         machine->state.load(bytes.substr(sizeof(uint64_t)), decode_u64(bytes.data()));
     });
 }
