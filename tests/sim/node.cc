@@ -182,7 +182,7 @@ void Node::open_group(const Disk::OpenResult& opened) {
     if (!abandoned_ && !world_.is_data_loss_allowed()) {
         world_.require(
             world_.cluster().on_restart(id_, options_.incarnation, state, entries, accepted_index));
-        world_.rollbacks().on_start(id_, options_.incarnation);
+        world_.rollbacks().on_start(id_, options_.incarnation, state.ballot);
     }
     const Index applied = app_.durable_applied();
     memory_ = records_events_ ? std::make_shared<MachineSnapshot>(

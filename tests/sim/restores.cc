@@ -1,6 +1,7 @@
 #include "restores.h"
 
 #include "core/digest.h"
+#include "core/quorum.h"
 #include "core/text.h"
 
 namespace assent::sim {
@@ -150,7 +151,8 @@ void Restores::resume_from_snapshots() {
 // A member of the arbiters' in-sync set can be elected without the other nodes, so it must have
 // every confirmed entry within a round of heartbeats. The exception is a member that has durably
 // marked itself as rolled back, because it then votes only for the most recent of all ledgers (rule
-// R15). The master cannot remove such a member while the remaining set would be too small.
+// R15). The master cannot remove such a member while the remaining set would be too small. An entry
+// that is on a majority is safe without the set (rule R12).
 void Restores::check_in_sync_members() {
     const Node* master = world_.master();
     if (!master || !master->replica().has_established_master()) return;
@@ -158,17 +160,23 @@ void Restores::check_in_sync_members() {
     const Position confirmed = *master->replica().position_at(master->replica().confirmed());
     world_.run_for(500'000);
     if (world_.master() != &world_.node(master_id)) return;
+    const auto has_entry = [&](NodeId id) {
+        Node& node = world_.node(id);
+        if (!node.is_running()) return false;
+        const std::optional<Position> position = node.replica().position_at(confirmed.index);
+        return position == confirmed && digests_agree(position->digest, confirmed.digest);
+    };
+    const auto lacks_majority = [&](const VoterSet& voters) {
+        return !is_majority(voters, [&](const Voter& voter) { return has_entry(voter.node); });
+    };
+    if (!holds_for_all_voter_sets(master->replica().config(), lacks_majority)) return;
     for (size_t i = 0; i < world_.arbiters().size(); ++i) {
         const InSyncSet& set = world_.arbiters().durable(i, world_.cluster_id()).in_sync;
         if (set.epoch != world_.node(master_id).view().master_epoch) continue;
         for (const Member& m : set.members) {
             Node& node = world_.node(m.node);
             if (!node.is_running() || node.disk().synced().state.rolled_back) continue;
-            const std::optional<Position> member_position =
-                node.replica().position_at(confirmed.index);
-            if (member_position == confirmed &&
-                digests_agree(member_position->digest, confirmed.digest))
-                continue;
+            if (has_entry(m.node)) continue;
             world_.fail_divergence(
                 fmt::format("the arbiters list node {} as in sync, but it lacks entry {}",
                             m.node.value, to_string(confirmed)));

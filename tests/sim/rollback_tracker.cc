@@ -26,15 +26,16 @@ RollbackTracker::Promise RollbackTracker::promise_in(const Message& message) {
     return {};
 }
 
-void RollbackTracker::on_start(NodeId n, Incarnation incarnation) {
+void RollbackTracker::on_start(NodeId n, Incarnation incarnation, Epoch ballot) {
     incarnations_[n] = incarnation;
     recent_incarnations_[n].insert(incarnation);
     observations_.erase(n);
     notifications_.erase(n);
     auto rollback = rollbacks_.find(n);
-    if (rollback != rollbacks_.end() && !rollback->second.durable)
-        rollback->second = {
-            rollback->second.promised, false, {}, false, rollback->second.undetectable};
+    if (rollback == rollbacks_.end() || rollback->second.durable) return;
+    const Promise promised = rollback->second.promised;
+    const bool undetectable = rollback->second.undetectable || ballot > promised.ballot;
+    rollback->second = {promised, false, {}, false, undetectable};
 }
 
 bool RollbackTracker::on_receive(NodeId n, const Header& header, const Message& message) {

@@ -25,7 +25,7 @@ class RollbackTracker {
     };
 
     // These methods must be called for every node from the start of the run.
-    void on_start(NodeId n, Incarnation incarnation);
+    void on_start(NodeId n, Incarnation incarnation, Epoch ballot);
     // Records a received message. Returns true if it is a delayed ack that the sender has since
     // forgotten in a rollback, and the sender has already taken part in a later election. No node
     // could have warned the sender in that case.
@@ -72,8 +72,9 @@ class RollbackTracker {
         // The Persist request that records the rollback.
         PersistSeq recorded_by;
         bool durable = false;
-        // The disk was rolled back again before the node was notified, and its peers now know a
-        // later ballot.
+        // No report can reveal the rollback any more. Before the node was notified, either its disk
+        // was rolled back again and its peers know a later ballot, or it has restarted with a
+        // ballot above the one that they know.
         bool undetectable = false;
         // The ballot of which the node was notified.
         Epoch notified_ballot = {};
