@@ -417,12 +417,14 @@ EXTRA_DIST += debian/assent-arbiter.install debian/assent-arbiter.postinst debia
 EXTRA_DIST += debian/assent-exporter.install debian/assent-exporter.lintian-overrides \
 	debian/assent-exporter.postinst debian/assent-gateway.install \
 	debian/assent-gateway.lintian-overrides debian/assent-gateway.postinst
-EXTRA_DIST += README.md CONTRIBUTING.md COPYING autogen.sh check demo .ci/run tools/install-deps \
+EXTRA_DIST += README.md CONTRIBUTING.md COPYING autogen.sh demo .ci/run tools/install-deps \
 	tools/layers tools/mutants tests/sim/mutant-seeds tools/version NEWS tools/python-site-dir \
 	pyproject.toml tools/check-fresh tools/restrict-programs tools/summarize-failure \
 	tools/debian-mirror .clang-format .clang-tidy .shellcheckrc tests/cluster/conftest.py \
 	tests/cluster/pytest.ini tests/cluster/assentcluster
+# The script ./check is not in EXTRA_DIST, because make would run the target of the same name.
 dist-hook:
+	cp -p $(top_srcdir)/check '$(distdir)'
 	$(top_srcdir)/tools/version >'$(distdir)/.version'
 AM_DISTCHECK_CONFIGURE_FLAGS = --with-initdir='$${prefix}/etc/init.d'
 

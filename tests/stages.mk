@@ -124,11 +124,13 @@ check-dist: check-pip
 	    DISTCHECK_CONFIGURE_FLAGS="CXX='$(CXX)' CXXFLAGS='$(CXXFLAGS)' LDFLAGS='$(LDFLAGS)'"
 
 # Builds the Debian packages in the source directory and tests them. This target regenerates
-# configure, so run it through ./check, which works on a copy of the tree.
+# configure, so run it through ./check, which works on a copy of the tree. The RPM packages are only
+# compared with them, and rpm cannot check their build dependencies on Debian.
 EXTRA_DIST += tests/package/build-and-test
 check-package:
+	$(MAKE) $(AM_MAKEFLAGS) rpm RPMBUILD_FLAGS="--nodeps --define 'optflags -O0'"
 	CXX='$(CXX)' DEB_CXXFLAGS_SET='$(CXXFLAGS)' JOBS=$(JOBS) \
-	    $(top_srcdir)/tests/package/build-and-test
+	    $(top_srcdir)/tests/package/build-and-test '$(abs_top_builddir)/rpm/RPMS'
 
 .PHONY: check-allocator check-asan check-cluster check-cluster-ci check-cluster-long \
 	check-cluster-quick check-dist check-format check-man check-nemesis-ci check-nemesis-long \
