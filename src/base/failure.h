@@ -29,7 +29,7 @@ class Failure : public std::runtime_error {
 struct Error {
     std::string text;
     // True if disk space, file descriptors or memory ran out. Nothing is damaged in that case, and
-    // the operation may succeed later. Only the file operations of src/ledger set this flag.
+    // the operation may succeed later. Only the ledger and the arbiter's records set this flag.
     bool is_shortage = false;
 };
 

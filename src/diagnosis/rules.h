@@ -38,7 +38,7 @@ struct Problem {
     std::string remedy;
 };
 
-// What the caller knows in addition to the status. All fields are optional.
+// Facts about the host that the status does not contain. All fields are optional.
 struct HostFacts {
     struct ListedNode {
         uint64_t id;
