@@ -15,7 +15,7 @@ namespace {
 // The number of bytes to read for the last entry of a range when its size is unknown.
 constexpr uint64_t kLastEntryReadBytes = 64 << 10;
 
-void throw_on_fault(const Result<void>& result) {
+void throw_on_disk_error(const Result<void>& result) {
     if (result) return;
     throw Failure(
         fmt::format("{}. What to do: make sure that the disk is healthy and has free space, then "
@@ -98,9 +98,9 @@ void Store::recover(RecoveryInfo& recovery) {
     // A sync that failed in an earlier incarnation may have left unwritten pages in the cache. Only
     // the last two segments can have such pages, so only their cache is dropped.
     for (auto& [number, segment] : segments_) {
-        throw_on_fault(segment.file->sync());
+        throw_on_disk_error(segment.file->sync());
         ++sync_count_;
-        if (number + 1 >= state_.last_segment) throw_on_fault(segment.file->drop_cache());
+        if (number + 1 >= state_.last_segment) throw_on_disk_error(segment.file->drop_cache());
     }
     ReplayResult replayed = replay(dir, segments_);
     recovery.compaction_point = check_consistency(env_, dir, state_, segments_, replayed);
@@ -119,9 +119,9 @@ void Store::recover(RecoveryInfo& recovery) {
     // incarnation whose records were lost in a rollback.
     state_.sequence = std::max<uint64_t>(state_.sequence, state_.state.forgotten_start_count) + 1;
     start_number_ = uint32_t(state_.sequence);
-    throw_on_fault(state_file_.save(state_));
+    throw_on_disk_error(state_file_.save(state_));
     clean_up_leftover_files();
-    if (segments_.empty()) throw_on_fault(create_next_segment(true));
+    if (segments_.empty()) throw_on_disk_error(create_next_segment(true));
     recovery.state = state_.state;
     recovery.first = outline_.first;
     recovery.last = outline_.last;
@@ -143,7 +143,7 @@ void Store::format() {
     if (!options_.create) throw Failure(fmt::format("there is no ledger in {}", dir));
     state_.state.ledger = options_.new_ledger_id;
     state_.state.node = options_.node;
-    throw_on_fault(state_file_.format(state_));
+    throw_on_disk_error(state_file_.format(state_));
 }
 
 // Cleans up the files that the previous incarnation left behind, and fills spares_. Dropped
@@ -159,7 +159,7 @@ void Store::clean_up_leftover_files() {
                                   name == std::string(StateFile::kNames[0]) + ".new" ||
                                   name == std::string(StateFile::kNames[1]) + ".new";
         if (is_temporary || number > state_.last_segment) {
-            throw_on_fault(env_.unlink(path(name)));
+            throw_on_disk_error(env_.unlink(path(name)));
         } else if (number != 0 && number < state_.first_segment) {
             unused.push_back({uint32_t(number), 0, 0, 0, path(name), nullptr});
         } else if (spare_number(name) != 0) {
@@ -170,11 +170,11 @@ void Store::clean_up_leftover_files() {
             if (*size == options_.segment_bytes && spares_.size() < kMaxSpares) {
                 spares_.push_back(name);
             } else {
-                throw_on_fault(env_.unlink(path(name)));
+                throw_on_disk_error(env_.unlink(path(name)));
             }
         }
     }
-    throw_on_fault(recycle_segments(unused));
+    throw_on_disk_error(recycle_segments(unused));
 }
 
 Result<void> Store::fail(Error error) {

@@ -56,7 +56,7 @@ bool is_assentd_file(const std::string& file) {
            file == "write-gap" || file.starts_with("segment-") || file.starts_with("spare-");
 }
 
-void throw_on_fault(const Result<void>& result) {
+void throw_on_error(const Result<void>& result) {
     if (!result)
         throw Failure(fmt::format("cannot quarantine the group's data: {}", result.error()));
 }
@@ -73,7 +73,7 @@ std::string encode_write_gap(LedgerId ledger_id, const ports::WriteGap& gap) {
 
 void write_marker(ledger::Env& env, const std::string& dir, std::string_view prefix,
                   const std::string& reason) {
-    throw_on_fault(
+    throw_on_error(
         ledger::replace_file_durably(env, dir + kQuarantineMarkerFile,
                                      new_quarantine_name(dir, prefix) + "\n" + reason + "\n"));
 }
@@ -124,14 +124,14 @@ void request_quarantine(ledger::Env& env, const std::string& dir, const std::str
 }
 
 void request_retirement(ledger::Env& env, const std::string& dir, const std::string& record) {
-    throw_on_fault(
+    throw_on_error(
         ledger::replace_file_durably(env, dir + kNextRetirementFile, prepend_checksum(record)));
     write_marker(env, dir, kReplacedDataPrefix,
                  "'assentctl restore' has replaced this data with a backup");
 }
 
 void store_retirement_record(ledger::Env& env, const std::string& dir, const std::string& record) {
-    throw_on_fault(
+    throw_on_error(
         ledger::replace_file_durably(env, dir + kRetirementFile, prepend_checksum(record)));
 }
 
@@ -174,14 +174,14 @@ void quarantine_if_requested(ledger::Env& env, const std::string& dir, bool atta
         for (const std::string& file : *files) {
             if (is_assentd_file(file)) fs::rename(dir + "/" + file, quarantine_dir + "/" + file);
         }
-        throw_on_fault(env.sync_dir(quarantine_dir));
+        throw_on_error(env.sync_dir(quarantine_dir));
         if (fs::exists(dir + kNextRetirementFile))
             fs::rename(dir + kNextRetirementFile, dir + kRetirementFile);
         if (attached) store_invalid_from_index(env, dir, Index(1));
-        throw_on_fault(env.sync_dir(dir));
+        throw_on_error(env.sync_dir(dir));
         // Move the marker last, so that the next start resumes an interrupted quarantine.
         fs::rename(dir + kQuarantineMarkerFile, quarantine_dir + "/why");
-        throw_on_fault(env.sync_dir(dir));
+        throw_on_error(env.sync_dir(dir));
     } catch (const fs::filesystem_error& error) {
         throw Failure(fmt::format("cannot quarantine the group's data: {}", error.what()));
     }
@@ -201,8 +201,8 @@ void quarantine_store(ledger::Env& env, const std::string& dir, const std::strin
     const std::string quarantine_dir = dir + "/" + new_quarantine_name(dir, kQuarantinePrefix);
     try {
         fs::create_directory(quarantine_dir);
-        throw_on_fault(ledger::replace_file_durably(env, quarantine_dir + "/why", reason + "\n"));
-        throw_on_fault(env.sync_dir(dir));
+        throw_on_error(ledger::replace_file_durably(env, quarantine_dir + "/why", reason + "\n"));
+        throw_on_error(env.sync_dir(dir));
         fs::rename(store, quarantine_dir / fs::path(store).filename());
     } catch (const std::runtime_error& error) {
         // The directory is removed so that repeated starts do not accumulate empty ones.
@@ -215,8 +215,8 @@ void quarantine_store(ledger::Env& env, const std::string& dir, const std::strin
                         "its free space, and restart assentd",
                         store, error.what()));
     }
-    throw_on_fault(env.sync_dir(quarantine_dir));
-    throw_on_fault(env.sync_dir(dir));
+    throw_on_error(env.sync_dir(quarantine_dir));
+    throw_on_error(env.sync_dir(dir));
     ASSENT_ERROR(
         "{}. The store was moved to {}, and its data will be restored from the ledger or from "
         "another node. Check the disk",
@@ -230,10 +230,10 @@ void store_invalid_from_index(ledger::Env& env, const std::string& dir, Index fr
         if (fs::remove(file, error))
             // Sync the removal. Otherwise, the file could reappear after a power failure, when its
             // index refers to different entries.
-            throw_on_fault(env.sync_dir(dir));
+            throw_on_error(env.sync_dir(dir));
         return;
     }
-    throw_on_fault(ledger::replace_file_durably(env, file, fmt::format("{}\n", from.value)));
+    throw_on_error(ledger::replace_file_durably(env, file, fmt::format("{}\n", from.value)));
 }
 
 Index load_invalid_from_index(const std::string& dir) {
