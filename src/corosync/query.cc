@@ -8,6 +8,7 @@
 #include "corosync/addresses.h"
 #include "corosync/cfg_adapter.h"
 #include "corosync/cmap_adapter.h"
+#include "corosync/conf_file.h"
 #include "corosync/status.h"
 
 namespace assent {

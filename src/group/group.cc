@@ -5,9 +5,9 @@
 
 #include "base/failure.h"
 #include "base/log.h"
-#include "group/status/descriptions.h"
 #include "group/history.h"
 #include "group/requests/operator_requests.h"
+#include "group/status/descriptions.h"
 
 namespace assent {
 

@@ -13,11 +13,11 @@
 #include <string>
 
 #include "base/sequence_map.h"
-#include "group/hosting/application_host.h"
 #include "group/attached/checkpoint_schedule.h"
 #include "group/attached/crash_tracker.h"
 #include "group/attached/lease_publisher.h"
 #include "group/attached/socket_session.h"
+#include "group/hosting/application_host.h"
 #include "proto/peer.pb.h"
 
 namespace assent::attached {

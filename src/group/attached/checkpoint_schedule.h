@@ -11,8 +11,8 @@
 
 #include <algorithm>
 
-#include "group/ports.h"
 #include "group/hosting/typical_duration.h"
+#include "group/ports.h"
 
 namespace assent::attached {
 

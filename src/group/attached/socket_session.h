@@ -10,9 +10,9 @@
 
 #include "app/application.h"
 #include "base/sequence_map.h"
-#include "group/hosting/application_session.h"
 #include "group/attached/crash_tracker.h"
 #include "group/core.h"
+#include "group/hosting/application_session.h"
 #include "group/ports.h"
 
 namespace assent::attached {

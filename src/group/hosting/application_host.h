@@ -9,8 +9,8 @@
 #include <optional>
 #include <string>
 
-#include "group/hosting/application_session.h"
 #include "group/core.h"
+#include "group/hosting/application_session.h"
 #include "group/hosting/feed.h"
 #include "group/hosting/host.h"
 #include "group/status/latencies.h"

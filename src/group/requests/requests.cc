@@ -4,8 +4,8 @@
 
 #include "core/text.h"
 #include "group/history.h"
-#include "group/status/status.h"
 #include "group/status/descriptions.h"
+#include "group/status/status.h"
 
 namespace assent {
 

@@ -18,9 +18,9 @@
 
 #include "group/core.h"
 #include "group/hosting/host.h"
-#include "group/status/latencies.h"
-#include "group/requests/operator_requests.h"
 #include "group/ports.h"
+#include "group/requests/operator_requests.h"
+#include "group/status/latencies.h"
 #include "proto/peer.pb.h"
 
 namespace assent {

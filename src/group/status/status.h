@@ -7,13 +7,13 @@
 #include <string>
 #include <vector>
 
-#include "group/hosting/host.h"
-#include "group/hosting/mismatch.h"
-#include "group/snapshots/peer_snapshots.h"
 #include "core/replica.h"
 #include "corosync/cluster.h"
-#include "group/status/reports.h"
+#include "group/hosting/host.h"
+#include "group/hosting/mismatch.h"
 #include "group/requests/requests.h"
+#include "group/snapshots/peer_snapshots.h"
+#include "group/status/reports.h"
 #include "net/peer_connection_state.h"
 #include "transport/transport.h"
 

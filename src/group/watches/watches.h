@@ -13,10 +13,11 @@
 #include <vector>
 
 #include "group/core.h"
-#include "group/watches/deleted_keys.h"
 #include "group/history.h"
 #include "group/hosting/decided_entry_cache.h"
 #include "group/hosting/decided_entry_loader.h"
+#include "group/hosting/host.h"
+#include "group/watches/deleted_keys.h"
 
 namespace assent {
 

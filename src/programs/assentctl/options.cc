@@ -13,9 +13,9 @@
 #include <utility>
 
 #include "base/version.h"
+#include "libassent/watch_position.h"
 #include "programs/assentctl/completion.h"
 #include "programs/assentctl/exit_code.h"
-#include "libassent/watch_position.h"
 
 namespace assent::ctl {
 namespace {

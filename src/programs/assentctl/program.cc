@@ -17,18 +17,18 @@
 #include "programs/assentctl/argv.h"
 #include "programs/assentctl/backup/backup.h"
 #include "programs/assentctl/backup/restore.h"
-#include "programs/assentctl/commands/call.h"
 #include "programs/assentctl/check/check.h"
-#include "programs/assentctl/lock/claims.h"
+#include "programs/assentctl/commands/call.h"
 #include "programs/assentctl/commands/commands.h"
 #include "programs/assentctl/commands/daemon_access.h"
 #include "programs/assentctl/commands/drain.h"
 #include "programs/assentctl/commands/ledger.h"
-#include "programs/assentctl/machine/commands.h"
 #include "programs/assentctl/commands/report.h"
-#include "programs/assentctl/setup/commands.h"
 #include "programs/assentctl/commands/snapshot.h"
 #include "programs/assentctl/commands/watch.h"
+#include "programs/assentctl/lock/claims.h"
+#include "programs/assentctl/machine/commands.h"
+#include "programs/assentctl/setup/commands.h"
 
 namespace assent::ctl {
 

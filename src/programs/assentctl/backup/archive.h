@@ -8,8 +8,8 @@
 #include <string>
 #include <vector>
 
-#include "programs/assentctl/host_files.h"
 #include "programs/assentctl/commands/snapshot_file.h"
+#include "programs/assentctl/host_files.h"
 
 namespace assent::ctl::backup {
 

@@ -14,9 +14,9 @@
 #include "net/key_file.h"
 #include "programs/assentctl/backup/archive.h"
 #include "programs/assentctl/backup/backup.h"
-#include "programs/assentctl/lock/claims.h"
 #include "programs/assentctl/commands/confirmation.h"
 #include "programs/assentctl/commands/daemon_access.h"
+#include "programs/assentctl/lock/claims.h"
 #include "programs/assentctl/setup/group_commands.h"
 
 namespace assent::ctl::backup {

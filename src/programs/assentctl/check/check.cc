@@ -18,8 +18,8 @@
 #include "corosync/addresses.h"
 #include "corosync/conf_file.h"
 #include "corosync/settings.h"
-#include "programs/assentctl/setup/system.h"
 #include "programs/assentctl/check/split_findings.h"
+#include "programs/assentctl/setup/system.h"
 
 namespace assent::ctl {
 namespace {

@@ -2,8 +2,8 @@
 // reports problems before they cause an outage.
 #pragma once
 
-#include "programs/assentctl/commands/commands.h"
 #include "programs/assentctl/check/findings.h"
+#include "programs/assentctl/commands/commands.h"
 
 namespace assent::ctl {
 

@@ -8,8 +8,8 @@
 
 #include "kv/requests.h"
 #include "programs/assentctl/commands/call.h"
-#include "programs/assentctl/output/status_text.h"
 #include "programs/assentctl/commands/txn.h"
+#include "programs/assentctl/output/status_text.h"
 
 namespace assent::ctl {
 namespace {

@@ -5,8 +5,8 @@
 #include <string>
 #include <variant>
 
-#include "programs/assentctl/output/output.h"
 #include "libassent/client.h"
+#include "programs/assentctl/output/output.h"
 
 namespace assent::ctl {
 

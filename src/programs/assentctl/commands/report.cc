@@ -18,8 +18,8 @@
 #include "base/clock.h"
 #include "base/fd.h"
 #include "programs/assentctl/output/status_text.h"
-#include "proto/host.pb.h"
 #include "programs/assentctl/spawn.h"
+#include "proto/host.pb.h"
 
 namespace assent::ctl {
 namespace {

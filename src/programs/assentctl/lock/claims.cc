@@ -12,11 +12,11 @@
 #include <cstring>
 #include <nlohmann/json.hpp>
 
+#include "programs/assentctl/commands/txn.h"
 #include "programs/assentctl/lock/command_guard.h"
 #include "programs/assentctl/lock/job_control.h"
 #include "programs/assentctl/lock/once_per.h"
 #include "programs/assentctl/output/table.h"
-#include "programs/assentctl/commands/txn.h"
 
 namespace assent::ctl {
 namespace {

@@ -16,8 +16,8 @@
 #include "programs/assentctl/backup/archive.h"
 #include "programs/assentctl/commands/call.h"
 #include "programs/assentctl/commands/daemon_access.h"
-#include "programs/assentctl/machine/document.h"
 #include "programs/assentctl/commands/snapshot.h"
+#include "programs/assentctl/machine/document.h"
 
 namespace assent::ctl::inspection {
 namespace {

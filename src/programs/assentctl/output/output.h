@@ -7,9 +7,9 @@
 #include <utility>
 #include <vector>
 
-#include "programs/assentctl/output/encoding.h"
 #include "programs/assentctl/exit_code.h"
 #include "programs/assentctl/options.h"
+#include "programs/assentctl/output/encoding.h"
 #include "proto/client.pb.h"
 
 namespace assent::ctl {

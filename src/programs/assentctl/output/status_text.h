@@ -5,8 +5,8 @@
 #include <string>
 #include <vector>
 
-#include "programs/assentctl/output/encoding.h"
 #include "programs/assentctl/exit_code.h"
+#include "programs/assentctl/output/encoding.h"
 
 namespace assent::ctl {
 
