@@ -47,6 +47,8 @@ nav:
       - reference/man/index.md
       - reference/cpp-state-machine.md
       - reference/python-state-machine.md
+      - reference/python-client.md
+      - reference/status-json.md
       - reference/glossary.md
       - reference/stability.md
       - reference/application-protocol.md

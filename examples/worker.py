@@ -14,7 +14,7 @@ import os
 import sys
 from typing import Optional
 
-from assent import AssentError, Client
+from assent import Client, LibraryError
 from assent.kv import Claim, ClaimTaken, delete, get, if_absent, if_claim, if_value, put, txn
 
 COUNT = b"queue/count"
@@ -65,7 +65,7 @@ async def attempt(client: Client, number: int) -> bool:
             return finished.succeeded
     except ClaimTaken:
         return False
-    except AssentError as error:  # the next attempt finds out whether the job was completed
+    except LibraryError as error:  # the next attempt finds out whether the job was completed
         print(f"job {number}: {error}", file=sys.stderr)
         return False
 

@@ -6,6 +6,7 @@ from __future__ import annotations
 import asyncio
 import ctypes
 import os
+import re
 import subprocess
 import sys
 import unittest
@@ -19,17 +20,18 @@ sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 import assent  # noqa: E402  pylint: disable=wrong-import-position
 from assent import (
     Application,
-    AssentError,
     Attachment,
-    Refusal,
     Client,
     ClusterId,
     Entry,
-    Error,
+    ErrorCode,
     Later,
+    LibraryError,
     Outcome,
+    Refusal,
     WriteId,
 )  # noqa: E402
+from assent import kv  # noqa: E402
 from scripted_daemon import STEP_TIMEOUT, Daemon, message, parse  # noqa: E402
 
 
@@ -166,7 +168,7 @@ class TestClient(unittest.TestCase):
             peer.send(_5=message(_1=request[1][0], _2=message(_1=4, _5=b"x"), _3=5))
             await peer.receive()
             peer.send(_2=message(_1=request[1][0], _2=1, _3=b"compacted"))
-            with self.assertRaisesRegex(AssentError, "compacted"):
+            with self.assertRaisesRegex(LibraryError, "compacted"):
                 await watch_task
             self.assertEqual(seen, [(4, b"x"), (5, b"")])
 
@@ -190,7 +192,7 @@ class TestClient(unittest.TestCase):
                 (True, 1, False),
             )
         async with Client("jobs", daemon.path) as client:
-            with self.assertRaises(AssentError):
+            with self.assertRaises(LibraryError):
                 await client.status(timeout_ms=50)
 
     @async_test
@@ -201,7 +203,7 @@ class TestClient(unittest.TestCase):
                 peer = await daemon.accept()
                 await peer.handshake()
                 await peer.request(7)
-            with self.assertRaises(AssentError):
+            with self.assertRaises(LibraryError):
                 await write
 
     @async_test
@@ -226,7 +228,7 @@ class TestClient(unittest.TestCase):
                     (reply.outcome, reply.code, reply.index, reply.reason, reply.id),
                     (outcome, code, 42, "why", WriteId(5, 11, 3)),
                 )
-            with self.assertRaises(AssentError):
+            with self.assertRaises(LibraryError):
                 await client.outcome(WriteId(0, 0, 0))
 
     @async_test
@@ -248,7 +250,7 @@ class TestClient(unittest.TestCase):
             peer.send(_2=message(_1=request[1][0], _4=42))
             reply = await write_task
             self.assertEqual((reply.outcome, reply.id), (Outcome.CONFIRMED, write_id))
-            with self.assertRaises(AssentError):
+            with self.assertRaises(LibraryError):
                 await client.write_as(write_id, b"data", first_unanswered=2)
 
     @async_test
@@ -272,7 +274,7 @@ class TestClient(unittest.TestCase):
                 await asyncio.sleep(0)
                 self.assertEqual(len(client._pending), 2)
             for n in range(4, 7):  # close() fails both the sent and the waiting requests
-                with self.assertRaises(AssentError):
+                with self.assertRaises(LibraryError):
                     await writes[n]
 
     @async_test
@@ -294,10 +296,10 @@ class TestClient(unittest.TestCase):
     @async_test
     async def test_refused_calls_raise(self) -> None:
         async with Daemon() as daemon, Client("jobs", daemon.path) as client:
-            with self.assertRaises(AssentError) as caught:
+            with self.assertRaises(LibraryError) as caught:
                 await client.write(bytes((2 << 20) + 1))
-            self.assertIs(caught.exception.error, Error.TOO_BIG)
-        with self.assertRaises(AssentError):
+            self.assertIs(caught.exception.error, ErrorCode.TOO_BIG)
+        with self.assertRaises(LibraryError):
             async with Client("jobs", "nothing"):
                 pass
 
@@ -412,7 +414,7 @@ class TestApplication(unittest.TestCase):
             app.synced(4, 4)
             self.assertEqual(parse((await peer.receive_application())[3][0]), {1: [4], 2: [4]})
             for applied, durable in ((4, 3), (5, 4)):  # durable decreases; index 5 is undelivered
-                with self.assertRaises(AssentError):
+                with self.assertRaises(LibraryError):
                     app.synced(applied, durable)
 
     @async_test
@@ -563,6 +565,29 @@ class TestAsyncCallbacks(unittest.TestCase):
                 asyncio.IncompleteReadError
             ):  # no Detach is sent, as after a crash
                 await peer.receive()
+
+
+class TestStore(unittest.TestCase):
+    @async_test
+    async def test_claim_without_wait_reports_a_missing_daemon(self) -> None:
+        async with Client("kv", "/no/daemon/is/here", timeout_ms=50) as client:
+            with self.assertRaisesRegex(assent.Error, "/no/daemon/is/here") as caught:
+                await kv.Claim(client, "job", wait=False).take()
+        self.assertIs(type(caught.exception), LibraryError)
+        self.assertEqual(caught.exception.exit_code, 69)
+
+    @async_test
+    async def test_failed_request_has_the_exit_code_of_assentctl(self) -> None:
+        async with Client("kv", "/no/daemon/is/here", timeout_ms=50) as client:
+            with self.assertRaises(assent.Error) as caught:
+                await kv.txn(client, [kv.get(b"key")])
+        self.assertEqual(caught.exception.exit_code, 69)
+
+    def test_reference_mentions_every_public_name(self) -> None:
+        top = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../..")
+        with open(f"{top}/doc/reference/python-client.md", encoding="utf-8") as page:
+            documented = set(re.findall(r"`(\w+)", page.read()))
+        self.assertEqual({*assent.__all__, *kv.__all__} - documented, set())
 
 
 class TestImport(unittest.TestCase):

@@ -1428,8 +1428,7 @@ typedef void (*assent_claim_fn_t)(assent_handle_t handle, uint64_t claim,
  * `state->stage` changes:
  *
  * - `ASSENT_CLAIM_HELD`: you hold the claim, and `state->fencing_number` is its fencing number. No
- * other
- *   client can acquire the claim for the next `state->valid_for_ms` milliseconds.
+ *   other client can acquire the claim for the next `state->valid_for_ms` milliseconds.
  * - `ASSENT_CLAIM_IN_DOUBT`: no renewal was confirmed in time. Stop using the protected resource
  *   immediately. Later, the claim either ends or returns to `ASSENT_CLAIM_HELD` with the same
  *   fencing number.
@@ -1499,7 +1498,8 @@ cs_error_t assent_claim(assent_handle_t handle, const assent_claim_options_t* op
  * @return If the claim ends during the wait, the function returns the cause, as described in
  *   assent_claim(). Otherwise it returns one of the following:
  * @retval CS_OK The claim is held.
- * @retval CS_ERR_TIMEOUT The claim was not granted in time.
+ * @retval CS_ERR_TIMEOUT The claim was not granted in time. With ASSENT_CLAIM_NO_WAIT, this means
+ *   that the group is unavailable, not that another client holds the claim.
  * @retval CS_ERR_INVALID_PARAM `options` or `claim` is NULL, or an option or the timeout is out of
  *   range.
  * @retval CS_ERR_TRY_AGAIN The handle already has the maximum of 1024 claims.

@@ -108,7 +108,8 @@ class Claim {
     void require_held() const {
         if (valid_for_ms() == 0)
             throw LibraryError(CS_ERR_FAILED_OPERATION,
-                               "the claim is lost: it was released, or not renewed in time");
+                               "the claim is lost: it was released, or not renewed in time", 109,
+                               ASSENT_CALL_FENCED);
     }
     // Calls `work` while a background thread renews the claim. Throws like require_held() if the
     // claim is not held before or after the call. `work` is not interrupted if the claim is lost,
@@ -306,15 +307,17 @@ class Handle {
         });
     }
 
-    // Acquires a claim. Returns std::nullopt if the timeout expires, or if another client holds the
-    // claim and ASSENT_CLAIM_NO_WAIT is set. assent_error_detail() then describes the cause.
+    // Acquires a claim. With ASSENT_CLAIM_NO_WAIT, std::nullopt means that another client holds the
+    // claim, and a timeout throws, because it means that the group is unavailable. Without that
+    // flag, std::nullopt means that the timeout has expired. assent_error_detail() has the cause.
     std::optional<Claim> claim_wait(const std::string& name, assent_claim_options_t options = {},
                                     uint32_t timeout_ms = 0) {
         options.size = sizeof options;
         options.name = name.empty() ? nullptr : name.c_str();
         uint64_t claim = 0, number = 0;
         const cs_error_t error = assent_claim_wait(handle_, &options, timeout_ms, &claim, &number);
-        if (error == CS_ERR_EXIST || error == CS_ERR_TIMEOUT) return std::nullopt;
+        if (error == (options.flags & ASSENT_CLAIM_NO_WAIT ? CS_ERR_EXIST : CS_ERR_TIMEOUT))
+            return std::nullopt;
         check(error);
         constexpr uint32_t kDefaultTtlMs = 10'000;
         return Claim(handle_, claim, number, options.ttl_ms ? options.ttl_ms : kDefaultTtlMs);
@@ -328,6 +331,7 @@ class Handle {
         assent_reply_t* raw = nullptr;
         const cs_error_t error = assent_claims_wait(handle_, prefix.c_str(), timeout_ms, &raw);
         const Reply reply(raw, assent_reply_free);
+        if (reply && error != CS_OK) throw LibraryError(error, reply->reason, reply->code);
         check(error);
         check(assent_claims_each(raw, add, &claimants));
         return claimants;

@@ -20,7 +20,8 @@ class Error : public std::runtime_error {
         : std::runtime_error(message), status_(status), exit_code_(exit_code) {}
 
     assent_call_status_t status() const { return status_; }
-    // Returns the exit code with which assentctl(8) would report this error. It is never 0.
+    // Returns the exit code that a program should use for this error, as listed in assentctl(8).
+    // It is never 0.
     int exit_code() const { return exit_code_; }
 
   private:
@@ -28,11 +29,14 @@ class Error : public std::runtime_error {
     int exit_code_;
 };
 
-// A function of <assent/assent.h> has failed, or a claim of <assent/assent.hpp> has been lost.
+// A function of <assent/assent.h> has failed, or a claim of <assent/assent.hpp> has been lost. The
+// status is ASSENT_CALL_FENCED for a lost claim, and ASSENT_CALL_NOT_DONE otherwise. The exit code
+// is 1 unless libassent has reported a more specific code.
 class LibraryError : public Error {
   public:
-    LibraryError(cs_error_t error, const std::string& message)
-        : Error(ASSENT_CALL_FAILED, 1, message), error_(error) {}
+    LibraryError(cs_error_t error, const std::string& message, int exit_code = 1,
+                 assent_call_status_t status = ASSENT_CALL_NOT_DONE)
+        : Error(status, exit_code, message), error_(error) {}
 
     cs_error_t error() const { return error_; }
 

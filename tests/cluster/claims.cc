@@ -87,6 +87,7 @@ void test_blocking_work_keeps_claim(assent::Handle& handle, assent::Handle& othe
         });
     } catch (const assent::LibraryError& lost) {
         error = lost.error();
+        MUST(lost.exit_code() == 109);
     }
     MUST(error == CS_ERR_FAILED_OPERATION);
 }

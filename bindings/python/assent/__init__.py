@@ -55,7 +55,27 @@ if sys.version_info < (3, 11):
         "Run the program with a newer interpreter."
     )
 
-OK, TRY_AGAIN, NOT_EXIST = 1, 6, 12
+__all__ = [
+    "Application",
+    "Attachment",
+    "Client",
+    "ClusterId",
+    "Entry",
+    "Error",
+    "ErrorCode",
+    "Later",
+    "Level",
+    "LibraryError",
+    "Outcome",
+    "Refusal",
+    "Reply",
+    "State",
+    "Status",
+    "Watched",
+    "WriteId",
+]
+
+_DEFAULT_TIMEOUT_MS = 5_000
 _FAIL_FAST = 1
 _LATE_DIGESTS = 2
 _STAMP_WRITES = 4
@@ -68,8 +88,8 @@ _V = TypeVar("_V")
 Later = Union[_V, Awaitable[_V]]
 
 
-class Error(enum.IntEnum):
-    """The values of cs_error_t that libassent uses: Reply.error and AssentError.error."""
+class ErrorCode(enum.IntEnum):
+    """The values of cs_error_t that libassent uses: Reply.error and LibraryError.error."""
 
     OK = 1
     LIBRARY = 2
@@ -90,9 +110,9 @@ class Error(enum.IntEnum):
 
 
 def _to_error(error: int) -> int:
-    """Converts an error code to an Error. Codes from a newer library remain plain integers."""
+    """Converts an error code to an ErrorCode. Codes from a newer library remain plain integers."""
     try:
-        return Error(error)
+        return ErrorCode(error)
     except ValueError:
         return error
 
@@ -119,12 +139,23 @@ class Attachment(enum.IntEnum):
     REFUSED = 2
 
 
-class AssentError(Exception):
-    """Raised when a call fails. The attribute `error` is an Error."""
+class Error(Exception):
+    """The base of all errors of assent, assent.kv and assent.machine. `exit_code` is the exit code
+    that a program should use for the error, as assentctl(8) does.
+    """
 
-    def __init__(self, error: int, detail: str) -> None:
+    exit_code = 1
+
+
+class LibraryError(Error):
+    """A function of libassent or a request has failed. `error` is an ErrorCode. `exit_code` is 1
+    unless libassent has reported a more specific code.
+    """
+
+    def __init__(self, error: int, detail: str, exit_code: int = 0) -> None:
         super().__init__(detail)
         self.error = _to_error(error)
+        self.exit_code = exit_code or 1
 
 
 class Refusal(Exception):
@@ -161,7 +192,7 @@ class Reply:
 
     @property
     def ok(self) -> bool:
-        return self.error == OK
+        return self.error == ErrorCode.OK
 
 
 @dataclass(frozen=True)
@@ -385,7 +416,13 @@ _LIBRARY_DIRECTORY = ""
 
 def _load() -> ctypes.CDLL:
     default = os.path.join(_LIBRARY_DIRECTORY, "libassent.so.1")
-    lib = ctypes.CDLL(os.environ.get("ASSENT_LIBRARY", default))
+    try:
+        lib = ctypes.CDLL(os.environ.get("ASSENT_LIBRARY", default))
+    except OSError as cause:
+        raise OSError(
+            f"cannot load libassent: {cause}. Install the library, or set the environment "
+            "variable ASSENT_LIBRARY to the path of libassent.so.1"
+        ) from None
     h, size = c_uint64, c_size_t
     for name, arguments in {
         "model_initialize": [POINTER(h), c_int, POINTER(_Model), c_void_p],
@@ -434,8 +471,8 @@ def _library() -> ctypes.CDLL:
 
 
 def _check(error: int) -> None:
-    if error != OK:
-        raise AssentError(error, _library().assent_error_detail().decode(errors="replace"))
+    if error != ErrorCode.OK:
+        raise LibraryError(error, _library().assent_error_detail().decode(errors="replace"))
 
 
 def _bytes(address: Optional[int], length: int) -> bytes:
@@ -637,7 +674,7 @@ class Client(_Handle):
         super().__init__(group, address, timeout_ms, 0, key_file, flags, program)
         self._pending: dict[int, asyncio.Future[Reply]] = {}
         self._watches: dict[int, asyncio.Queue[Optional[Watched]]] = {}
-        self._errors: dict[int, AssentError] = {}
+        self._errors: dict[int, LibraryError] = {}
         # For each watch, the keys that its next write deleted. None means that they are unknown.
         self._deleted_keys: dict[int, list[Optional[bytes]]] = {}
         self._has_room = asyncio.Event()
@@ -670,7 +707,9 @@ class Client(_Handle):
         for future in self._pending.values():
             if not future.done():
                 future.set_exception(
-                    AssentError(Error.BAD_HANDLE, "the client was closed: the outcome is unknown")
+                    LibraryError(
+                        ErrorCode.BAD_HANDLE, "the client was closed: the outcome is unknown"
+                    )
                 )
         for queue in self._watches.values():
             queue.put_nowait(None)
@@ -684,7 +723,7 @@ class Client(_Handle):
             while True:
                 self._has_room.clear()
                 error = call(number)
-                if error != TRY_AGAIN:
+                if error != ErrorCode.TRY_AGAIN:
                     break
                 await self._has_room.wait()  # the queue is full, so nothing was submitted
         _check(error)
@@ -708,7 +747,7 @@ class Client(_Handle):
             lambda n: int(_library().assent_identity(self._handle, timeout_ms, self._done, n))
         )
         if not reply.ok:
-            raise AssentError(reply.error, reply.reason)
+            raise LibraryError(reply.error, reply.reason, reply.code)
         return reply.id
 
     async def write_as(
@@ -745,12 +784,12 @@ class Client(_Handle):
         )
 
     async def status(self, timeout_ms: int = 0) -> Status:
-        """Raises AssentError if the daemon does not answer."""
+        """Raises LibraryError if the daemon does not answer."""
         reply = await self._request(
             lambda n: int(_library().assent_status(self._handle, timeout_ms, self._done, n))
         )
         if not reply.ok:
-            raise AssentError(reply.error, reply.reason)
+            raise LibraryError(reply.error, reply.reason, reply.code)
         return Status(reply.code == 0, reply.code, reply.reason, json.loads(reply.data))
 
     async def outcome(self, write: WriteId, timeout_ms: int = 0) -> Reply:
@@ -764,7 +803,7 @@ class Client(_Handle):
     def _on_watch_event(self, _handle: int, watched: Any, user: int) -> None:
         w = watched.contents
         if w.event == _WATCH_ENDED:
-            self._errors[user] = AssentError(w.error, _text(w.reason))
+            self._errors[user] = LibraryError(w.error, _text(w.reason), w.code)
             self._watches[user].put_nowait(None)
         elif w.event in (_WATCH_DELETED, _WATCH_DELETED_UNKNOWN):
             key = _bytes(w.data, w.length) if w.event == _WATCH_DELETED else None
@@ -789,8 +828,8 @@ class Client(_Handle):
         `first` is an index, or the `position` of an earlier event to resume after. Store the
         position rather than the index, because only a position detects a change of the history.
 
-        Raises AssentError if the history changed, for example because the cluster was restored from
-        a backup. Read the current state then, and start a new watch after its index.
+        Raises LibraryError if the history changed, for example because the cluster was restored
+        from a backup. Read the current state then, and start a new watch after its index.
         """
         self._last_token += 1
         number, watch = self._last_token, c_uint64(0)
@@ -1011,7 +1050,7 @@ class Application(_Handle):
         """
         index = c_uint64(0)
         error = _library().assent_read_index(self._handle, byref(index))
-        if error == TRY_AGAIN:
+        if error == ErrorCode.TRY_AGAIN:
             return None
         _check(error)
         return index.value
@@ -1062,7 +1101,7 @@ class Application(_Handle):
         # The daemon attributes a failure to the current write only if the handle is finalized
         # inside a callback. Send a status request to trigger a callback that raises the error.
         self._failure_callback = _ReplyFn(self._guarded(partial(_throw, error)))
-        if _library().assent_status(self._handle, 1, self._failure_callback, None) != OK:
+        if _library().assent_status(self._handle, 1, self._failure_callback, None) != ErrorCode.OK:
             self._callback_error = error
             self.close()
 
@@ -1100,7 +1139,7 @@ class Application(_Handle):
             error = _library().assent_applied(
                 self._handle, write.index, self._durable_index, result, len(result)
             )
-            if error != Error.TOO_BIG:  # the write is applied even if its result is too big
+            if error != ErrorCode.TOO_BIG:  # the write is applied even if its result is too big
                 _check(error)
 
         self._enqueue_call(steps(_entry(entry)))
@@ -1167,7 +1206,7 @@ class Application(_Handle):
     ) -> None:
         def steps(cluster_id: ClusterId) -> _Steps:
             yield self.snapshot_load(fd, length, index, cluster_id)
-            if _library().assent_snapshot_loaded(self._handle, snapshot, None) == OK:
+            if _library().assent_snapshot_loaded(self._handle, snapshot, None) == ErrorCode.OK:
                 self._durable_index = index
 
         self._enqueue_call(steps(ClusterId(cluster.contents.high, cluster.contents.low)))

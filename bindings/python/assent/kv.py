@@ -9,7 +9,9 @@ from __future__ import annotations
 import asyncio
 import ctypes
 import enum
+import math
 import threading
+import time
 from ctypes import (
     CFUNCTYPE,
     POINTER,
@@ -26,10 +28,41 @@ from dataclasses import dataclass
 from types import TracebackType
 from typing import Any, Optional, Sequence, Type
 
-from assent import OK, AssentError, Client, Error, Outcome, Reply, _check, _library, _Reply, _text
+from assent import (
+    _DEFAULT_TIMEOUT_MS,
+    Client,
+    ErrorCode,
+    LibraryError,
+    Outcome,
+    Reply,
+    _check,
+    _library,
+    _Reply,
+    _text,
+)
 
-_EXIST = 14
+__all__ = [
+    "Claim",
+    "ClaimLost",
+    "ClaimTaken",
+    "Claimant",
+    "EndsWith",
+    "Found",
+    "Op",
+    "TxnResult",
+    "claims",
+    "delete",
+    "get",
+    "if_absent",
+    "if_claim",
+    "if_value",
+    "if_version",
+    "put",
+    "txn",
+]
+
 _DEFAULT_TTL_MS = 10_000
+_EXIT_CLAIM_ENDED = 109
 _NO_WAIT = 1
 
 
@@ -40,18 +73,18 @@ class EndsWith(enum.IntEnum):
     BOOT = 3
 
 
-class Stage(enum.IntEnum):
+class _Stage(enum.IntEnum):
     WAITING = 0
     HELD = 1
     IN_DOUBT = 2
     ENDED = 3
 
 
-class ClaimTaken(AssentError):
+class ClaimTaken(LibraryError):
     """Raised if another client holds the claim and `wait` is False."""
 
 
-class ClaimLost(AssentError):
+class ClaimLost(LibraryError):
     """The claim could no longer be relied on while the body of `async with` was running."""
 
 
@@ -109,7 +142,7 @@ _ChangedFn = CFUNCTYPE(None, c_uint64, c_uint64, POINTER(_State), c_void_p)
 # All claims share one callback object, because the library may call it for as long as any client
 # exists.
 _claims: dict[tuple[int, int], "Claim"] = {}
-_changed = _ChangedFn(lambda handle, name, _state, _user: _claims[handle, name].changed())
+_changed = _ChangedFn(lambda handle, name, _state, _user: _claims[handle, name]._report_change())
 
 
 def _address(data: bytes) -> Optional[int]:
@@ -177,8 +210,11 @@ class Claim:
         self._body: Optional[_BodySupervisor] = None
 
     async def take(self) -> None:
-        """Waits until the claim is granted. Use asyncio.wait_for() to set a timeout. Raises
-        ClaimTaken or AssentError.
+        """Waits until the claim is granted. Raises LibraryError if the claim is refused.
+
+        With `wait`, there is no time limit, so use asyncio.wait_for() to set one. Otherwise, the
+        method raises ClaimTaken if another client holds the claim, and a LibraryError with
+        ErrorCode.TIMEOUT if the group has not decided within the client's timeout.
         """
         _check(
             _library().assent_claim(
@@ -187,16 +223,25 @@ class Claim:
         )
         _claims[self._client._handle.value, self._claim_id.value] = self
         try:
-            while (state := self._state()).stage != Stage.HELD:
-                if state.stage == Stage.ENDED:
-                    raise (ClaimTaken if state.error == _EXIST else AssentError)(
-                        state.error, _text(state.reason)
-                    )
-                await self._wait_for_change()
+            state = await self._wait_until_held()
         except BaseException:
             self._release(None, 0)
             raise
         self.fencing_number = state.fencing_number
+
+    async def _wait_until_held(self) -> _State:
+        timeout_s = (self._client._model.timeout_ms or _DEFAULT_TIMEOUT_MS) / 1000
+        deadline = time.monotonic() + (timeout_s if self._options.flags & _NO_WAIT else math.inf)
+        while (state := self._state()).stage != _Stage.HELD:
+            reason = _text(state.reason)
+            if state.stage == _Stage.ENDED:
+                kind = ClaimTaken if state.error == ErrorCode.EXIST else LibraryError
+                raise kind(state.error, reason, state.code)
+            if (remaining_s := deadline - time.monotonic()) <= 0:
+                reason = reason or "timed out waiting for the claim"
+                raise LibraryError(ErrorCode.TIMEOUT, reason, state.code)
+            await self._wait_for_change(remaining_s)
+        return state
 
     @property
     def valid_for_ms(self) -> int:
@@ -205,7 +250,7 @@ class Claim:
 
     async def lost(self) -> None:
         """Waits until the claim is no longer guaranteed to be held."""
-        while self._claim_id.value and self._state().stage == Stage.HELD:
+        while self._claim_id.value and self._state().stage == _Stage.HELD:
             await self._wait_for_change()
 
     async def release(self, timeout_ms: int = 0) -> bool:
@@ -259,30 +304,29 @@ class Claim:
             return None
         try:
             state = self._state()
-            if state.stage == Stage.HELD:
+            if state.stage == _Stage.HELD:
                 return None
             reason = (
                 _text(state.reason)
-                if state.stage == Stage.ENDED
+                if state.stage == _Stage.ENDED
                 else "no renewal was confirmed in time"
             )
-        except AssentError as error:
+        except LibraryError as error:
             reason = str(error)
         subject = "the lease" if self.name is None else f"the claim {self.name}"
-        return ClaimLost(
-            Error.FAILED_OPERATION, f"{subject} was lost while it was in use: {reason}"
-        )
+        detail = f"{subject} was lost while it was in use: {reason}"
+        return ClaimLost(ErrorCode.FAILED_OPERATION, detail, _EXIT_CLAIM_ENDED)
 
-    def changed(self) -> None:
+    def _report_change(self) -> None:
         """Wakes the tasks that wait for a change of stage. The library calls this method."""
         self._stage_changed.set()
         self._stage_changed = asyncio.Event()
 
-    async def _wait_for_change(self) -> None:
+    async def _wait_for_change(self, limit_s: float = 1) -> None:
+        """Waits for a change of stage, for at most `limit_s`. The wait also ends after a second,
+        because a closed client reports no change.
         """
-        Waits for a change of stage, or at most a second, because a closed client reports none.
-        """
-        timer = asyncio.get_running_loop().call_later(1, self.changed)
+        timer = asyncio.get_running_loop().call_later(min(limit_s, 1), self._report_change)
         try:
             await self._stage_changed.wait()
         finally:
@@ -299,7 +343,7 @@ class Claim:
 
     def _release_by_id(self, name: c_uint64, done: Any, number: int, timeout_ms: int) -> int:
         _claims.pop((self._client._handle.value, name.value), None)
-        self.changed()
+        self._report_change()
         return int(
             _library().assent_release(
                 self._client._handle, name, timeout_ms, done, c_void_p(number)
@@ -333,7 +377,10 @@ class _BodySupervisor:
         state = _State(size=ctypes.sizeof(_State))
         is_overdue = False
         while not self._finished.wait(0.001 if is_overdue else min(self._claim._ttl_s / 50, 0.1)):
-            if _library().assent_claim_check(self._claim._client._handle, name, byref(state)) != OK:
+            if (
+                _library().assent_claim_check(self._claim._client._handle, name, byref(state))
+                != ErrorCode.OK
+            ):
                 return
             # The renewal or its reply may be behind megabytes of other requests or replies, and a
             # step transfers only one socket buffer.
@@ -367,7 +414,7 @@ async def claims(client: Client, prefix: str = "", timeout_ms: int = 0) -> list[
         )
     )
     if not reply.ok:
-        raise AssentError(reply.error, reply.reason)
+        raise LibraryError(reply.error, reply.reason, reply.code)
     return _each(
         _library().assent_claims_each,
         reply,
@@ -435,8 +482,8 @@ class TxnResult:
 
 
 async def txn(client: Client, ops: Sequence[Op], timeout_ms: int = 0) -> TxnResult:
-    """Performs up to 128 operations atomically. Raises AssentError if the transaction was not
-    confirmed. If the error is Error.TIMEOUT, it may still take effect.
+    """Performs up to 128 operations atomically. Raises LibraryError if the transaction was not
+    confirmed. If the error is ErrorCode.TIMEOUT, it may still take effect.
     """
     array = (_Op * len(ops))(
         *(
@@ -453,8 +500,8 @@ async def txn(client: Client, ops: Sequence[Op], timeout_ms: int = 0) -> TxnResu
             )
         )
     )
-    if reply.outcome != Outcome.CONFIRMED or reply.error not in (OK, _EXIST):
-        raise AssentError(reply.error, reply.reason)
+    if reply.outcome != Outcome.CONFIRMED or reply.error not in (ErrorCode.OK, ErrorCode.EXIST):
+        raise LibraryError(reply.error, reply.reason, reply.code)
     found = _each(
         _library().assent_txn_each,
         reply,

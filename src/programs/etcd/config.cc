@@ -174,7 +174,7 @@ void read_main_section(Section& section, Config& config) {
     if (std::string path; section.take("store", path))
         reject(
             "the key \"store\" is no longer supported, because it names the data file of version "
-            "0.9.0. See OLD DATA in assent-etcd(8)");
+            "0.9.0. The section OLD DATA of the manual page describes the migration");
     section.take("directory", config.directory);
     section.take("timeout_ms", config.timeout_ms, 1, 65535);
     section.take("grpc_timeout_ms", config.grpc_timeout_ms, 1, 65535);

@@ -16,13 +16,14 @@ The module assent.machine.testing tests such a class without a daemon. The refer
 doc/reference/python-state-machine.md.
 """
 
+from assent import Error
+
 from ._client import AsyncClient, Client
 from ._codec import was
 from ._context import Context, Member
 from ._definition import Event, command, on_event, on_upgrade, query
 from ._errors import (
     CallError,
-    Error,
     Failed,
     Fenced,
     Invalid,

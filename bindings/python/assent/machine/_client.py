@@ -363,7 +363,7 @@ class Connection(Generic[_S]):
 
     def _wait_for_reply(self, handle: int, function: Any, argument: Any) -> Reply:
         error, reply = _native.call_for_reply(function, handle, argument)
-        if error != assent.OK:
+        if error != assent.ErrorCode.OK:
             raise NotDone(_native.get_error_detail())
         if reply is None:
             raise OutcomeUnknown("the result was lost, because copying it raised an exception")
@@ -372,7 +372,7 @@ class Connection(Generic[_S]):
     def _start_watch(self, request: Request, callback: Any) -> int:
         watch = ctypes.c_uint64()
         arguments = (self._library.client_watch, request.call, callback, None, watch)
-        if _native.call_deferring_signals(self._use_handle, *arguments) != assent.OK:
+        if _native.call_deferring_signals(self._use_handle, *arguments) != assent.ErrorCode.OK:
             raise NotDone(_native.get_error_detail())
         return watch.value
 
@@ -442,9 +442,9 @@ class Client(Connection[_S], Caller[_S]):
             if self._is_closing:
                 raise EOFError from None
             raise
-        if error == assent.Error.NOT_EXIST:
+        if error == assent.ErrorCode.NOT_EXIST:
             raise EOFError
-        if error not in (assent.OK, assent.Error.TIMEOUT):
+        if error not in (assent.ErrorCode.OK, assent.ErrorCode.TIMEOUT):
             raise NotDone(_native.get_error_detail())
         return reply
 
@@ -516,7 +516,7 @@ class AsyncClient(Connection[_S]):
                 # The replica may answer a query at once.
                 function = self._library.client_call
                 error = _native.call_deferring_signals(self._use_handle, function, *arguments)
-            if error != assent.OK:
+            if error != assent.ErrorCode.OK:
                 raise NotDone(_native.get_error_detail())
         except NotDone as failure:
             del self._pending[token]

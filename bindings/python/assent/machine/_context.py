@@ -172,7 +172,7 @@ class Context:
         """Cancels a timer, and returns whether it was set. Raises RuntimeError in a query."""
         key = _encode_name(name)
         error = _native.library().timer_cancel(self._get_address(), key, len(key))
-        if error == assent.Error.NOT_EXIST:
+        if error == assent.ErrorCode.NOT_EXIST:
             return False
         self._check(error)
         self._timer_changes[name] = None
@@ -194,7 +194,7 @@ class Context:
 
     @staticmethod
     def _check(error: int) -> None:
-        if error == assent.Error.NO_MEMORY:
+        if error == assent.ErrorCode.NO_MEMORY:
             raise MemoryError(_native.get_error_detail())
-        if error != assent.OK:
+        if error != assent.ErrorCode.OK:
             raise RuntimeError(_native.get_error_detail())

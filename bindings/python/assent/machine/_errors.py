@@ -4,17 +4,9 @@ from __future__ import annotations
 
 from typing import Iterator
 
-import assent
+from assent import Error, ErrorCode
 
 from ._native import Reply, Status
-
-
-class Error(Exception):
-    """The base of CallError and ReplicaError. `exit_code` is the exit code that a program should
-    use for the error, as assentctl(8) does.
-    """
-
-    exit_code = 1
 
 
 class CallError(Error):
@@ -82,14 +74,14 @@ class OutcomeUnknown(CallError):
 
 
 class ReplicaError(Error):
-    """A replica cannot start or continue. `error` is an assent.Error. `exit_code` is 78 if the
+    """A replica cannot start or continue. `error` is an assent.ErrorCode. `exit_code` is 78 if the
     program is too old for the group, and 1 otherwise.
     """
 
     def __init__(self, message: str, error: int = 2) -> None:
         super().__init__(message)
         self.error = error
-        self.exit_code = 78 if error == assent.Error.NOT_SUPPORTED else 1
+        self.exit_code = 78 if error == ErrorCode.NOT_SUPPORTED else 1
 
 
 _CLASSES: dict[int, type[CallError]] = {

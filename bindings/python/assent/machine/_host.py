@@ -107,7 +107,7 @@ class Host:
         """Raises the exception for the result of a C function that may have run callbacks."""
         if self.fatal_error is not None and not isinstance(self.fatal_error, Exception):
             raise self.fatal_error
-        if error != assent.OK:
+        if error != assent.ErrorCode.OK:
             message = _native.get_error_detail()
             raise ReplicaError(message, assent._to_error(error)) from self.fatal_error
 

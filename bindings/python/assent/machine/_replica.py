@@ -190,15 +190,15 @@ class Replica(Generic[_S]):
     def _get_handle(self) -> ctypes.c_void_p:
         if os.getpid() != self._process:
             message = "a child of fork() cannot use its parent's replica; open it after the fork"
-            raise ReplicaError(message, assent.Error.BAD_HANDLE)
+            raise ReplicaError(message, assent.ErrorCode.BAD_HANDLE)
         if not self._handle:
-            raise ReplicaError("the replica is closed", assent.Error.BAD_HANDLE)
+            raise ReplicaError("the replica is closed", assent.ErrorCode.BAD_HANDLE)
         return self._handle
 
     def _open_client(self, client: Connection[_S], options: _native.ClientOptions) -> None:
         with self._lock:
             if self._is_closing:
-                raise ReplicaError("the replica is closed", assent.Error.BAD_HANDLE)
+                raise ReplicaError("the replica is closed", assent.ErrorCode.BAD_HANDLE)
             options.replica = self._handle
             client._open(options)
             self._clients.add(client)

@@ -270,7 +270,7 @@ class _Replica(Host):
     def get_next_timer_us(self) -> int | None:
         due_us, method = ctypes.c_uint64(), ctypes.c_char_p()
         error = self._library.machine_get_next_timer(self.handle, due_us, method)
-        return due_us.value if error == assent.OK else None
+        return due_us.value if error == assent.ErrorCode.OK else None
 
 
 def _describe_timer(timer: tuple[int, str, bytes] | None) -> str:

@@ -450,7 +450,6 @@ std::string format_status(const Json& status, bool use_color) {
 
 ExitCode status_to_exit_code(const Json& status) {
     if (get_flag(status, "can_write")) return ExitCode::done;
-    if (get_text(status, "state") == "failed") return ExitCode::error;
     return get_flag(status, "quorate") && get_master_id(status) == 0 ? ExitCode::no_master
                                                                      : ExitCode::no_majority;
 }
