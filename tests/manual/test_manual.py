@@ -329,6 +329,13 @@ class TestManual(unittest.TestCase):
         self.assertIn("listen", keys)
         self.assertEqual(keys - items, set())
 
+    def test_status_page_lists_every_json_field(self) -> None:
+        code = read("src/group/status/status.cc").partition("StatusKeys status_keys(")[0]
+        fields = set(re.findall(r'[\[{]"(\w+)"[\],]', code))
+        documented = set(re.findall(r"[`.](\w+)(?=[`.\[])", read("doc/reference/status-json.md")))
+        self.assertIn("tolerated_failures", fields)
+        self.assertEqual(fields - documented, set())
+
     def test_advice_to_remove_data_states_its_condition_first(self) -> None:
         """Checks the string literals of each statement, because a cluster loses its data if the
         administrator follows such advice on a majority of the nodes."""
