@@ -190,16 +190,22 @@ TEST_F(HostedGroupTest, DigestNamesItsComparisonAndTheVersionOfTheApplication) {
     group_->on_event(event::Quorum{true});
     group_->on_connections({NodeId(2)});
     test::run_until(loop_, [this] { return digest_index_ != 0; });
-    ASSERT_FALSE(forwarded_.empty());
-    const uint64_t id = forwarded_.back().comparison_id();
+    // The node also forwards periodic reports, so the relevant messages are not always the last.
+    const auto request = std::ranges::find(forwarded_, digest_index_, &pb::Forwarded::compare_at);
+    ASSERT_NE(request, forwarded_.end());
+    const uint64_t id = request->comparison_id();
     EXPECT_NE(id, 0u);
     pb::FromApplication response;
     response.mutable_digest()->set_index(digest_index_);
     group_->on_application_message(kSession, std::move(response));
-    test::run_until(loop_, [this] { return forwarded_.back().digests_size() != 0; });
-    ASSERT_EQ(forwarded_.back().digests_size(), 1);
-    EXPECT_EQ(forwarded_.back().digests(0).comparison_id(), id);
-    EXPECT_EQ(forwarded_.back().digests(0).version(), 7u);
+    const auto find_digests = [this] {
+        return std::ranges::find_if(forwarded_, &pb::Forwarded::digests_size);
+    };
+    test::run_until(loop_, [&] { return find_digests() != forwarded_.end(); });
+    const pb::Forwarded& sent = *find_digests();
+    ASSERT_EQ(sent.digests_size(), 1);
+    EXPECT_EQ(sent.digests(0).comparison_id(), id);
+    EXPECT_EQ(sent.digests(0).version(), 7u);
 }
 
 TEST_F(HostedGroupTest, RepliesImmediatelyToRequestsThatNeedOnlyLocalState) {
