@@ -187,7 +187,7 @@ tests_fuzz_fuzz_requests_LDADD = src/group/libassent_group.a src/group/libassent
 tests_fuzz_fuzz_restore_SOURCES = tests/fuzz/fuzz_restore.cc src/group/restore/assessment.cc
 tests_fuzz_fuzz_restore_CPPFLAGS = $(fuzz_cppflags)
 tests_fuzz_fuzz_restore_LDFLAGS = $(fuzz_ldflags)
-tests_fuzz_fuzz_restore_LDADD = $(src_programs_assentctl_assentctl_LDADD)
+tests_fuzz_fuzz_restore_LDADD = $(src_programs_assentctl_assentctl_LDADD) src/core/libassent_core.a
 
 tests_fuzz_fuzz_setup_SOURCES = tests/fuzz/fuzz_setup.cc
 tests_fuzz_fuzz_setup_CPPFLAGS = $(fuzz_cppflags)

@@ -41,7 +41,7 @@ cp /usr/sbin/fence_ipmilan /var/lib/
 printf %s {shlex.quote(AGENT)} >/var/lib/agent && chmod +x /var/lib/agent
 mount --bind /var/lib/agent /usr/sbin/fence_ipmilan
 cp -a {AGENTS} /var/lib/resource.d
-cp -rT {shlex.quote(TOP)}/pacemaker /var/lib/resource.d/assent
+cp -rT {shlex.quote(TOP)}/integrations/pacemaker /var/lib/resource.d/assent
 mount --bind /var/lib/resource.d {AGENTS}"""
 # Removes the state that would not survive a power failure.
 CLEAR_VOLATILE_STATE = (
