@@ -469,8 +469,9 @@ int64_t Replica::Impl::next_deadline_us() const {
         std::min({status_sender.next_deadline_us(), election.next_deadline_us(),
                   application.next_deadline_us(), availability.next_deadline_us()});
     if (master_state.is_master()) {
-        deadline_us = std::min({deadline_us, heartbeats.next_deadline_us(),
-                                handover.next_deadline_us(), proposer.next_deadline_us()});
+        deadline_us =
+            std::min({deadline_us, heartbeats.next_deadline_us(), handover.next_deadline_us(),
+                      proposer.next_deadline_us(), in_sync.next_deadline_us()});
     } else {
         deadline_us = std::min(deadline_us, follower.next_deadline_us());
         if (master_state.master()) {

@@ -38,6 +38,10 @@ InSyncTracker::InSyncTracker(const Components& components)
 
 QuorumRule InSyncTracker::quorum() const { return {log_.config(), required_members_}; }
 
+int64_t InSyncTracker::next_deadline_us() const {
+    return next_silence_us_ > context_.now_us() ? next_silence_us_ : kNever;
+}
+
 void InSyncTracker::review() {
     if (!log_.has_arbiters()) {
         required_members_.clear();
@@ -49,8 +53,9 @@ void InSyncTracker::review() {
     // master.
     if (!view_.contains(options_.node)) return;
     if (context_.now_us() < next_review_us_ && master_state_.is_epoch_entry_stored()) return;
-    next_review_us_ = context_.now_us() + options_.heartbeat_us / 4;
     update_targets();
+    next_silence_us_ = find_next_silence_us();
+    next_review_us_ = std::min(context_.now_us() + options_.heartbeat_us / 4, next_silence_us_);
 
     if (!can_propose_sets()) {
         // This master was elected without the arbiters. If it cannot confirm its inherited entries
@@ -233,6 +238,16 @@ bool InSyncTracker::is_alive(const Voter& voter) const {
            context_.elapsed_us(follower->last_heard_us) < options_.master_timeout_us / 2;
 }
 
+int64_t InSyncTracker::find_next_silence_us() const {
+    int64_t next_us = kNever;
+    for (const auto& [node, follower] : progress_.followers()) {
+        const int64_t silent_at_us = follower.last_heard_us + options_.master_timeout_us / 2;
+        if (node != options_.node && silent_at_us > context_.now_us())
+            next_us = std::min(next_us, silent_at_us);
+    }
+    return next_us;
+}
+
 bool InSyncTracker::is_delaying_writes(const Voter& voter) const {
     const int64_t max_delay_us = options_.master_timeout_us / 2;
     const FollowerProgress* follower = progress_.find(voter);
@@ -389,7 +404,7 @@ void InSyncTracker::end_mastership() {
     required_members_.clear();
     joining_members_.clear();
     timings_.clear();
-    last_review_us_ = next_review_us_ = 0;
+    last_review_us_ = next_review_us_ = next_silence_us_ = 0;
 }
 
 }  // namespace assent::core

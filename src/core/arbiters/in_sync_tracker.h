@@ -50,9 +50,12 @@ class InSyncTracker {
     // Returns whether each proposed set has a member in the view other than this node, so that the
     // arbiters could elect a successor without this node's vote.
     bool has_other_member_in_view() const;
+    // Returns when a follower will count as silent unless it responds, or kNever. The master must
+    // call review() at that time, because after a cut link, the follower bids only 100 ms later.
+    int64_t next_deadline_us() const;
 
     // Reviews the membership of the set, and sends a changed set to the arbiters. Call only on the
-    // master. The review runs at most four times per heartbeat interval.
+    // master. The review runs four times per heartbeat interval at most, and at next_deadline_us().
     void review();
     // Makes the next call of review() run regardless of the interval.
     void schedule_review() { next_review_us_ = 0; }
@@ -94,6 +97,8 @@ class InSyncTracker {
     // Returns whether `voter` is responding and does not need a snapshot. The speed of its
     // application is not considered.
     bool is_alive(const Voter& voter) const;
+    // Returns the earliest future time at which a follower stops counting as alive, or kNever.
+    int64_t find_next_silence_us() const;
     // Returns whether `voter` is silent or has delayed a write for half the master timeout.
     bool is_delaying_writes(const Voter& voter) const;
     // Returns whether `voter`, which is not a member yet, responds quickly enough to join the set.
@@ -151,6 +156,8 @@ class InSyncTracker {
     // When the last review ran, and when the next one is due.
     int64_t last_review_us_ = 0;
     int64_t next_review_us_ = 0;
+    // The result of find_next_silence_us() at the last review.
+    int64_t next_silence_us_ = 0;
 };
 
 }  // namespace assent::core

@@ -180,6 +180,22 @@ TEST_F(BiddingMasterTest, DeafMasterExcludesNoNode) {
     EXPECT_EQ(record.in_sync.members, both);
 }
 
+// Regression test: the master noticed the silence only at its next heartbeat, by which time the
+// follower had often placed its own bid, so that a cut link moved the master and the quorum.
+TEST_F(BiddingMasterTest, BidsAsSoonAsFollowerIsSilent) {
+    bench.sleep(80'000);
+    run_for(50'000, {2});
+    bench.sleep(499'000);
+    const auto has_bid = [this] {
+        return std::ranges::any_of(bench.take_arbiter_requests(), [](const auto& sent) {
+            return std::holds_alternative<ArbiterBid>(sent.request);
+        });
+    };
+    EXPECT_FALSE(has_bid());
+    bench.sleep(2'000);
+    EXPECT_TRUE(has_bid());
+}
+
 TEST_F(BiddingMasterTest, ResponseToEarlierBidDoesNotCount) {
     bench.run_as_master(700'000, {});
     const OutgoingArbiterRequest earlier = bench.take_arbiter_requests().at(0);
