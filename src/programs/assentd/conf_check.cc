@@ -75,11 +75,14 @@ std::optional<Section> read_settings_of_corosync_conf(const std::string& path) {
     }
 }
 
-bool FileWatch::take_change() {
+FileWatch::Metadata FileWatch::read_metadata() const {
     struct stat status {};
     ::stat(path_.c_str(), &status);  // All fields stay zero if the file is missing.
-    const std::array<int64_t, 4> metadata{int64_t(status.st_ino), status.st_size,
-                                          status.st_ctim.tv_sec, status.st_ctim.tv_nsec};
+    return {int64_t(status.st_ino), status.st_size, status.st_ctim.tv_sec, status.st_ctim.tv_nsec};
+}
+
+bool FileWatch::take_change() {
+    const Metadata metadata = read_metadata();
     return std::exchange(last_seen_, metadata) != metadata;
 }
 

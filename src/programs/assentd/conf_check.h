@@ -29,10 +29,16 @@ class FileWatch {
     explicit FileWatch(std::string path) : path_(std::move(path)) {}
     // Returns true if the file was created, changed or removed since the last call.
     bool take_change();
+    // Returns whether take_change() would return true.
+    bool has_change() const { return read_metadata() != last_seen_; }
 
   private:
+    using Metadata = std::array<int64_t, 4>;
+
+    Metadata read_metadata() const;
+
     std::string path_;
-    std::array<int64_t, 4> last_seen_{};
+    Metadata last_seen_{};
 };
 
 // Returns a warning for each key (up to eight) that was removed from `file` but is still in

@@ -194,6 +194,8 @@ void Daemon::handle_sessions_request(const net::SessionInfo& session, const pb::
 
 // Replies with the host reports, omitting the groups in which the session has no permission.
 void Daemon::handle_hosts_request(const net::SessionInfo& session, const pb::Request& request) {
+    // A client that has just changed the files waits until all reports equal this host's report.
+    if (host_reports_->is_outdated()) report_groups();
     pb::Hosts hosts = host_reports_->current_reports();
     for (pb::Host& host : *hosts.mutable_hosts()) {
         for (pb::GroupReport& report : *host.mutable_groups()) {

@@ -18,7 +18,7 @@ namespace assent {
 namespace {
 
 constexpr size_t kMaxVersionLength = 64;
-// The sections whose digests are stored in pb::Host::conf, in this order.
+// The sections whose digests are stored in pb::Host::config_digests, in this order.
 const char* const kSections[] = {"totem", "nodelist", "quorum", "assent"};
 constexpr int kSectionCount = 4;
 

@@ -28,6 +28,8 @@ class HostReports {
     // Stores a serialized pb::Host from another node. An invalid report is ignored.
     void on_report(NodeId from, const std::string& host);
 
+    // Returns whether either file has changed since the last refresh().
+    bool is_outdated() const { return conf_watch_.has_change() || assent_conf_watch_.has_change(); }
     // Returns false if the local corosync.conf has a nodelist that does not include this node.
     bool is_in_conf_file() const { return is_in_conf_file_; }
     // Returns the reports of this host and of all connected hosts.

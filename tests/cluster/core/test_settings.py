@@ -103,6 +103,8 @@ def test_migration_to_assent_conf_needs_no_restart():
         )
 
         write_assent_conf(node2, "groups: kv,jobs")
+        # A node's own report is never outdated, because the setup commands compare all with it.
+        assert "files-differ" in findings(node2)
         wait_findings(node1, "files-differ")
         operator.systemctl(node2, "reload", "assentd")
         write_assent_conf(node1, "groups: kv,jobs")
