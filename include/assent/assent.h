@@ -409,8 +409,7 @@ cs_error_t assent_initialize(assent_handle_t* handle, const char* address, const
  * - `ASSENT_DELEGATE_LEASE`: the application may answer linearizable reads itself while its node is
  *   master, at the price of a slower failover. See assent_read_index().
  * - `ASSENT_IDENTIFY_CALLER`: the application learns who has sent the reads and the stamped writes
- * of
- *   this handle. See assent_query_caller_get().
+ *   of this handle. See assent_query_caller_get().
  * - `ASSENT_TRACK_QUERIES`: the application calls assent_query_begin() around every query.
  * - `ASSENT_PREFER_SNAPSHOTS`: an empty application receives a snapshot instead of replaying the
  *   ledger, provided that another node has a healthy application.
@@ -799,16 +798,14 @@ cs_error_t assent_write_wait(assent_handle_t handle, const void* data, size_t le
  *
  * @par Rules for the caller
  * - Take `id->creation_index` and `id->random` from one reply to assent_identity() for the same
- * group. Never
- *   generate these values yourself. Choose `id->sequence` yourself, starting at 1.
+ *   group. Never generate these values yourself. Choose `id->sequence` yourself, starting at 1.
  * - Save the ID and the data durably before you first submit the write, and never use one ID for
  *   different data. If you reuse an ID with different data, the new data is not written.
  * - Use a client ID in only one program at a time. Keep it secret, because anyone with write
  *   permission who knows it can write as this client.
  * - Set `first_unanswered` to the lowest sequence number whose outcome you have not yet recorded,
- * or to
- *   0 if you have recorded the outcomes of all earlier writes. The group permanently forgets all
- *   earlier outcomes, and keeps at most 4096 outcomes per client ID.
+ *   or to 0 if you have recorded the outcomes of all earlier writes. The group permanently forgets
+ *   all earlier outcomes, and keeps at most 4096 outcomes per client ID.
  * - Obtain a new client ID when you know the outcomes of all your writes and you have been idle for
  *   more than a second. The group forgets an idle client ID once 65,536 other clients have written.
  *   Every later write under that ID has the outcome `ASSENT_UNKNOWN`.
@@ -868,8 +865,7 @@ cs_error_t assent_write_wait(assent_handle_t handle, const void* data, size_t le
  * @retval CS_ERR_TOO_BIG The request exceeds the `max_request_bytes` limit that assent_state_get()
  *   reports. Nothing was submitted.
  * @retval CS_ERR_INVALID_PARAM `id` is NULL or invalid, `first_unanswered` is greater than its
- * sequence
- *   number, `data` is NULL but `length` is not 0, or `timeout_ms` exceeds one hour.
+ *   sequence number, `data` is NULL but `length` is not 0, or `timeout_ms` exceeds one hour.
  * @retval CS_ERR_NO_MEMORY Out of memory. Retry later under the same ID.
  * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
  */
@@ -1207,8 +1203,7 @@ typedef void (*assent_watch_fn_t)(assent_handle_t handle, const assent_watched_t
  *   `id.random` is a hash of the client's secret. It is the same for all writes of one client, but
  *   cannot be used to write as that client.
  * - `ASSENT_WATCH_PROGRESS`: all confirmed writes up to `index` have been reported, so a later
- * watch
- *   can start after it.
+ *   watch can start after it.
  * - `ASSENT_WATCH_ENDED`: this is the last event. The `error`, `code` and `reason` fields describe
  *   the cause.
  *

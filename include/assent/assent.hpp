@@ -309,7 +309,7 @@ class Handle {
 
     // Acquires a claim. With ASSENT_CLAIM_NO_WAIT, std::nullopt means that another client holds the
     // claim, and a timeout throws, because it means that the group is unavailable. Without that
-    // flag, std::nullopt means that the timeout has expired. assent_error_detail() has the cause.
+    // flag, std::nullopt means that the timeout has expired. See also assent_error_detail().
     std::optional<Claim> claim_wait(const std::string& name, assent_claim_options_t options = {},
                                     uint32_t timeout_ms = 0) {
         options.size = sizeof options;
