@@ -31,6 +31,8 @@ void Client::handle_frame(pb::ServerFrame&& frame) {
         const Time now = Clock::now();
         if (!watches.on_reply(frame.reply(), now))
             requests.on_reply(std::move(*frame.mutable_reply()), now);
+    } else if (frame.has_wait_notice()) {
+        requests.on_wait_notice(std::move(*frame.mutable_wait_notice()));
     } else if (frame.has_watched()) {
         watches.on_watched(frame.watched());
     } else if (on_frame) {

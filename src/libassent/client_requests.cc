@@ -12,7 +12,12 @@ using std::chrono::milliseconds;
 // Requests are queued on the session only while its output is smaller than this, because a request
 // that has not been sent can still fail with a definite result.
 constexpr size_t kMaxSessionOutputBytes = 256u << 10;
+// The daemon's deadline is this much earlier than the client's, so that the reply usually arrives
+// in time. If the reply is late, the latest wait notice replaces it.
 constexpr milliseconds kReplyMargin{20};
+// Only the reply can show that a request had no effect. For requests that can change the group, the
+// margin is therefore a tenth of the timeout, up to this maximum.
+constexpr milliseconds kMaxRefusalMargin{250};
 constexpr milliseconds kMaxRetryDelay{500};
 constexpr milliseconds kMinRetryTime{100};
 constexpr milliseconds kFailoverGrace{200};
@@ -47,6 +52,11 @@ bool requires_master(const pb::Request& request) {
 // Returns whether the attempt definitely had no effect and a retry would fail too.
 bool is_permanent_refusal(pb::Code code) {
     return code == pb::USAGE || code == pb::BAD_REQUEST || code == pb::NOT_PERMITTED;
+}
+
+bool can_change_group(const pb::Request& request) {
+    return request.has_write() || request.has_move_master() || request.has_bootstrap() ||
+           request.has_recover() || request.has_new_history() || request.has_skip();
 }
 
 size_t payload_size(const pb::Request& request) {
@@ -226,14 +236,18 @@ void ClientRequests::send(uint64_t id, Pending& pending, Time now) {
     const auto remaining = std::chrono::duration_cast<milliseconds>(pending.deadline - now);
     if (remaining.count() <= 0) return;  // The next tick() expires the request.
     if (pending.request.has_write()) assign_write_id(pending);
-    // Give the daemon a slightly earlier deadline, so that its more precise reply arrives before
-    // the request times out locally.
-    const auto margin = std::min(kReplyMargin, remaining / 4);
+    // A lease renewal uses all of its time, because its holder needs no definite refusal.
+    if (pending.attempt == 0 && can_change_group(pending.request) && !pending.urgent)
+        pending.refusal_margin = std::min(kMaxRefusalMargin, remaining / 10);
+    auto margin = std::min(kReplyMargin, remaining / 4);
+    if (!pending.may_have_taken_effect) margin = std::max(margin, pending.refusal_margin);
     pending.request.set_deadline_ms(uint64_t(std::max<int64_t>((remaining - margin).count(), 1)));
+    pending.request.set_wants_wait_notices(true);
     // A write that may have taken effect does not fail fast, because its outcome is still needed.
     pending.request.set_fail_fast(rules_.fail_fast && !pending.may_have_taken_effect);
     session_.push(pending.request);
     pending.is_in_flight = true;
+    pending.wait_notice.reset();
     pending.attempt = ++last_attempt_;
     pending.end_offset = session_.out().pushed();
     if (pending.retry_at != kNever) timers_.erase({pending.retry_at, id});
@@ -381,6 +395,16 @@ void ClientRequests::on_reply(pb::Reply&& reply, Time now) {
     finish(it, std::move(reply));
 }
 
+void ClientRequests::on_wait_notice(pb::Reply&& notice) {
+    const auto it = table_.find(notice.id());
+    if (it == table_.end() || !it->second.is_in_flight) return;
+    // A notice can become the reply, so it must never decide the outcome.
+    if (notice.code() == pb::DONE || notice.code() == pb::CANCELLED ||
+        (can_change_group(it->second.request) && notice.code() != pb::UNKNOWN))
+        return;
+    it->second.wait_notice = std::make_unique<pb::Reply>(std::move(notice));
+}
+
 // Returns whether to switch to another server, which may be able to reach the master. Updates the
 // failover timers.
 bool ClientRequests::should_try_other_server(pb::Code code, Time now) {
@@ -443,7 +467,8 @@ void ClientRequests::schedule_retry(uint64_t id, Pending& pending, Time now) {
     // A retry just before the deadline would probably time out, and thereby turn a definite refusal
     // into an unknown outcome. Schedule it after the deadline, so that the refusal is reported.
     const bool is_too_late =
-        pending.deadline - pending.retry_at < std::min(pending.backoff, kMinRetryTime);
+        pending.deadline - pending.retry_at <
+        pending.refusal_margin + std::min(pending.backoff, kMinRetryTime);
     if (is_too_late && !pending.may_have_taken_effect)
         pending.retry_at = pending.deadline + pending.backoff;
     pending.backoff = std::min(2 * pending.backoff, kMaxRetryDelay);
@@ -455,6 +480,8 @@ void ClientRequests::schedule_retry(uint64_t id, Pending& pending, Time now) {
 
 void ClientRequests::expire(Table::iterator it) {
     const Pending& pending = it->second;
+    if (pending.is_in_flight && pending.wait_notice)
+        return finish(it, pb::Reply(*pending.wait_notice));
     pb::Reply reply;
     const auto set_reply = [&reply](pb::Code code, const std::string& reason) {
         reply.set_code(code);

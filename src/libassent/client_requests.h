@@ -75,6 +75,9 @@ class ClientRequests {
     // that a master may have received.
     void on_down(bool is_permanent);
     void on_reply(pb::Reply&& reply, Time now);
+    // Records why a request is waiting. The notice becomes the request's result if the deadline
+    // passes before the reply arrives.
+    void on_wait_notice(pb::Reply&& notice);
 
     void tick(Time now);
     Time next_tick() const;
@@ -146,6 +149,10 @@ class ClientRequests {
         // The result of the last attempt, or DONE if there has been none.
         pb::Code code = pb::DONE;
         std::string reason;
+        // The daemon's latest wait notice for the current attempt, or null.
+        std::unique_ptr<pb::Reply> wait_notice;
+        // The time before the deadline that is reserved for the daemon's refusal to arrive.
+        std::chrono::milliseconds refusal_margin{0};
     };
     // Pending requests by ID, which is also the order of submission.
     using Table = std::map<uint64_t, Pending>;

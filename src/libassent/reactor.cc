@@ -97,7 +97,9 @@ void Reactor::set_readable(bool readable) {
 
 void Reactor::run_ready(Time until) {
     epoll_event events[kMaxEventsPerWait];
-    const int n = ::epoll_wait(fd(), events, kMaxEventsPerWait, milliseconds_until(until));
+    int n = ::epoll_wait(fd(), events, kMaxEventsPerWait, milliseconds_until(until));
+    // A process that was stopped must read the replies that arrived before it checks its deadlines.
+    if (n < 0 && errno == EINTR) n = ::epoll_wait(fd(), events, kMaxEventsPerWait, 0);
     if (timer_deadline_ <= Clock::now()) {
         uint64_t expiration_count;
         (void)!::read(timer_.get(), &expiration_count, sizeof expiration_count);

@@ -47,6 +47,8 @@ struct ProtocolModel {
         // The library derives a second client id from each one by negation.
         if (random && !(randoms.insert(random).second && randoms.insert(0 - random).second))
             ids_repeat = true;
+        if (frame.wait_notice().code() == pb::UNKNOWN)
+            replies[frame.wait_notice().id()].insert(pb::UNKNOWN);
         if (!frame.has_reply()) return;
         unanswered.erase(frame.reply().id());
         replies[frame.reply().id()].insert(frame.reply().code());
@@ -151,6 +153,8 @@ class Library {
             [this](pb::ServerFrame&& frame, size_t) {
                 if (frame.has_watched())
                     watches_.on_watched(frame.watched());
+                else if (frame.has_wait_notice())
+                    requests_.on_wait_notice(std::move(*frame.mutable_wait_notice()));
                 else if (!frame.has_reply())
                     session_.fail(
                         pb::OTHER_ERROR,

@@ -141,6 +141,7 @@ class Harness : public test::FakeEnvironment, public test::NullHost {
     bool on_forward(NodeId to, const std::string& bytes) {
         pb::Forwarded f;
         ASSENT_ASSERT(f.ParseFromString(bytes) && f.group() == "kv");
+        if (!f.wait_notice().empty()) return connected_;
         if (f.request().empty()) {
             const Key key{Origin::Kind::peer, to.value, f.key()};
             if (connected_) record_reply(key);

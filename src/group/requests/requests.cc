@@ -485,6 +485,7 @@ bool Requests::forward_to_peer(PendingRequest& pending, NodeId node, bool relay)
     pending.stage = Stage::peer;
     pending.peer = node;
     pending.relayed = relay;
+    pending.peer_explanation.reset();
     const bool is_attached_query =
         !host_.is_built_in() && request.has_read() && !is_barrier(request);
     pending.retry_after_us = is_attached_query ? ports_.clock.raw_us() + kFirstNoticeTimeoutUs : 0;
@@ -516,6 +517,7 @@ void Requests::on_peer_reply(NodeId from, const pb::Forwarded& forwarded) {
     PendingRequest& pending = it->second;
     if (forwarded.at_work())
         pending.retry_after_us = ports_.clock.raw_us() + kRunningNoticeTimeoutUs;
+    if (!forwarded.wait_notice().empty()) return relay_wait_notice(pending, forwarded);
     // An empty reply is ignored, because it would be parsed as DONE.
     if (forwarded.reply().empty() && !forwarded.not_master()) return;
     pb::Reply reply;
@@ -813,13 +815,6 @@ void Requests::finish(PendingRequest& pending, pb::Code code, const std::string&
 void Requests::expire(PendingRequest& pending) {
     if (pending.is_expired && pending.stage == Stage::core) return;
     pending.is_expired = true;
-    if (pending.is_nearest && may_have_stopped_application(pending)) {
-        host_.forget(pending.token());
-        return finish(pending, pb::OTHER_ERROR,
-                      "an application exited or hung while it was running this query, and has not "
-                      "recovered. The query was not sent to another node, because it may be the "
-                      "cause. Check the application's log before you retry");
-    }
     switch (pending.stage) {
         case Stage::core:
             // Only the core knows whether the write was proposed, so its response completes the
@@ -829,76 +824,20 @@ void Requests::expire(PendingRequest& pending) {
         case Stage::unrouted:
         case Stage::throttled:
         case Stage::awaiting_index: fail_expired(pending, !may_have_changed_group(pending)); return;
-        case Stage::application: host_.forget(pending.token()); [[fallthrough]];
+        case Stage::application:
         case Stage::peer:
         case Stage::applying: fail_expired(pending, false); return;
     }
 }
 
-// Replies to a request whose deadline has passed. If a master may have proposed the write, the
-// reply is UNKNOWN. If the request definitely had no effect, the reply explains why it could not be
-// served.
 void Requests::fail_expired(PendingRequest& pending, bool has_no_effect) {
-    const bool may_have_taken_effect = pending.request.has_write() && !has_no_effect;
-    const bool waits_for_application = pending.stage == Stage::applying ||
-                                       pending.stage == Stage::application || pending.result_node;
-    if (!pending.request.has_read() && pending.index) {
+    const Explanation explanation = explain_timeout(pending, has_no_effect);
+    if (pending.stage == Stage::application) host_.forget(pending.token());
+    if (explanation.confirmed_index) {
+        pending.index = explanation.confirmed_index;
         pending.is_result_unknown = true;
-        finish(pending, pb::UNKNOWN,
-               fmt::format("the write is confirmed at index {}, but the application of node {} has "
-                           "not returned its result: query it with 'outcome'",
-                           pending.index, options_.self));
-        return;
     }
-    if (waits_for_application || pending.stage == Stage::awaiting_index) {
-        if (host_.status().state == AppState::absent) {
-            finish(pending, pb::TIMED_OUT,
-                   fmt::format("the read timed out, because no application is attached on node {}. "
-                               "Start the application, or read from another node",
-                               options_.self));
-            return;
-        }
-        finish(pending, pb::TIMED_OUT,
-               fmt::format(
-                   "the read timed out: the application of node {} has applied up to index {}{}",
-                   options_.self, core_.applied(),
-                   pending.stage == Stage::awaiting_index
-                       ? fmt::format(", but the read requires index {}", pending.index)
-                       : ""));
-        return;
-    }
-    if (is_operator_request(pending.request) && !has_no_effect) {
-        finish(pending, pb::UNKNOWN,
-               "the operation has started but has not finished: check 'assentctl status' before "
-               "you try anything else");
-        return;
-    }
-    const WriteAvailability& availability = core_.availability();
-    const std::string reason = availability.reason
-                                   ? describe(availability.reason)
-                                   : "no majority of the applications responded in time";
-    if (may_have_taken_effect) {
-        finish(pending, pb::UNKNOWN, "the write may or may not be confirmed later: " + reason);
-    } else if (pending.request.has_outcome() && !availability.reason) {
-        finish(pending, pb::UNKNOWN,
-               "the outcome is not known: the write is older than the retained outcomes, or has "
-               "not been decided yet");
-    } else if (!core_.master()) {
-        finish(pending, availability.blocked ? pb::NO_MAJORITY : pb::NO_MASTER,
-               refusal_prefix(pending.request) + reason);
-    } else if (pending.request.has_write() &&
-               (availability.reason.code == ReasonCode::disks_full ||
-                availability.reason.code == ReasonCode::master_disk_full)) {
-        // Use the same code that the master would use to refuse the write, so that the client's
-        // error does not depend on timing.
-        finish(pending, pb::BUSY, reason + "; try again");
-    } else if (availability.reason) {
-        finish(pending, pb::NO_MAJORITY, refusal_prefix(pending.request) + reason);
-    } else {
-        finish(pending, pb::TIMED_OUT,
-               refusal_prefix(pending.request) +
-                   "timed out before the master accepted the request");
-    }
+    finish(pending, explanation.code, explanation.reason);
 }
 
 // Calls `fn` for the requests in arrival order, which is also the core's order. Each key is looked
@@ -967,11 +906,6 @@ bool Requests::is_stranded_nearest_read(const PendingRequest& pending) const {
     return (can_master_help || is_cut_off) && !host_.is_running_query(pending.token());
 }
 
-bool Requests::may_have_stopped_application(const PendingRequest& pending) const {
-    return pending.stage == Stage::application && !core_.is_application_healthy() &&
-           host_.is_running_query(pending.token());
-}
-
 // Keeps the forwarding node from sending a slow query to the next master. The result remains
 // linearizable after a change of master, because the read index was fixed before the change.
 void Requests::maybe_send_running_notice(PendingRequest& pending, int64_t now_us) {
@@ -1017,6 +951,7 @@ void Requests::tick() {
     retry_unrouted();
     std::vector<uint64_t> expired;
     std::vector<uint64_t> unanswered;
+    std::vector<uint64_t> unexplained;
     const NodeId master = core_.master();
     const bool should_use_master =
         master && master != options_.self && !core_.is_application_healthy();
@@ -1029,8 +964,12 @@ void Requests::tick() {
         } else if (overdue || (should_use_master && can_master_serve(pending)) ||
                    is_stranded_nearest_read(pending)) {
             unanswered.push_back(key);
+        } else if (is_wait_notice_due(pending, now_us)) {
+            unexplained.push_back(key);
         }
     }
+    for_each_pending(std::move(unexplained),
+                     [this](PendingRequest& pending) { send_wait_notice(pending); });
     for_each_pending(std::move(unanswered), [this](PendingRequest& pending) {
         if (pending.stage == Stage::application) host_.forget(pending.token());
         handle_lost_reply(pending);

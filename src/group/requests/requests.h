@@ -110,6 +110,13 @@ class Requests {
         application,     // waiting for the response to a query or a result lookup
         awaiting_index,  // a local read or barrier that waits for its index to be applied
     };
+    // The error of a request that times out.
+    struct Explanation {
+        pb::Code code = pb::TIMED_OUT;
+        std::string reason;
+        // The index of a confirmed write whose result is missing, or 0.
+        Index confirmed_index{};
+    };
     struct PendingRequest {
         // The key in the table. It is also the request's token for the core and the host.
         uint64_t key = 0;
@@ -147,6 +154,10 @@ class Requests {
         NodeId master_at_relay_time;
         // When this node last sent the notice that the query is still running, or 0.
         int64_t running_notice_us = 0;
+        // When this node last sent a wait notice, or 0.
+        int64_t wait_notice_us = 0;
+        // The latest wait notice from `peer`, or null.
+        std::unique_ptr<Explanation> peer_explanation;
         // Before this time, a forwarded query stays with `peer` even if the master has changed.
         int64_t retry_after_us = 0;
         // The master's position that a read barrier waits for.
@@ -167,7 +178,6 @@ class Requests {
     // Lets the master answer a read with LEVEL_NEAREST that this node's application cannot answer.
     void leave_read_to_master(PendingRequest& pending);
     bool is_stranded_nearest_read(const PendingRequest& pending) const;
-    bool may_have_stopped_application(const PendingRequest& pending) const;
     void query(const PendingRequest& pending, Index after);
     void deliver(const Origin& to, const pb::Reply& reply);
     pb::Forwarded make_reply_envelope(const Origin& peer) const;
@@ -215,6 +225,16 @@ class Requests {
     void expire(PendingRequest& pending);
     void fail_expired(PendingRequest& pending, bool has_no_effect);
     void on_peer_reply(NodeId from, const pb::Forwarded& forwarded);
+
+    // Returns the error that applies if the request times out now. For a write or an operator's
+    // request, the code is UNKNOWN unless `has_no_effect` is true.
+    Explanation explain_timeout(const PendingRequest& pending, bool has_no_effect) const;
+    Explanation explain_wait_for_application(const PendingRequest& pending) const;
+    Explanation explain_wait_for_group(const PendingRequest& pending, bool has_no_effect) const;
+    static bool is_wait_notice_due(const PendingRequest& pending, int64_t now_us);
+    // Reports early why the request waits, because a busy host may send the reply too late.
+    void send_wait_notice(PendingRequest& pending);
+    void relay_wait_notice(PendingRequest& pending, const pb::Forwarded& forwarded);
 
     const RequestOptions options_;
     Core& core_;

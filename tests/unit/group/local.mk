@@ -26,6 +26,7 @@ EXTRA_tests_unit_group_test_requests_SOURCES = \
 	tests/unit/group/requests_support.h \
 	tests/unit/group/fake_environment.h \
 	tests/unit/group/test_requests.cc \
+	tests/unit/group/test_requests_notices.cc \
 	tests/unit/group/test_requests_peer.cc \
 	tests/unit/group/test_requests_read.cc \
 	tests/unit/group/test_requests_relay.cc \

@@ -48,6 +48,10 @@ class RequestsTest : public testing::Test, public FakeEnvironment, public NullHo
     int64_t raw_us() const override { return now_; }
     using FakeEnvironment::reply;
     void reply(uint64_t session, const pb::Reply& r) override { replies_.emplace_back(session, r); }
+    using FakeEnvironment::send;
+    void send(uint64_t, uint64_t, const pb::ServerFrame& frame) override {
+        wait_notices_.push_back(frame.wait_notice());
+    }
     bool forward(NodeId to, std::string bytes) override {
         if (!connected_ || bytes.size() > max_message_bytes_) return false;
         ForwardedMessage s{to, {}};
@@ -209,6 +213,7 @@ class RequestsTest : public testing::Test, public FakeEnvironment, public NullHo
     std::vector<Event> events_;
     // The replies, each with its session.
     std::vector<std::pair<uint64_t, pb::Reply>> replies_;
+    std::vector<pb::Reply> wait_notices_;
     std::vector<ForwardedMessage> sent_;
     std::vector<std::pair<uint64_t, std::string>> queries_;
     std::vector<uint64_t> user_keys_;

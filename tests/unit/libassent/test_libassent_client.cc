@@ -87,6 +87,30 @@ TEST_F(LibassentClient, ResendsPendingWriteWithSameIdAfterDaemonDies) {
     EXPECT_EQ(state().connects, 2u);
 }
 
+TEST_F(LibassentClient, ReportsLatestWaitNoticeThatLeavesOutcomeOpenIfReplyIsLate) {
+    open();
+    Peer peer = daemon.client(handle, 11);
+    dispatch_until(handle, [&] { return state().connected == 1; });
+    write("one", 1'000);
+    const pb::Request request = peer.request(handle);
+    EXPECT_TRUE(request.wants_wait_notices());
+    EXPECT_LE(request.deadline_ms(), 900u) << "a refusal needs time to arrive";
+    for (const auto& [code, reason] : {std::pair{pb::UNKNOWN, "earlier"},
+                                       {pb::UNKNOWN, "latest"},
+                                       {pb::BUSY, "invalid"},
+                                       {pb::DONE, "invalid"}}) {
+        pb::ServerFrame frame;
+        frame.mutable_wait_notice()->set_id(request.id());
+        frame.mutable_wait_notice()->set_code(code);
+        frame.mutable_wait_notice()->set_reason(reason);
+        peer.send(frame);
+    }
+    const RecordedReply reply = next();
+    EXPECT_EQ(reply.outcome, ASSENT_UNKNOWN);
+    EXPECT_EQ(reply.reason, "latest");
+    EXPECT_EQ(reply.id.sequence, 1u);
+}
+
 TEST_F(LibassentClient, ReportsNotDoneIfNoDaemonReceivedWrite) {
     daemon.stop();
     open();
