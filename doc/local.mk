@@ -10,5 +10,5 @@ html-local: man3
 	    --config-file $(top_srcdir)/mkdocs.yml --site-dir '$(abs_top_builddir)/html'
 
 check-doc: html-local
-	$(top_srcdir)/tools/check-links html $(top_srcdir)/*.md
+	$(top_srcdir)/tools/check-links html $(top_srcdir)/*.md $$(find $(top_srcdir)/doc -name '*.md')
 .PHONY: check-doc
