@@ -76,17 +76,6 @@ proto_libothers_la_CPPFLAGS = $(proto_cppflags)
 proto_libothers_la_CXXFLAGS = $(proto_cxxflags)
 proto_libs = proto/libothers.la proto/libkv.la proto/libclient.la $(PROTOBUF_LIBS)
 
-# ---- Unity builds. The sources of a library or test program are compiled as a single file,
-# TARGET.parts.cc, which includes the files in EXTRA_TARGET_SOURCES. This is faster because the
-# compiler spends most of its time on headers. With `configure --enable-single-files`, each file in
-# src is compiled separately.
-%.parts.cc: Makefile
-	@$(MKDIR_P) $(@D) && printf '#include "%s"\n' \
-	    $(patsubst ../src/%,%,$(patsubst %,../%,$(filter %.cc,$(EXTRA_$(subst \
-	    /,_,$*)_SOURCES)))) >$@.$$$$ && \
-	    { cmp -s $@.$$$$ $@ && rm $@.$$$$ || mv $@.$$$$ $@; }
-CLEANFILES += src/*/*.parts.cc src/*/*/*.parts.cc tests/*/*.parts.cc tests/*/*/*.parts.cc
-
 # ---- Layers, lowest first
 include src/base/local.mk
 include src/core/local.mk
@@ -136,7 +125,9 @@ include tests/tools/local.mk
 endif
 include bindings/python/local.mk
 include doc/local.mk
+include tools/unity.mk
 include tools/compile-time.mk
+include tools/analysis.mk
 
 # `make check`: the unit and scenario tests.
 TESTS = $(check_PROGRAMS) $(script_tests)

@@ -29,12 +29,6 @@ check-man:
 	grep -LZ '^\.so ' $(top_srcdir)/man/*.[1-8] | \
 	    $(run_linter) mandoc xargs -0 mandoc -T lint -W warning
 
-# Checks every file of the core and the ledger.
-check-tidy: $(generated)
-	cd $(top_srcdir) && find src/core src/ledger -name '*.cc' | sort | \
-	    $(run_linter) clang-tidy xargs -P $(JOBS) -I '{}' \
-	    clang-tidy --quiet '{}' -- -std=c++20 -Isrc -isystem $(abs_top_builddir)
-
 # Without jemalloc, a write costs a third more CPU time.
 check-allocator: all
 	for program in src/programs/assentd/assentd src/programs/arbiterd/assent-arbiterd; do \
@@ -134,5 +128,5 @@ check-package:
 
 .PHONY: check-allocator check-asan check-cluster check-cluster-ci check-cluster-long \
 	check-cluster-quick check-dist check-format check-man check-nemesis-ci check-nemesis-long \
-	check-package check-parallel-make check-scripts check-simulations check-tidy check-tsan \
+	check-package check-parallel-make check-scripts check-simulations check-tsan \
 	check-matrix check-pip check-unit

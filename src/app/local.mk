@@ -7,9 +7,5 @@ app_sources = \
 	src/app/lease.h \
 	src/app/reader_thread.cc src/app/reader_thread.h \
 	src/app/runner.cc src/app/runner.h
-if SINGLE_FILES
-src_app_libassent_app_a_SOURCES = $(app_sources)
-else
 nodist_src_app_libassent_app_a_SOURCES = src/app/libassent_app_a.parts.cc
 EXTRA_src_app_libassent_app_a_SOURCES = $(app_sources)
-endif

@@ -37,10 +37,6 @@ base_sources = \
 	src/base/spare_fds.cc src/base/spare_fds.h \
 	src/base/users.cc src/base/users.h \
 	src/base/scoped_signal_block.h
-if SINGLE_FILES
-src_base_libassent_base_a_SOURCES = $(version_sources) $(base_sources)
-else
 src_base_libassent_base_a_SOURCES = $(version_sources)
 nodist_src_base_libassent_base_a_SOURCES = src/base/libassent_base_a.parts.cc
 EXTRA_src_base_libassent_base_a_SOURCES = $(base_sources)
-endif

@@ -4,11 +4,7 @@ src_calls_libassent_calls_a_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS)
 calls_sources = \
 	src/calls/json.cc src/calls/json.h \
 	src/calls/requests.cc src/calls/requests.h
-if SINGLE_FILES
-src_calls_libassent_calls_a_SOURCES = $(calls_sources)
-else
 nodist_src_calls_libassent_calls_a_SOURCES = \
 	src/calls/libassent_calls_a.parts.cc
 EXTRA_src_calls_libassent_calls_a_SOURCES = $(calls_sources)
-endif
 calls_libs = src/calls/libassent_calls.a src/schema/libassent_schema.la

@@ -72,12 +72,8 @@ core_sources = \
 	src/core/storage/log.cc src/core/storage/log.h \
 	src/core/storage/stamp_clock.h \
 	src/core/storage/storage.cc src/core/storage/storage.h
-if SINGLE_FILES
-src_core_libassent_core_a_SOURCES = $(core_sources)
-else
 nodist_src_core_libassent_core_a_SOURCES = src/core/libassent_core_a.parts.cc
 EXTRA_src_core_libassent_core_a_SOURCES = $(core_sources)
-endif
 
 # The invariant checks, which are used by the tests and by a daemon built with --enable-debug.
 check_LIBRARIES += src/core/libassent_invariants.a

@@ -15,12 +15,8 @@ cmap_sources = \
 	src/corosync/settings.cc src/corosync/settings.h \
 	src/corosync/status.cc src/corosync/status.h \
 	src/corosync/votequorum_adapter.cc src/corosync/votequorum_adapter.h
-if SINGLE_FILES
-src_corosync_libassent_cmap_a_SOURCES = $(cmap_sources)
-else
 nodist_src_corosync_libassent_cmap_a_SOURCES = src/corosync/libassent_cmap_a.parts.cc
 EXTRA_src_corosync_libassent_cmap_a_SOURCES = $(cmap_sources)
-endif
 
 noinst_LIBRARIES += src/corosync/libassent_corosync.a
 src_corosync_libassent_corosync_a_CPPFLAGS = $(AM_CPPFLAGS) $(QB_CFLAGS)
@@ -33,9 +29,5 @@ corosync_sources = \
 	src/corosync/quorum_adapter.cc src/corosync/quorum_adapter.h \
 	src/corosync/quorum_device.cc src/corosync/quorum_device.h \
 	src/corosync/view.cc src/corosync/view.h
-if SINGLE_FILES
-src_corosync_libassent_corosync_a_SOURCES = $(corosync_sources)
-else
 nodist_src_corosync_libassent_corosync_a_SOURCES = src/corosync/libassent_corosync_a.parts.cc
 EXTRA_src_corosync_libassent_corosync_a_SOURCES = $(corosync_sources)
-endif

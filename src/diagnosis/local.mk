@@ -4,12 +4,8 @@ diagnosis_sources = \
 	src/diagnosis/number_format.cc src/diagnosis/number_format.h \
 	src/diagnosis/rules.cc src/diagnosis/rules.h \
 	src/diagnosis/status_value.cc src/diagnosis/status_value.h
-if SINGLE_FILES
-src_diagnosis_libassent_diagnosis_a_SOURCES = $(diagnosis_sources)
-else
 nodist_src_diagnosis_libassent_diagnosis_a_SOURCES = src/diagnosis/libassent_diagnosis_a.parts.cc
 EXTRA_src_diagnosis_libassent_diagnosis_a_SOURCES = $(diagnosis_sources)
-endif
 
 # -O1 compiles faster and is sufficient, because the rules run about once per second.
 src/diagnosis/%.$(OBJEXT): CXXFLAGS := $(CXXFLAGS:-O2=-O1)

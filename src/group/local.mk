@@ -77,9 +77,5 @@ src_group_libassent_descriptions_a_SOURCES = \
 	src/group/status/describe_log_record.cc src/group/status/describe_reason.cc \
 	src/group/status/descriptions.h
 
-if SINGLE_FILES
-src_group_libassent_group_a_SOURCES = $(group_sources)
-else
 nodist_src_group_libassent_group_a_SOURCES = src/group/libassent_group_a.parts.cc
 EXTRA_src_group_libassent_group_a_SOURCES = $(group_sources)
-endif

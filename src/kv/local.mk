@@ -18,12 +18,8 @@ kvmachine_sources = \
 	src/kv/store.h \
 	src/kv/txn.cc \
 	src/kv/write.cc src/kv/write.h
-if SINGLE_FILES
-src_kv_libassent_kvmachine_a_SOURCES = $(kvmachine_sources)
-else
 nodist_src_kv_libassent_kvmachine_a_SOURCES = src/kv/libassent_kvmachine_a.parts.cc
 EXTRA_src_kv_libassent_kvmachine_a_SOURCES = $(kvmachine_sources)
-endif
 
 if WITH_ROCKSDB
 noinst_LIBRARIES += src/kv/libassent_kv.a
@@ -37,12 +33,8 @@ kv_sources = \
 	src/kv/rocks_loader.cc src/kv/rocks_loader.h \
 	src/kv/rocks_store.cc src/kv/rocks_store.h \
 	src/kv/rocks_view.cc
-if SINGLE_FILES
-src_kv_libassent_kv_a_SOURCES = $(kv_sources)
-else
 nodist_src_kv_libassent_kv_a_SOURCES = src/kv/libassent_kv_a.parts.cc
 EXTRA_src_kv_libassent_kv_a_SOURCES = $(kv_sources)
-endif
 kv_library = src/kv/libassent_kv.a src/kv/libassent_kvmachine.a
 kv_external_libs = $(ROCKSDB_LIBS)
 endif

@@ -16,12 +16,8 @@ client_sources = \
 noinst_LTLIBRARIES += src/libassent/libassent_client.la
 src_libassent_libassent_client_la_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS) $(GNUTLS_CFLAGS)
 src_libassent_libassent_client_la_CXXFLAGS = $(hidden_cxxflags)
-if SINGLE_FILES
-src_libassent_libassent_client_la_SOURCES = $(client_sources)
-else
 nodist_src_libassent_libassent_client_la_SOURCES = src/libassent/libassent_client_la.parts.cc
 EXTRA_src_libassent_libassent_client_la_SOURCES = $(client_sources)
-endif
 
 # ---- libassent, the C library. It exports only the functions in assent.h and machine.h.
 #
@@ -56,13 +52,9 @@ libassent_sources = \
 	src/libassent/lease_reader.cc src/libassent/lease_reader.h \
 	src/libassent/progress_writer.h \
 	src/libassent/application_snapshots.cc src/libassent/application_snapshots.h
-if SINGLE_FILES
-src_libassent_libassent_la_SOURCES = $(version_sources) $(libassent_sources)
-else
 src_libassent_libassent_la_SOURCES = $(version_sources)
 nodist_src_libassent_libassent_la_SOURCES = src/libassent/libassent_la.parts.cc
 EXTRA_src_libassent_libassent_la_SOURCES = $(libassent_sources)
-endif
 EXTRA_src_libassent_libassent_la_DEPENDENCIES = src/libassent/libassent.versions
 EXTRA_DIST += src/libassent/libassent.versions
 

@@ -30,9 +30,5 @@ machine_sources = \
 noinst_LTLIBRARIES += src/machine/libassent_machine.la
 src_machine_libassent_machine_la_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS)
 src_machine_libassent_machine_la_CXXFLAGS = $(hidden_cxxflags)
-if SINGLE_FILES
-src_machine_libassent_machine_la_SOURCES = $(machine_sources)
-else
 nodist_src_machine_libassent_machine_la_SOURCES = src/machine/libassent_machine_la.parts.cc
 EXTRA_src_machine_libassent_machine_la_SOURCES = $(machine_sources)
-endif

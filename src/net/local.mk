@@ -15,12 +15,8 @@ net_sources = \
 	src/net/listener.cc src/net/listener.h \
 	src/net/quotas.cc src/net/quotas.h \
 	src/net/stream.cc src/net/stream.h
-if SINGLE_FILES
-src_net_libassent_net_a_SOURCES = $(net_sources)
-else
 nodist_src_net_libassent_net_a_SOURCES = src/net/libassent_net_a.parts.cc
 EXTRA_src_net_libassent_net_a_SOURCES = $(net_sources)
-endif
 
 # The subset that client programs need, including libassent.
 noinst_LTLIBRARIES += src/net/libassent_channel.la
@@ -33,9 +29,5 @@ channel_sources = \
 	src/net/tcp.cc src/net/tcp.h \
 	src/net/tls.cc src/net/tls.h \
 	src/net/channel.cc src/net/channel.h
-if SINGLE_FILES
-src_net_libassent_channel_la_SOURCES = $(channel_sources)
-else
 nodist_src_net_libassent_channel_la_SOURCES = src/net/libassent_channel_la.parts.cc
 EXTRA_src_net_libassent_channel_la_SOURCES = $(channel_sources)
-endif

@@ -5,9 +5,5 @@ schema_sources = \
 
 noinst_LTLIBRARIES += src/schema/libassent_schema.la
 src_schema_libassent_schema_la_CXXFLAGS = $(hidden_cxxflags)
-if SINGLE_FILES
-src_schema_libassent_schema_la_SOURCES = $(schema_sources)
-else
 nodist_src_schema_libassent_schema_la_SOURCES = src/schema/libassent_schema_la.parts.cc
 EXTRA_src_schema_libassent_schema_la_SOURCES = $(schema_sources)
-endif

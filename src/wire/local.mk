@@ -13,9 +13,5 @@ wire_sources = \
 	src/wire/message_fields.cc \
 	src/wire/message_fields.h \
 	src/wire/scan.h
-if SINGLE_FILES
-src_wire_libassent_wire_a_SOURCES = $(wire_sources)
-else
 nodist_src_wire_libassent_wire_a_SOURCES = src/wire/libassent_wire_a.parts.cc
 EXTRA_src_wire_libassent_wire_a_SOURCES = $(wire_sources)
-endif

@@ -77,11 +77,6 @@ planted_libgroup_a_CPPFLAGS = $(planted_cppflags)
 planted_libgroup_a_CXXFLAGS = $(planted_cxxflags)
 planted_libledger_a_CPPFLAGS = $(planted_cppflags)
 planted_libledger_a_CXXFLAGS = $(planted_cxxflags)
-if SINGLE_FILES
-nodist_planted_libcore_a_SOURCES = $(planted_core) tests/sim/mutants.planted.cc
-nodist_planted_libgroup_a_SOURCES = $(planted_group)
-nodist_planted_libledger_a_SOURCES = $(planted_ledger)
-else
 nodist_planted_libcore_a_SOURCES = planted/libcore_a.parts.cc tests/sim/mutants.planted.cc
 nodist_planted_libgroup_a_SOURCES = planted/libgroup_a.parts.cc
 nodist_planted_libledger_a_SOURCES = planted/libledger_a.parts.cc
@@ -90,7 +85,6 @@ EXTRA_planted_libgroup_a_SOURCES = $(planted_group)
 EXTRA_planted_libledger_a_SOURCES = $(planted_ledger)
 planted/libcore_a.parts.cc planted/libgroup_a.parts.cc planted/libledger_a.parts.cc: \
 	tests/sim/planted.stamp
-endif
 EXTRA_DIST += tests/sim/plant tests/sim/test_plant.py $(planted_texts)
 script_tests += tests/sim/test_plant.py
 CLEANFILES += src/*/*.planted.cc src/*/*/*.planted.cc tests/sim/mutants.planted.cc \

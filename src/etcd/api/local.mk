@@ -37,9 +37,5 @@ etcd_api_sources = \
 	src/etcd/api/watch_index.h \
 	src/etcd/api/watch_service.cc \
 	src/etcd/api/watch_service.h
-if SINGLE_FILES
-src_etcd_api_libetcd_api_a_SOURCES = $(etcd_api_sources)
-else
 nodist_src_etcd_api_libetcd_api_a_SOURCES = src/etcd/api/libetcd_api_a.parts.cc
 EXTRA_src_etcd_api_libetcd_api_a_SOURCES = $(etcd_api_sources)
-endif

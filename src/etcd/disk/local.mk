@@ -11,9 +11,5 @@ etcd_disk_sources = \
 	src/etcd/disk/snapshot.cc \
 	src/etcd/disk/snapshot.h \
 	src/etcd/disk/write_gate.h
-if SINGLE_FILES
-src_etcd_disk_libetcd_disk_a_SOURCES = $(etcd_disk_sources)
-else
 nodist_src_etcd_disk_libetcd_disk_a_SOURCES = src/etcd/disk/libetcd_disk_a.parts.cc
 EXTRA_src_etcd_disk_libetcd_disk_a_SOURCES = $(etcd_disk_sources)
-endif

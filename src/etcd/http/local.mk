@@ -19,9 +19,5 @@ etcd_http_sources = \
 	src/etcd/http/server.h \
 	src/etcd/http/tls.cc \
 	src/etcd/http/tls.h
-if SINGLE_FILES
-src_etcd_http_libetcd_http_a_SOURCES = $(etcd_http_sources)
-else
 nodist_src_etcd_http_libetcd_http_a_SOURCES = src/etcd/http/libetcd_http_a.parts.cc
 EXTRA_src_etcd_http_libetcd_http_a_SOURCES = $(etcd_http_sources)
-endif

@@ -21,9 +21,5 @@ etcd_replica_sources = \
 	src/etcd/replica/storage.h \
 	src/etcd/replica/write_batcher.cc \
 	src/etcd/replica/write_batcher.h
-if SINGLE_FILES
-src_etcd_replica_libetcd_replica_a_SOURCES = $(etcd_replica_sources)
-else
 nodist_src_etcd_replica_libetcd_replica_a_SOURCES = src/etcd/replica/libetcd_replica_a.parts.cc
 EXTRA_src_etcd_replica_libetcd_replica_a_SOURCES = $(etcd_replica_sources)
-endif

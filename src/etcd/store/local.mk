@@ -32,9 +32,5 @@ etcd_store_sources = \
 	src/etcd/store/view.cc \
 	src/etcd/store/view.h \
 	src/etcd/store/work_meter.h
-if SINGLE_FILES
-src_etcd_store_libetcd_store_a_SOURCES = $(etcd_store_sources)
-else
 nodist_src_etcd_store_libetcd_store_a_SOURCES = src/etcd/store/libetcd_store_a.parts.cc
 EXTRA_src_etcd_store_libetcd_store_a_SOURCES = $(etcd_store_sources)
-endif

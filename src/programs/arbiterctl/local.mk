@@ -4,13 +4,9 @@ arbiterctl_sources = \
 	src/programs/arbiterctl/status_text.cc src/programs/arbiterctl/status_text.h \
 	src/programs/assentctl/output/encoding.cc src/programs/assentctl/output/encoding.h \
 	src/programs/assentctl/output/table.cc src/programs/assentctl/output/table.h
-if SINGLE_FILES
-src_programs_arbiterctl_libassent_arbiterctl_a_SOURCES = $(arbiterctl_sources)
-else
 nodist_src_programs_arbiterctl_libassent_arbiterctl_a_SOURCES = \
 	src/programs/arbiterctl/libassent_arbiterctl_a.parts.cc
 EXTRA_src_programs_arbiterctl_libassent_arbiterctl_a_SOURCES = $(arbiterctl_sources)
-endif
 
 sbin_PROGRAMS += src/programs/arbiterctl/assent-arbiterctl
 src_programs_arbiterctl_assent_arbiterctl_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS)

@@ -8,13 +8,9 @@ arbiter_sources = \
 	src/programs/arbiterd/record_store.cc src/programs/arbiterd/record_store.h \
 	src/programs/arbiterd/tokens.cc src/programs/arbiterd/tokens.h \
 	src/programs/arbiterd/writer.cc src/programs/arbiterd/writer.h
-if SINGLE_FILES
-src_programs_arbiterd_libassent_arbiter_a_SOURCES = $(arbiter_sources)
-else
 nodist_src_programs_arbiterd_libassent_arbiter_a_SOURCES = \
 	src/programs/arbiterd/libassent_arbiter_a.parts.cc
 EXTRA_src_programs_arbiterd_libassent_arbiter_a_SOURCES = $(arbiter_sources)
-endif
 
 sbin_PROGRAMS += src/programs/arbiterd/assent-arbiterd
 src_programs_arbiterd_assent_arbiterd_CPPFLAGS = $(AM_CPPFLAGS) $(QB_CFLAGS) $(PROTOBUF_CFLAGS)

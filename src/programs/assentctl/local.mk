@@ -75,13 +75,9 @@ ctl_sources = \
 	src/programs/assentctl/program.cc \
 	src/programs/assentctl/program.h \
 	src/programs/assentctl/spawn.h
-if SINGLE_FILES
-src_programs_assentctl_libassent_ctl_a_SOURCES = $(ctl_sources)
-else
 nodist_src_programs_assentctl_libassent_ctl_a_SOURCES = \
 	src/programs/assentctl/libassent_ctl_a.parts.cc
 EXTRA_src_programs_assentctl_libassent_ctl_a_SOURCES = $(ctl_sources)
-endif
 
 noinst_LIBRARIES += src/programs/assentctl/libassent_setup.a
 src_programs_assentctl_libassent_setup_a_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS)
@@ -99,13 +95,9 @@ setup_sources = \
 	src/programs/assentctl/setup/peers.cc src/programs/assentctl/setup/peers.h \
 	src/programs/assentctl/setup/state.cc src/programs/assentctl/setup/state.h \
 	src/programs/assentctl/setup/system.cc src/programs/assentctl/setup/system.h
-if SINGLE_FILES
-src_programs_assentctl_libassent_setup_a_SOURCES = $(setup_sources)
-else
 nodist_src_programs_assentctl_libassent_setup_a_SOURCES = \
 	src/programs/assentctl/libassent_setup_a.parts.cc
 EXTRA_src_programs_assentctl_libassent_setup_a_SOURCES = $(setup_sources)
-endif
 # Each of the two libraries calls the other.
 ctl_libs = src/programs/assentctl/libassent_ctl.a src/programs/assentctl/libassent_setup.a \
 	./src/programs/assentctl/libassent_ctl.a src/diagnosis/libassent_diagnosis.a $(calls_libs)
@@ -118,13 +110,9 @@ options_sources = \
 	src/programs/assentctl/completion.cc src/programs/assentctl/completion.h \
 	src/programs/assentctl/options.cc src/programs/assentctl/options.h \
 	src/programs/assentctl/setup_options.cc src/programs/assentctl/setup_options.h
-if SINGLE_FILES
-src_programs_assentctl_libassent_options_a_SOURCES = $(options_sources)
-else
 nodist_src_programs_assentctl_libassent_options_a_SOURCES = \
 	src/programs/assentctl/libassent_options_a.parts.cc
 EXTRA_src_programs_assentctl_libassent_options_a_SOURCES = $(options_sources)
-endif
 
 pkglibexec_PROGRAMS = src/programs/assentctl/claim-guard
 src_programs_assentctl_claim_guard_SOURCES = src/programs/assentctl/lock/guard_main.cc \

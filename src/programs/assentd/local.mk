@@ -20,13 +20,9 @@ daemon_sources = \
 	src/programs/assentd/permission_lookup.cc src/programs/assentd/permission_lookup.h \
 	src/programs/assentd/sessions.cc src/programs/assentd/sessions.h \
 	src/programs/assentd/quarantine.cc src/programs/assentd/quarantine.h
-if SINGLE_FILES
-src_programs_assentd_libassent_daemon_a_SOURCES = $(daemon_sources)
-else
 nodist_src_programs_assentd_libassent_daemon_a_SOURCES = \
 	src/programs/assentd/libassent_daemon_a.parts.cc
 EXTRA_src_programs_assentd_libassent_daemon_a_SOURCES = $(daemon_sources)
-endif
 
 sbin_PROGRAMS += src/programs/assentd/assentd
 src_programs_assentd_assentd_CPPFLAGS = $(AM_CPPFLAGS) $(QB_CFLAGS) $(PROTOBUF_CFLAGS)

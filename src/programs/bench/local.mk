@@ -8,12 +8,8 @@ bench_sources = \
 	src/programs/bench/report.cc src/programs/bench/report.h \
 	src/programs/bench/run.cc src/programs/bench/run.h \
 	src/programs/bench/target.h
-if SINGLE_FILES
-src_programs_bench_libassent_bench_a_SOURCES = $(bench_sources)
-else
 nodist_src_programs_bench_libassent_bench_a_SOURCES = src/programs/bench/libassent_bench_a.parts.cc
 EXTRA_src_programs_bench_libassent_bench_a_SOURCES = $(bench_sources)
-endif
 
 bin_PROGRAMS += src/programs/bench/assent-bench
 src_programs_bench_assent_bench_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS)

@@ -6,12 +6,8 @@ etcd_program_library_sources = \
 	src/programs/etcd/config.cc src/programs/etcd/config.h \
 	src/programs/etcd/endpoint.cc src/programs/etcd/endpoint.h \
 	src/programs/etcd/host_checks.cc src/programs/etcd/host_checks.h
-if SINGLE_FILES
-src_programs_etcd_libetcd_program_a_SOURCES = $(etcd_program_library_sources)
-else
 nodist_src_programs_etcd_libetcd_program_a_SOURCES = src/programs/etcd/libetcd_program_a.parts.cc
 EXTRA_src_programs_etcd_libetcd_program_a_SOURCES = $(etcd_program_library_sources)
-endif
 
 sbin_PROGRAMS += src/programs/etcd/assent-etcd
 src_programs_etcd_assent_etcd_CPPFLAGS = $(etcd_cppflags)
@@ -22,12 +18,8 @@ etcd_program_sources = \
 	src/programs/etcd/main.cc \
 	src/programs/etcd/migration.cc src/programs/etcd/migration.h \
 	src/programs/etcd/serve.cc src/programs/etcd/serve.h
-if SINGLE_FILES
-src_programs_etcd_assent_etcd_SOURCES = $(etcd_program_sources)
-else
 nodist_src_programs_etcd_assent_etcd_SOURCES = src/programs/etcd/assent_etcd.parts.cc
 EXTRA_src_programs_etcd_assent_etcd_SOURCES = $(etcd_program_sources)
-endif
 src_programs_etcd_assent_etcd_LDADD = \
 	src/programs/etcd/libetcd_program.a \
 	src/etcd/api/libetcd_api.a \

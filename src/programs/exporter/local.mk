@@ -10,13 +10,9 @@ exporter_sources = \
 	src/programs/exporter/metrics.cc src/programs/exporter/metrics.h \
 	src/programs/exporter/page.cc src/programs/exporter/page.h \
 	src/programs/exporter/sample.h
-if SINGLE_FILES
-src_programs_exporter_libassent_exporter_a_SOURCES = $(exporter_sources)
-else
 nodist_src_programs_exporter_libassent_exporter_a_SOURCES = \
 	src/programs/exporter/libassent_exporter_a.parts.cc
 EXTRA_src_programs_exporter_libassent_exporter_a_SOURCES = $(exporter_sources)
-endif
 
 sbin_PROGRAMS += src/programs/exporter/assent-exporter
 src_programs_exporter_assent_exporter_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS) \
@@ -24,14 +20,9 @@ src_programs_exporter_assent_exporter_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAG
 exporter_program_sources = \
 	src/programs/exporter/main.cc \
 	src/programs/exporter/poller.cc src/programs/exporter/poller.h
-nodist_src_programs_exporter_assent_exporter_SOURCES = src/programs/exporter/page_files.cc
-if SINGLE_FILES
-src_programs_exporter_assent_exporter_SOURCES = $(exporter_program_sources)
-else
-nodist_src_programs_exporter_assent_exporter_SOURCES += \
+nodist_src_programs_exporter_assent_exporter_SOURCES = src/programs/exporter/page_files.cc \
 	src/programs/exporter/assent_exporter.parts.cc
 EXTRA_src_programs_exporter_assent_exporter_SOURCES = $(exporter_program_sources)
-endif
 src_programs_exporter_assent_exporter_LDADD = \
 	src/programs/exporter/libassent_exporter.a \
 	src/diagnosis/libassent_diagnosis.a \

@@ -7,13 +7,9 @@ gateway_sources = \
 	src/programs/gateway/group_service.cc src/programs/gateway/group_service.h \
 	src/programs/gateway/openapi.cc src/programs/gateway/openapi.h \
 	src/programs/gateway/responses.cc src/programs/gateway/responses.h
-if SINGLE_FILES
-src_programs_gateway_libassent_gateway_a_SOURCES = $(gateway_sources)
-else
 nodist_src_programs_gateway_libassent_gateway_a_SOURCES = \
 	src/programs/gateway/libassent_gateway_a.parts.cc
 EXTRA_src_programs_gateway_libassent_gateway_a_SOURCES = $(gateway_sources)
-endif
 gateway_libs = src/programs/gateway/libassent_gateway.a $(calls_libs) src/http/libassent_http.a \
 	src/libassent/libassent_client.la src/net/libassent_channel.la src/base/libassent_base.a \
 	proto/libclient.la proto/libkv.la proto/libmachine.la $(PROTOBUF_LIBS) $(MICROHTTPD_LIBS) \
