@@ -317,3 +317,11 @@ class Cluster:
         elif not self.keep_directory:
             shutil.rmtree(self.directory, ignore_errors=True)
         return leftover_pids
+
+
+def move_master(cluster, node, group="kv"):
+    def moved():
+        cluster[node].ctl("master", "move", node, group=group)
+        return all(host.ctl("status", group=group).json["master"] == node for host in cluster)
+
+    wait_for(moved, 30, f"node {node} to be the master of {group}", interval=0.2)

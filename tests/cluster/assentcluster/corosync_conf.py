@@ -29,6 +29,22 @@ logging {{
 """
 OWNERSHIP_LINE = "# Managed by assentctl.\n"
 NODE = "    node {{\n        nodeid: {id}\n        name: node{id}\n{votes}{addresses}    }}\n"
+# Settings for the assent section with which a few megabytes of writes cause a compaction.
+SMALL_LEDGER = """\
+max_write_bytes: 524288
+ledger_segment_bytes: 1048576
+ledger_retain_bytes: 1048576
+ledger_quota_bytes: 74448896
+"""
+# corosync's default token timeout for two nodes.
+DEFAULT_TOKEN_MS = 3000
+# Settings for the quorum section that make assent the quorum device.
+QUORUM_DEVICE = """\
+device {
+    model: assent
+    timeout: 3000
+    sync_timeout: 3000
+}"""
 
 
 def address(node, network=0):

@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import select
 import shutil
 import signal
 import sys
@@ -201,3 +202,11 @@ class Ctdb:
         began = time.monotonic()
         self.cluster[node].run("ctdb", "recover", timeout=60)
         return self.wait_logged(list(self.by_node), self.RECOVERED, began, 60)
+
+
+def read_helper_status(helper):
+    """Returns the helper's next status code, or "" at end of file.
+    CTDB interprets the end of file as the loss of the lock.
+    """
+    assert select.select([helper.stdout], [], [], 30)[0], "the helper wrote no status within 30 s"
+    return os.read(helper.stdout.fileno(), 10).decode()

@@ -28,6 +28,7 @@ code=$(cat /var/log/fence-answer)
 rm /var/log/fence-asked /var/log/fence-answer
 exit "$code"
 """
+LONG_TIMEOUT = "timeout_ms = 20000\n"
 
 
 def text(value):
@@ -322,3 +323,8 @@ def real_etcd(host, port=23790):
         yield Client(host, port).wait_ready()
     finally:
         process.kill()
+
+
+def assert_compacted(client, revision):
+    _, response = client.request("kv/range", {**EVERYTHING, "revision": revision})
+    assert "has been compacted" in response.get("message", ""), response

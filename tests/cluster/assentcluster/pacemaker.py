@@ -10,6 +10,7 @@ import signal
 
 from .build import TOP
 from .process import Process
+from .wait import wait_for
 
 USER, GROUP = "hacluster", "haclient"
 DIRECTORIES = (
@@ -215,3 +216,13 @@ class Pacemaker:
             return os.stat(self.host.namespaces.path(RESOURCE_STATE)).st_mtime
         except FileNotFoundError:
             return None
+
+
+def wait_both_online(host):
+    """Waits until Pacemaker on `host` reports both hosts as online and has no pending actions."""
+    wait_for(
+        lambda: "Online: [ node1 node2 ]" in host.run("crm_mon", "-1", check=False).stdout,
+        30,
+        "Pacemaker to report both hosts as online",
+    )
+    host.run("crm_resource", "--wait", timeout=30)

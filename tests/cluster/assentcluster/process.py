@@ -1,8 +1,10 @@
-"""Controls a long-running program on a host by its PID."""
+"""Controls long-running programs on the hosts by their PIDs."""
 
 import os
+import pathlib
 import signal
 import subprocess
+import sys
 import time
 
 from .wait import wait_for
@@ -118,3 +120,52 @@ class Process:
                 return [line for line in log if "[KNET" not in line][-lines:]
         except OSError:
             return []
+
+
+class ProcessGroup:
+    """
+    Starts programs on the hosts and kills them on exit. Nest its `with` in that of the cluster.
+    """
+
+    def __init__(self):
+        self.processes = []
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *_):
+        for process in self.processes:
+            process.kill()
+
+    def start(self, host, *argv):
+        process = Process(
+            f"{argv[1:]} on node {host.node}",
+            host.namespaces,
+            list(argv),
+            f"{host.directory}/log/run{len(self.processes)}.log",
+            env=dict(host.build.python_environment(), PATH=host.build.search_path()),
+        )
+        self.processes.append(process)
+        process.start()
+        return process
+
+    def python(self, host, program, *arguments):
+        path = pathlib.Path(host.directory, f"run{len(self.processes)}.py")
+        path.write_text(program)
+        return self.start(host, sys.executable, str(path), *arguments)
+
+    def ctl(self, host, *arguments):
+        return self.start(host, host.build.program("assentctl"), *arguments)
+
+
+def output_lines(process):
+    return [line.strip() for line in process.log_tail(10_000) if not line.startswith("----")]
+
+
+def start_piped(host, *argv):
+    return subprocess.Popen(
+        host.namespaces.command(argv),
+        stdin=subprocess.DEVNULL,
+        stdout=subprocess.PIPE,
+        env={"PATH": host.build.search_path()},
+    )

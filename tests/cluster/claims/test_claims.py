@@ -1,7 +1,6 @@
 """Tests claims, client leases and transactions through assentctl, C++ and Python."""
 
 import os
-import pathlib
 import shutil
 import signal
 import sys
@@ -10,77 +9,12 @@ import pytest
 
 from assentcluster import Cluster, small_disk, wait_for
 from assentcluster.build import TOP
-from assentcluster.process import Process
+from assentcluster.claims import list_holders, wait_fencing_number, wait_holders
+from assentcluster.process import ProcessGroup, output_lines
 
 NOBODY = ["setpriv", "--clear-groups", "--reuid=nobody", "--regid=nogroup"]
 # A ttl that is too long to expire during a test.
 LONG_TTL = ("--ttl", "600")
-
-
-class ProcessGroup:
-    """
-    Starts programs on the hosts and kills them on exit. Nest its `with` in that of the cluster.
-    """
-
-    def __init__(self):
-        self.processes = []
-
-    def __enter__(self):
-        return self
-
-    def __exit__(self, *_):
-        for process in self.processes:
-            process.kill()
-
-    def start(self, host, *argv):
-        process = Process(
-            f"{argv[1:]} on node {host.node}",
-            host.namespaces,
-            list(argv),
-            f"{host.directory}/log/run{len(self.processes)}.log",
-            env=dict(host.build.python_environment(), PATH=host.build.search_path()),
-        )
-        self.processes.append(process)
-        process.start()
-        return process
-
-    def python(self, host, program, *arguments):
-        path = pathlib.Path(host.directory, f"run{len(self.processes)}.py")
-        path.write_text(program)
-        return self.start(host, sys.executable, str(path), *arguments)
-
-    def ctl(self, host, *arguments):
-        return self.start(host, host.build.program("assentctl"), *arguments)
-
-
-def output_lines(process):
-    return [line.strip() for line in process.log_tail(10_000) if not line.startswith("----")]
-
-
-def wait_fencing_number(process):
-    """
-    Waits until the process prints its first line, and returns the number that starts the line.
-    """
-    return int(
-        wait_for(lambda: output_lines(process), 30, f"{process.name} to hold its claim")[0].split()[
-            0
-        ]
-    )
-
-
-def list_holders(host, name):
-    """Returns the holder of each claim with the prefix `name`, followed by its waiters."""
-    claims = host.ctl("claims", name).json["claims"]
-    return [item["holder"] for claim in claims for item in [claim] + claim["waiting"]]
-
-
-def wait_holders(host, name, expected):
-    wait_for(
-        lambda: list_holders(host, name) == expected,
-        30,
-        f"the holder and waiters of {name} to be {expected}",
-        interval=0.05,
-    )
 
 
 def ctl_output(host, *arguments, **options):

@@ -5,9 +5,10 @@ timeout.
 import pytest
 
 from assentcluster import Cluster, wait_for
+from assentcluster.claims import wait_fencing_number
 from assentcluster.jobs import restart
+from assentcluster.process import ProcessGroup, output_lines
 from assentcluster.runbook import Operator
-from test_claims import ProcessGroup, output_lines, wait_fencing_number
 
 DEFAULT_TOKEN_MS = 3000
 CLIENT_PORT = 5408

@@ -6,7 +6,7 @@ import shutil
 import pytest
 
 from assentcluster import Cluster, runbook, wait_for
-from test_machine_faults import start_service
+from assentcluster.faulty_replicas import start_faulty_service
 
 # The clock reaches this number in the year 2128.
 AHEAD = 5 * 10**15
@@ -79,7 +79,7 @@ def test_recovery_accepts_a_minimum():
 
 
 def test_new_history_restarts_the_master_task_of_an_idle_group():
-    with start_service() as service:
+    with start_faulty_service() as service:
 
         def find_highest_number():
             return max(map(int, service.search_logs(r"fencing number (\d+)")), default=0)

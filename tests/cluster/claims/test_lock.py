@@ -12,9 +12,10 @@ import pytest
 
 from assentcluster import Cluster, wait_for
 from assentcluster.build import TOP
+from assentcluster.claims import list_holders, wait_fencing_number, wait_holders
 from assentcluster.contenders import family, send
-from test_claims import ProcessGroup, list_holders, output_lines, wait_fencing_number, wait_holders
-from test_ctdb import HELPER, read_status, start_piped
+from assentcluster.ctdb import HELPER, read_helper_status
+from assentcluster.process import ProcessGroup, output_lines, start_piped
 
 # Logs each SIGTERM, and exits at SIGUSR1.
 SERVICE = """
@@ -323,7 +324,7 @@ def test_half_ttl_remains_after_loss_is_reported():
         plain = processes.ctl(host, "claim", "plain", "--ttl", str(ttl_s))
         wait_fencing_number(plain)
         helper = start_piped(host, HELPER, "--ttl", str(ttl_s))
-        assert read_status(helper) == "0"
+        assert read_helper_status(helper) == "0"
         successors = {
             name: processes.ctl(master, "lock", name, "date", "+%s.%N")
             for name in ("agent", "plain", "ctdb")
@@ -332,7 +333,7 @@ def test_half_ttl_remains_after_loss_is_reported():
 
         host.daemon.pause()
         paused = time.time()
-        assert read_status(helper) == "" and plain.wait_exit(30) == 109
+        assert read_helper_status(helper) == "" and plain.wait_exit(30) == 109
         wait_for(lambda: agent("monitor") == 1, 30, "the monitor to fail", interval=0.1)
         host.daemon.resume()
         # The loss is due half a ttl after the last renewal, which was shortly before the pause.
@@ -352,13 +353,13 @@ def test_killed_assentctl_does_not_release_for_agents():
         for number in (signal.SIGKILL, signal.SIGTERM):
             assert agent("start") == 0
             helper = start_piped(host, HELPER, "--ttl", "600", number.name)
-            assert read_status(helper) == "0"
+            assert read_helper_status(helper) == "0"
             send(
                 named_assentctl(helper.pid)
                 + [int(host.run("cat", "/run/agents/assent-claim-default.pid").stdout)],
                 number,
             )
-            assert read_status(helper) == ""
+            assert read_helper_status(helper) == ""
             wait_for(lambda: agent("monitor") == 1, 30, "the monitor to fail", interval=0.1)
             for name in ("agent", number.name):
                 assert (

@@ -14,92 +14,14 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from assentcluster import Cluster, example, wait_for
+from assentcluster.attached import Applications, write_batch, write_entry
+from assentcluster.corosync_conf import SMALL_LEDGER
+from assentcluster.example import attached_cluster
 from assentcluster.process import Process
 
 # Exit codes of a write that was not confirmed: refused because no majority of applications is
 # available (106), or outcome unknown (112).
 NOT_CONFIRMED = (106, 112)
-
-
-class Applications:
-    """Runs one test application for the group kv on each host."""
-
-    def __init__(self, cluster: Cluster, max_pending: int = 0) -> None:
-        self.cluster = cluster
-        self.processes = {
-            host.node: Process(
-                f"application of node {host.node}",
-                host.namespaces,
-                self.command(host, max_pending),
-                os.path.join(host.directory, "log/application.log"),
-            )
-            for host in cluster
-        }
-
-    def command(self, host, max_pending: int) -> list[str]:
-        return [
-            self.cluster.build.program("assent-test-application"),
-            "/run/assent/assentd.sock",
-            "kv",
-            str(host.node),
-            self.store(host.node),
-            str(max_pending),
-        ]
-
-    def store(self, node: int) -> str:
-        return os.path.join(self.cluster[node].directory, "store")
-
-    def __getitem__(self, node: int) -> Process:
-        return self.processes[node]
-
-    def __enter__(self) -> "Applications":
-        for application in self.processes.values():
-            application.start()
-        return self
-
-    def __exit__(self, *_) -> None:
-        for application in self.processes.values():
-            if application.alive:
-                application.resume()
-            application.kill()
-
-    def lines(self, node: int) -> list[tuple[int, str]]:
-        """
-        Returns (index, data) for each decided entry in the node's store, in order of delivery.
-        """
-        with open(self.store(node), encoding="utf-8") as store:
-            found = [line.rstrip("\n").split("\t", 1) for line in store if "\t" in line]
-        return [(int(index), text) for index, text in found]
-
-    def check_same(self, deadline: float = 30) -> list[tuple[int, str]]:
-        """Waits until all applications have all decided entries, and returns the entries.
-        Fails unless all stores are equal and contain each entry once and in order.
-        """
-        self.cluster.wait_converged(deadline=deadline)
-        stores = {node: self.lines(node) for node in self.processes}
-        first, *others = stores
-        for other in others:
-            assert stores[other] == stores[first], f"nodes {first} and {other} differ: {stores}"
-        indexes = [index for index, _ in stores[first]]
-        assert indexes == sorted(set(indexes)), f"indexes are repeated or out of order: {indexes}"
-        return stores[first]
-
-    def state(self, node: int) -> str:
-        # wait_for() retries after the KeyError that results if there is no status yet.
-        return (self.cluster[node].status() or {})["application"]["state"]
-
-    def wait_state(self, node: int, state: str) -> None:
-        wait_for(
-            lambda: self.state(node) == state, 15, f"the application of node {node} to be {state}"
-        )
-
-
-def attached_cluster(keys: str = "", **options) -> Cluster:
-    return Cluster(assent=f"groups: kv\nkv {{\napplication: attached\n{keys}}}", **options)
-
-
-def write(host, data: str, timeout: float = 8):
-    return host.ctl("write", timeout=timeout, input=data)
 
 
 @pytest.mark.time_limit(120)
@@ -110,13 +32,13 @@ def test_nothing_is_confirmed_while_majority_of_applications_hangs():
     """
     with attached_cluster() as cluster, Applications(cluster) as applications:
         master = cluster.start()
-        assert write(master, "before").rc == 0
+        assert write_entry(master, "before").rc == 0
         hung = [host.node for host in cluster.others(master.node)]
         for node in hung:
             applications[node].pause()
         with ThreadPoolExecutor(3) as clients:
             results = list(
-                clients.map(lambda number: write(master, f"in hand {number}", timeout=2), range(3))
+                clients.map(lambda number: write_entry(master, f"in hand {number}", timeout=2), range(3))
             )
         assert all(result.rc in NOT_CONFIRMED for result in results), [
             str(result) for result in results
@@ -133,7 +55,7 @@ def test_nothing_is_confirmed_while_majority_of_applications_hangs():
         applications.wait_state(hung[0], "absent")
         applications[hung[0]].start()
         wait_for(
-            lambda: write(master, "after").rc == 0,
+            lambda: write_entry(master, "after").rc == 0,
             30,
             "a majority of applications to accept writes again",
         )
@@ -164,12 +86,12 @@ def test_write_is_cancelled_only_if_majority_rejects_it():
         cluster.start()
         sizes = [os.path.getsize(host.daemon.log) for host in cluster]
         for host in cluster:
-            result = write(host, f"reject@{host.node} minority")
+            result = write_entry(host, f"reject@{host.node} minority")
             assert result.rc == 0 and result.json["outcome"] == "confirmed", str(result)
-            result = write(host, f"reject@{host.node},{host.node % 3 + 1} majority")
+            result = write_entry(host, f"reject@{host.node},{host.node % 3 + 1} majority")
             assert result.rc == 109 and result.json["outcome"] == "cancelled", str(result)
             assert "does not want it" in result.json["reason"], str(result)
-            result = write(host, f"node {host.node} goes on")
+            result = write_entry(host, f"node {host.node} goes on")
             assert result.rc == 0, str(result)
         texts = [text for _, text in applications.check_same()]
         assert [text for text in texts if text.endswith("minority")] == [
@@ -204,19 +126,19 @@ def test_temporary_rejections_do_not_block_later_writes():
         node1, node2, node3 = (host.node for host in cluster)
         with rejecting(applications, node1):
             for number in range(10):
-                result = write(cluster[1 + number % 3], f"over its head {number}", timeout=20)
+                result = write_entry(cluster[1 + number % 3], f"over its head {number}", timeout=20)
                 assert result.rc == 0, str(result)
         applications[node3].pause()
         applications.wait_state(node3, "hung")
-        result = write(cluster[node2], "with its help", timeout=20)
+        result = write_entry(cluster[node2], "with its help", timeout=20)
         assert result.rc == 0, str(result)
         applications[node3].resume()
         applications.wait_state(node3, "healthy")
         with rejecting(applications, node2, node3):
             for number in range(5):
-                result = write(cluster[1 + number % 3], f"never {number}", timeout=20)
+                result = write_entry(cluster[1 + number % 3], f"never {number}", timeout=20)
                 assert result.rc == 109 and "does not want it" in result.json["reason"], str(result)
-        result = write(cluster[node1], "after", timeout=20)
+        result = write_entry(cluster[node1], "after", timeout=20)
         assert result.rc == 0, str(result)
         texts = [text for _, text in applications.check_same()]
         assert [text for text in texts if not text.startswith("!")] == [
@@ -225,14 +147,6 @@ def test_temporary_rejections_do_not_block_later_writes():
             "after",
         ], texts
         assert len([text for text in texts if text.startswith("!")]) == 5, texts
-
-
-SMALL_LEDGER = """\
-max_write_bytes: 524288
-ledger_segment_bytes: 1048576
-ledger_retain_bytes: 1048576
-ledger_quota_bytes: 74448896
-"""
 
 
 @pytest.mark.time_limit(120)
@@ -247,14 +161,14 @@ def test_writes_are_refused_at_ledger_quota():
             open(name, "w", encoding="ascii").close()
         cluster.start()
         accepted = 0
-        while (result := write(cluster[1], "x" * 500_000, timeout=20)).rc == 0:
+        while (result := write_entry(cluster[1], "x" * 500_000, timeout=20)).rc == 0:
             accepted += 1
             assert accepted < 200, "no write was refused"
         # The write was in flight when the full master handed over, and the new master had no space
         # to determine its outcome.
         if result.rc == 112:
             assert "have reached the ledger quota" in str(result), str(result)[-500:]
-            result = write(cluster[1], "x" * 500_000, timeout=20)
+            result = write_entry(cluster[1], "x" * 500_000, timeout=20)
         assert result.rc == 75 and "have reached the ledger quota" in str(result), str(result)[
             -500:
         ]
@@ -263,7 +177,7 @@ def test_writes_are_refused_at_ledger_quota():
             os.unlink(name)
             application.kill()
             application.start()
-        wait_for(lambda: write(cluster[1], "after").rc == 0, 30, "writes to resume automatically")
+        wait_for(lambda: write_entry(cluster[1], "after").rc == 0, 30, "writes to resume automatically")
         applications.check_same()
         print(f"# {accepted / 2:.0f} MB were accepted before the first refusal")
 
@@ -275,11 +189,11 @@ def test_rejected_writes_do_not_fill_the_ledger():
     with Cluster(assent=attached) as cluster, example.sqlite(cluster) as sqlite:
         master = cluster.start()
         sqlite.wait_healthy()
-        assert write(master, "CREATE TABLE t AS SELECT 1", timeout=20).rc == 0
+        assert write_entry(master, "CREATE TABLE t AS SELECT 1", timeout=20).rc == 0
         # The ledger may be full for a moment, because it is compacted in the background.
         for _ in range(160):
             wait_for(
-                lambda: write(master, "x" * 500_000, timeout=20).rc == 109,
+                lambda: write_entry(master, "x" * 500_000, timeout=20).rc == 109,
                 30,
                 "the write to be rejected",
             )
@@ -296,7 +210,7 @@ def test_rejected_writes_do_not_fill_the_ledger():
             host.daemon.start()
             sqlite.by_node[host.node].start()
         sqlite.wait_healthy()
-        assert write(cluster.wait_master(), "INSERT INTO t VALUES(2)", timeout=20).rc == 0
+        assert write_entry(cluster.wait_master(), "INSERT INTO t VALUES(2)", timeout=20).rc == 0
 
         def read_rows(path: str) -> list[tuple[int]]:
             with contextlib.closing(sqlite3.connect(f"file:{path}?mode=ro", uri=True)) as database:
@@ -319,7 +233,7 @@ def test_late_application_catches_up_although_ledger_is_full():
             for _ in range(300):
                 if is_reached():
                     return
-                assert write(master, "x" * 500_000, timeout=20).rc == 0
+                assert write_entry(master, "x" * 500_000, timeout=20).rc == 0
             raise AssertionError(f"{failure} after 150 MB")
 
         write_until(
@@ -341,7 +255,7 @@ def test_late_application_catches_up_although_ledger_is_full():
         )
         applications[lost.node].start()
         applications.wait_state(lost.node, "healthy")
-        assert write(lost, "after", timeout=20).rc == 0
+        assert write_entry(lost, "after", timeout=20).rc == 0
         cluster.wait_voters()
         assert applications.lines(lost.node)[-1][1] == "after"
 
@@ -360,7 +274,7 @@ def test_empty_store_is_refused_without_snapshot_support():
         master = cluster.start()
         lost, other = cluster.others(master.node)
         while min(host.indexes()["first"] for host in cluster) < 5:
-            result = write(master, "x" * 400_000, timeout=20)
+            result = write_entry(master, "x" * 400_000, timeout=20)
             assert result.rc == 0, str(result)
             # The ledger retains only two such writes, and no application here could load a
             # snapshot.
@@ -384,7 +298,7 @@ def test_empty_store_is_refused_without_snapshot_support():
         for host in (lost, other):
             applications[host.node].start()
             applications.wait_state(host.node, "healthy")
-        assert write(lost, "after", timeout=20).rc == 0
+        assert write_entry(lost, "after", timeout=20).rc == 0
         assert applications.check_same()[-1][1] == "after"
 
 
@@ -395,7 +309,7 @@ def test_attached_cluster_is_bootstrapped_from_snapshot():
     """
     with attached_cluster() as cluster, Applications(cluster) as applications:
         cluster.start()
-        assert write(cluster[1], "before").rc == 0
+        assert write_entry(cluster[1], "before").rc == 0
         applications.check_same()
         file = f"{cluster[2].directory}/backup"
         saved = cluster[2].ctl("snapshot", "save", file, timeout=20)
@@ -411,7 +325,7 @@ def test_attached_cluster_is_bootstrapped_from_snapshot():
             applications[node].start()
 
         cluster.bootstrap_from_snapshot(file, start)
-        assert write(cluster[3], "after").rc == 0
+        assert write_entry(cluster[3], "after").rc == 0
         assert [text for _, text in applications.check_same()] == ["before", "after"]
         assert cluster[1].status()["cluster_id"] != old
 
@@ -424,7 +338,7 @@ def test_recovery_keeps_store_of_last_application():
     with attached_cluster() as cluster, Applications(cluster) as applications:
         cluster.start()
         last = cluster[1]
-        assert write(last, "the last write").rc == 0
+        assert write_entry(last, "the last write").rc == 0
         applications.check_same()
         for host in cluster:
             applications[host.node].kill()
@@ -440,7 +354,7 @@ def test_recovery_keeps_store_of_last_application():
         )
         applications[1].start()
         applications.wait_state(1, "healthy")
-        assert write(last, "and on").rc == 0
+        assert write_entry(last, "and on").rc == 0
         assert [text for _, text in applications.lines(1)] == ["the last write", "and on"]
 
 
@@ -505,17 +419,6 @@ def test_each_write_is_applied_once_across_restarts():
         assert texts == [f"write {number}" for number in range(written)], texts
 
 
-def write_batch(host, written: int) -> int:
-    """Makes three confirmed writes, numbered from `written`, and returns the new total.
-    The daemon would not hide a repeated write, because each assentctl has its own client ID.
-    """
-    for _ in range(3):
-        result = write(host, f"write {written}", timeout=20)
-        assert result.rc == 0, str(result)
-        written += 1
-    return written
-
-
 @pytest.mark.time_limit(120)
 def test_write_that_crashes_applications_is_cancelled():
     """Two of three applications crash whenever they prepare a certain write. The write must be
@@ -524,8 +427,8 @@ def test_write_that_crashes_applications_is_cancelled():
     with attached_cluster() as cluster, Applications(cluster) as applications:
         cluster.start()
         healthy_host = cluster[3]
-        assert write(healthy_host, "before").rc == 0
-        result = write(healthy_host, "die@1,2 poison", timeout=1)
+        assert write_entry(healthy_host, "before").rc == 0
+        result = write_entry(healthy_host, "die@1,2 poison", timeout=1)
         assert result.rc in NOT_CONFIRMED, str(result)
         receipt = result.json
 
@@ -545,7 +448,7 @@ def test_write_that_crashes_applications_is_cancelled():
             )
 
         wait_for(is_cancelled, 30, "the write to be cancelled")
-        assert write(healthy_host, "after", timeout=20).rc == 0
+        assert write_entry(healthy_host, "after", timeout=20).rc == 0
         texts = [text for _, text in applications.check_same()]
         assert texts[0] == "before" and texts[-1] == "after" and len(texts) == 3, texts
         # The count exceeds three if the two applications did not both restart within the 10 seconds
@@ -586,13 +489,13 @@ def test_diverged_application_is_refused_until_its_store_is_reset():
     writes continue. The application is refused, even after a restart of the daemon, until it
     attaches with an empty store.
     """
-    with attached_cluster("digest_every: 4\n") as cluster, Applications(cluster) as applications:
+    with attached_cluster(group_settings="digest_every: 4\n") as cluster, Applications(cluster) as applications:
         master = cluster.start()
         divergent, other = master.node, cluster.others(master.node)[0]
         write_batch(master, 0)
-        assert write(other, f"lie@{divergent} at home").rc == 0
+        assert write_entry(other, f"lie@{divergent} at home").rc == 0
         wait_for(
-            lambda: write(other, f"lie@{divergent} again", timeout=20).rc == 0
+            lambda: write_entry(other, f"lie@{divergent} again", timeout=20).rc == 0
             and applications.state(divergent) == "diverged",
             30,
             "the divergence to be detected",
@@ -635,12 +538,12 @@ def test_application_with_different_results_is_reported():
     """An application that has the same store as the others but returns different results is
     reported in the status, and remains attached.
     """
-    with attached_cluster("digest_every: 4\n") as cluster, Applications(cluster) as applications:
+    with attached_cluster(group_settings="digest_every: 4\n") as cluster, Applications(cluster) as applications:
         master = cluster.start()
         other = cluster.others(master.node)[0]
-        assert write(master, f"misreport@{other.node} once").rc == 0
+        assert write_entry(master, f"misreport@{other.node} once").rc == 0
         wait_for(
-            lambda: write(master, "more", timeout=20).rc == 0
+            lambda: write_entry(master, "more", timeout=20).rc == 0
             and "different write results" in other.status()["application"]["reason"],
             30,
             "the different results to be reported",
@@ -657,7 +560,7 @@ def test_snapshot_repairs_diverged_application():
     """The store of a follower's application diverges while writes continue. After a snapshot from
     another node is restored, the application also receives all later writes.
     """
-    with attached_cluster("digest_every: 4\n") as cluster, Applications(cluster) as applications:
+    with attached_cluster(group_settings="digest_every: 4\n") as cluster, Applications(cluster) as applications:
         master = cluster.start()
         divergent, healthy = cluster.others(master.node)
         file = os.path.join(cluster.directory, "kv.snapshot")
@@ -665,9 +568,9 @@ def test_snapshot_repairs_diverged_application():
         cluster.wait_converged()
         saved = healthy.ctl("snapshot", "save", file, timeout=20)
         assert saved.rc == 0, str(saved)
-        assert write(master, f"lie@{divergent.node} at home").rc == 0
+        assert write_entry(master, f"lie@{divergent.node} at home").rc == 0
         wait_for(
-            lambda: write(master, "more", timeout=20).rc == 0
+            lambda: write_entry(master, "more", timeout=20).rc == 0
             and applications.state(divergent.node) == "diverged",
             30,
             "the divergence to be detected",
@@ -689,7 +592,7 @@ def test_snapshot_repairs_diverged_application():
         )
         assert restore.wait_exit(60) == 0, restore.log_tail()
         applications.wait_state(divergent.node, "healthy")
-        assert write(divergent, "after it").rc == 0
+        assert write_entry(divergent, "after it").rc == 0
         texts = [text for _, text in applications.check_same()]
         assert (
             "a lie" not in texts
@@ -791,7 +694,7 @@ def test_second_application_attaches_only_when_first_hangs():
         with Applications(cluster) as applications:
             cluster.wait_master()
             applications.wait_state(1, "healthy")
-            assert write(host, "of the first").rc == 0
+            assert write_entry(host, "of the first").rc == 0
             second = Process(
                 "second application",
                 host.namespaces,
@@ -810,14 +713,14 @@ def test_second_application_attaches_only_when_first_hangs():
                     "the second application to be refused repeatedly",
                 )
                 assert sum("cannot attach" in line for line in host.daemon.log_tail(1000)) == 1
-                assert write(host, "of the first too").rc == 0
+                assert write_entry(host, "of the first too").rc == 0
                 applications[1].pause()
                 wait_for(
                     lambda: any("attach: 0" in line for line in second.log_tail()),
                     15,
                     "the second application to take over",
                 )
-                assert write(host, "of the second").rc == 0
+                assert write_entry(host, "of the second").rc == 0
                 applications[1].resume()
                 assert applications[1].wait_exit(10) == 3
             finally:

@@ -9,10 +9,12 @@ import pytest
 
 from assentcluster import Cluster, etcd, jobs, wait_for
 from assentcluster.arbiters import FIRST, STATE, Arbiters
+from assentcluster.cluster import move_master
+from assentcluster.corosync_conf import QUORUM_DEVICE
+from assentcluster.diagnostics import wait_outage_risks
+from assentcluster.quorum import wait_all_votes
 from assentcluster.runbook import Operator
 from assentcluster.shim import SYNC_FAILS, SYNC_NORMAL, Shim
-from test_quorum import QUORUM, wait_all_votes
-from test_tie_breakers import move_master, wait_outages
 
 pytestmark = pytest.mark.time_limit(240)
 DEADLINE_S = 60
@@ -108,7 +110,7 @@ def run_site(*groups, arbiter_count=1, prepare_arbiter=lambda arbiter: None):
     for group in groups:
         settings += f"{group} {{\napplication: attached\n}}\n" if group.startswith("etcd") else ""
     with ExitStack() as stack:
-        cluster = stack.enter_context(Cluster(2, assent=settings, token=1500, quorum=QUORUM))
+        cluster = stack.enter_context(Cluster(2, assent=settings, token=1500, quorum=QUORUM_DEVICE))
         site = Site(cluster, stack.enter_context(Arbiters(cluster, arbiter_count)), groups)
         prepare_arbiter(site.arbiters[0])
         site.arbiters.start(cluster.start())
@@ -137,7 +139,7 @@ def test_split_gives_separated_masters_to_one_node(arbiter_count, stopped_count)
         site.place_masters(1, 2, 2)
         for arbiter in site.arbiters[:stopped_count]:
             arbiter.daemon.kill()
-        wait_outages(site.cluster[1])
+        wait_outage_risks(site.cluster[1])
         site.cluster.switch.cut(1, peer=2)
         site.fence_and_write(site.wait_winner())
 
@@ -217,10 +219,10 @@ def test_applications_stopped_on_different_nodes_are_reported():
         for host in site.cluster:
             site.wait_write(host.node, "kv")
             site.wait_text(host.node, "no node is in sync for all groups")
-            wait_outages(host, "groups-split", "no-fault-tolerance")
+            wait_outage_risks(host, "groups-split", "no-fault-tolerance")
         site.servers[1, "etcd1"].start()
         for host in site.cluster:
-            wait_outages(host, "no-fault-tolerance")
+            wait_outage_risks(host, "no-fault-tolerance")
 
 
 def test_idle_cluster_notices_arbiter_that_cannot_store():
@@ -236,7 +238,7 @@ def test_idle_cluster_notices_arbiter_that_cannot_store():
             for host in site.cluster:
                 site.wait_text(host.node, remark)
                 site.wait_text(host.node, "cannot reach enough usable arbiters")
-                wait_outages(host, finding)
+                wait_outage_risks(host, finding)
 
         arbiter.namespaces.run(["cp", "/dev/zero", "/var/lib/filler"], check=False)
         wait_reported("NOT USABLE: its disk is full", "arbiter-disk")
@@ -265,7 +267,7 @@ def test_master_reports_follower_without_arbiter():
         site.wait_text(
             1, "writes stop without node 1, because node 2 cannot reach enough usable arbiters"
         )
-        wait_outages(site.cluster[1], "no-fault-tolerance")
+        wait_outage_risks(site.cluster[1], "no-fault-tolerance")
 
 
 def test_drain_moves_all_masters_or_none():

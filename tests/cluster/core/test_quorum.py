@@ -14,52 +14,11 @@ import pytest
 from assentcluster import Cluster, Load, wait_for
 from assentcluster.arbiters import Arbiters
 from assentcluster.build import TOP
-from assentcluster.pacemaker import Pacemaker
+from assentcluster.corosync_conf import DEFAULT_TOKEN_MS, QUORUM_DEVICE
+from assentcluster.pacemaker import Pacemaker, wait_both_online
+from assentcluster.quorum import count_rings, quorum_changes, wait_all_votes
 
 ROUNDS = int(os.environ.get("ASSENT_ROUNDS", "1"))
-# corosync's default token timeout for two nodes.
-DEFAULT_TOKEN_MS = 3000
-QUORUM = """\
-device {
-    model: assent
-    timeout: 3000
-    sync_timeout: 3000
-}"""
-RING = "[MAIN  ] Completed service synchronization"
-GAINED, LOST = (
-    "[QUORUM] This node is within the primary component",
-    "[QUORUM] This node is within the non-primary component",
-)
-
-
-def quorum_changes(host):
-    """Returns the quorum changes in the host's corosync log: True for gained and False for lost."""
-    with open(host.corosync.log, errors="replace") as log:
-        return [GAINED in line for line in log if GAINED in line or LOST in line]
-
-
-def count_rings(host):
-    """Returns the number of rings that the host's corosync has formed, according to its log."""
-    with open(host.corosync.log, errors="replace") as log:
-        return sum(RING in line for line in log)
-
-
-def wait_all_votes(cluster):
-    """Waits until each node counts the votes of both nodes and the device, and both nodes are in
-    the in-sync set.
-    """
-
-    def are_votes_counted():
-        master = cluster.wait_master()
-        output = [host.run("corosync-quorumtool", "-s", check=False).stdout for host in cluster]
-        if any(
-            "Total votes:      3" not in text or "Quorate:          Yes" not in text
-            for text in output
-        ):
-            raise ValueError(output)
-        return master.status()["in_sync"] == [host.node for host in cluster]
-
-    wait_for(are_votes_counted, 30, "all votes to be counted", interval=0.1)
 
 
 def check_partition(cluster, load, lost):
@@ -107,7 +66,7 @@ def check_partition(cluster, load, lost):
 def test_quorum_follows_master_in_partition():
     """Cuts off the follower and then the master while 16 clients write."""
     with Cluster(
-        2, assent=Arbiters.conf(), token=DEFAULT_TOKEN_MS, quorum=QUORUM
+        2, assent=Arbiters.conf(), token=DEFAULT_TOKEN_MS, quorum=QUORUM_DEVICE
     ) as cluster, Arbiters(cluster) as arbiters:
         arbiters.start(cluster.start())
         wait_all_votes(cluster)
@@ -170,16 +129,6 @@ def test_votes_stay_correct_when_crmsh_changes_nodelist():
         wait_votes(second, expected=3, total=3)
 
 
-def wait_both_online(host):
-    """Waits until Pacemaker on `host` reports both hosts as online and has no pending actions."""
-    wait_for(
-        lambda: "Online: [ node1 node2 ]" in host.run("crm_mon", "-1", check=False).stdout,
-        30,
-        "Pacemaker to report both hosts as online",
-    )
-    host.run("crm_resource", "--wait", timeout=30)
-
-
 @pytest.mark.manual
 @pytest.mark.time_limit(90)
 def test_pacemaker_resource_follows_master():
@@ -187,7 +136,7 @@ def test_pacemaker_resource_follows_master():
     and stays there. It runs on both hosts for about a second, which only fencing can prevent.
     """
     with Cluster(
-        2, assent=Arbiters.conf(), token=DEFAULT_TOKEN_MS, quorum=QUORUM
+        2, assent=Arbiters.conf(), token=DEFAULT_TOKEN_MS, quorum=QUORUM_DEVICE
     ) as cluster, Arbiters(cluster) as arbiters:
         lost = cluster.start()
         arbiters.start(lost)
@@ -229,7 +178,7 @@ def test_cut_off_master_is_fenced_before_resource_moves():
     new master's host, so the resource never runs twice.
     """
     with Cluster(
-        2, assent=Arbiters.conf(), token=DEFAULT_TOKEN_MS, quorum=QUORUM
+        2, assent=Arbiters.conf(), token=DEFAULT_TOKEN_MS, quorum=QUORUM_DEVICE
     ) as cluster, Arbiters(cluster) as arbiters:
         lost = cluster.start()
         arbiters.start(lost)
@@ -335,7 +284,7 @@ def test_address_follows_master():
     each fault.
     """
     with Cluster(
-        2, assent=Arbiters.conf(), token=DEFAULT_TOKEN_MS, quorum=QUORUM
+        2, assent=Arbiters.conf(), token=DEFAULT_TOKEN_MS, quorum=QUORUM_DEVICE
     ) as cluster, Arbiters(cluster) as arbiters:
         arbiters.start(cluster.start())
         wait_all_votes(cluster)

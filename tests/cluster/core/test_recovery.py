@@ -3,15 +3,13 @@ nodes are restored from backups.
 """
 
 import os
-import pathlib
 import shutil
-import signal
-import time
 
 import pytest
 
 from assentcluster import Cluster, Load, wait_for
 from assentcluster.runbook import Operator
+from assentcluster.state_backup import back_up_state, restore_state
 
 
 def check_data_and_writes(hosts):
@@ -110,19 +108,6 @@ def test_restore_in_running_cluster_undoes_no_write():
         assert refused.rc == 78 and "assentctl restore" in refused.err, str(refused)
 
 
-def back_up(host, directory: str) -> None:
-    """Copies the state directory while the daemon is paused, like a hypervisor's disk snapshot."""
-    host.daemon.signal(signal.SIGSTOP)
-    shutil.copytree(host.state_directory, directory, symlinks=True)
-    host.daemon.signal(signal.SIGCONT)
-
-
-def restore_backup(host, directory: str) -> None:
-    shutil.rmtree(host.state_directory)
-    shutil.copytree(directory, host.state_directory, symlinks=True)
-    os.chmod(host.state_directory, 0o750)
-
-
 def local_keys(host) -> list[str]:
     return sorted(
         entry["key"] for entry in host.ctl("scan", "--level", "local", timeout=10).json["entries"]
@@ -142,16 +127,16 @@ def test_conflicting_backup_is_quarantined():
         assert last.put("base", "0").rc == 0
         cluster.wait_converged()
         for host in others:
-            back_up(host, copy[host.node])
+            back_up_state(host, copy[host.node])
         assert last.ctl("master", "move", others[0].node, timeout=10).rc == 0
         cluster.wait_master()
         for number in range(5):
             assert last.put(f"old{number}", "x", timeout=20).rc == 0
         cluster.wait_converged()
-        back_up(last, copy[last.node])
+        back_up_state(last, copy[last.node])
         for host in cluster:
             host.daemon.kill()
-            restore_backup(host, copy[host.node])
+            restore_state(host, copy[host.node])
 
         for host in others:
             host.daemon.start()
@@ -198,7 +183,7 @@ def test_node_with_lost_writes_quarantines_its_data():
             assert cluster[1].put(f"lost{number}", "x", timeout=20).rc == 0
         for node in (1, 2):
             cluster[node].daemon.stop()
-        restore_backup(cluster[2], copy)
+        restore_state(cluster[2], copy)
         for node in (2, 3):
             cluster[node].daemon.start()
         cluster.wait_master([2, 3])

@@ -5,6 +5,7 @@ a changed node ID.
 import pytest
 
 from assentcluster import Cluster, wait_for
+from assentcluster.diagnostics import count_log_lines, wait_config_problem
 
 
 def reload(cluster, **conf):
@@ -13,33 +14,10 @@ def reload(cluster, **conf):
     return not cluster[1].request_reload()
 
 
-def wait_problem(host, *parts):
-    """Waits until the status and cmap report a configuration problem that contains all `parts`.
-    Without `parts`, waits until they report no problem.
-    """
-
-    def matching_problem():
-        text = host.status()["config_problem"]
-        return (all(part in text for part in parts) if parts else text == "") and (text,)
-
-    (text,) = wait_for(matching_problem, 10, f"node {host.node} to report a problem with {parts}")
-    key = ["corosync-cmapctl", "-g", "runtime.assent.config_problem"]
-    wait_for(
-        lambda: host.run(*key, check=False).stdout.strip().endswith(f"= {text}".strip()),
-        10,
-        f"cmap to report {text!r}",
-    )
-
-
 def check_alive(cluster):
     for host in cluster:
         assert host.daemon.alive, f"node {host.node}: exit code {host.daemon.exit_code}"
         assert host.put("k", str(host.node)).rc == 0
-
-
-def log_count(host, text):
-    with open(host.daemon.log, errors="replace") as log:
-        return sum(text in line for line in log)
 
 
 def check_unknown_key(cluster):
@@ -48,10 +26,10 @@ def check_unknown_key(cluster):
     """
     assert reload(cluster, assent="no_such_key: on")
     for host in cluster:
-        wait_problem(host, "no_such_key")
+        wait_config_problem(host, "no_such_key")
     check_alive(cluster)
     assert "no_such_key" in cluster[1].ctl("status", as_json=False).out
-    assert log_count(cluster[1], "still using its previous settings") == 1
+    assert count_log_lines(cluster[1], "still using its previous settings") == 1
 
     tested = cluster[3].run(cluster.build.program("assentd"), "-t", check=False)
     assert tested.returncode == 78 and "no_such_key" in tested.stderr, tested
@@ -65,12 +43,12 @@ def check_unknown_key(cluster):
     assert tested.returncode == 0 and command in tested.stderr, tested
     cluster[3].daemon.start()
     for host in cluster:
-        wait_problem(host, command)
+        wait_config_problem(host, command)
     cluster.wait_master()
     for host in cluster:
         host.run(*command.split())
     for host in cluster:
-        wait_problem(host)
+        wait_config_problem(host)
     tested = cluster[3].run(cluster.build.program("assentd"), "-t", check=False)
     assert tested.returncode == 0 and not tested.stderr, tested
 
@@ -116,7 +94,7 @@ def check_other_node_id(cluster):
     host.corosync.start()
     cluster.wait_corosync()
     cluster.wait_master()
-    wait_problem(host)
+    wait_config_problem(host)
     check_alive(cluster)
 
 
@@ -162,7 +140,7 @@ def check_log_level(cluster):
     def wait_log_level(level, hosts):
         for host in hosts:
             wait_for(
-                lambda host=host: log_count(host, f"log level: {level}") == 1,
+                lambda host=host: count_log_lines(host, f"log level: {level}") == 1,
                 10,
                 f"node {host.node} to log at level {level}",
             )
@@ -175,7 +153,7 @@ def check_log_level(cluster):
     wait_log_level("info", cluster)
     check_alive(cluster)
     for host in cluster:
-        wait_problem(host)
+        wait_config_problem(host)
     cluster.write_conf()
     for host in cluster:
         host.run("corosync-cmapctl", "-d", "assent.log_level")

@@ -9,22 +9,23 @@ import shutil
 import pytest
 
 from assentcluster import Cluster, wait_for
-from test_attached import Applications, attached_cluster, write_batch
-from test_recovery import back_up, restore_backup
-from test_watch import assentctl_watch, library_watch
+from assentcluster.attached import Applications, write_batch
+from assentcluster.example import attached_cluster
+from assentcluster.state_backup import back_up_state, restore_state
+from assentcluster.watchers import assentctl_watch, library_watch
 
 
 def back_up_all(cluster) -> None:
     cluster.wait_converged()
     for host in cluster:
-        back_up(host, f"{cluster.directory}/copy{host.node}")
+        back_up_state(host, f"{cluster.directory}/copy{host.node}")
 
 
 def restore_all(cluster) -> None:
     for host in cluster:
         host.daemon.kill()
     for host in cluster:
-        restore_backup(host, f"{cluster.directory}/copy{host.node}")
+        restore_state(host, f"{cluster.directory}/copy{host.node}")
         host.daemon.start()
     cluster.wait_master()
 
@@ -190,7 +191,7 @@ def restore_all_but_one_store(cluster, applications) -> int:
     for node in (1, 2):
         shutil.copy(f"{cluster.directory}/store{node}", applications.store(node))
     for host in cluster:
-        restore_backup(host, f"{cluster.directory}/copy{host.node}")
+        restore_state(host, f"{cluster.directory}/copy{host.node}")
         host.daemon.start()
     for node in (1, 2):
         applications[node].start()

@@ -11,8 +11,8 @@ from assentcluster import Cluster, jobs, wait_for
 from assentcluster.arbiters import Arbiters
 from assentcluster.capture import Capture
 from assentcluster.runbook import Operator
+from assentcluster.watchers import Watcher
 from assentcluster.writer import RemoteLoad
-from test_watch import Watcher
 
 KEYS = "/etc/corosync/clients.keys"
 REMOTE = f"port: 5407\nclient_port: 5408\nclient_keys: {KEYS}"

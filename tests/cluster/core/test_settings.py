@@ -8,8 +8,8 @@ import pytest
 
 from assentcluster import Cluster, wait_for
 from assentcluster.arbiters import Arbiters
+from assentcluster.diagnostics import count_log_lines, wait_config_problem
 from assentcluster.runbook import Operator
-from test_reload import log_count, wait_problem
 
 ASSENT_CONF = "/etc/assent/assent.conf"
 EXIT_CONFIG = 78
@@ -61,11 +61,11 @@ def restart_corosync(host):
 def check_start_is_refused(host, *parts):
     tested = host.run(host.build.program("assentd"), "-t", check=False)
     assert tested.returncode == EXIT_CONFIG and all(part in tested.stderr for part in parts), tested
-    before = [log_count(host, part) for part in parts]
+    before = [count_log_lines(host, part) for part in parts]
     host.daemon.start()
     assert host.daemon.wait_exit(30) == EXIT_CONFIG
     assert all(
-        log_count(host, part) > count for part, count in zip(parts, before)
+        count_log_lines(host, part) > count for part, count in zip(parts, before)
     ), host.daemon.log_tail(5)
 
 
@@ -92,9 +92,9 @@ def test_migration_to_assent_conf_needs_no_restart():
         cluster.write_conf(assent="")
         node1.reload_corosync()
         for host in cluster:
-            wait_problem(host)
+            wait_config_problem(host)
             wait_findings(host)
-            assert log_count(host, "group jobs is open") == 1
+            assert count_log_lines(host, "group jobs is open") == 1
         assert (
             "groups: kv,jobs"
             in node1.ctl("report", "-", as_json=False, timeout=20).out.split("==== assent.conf")[1][
@@ -128,11 +128,11 @@ def test_reload_applies_valid_settings_and_rejects_others():
         wait_group(host, "jobs")
 
         write_assent_conf(host, "groups: kv,jobs\nlog_level: debug")
-        wait_problem(host, "systemctl reload assentd")
-        assert log_count(host, "log level: debug") == 0
+        wait_config_problem(host, "systemctl reload assentd")
+        assert count_log_lines(host, "log level: debug") == 0
         host.daemon.signal(signal.SIGHUP)
-        wait_problem(host)
-        assert log_count(host, "log level: debug") == 1
+        wait_config_problem(host)
+        assert count_log_lines(host, "log level: debug") == 1
 
         for lines, error in (
             ("groups: kv,jobs\nlease_ms: soon", "lease_ms"),
@@ -143,15 +143,15 @@ def test_reload_applies_valid_settings_and_rejects_others():
             tested = host.run(host.build.program("assentd"), "-t", check=False)
             assert tested.returncode == EXIT_CONFIG and error in tested.stderr, tested
             host.daemon.signal(signal.SIGHUP)
-            wait_problem(host, "still using its previous settings", error)
-        assert log_count(host, "log level: ") == 1
+            wait_config_problem(host, "still using its previous settings", error)
+        assert count_log_lines(host, "log level: ") == 1
         assert host.ctl("put", "k", "v", group="jobs").rc == 0
 
         write_assent_conf(host, "groups: kv,jobs")
         host.daemon.signal(signal.SIGHUP)
-        wait_problem(host)
+        wait_config_problem(host)
         cluster.write_conf(assent="groups: kv,jobs\nlease_ms: 200")
-        wait_problem(host, "differ in lease_ms")
+        wait_config_problem(host, "differ in lease_ms")
         wait_findings(host, "assent-conf-broken")
         assert host.daemon.stop(30) == 0
         check_start_is_refused(host, "differ in lease_ms")
@@ -197,7 +197,7 @@ def test_arbiters_survive_the_loss_of_the_section():
         arbiters.wait_agreed()
 
         cluster.write_conf(assent="")
-        wait_problem(node1, "the settings are missing (arbiter_1)")
+        wait_config_problem(node1, "the settings are missing (arbiter_1)")
         node1.reload_corosync()
         wait_findings(node1, "settings-lost")
         assert "corosync-cmapctl -d" not in node1.status()["config_problem"]
@@ -206,7 +206,7 @@ def test_arbiters_survive_the_loss_of_the_section():
         for host in cluster:
             restart_corosync(host)
         for host in cluster:
-            wait_problem(host, "still using its previous settings", "the settings are missing")
+            wait_config_problem(host, "still using its previous settings", "the settings are missing")
         cluster.wait_corosync()
         arbiters.wait_agreed(deadline=60)
         assert len(node1.status()["arbiters"]) == 1
@@ -216,7 +216,7 @@ def test_arbiters_survive_the_loss_of_the_section():
 
         cluster.write_conf(assent="lease_ms: 300")
         node1.reload_corosync()
-        wait_problem(node1, "the arbiters are missing")
+        wait_config_problem(node1, "the arbiters are missing")
         check_start_is_refused(node2, "the arbiters are missing")
 
         cluster.write_conf(assent="lease_ms: 300\narbiter_1: off")
@@ -233,7 +233,7 @@ def test_arbiters_survive_the_loss_of_the_section():
             "the arbiter to be removed",
             interval=0.1,
         )
-        wait_problem(node1)
+        wait_config_problem(node1)
 
 
 @pytest.mark.time_limit(120)

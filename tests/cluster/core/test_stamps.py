@@ -2,29 +2,16 @@
 
 import asyncio
 import json
-import os
-import sys
 import time
 
 from assentcluster import Cluster, example, wait_for
-from assentcluster.build import PROGRAMS
+from assentcluster.stamps import stamp_recorders
 
 ATTACHED = "groups: kv\nkv {\napplication: attached\n}"
 SMALL_LEDGER = """
 max_write_bytes: 65536
 ledger_segment_bytes: 1048576
 ledger_retain_bytes: 1048576"""
-RECORDER = os.path.join(PROGRAMS, "stamp_recorder.py")
-
-
-def recorders(cluster):
-    """Returns applications of version 1. The version is the last argument of each process."""
-    return example.Example(
-        cluster,
-        "recorder",
-        lambda store: [sys.executable, "-P", RECORDER, store, "1"],
-        env=cluster.build.python_environment(),
-    )
 
 
 def call(cluster, host, request, stamp_writes=True):
@@ -66,7 +53,7 @@ def wait_versions(host, versions):
 
 
 def test_stamps_are_equal_on_all_nodes_and_checkpoints_free_the_ledger():
-    with Cluster(assent=ATTACHED + SMALL_LEDGER) as cluster, recorders(cluster) as applications:
+    with Cluster(assent=ATTACHED + SMALL_LEDGER) as cluster, stamp_recorders(cluster) as applications:
         cluster.start()
         applications.wait_healthy()
         for host in cluster:

@@ -11,11 +11,13 @@ import pytest
 
 from assentcluster import Cluster, runbook, wait_for
 from assentcluster.arbiters import FIRST, Arbiters
-from assentcluster.corosync_conf import address
+from assentcluster.cluster import move_master
+from assentcluster.corosync_conf import DEFAULT_TOKEN_MS, address
+from assentcluster.diagnostics import wait_outage_risks
 from assentcluster.pacemaker import Pacemaker
 from assentcluster.process import Process
+from assentcluster.quorum import count_rings, quorum_changes, wait_all_votes
 from assentcluster.runbook import Operator
-from test_quorum import DEFAULT_TOKEN_MS, wait_all_votes, quorum_changes, count_rings
 
 QDEVICE = f"""\
 device {{
@@ -27,34 +29,6 @@ device {{
         tls: off
     }}
 }}"""
-
-
-def outages(host):
-    """Returns the findings of `assentctl check` that are worse than advice, by their IDs."""
-    findings = host.ctl("check", timeout=20).json["findings"]
-    return {finding["id"]: finding for finding in findings if finding["severity"] != "advice"}
-
-
-def wait_outages(host, *ids):
-    """
-    Waits until `assentctl check` reports exactly these outage risks, and returns the findings.
-    """
-
-    def reported():
-        found = outages(host)
-        if set(found) != set(ids):
-            raise ValueError(found)
-        return [found]
-
-    return wait_for(reported, 30, f"node {host.node} to report {list(ids)}", interval=0.3)[0]
-
-
-def move_master(cluster, node, group="kv"):
-    def moved():
-        cluster[node].ctl("master", "move", node, group=group)
-        return all(host.ctl("status", group=group).json["master"] == node for host in cluster)
-
-    wait_for(moved, 30, f"node {node} to be the master of {group}", interval=0.2)
 
 
 def wait_quorum_only_on(cluster, node, cut):
@@ -132,7 +106,7 @@ def migrate_and_split(cluster, arbiters, devices):
     install_key, stop_qdevice, reload, verify = operator.steps("Replace qdevice or two_node", 4)
 
     with Pacemaker(node1, fencing=True) as first, Pacemaker(node2, fencing=True) as second:
-        shown = wait_outages(node1, "quorum-without-store")["quorum-without-store"]["configuration"]
+        shown = wait_outage_risks(node1, "quorum-without-store")["quorum-without-store"]["configuration"]
         assert settings(shown.replace("ARBITER_HOST", "third")) == settings(
             documented_configuration()
         ), shown
@@ -216,7 +190,7 @@ def test_qdevice_and_arbiter_choose_different_sides():
             move_master(cluster, 2)
             arbiters.wait_agreed(60)
             for host in cluster:
-                wait_outages(host, "two-tie-breakers")
+                wait_outage_risks(host, "two-tie-breakers")
             wait_quorum_only_on(cluster, 1, lambda: cluster.switch.cut(1, peer=2))
             assert cluster[2].put("side", "2").rc == 0
             assert cluster[1].put("side", "1", timeout=1).rc != 0

@@ -2,90 +2,19 @@
 """
 
 import json
-import os
-import sys
 import time
 
 import pytest
 
 from assentcluster import Cluster, Load, wait_for
-from assentcluster.process import Process
-from test_attached import Applications, attached_cluster, write
-
-LIBRARY_WATCH = """
-import asyncio, assent
-async def main():
-    async with assent.Client("kv", WHERE) as client:
-        async for seen in client.watch(1):
-            if seen.id:
-                print(seen.index, flush=True)
-asyncio.run(main())
-"""
+from assentcluster.attached import Applications, write_entry
+from assentcluster.example import attached_cluster
+from assentcluster.watchers import LIBRARY_WATCH, assentctl_watch, library_watch
 
 
 ATTACHED_WATCH = LIBRARY_WATCH.replace("if seen.id:", "if seen.id and seen.data:").replace(
     "seen.index,", "seen.index, seen.data.decode(),"
 )
-
-
-class Watcher:
-    """Runs a watch program on a host, and parses the events that it prints."""
-
-    def __init__(self, host, name: str, argv: list[str], env: dict[str, str] | None = None) -> None:
-        self.output = os.path.join(host.directory, f"log/{name}.out")
-        self.process = Process(
-            f"{name} of node {host.node}", host.namespaces, argv, self.output, env
-        )
-
-    def __enter__(self) -> "Watcher":
-        self.process.start()
-        return self
-
-    def __exit__(self, *_) -> None:
-        self.process.kill()
-
-    def lines(self) -> list[str]:
-        with open(self.output, encoding="utf-8") as output:
-            return [
-                line for line in output.read().splitlines() if line and line[0] in "{0123456789"
-            ]
-
-    def writes(self) -> list[str]:
-        """Returns the data of the writes that a watch on an attached group has printed."""
-        return [
-            json.loads(line)["data"] if line[0] == "{" else line.split(" ", 1)[1]
-            for line in self.lines()
-        ]
-
-    def indexes(self) -> list[int]:
-        return [json.loads(line)["index"] if line[0] == "{" else int(line) for line in self.lines()]
-
-
-SOCKET = "/run/assent/assentd.sock"
-
-
-def assentctl_watch(host, *options: str, where: str = SOCKET) -> Watcher:
-    argv = [
-        host.build.program("assentctl"),
-        "-s",
-        where,
-        "-o",
-        "json",
-        "watch",
-        "--from",
-        "1",
-        *options,
-    ]
-    return Watcher(host, "watch" + "".join(options).replace("/", "-"), argv)
-
-
-def library_watch(host, program: str = LIBRARY_WATCH, where: str = SOCKET) -> Watcher:
-    return Watcher(
-        host,
-        "library-watch",
-        [sys.executable, "-c", program.replace("WHERE", repr(where))],
-        host.build.python_environment(),
-    )
 
 
 @pytest.mark.time_limit(150)
@@ -282,11 +211,11 @@ def test_watch_on_attached_group_reports_only_confirmed_writes():
         with library_watch(host, ATTACHED_WATCH) as api_watch, assentctl_watch(
             host, "--raw"
         ) as cli_watch:
-            assert write(master, "first").rc == 0
-            assert write(master, "reject@1,2,3 never").rc == 109
+            assert write_entry(master, "first").rc == 0
+            assert write_entry(master, "reject@1,2,3 never").rc == 109
             applications[host.node].kill()
             applications.wait_state(host.node, "absent")
-            assert write(master, "last", timeout=20).rc == 0
+            assert write_entry(master, "last", timeout=20).rc == 0
             for watcher in (api_watch, cli_watch):
                 wait_for(
                     lambda watcher=watcher: "last" in watcher.writes(),

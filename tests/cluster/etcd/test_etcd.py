@@ -18,6 +18,7 @@ import pytest
 from assentcluster import wait_for
 from assentcluster.etcd import (
     EVERYTHING,
+    LONG_TIMEOUT,
     Client,
     Pair,
     Refused,
@@ -31,7 +32,6 @@ from assentcluster.process import Process
 
 # A lease with this TTL cannot expire during a test, so its removal has another cause.
 LONG_TTL_S = 3600
-LONG_TIMEOUT = "timeout_ms = 20000\n"
 TIMED_OUT, DENIED = 4, 7
 
 

@@ -8,9 +8,18 @@ import pytest
 
 from assentcluster import Cluster, wait_for
 from assentcluster.build import TEST_DIRECTORY, TOP
-from assentcluster.etcd import EVERYTHING, GROUP, Client, Pair, Server, logged, text
-from test_etcd_operations import LONG_TIMEOUT, assert_compacted
-from test_stamps import recorders
+from assentcluster.etcd import (
+    EVERYTHING,
+    GROUP,
+    LONG_TIMEOUT,
+    Client,
+    Pair,
+    Server,
+    assert_compacted,
+    logged,
+    text,
+)
+from assentcluster.stamps import stamp_recorders
 
 pytestmark = pytest.mark.ci
 
@@ -84,7 +93,7 @@ def test_old_store_and_old_peer_are_refused():
 
 def test_old_ledger_entry_is_never_skipped():
     with Cluster(1, assent=GROUP) as cluster, configured_servers(cluster) as [server]:
-        with recorders(cluster) as applications:
+        with stamp_recorders(cluster) as applications:
             host = cluster.start()
             applications.wait_healthy()
             result = host.ctl("write", input=OLD_ENTRY, timeout=20)

@@ -9,29 +9,25 @@ import time
 import pytest
 
 from assentcluster import wait_for
+from assentcluster.corosync_conf import SMALL_LEDGER
 from assentcluster.etcd import (
     EVERYTHING,
+    LONG_TIMEOUT,
     Client,
     Pair,
     answer_fencing,
+    assert_compacted,
     install_agent,
     logged,
     real_etcd,
     text,
 )
-from test_attached import SMALL_LEDGER
 
-LONG_TIMEOUT = "timeout_ms = 20000\n"
 LONG_TTL_S = 3600
 
 
 def read_everything(client):
     return client.call("kv/range", **EVERYTHING)["kvs"]
-
-
-def assert_compacted(client, revision):
-    _, response = client.request("kv/range", {**EVERYTHING, "revision": revision})
-    assert "has been compacted" in response.get("message", ""), response
 
 
 def delete_database(host):

@@ -4,16 +4,15 @@ test_ctdb_faults.py.
 """
 
 import os
-import select
 import signal
-import subprocess
 import time
 
 import pytest
 
 from assentcluster import Cluster, wait_for
 from assentcluster.arbiters import Arbiters
-from assentcluster.ctdb import HELPER, Ctdb
+from assentcluster.ctdb import HELPER, Ctdb, read_helper_status
+from assentcluster.process import start_piped
 
 ROUNDS = int(os.environ.get("ASSENT_ROUNDS", "1"))
 # Keeps the leader changes short. By default, CTDB takes 25 s to declare a node dead.
@@ -22,23 +21,6 @@ SHORT_TIMERS = {
     "cluster_options": "leader timeout = 3",
     "tunables": "KeepaliveInterval=1\nKeepaliveLimit=3\nRerecoveryTimeout=1\n",
 }
-
-
-def start_piped(host, *argv):
-    return subprocess.Popen(
-        host.namespaces.command(argv),
-        stdin=subprocess.DEVNULL,
-        stdout=subprocess.PIPE,
-        env={"PATH": host.build.search_path()},
-    )
-
-
-def read_status(helper):
-    """Returns the helper's next status code, or "" at end of file.
-    CTDB interprets the end of file as the loss of the lock.
-    """
-    assert select.select([helper.stdout], [], [], 30)[0], "the helper wrote no status within 30 s"
-    return os.read(helper.stdout.fileno(), 10).decode()
 
 
 @pytest.mark.time_limit(120)
@@ -51,25 +33,25 @@ def test_helper_follows_ctdb_protocol():
 
         for number in (signal.SIGTERM, signal.SIGKILL):
             holder = start_piped(host, HELPER, "--ttl", "600")
-            assert read_status(holder) == "0"
-            assert read_status(start_piped(host, HELPER)) == "1"
+            assert read_helper_status(holder) == "0"
+            assert read_helper_status(start_piped(host, HELPER)) == "1"
             holder.send_signal(number)
-            assert read_status(holder) == ""
+            assert read_helper_status(holder) == ""
             wait_free()
 
         parent = start_piped(host, "sh", "-c", '"$0" --ttl 600 & wait', HELPER)
-        assert read_status(parent) == "0"
+        assert read_helper_status(parent) == "0"
         parent.kill()
-        assert read_status(parent) == ""
+        assert read_helper_status(parent) == ""
         wait_free()
 
-        assert read_status(start_piped(host, HELPER, "--ttl")) == "3"
-        assert read_status(start_piped(host, HELPER, "--group", "missing")) == "3"
+        assert read_helper_status(start_piped(host, HELPER, "--ttl")) == "3"
+        assert read_helper_status(start_piped(host, HELPER, "--group", "missing")) == "3"
         holder = start_piped(host, HELPER, "--ttl", "4", "other")
-        assert read_status(holder) == "0"
+        assert read_helper_status(holder) == "0"
         host.daemon.kill()
-        assert read_status(holder) == ""
-        assert read_status(start_piped(host, HELPER)) == "2"
+        assert read_helper_status(holder) == ""
+        assert read_helper_status(start_piped(host, HELPER)) == "2"
         wait_for(
             lambda: host.namespaces.processes() == [host.corosync.pid], 30, "all helpers to exit"
         )
@@ -82,10 +64,10 @@ def test_helper_status_while_assent_is_unavailable():
         cluster.start()
         leader, follower = cluster
         holder = start_piped(leader, HELPER, "--ttl", "600")
-        assert read_status(holder) == "0"
+        assert read_helper_status(holder) == "0"
 
         def statuses(*hosts):
-            return [read_status(helper) for helper in [start_piped(host, HELPER) for host in hosts]]
+            return [read_helper_status(helper) for helper in [start_piped(host, HELPER) for host in hosts]]
 
         assert statuses(leader, follower) == ["1", "1"]
         follower.daemon.pause()

@@ -15,8 +15,8 @@ import pytest
 from assentcluster import Cluster, wait_for
 from assentcluster.build import TOP
 from assentcluster.ctdb import Ctdb
+from assentcluster.process import start_piped
 from assentcluster.runbook import sections
-from test_ctdb import start_piped
 
 pytestmark = pytest.mark.manual
 

@@ -9,8 +9,7 @@ import pytest
 
 from assentcluster import Cluster, wait_for
 from assentcluster.arbiters import Arbiters
-from assentcluster.pacemaker import Pacemaker
-from test_quorum import wait_both_online
+from assentcluster.pacemaker import Pacemaker, wait_both_online
 
 
 def holder_pid(host):

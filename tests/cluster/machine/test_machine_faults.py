@@ -3,77 +3,24 @@
 import asyncio
 import importlib
 import os
-import re
 import shutil
 import time
-from contextlib import ExitStack, contextmanager
 
 import pytest
 
-from assentcluster import example, small_disk, wait_for
-from assentcluster.arbiters import Arbiters
-from assentcluster.build import PROGRAMS
+from assentcluster import small_disk, wait_for
+from assentcluster.corosync_conf import SMALL_LEDGER
 from assentcluster.etcd import logged
+from assentcluster.faulty_replicas import start_faulty_service
 from assentcluster.shim import Shim
-from test_attached import SMALL_LEDGER
 
 YEAR_S = 365 * 86400
-
-
-class Service:
-    """The replicas of faulty_service.py on a running cluster, and a client for each node."""
-
-    def __init__(self, cluster, replicas, stack):
-        self.cluster, self.replicas = cluster, replicas
-        example.python_binding(cluster.build)
-        self.api = importlib.import_module("assent.machine")
-        self.clients = {
-            host.node: stack.enter_context(
-                self.api.Client(object, "kv", address=host.unix_socket, timeout=20)
-            )
-            for host in cluster
-        }
-
-    def find_follower(self):
-        return self.cluster.others(self.cluster.wait_master().node)[0]
-
-    def search_logs(self, pattern):
-        logs = "".join(logged(process) for process in self.replicas.by_node.values())
-        return re.findall(pattern, logs)
-
-    def list_findings(self, host):
-        return [finding["id"] for finding in host.ctl("check", limit=30).json["findings"]]
-
-
-@contextmanager
-def start_service(prepare=lambda cluster: None, has_arbiter=False, **options):
-    with ExitStack() as stack:
-        size = 2 if has_arbiter else 3
-        cluster = stack.enter_context(example.attached_cluster(size=size, **options))
-        if has_arbiter:
-            cluster.write_conf(assent=f"{Arbiters.conf(1)}\n{cluster.assent}")
-            arbiters = stack.enter_context(Arbiters(cluster, 1))
-        prepare(cluster)
-        program = os.path.join(PROGRAMS, "faulty_service.py")
-        replicas = example.Example(
-            cluster,
-            "faulty",
-            lambda directory: ["/usr/bin/python3", program, directory],
-            env=cluster.build.python_environment(),
-        )
-        stack.enter_context(replicas)
-        master = cluster.start()
-        if has_arbiter:
-            arbiters.start(master)
-            arbiters.wait_agreed()
-        replicas.wait_healthy()
-        yield Service(cluster, replicas, stack)
 
 
 @pytest.mark.ci
 @pytest.mark.time_limit(120)
 def test_query_costs_at_most_one_replica():
-    with start_service() as service:
+    with start_faulty_service() as service:
         client = service.clients[service.find_follower().node]
         client.call("add")
         assert client.call("count_slowly", 3) == 1
@@ -94,7 +41,7 @@ def test_marked_commands_timers_and_departures_work_on_nearly_full_disks():
         for host in cluster:
             small_disk.mount(host, 256)
 
-    with start_service(mount_disks, assent=SMALL_LEDGER) as service:
+    with start_faulty_service(mount_disks, assent=SMALL_LEDGER) as service:
         faulty = importlib.import_module("assentcluster.faulty_service").Faulty
         cluster, client, member = service.cluster, service.clients[1], service.clients[2]
         follower = service.find_follower()
@@ -132,7 +79,7 @@ def test_marked_commands_timers_and_departures_work_on_nearly_full_disks():
 
 @pytest.mark.time_limit(180)
 def test_time_without_a_majority_does_not_count_against_a_member():
-    with start_service() as service:
+    with start_faulty_service() as service:
         master = service.cluster.wait_master()
         disconnected, other = service.cluster.others(master.node)
         member = service.clients[disconnected.node]
@@ -158,7 +105,7 @@ def test_time_without_a_majority_does_not_count_against_a_member():
 
 @pytest.mark.time_limit(120)
 def test_local_query_sees_no_state_from_the_middle_of_a_replay():
-    with start_service() as service:
+    with start_faulty_service() as service:
         follower = service.find_follower()
         client = service.clients[follower.node]
         for _ in range(200):
@@ -178,7 +125,7 @@ def test_local_query_sees_no_state_from_the_middle_of_a_replay():
 
 @pytest.mark.time_limit(180)
 def test_replica_that_diverges_in_a_quiet_group_is_reported_and_keeps_its_state():
-    with start_service() as service:
+    with start_faulty_service() as service:
         follower = service.find_follower()
         process = service.replicas.by_node[follower.node]
         service.clients[1].call("add_in_process", process.pid)
@@ -194,7 +141,7 @@ def test_replica_that_diverges_in_a_quiet_group_is_reported_and_keeps_its_state(
 
 @pytest.mark.time_limit(120)
 def test_diverged_replica_saves_its_unsaved_state_for_inspection():
-    with start_service(group_settings="digest_every: 1\n") as service:
+    with start_faulty_service(group_settings="digest_every: 1\n") as service:
         follower = service.find_follower()
         process = service.replicas.by_node[follower.node]
         service.clients[1].call("add_in_process", process.pid)
@@ -208,7 +155,7 @@ def test_diverged_replica_saves_its_unsaved_state_for_inspection():
 
 @pytest.mark.time_limit(150)
 def test_new_replica_does_not_settle_a_mismatch_in_place_of_the_operator():
-    with start_service(group_settings="digest_every: 1\n") as service:
+    with start_faulty_service(group_settings="digest_every: 1\n") as service:
         cluster, replicas = service.cluster, service.replicas.by_node
         correct = cluster.wait_master()
         wrong, new = cluster.others(correct.node)
@@ -239,7 +186,7 @@ def test_wrong_clock_is_reported_and_moves_no_timer():
     def install_shims(cluster):
         clocks.update({host.node: Shim(host) for host in cluster})
 
-    with start_service(install_shims) as service:
+    with start_faulty_service(install_shims) as service:
         master, follower = service.cluster.wait_master(), service.find_follower()
         client = service.clients[follower.node]
         client.call("start_timer", "hour", 3600)

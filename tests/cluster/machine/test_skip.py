@@ -10,7 +10,7 @@ import pytest
 
 from assentcluster import wait_for
 from assentcluster.etcd import logged
-from test_machine_faults import start_service
+from assentcluster.faulty_replicas import start_faulty_service
 
 pytestmark = pytest.mark.time_limit(150)
 
@@ -66,7 +66,7 @@ def restart_and_expect(service, count, nodes=None):
 
 @pytest.mark.ci
 def test_skip_omits_only_the_named_command_and_later_replicas_agree():
-    with start_service() as service:
+    with start_faulty_service() as service:
         cluster = service.cluster
         for _ in range(20):
             service.clients[1].call("add")
@@ -102,7 +102,7 @@ def test_skip_omits_only_the_named_command_and_later_replicas_agree():
 
 @pytest.mark.parametrize("remedy", ["snapshot", "force"])
 def test_skip_is_refused_if_a_replica_has_applied_the_command(remedy):
-    with start_service() as service:
+    with start_faulty_service() as service:
         cluster, replicas = service.cluster, service.replicas.by_node
         survivor = cluster.wait_master()
         service.clients[survivor.node].call("add_or_exit", replicas[survivor.node].pid)
@@ -138,7 +138,7 @@ def test_skip_is_refused_if_a_replica_has_applied_the_command(remedy):
 
 
 def test_last_node_skips_with_the_arbiter_and_the_returning_replica_is_replaced():
-    with start_service(has_arbiter=True) as service:
+    with start_faulty_service(has_arbiter=True) as service:
         replicas = service.replicas.by_node
         absent, remaining = service.cluster.wait_master(), service.find_follower()
         service.clients[absent.node].call("add_or_exit", replicas[absent.node].pid)
@@ -153,7 +153,7 @@ def test_last_node_skips_with_the_arbiter_and_the_returning_replica_is_replaced(
 
 
 def test_hanging_command_and_crashing_timer_are_named_and_skipped():
-    with start_service(has_arbiter=True) as service:
+    with start_faulty_service(has_arbiter=True) as service:
         cluster, replicas = service.cluster, service.replicas.by_node
         assert cluster[1].ctl("call", "kv", "hang_in_command", timeout=2).rc != 0
         for host in cluster:
@@ -170,7 +170,7 @@ def test_hanging_command_and_crashing_timer_are_named_and_skipped():
 
 
 def test_whole_write_is_skipped_without_the_help_of_the_application():
-    with start_service() as service:
+    with start_faulty_service() as service:
         send_in_one_write(service, "add", "exit_in_command")
         skip(service.cluster[1], find_target(service.cluster[1]).split(".")[0], "--force")
         restart_and_expect(service, 0)

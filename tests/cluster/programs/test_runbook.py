@@ -15,11 +15,12 @@ import pytest
 
 from assentcluster import Cluster, Load, jobs, runbook, wait_for
 from assentcluster.arbiters import Arbiters
+from assentcluster.attached import Applications
 from assentcluster.build import TEST_DIRECTORY, TOP
+from assentcluster.corosync_conf import QUORUM_DEVICE
+from assentcluster.quorum import quorum_changes
 from assentcluster.runbook import Operator
 from assentcluster.shim import Shim
-from test_attached import Applications
-from test_quorum import QUORUM, quorum_changes
 
 DEFAULT_TOKEN_MS = 3000
 
@@ -149,7 +150,7 @@ def check_restarts_with_device(size, quorum, arbiter_votes=""):
 
 @pytest.mark.time_limit(180)
 def test_restarts_keep_quorum_with_two_nodes():
-    check_restarts_with_device(2, QUORUM)
+    check_restarts_with_device(2, QUORUM_DEVICE)
 
 
 @pytest.mark.time_limit(180)
@@ -157,7 +158,7 @@ def test_restarts_keep_quorum_with_three_nodes():
     """With last_man two nodes have no quorum without the device's votes. The votes are set
     explicitly."""
     check_restarts_with_device(
-        3, "expected_votes: 5\n" + QUORUM.replace("device {", "device {\n    votes: 2"), "last_man"
+        3, "expected_votes: 5\n" + QUORUM_DEVICE.replace("device {", "device {\n    votes: 2"), "last_man"
     )
 
 

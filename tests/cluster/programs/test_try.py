@@ -1,7 +1,6 @@
 """Tests of "make install", assent-try and ./demo, run the way a new user runs them."""
 
 import concurrent.futures
-import contextlib
 import os
 import pathlib
 import re
@@ -9,29 +8,20 @@ import shutil
 import signal
 import socket
 import subprocess
-import tempfile
 
 import pytest
 
-from assentcluster import Build, example, wait_for
+from assentcluster import Build, wait_for
 from assentcluster.build import TOP
-from assentcluster.namespace import KILL_WITH_PARENT
+from assentcluster.installation import (
+    CURRENT_USER,
+    NOBODY,
+    ORDINARY_USER,
+    TrialCluster,
+    temporary_installation,
+)
 
 PYTHON = "/usr/bin/python3"
-NOBODY = [
-    "setpriv",
-    "--reuid",
-    "65534",
-    "--regid",
-    "65534",
-    "--clear-groups",
-    "--pdeathsig",
-    "KILL",
-]
-# These are command prefixes that select who runs a program.
-CURRENT_USER = KILL_WITH_PARENT
-CAN_CHANGE_USER = subprocess.call([*NOBODY, "true"], stderr=subprocess.DEVNULL) == 0
-ORDINARY_USER = NOBODY if CAN_CHANGE_USER else CURRENT_USER
 # Resembles a container: the kernel refuses to create user namespaces inside a chroot, and /dev/shm
 # has Docker's default size.
 CONFINED_USER = [
@@ -47,124 +37,6 @@ CONFINED_USER = [
     "sh",
     *NOBODY,
 ]
-
-
-class Installation:
-    """assent as "make install" puts it into ~/.local. Only ~/.local/bin is added to PATH."""
-
-    def __init__(self, home):
-        self.home = home
-        self.prefix = f"{home}/.local"
-        self.tmp = f"{home}/tmp"
-        self.env = {
-            "HOME": home,
-            "TMPDIR": self.tmp,
-            "PATH": f"{self.prefix}/bin:/usr/bin:/bin",
-            "PYTHONDONTWRITEBYTECODE": "1",
-        }
-        os.umask(0o022)
-        os.chmod(home, 0o755)
-        os.mkdir(self.tmp)
-        os.chmod(self.tmp, 0o1777)
-        shutil.copy(f"{example.BINDING}/counter.py", home)
-        make = subprocess.run(
-            [
-                "make",
-                "-s",
-                "-C",
-                Build().directory,
-                "install",
-                f"prefix={self.prefix}",
-                f"sysconfdir={self.prefix}/etc",
-            ],
-            capture_output=True,
-            text=True,
-            check=False,
-            env=dict(os.environ, PYTHONUSERBASE=self.prefix),
-        )
-        assert make.returncode == 0, make.stderr
-
-    def run(self, user, *argv, timeout=40, **options):
-        return subprocess.run(
-            [*user, *argv],
-            capture_output=True,
-            text=True,
-            timeout=timeout,
-            check=False,
-            cwd=self.home,
-            env=self.env,
-            **options,
-        )
-
-    def find_processes(self):
-        """Returns the PIDs of all processes that inherited this installation's environment."""
-        found = []
-        for pid in filter(str.isdigit, os.listdir("/proc")):
-            with contextlib.suppress(OSError), open(f"/proc/{pid}/environ", "rb") as file:
-                if f"TMPDIR={self.tmp}".encode() in file.read():
-                    found.append(int(pid))
-        return found
-
-    def wait_until_no_process_is_left(self):
-        wait_for(lambda: not self.find_processes(), 20, "all processes of the cluster to exit")
-
-
-@contextlib.contextmanager
-def install():
-    with tempfile.TemporaryDirectory(dir="/var/tmp") as home:
-        installation = Installation(home)
-        try:
-            yield installation
-        finally:
-            for pid in installation.find_processes():
-                with contextlib.suppress(ProcessLookupError):
-                    os.kill(pid, signal.SIGKILL)
-
-
-class TrialCluster:
-    """A running assent-try. The constructor returns once the cluster is ready."""
-
-    def __init__(self, installation, user, *argv):
-        self.installation, self.user = installation, user
-        descriptor, self.log = tempfile.mkstemp(dir=installation.home)
-        self.process = subprocess.Popen(
-            [*user, *argv],
-            stdout=descriptor,
-            stderr=descriptor,
-            cwd=installation.home,
-            env=installation.env,
-        )
-        os.close(descriptor)
-        wait_for(
-            lambda: "Ctrl-C" in self.read_log() or self.process.poll() is not None,
-            70,
-            "assent-try to print its instructions",
-        )
-        assert self.process.poll() is None, self.read_log()
-        self.sockets = re.findall(r"^  node \d: (.*)$", self.read_log(), flags=re.M)
-        self.isolation = re.search(r"isolation: (.*)\)", self.read_log())[1]
-
-    def read_log(self):
-        with open(self.log, encoding="utf-8") as log:
-            return log.read()
-
-    def get_path(self, node, name):
-        return os.path.join(os.path.dirname(self.sockets[node - 1]), name)
-
-    def get_pid(self, node, program):
-        with open(self.get_path(node, f"{program}.pid"), encoding="ascii") as file:
-            return int(file.read())
-
-    def ctl(self, node, *arguments, **options):
-        return self.installation.run(
-            self.user, "assentctl", "-s", self.sockets[node - 1], "-t", "30", *arguments, **options
-        )
-
-    def stop(self, number):
-        self.process.send_signal(number)
-        assert self.process.wait(30) == 0, self.read_log()
-        cluster_directory = os.path.dirname(os.path.dirname(self.sockets[0]))
-        assert not os.path.exists(cluster_directory), "the cluster's directory remains"
 
 
 def require_user_namespaces():
@@ -261,7 +133,7 @@ def check_single_node(installation, user, expected_isolation, *options):
 @pytest.mark.unprivileged
 @pytest.mark.time_limit(180)
 def test_installation_works_for_ordinary_user():
-    with install() as installation:
+    with temporary_installation() as installation:
         check_python_counter(installation, "loopback")
         # assentctl must also find assent-try if the prefix is not in PATH at all.
         installation.env["PATH"] = "/usr/bin:/bin"
@@ -275,14 +147,14 @@ def test_installation_works_for_ordinary_user():
 @pytest.mark.time_limit(180)
 def test_counter_in_user_namespaces():
     require_user_namespaces()
-    with install() as installation:
+    with temporary_installation() as installation:
         check_python_counter(installation, "user-namespaces")
 
 
 @pytest.mark.ci
 @pytest.mark.time_limit(180)
 def test_printed_command_reaches_the_gateway():
-    with install() as installation, socket.socket() as probe:
+    with temporary_installation() as installation, socket.socket() as probe:
         probe.bind(("127.0.0.1", 0))
         port = str(probe.getsockname()[1])
         argv = ("assentctl", "-g", "pool", "try", "--nodes", "1", "--gateway", port)
@@ -301,7 +173,7 @@ def test_printed_command_reaches_the_gateway():
 @pytest.mark.time_limit(240)
 def test_selects_the_first_mode_that_works_for_one_node():
     require_user_namespaces()
-    with install() as installation:
+    with temporary_installation() as installation:
         check_single_node(installation, CURRENT_USER, "namespaces")
         check_single_node(installation, ORDINARY_USER, "user-namespaces")
         check_single_node(installation, CONFINED_USER, "loopback", "--isolation", "auto")
@@ -312,7 +184,7 @@ def test_selects_the_first_mode_that_works_for_one_node():
 @pytest.mark.unprivileged
 @pytest.mark.time_limit(180)
 def test_loopback_clusters_are_independent():
-    with install() as installation:
+    with temporary_installation() as installation:
         argv = ("assent-try", "--isolation", "loopback", "--nodes", "2")
         first, second = (TrialCluster(installation, ORDINARY_USER, *argv) for _ in range(2))
         assert first.ctl(1, "put", "color", "green").returncode == 0
@@ -333,7 +205,7 @@ def test_loopback_clusters_are_independent():
 @pytest.mark.time_limit(180)
 def test_root_leaves_the_machine_unchanged():
     before = describe_machine()
-    with install() as installation:
+    with temporary_installation() as installation:
         for arguments in (
             ["--nodes", "0"],
             ["--nodes"],
@@ -398,7 +270,7 @@ def prepare_demo(installation):
 @pytest.mark.quick
 @pytest.mark.time_limit(180)
 def test_demo_without_root_or_namespaces():
-    with install() as installation:
+    with temporary_installation() as installation:
         result = installation.run(CONFINED_USER, *prepare_demo(installation), timeout=150)
         assert result.returncode == 0, result.stderr + result.stdout
         assert "loopback addresses" in " ".join(result.stdout.split()), result.stdout
@@ -411,7 +283,7 @@ def test_demo_without_root_or_namespaces():
 @pytest.mark.unprivileged
 @pytest.mark.time_limit(180)
 def test_two_demos_at_once_use_separate_clusters():
-    with install() as installation, concurrent.futures.ThreadPoolExecutor() as pool:
+    with temporary_installation() as installation, concurrent.futures.ThreadPoolExecutor() as pool:
         demo = prepare_demo(installation)
         for result in pool.map(lambda _: installation.run(ORDINARY_USER, *demo, timeout=150), "12"):
             assert result.returncode == 0, result.stderr + result.stdout
@@ -423,7 +295,7 @@ def test_two_demos_at_once_use_separate_clusters():
 @pytest.mark.unprivileged
 @pytest.mark.time_limit(180)
 def test_demo_keeps_and_stops_its_cluster():
-    with install() as installation:
+    with temporary_installation() as installation:
         demo = prepare_demo(installation)
 
         def run(*arguments):

@@ -19,7 +19,7 @@ import time
 import pytest
 
 from assentcluster.build import TOP
-from test_try import ORDINARY_USER, TrialCluster, install
+from assentcluster.installation import ORDINARY_USER, TrialCluster, temporary_installation
 
 BLOCK = re.compile(r"^((?:[^\n]+\n)+)\n(<!-- repeat -->\n)?```(\w+)\n(.*?)^```$", re.M | re.S)
 FENCE = re.compile(r"^```\w+$", re.M)
@@ -102,7 +102,7 @@ class Reader:
 
 @contextlib.contextmanager
 def create_reader():
-    with install() as installation:
+    with temporary_installation() as installation:
         reader = Reader(installation)
         yield reader
         reader.stop_cluster()
