@@ -40,10 +40,12 @@ def write_at_half_peak(system, common):
 
 def follower_load(*arguments):
     """Returns a load that runs the client against a node other than the leader."""
+
     def load(system, common):
         leader = system.wait_leader()
         follower = next(node for node in SERVERS if node != leader)
         return system.measure(*arguments, *common, to=[follower])
+
     return load
 
 
@@ -58,8 +60,23 @@ def write_during_failover(system, _):
     try:
         # The limit on outstanding requests is never reached. Otherwise requests that were forwarded
         # to the old leader would block new ones, and the result would show their timeout.
-        report = system.measure("put", "-r", 500, "-n", 18_000, "-c", 3, "--keys", 1000, "-w", 0.5,
-                                "-d", MAX_OUTAGE_S + 2, to=SERVERS, cpu=False)
+        report = system.measure(
+            "put",
+            "-r",
+            500,
+            "-n",
+            18_000,
+            "-c",
+            3,
+            "--keys",
+            1000,
+            "-w",
+            0.5,
+            "-d",
+            MAX_OUTAGE_S + 2,
+            to=SERVERS,
+            cpu=False,
+        )
     finally:
         timer.cancel()
         timer.join()
@@ -117,7 +134,9 @@ def select_loads(patterns):
     for pattern in patterns:
         matches = [load for load in LOADS if pattern == "all" or load.startswith(pattern)]
         if not matches:
-            raise ValueError(f'unknown load "{pattern}". Repeat --only to select several of:\n  '
-                             + "\n  ".join(LOADS))
+            raise ValueError(
+                f'unknown load "{pattern}". Repeat --only to select several of:\n  '
+                + "\n  ".join(LOADS)
+            )
         selected.update([pattern] if pattern in LOADS else matches)
     return [load for load in LOADS if load in selected]

@@ -43,7 +43,8 @@ README_ROWS = (
 RATIO_LEGEND = (
     "Each figure is the median of its rounds. The parentheses show how many times better assent "
     "was in the same round: the median ratio, then the lowest and the highest. A ratio below 1 "
-    "means that assent was worse.")
+    "means that assent was worse."
+)
 
 
 def format_value(value):
@@ -95,8 +96,13 @@ class Results:
     def add_run(self, system, load, round_number, run):
         self.runs.setdefault(load, {}).setdefault(system, {})[round_number] = run
         self._save({"type": "run", "system": system, "load": load, "round": round_number, **run})
-        self.log(f"  {system:13}" + "".join(f"  {metric} {format_value(METRICS[metric](run)):>7}"
-                                            for metric in self._metrics(load)))
+        self.log(
+            f"  {system:13}"
+            + "".join(
+                f"  {metric} {format_value(METRICS[metric](run)):>7}"
+                for metric in self._metrics(load)
+            )
+        )
 
     def add_failure(self, system, load, reason):
         self.runs.setdefault(load, {}).setdefault(system, {})
@@ -130,11 +136,18 @@ class Results:
 
     def medians(self):
         """Returns {load: {system: {metric: median}}} for the systems that finished each load."""
-        return {load: {system: {metric: statistics.median(values.values())
-                                for metric in self._metrics(load)
-                                if (values := self._values(load, system, metric))}
-                       for system in self.systems if self._finished_runs(load, system)}
-                for load in self.runs}
+        return {
+            load: {
+                system: {
+                    metric: statistics.median(values.values())
+                    for metric in self._metrics(load)
+                    if (values := self._values(load, system, metric))
+                }
+                for system in self.systems
+                if self._finished_runs(load, system)
+            }
+            for load in self.runs
+        }
 
     def format_cell(self, load, system, metric, unit=""):
         if (load, system) in self.failures:
@@ -155,14 +168,17 @@ class Results:
             row = [system, *(self.format_cell(load, system, metric) for metric in metrics), "", ""]
             if runs := list(self._finished_runs(load, system).values()):
                 rounds = max(rounds, len(runs))
-                share = statistics.median(run["client_cpu_seconds"] / run["seconds"]
-                                          for run in runs)
+                share = statistics.median(
+                    run["client_cpu_seconds"] / run["seconds"] for run in runs
+                )
                 row[-2:] = str(runs[0]["connections"]), f"{share * 100:.0f} %"
                 errors = sum(sum(run["errors"].values()) for run in runs)
                 if errors and load != FAILOVER:
                     notes.append(f"{system}: {errors} requests failed.")
-                cpg, tcp = (sum(run.get("proposals", {}).get(path, 0) for run in runs)
-                            for path in ("cpg", "tcp"))
+                cpg, tcp = (
+                    sum(run.get("proposals", {}).get(path, 0) for run in runs)
+                    for path in ("cpg", "tcp")
+                )
                 if cpg or tcp:
                     notes.append(f"{system}: {cpg:,} of {cpg + tcp:,} proposals went over CPG.")
                 ratios = self.ratios(load, system, RATE, STATE_MACHINE)
@@ -172,35 +188,55 @@ class Results:
             else:
                 notes.append(f"{system} {DID_NOT_FINISH}: {self.failures[load, system]}")
             rows.append(row)
-        return [f"**{load}** ({rounds} round{'' if rounds == 1 else 's'})",
-                format_table(["", *metrics, "connections", "client CPU"], rows),
-                *(textwrap.fill(note, 100) for note in notes)]
+        return [
+            f"**{load}** ({rounds} round{'' if rounds == 1 else 's'})",
+            format_table(["", *metrics, "connections", "client CPU"], rows),
+            *(textwrap.fill(note, 100) for note in notes),
+        ]
 
     def _format_settings(self):
         described = [system for system in self.systems if system in self.settings]
         if not described:
             return []
-        return [format_table(["", *self.settings[described[0]]],
-                             [[system, *self.settings[system].values()] for system in described])]
+        return [
+            format_table(
+                ["", *self.settings[described[0]]],
+                [[system, *self.settings[system].values()] for system in described],
+            )
+        ]
 
     def _format_readme(self):
         systems = [system for system in self.systems if not system.endswith("floor")]
-        rows = [[title, *(self.format_cell(load, system, metric, unit) for system in systems)]
-                for title, load, metric, unit in README_ROWS if load in self.runs]
+        rows = [
+            [title, *(self.format_cell(load, system, metric, unit) for system in systems)]
+            for title, load, metric, unit in README_ROWS
+            if load in self.runs
+        ]
         if not rows or not systems:
             return []
         settings = [self.settings.get(system, {}) for system in systems]
-        header = [f"{system} {of.get('version', '')}".strip()
-                  for system, of in zip(systems, settings)]
-        rows += [[column, *(of.get(column, "") for of in settings)]
-                 for column in ("TLS", "write is confirmed when", "reads")]
-        return ["### Summary for the README", format_table(["", *header], rows),
-                textwrap.fill(f"{self.conditions} {RATIO_LEGEND}", 100)]
+        header = [
+            f"{system} {of.get('version', '')}".strip() for system, of in zip(systems, settings)
+        ]
+        rows += [
+            [column, *(of.get(column, "") for of in settings)]
+            for column in ("TLS", "write is confirmed when", "reads")
+        ]
+        return [
+            "### Summary for the README",
+            format_table(["", *header], rows),
+            textwrap.fill(f"{self.conditions} {RATIO_LEGEND}", 100),
+        ]
 
     def format_all(self):
         """Returns the settings, one table per load, and the summary for the README."""
-        blocks = ["### Settings", textwrap.fill(self.conditions, 100), *self._format_settings(),
-                  "### Results", textwrap.fill(RATIO_LEGEND, 100)]
+        blocks = [
+            "### Settings",
+            textwrap.fill(self.conditions, 100),
+            *self._format_settings(),
+            "### Results",
+            textwrap.fill(RATIO_LEGEND, 100),
+        ]
         for load in self.runs:
             blocks += self._format_load(load)
         return "\n\n".join(blocks + self._format_readme()) + "\n"

@@ -161,8 +161,10 @@ def run_all(loads, participants, results, options):
     began = time.monotonic()
     try:
         for index, load in enumerate(loads, 1):
+
             def progress(index=index):
                 return f"[{time.monotonic() - began:3.0f} s, load {index} of {len(loads)}]"
+
             run_load(load, participants, results, options, progress)
     finally:
         for participant in participants:

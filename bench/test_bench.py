@@ -23,10 +23,18 @@ from systems import SYSTEMS  # noqa: E402
 
 
 def make_report(rate=1000, p50_us=500, errors=0):
-    return {"per_second": rate, "operations": rate, "seconds": 1, "connections": 8,
-            "puts": {"latency_us": {"p50": p50_us, "p99": 2 * p50_us}}, "cpu_seconds_per_100k": 2,
-            "client_cpu_seconds": 0.1, "longest_silence_us": 1000,
-            "errors": {"1": errors} if errors else {}, "first_error": "no space left"}
+    return {
+        "per_second": rate,
+        "operations": rate,
+        "seconds": 1,
+        "connections": 8,
+        "puts": {"latency_us": {"p50": p50_us, "p99": 2 * p50_us}},
+        "cpu_seconds_per_100k": 2,
+        "client_cpu_seconds": 0.1,
+        "longest_silence_us": 1000,
+        "errors": {"1": errors} if errors else {},
+        "first_error": "no space left",
+    }
 
 
 class FakeSystem:
@@ -90,8 +98,12 @@ class SelectionTest(unittest.TestCase):
 
     def test_unknown_load_or_system_is_a_usage_error(self):
         for option, kind in (("--only", "load"), ("--systems", "system")):
-            result = subprocess.run([sys.executable, os.path.join(HERE, "bench"), option, "typo"],
-                                    capture_output=True, text=True, check=False)
+            result = subprocess.run(
+                [sys.executable, os.path.join(HERE, "bench"), option, "typo"],
+                capture_output=True,
+                text=True,
+                check=False,
+            )
             self.assertEqual(result.returncode, 2)
             self.assertIn(f'unknown {kind} "typo"', result.stderr)
 
@@ -137,8 +149,9 @@ class StatisticsTest(ResultsTestCase):
         self.results.systems = ["assent", "assent-machine", "libraft"]
         for system, rate in zip(self.results.systems, (4000, 3000, 1000)):
             self.add_rounds(system, make_report(rate))
-        self.assertIn("assent-machine reached 3.0 times the rate of libraft.",
-                      self.results.format_all())
+        self.assertIn(
+            "assent-machine reached 3.0 times the rate of libraft.", self.results.format_all()
+        )
 
     def test_incomplete_round_has_no_ratio(self):
         self.add_rounds("assent", make_report(1000), make_report(9000))
@@ -149,11 +162,20 @@ class StatisticsTest(ResultsTestCase):
 class MachineReportTest(unittest.TestCase):
     def test_speed_table_shows_the_median_ratio_of_the_rounds(self):
         def make_rounds(*rates):
-            return [{side: {"rate": rate, **dict.fromkeys(COSTS, cost)}
-                     for side, rate, cost in zip((KV, MACHINE), pair, (3, 6))} for pair in rates]
+            return [
+                {
+                    side: {"rate": rate, **dict.fromkeys(COSTS, cost)}
+                    for side, rate, cost in zip((KV, MACHINE), pair, (3, 6))
+                }
+                for pair in rates
+            ]
 
-        text = format_speed({ROWS[0]: make_rounds((100, 90), (200, 400), (900, 450)),
-                             ROWS[3]: make_rounds((100, 70))})
+        text = format_speed(
+            {
+                ROWS[0]: make_rounds((100, 90), (200, 400), (900, 450)),
+                ROWS[3]: make_rounds((100, 70)),
+            }
+        )
         self.assertIn("256 outstanding | 200 | 400 | 0.90 (0.50 to 2.0) |", text)
         self.assertIn("| lone write, per second | 100 | 70.0 | 0.70 |", text)
         self.assertIn("| syncs per lone write | 3.00 | 6.00 | 2.0 |", text)
@@ -173,15 +195,22 @@ class RoundsTest(ResultsTestCase):
         self.events = []
         participants = [
             Participant(name, partial(FakeSystem, name, self.events, script), (), self.results)
-            for name, script in (("assent", {}), ("etcd", etcd_script))]
+            for name, script in (("assent", {}), ("etcd", etcd_script))
+        ]
         options = types.SimpleNamespace(repeat=2, seconds=1, fill_timeout=5)
         run_all(loads, participants, self.results, options)
 
     def test_order_rotates_and_each_run_is_followed_by_an_idle_wait(self):
         self.run_loads([READS])
         events = [event for event in self.events if event[1] in ("measure", "idle")][2:]
-        self.assertEqual(events, [(name, step) for name in ("assent", "etcd", "etcd", "assent")
-                                  for step in ("measure", "idle")])
+        self.assertEqual(
+            events,
+            [
+                (name, step)
+                for name in ("assent", "etcd", "etcd", "assent")
+                for step in ("measure", "idle")
+            ],
+        )
 
     def test_timeout_affects_one_cell_and_stops_the_cluster_at_once(self):
         self.run_loads([BATCHED_WRITES, READS], measure=[None, subprocess.TimeoutExpired("x", 30)])
@@ -195,8 +224,10 @@ class RoundsTest(ResultsTestCase):
 
     def test_failed_start_is_not_retried(self):
         self.run_loads([LONE_WRITE, READS], start=[RuntimeError("port in use")])
-        self.assertEqual(self.results.failures, {(load, "etcd"): "failed to start: port in use"
-                                                 for load in (LONE_WRITE, READS)})
+        self.assertEqual(
+            self.results.failures,
+            {(load, "etcd"): "failed to start: port in use" for load in (LONE_WRITE, READS)},
+        )
         self.assertEqual(self.events.count(("etcd", "start")), 1)
 
     def test_failed_fill_affects_both_store_loads(self):

@@ -46,8 +46,12 @@ def find_namespace_problem():
     if os.geteuid() != 0:
         return "network namespaces for the test hosts require root"
     script = "mount -t tmpfs tmpfs /run && ip link add name one type veth peer name two"
-    probe = subprocess.run(["unshare", "--net", "--mount", "--uts", "sh", "-c", script],
-                           capture_output=True, text=True, check=False)
+    probe = subprocess.run(
+        ["unshare", "--net", "--mount", "--uts", "sh", "-c", script],
+        capture_output=True,
+        text=True,
+        check=False,
+    )
     if probe.returncode != 0:
         return f"cannot create network namespaces for the test hosts ({probe.stderr.strip()})"
     return None
@@ -55,12 +59,17 @@ def find_namespace_problem():
 
 def describe_failure(error):
     """Returns the exception's message, followed by the calls that led to it, innermost first."""
-    frames = [frame for frame in traceback.extract_tb(error.__traceback__)
-              if os.path.realpath(frame.filename).startswith(TEST_DIRECTORY)
-              and frame.filename != __file__]
+    frames = [
+        frame
+        for frame in traceback.extract_tb(error.__traceback__)
+        if os.path.realpath(frame.filename).startswith(TEST_DIRECTORY)
+        and frame.filename != __file__
+    ]
     lines = [f"{type(error).__name__}: {error}"]
-    lines += [f"  at {os.path.basename(frame.filename)}:{frame.lineno}: {frame.line}"
-              for frame in reversed(frames)]
+    lines += [
+        f"  at {os.path.basename(frame.filename)}:{frame.lineno}: {frame.line}"
+        for frame in reversed(frames)
+    ]
     earlier = error.__cause__ or error.__context__
     if earlier:
         lines.append(f"  after {describe_failure(earlier)}")
@@ -69,6 +78,7 @@ def describe_failure(error):
 
 def run_in_child(test, result_file):
     """Calls `test` and writes its outcome and a message to `result_file` as JSON."""
+
     def fail_test(*_):
         signal.signal(signal.SIGTERM, signal.SIG_IGN)
         raise Terminated("the test exceeded its time limit or was interrupted")
@@ -95,8 +105,9 @@ def run_in_child(test, result_file):
 def run_isolated(test, time_limit_s):
     """Calls `test` in a child process. Returns "passed", "skipped" or "failed", and a message."""
     with tempfile.TemporaryFile("w+") as result_file:
-        child = multiprocessing.get_context("fork").Process(target=run_in_child,
-                                                            args=(test, result_file))
+        child = multiprocessing.get_context("fork").Process(
+            target=run_in_child, args=(test, result_file)
+        )
         child.start()
         try:
             child.join(time_limit_s)
@@ -147,8 +158,10 @@ def pytest_runtest_setup(item):
 def pytest_pyfunc_call(pyfuncitem):
     marker = pyfuncitem.get_closest_marker("time_limit")
     parameters = pyfuncitem.callspec.params if hasattr(pyfuncitem, "callspec") else {}
-    outcome, message = run_isolated(functools.partial(pyfuncitem.obj, **parameters),
-                                    marker.args[0] if marker else DEFAULT_TIME_LIMIT_S)
+    outcome, message = run_isolated(
+        functools.partial(pyfuncitem.obj, **parameters),
+        marker.args[0] if marker else DEFAULT_TIME_LIMIT_S,
+    )
     if outcome == "skipped":
         pytest.skip(message)
     if outcome == "failed":
@@ -172,8 +185,10 @@ def pytest_terminal_summary(terminalreporter, config):
     """
     if config.option.collectonly:
         return
-    passed, failed, errors, skipped = (terminalreporter.stats.get(outcome, [])
-                                       for outcome in ("passed", "failed", "error", "skipped"))
+    passed, failed, errors, skipped = (
+        terminalreporter.stats.get(outcome, [])
+        for outcome in ("passed", "failed", "error", "skipped")
+    )
     write = terminalreporter.write_line
     for report in passed:
         for line in report.capstdout.splitlines():
@@ -181,10 +196,16 @@ def pytest_terminal_summary(terminalreporter, config):
                 write(f"{report.nodeid}: {line[2:]}")
     for report in skipped:
         write(f"skip {report.head_line}: {report.longrepr[2].removeprefix('Skipped: ')}")
-    settings = "".join(f"{name}={shlex.quote(os.environ[name])} "
-                       for name in ("ASSENT_BUILD", "ASSENT_REPLICATION", "ASSENT_TEST_SEED",
-                                    "ASSENT_MATRIX_OPERATIONS")
-                       if os.environ.get(name))
+    settings = "".join(
+        f"{name}={shlex.quote(os.environ[name])} "
+        for name in (
+            "ASSENT_BUILD",
+            "ASSENT_REPLICATION",
+            "ASSENT_TEST_SEED",
+            "ASSENT_MATRIX_OPERATIONS",
+        )
+        if os.environ.get(name)
+    )
     for report in failed + errors:
         write(f"again: {settings}{sys.executable} -m pytest '{TEST_DIRECTORY}/{report.nodeid}'")
     write(f"{len(passed)} passed, {len(failed + errors)} failed, {len(skipped)} skipped")

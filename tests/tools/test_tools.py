@@ -15,8 +15,15 @@ NOISE = "".join(f"unrelated line {number}\n" for number in range(200))
 
 
 def run(*argv, **options):
-    return subprocess.run(argv, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
-                          timeout=120, check=False, **options)
+    return subprocess.run(
+        argv,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+        text=True,
+        timeout=120,
+        check=False,
+        **options,
+    )
 
 
 def read(path):
@@ -33,10 +40,12 @@ def summarize(log):
 
 class FailureSummary(unittest.TestCase):
     def test_googletest_assertion_comes_first(self):
-        lines = summarize(f"[ RUN      ] A.Passes\n{NOISE}[       OK ] A.Passes (0 ms)\n"
-                          "[ RUN      ] A.Fails\nopened the ledger\n"
-                          "file.cc:7: Failure\nExpected: 1\n"
-                          f"[  FAILED  ] A.Fails (0 ms)\n{NOISE}")
+        lines = summarize(
+            f"[ RUN      ] A.Passes\n{NOISE}[       OK ] A.Passes (0 ms)\n"
+            "[ RUN      ] A.Fails\nopened the ledger\n"
+            "file.cc:7: Failure\nExpected: 1\n"
+            f"[  FAILED  ] A.Fails (0 ms)\n{NOISE}"
+        )
         self.assertEqual(lines[:3], ["FAIL A.Fails", "    file.cc:7: Failure", "    Expected: 1"])
         self.assertIn("opened the ledger", lines[-1])
         self.assertNotIn("unrelated", "".join(lines))
@@ -46,8 +55,10 @@ class FailureSummary(unittest.TestCase):
         self.assertEqual(lines[0], "FAIL A.Crashes (did not finish)")
 
     def test_unittest_assertion_comes_first(self):
-        program = ("import unittest\nclass A(unittest.TestCase):\n"
-                   "    def test_it(self): self.assertEqual(1, 2)\nunittest.main()")
+        program = (
+            "import unittest\nclass A(unittest.TestCase):\n"
+            "    def test_it(self): self.assertEqual(1, 2)\nunittest.main()"
+        )
         lines = summarize(NOISE + run(sys.executable, "-c", program).stdout)
         self.assertEqual(lines[1], "    AssertionError: 1 != 2")
 
@@ -78,11 +89,13 @@ class ClusterTestRunner(unittest.TestCase):
             return run(sys.executable, "-m", "pytest", directory, env=dict(os.environ, CI=ci))
 
     def test_assertion_precedes_a_bounded_amount_of_output(self):
-        result = self.run_tests("""
+        result = self.run_tests(
+            """
             def test_fails():
                 print("log line\\n" * 200)
                 assert 1 == 2, "the values differ"
-            """)
+            """
+        )
         lines = summarize(NOISE + result.stdout)
         self.assertEqual(result.returncode, 1)
         self.assertEqual(lines[:2], ["FAIL test_fails", "    AssertionError: the values differ"])
@@ -102,7 +115,8 @@ class ClusterTestRunner(unittest.TestCase):
         self.assertEqual(self.run_tests(source, ci="true").returncode, 1)
 
     def test_killed_or_hanging_test_does_not_affect_the_next_test(self):
-        result = self.run_tests("""
+        result = self.run_tests(
+            """
             def test_is_killed():
                 os.kill(os.getpid(), signal.SIGKILL)
 
@@ -115,7 +129,8 @@ class ClusterTestRunner(unittest.TestCase):
 
             def test_has_the_original_environment():
                 assert "LEAKED" not in os.environ
-            """)
+            """
+        )
         self.assertIn("exited with status -9", result.stdout)
         self.assertIn("exceeded its time limit", result.stdout)
         self.assertIn("\n2 passed, 2 failed, 0 skipped\n", result.stdout)
@@ -130,8 +145,13 @@ class RestrictedPrograms(unittest.TestCase):
                 installer.write("#!/bin/sh\necho python3\n")
             os.chmod(f"{directory}/install-deps", 0o755)
             script = "python3 -c '' && awk 'BEGIN {}' && make --version"
-            result = run(f"{directory}/restrict-programs", "sh", "-c", script,
-                         env=dict(os.environ, ASSENT_PROGRAM_LINKS=f"{directory}/links"))
+            result = run(
+                f"{directory}/restrict-programs",
+                "sh",
+                "-c",
+                script,
+                env=dict(os.environ, ASSENT_PROGRAM_LINKS=f"{directory}/links"),
+            )
         self.assertEqual(result.returncode, 127, result.stdout)
         self.assertIn("make: not found", result.stdout)
 
@@ -149,8 +169,11 @@ class OtherMachines(unittest.TestCase):
         os.chmod(program.name, 0o755)
 
     def run_tool(self, name, *arguments, ci=""):
-        return run(f"{TOP}/tools/{name}", *arguments,
-                   env=dict(os.environ, CI=ci, PATH=f"{self.directory}:{os.environ['PATH']}"))
+        return run(
+            f"{TOP}/tools/{name}",
+            *arguments,
+            env=dict(os.environ, CI=ci, PATH=f"{self.directory}:{os.environ['PATH']}"),
+        )
 
     def test_only_the_reference_formatter_can_fail_for_a_user(self):
         command = ("run-linter", "clang-format", "false")
@@ -171,7 +194,10 @@ class OtherMachines(unittest.TestCase):
     @unittest.skipUnless(shutil.which("autoconf") and shutil.which("g++"), "needs autoconf and g++")
     def test_build_tolerates_broken_clang_unwritable_cache_and_linked_directory(self):
         self.add_program("clang++", "exit 1")
-        result = run("sh", "-ec", r"""
+        result = run(
+            "sh",
+            "-ec",
+            r"""
             mkdir -p project/tools deeply/nested
             ln -s deeply/nested link
             cp "$0" project/tools
@@ -182,8 +208,11 @@ class OtherMachines(unittest.TestCase):
             touch a.cc
             autoconf
             tools/make-in -C ../link/build demo
-            """, f"{TOP}/tools/make-in", cwd=self.directory,
-                     env={"HOME": "/proc/absent", "PATH": f"{self.directory}:{os.environ['PATH']}"})
+            """,
+            f"{TOP}/tools/make-in",
+            cwd=self.directory,
+            env={"HOME": "/proc/absent", "PATH": f"{self.directory}:{os.environ['PATH']}"},
+        )
         self.assertTrue(os.path.exists(f"{self.directory}/link/build/a.o"), result.stdout)
         self.assertNotIn("error", result.stdout)
 
@@ -208,12 +237,33 @@ class Statements(unittest.TestCase):
 
     def test_package_brings_every_program_that_the_runbook_calls(self):
         # Pacemaker's tools are only suggested, because their sections assume an existing Pacemaker.
-        packages = {"corosync-cfgtool": "corosync", "corosync-cmapctl": "corosync",
-                    "corosync-keygen": "corosync",
-                    "psktool": "gnutls-bin", "ssh": "openssh-client", "systemctl": "systemd"}
-        always_available = {"assent-arbiterctl", "assentctl", "cat", "chown", "cp", "date", "df",
-                            "du", "grep", "hostname", "install", "mv", "rm", "sed", "sleep", "tar",
-                            "test"}
+        packages = {
+            "corosync-cfgtool": "corosync",
+            "corosync-cmapctl": "corosync",
+            "corosync-keygen": "corosync",
+            "psktool": "gnutls-bin",
+            "ssh": "openssh-client",
+            "systemctl": "systemd",
+        }
+        always_available = {
+            "assent-arbiterctl",
+            "assentctl",
+            "cat",
+            "chown",
+            "cp",
+            "date",
+            "df",
+            "du",
+            "grep",
+            "hostname",
+            "install",
+            "mv",
+            "rm",
+            "sed",
+            "sleep",
+            "tar",
+            "test",
+        }
         commands = "".join(re.findall(r"(?ms)^```sh\n(.*?)^```$", read("doc/how-to/runbook.md")))
         commands = re.sub(r"'[^']*'|\bfor .*?;|\b(until|while|do|done)\b", ";", commands)
         called = set(re.findall(r"(?m)(?:^|[|;]|\$\(|root@\S+ ) *([a-z][\w-]*)", commands))

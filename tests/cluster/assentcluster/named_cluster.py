@@ -22,9 +22,12 @@ def list_files():
 
 def make_hosts_file():
     """Returns an /etc/hosts in which every name has an IPv4 and an IPv6 address."""
-    return "".join(f"{prefix}{node} {name}{suffix}\n" for node, name in NAMES.items()
-                   for network, suffix in ((77, ""), (78, "-b"))
-                   for prefix in (f"192.168.{network}.", f"fd00:{network}::"))
+    return "".join(
+        f"{prefix}{node} {name}{suffix}\n"
+        for node, name in NAMES.items()
+        for network, suffix in ((77, ""), (78, "-b"))
+        for prefix in (f"192.168.{network}.", f"fd00:{network}::")
+    )
 
 
 def peer_addresses(host):
@@ -57,14 +60,18 @@ class NamedCluster(Cluster):
         node = host.node
         with open(os.path.join(host.directory, "nsswitch.conf"), "w") as nsswitch:
             nsswitch.write("passwd: files\ngroup: files\nhosts: files\n")
-        script = [f"echo {NAMES[node]} > /proc/sys/kernel/hostname",
-                  f"mount --bind '{host.directory}/hosts' /etc/hosts",
-                  f"mount --bind '{host.directory}/nsswitch.conf' /etc/nsswitch.conf",
-                  f"ip addr add fe80::{node}/64 dev eth0 nodad"]
+        script = [
+            f"echo {NAMES[node]} > /proc/sys/kernel/hostname",
+            f"mount --bind '{host.directory}/hosts' /etc/hosts",
+            f"mount --bind '{host.directory}/nsswitch.conf' /etc/nsswitch.conf",
+            f"ip addr add fe80::{node}/64 dev eth0 nodad",
+        ]
         for device, network in (("eth0", 77), ("eth1", 78)):
-            script += [f"ip -4 addr flush dev {device}",
-                       f"ip addr add 192.168.{network}.{node}/24 dev {device}",
-                       f"ip addr add fd00:{network}::{node}/64 dev {device} nodad"]
+            script += [
+                f"ip -4 addr flush dev {device}",
+                f"ip addr add 192.168.{network}.{node}/24 dev {device}",
+                f"ip addr add fd00:{network}::{node}/64 dev {device} nodad",
+            ]
         host.run("sh", "-ec", "\n".join(script))
         host.write_conf(self.text)
 
@@ -76,16 +83,22 @@ class NamedCluster(Cluster):
 
     def wait_corosync(self, nodes=None, deadline=30):
         """Waits until corosync is quorate with three members on every host."""
+
         def is_complete(host):
             quorate, members = host.corosync_view()
             return self._assert_alive(host.corosync) and quorate and len(members) == len(self)
 
         for host in self:
-            wait_for(lambda host=host: is_complete(host), deadline,
-                     f"corosync on {NAMES[host.node]} to have all members", interval=0.1)
+            wait_for(
+                lambda host=host: is_complete(host),
+                deadline,
+                f"corosync on {NAMES[host.node]} to have all members",
+                interval=0.1,
+            )
 
     def wait_master(self, nodes=None, deadline=30):
         """Waits until all hosts agree on a master that accepts writes, and returns its host."""
+
         def find_master():
             statuses = {host: self._assert_alive(host.daemon) and host.status() for host in self}
             if not all(status and status["can_write"] for status in statuses.values()):
@@ -98,11 +111,16 @@ class NamedCluster(Cluster):
 
     def wait_addresses(self, pattern, deadline=30):
         """Waits until every peer connection leads to `pattern`, where {n} is the host's number."""
+
         def check_host(host):
             addresses = peer_addresses(host)
             if addresses != {pattern.format(n=other.node) for other in self.others(host.node)}:
                 raise ValueError(f"{NAMES[host.node]} is connected to {sorted(addresses)}")
             return True
 
-        wait_for(lambda: all(check_host(host) for host in self), deadline,
-                 f"all peer connections to use {pattern}", interval=0.1)
+        wait_for(
+            lambda: all(check_host(host) for host in self),
+            deadline,
+            f"all peer connections to use {pattern}",
+            interval=0.1,
+        )

@@ -165,7 +165,9 @@ class Pacemaker:
         if at_master or claimed:
             agents = os.path.join(host.directory, "lib/resource.d")
             shutil.copytree(AGENTS, agents)
-            shutil.copytree(os.path.join(TOP, "integrations/pacemaker"), os.path.join(agents, "assent"))
+            shutil.copytree(
+                os.path.join(TOP, "integrations/pacemaker"), os.path.join(agents, "assent")
+            )
             host.run("mount", "--bind", "/var/lib/resource.d", AGENTS)
         self.process = pacemakerd(host)
 

@@ -37,14 +37,22 @@ class Iovec(ctypes.Structure):
     _fields_ = [("base", ctypes.c_char_p), ("length", ctypes.c_size_t)]
 
 
-@ctypes.CFUNCTYPE(None, ctypes.c_uint64, ctypes.c_void_p, ctypes.c_uint32, ctypes.c_uint32,
-                  ctypes.c_void_p, ctypes.c_size_t)
+@ctypes.CFUNCTYPE(
+    None,
+    ctypes.c_uint64,
+    ctypes.c_void_p,
+    ctypes.c_uint32,
+    ctypes.c_uint32,
+    ctypes.c_void_p,
+    ctypes.c_size_t,
+)
 def handle_message(_handle, _group, _node, _pid, message, size):
     print("got", ctypes.string_at(message, size).decode().rstrip())
 
 
-@ctypes.CFUNCTYPE(None, ctypes.c_uint64, ctypes.c_void_p,
-                  *[ctypes.POINTER(Address), ctypes.c_size_t] * 3)
+@ctypes.CFUNCTYPE(
+    None, ctypes.c_uint64, ctypes.c_void_p, *[ctypes.POINTER(Address), ctypes.c_size_t] * 3
+)
 def handle_membership(_handle, _group, members, count, *_changes):
     print("view", *sorted({members[i].node for i in range(count)}))
 
@@ -60,8 +68,12 @@ def main(name):
     sys.stdout.reconfigure(line_buffering=True)
     cpg = ctypes.CDLL("libcpg.so.4")
     handle, descriptor = ctypes.c_uint64(), ctypes.c_int()
-    callbacks = (ctypes.c_void_p * 2)(*(ctypes.cast(callback, ctypes.c_void_p)
-                                        for callback in (handle_message, handle_membership)))
+    callbacks = (ctypes.c_void_p * 2)(
+        *(
+            ctypes.cast(callback, ctypes.c_void_p)
+            for callback in (handle_message, handle_membership)
+        )
+    )
     call_with_retry(cpg.cpg_initialize, ctypes.byref(handle), callbacks)
     call_with_retry(cpg.cpg_join, handle, ctypes.byref(Name(len(GROUP), GROUP)))
     call_with_retry(cpg.cpg_fd_get, handle, ctypes.byref(descriptor))
@@ -81,8 +93,9 @@ def main(name):
             continue
         for _ in range(min(wanted - sent, MESSAGES_PER_TURN)):
             message = f"{name} {sent}".encode().ljust(MESSAGE_BYTES)
-            error = cpg.cpg_mcast_joined(handle, CPG_TYPE_AGREED,
-                                         ctypes.byref(Iovec(message, len(message))), 1)
+            error = cpg.cpg_mcast_joined(
+                handle, CPG_TYPE_AGREED, ctypes.byref(Iovec(message, len(message))), 1
+            )
             was_blocked, is_blocked = is_blocked, error == CS_ERR_TRY_AGAIN
             if is_blocked:
                 if not was_blocked:

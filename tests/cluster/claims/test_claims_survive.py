@@ -27,8 +27,13 @@ def start_job(processes, host, name, *options):
 def assert_jobs_survive(jobs, seconds=SECONDS_TO_SURVIVE):
     """Waits until every job has run for `seconds` more, and fails if one loses its claim."""
     targets = [len(output_lines(job)) + seconds for job in jobs]
-    wait_for(lambda: all(not job.alive or len(output_lines(job)) >= target
-                         for job, target in zip(jobs, targets)), 60, "the jobs to continue")
+    wait_for(
+        lambda: all(
+            not job.alive or len(output_lines(job)) >= target for job, target in zip(jobs, targets)
+        ),
+        60,
+        "the jobs to continue",
+    )
     lost = [(job.name, output_lines(job)[-2:]) for job in jobs if not job.alive]
     assert not lost, lost
 
@@ -42,14 +47,17 @@ def stop_jobs(jobs):
 def test_remote_holder_leaves_unusable_server():
     """The server is unreachable for one holder. For a second holder it still responds, but it is
     cut off from the other nodes."""
-    with Cluster(assent=f"client_port: {CLIENT_PORT}\nclient_keys: off",
-                 token=DEFAULT_TOKEN_MS) as cluster, ProcessGroup() as processes:
+    with Cluster(
+        assent=f"client_port: {CLIENT_PORT}\nclient_keys: off", token=DEFAULT_TOKEN_MS
+    ) as cluster, ProcessGroup() as processes:
         master = cluster.start(deadline=60)
         server, spare = cluster.others(master.node)
         addresses = ",".join(f"{host.address}:{CLIENT_PORT}" for host in (server, spare, master))
         options = ("-s", addresses, "--key-file", "off")
-        jobs = [start_job(processes, spare, "silent", *options),
-                start_job(processes, server, "responding", *options)]
+        jobs = [
+            start_job(processes, spare, "silent", *options),
+            start_job(processes, server, "responding", *options),
+        ]
         cluster.switch.cut(server.node, peer=spare.node)
         cluster.switch.cut(server.node, "corosync")
         cluster.switch.cut(server.node, "side")

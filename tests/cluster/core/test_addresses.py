@@ -13,8 +13,11 @@ def find_problems(host):
     """Returns the IDs of the findings of `assentctl check` that are worse than advice. Omits
     no-crypto, which is true of every udp and udpu cluster."""
     findings = host.ctl("check", timeout=20).json["findings"]
-    return [finding["id"] for finding in findings
-            if finding["severity"] != "advice" and finding["id"] != "no-crypto"]
+    return [
+        finding["id"]
+        for finding in findings
+        if finding["severity"] != "advice" and finding["id"] != "no-crypto"
+    ]
 
 
 def expect_problems(host, *expected):
@@ -56,9 +59,14 @@ def wait_knet_link(cluster, link, connected):
         output = host.run("corosync-cmapctl", "-m", "stats", "-g", key, check=False).stdout
         return output.strip().endswith(f"= {int(connected)}")
 
-    wait_for(lambda: all(is_in_state(host, other)
-                         for host in cluster for other in cluster.others(host.node)),
-             30, f"knet link {link} to be {'up' if connected else 'down'}", interval=0.2)
+    wait_for(
+        lambda: all(
+            is_in_state(host, other) for host in cluster for other in cluster.others(host.node)
+        ),
+        30,
+        f"knet link {link} to be {'up' if connected else 'down'}",
+        interval=0.2,
+    )
 
 
 def cut_network(cluster, network):
@@ -115,8 +123,11 @@ def check_refused_reload(cluster):
         return error and "CS_ERR_TRY_AGAIN" not in error
 
     wait_for(is_refused, 20, "corosync to refuse the reload", interval=0.2)
-    wait_for(lambda: "nodeid" not in cluster[2].run("corosync-cmapctl", "nodelist.").stdout, 20,
-             "the refused reload to remove the node IDs")
+    wait_for(
+        lambda: "nodeid" not in cluster[2].run("corosync-cmapctl", "nodelist.").stdout,
+        20,
+        "the refused reload to remove the node IDs",
+    )
     restart_daemon(cluster)
     for host in cluster:
         assert len(host.ctl("members", timeout=20).json["voters"]) == 3
@@ -134,8 +145,17 @@ def check_source_addresses(cluster):
     """The kernel prefers a floating address as the source, but assentd uses corosync's address."""
     for host in cluster:
         host.run("ip", "addr", "add", f"fd00:77::10{host.node}/64", "dev", "eth0", "nodad")
-        host.run("ip", "-6", "route", "add", "fd00:77::/65", "dev", "eth0",
-                 "src", f"fd00:77::10{host.node}")
+        host.run(
+            "ip",
+            "-6",
+            "route",
+            "add",
+            "fd00:77::/65",
+            "dev",
+            "eth0",
+            "src",
+            f"fd00:77::10{host.node}",
+        )
     restart_daemon(cluster)
     for host in cluster:
         sockets = host.run("ss", "-Htn", "state", "established").stdout

@@ -38,7 +38,9 @@ def test_nothing_is_confirmed_while_majority_of_applications_hangs():
             applications[node].pause()
         with ThreadPoolExecutor(3) as clients:
             results = list(
-                clients.map(lambda number: write_entry(master, f"in hand {number}", timeout=2), range(3))
+                clients.map(
+                    lambda number: write_entry(master, f"in hand {number}", timeout=2), range(3)
+                )
             )
         assert all(result.rc in NOT_CONFIRMED for result in results), [
             str(result) for result in results
@@ -177,7 +179,9 @@ def test_writes_are_refused_at_ledger_quota():
             os.unlink(name)
             application.kill()
             application.start()
-        wait_for(lambda: write_entry(cluster[1], "after").rc == 0, 30, "writes to resume automatically")
+        wait_for(
+            lambda: write_entry(cluster[1], "after").rc == 0, 30, "writes to resume automatically"
+        )
         applications.check_same()
         print(f"# {accepted / 2:.0f} MB were accepted before the first refusal")
 
@@ -489,7 +493,9 @@ def test_diverged_application_is_refused_until_its_store_is_reset():
     writes continue. The application is refused, even after a restart of the daemon, until it
     attaches with an empty store.
     """
-    with attached_cluster(group_settings="digest_every: 4\n") as cluster, Applications(cluster) as applications:
+    with attached_cluster(group_settings="digest_every: 4\n") as cluster, Applications(
+        cluster
+    ) as applications:
         master = cluster.start()
         divergent, other = master.node, cluster.others(master.node)[0]
         write_batch(master, 0)
@@ -538,7 +544,9 @@ def test_application_with_different_results_is_reported():
     """An application that has the same store as the others but returns different results is
     reported in the status, and remains attached.
     """
-    with attached_cluster(group_settings="digest_every: 4\n") as cluster, Applications(cluster) as applications:
+    with attached_cluster(group_settings="digest_every: 4\n") as cluster, Applications(
+        cluster
+    ) as applications:
         master = cluster.start()
         other = cluster.others(master.node)[0]
         assert write_entry(master, f"misreport@{other.node} once").rc == 0
@@ -560,7 +568,9 @@ def test_snapshot_repairs_diverged_application():
     """The store of a follower's application diverges while writes continue. After a snapshot from
     another node is restored, the application also receives all later writes.
     """
-    with attached_cluster(group_settings="digest_every: 4\n") as cluster, Applications(cluster) as applications:
+    with attached_cluster(group_settings="digest_every: 4\n") as cluster, Applications(
+        cluster
+    ) as applications:
         master = cluster.start()
         divergent, healthy = cluster.others(master.node)
         file = os.path.join(cluster.directory, "kv.snapshot")

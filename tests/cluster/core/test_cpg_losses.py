@@ -26,8 +26,21 @@ MAX_ATTEMPTS = 10
 
 def limit_bandwidth(host, rate):
     """Makes the host's link slower than its senders, so that corosync's send queue fills up."""
-    host.run("tc", "qdisc", "add", "dev", "eth0", "root", "tbf", "rate", rate, "burst", "128k",
-             "limit", "4m")
+    host.run(
+        "tc",
+        "qdisc",
+        "add",
+        "dev",
+        "eth0",
+        "root",
+        "tbf",
+        "rate",
+        rate,
+        "burst",
+        "128k",
+        "limit",
+        "4m",
+    )
 
 
 def count_cpg_gaps(cluster):
@@ -42,9 +55,12 @@ def count_cpg_gaps(cluster):
 def wait_until_writes_use_cpg(cluster):
     """Moves the master to SENDER and waits until it proposes over CPG."""
     sender = cluster[SENDER]
-    wait_for(lambda: cluster.wait_master(deadline=60) is sender
-             or sender.ctl("master", "move", SENDER, timeout=20).rc == 0,
-             60, f"node {SENDER} to be master")
+    wait_for(
+        lambda: cluster.wait_master(deadline=60) is sender
+        or sender.ctl("master", "move", SENDER, timeout=20).rc == 0,
+        60,
+        f"node {SENDER} to be master",
+    )
     before = count_messages(sender, "proposals", "cpg")
     wait_for(lambda: count_messages(sender, "proposals", "cpg") > before, 60, "a proposal over CPG")
 
@@ -68,8 +84,10 @@ def check_no_write_is_lost(rate, provoke_loss):
                 assert loss, f"the loss did not occur in {MAX_ATTEMPTS} attempts"
                 confirmed = sum(write.start > began for write in load.confirmed())
                 assert confirmed, "assent confirmed no write while plain CPG lost messages"
-                print(f"# {'with' if has_tcp else 'without'} TCP: {loss}; assent confirmed "
-                      f"{confirmed} writes meanwhile")
+                print(
+                    f"# {'with' if has_tcp else 'without'} TCP: {loss}; assent confirmed "
+                    f"{confirmed} writes meanwhile"
+                )
             unblock_tcp(cluster)
             load.wait_confirmed(time.monotonic(), deadline=60)
         print(f"# all {load.check()} confirmed writes are on all nodes")
@@ -113,7 +131,9 @@ def test_no_write_is_lost_when_program_connects_to_full_queue():
         gaps = count_cpg_gaps(cluster) - gaps
         if not own or not others or not (has_tcp or gaps):
             return None
-        return (f"the new program lost {len(own)} messages and another sender {len(others)}, "
-                f"and assentd logged {gaps} gaps")
+        return (
+            f"the new program lost {len(own)} messages and another sender {len(others)}, "
+            f"and assentd logged {gaps} gaps"
+        )
 
     check_no_write_is_lost("40mbit", provoke_loss)

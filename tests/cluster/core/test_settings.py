@@ -206,7 +206,9 @@ def test_arbiters_survive_the_loss_of_the_section():
         for host in cluster:
             restart_corosync(host)
         for host in cluster:
-            wait_config_problem(host, "still using its previous settings", "the settings are missing")
+            wait_config_problem(
+                host, "still using its previous settings", "the settings are missing"
+            )
         cluster.wait_corosync()
         arbiters.wait_agreed(deadline=60)
         assert len(node1.status()["arbiters"]) == 1

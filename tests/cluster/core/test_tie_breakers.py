@@ -106,7 +106,9 @@ def migrate_and_split(cluster, arbiters, devices):
     install_key, stop_qdevice, reload, verify = operator.steps("Replace qdevice or two_node", 4)
 
     with Pacemaker(node1, fencing=True) as first, Pacemaker(node2, fencing=True) as second:
-        shown = wait_outage_risks(node1, "quorum-without-store")["quorum-without-store"]["configuration"]
+        shown = wait_outage_risks(node1, "quorum-without-store")["quorum-without-store"][
+            "configuration"
+        ]
         assert settings(shown.replace("ARBITER_HOST", "third")) == settings(
             documented_configuration()
         ), shown

@@ -67,7 +67,10 @@ def test_helper_status_while_assent_is_unavailable():
         assert read_helper_status(holder) == "0"
 
         def statuses(*hosts):
-            return [read_helper_status(helper) for helper in [start_piped(host, HELPER) for host in hosts]]
+            return [
+                read_helper_status(helper)
+                for helper in [start_piped(host, HELPER) for host in hosts]
+            ]
 
         assert statuses(leader, follower) == ["1", "1"]
         follower.daemon.pause()

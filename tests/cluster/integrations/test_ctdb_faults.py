@@ -47,8 +47,12 @@ def running_ctdb(**settings):
 
 def wait_failed_elections(ctdb, nodes, since):
     """Waits until each of `nodes` has lost three elections. All must have stayed in recovery."""
-    wait_for(lambda: all(len(ctdb.log_times([node], ELECTION_FAILED, since)) > 2 for node in nodes),
-             120, f"nodes {nodes} to fail in three elections", interval=0.5)
+    wait_for(
+        lambda: all(len(ctdb.log_times([node], ELECTION_FAILED, since)) > 2 for node in nodes),
+        120,
+        f"nodes {nodes} to fail in three elections",
+        interval=0.5,
+    )
     assert not ctdb.log_times(nodes, ctdb.TAKEN, since)
     assert all(ctdb.log_times([node], ctdb.RECOVERING, since) for node in nodes)
     assert not ctdb.log_times(nodes, "Recovery mode set to NORMAL", since)
@@ -167,8 +171,12 @@ def cut_and_watch_addresses(cluster, ctdb, node):
     Returns the number of seconds for which two hosts had the address, and whether another node
     released its own address in the meantime.
     """
-    wait_for(lambda: all(len(addresses_of(host)) == 1 for host in cluster), 90,
-             "each node to have one public address", interval=0.5)
+    wait_for(
+        lambda: all(len(addresses_of(host)) == 1 for host in cluster),
+        90,
+        "each node to have one public address",
+        interval=0.5,
+    )
     ctdb.wait_logged(NODES, "Reenabling recoveries", ctdb.log_times(NODES, ctdb.RECOVERED)[-1])
     own = {host.node: addresses_of(host) for host in cluster}
     seconds = {}
@@ -215,8 +223,12 @@ def test_cut_off_leader_rejoins_quickly_with_recommended_tunables():
         seconds = heal(cluster, ctdb)
         print(f"# healthy {seconds:.0f} s after the repair")
         assert seconds < 60
-        wait_for(lambda: all(len(addresses_of(host)) == 1 for host in cluster), 60,
-                 "each node to have one public address again", interval=0.5)
+        wait_for(
+            lambda: all(len(addresses_of(host)) == 1 for host in cluster),
+            60,
+            "each node to have one public address again",
+            interval=0.5,
+        )
 
 
 @pytest.mark.time_limit(400)
@@ -240,8 +252,12 @@ def test_stopped_daemon_drops_no_address_with_recommended_tunables():
     """The election after the leader's assentd has stopped ends before addresses are dropped."""
     with running_ctdb(tunables=recommended_tunables()) as (cluster, ctdb, leader):
         # The claim takes longest to expire if assent has to elect a new master as well.
-        wait_for(lambda: cluster[leader].ctl("master", "move", leader).rc == 0, 30,
-                 f"node {leader} to be assent's master", interval=0.2)
+        wait_for(
+            lambda: cluster[leader].ctl("master", "move", leader).rc == 0,
+            30,
+            f"node {leader} to be assent's master",
+            interval=0.2,
+        )
         stopped = time.monotonic()
         cluster[leader].daemon.kill()
         ended = ctdb.wait_logged(others(leader), ctdb.RECOVERED, stopped)

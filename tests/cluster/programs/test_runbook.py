@@ -158,7 +158,9 @@ def test_restarts_keep_quorum_with_three_nodes():
     """With last_man two nodes have no quorum without the device's votes. The votes are set
     explicitly."""
     check_restarts_with_device(
-        3, "expected_votes: 5\n" + QUORUM_DEVICE.replace("device {", "device {\n    votes: 2"), "last_man"
+        3,
+        "expected_votes: 5\n" + QUORUM_DEVICE.replace("device {", "device {\n    votes: 2"),
+        "last_man",
     )
 
 
