@@ -411,7 +411,7 @@ EXTRA_DIST += debian/assent-exporter.install debian/assent-exporter.lintian-over
 EXTRA_DIST += README.md CONTRIBUTING.md COPYING autogen.sh demo .ci/run tools/install-deps \
 	tools/layers tools/mutants tests/sim/mutant-seeds tools/version NEWS tools/python-site-dir \
 	pyproject.toml tools/check-fresh tools/restrict-programs tools/summarize-failure \
-	tools/debian-mirror .clang-format .clang-tidy .shellcheckrc tests/cluster/conftest.py \
+	tools/debian-mirror .clang-format .clang-tidy .flake8 .shellcheckrc tests/cluster/conftest.py \
 	tests/cluster/pytest.ini tests/cluster/assentcluster
 # The script ./check is not in EXTRA_DIST, because make would run the target of the same name.
 dist-hook:

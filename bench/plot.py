@@ -48,13 +48,18 @@ class Axis:
 
 
 def text(x, y, label, anchor="middle", colour="#333", size=13):
-    return f'<text x="{x:.0f}" y="{y:.0f}" text-anchor="{anchor}" fill="{colour}" font-size="{size}">{escape(label)}</text>'
+    return (
+        f'<text x="{x:.0f}" y="{y:.0f}" text-anchor="{anchor}" fill="{colour}" '
+        f'font-size="{size}">{escape(label)}</text>'
+    )
 
 
 def svg_document(title, body, height=HEIGHT):
     return (
-        f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {WIDTH} {height:.0f}" font-family="sans-serif">'
-        f'<rect width="{WIDTH}" height="{height:.0f}" fill="white"/>{text(WIDTH / 2, 22, title, size=15)}{"".join(body)}</svg>\n'
+        f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {WIDTH} {height:.0f}" '
+        'font-family="sans-serif">'
+        f'<rect width="{WIDTH}" height="{height:.0f}" fill="white"/>'
+        f'{text(WIDTH / 2, 22, title, size=15)}{"".join(body)}</svg>\n'
     )
 
 
@@ -66,12 +71,14 @@ def curves(title, lines, x_label, y_label):
     body = []
     for tick in x.ticks():
         body.append(
-            f'<line x1="{x.at(tick):.0f}" x2="{x.at(tick):.0f}" y1="{TOP}" y2="{HEIGHT - BOTTOM}" stroke="#ddd"/>'
+            f'<line x1="{x.at(tick):.0f}" x2="{x.at(tick):.0f}" y1="{TOP}" y2="{HEIGHT - BOTTOM}" '
+            'stroke="#ddd"/>'
         )
         body.append(text(x.at(tick), HEIGHT - BOTTOM + 18, f"{tick:,.0f}"))
     for tick in y.ticks():
         body.append(
-            f'<line x1="{LEFT}" x2="{WIDTH - 110}" y1="{y.at(tick):.0f}" y2="{y.at(tick):.0f}" stroke="#ddd"/>'
+            f'<line x1="{LEFT}" x2="{WIDTH - 110}" y1="{y.at(tick):.0f}" y2="{y.at(tick):.0f}" '
+            'stroke="#ddd"/>'
         )
         body.append(text(LEFT - 8, y.at(tick) + 4, f"{tick:,g}", anchor="end"))
     colours = dict(
@@ -132,7 +139,8 @@ def bars(title, unit, values):
         width = value / maximum * (WIDTH - 260)
         body.append(text(LEFT + 40, y + 20, system, anchor="end"))
         body.append(
-            f'<rect x="{LEFT + 50}" y="{y}" width="{max(width, 1):.0f}" height="30" fill="{COLOURS[system]}"/>'
+            f'<rect x="{LEFT + 50}" y="{y}" width="{max(width, 1):.0f}" height="30" '
+            f'fill="{COLOURS[system]}"/>'
         )
         body.append(
             text(

@@ -546,7 +546,8 @@ class ZooKeeper(System):
             with open(os.path.join(directory, "zoo.cfg"), "w") as file:
                 file.write(
                     f"tickTime=2000\ninitLimit=10\nsyncLimit=5\ndataDir={STATE}\nclientPort=2181\n"
-                    f"4lw.commands.whitelist=srvr\nadmin.enableServer=false\nmaxClientCnxns=0\n{servers}"
+                    "4lw.commands.whitelist=srvr\nadmin.enableServer=false\nmaxClientCnxns=0\n"
+                    f"{servers}"
                 )
             self.run(
                 node,

@@ -5,7 +5,7 @@
 
 EXTRA_DIST += tools/check-debian tools/check-scripts tools/make-in tools/report-stage \
 	tools/report-unit-tests tools/run-in-root tools/run-linter tools/search tools/create-root \
-	tests/cluster/regression-seeds tests/sim/regression-seeds
+	tools/check-python tests/cluster/regression-seeds tests/sim/regression-seeds
 
 # `make print-NAME` prints a variable, for scripts.
 print-%:
@@ -20,6 +20,9 @@ check-format:
 	    -regex '.*\.\(cc\|h\|hpp\)' -print0 | \
 	    $(run_linter) clang-format xargs -0 -P $(JOBS) -n 10 clang-format --dry-run -Werror || \
 	    { echo 'To fix the formatting, run: clang-format -i FILE...'; exit 1; }
+
+check-python:
+	$(top_srcdir)/tools/check-python
 
 check-scripts:
 	$(top_srcdir)/tools/check-scripts
@@ -129,4 +132,4 @@ check-package:
 .PHONY: check-allocator check-asan check-cluster check-cluster-ci check-cluster-long \
 	check-cluster-quick check-dist check-format check-man check-nemesis-ci check-nemesis-long \
 	check-package check-parallel-make check-scripts check-simulations check-tsan \
-	check-matrix check-pip check-unit
+	check-matrix check-pip check-python check-unit

@@ -1,6 +1,11 @@
 #!/usr/bin/python3
 """counter FILE [SOCKET [GROUP]]: a replicated, non-negative counter. Write +5 or -3 to it."""
-import asyncio, json, os, re, sys
+import asyncio
+import json
+import os
+import re
+import sys
+
 from assent import Application, Attachment, Refusal, ClusterId, Entry
 
 

@@ -17,8 +17,8 @@ from typing import Any, Awaitable, Callable, DefaultDict, List
 os.environ.setdefault("ASSENT_LIBRARY", os.path.abspath("src/libassent/.libs/libassent.so"))
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 
-import assent  # noqa: E402  pylint: disable=wrong-import-position
-from assent import (
+import assent  # noqa: E402 (needs the sys.path entry above)
+from assent import (  # noqa: E402
     Application,
     Attachment,
     Client,

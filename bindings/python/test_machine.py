@@ -36,12 +36,12 @@ DIRECTORY = os.path.dirname(os.path.abspath(__file__))
 os.environ.setdefault("ASSENT_LIBRARY", os.path.abspath("src/libassent/.libs/libassent.so"))
 sys.path.insert(0, DIRECTORY)
 
-import assent.machine as am
-from assent.machine import Context, Event, Refused, _native, command, on_event, query
-from assent.machine._client import Request
-from assent.machine._codec import Mismatch, Use, Writer, make_codec, parse
-from assent.machine._host import Host
-from assent.machine.testing import Divergence, TestCluster
+import assent.machine as am  # noqa: E402 (needs the sys.path entry above)
+from assent.machine import Context, Event, Refused, _native, command, on_event, query  # noqa: E402
+from assent.machine._client import Request  # noqa: E402
+from assent.machine._codec import Mismatch, Use, Writer, make_codec, parse  # noqa: E402
+from assent.machine._host import Host  # noqa: E402
+from assent.machine.testing import Divergence, TestCluster  # noqa: E402
 
 
 class Colour(enum.Enum):

@@ -18,7 +18,7 @@ sys.path.insert(
     0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../bindings/python")
 )
 
-from scripted_daemon import (
+from scripted_daemon import (  # noqa: E402 (needs the sys.path entry above)
     STEP_TIMEOUT,
     Daemon,
     Message,
@@ -33,15 +33,17 @@ MAIN = """
 #include <unistd.h>
 static int ended;
 static void replied(assent_handle_t h, const assent_reply_t *reply, void *context) { ended = 1; }
-static void asked(assent_handle_t h, uint64_t query, const void *data, size_t length, void *context) { ended = 1; }
+static void asked(assent_handle_t h, uint64_t query, const void *data, size_t length,
+                  void *context) { ended = 1; }
 static void nothing(assent_handle_t h, const assent_entry_t *entry, void *context) {}
 static void load(assent_handle_t h, uint64_t snapshot, int fd, uint64_t length, uint64_t index,
                  const assent_cluster_id_t *cluster, void *context) {}
 
 int main(int argc, char **argv)
 {
-    assent_model_v1_data_t model = {.model = ASSENT_MODEL_V1, .size = sizeof model, .address = argv[1], .group = "jobs",
-                                    .prepare = nothing, .confirm = nothing, .query = asked, .snapshot_load = load};
+    assent_model_v1_data_t model = {.model = ASSENT_MODEL_V1, .size = sizeof model,
+                                    .address = argv[1], .group = "jobs", .prepare = nothing,
+                                    .confirm = nothing, .query = asked, .snapshot_load = load};
     assent_handle_t handle;
     alarm(%(limit)d);
     %(callbacks)s

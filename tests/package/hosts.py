@@ -18,11 +18,11 @@ import tempfile
 HERE = os.path.dirname(os.path.realpath(__file__))
 sys.path.insert(0, os.path.join(HERE, "../cluster"))
 
-from assentcluster import TimedOut, wait_for
-from assentcluster.namespace import Namespaces
-from assentcluster.process import Process
-from assentcluster.runbook import Clipboard
-from assentcluster.switch import Switch
+from assentcluster import TimedOut, wait_for  # noqa: E402 (needs the sys.path entry above)
+from assentcluster.namespace import Namespaces  # noqa: E402
+from assentcluster.process import Process  # noqa: E402
+from assentcluster.runbook import Clipboard  # noqa: E402
+from assentcluster.switch import Switch  # noqa: E402
 
 # Each systemd gets its own control group, because the instances would otherwise stop each other's
 # services. Debian 13 requires cgroup version 2.

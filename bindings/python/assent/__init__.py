@@ -1024,9 +1024,9 @@ class Application(_Handle):
         self._durable_index = applied
         if getattr(self.durable, "__func__", None) is Application.durable:
             warnings.warn(
-                f"{type(self).__name__} does not override durable(), so the ledger keeps every write and will "
-                "refuse new ones at its quota. If confirm() syncs each write to disk, define "
-                "durable(self, index) to return index.",
+                f"{type(self).__name__} does not override durable(), so the ledger keeps every "
+                "write and will refuse new ones at its quota. If confirm() syncs each write to "
+                "disk, define durable(self, index) to return index.",
                 RuntimeWarning,
                 stacklevel=2,
             )

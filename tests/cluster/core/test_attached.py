@@ -493,9 +493,10 @@ def test_diverged_application_is_refused_until_its_store_is_reset():
     writes continue. The application is refused, even after a restart of the daemon, until it
     attaches with an empty store.
     """
-    with attached_cluster(group_settings="digest_every: 4\n") as cluster, Applications(
-        cluster
-    ) as applications:
+    with (
+        attached_cluster(group_settings="digest_every: 4\n") as cluster,
+        Applications(cluster) as applications,
+    ):
         master = cluster.start()
         divergent, other = master.node, cluster.others(master.node)[0]
         write_batch(master, 0)
@@ -544,9 +545,10 @@ def test_application_with_different_results_is_reported():
     """An application that has the same store as the others but returns different results is
     reported in the status, and remains attached.
     """
-    with attached_cluster(group_settings="digest_every: 4\n") as cluster, Applications(
-        cluster
-    ) as applications:
+    with (
+        attached_cluster(group_settings="digest_every: 4\n") as cluster,
+        Applications(cluster) as applications,
+    ):
         master = cluster.start()
         other = cluster.others(master.node)[0]
         assert write_entry(master, f"misreport@{other.node} once").rc == 0
@@ -568,9 +570,10 @@ def test_snapshot_repairs_diverged_application():
     """The store of a follower's application diverges while writes continue. After a snapshot from
     another node is restored, the application also receives all later writes.
     """
-    with attached_cluster(group_settings="digest_every: 4\n") as cluster, Applications(
-        cluster
-    ) as applications:
+    with (
+        attached_cluster(group_settings="digest_every: 4\n") as cluster,
+        Applications(cluster) as applications,
+    ):
         master = cluster.start()
         divergent, healthy = cluster.others(master.node)
         file = os.path.join(cluster.directory, "kv.snapshot")

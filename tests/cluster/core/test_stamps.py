@@ -53,9 +53,10 @@ def wait_versions(host, versions):
 
 
 def test_stamps_are_equal_on_all_nodes_and_checkpoints_free_the_ledger():
-    with Cluster(assent=ATTACHED + SMALL_LEDGER) as cluster, stamp_recorders(
-        cluster
-    ) as applications:
+    with (
+        Cluster(assent=ATTACHED + SMALL_LEDGER) as cluster,
+        stamp_recorders(cluster) as applications,
+    ):
         cluster.start()
         applications.wait_healthy()
         for host in cluster:

@@ -472,7 +472,8 @@ def check_local_users(pair, host):
     body = json.dumps({"key": text("closed")})
     with Client(host, uid=65534).connect() as connection:
         connection.sendall(
-            f"POST /v3/kv/put HTTP/1.1\r\nHost: x\r\nContent-Length: {len(body)}\r\n\r\n{body}".encode()
+            "POST /v3/kv/put HTTP/1.1\r\nHost: x\r\n"
+            f"Content-Length: {len(body)}\r\n\r\n{body}".encode()
         )
     wait_for(
         lambda: host.run("ss", "-Htn", "state", "fin-wait-2", "dport", "2379").stdout,

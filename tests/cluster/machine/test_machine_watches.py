@@ -58,9 +58,10 @@ def test_watch_survives_failures_and_reports_a_restore():
             assert watch.get(DEADLINE_S).value == count
         assert follow(slow, 3)[0].value == 3, "a slow watcher receives only the latest result"
         assert other.get(0.1) is None
-        calls = lambda host: {
-            m["name"]: m["calls"] for m in host.status()["application"]["methods"]
-        }
+
+        def calls(host):
+            return {m["name"]: m["calls"] for m in host.status()["application"]["methods"]}
+
         wait_for(
             lambda: calls(follower)["total"] == 2, DEADLINE_S, "the follower to serve the watch"
         )
