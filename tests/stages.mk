@@ -5,7 +5,7 @@
 
 EXTRA_DIST += tools/check-debian tools/check-scripts tools/make-in tools/report-stage \
 	tools/report-unit-tests tools/run-in-root tools/run-linter tools/search tools/create-root \
-	tools/check-python tests/cluster/regression-seeds tests/sim/regression-seeds
+	tools/check-python tests/cluster/regression-seeds tests/sim/regression-seeds tools/load-machine
 
 # `make print-NAME` prints a variable, for scripts.
 print-%:
@@ -61,7 +61,10 @@ simulations = 400 450,ARBITERS=1 350,ATTACHED=1 50,STAMPS=1 200,CLAIMS=1 \
 	100,CLAIMS=1,ARBITERS=1 100,REPLICATION=cpg 100,REPLICATION=mixed,ARBITERS=1 \
 	100,DELEGATED=1 50,DELEGATED=1,ARBITERS=1 60,INCIDENTS=1 40,INCIDENTS=1,ARBITERS=1 \
 	30,BACKUPS=1 30,BACKUPS=1,CLAIMS=1,ARBITERS=1
-check-simulations: $(sim_program)
+check-ledger-crashes: tests/unit/ledger/test_ledger
+	LEDGER_SEEDS=2000 $< --gtest_filter='LedgerCrash.*'
+.PHONY: check-ledger-crashes
+check-simulations: $(sim_program) check-ledger-crashes
 	grep '^[^#]' $(top_srcdir)/tests/sim/regression-seeds | xargs -r -L 1 $(sim_program)
 	for simulation in $(simulations); do \
 	    set -- $$(echo $$simulation | tr , ' '); seeds=$$1; shift; \

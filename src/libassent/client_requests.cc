@@ -466,9 +466,8 @@ void ClientRequests::schedule_retry(uint64_t id, Pending& pending, Time now) {
     pending.retry_at = now + pending.backoff;
     // A retry just before the deadline would probably time out, and thereby turn a definite refusal
     // into an unknown outcome. Schedule it after the deadline, so that the refusal is reported.
-    const bool is_too_late =
-        pending.deadline - pending.retry_at <
-        pending.refusal_margin + std::min(pending.backoff, kMinRetryTime);
+    const bool is_too_late = pending.deadline - pending.retry_at <
+                             pending.refusal_margin + std::min(pending.backoff, kMinRetryTime);
     if (is_too_late && !pending.may_have_taken_effect)
         pending.retry_at = pending.deadline + pending.backoff;
     pending.backoff = std::min(2 * pending.backoff, kMaxRetryDelay);

@@ -9,7 +9,7 @@ from assentcluster import Build
 from assentcluster.build import TEST_DIRECTORY
 
 
-@pytest.mark.quick
+@pytest.mark.ci
 @pytest.mark.time_limit(90)
 def test_adapters_survive_restarts_of_corosync():
     """Runs adapter_probe.sh. It starts the adapters before corosync, sends 10,000 messages in

@@ -220,7 +220,7 @@ def test_peer_connections_survive_faults_on_two_networks():
         cluster.wait_converged()
 
 
-@pytest.mark.quick
+@pytest.mark.ci
 @pytest.mark.time_limit(90)
 def test_tls_hides_writes_and_mismatch_is_reported():
     """With TLS, written values do not appear on the network. Nodes with different `tls` settings

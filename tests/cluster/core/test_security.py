@@ -91,7 +91,7 @@ def test_client_port_requires_valid_key():
         assert result.rc == 77 and "line 1" in result.err + result.out, str(result)
 
 
-@pytest.mark.quick
+@pytest.mark.ci
 @pytest.mark.time_limit(90)
 def test_client_key_is_rotated_under_load():
     """No request fails during the rotation, and the old key is refused afterwards."""
@@ -157,7 +157,7 @@ def test_permissions_are_enforced_by_user_group_and_key():
         assert RemoteClient(client_host, master, batch=BATCH).ctl("put", "k", "x").rc == 0
 
 
-@pytest.mark.quick
+@pytest.mark.ci
 @pytest.mark.time_limit(90)
 def test_permission_changes_apply_at_reload():
     """A reload grants and revokes permissions without a restart. A user who loses the read

@@ -57,6 +57,18 @@ def check_socket_activation(pair, host):
                     process.kill()
 
 
+@pytest.mark.quick
+@pytest.mark.time_limit(120)
+def test_keys_leases_and_watches_work_across_nodes():
+    with Pair(lambda host: LONG_TIMEOUT) as pair:
+        first, second = map(Client, pair.cluster)
+        watch = second.watch(key=text("k"))
+        assert next(watch)["created"]
+        lease = first.hold("k", LONG_TTL_S)
+        assert second.get("k") == "held" and second.renew(lease)
+        assert next(watch)["events"][0]["kv"]["lease"] == lease
+
+
 @pytest.mark.time_limit(300)
 @pytest.mark.ci
 def test_state_survives_restarts_and_the_loss_of_a_database():

@@ -1,6 +1,7 @@
 """Tests `assentctl call` against the allocator example."""
 
 import json
+import threading
 
 import pytest
 
@@ -60,3 +61,21 @@ def test_call_runs_methods_and_explains_failures():
             error = call(3, "pool", "list", "--level", "local", timeout=1, code=124)
             assert "no application is attached on node 3" in error and "more time" not in error
             pool.by_node[3].start()
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize("level", ["local", "master"])
+def test_reason_survives_daemon_that_stalls_at_the_deadline(level):
+    with Cluster(assent=CONF) as cluster:
+        cluster.start()
+        host = cluster[3]
+        wait_for(
+            lambda: "application" in host.ctl("status", group="pool").json["reason"],
+            30,
+            "the daemon to miss the application",
+        )
+        stall = threading.Timer(3, host.daemon.pause)
+        stall.start()
+        result = host.ctl("call", "--level", level, "pool", "list", timeout=4, as_json=False)
+        stall.join()
+        assert result.rc != 0 and "application" in result.err, str(result)

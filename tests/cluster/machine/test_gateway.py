@@ -77,6 +77,14 @@ def expect_error(reply, code, status, text=""):
     assert (reply[0], reply[1]["status"]) == (code, status) and text in reply[1]["message"], reply
 
 
+@pytest.mark.quick
+def test_command_and_query_work_over_http():
+    with start_tenants(size=1) as tenants:
+        gateway = Gateway(tenants, 1)
+        assert gateway.post("add", ["a", 2]) == (200, 2)
+        assert gateway.request("get?name=a") == (200, 2)
+
+
 @pytest.mark.ci
 @pytest.mark.time_limit(180)
 def test_calls_errors_watches_and_credentials():

@@ -139,7 +139,7 @@ def read_runtime_keys(host):
     return host.run("corosync-cmapctl", "-b", "runtime.assent.", check=False).stdout
 
 
-@pytest.mark.quick
+@pytest.mark.ci
 def test_put_fails_while_daemon_is_stopped():
     with Cluster() as cluster:
         cluster.start()

@@ -374,7 +374,7 @@ async def exercise_counter(assent, cluster: Cluster, counters: example.Example) 
         assert (await clients[2].read()).data == b"7"
 
 
-@pytest.mark.quick
+@pytest.mark.ci
 @pytest.mark.time_limit(300)
 def test_python_binding_survives_application_and_daemon_kills():
     """Uses the counter example as the application and the Python binding as a client of each node.

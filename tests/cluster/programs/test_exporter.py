@@ -204,6 +204,13 @@ def is_closed(sock):
         return True
 
 
+@pytest.mark.quick
+def test_exporter_serves_metrics_and_page():
+    with Cluster(size=1) as cluster, Exporter(cluster.start()):
+        wait_for(lambda: metrics(cluster[1])["assent_up"] == 1, 20, "the daemon's metrics")
+        assert fetch(cluster[1], "/")[0] == 200
+
+
 @pytest.mark.time_limit(90)
 def test_exporter_reports_errors_and_limits_clients():
     """Covers a missing daemon, a missing permission, the permission 'status' in only one of two

@@ -87,6 +87,16 @@ def wait_no_findings(*hosts):
         wait_for(lambda host=host: passes(host), 60, "check to pass", interval=0.3)
 
 
+@pytest.mark.quick
+def test_pair_is_set_up_backed_up_and_restored():
+    with fresh_hosts(2) as (operator, arbiter, alpha, beta):
+        set_up_pair(operator, arbiter)
+        backup = alpha.back_up()
+        assert alpha.put("later", "value").rc == 0
+        beta.restore(backup)
+        assert alpha.get("color") and alpha.get("later") is None
+
+
 @pytest.mark.ci
 def test_five_commands_set_up_a_pair_whose_node_can_be_replaced():
     """The replacement has another name and address."""

@@ -267,7 +267,7 @@ def prepare_demo(installation):
     return [shutil.copy(f"{TOP}/demo", installation.home), "--no-build"]
 
 
-@pytest.mark.quick
+@pytest.mark.ci
 @pytest.mark.time_limit(180)
 def test_demo_without_root_or_namespaces():
     with temporary_installation() as installation:
@@ -291,7 +291,7 @@ def test_two_demos_at_once_use_separate_clusters():
         assert not os.listdir(installation.tmp)
 
 
-@pytest.mark.quick
+@pytest.mark.ci
 @pytest.mark.unprivileged
 @pytest.mark.time_limit(180)
 def test_demo_keeps_and_stops_its_cluster():

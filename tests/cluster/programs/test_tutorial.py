@@ -114,7 +114,7 @@ def test_tutorial_in_cpp():
         reader.follow(read_tutorial("2.", "The same service in Python"))
 
 
-@pytest.mark.quick
+@pytest.mark.ci
 def test_tutorial_in_python():
     with create_reader() as reader:
         reader.follow(read_tutorial("The same service in Python", "Next steps"))

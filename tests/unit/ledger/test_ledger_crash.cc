@@ -8,12 +8,8 @@
 namespace assent::ledger {
 namespace {
 
-// Each schedule takes about twenty times as long with a sanitizer.
-#ifdef ASSENT_SANITIZED
-constexpr uint64_t kSeeds = 100;
-#else
-constexpr uint64_t kSeeds = 2000;
-#endif
+// The default number of schedules. "make check-simulations" selects more with LEDGER_SEEDS.
+constexpr uint64_t kDefaultSeeds = 100;
 
 size_t hash_of(const Entry& entry) { return std::hash<std::string>()(bytes_of(entry)); }
 
@@ -242,7 +238,9 @@ class Schedule {
 TEST(LedgerCrash, ReportedDataSurvivesAnyCrash) {
     const char* only = std::getenv("LEDGER_SEED");
     const uint64_t first = only ? std::strtoull(only, nullptr, 10) : 1;
-    for (uint64_t seed = first; seed < first + (only ? 1 : kSeeds); ++seed) {
+    const char* count = std::getenv("LEDGER_SEEDS");
+    const uint64_t seeds = count ? std::strtoull(count, nullptr, 10) : kDefaultSeeds;
+    for (uint64_t seed = first; seed < first + (only ? 1 : seeds); ++seed) {
         SCOPED_TRACE("LEDGER_SEED=" + std::to_string(seed));
         Schedule(seed).run();
         if (::testing::Test::HasFailure()) return;
