@@ -82,7 +82,7 @@ class EtcdContender(Contender):
 @contextmanager
 def start_assent():
     """Yields a Contender with two nodes and an arbiter."""
-    with Pair(realtime=False, group=GROUP, token=3000) as pair:
+    with Pair(group=GROUP, token=3000) as pair:
         yield AssentContender(pair)
 
 

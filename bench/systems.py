@@ -90,7 +90,6 @@ class System:
         )
         self.cluster = Cluster(
             size=4,
-            realtime=False,
             assent=f"client_port: 5408\n{security}\n{self.assent_conf}",
             replication=self.replication,
             make_switch=self.switch if self.delay_ms or self.loss else None,

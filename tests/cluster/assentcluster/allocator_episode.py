@@ -75,7 +75,6 @@ class AllocatorEpisode(Episode):
                 assent=CONF,
                 build=self.build,
                 keep_directory=self.keep,
-                realtime=False,
                 make_switch=lambda build: TapSwitch(build, self._numeric_seed(), DELAY_MS),
             )
         )

@@ -27,6 +27,8 @@ logging {{
     timestamp: hires
 }}
 """
+# For tests that rely on the master's identity. By default, a stall of a second causes an election.
+STEADY_MASTER = "master_timeout_ms: 5000\n"
 OWNERSHIP_LINE = "# Managed by assentctl.\n"
 NODE = "    node {{\n        nodeid: {id}\n        name: node{id}\n{votes}{addresses}    }}\n"
 # Settings for the assent section with which a few megabytes of writes cause a compaction.
@@ -57,7 +59,7 @@ def corosync_conf(
     name="assent-test",
     token=1000,
     transport="knet",
-    realtime=True,
+    realtime=False,
     networks=1,
     quorum="",
     votes=None,
@@ -72,7 +74,8 @@ def corosync_conf(
     - `quorum`: additional lines for the `quorum` section.
     - `votes`: maps nodes to their votes, for nodes that do not have the default of one vote.
     - `moved`: maps nodes to addresses that replace their default addresses.
-    - `realtime`: whether corosync runs at real-time priority, as it does by default.
+    - `realtime`: whether corosync runs at real-time priority, as it does in production. Tests avoid
+      that, because corosync polls during a membership change and then starves all other hosts.
     - `token`: the token timeout in milliseconds. None keeps the defaults of all corosync timers.
     - `replication`: the replication mode, unless `assent` sets one. Default: $ASSENT_REPLICATION.
     - `is_managed`: whether assentctl may edit the file. The settings are then in assent.conf.

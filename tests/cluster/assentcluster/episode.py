@@ -136,7 +136,6 @@ class Episode:
                 assent="\n".join(conf),
                 build=self.build,
                 keep_directory=self.keep,
-                realtime=False,
                 make_switch=lambda build: TapSwitch(build, self._numeric_seed(), DELAY_MS),
                 **options,
             )

@@ -97,11 +97,8 @@ def test_claim_survives_broken_connection_to_master():
 
 @pytest.mark.time_limit(90)
 def test_claims_survive_broken_link_between_master_and_follower():
-    """All traffic between the two nodes is lost, so corosync excludes one of them.
-
-    corosync then retries to merge the memberships and uses a whole CPU on two nodes. With real-time
-    priority it would starve every assentd, because the hosts of a test share their CPUs."""
-    with Cluster(token=DEFAULT_TOKEN_MS, realtime=False) as cluster, ProcessGroup() as processes:
+    """All traffic between the two nodes is lost, so corosync excludes one of them."""
+    with Cluster(token=DEFAULT_TOKEN_MS) as cluster, ProcessGroup() as processes:
         master = cluster.start(deadline=60)
         jobs = [start_job(processes, host, f"job{host.node}") for host in cluster]
         cluster.switch.cut(cluster.others(master.node)[0].node, peer=master.node)

@@ -193,9 +193,7 @@ def test_last_man_continues_after_four_of_five_nodes_fail():
     writes, and the other nodes rejoin afterwards.
     """
     conf = Arbiters.conf(votes="last_man")
-    with Cluster(5, realtime=False, assent=conf, quorum="two_node: 0") as cluster, Arbiters(
-        cluster
-    ) as arbiters:
+    with Cluster(5, assent=conf, quorum="two_node: 0") as cluster, Arbiters(cluster) as arbiters:
         master = cluster.start()
         arbiters.start(master)
         arbiters.wait_agreed()

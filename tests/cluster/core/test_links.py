@@ -243,14 +243,15 @@ def test_tls_hides_writes_and_mismatch_is_reported():
         for host in cluster:
             host.daemon.start()
         cluster.wait_master([1, 2])
-        links = wait_for(
-            lambda: [link for link in cluster[1].status()["links"] if not link["up"]],
+        wait_for(
+            lambda: any(
+                link["node"] == 3 and "has 'tls: on', but the peer does not" in link["reason"]
+                for link in cluster[1].status()["links"]
+                if not link["up"]
+            ),
             10,
-            "a link that is down",
+            "the mismatch to be reported",
         )
-        assert (
-            links[0]["node"] == 3 and "has 'tls: on', but the peer does not" in links[0]["reason"]
-        ), links
 
 
 def use_host_names(cluster):

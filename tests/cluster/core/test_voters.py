@@ -73,8 +73,7 @@ def test_replacement_host_becomes_voter():
 @pytest.mark.time_limit(180)
 def test_cluster_grows_to_five_and_shrinks_to_three():
     """The voters change under load through the nodelist and `corosync-cfgtool -R` alone."""
-    # Five corosync processes with real-time priority would starve a machine with two CPUs.
-    with Cluster(5, realtime=False) as cluster:
+    with Cluster(5) as cluster:
         cluster.write_conf(nodes=[1, 2, 3])
         cluster.start([1, 2, 3])
         with Load(cluster, nodes=[1, 2, 3], patient=True) as load:
@@ -153,9 +152,7 @@ def test_voters_shrink_to_two_and_grow_back_to_five():
     """Three hosts fail one after another, and the remaining two still accept writes. Then all hosts
     return.
     """
-    with Cluster(
-        5, realtime=False, assent="remove_voter_after_ms: 1000", quorum=LAST_MAN_STANDING
-    ) as cluster:
+    with Cluster(5, assent="remove_voter_after_ms: 1000", quorum=LAST_MAN_STANDING) as cluster:
         cluster.start()
         cluster.wait_voters()
         with Load(cluster, nodes=[1, 2], patient=True) as load:

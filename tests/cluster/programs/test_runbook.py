@@ -105,7 +105,7 @@ def test_node_procedures_lose_no_writes():
     """Under load, a third node is added, removed and added again. The node is
     restarted and the authkey is rotated. Finally all nodes get new addresses.
     """
-    with Cluster(realtime=False) as cluster:
+    with Cluster() as cluster:
         operator = Operator(cluster)
         cluster.write_conf(nodes=[1, 2])
         cluster.start([1, 2])
@@ -133,11 +133,7 @@ def test_node_procedures_lose_no_writes():
 
 def check_restarts_with_device(size, quorum, arbiter_votes=""):
     with Cluster(
-        size,
-        assent=Arbiters.conf(1, arbiter_votes),
-        token=DEFAULT_TOKEN_MS,
-        quorum=quorum,
-        realtime=False,
+        size, assent=Arbiters.conf(1, arbiter_votes), token=DEFAULT_TOKEN_MS, quorum=quorum
     ) as cluster, Arbiters(cluster, 1) as arbiters:
         operator = Operator(cluster)
         arbiters.start(cluster.start())
@@ -226,7 +222,7 @@ def test_slow_disk_is_reported_when_it_delays_writes():
     """Every node shows the latency of the slow disk, but reports the slow node as the cause of
     delays only once the majority depends on it.
     """
-    with Cluster(realtime=False) as cluster:
+    with Cluster() as cluster:
         shims = {host.node: Shim(host) for host in cluster}
         diagnose, move = Operator(cluster).steps("The cluster is slow", 2)
         master = cluster.start()
@@ -274,9 +270,9 @@ def test_slow_disk_is_reported_when_it_delays_writes():
 @pytest.mark.time_limit(90)
 def test_slow_application_is_reported():
     """In a two-node cluster every write needs both applications."""
-    with Cluster(
-        2, assent="kv {\napplication: attached\n}", realtime=False
-    ) as cluster, Applications(cluster) as applications:
+    with Cluster(2, assent="kv {\napplication: attached\n}") as cluster, Applications(
+        cluster
+    ) as applications:
         master = cluster.start()
         [slow] = cluster.others(master.node)
         with starved(applications[slow.node]), Load(
@@ -290,7 +286,7 @@ def test_host_short_of_cpu_is_reported():
     """The starved node's own latencies look normal, because requests wait before it reads them. The
     test starves first a follower that clients write through, and then the master.
     """
-    with Cluster(realtime=False) as cluster:
+    with Cluster() as cluster:
         master = cluster.start()
         follower, third = cluster.others(master.node)
         for slow, entry_node in ((follower, follower), (master, third)):
@@ -338,7 +334,7 @@ def test_support_report_is_complete_and_has_no_secrets():
     """
     Creates reports on a healthy node, while assentd and corosync hang, and while both are down.
     """
-    with Cluster(realtime=False) as cluster:
+    with Cluster() as cluster:
         operator = Operator(cluster)
         for host in cluster:
             host.write_conf(

@@ -165,7 +165,7 @@ class Switch {
 }  // namespace
 
 int main(int argc, char** argv) {
-    // Run at real-time priority like corosync, so that a busy machine does not look like a slow
+    // Run at real-time priority, so that a busy machine does not look like a slow
     // network.
     sched_param priority{};
     priority.sched_priority = 1;

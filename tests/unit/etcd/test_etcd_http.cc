@@ -157,7 +157,9 @@ class Client {
         gnutls_priority_set_direct(session, priorities, nullptr);
         gnutls_credentials_set(session, GNUTLS_CRD_CERTIFICATE, credentials);
         gnutls_transport_set_int(session, socket_.get());
-        return gnutls_handshake(session) == 0;
+        int result = GNUTLS_E_INTERRUPTED;
+        while (result == GNUTLS_E_INTERRUPTED) result = gnutls_handshake(session);
+        return result == 0;
     }
     void end_tls() { gnutls_bye(tls_.get(), GNUTLS_SHUT_WR); }
     void half_close() { shutdown(socket_.get(), SHUT_WR); }
@@ -201,6 +203,8 @@ class Client {
         char buffer[65536];
         const ssize_t size = tls_ ? gnutls_record_recv(tls_.get(), buffer, sizeof buffer)
                                   : recv(socket_.get(), buffer, sizeof buffer, 0);
+        // A socket with a timeout reports an interruption after the process has been suspended.
+        if (tls_ ? size == GNUTLS_E_INTERRUPTED : size < 0 && errno == EINTR) return read_more();
         if (size > 0) input_.append(buffer, static_cast<size_t>(size));
         EXPECT_FALSE(tls_ ? size == GNUTLS_E_AGAIN : size < 0 && errno == EAGAIN) << "timed out";
         return size > 0;
