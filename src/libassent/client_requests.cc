@@ -15,8 +15,8 @@ constexpr size_t kMaxSessionOutputBytes = 256u << 10;
 // The daemon's deadline is this much earlier than the client's, so that the reply usually arrives
 // in time. If the reply is late, the latest wait notice replaces it.
 constexpr milliseconds kReplyMargin{20};
-// Only the reply can show that a request had no effect. For requests that can change the group, the
-// margin is therefore a tenth of the timeout, up to this maximum.
+// Only the reply can show that a request had no effect. For a request that can change the group, a
+// tenth of the timeout, up to this maximum, is therefore reserved for a refusal to arrive.
 constexpr milliseconds kMaxRefusalMargin{250};
 constexpr milliseconds kMaxRetryDelay{500};
 constexpr milliseconds kMinRetryTime{100};
@@ -239,8 +239,9 @@ void ClientRequests::send(uint64_t id, Pending& pending, Time now) {
     // A lease renewal uses all of its time, because its holder needs no definite refusal.
     if (pending.attempt == 0 && can_change_group(pending.request) && !pending.urgent)
         pending.refusal_margin = std::min(kMaxRefusalMargin, remaining / 10);
-    auto margin = std::min(kReplyMargin, remaining / 4);
-    if (!pending.may_have_taken_effect) margin = std::max(margin, pending.refusal_margin);
+    pending.request.set_refusal_margin_ms(
+        pending.may_have_taken_effect ? 0 : uint32_t(pending.refusal_margin.count()));
+    const auto margin = std::min(kReplyMargin, remaining / 4);
     pending.request.set_deadline_ms(uint64_t(std::max<int64_t>((remaining - margin).count(), 1)));
     pending.request.set_wants_wait_notices(true);
     // A write that may have taken effect does not fail fast, because its outcome is still needed.
@@ -503,6 +504,8 @@ void ClientRequests::expire(Table::iterator it) {
     if ((pending.may_have_taken_effect || (pending.is_in_flight && pending.request.has_write())) &&
         !already_unknown)
         set_reply(pb::UNKNOWN, kUnknownOutcomePrefix + reply.reason());
+    else if (pending.is_in_flight && can_change_group(pending.request) && !already_unknown)
+        set_reply(pb::UNKNOWN, "the operation may or may not take effect later: " + reply.reason());
     finish(it, std::move(reply));
 }
 

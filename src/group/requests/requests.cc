@@ -946,6 +946,16 @@ bool Requests::is_overdue(const PendingRequest& pending, NodeId master, int64_t 
     return has_new_master || now_us - pending.relay_time_us >= kRelayTimeoutUs;
 }
 
+// A request that can still be refused expires early, because only a reply that arrives in time
+// shows the client that the request had no effect.
+int64_t Requests::expiry_us_of(const PendingRequest& pending) {
+    const bool can_be_refused =
+        pending.stage == Stage::throttled ||
+        (pending.stage == Stage::unrouted && !may_have_changed_group(pending));
+    return pending.deadline_us -
+           (can_be_refused ? int64_t(pending.request.refusal_margin_ms()) * 1000 : 0);
+}
+
 void Requests::tick() {
     const int64_t now_us = ports_.clock.raw_us();
     retry_unrouted();
@@ -959,7 +969,7 @@ void Requests::tick() {
         maybe_send_running_notice(pending, now_us);
         const bool overdue = is_overdue(pending, master, now_us);
         if (overdue && pending.relayed) unresponsive_relay_ = pending.peer;
-        if (now_us >= pending.deadline_us) {
+        if (now_us >= expiry_us_of(pending)) {
             expired.push_back(key);
         } else if (overdue || (should_use_master && can_master_serve(pending)) ||
                    is_stranded_nearest_read(pending)) {

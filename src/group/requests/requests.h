@@ -222,6 +222,7 @@ class Requests {
     void update_statistics(const PendingRequest& pending, pb::Code code);
     void finish(PendingRequest& pending, pb::Code code, const std::string& reason,
                 const std::string& result = std::string());
+    static int64_t expiry_us_of(const PendingRequest& pending);
     void expire(PendingRequest& pending);
     void fail_expired(PendingRequest& pending, bool has_no_effect);
     void on_peer_reply(NodeId from, const pb::Forwarded& forwarded);

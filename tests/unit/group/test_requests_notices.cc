@@ -51,6 +51,19 @@ TEST_F(WaitNotices, NeverPromiseThatWaitingWriteHasNoEffect) {
     EXPECT_EQ(wait_notices_.at(1).index(), 11u);
 }
 
+TEST_F(WaitNotices, RefusalMarginShortensOnlyWritesThatNoMasterHasAccepted) {
+    pb::Request confirmed = write(1), waiting = write(2);
+    confirmed.set_refusal_margin_ms(250);
+    waiting.set_refusal_margin_ms(250);
+    request(confirmed);
+    answer(last_event<event::Submit>().token, ResponseKind::confirmed, Index(11));
+    master_ = NodeId();
+    request(waiting);
+    wait(kLimitUs - 250'000);
+    EXPECT_EQ(only_reply().id(), waiting.id());
+    EXPECT_EQ(only_reply().code(), pb::NO_MASTER);
+}
+
 TEST_F(WaitNotices, MasterNotifiesForwardingNode) {
     submit_from(NodeId(2), 7, with_notices(write()));
     wait(kLimitUs / 4);

@@ -91,10 +91,10 @@ TEST_F(LibassentClient, ReportsLatestWaitNoticeThatLeavesOutcomeOpenIfReplyIsLat
     open();
     Peer peer = daemon.client(handle, 11);
     dispatch_until(handle, [&] { return state().connected == 1; });
-    write("one", 1'000);
+    write("one", 3'000);
     const pb::Request request = peer.request(handle);
     EXPECT_TRUE(request.wants_wait_notices());
-    EXPECT_LE(request.deadline_ms(), 900u) << "a refusal needs time to arrive";
+    EXPECT_GT(request.refusal_margin_ms(), 0u);
     for (const auto& [code, reason] : {std::pair{pb::UNKNOWN, "earlier"},
                                        {pb::UNKNOWN, "latest"},
                                        {pb::BUSY, "invalid"},
@@ -109,6 +109,15 @@ TEST_F(LibassentClient, ReportsLatestWaitNoticeThatLeavesOutcomeOpenIfReplyIsLat
     EXPECT_EQ(reply.outcome, ASSENT_UNKNOWN);
     EXPECT_EQ(reply.reason, "latest");
     EXPECT_EQ(reply.id.sequence, 1u);
+}
+
+TEST_F(LibassentClient, UnansweredOperatorRequestHasUnknownOutcome) {
+    open();
+    Peer peer = daemon.client(handle, 11);
+    dispatch_until(handle, [&] { return state().connected == 1; });
+    ASSERT_EQ(assent_move_master(handle, 2, 2'000, record_reply, &got), CS_OK);
+    EXPECT_TRUE(peer.request(handle).has_move_master());
+    EXPECT_EQ(next().code, pb::UNKNOWN);
 }
 
 TEST_F(LibassentClient, ReportsNotDoneIfNoDaemonReceivedWrite) {
