@@ -51,6 +51,7 @@ std::vector<Member> list_members(const StatusValue& status) {
         }
     }
     std::vector<Member> members;
+    members.reserve(by_node.size());
     for (auto& [node, member] : by_node) members.push_back(std::move(member));
     return members;
 }

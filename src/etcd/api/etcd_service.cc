@@ -406,6 +406,7 @@ void ReplicaService::handle_keep_alive(const CallPtr& call, std::string_view req
 
 // The credentials are checked for each request, because a stream can outlive them. `renewals` is a
 // copy, because finishing the call destroys the handlers.
+// NOLINTNEXTLINE(performance-unnecessary-value-param)
 void ReplicaService::renew_lease(std::shared_ptr<Renewals> renewals, std::string_view request) {
     const CallPtr& call = renewals->call;
     pb::Command command;

@@ -118,7 +118,7 @@ void LockService::recheck_access() {
 Status LockService::check_access(const Waiter& waiter) const {
     const std::string end = get_queue_end(waiter.prefix);
     const AccessControl& access = runner_.access();
-    const Status status = access.check_range(*waiter.call, {waiter.prefix, end}, Access::read);
+    Status status = access.check_range(*waiter.call, {waiter.prefix, end}, Access::read);
     if (!status.is_ok() || !waiter.is_contender()) return status;
     return access.check_range(*waiter.call, {waiter.prefix, end}, Access::write);
 }

@@ -17,7 +17,7 @@ ResponseStreamer::~ResponseStreamer() {
     for (const TransferPtr& transfer : active_) loop_.cancel(transfer->stall_timer);
 }
 
-void ResponseStreamer::submit(CallPtr call, Producer producer) {
+void ResponseStreamer::submit(const CallPtr& call, Producer producer) {
     auto transfer =
         std::make_shared<Transfer>(Transfer{call, std::make_shared<Producer>(std::move(producer)),
                                             raw_now_us() + kMaxStreamerWaitUs});

@@ -50,7 +50,7 @@ class ResponseStreamer {
 
     // Sends the parts and finishes the call. The call fails if the queue is full, if it has to wait
     // for two minutes, if its client reads nothing for 30 seconds, or after `max_duration_us`.
-    void submit(CallPtr call, Producer producer);
+    void submit(const CallPtr& call, Producer producer);
 
   private:
     struct Transfer {

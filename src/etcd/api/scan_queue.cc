@@ -4,7 +4,7 @@
 
 namespace assent::etcd {
 
-void ScanQueue::submit(CallPtr call, int64_t timeout_us, std::function<void()> run) {
+void ScanQueue::submit(const CallPtr& call, int64_t timeout_us, std::function<void()> run) {
     if (!scans_.push(&call->peer(), {call, raw_now_us() + timeout_us, std::move(run)}))
         return call->finish(kTooManyRequests);
     run_within_budget();

@@ -28,7 +28,7 @@ class ScanQueue {
 
     // Calls `run` now or later, unless the call has been cancelled by then. If the queue is full or
     // the scan has waited for more than `timeout_us`, the call fails instead.
-    void submit(CallPtr call, int64_t timeout_us, std::function<void()> run);
+    void submit(const CallPtr& call, int64_t timeout_us, std::function<void()> run);
 
   private:
     struct Scan {

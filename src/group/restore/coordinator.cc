@@ -65,7 +65,7 @@ pb::Reply Coordinator::handle_request(const pb::RestoreRequest& request,
     attempt_->last_request_us = now_us;
     if (const NodeId node = survey_nodes(connections))
         return make_reply(pb::BUSY, fmt::format("waiting for node {}", node));
-    const pb::Reply reply = advance(request, assess_restore(attempt_->survey));
+    pb::Reply reply = advance(request, assess_restore(attempt_->survey));
     if (reply.code() != pb::BUSY) attempt_.reset();
     return reply;
 }

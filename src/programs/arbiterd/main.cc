@@ -91,7 +91,7 @@ Arguments parse_arguments(int argc, char** argv) {
         throw Failure(fmt::format("{}; see 'assent-arbiterd --help'", error.what()), EX_USAGE);
     }
     arguments.port = parse_port(port);
-    arguments.log_level = log_level_by_name(log_level.c_str());
+    arguments.log_level = log_level_by_name(log_level);
     if (arguments.log_level < 0) {
         throw Failure(fmt::format("invalid log level '{}'; see 'assent-arbiterd --help'",
                                   log_level),

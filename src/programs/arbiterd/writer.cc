@@ -77,7 +77,7 @@ void Writer::run() {
         const bool is_full_state = is_full_state_;
         io_started_at_ = std::chrono::steady_clock::now();
         lock.unlock();
-        const bool written = is_test ? test_disk() : write_batch(std::move(batch), is_full_state);
+        const bool written = is_test ? test_disk() : write_batch(batch, is_full_state);
         if (!written) return;
         const bool has_space = file_.has_space_for_replacement();
         lock.lock();
@@ -107,7 +107,7 @@ void Writer::report_failure(const std::string& error) {
 
 // Writes one batch, waiting for disk space if necessary. Returns false if the write failed or the
 // writer was stopped while waiting.
-bool Writer::write_batch(std::string batch, bool is_full_state) {
+bool Writer::write_batch(const std::string& batch, bool is_full_state) {
     for (;;) {
         const Result<void> result = is_full_state ? file_.replace(batch) : file_.append(batch);
         if (result) break;

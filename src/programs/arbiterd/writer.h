@@ -61,7 +61,7 @@ class Writer {
     void run();
     bool test_disk();
     void report_failure(const std::string& error);
-    bool write_batch(std::string batch, bool is_full_state);
+    bool write_batch(const std::string& batch, bool is_full_state);
     bool wait_for_space(const std::string& reason);
 
     RecordFile file_;

@@ -52,7 +52,7 @@ CLI::Validator make_validator(std::function<std::string(std::string&)> check) {
     return CLI::Validator(std::move(check), "");
 }
 
-CLI::Validator one_of(std::vector<std::string> choices) {
+CLI::Validator one_of(const std::vector<std::string>& choices) {
     return make_validator([choices](std::string& argument) {
         if (std::find(choices.begin(), choices.end(), argument) != choices.end())
             return std::string();

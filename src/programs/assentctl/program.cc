@@ -209,7 +209,7 @@ bool accepts_any_group(Subcommand subcommand) {
 // The group kv is tried first, so that the usual case needs only one session. If assentd does not
 // have that group, it has refused the request, and the attempt has had no effect.
 CommandOutput run_in_default_group(CommandLine options, Invocation& invocation) {
-    const CommandOutput output = run_attempt(options, invocation);
+    CommandOutput output = run_attempt(options, invocation);
     const std::string& text = options.subcommand == Subcommand::check ? output.out : output.err;
     if (options.has_group || text.find("unknown group 'kv'") == std::string::npos) return output;
     const std::vector<std::string> groups = list_groups(options, invocation.deadline);

@@ -12,7 +12,7 @@ namespace assent::ctl {
 
 // Starts `command` with the given descriptors as standard output, error and input, where -1 stands
 // for empty input. Returns its process ID, or 0 if it could not be started.
-inline pid_t spawn(std::vector<std::string> command, int out, int err, int in = -1) {
+inline pid_t spawn(const std::vector<std::string>& command, int out, int err, int in = -1) {
     const std::vector<char*> argv = make_argv(command);
     posix_spawn_file_actions_t actions;
     ::posix_spawn_file_actions_init(&actions);

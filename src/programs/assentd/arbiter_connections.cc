@@ -125,7 +125,8 @@ void ArbiterConnections::on_connection_changed(const std::string& address, Arbit
     for (auto& [other_address, other] : arbiters_) send_report_if_due(other);
 }
 
-void ArbiterConnections::set_placement_problems(std::map<std::string, std::string> problems) {
+void ArbiterConnections::set_placement_problems(
+    const std::map<std::string, std::string>& problems) {
     if (std::exchange(placement_problems_, problems) == problems) return;
     for (const auto& [address, arbiter] : arbiters_) announce_to_groups(address);
 }

@@ -47,7 +47,7 @@ class ArbiterConnections {
     void set_key(const std::string& key);
     // Names the arbiters that cannot help this node, because they fail together with another node.
     // The groups receive the reason, by address, as the arbiter's problem.
-    void set_placement_problems(std::map<std::string, std::string> problems);
+    void set_placement_problems(const std::map<std::string, std::string>& problems);
 
   private:
     struct PendingRequest {

@@ -201,7 +201,7 @@ void Daemon::check_arbiter_placement() {
         for (const std::string& arbiter : list_critical_arbiters(config_->arbiters, addresses))
             problems[arbiter] = fmt::format("it would fail together with node {}", node.id.value);
     }
-    arbiters_->set_placement_problems(std::move(problems));
+    arbiters_->set_placement_problems(problems);
 }
 
 NodeReport Daemon::make_node_report() const {

@@ -69,7 +69,7 @@ std::string Daemon::describe_unknown_group(const std::string& name) const {
 
 std::string Daemon::describe_startup_delay() const {
     if (failure_) return fmt::format("assentd cannot start on this node: {}", failure_->what());
-    if (const std::string problem = config_problem(); !problem.empty()) return problem;
+    if (std::string problem = config_problem(); !problem.empty()) return problem;
     if (!corosync_error_.empty())
         return fmt::format(
             "assentd cannot reach corosync on this host ({}). Run 'systemctl start corosync'. If "

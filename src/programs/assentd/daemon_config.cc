@@ -75,7 +75,7 @@ void Daemon::apply_settings(bool reads_assent_conf) {
         if (is_starting) {
             apply_initial_config(std::move(config));
         } else {
-            update_running_config(std::move(config), problems);
+            update_running_config(config, problems);
             stored_state_.last_settings = settings_;
             recorder_->update(stored_state_);
         }

@@ -26,6 +26,7 @@ class Target {
     virtual bool can_submit() const = 0;
     virtual void put(const std::string& key, std::string value, Done done) = 0;
     virtual void get(const std::string& key, Done done) = 0;
+    // NOLINTNEXTLINE(performance-unnecessary-value-param): overrides keep the callback.
     virtual void del(const std::string&, Done) {
         throw Failure("this target does not support the 'del' operation");
     }

@@ -58,6 +58,7 @@ bool stays_silent(std::vector<pollfd>& descriptors) {
 int spawn_in_new_session(const std::vector<std::string>& arguments, int input, int output,
                          pid_t& pid) {
     std::vector<char*> argv;
+    argv.reserve(arguments.size() + 1);
     for (const std::string& argument : arguments)
         argv.push_back(const_cast<char*>(argument.c_str()));
     argv.push_back(nullptr);

@@ -199,7 +199,7 @@ pb::Reply stream_snapshot(lib::Client& client, TransferDeadline& time_limit,
     pb::Request request;
     request.mutable_snapshot_save();
     uint64_t received_bytes = 0;
-    const pb::Reply reply =
+    pb::Reply reply =
         run_transfer(client, std::move(request), time_limit, [&](const pb::ServerFrame& frame) {
             const pb::SnapshotChunk& chunk = frame.snapshot_chunk();
             if (!frame.has_snapshot_chunk()) return Result<void>();

@@ -189,8 +189,7 @@ std::optional<CommandOutput> compete_for_interval(const CommandLine& options, li
                            },
                            false, nullptr};
     for (;;) {
-        const std::optional<CommandOutput> result =
-            try_acquire_interval(options, context, now_s, token);
+        std::optional<CommandOutput> result = try_acquire_interval(options, context, now_s, token);
         const std::set<ExitCode> transient{ExitCode::unreachable, ExitCode::busy,
                                            ExitCode::no_majority, ExitCode::unknown,
                                            ExitCode::no_master,   ExitCode::timed_out};
@@ -594,7 +593,8 @@ CommandOutput run_lease_renew_or_end(const CommandLine& options, CommandContext&
         std::max<int64_t>(result.ttl_ms() / 2 - (boot_now_us() - sent_us) / 1000 - 1, 0);
     if (options.format == OutputFormat::text)
         return {ExitCode::done,
-                fmt::format("renewed: valid for {:.1f} s\n", double(valid_ms / 100) / 10), ""};
+                fmt::format("renewed: valid for {}.{} s\n", valid_ms / 1000, valid_ms / 100 % 10),
+                ""};
     Json json = write_reply_to_json(reply, options);
     json["fencing_number"] = result.fencing_number() ? Json(result.fencing_number()) : Json();
     json["valid_for_ms"] = valid_ms;

@@ -78,11 +78,13 @@ std::vector<Peer> call_peers(const std::vector<pb::NodeChange>& nodes,
                              const std::string& cluster_secret, pb::SetupRequest request) {
     request.set_protocol(kSetupVersion);
     std::vector<std::future<Peer>> calls;
+    calls.reserve(nodes.size());
     for (const pb::NodeChange& node : nodes)
         calls.push_back(std::async(std::launch::async, call_peer, node,
                                    net::TlsKey{kClusterIdentity, cluster_secret},
                                    request.SerializeAsString()));
     std::vector<Peer> peers;
+    peers.reserve(calls.size());
     for (std::future<Peer>& call : calls) peers.push_back(call.get());
     return peers;
 }
