@@ -147,7 +147,8 @@ unit_programs = $(foreach program,$(check_PROGRAMS) $(script_tests), \
 	$(if $(strip $(foreach word,$(UNIT),$(findstring $(word),$(program)))),$(program)))
 # The slowest targets come first, so that all cores stay busy until the end of the build.
 everything: $(slowest_targets) all $(unit_programs)
-unit-tests: $(unit_programs:=.log)
+slowest_tests = tests/regress/test_regress tests/unit/kv/test_kv_full
+unit-tests: $(addsuffix .log,$(filter $(slowest_tests),$(unit_programs)) $(unit_programs))
 
 # The programs that ./demo runs.
 demo-programs: src/programs/assentctl/assentctl src/programs/assentd/assentd \
