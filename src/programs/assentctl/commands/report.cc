@@ -49,7 +49,7 @@ class CommandCollector {
         Fd out(::memfd_create("output", MFD_CLOEXEC));
         command.insert(command.begin(),
                        {"timeout", "--verbose", "--signal=KILL", fmt::format("{}", limit_s_)});
-        const pid_t pid = out ? spawn(std::move(command), out.get(), out.get()) : 0;
+        const pid_t pid = out ? spawn(command, out.get(), out.get()) : 0;
         running_.push_back({std::move(file), std::move(out), pid});
     }
     // Waits for all commands, and stores the combined standard output and error of each in `files`.
