@@ -4,6 +4,7 @@
 #include <poll.h>
 
 #include <atomic>
+#include <chrono>
 
 #include "programs/arbiterd/record_store.h"
 #include "programs/arbiterd/tokens.h"
@@ -44,6 +45,18 @@ class ArbiterStore : public testing::Test {
             store_->flush();
             pollfd p{store_->event_fd(), POLLIN, 0};
             if (::poll(&p, 1, 20'000) <= 0) return false;
+            store_->poll_writer();
+        }
+        return true;
+    }
+    // Returns false on a timeout. A failed write does not signal the descriptor, so it is polled.
+    bool wait_durable_or_failed(uint64_t batch) {
+        const auto deadline = std::chrono::steady_clock::now() + std::chrono::seconds(20);
+        while (store_->durable_batch() < batch && store_->last_error().empty()) {
+            if (std::chrono::steady_clock::now() > deadline) return false;
+            store_->flush();
+            pollfd event{store_->event_fd(), POLLIN, 0};
+            ::poll(&event, 1, 10);
             store_->poll_writer();
         }
         return true;
@@ -177,11 +190,11 @@ TEST_F(ArbiterStore, RetriesWriteUntilDiskHasSpace) {
     env_.set_free_bytes(0);
     uint64_t epoch = 1;
     uint64_t batch = 0;
-    // Change the record until the file has to be rewritten.
+    // Change the record until the file has to be rewritten. Each change waits for the writer,
+    // because the store merges pending changes, and the file would not grow with a slow writer.
     while (store_->last_error().empty() && epoch < 100'000) {
         batch = store_->handle_request(get('a'), vote(epoch++, kMember1)).batch;
-        store_->flush();
-        store_->poll_writer();
+        ASSERT_TRUE(wait_durable_or_failed(batch));
     }
     ASSERT_NE(store_->last_error(), "");
     EXPECT_LT(store_->durable_batch(), batch);
