@@ -14,6 +14,7 @@ noinst_LIBRARIES += src/base/libassent_base.a
 src_base_libassent_base_a_CPPFLAGS = $(AM_CPPFLAGS) $(QB_CFLAGS)
 base_sources = \
 	src/base/detached_thread.h \
+	src/base/argv.h \
 	src/base/base64.h \
 	src/base/boot_id.h \
 	src/base/clock.cc src/base/clock.h \

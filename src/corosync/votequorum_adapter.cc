@@ -10,6 +10,7 @@ namespace assent {
 namespace {
 
 Votequorum& adapter_from_context(uint64_t context) {
+    // NOLINTNEXTLINE(performance-no-int-to-ptr): votequorum passes the pointer as an integer.
     return *reinterpret_cast<Votequorum*>(context);
 }
 

@@ -65,7 +65,7 @@ rocksdb::Status RocksLoader::finish() {
     RocksdbPointer opened = nullptr;
     if (rocksdb::Status status = rocksdb::DB::Open(options_, directory_, &opened); !status.ok())
         return status;
-    const std::unique_ptr<rocksdb::DB> db(std::move(opened));
+    const std::unique_ptr<rocksdb::DB> db = take_database(opened);
     const rocksdb::Status ingest_status = ingest_sst_files(paths_, *db);
     return ingest_status.ok() ? db->Close() : ingest_status;
 }

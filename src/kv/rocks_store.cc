@@ -279,7 +279,7 @@ void RocksStore::open() {
                                        ? rocksdb::DB::OpenForReadOnly(options, options_.dir, &db)
                                        : rocksdb::DB::Open(options, options_.dir, &db);
     if (status.ok()) {
-        db_ = std::unique_ptr<rocksdb::DB>(std::move(db));
+        db_ = take_database(db);
         if (!read_only_) ensure_nonzero_sequence_number();
         // The directory may be new, and it must be durable before the ledger drops applied entries.
         sync_directory_or_throw(options_.dir + "/..");

@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <utility>
 
+#include "wire/request_kinds.h"
+
 namespace assent::lib {
 
 namespace {
@@ -27,8 +29,10 @@ constexpr milliseconds kFailoverPause{5'000};
 // would require writes from 65,536 other clients within this time.
 constexpr milliseconds kClientIdIdleTime{1'000};
 
-const std::string kUnknownOutcomePrefix =
-    "the write may or may not be confirmed later; the last attempt reported: ";
+std::string describe_unknown_outcome(const pb::Request& request, const std::string& reason) {
+    if (!request.has_write()) return "the operation may or may not take effect later: " + reason;
+    return "the write may or may not be confirmed later; the last attempt reported: " + reason;
+}
 
 // Returns whether the attempt definitely had no effect and a retry may succeed.
 bool is_transient(pb::Code code) {
@@ -52,11 +56,6 @@ bool requires_master(const pb::Request& request) {
 // Returns whether the attempt definitely had no effect and a retry would fail too.
 bool is_permanent_refusal(pb::Code code) {
     return code == pb::USAGE || code == pb::BAD_REQUEST || code == pb::NOT_PERMITTED;
-}
-
-bool can_change_group(const pb::Request& request) {
-    return request.has_write() || request.has_move_master() || request.has_bootstrap() ||
-           request.has_recover() || request.has_new_history() || request.has_skip();
 }
 
 size_t payload_size(const pb::Request& request) {
@@ -323,9 +322,9 @@ void ClientRequests::on_down(bool is_permanent) {
         Pending& pending = current->second;
         const bool sent = std::exchange(pending.is_in_flight, false);
         // The daemon cannot have processed a request that was not sent completely.
-        pending.may_have_taken_effect =
-            pending.may_have_taken_effect ||
-            (sent && pending.request.has_write() && session_.out().written() >= pending.end_offset);
+        if (sent && can_change_group(pending.request) &&
+            session_.out().written() >= pending.end_offset)
+            pending.may_have_taken_effect = true;
         if (!sent && !is_permanent) continue;
         // Prefer an earlier reply from the daemon, because it is more specific than a lost session.
         if (pending.code == pb::DONE || is_permanent) {
@@ -390,7 +389,7 @@ void ClientRequests::on_reply(pb::Reply&& reply, Time now) {
         // An earlier attempt may have reached a master, or this library does not know the reply
         // code.
         reply.set_code(pb::UNKNOWN);
-        reply.set_reason(kUnknownOutcomePrefix + reply.reason());
+        reply.set_reason(describe_unknown_outcome(pending.request, reply.reason()));
         reply.clear_index();
     }
     finish(it, std::move(reply));
@@ -399,10 +398,7 @@ void ClientRequests::on_reply(pb::Reply&& reply, Time now) {
 void ClientRequests::on_wait_notice(pb::Reply&& notice) {
     const auto it = table_.find(notice.id());
     if (it == table_.end() || !it->second.is_in_flight) return;
-    // A notice can become the reply, so it must never decide the outcome.
-    if (notice.code() == pb::DONE || notice.code() == pb::CANCELLED ||
-        (can_change_group(it->second.request) && notice.code() != pb::UNKNOWN))
-        return;
+    if (!is_valid_wait_notice(notice, it->second.request)) return;
     it->second.wait_notice = std::make_unique<pb::Reply>(std::move(notice));
 }
 
@@ -501,11 +497,10 @@ void ClientRequests::expire(Table::iterator it) {
     else
         set_reply(session_.code(), session_.reason());
     const bool already_unknown = reply.code() == pb::UNKNOWN && !reply.reason().empty();
-    if ((pending.may_have_taken_effect || (pending.is_in_flight && pending.request.has_write())) &&
-        !already_unknown)
-        set_reply(pb::UNKNOWN, kUnknownOutcomePrefix + reply.reason());
-    else if (pending.is_in_flight && can_change_group(pending.request) && !already_unknown)
-        set_reply(pb::UNKNOWN, "the operation may or may not take effect later: " + reply.reason());
+    const bool is_undecided = pending.may_have_taken_effect ||
+                              (pending.is_in_flight && can_change_group(pending.request));
+    if (is_undecided && !already_unknown)
+        set_reply(pb::UNKNOWN, describe_unknown_outcome(pending.request, reply.reason()));
     finish(it, std::move(reply));
 }
 

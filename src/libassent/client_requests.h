@@ -139,7 +139,7 @@ class ClientRequests {
         // The request has been sent completely once the session's out().written() reaches this
         // value.
         uint64_t end_offset = 0;
-        // True if a master may have received this write in an earlier attempt.
+        // True if a master may have received this change in an earlier attempt.
         bool may_have_taken_effect = false;
         // The serial number of this request's latest transmission. All requests of the client share
         // one counter.

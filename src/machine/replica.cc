@@ -179,7 +179,7 @@ void Replica::dispatch(lib::Time until) {
     process();
     report_changes();
     // `error_` does not change once `has_stopped_` is set.
-    if (has_stopped_) throw *error_;
+    if (has_stopped_) throw FatalError(*error_);
     if (is_stop_requested_) throw FatalError("the replica was asked to stop", CS_ERR_INTERRUPT);
 }
 

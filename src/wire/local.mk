@@ -12,6 +12,7 @@ wire_sources = \
 	src/wire/message_codec.h \
 	src/wire/message_fields.cc \
 	src/wire/message_fields.h \
+	src/wire/request_kinds.h \
 	src/wire/scan.h
 nodist_src_wire_libassent_wire_a_SOURCES = src/wire/libassent_wire_a.parts.cc
 EXTRA_src_wire_libassent_wire_a_SOURCES = $(wire_sources)

@@ -104,7 +104,7 @@ void DatabaseFiles::check_call(bool has_succeeded, StorageStep step) const {
 }
 
 void DatabaseFiles::run_guarded(const std::function<void()>& work) {
-    if (const std::optional<Failure> earlier = failure()) throw *earlier;
+    if (const std::optional<Failure> earlier = failure()) throw Failure(*earlier);
     std::string message;
     try {
         const AbortGuard guard;
@@ -123,7 +123,7 @@ void DatabaseFiles::run_guarded(const std::function<void()>& work) {
     }
     const std::lock_guard lock(mutex_);
     if (!failure_) failure_.emplace(message + ". See STORAGE ERRORS in assent-etcd(8)");
-    throw *failure_;
+    throw Failure(*failure_);
 }
 
 std::optional<Failure> DatabaseFiles::failure() const {
@@ -187,7 +187,7 @@ void DatabaseFiles::open(OpenMode mode) {
         if (std::ranges::count(names, kValueFamily) == 0) families.pop_back();
         status = rocksdb::DB::OpenForReadOnly(options, directory_, families, &families_, &opened);
     }
-    db_ = std::unique_ptr<rocksdb::DB>(std::move(opened));
+    db_ = take_database(opened);
     if (!db_) families_.clear();
     check(status, StorageStep::open);
 }

@@ -644,7 +644,7 @@ void LedgerReplica::run_tick() {
     tick_timer_ = loop_.timer_once(kTickUs, [this] { run_tick(); });
     run_guarded([this] {
         const int64_t now_us = raw_now_us();
-        if (const std::optional<Failure> failure = storage_.failure()) throw *failure;
+        if (const std::optional<Failure> failure = storage_.failure()) throw Failure(*failure);
         batcher_.expire_calls(now_us);
         barrier_.expire_readers(now_us);
         run_maintenance();

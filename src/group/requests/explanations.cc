@@ -119,9 +119,7 @@ void Requests::relay_wait_notice(PendingRequest& pending, const pb::Forwarded& f
     pb::Reply notice;
     if (!pending.request.wants_wait_notices() || !notice.ParseFromString(forwarded.wait_notice()))
         return;
-    // A notice can become the reply, so it must never decide the outcome.
-    if (pending.request.has_write() ? notice.code() != pb::UNKNOWN : notice.code() == pb::DONE)
-        return;
+    if (!is_valid_wait_notice(notice, pending.request)) return;
     pending.peer_explanation = std::make_unique<Explanation>(
         Explanation{notice.code(), notice.reason(), Index(notice.index())});
     send_wait_notice(pending);

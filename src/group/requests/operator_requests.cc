@@ -6,11 +6,6 @@
 
 namespace assent {
 
-bool is_operator_request(const pb::Request& request) {
-    return request.has_move_master() || request.has_bootstrap() || request.has_recover() ||
-           request.has_new_history() || request.has_skip();
-}
-
 Result<void> validate_operator_request(const pb::Request& request, bool is_attached) {
     if (request.has_skip() && !is_attached)
         return Error{

@@ -6,13 +6,12 @@
 #include "base/failure.h"
 #include "core/event.h"
 #include "proto/client.pb.h"
+#include "wire/request_kinds.h"
 
 namespace assent {
 
-// Returns whether the request moves the master, creates a cluster, or appends a directive.
-bool is_operator_request(const pb::Request& request);
-// Returns an error if such a request is invalid. `is_attached` is false if the group
-// runs the built-in application.
+// Returns an error if an operator's request is invalid. `is_attached` is false if the group runs
+// the built-in application.
 Result<void> validate_operator_request(const pb::Request& request, bool is_attached);
 // Returns the event for such a request. `wall_ms` is the time in milliseconds since 1970.
 Event make_operator_event(const pb::Request& request, Token token, int64_t wall_ms);

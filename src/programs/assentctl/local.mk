@@ -1,7 +1,6 @@
 noinst_LIBRARIES += src/programs/assentctl/libassent_ctl.a
 src_programs_assentctl_libassent_ctl_a_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS)
 ctl_sources = \
-	src/programs/assentctl/argv.h \
 	src/programs/assentctl/backup/archive.cc \
 	src/programs/assentctl/backup/archive.h \
 	src/programs/assentctl/backup/backup.cc \

@@ -14,7 +14,7 @@
 #include "base/descriptors.h"
 #include "base/failure.h"
 #include "libassent/addresses.h"
-#include "programs/assentctl/argv.h"
+#include "base/argv.h"
 #include "programs/assentctl/backup/backup.h"
 #include "programs/assentctl/backup/restore.h"
 #include "programs/assentctl/check/check.h"

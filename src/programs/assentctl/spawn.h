@@ -6,7 +6,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "programs/assentctl/argv.h"
+#include "base/argv.h"
 
 namespace assent::ctl {
 

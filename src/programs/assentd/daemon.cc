@@ -104,7 +104,7 @@ void Daemon::run() {
     send_heartbeat();
     loop_.run();
     guard_.pause();
-    if (failure_) throw *failure_;
+    if (failure_) throw Failure(*failure_);
 }
 
 void Daemon::send_heartbeat() {

@@ -18,6 +18,7 @@
 #include <memory>
 #include <pugixml.hpp>
 
+#include "base/argv.h"
 #include "base/clock.h"
 
 namespace assent::etcd {
@@ -57,11 +58,7 @@ bool stays_silent(std::vector<pollfd>& descriptors) {
 // Returns 0 or an error number.
 int spawn_in_new_session(const std::vector<std::string>& arguments, int input, int output,
                          pid_t& pid) {
-    std::vector<char*> argv;
-    argv.reserve(arguments.size() + 1);
-    for (const std::string& argument : arguments)
-        argv.push_back(const_cast<char*>(argument.c_str()));
-    argv.push_back(nullptr);
+    const std::vector<char*> argv = make_argv(arguments);
     posix_spawn_file_actions_t actions;
     ::posix_spawn_file_actions_init(&actions);
     ::posix_spawn_file_actions_adddup2(&actions, input, STDIN_FILENO);

@@ -199,7 +199,7 @@ void serve(const Config& config, std::vector<Fd> inherited_sockets) {
     notify_service_manager("READY=1");
     feed_watchdog(loop);
     loop.run();
-    if (fatal_error) throw *fatal_error;
+    if (fatal_error) throw Failure(*fatal_error);
 }
 
 }  // namespace assent::etcd

@@ -1,7 +1,9 @@
 """Tests `assentctl call` against the allocator example."""
 
 import json
-import threading
+import select
+import socket
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -63,6 +65,29 @@ def test_call_runs_methods_and_explains_failures():
             pool.by_node[3].start()
 
 
+def relay_until_explained(listener, daemon_path):
+    """Relays one session, and withholds the daemon's output after its first explanation.
+
+    Returns the withheld bytes when either side closes the session.
+    """
+    listener.settimeout(30)
+    with listener.accept()[0] as client, socket.socket(socket.AF_UNIX) as daemon:
+        daemon.connect(daemon_path)
+        relayed, withheld = [], b""
+        while readable := select.select([daemon, client], [], [], 30)[0]:
+            data = readable[0].recv(65536)
+            if not data:
+                break
+            if readable[0] is client:
+                daemon.sendall(data)
+            elif b"application" in b"".join(relayed[1:]):  # The first message is the greeting.
+                withheld += data
+            else:
+                relayed.append(data)
+                client.sendall(data)
+        return withheld
+
+
 @pytest.mark.ci
 @pytest.mark.parametrize("level", ["local", "master"])
 def test_reason_survives_daemon_that_stalls_at_the_deadline(level):
@@ -74,8 +99,13 @@ def test_reason_survives_daemon_that_stalls_at_the_deadline(level):
             30,
             "the daemon to miss the application",
         )
-        stall = threading.Timer(3, host.daemon.pause)
-        stall.start()
-        result = host.ctl("call", "--level", level, "pool", "list", timeout=4, as_json=False)
-        stall.join()
+        path = f"{host.directory}/relay"
+        with socket.create_server(
+            path, family=socket.AF_UNIX
+        ) as relay, ThreadPoolExecutor() as pool:
+            withheld = pool.submit(relay_until_explained, relay, host.unix_socket)
+            result = host.ctl(
+                "-s", path, "call", "--level", level, "pool", "list", timeout=4, as_json=False
+            )
+        assert withheld.result(), "the daemon gave its reason only in its final reply"
         assert result.rc != 0 and "application" in result.err, str(result)

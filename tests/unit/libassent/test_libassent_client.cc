@@ -111,6 +111,16 @@ TEST_F(LibassentClient, ReportsLatestWaitNoticeThatLeavesOutcomeOpenIfReplyIsLat
     EXPECT_EQ(reply.id.sequence, 1u);
 }
 
+TEST_F(LibassentClient, OperatorRequestHasUnknownOutcomeIfSessionIsLost) {
+    open();
+    Peer peer = daemon.client(handle, 11);
+    dispatch_until(handle, [&] { return state().connected == 1; });
+    ASSERT_EQ(assent_move_master(handle, 2, 600'000, record_reply, &got), CS_OK);
+    EXPECT_TRUE(peer.request(handle).has_move_master());
+    peer.close();
+    EXPECT_EQ(next().code, pb::UNKNOWN);
+}
+
 TEST_F(LibassentClient, UnansweredOperatorRequestHasUnknownOutcome) {
     open();
     Peer peer = daemon.client(handle, 11);

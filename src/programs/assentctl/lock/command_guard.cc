@@ -15,7 +15,7 @@
 #include "base/clock.h"
 #include "base/failure.h"
 #include "base/hex.h"
-#include "programs/assentctl/argv.h"
+#include "base/argv.h"
 #include "programs/assentctl/lock/process_tree.h"
 
 namespace assent::ctl {

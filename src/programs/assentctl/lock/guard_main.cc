@@ -16,7 +16,7 @@
 #include <cstring>
 
 #include "base/fd.h"
-#include "programs/assentctl/argv.h"
+#include "base/argv.h"
 #include "programs/assentctl/lock/guard_protocol.h"
 #include "programs/assentctl/lock/process_tree.h"
 

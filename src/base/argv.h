@@ -4,7 +4,7 @@
 #include <string>
 #include <vector>
 
-namespace assent::ctl {
+namespace assent {
 
 // Returns a null-terminated array whose pointers are valid for as long as `arguments` is unchanged.
 inline std::vector<char*> make_argv(const std::vector<std::string>& arguments) {
@@ -16,4 +16,4 @@ inline std::vector<char*> make_argv(const std::vector<std::string>& arguments) {
     return argv;
 }
 
-}  // namespace assent::ctl
+}  // namespace assent
