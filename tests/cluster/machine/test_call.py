@@ -7,9 +7,10 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from assentcluster import Cluster, example, wait_for
+from assentcluster import Cluster, example, raw_session, wait_for
 
 CONF = "groups: kv pool\npool {\napplication: attached\n}"
+WAIT_NOTICE_FIELD = 8  # See ServerFrame in proto/client.proto.
 
 
 @pytest.mark.quick
@@ -66,25 +67,26 @@ def test_call_runs_methods_and_explains_failures():
 
 
 def relay_until_explained(listener, daemon_path):
-    """Relays one session, and withholds the daemon's output after its first explanation.
+    """Relays one session, and withholds the daemon's output after its first wait notice.
 
     Returns the withheld bytes when either side closes the session.
     """
     listener.settimeout(30)
     with listener.accept()[0] as client, socket.socket(socket.AF_UNIX) as daemon:
         daemon.connect(daemon_path)
-        relayed, withheld = [], b""
+        has_explained, withheld = False, b""
         while readable := select.select([daemon, client], [], [], 30)[0]:
-            data = readable[0].recv(65536)
-            if not data:
+            size = readable[0].recv(4, socket.MSG_WAITALL)
+            if not size:
                 break
+            body = readable[0].recv(int.from_bytes(size, "little"), socket.MSG_WAITALL)
             if readable[0] is client:
-                daemon.sendall(data)
-            elif b"application" in b"".join(relayed[1:]):  # The first message is the greeting.
-                withheld += data
+                daemon.sendall(size + body)
+            elif has_explained:
+                withheld += body
             else:
-                relayed.append(data)
-                client.sendall(data)
+                client.sendall(size + body)
+                has_explained = WAIT_NOTICE_FIELD in raw_session.parse(body)
         return withheld
 
 
