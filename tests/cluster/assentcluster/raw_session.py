@@ -17,12 +17,17 @@ def frame(body):
     return struct.pack("<I", len(body)) + body
 
 
-def read_frame(connection):
-    """Reads and parses the next frame. Raises ConnectionError at the end of the stream."""
+def read_body(connection):
+    """Returns the body of the next frame. Raises ConnectionError at the end of the stream."""
     size = connection.recv(4, socket.MSG_WAITALL)
     if len(size) < 4:
         raise ConnectionError("closed")
-    return parse(connection.recv(struct.unpack("<I", size)[0], socket.MSG_WAITALL))
+    return connection.recv(struct.unpack("<I", size)[0], socket.MSG_WAITALL)
+
+
+def read_frame(connection):
+    """Reads and parses the next frame. Raises ConnectionError at the end of the stream."""
+    return parse(read_body(connection))
 
 
 def greet(connection, program):

@@ -76,16 +76,16 @@ def relay_until_explained(listener, daemon_path):
         daemon.connect(daemon_path)
         has_explained, withheld = False, b""
         while readable := select.select([daemon, client], [], [], 30)[0]:
-            size = readable[0].recv(4, socket.MSG_WAITALL)
-            if not size:
+            try:
+                body = raw_session.read_body(readable[0])
+            except ConnectionError:
                 break
-            body = readable[0].recv(int.from_bytes(size, "little"), socket.MSG_WAITALL)
             if readable[0] is client:
-                daemon.sendall(size + body)
+                daemon.sendall(raw_session.frame(body))
             elif has_explained:
                 withheld += body
             else:
-                client.sendall(size + body)
+                client.sendall(raw_session.frame(body))
                 has_explained = WAIT_NOTICE_FIELD in raw_session.parse(body)
         return withheld
 
