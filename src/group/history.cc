@@ -67,8 +67,9 @@ ClusterId find_history_id(const Core& core, Index index) {
     const ClusterId cluster = find_cluster_id(core, index);
     const std::vector<EntryPtr>& directives = core.directives();
     const auto found =
-        std::find_if(directives.rbegin(), directives.rend(),
-                     [index](const EntryPtr& entry) { return entry->index <= index; });
+        std::find_if(directives.rbegin(), directives.rend(), [index](const EntryPtr& entry) {
+            return entry->index <= index && entry->kind != EntryKind::loss;
+        });
     if (found == directives.rend() || find_cluster_id(core, (*found)->index) != cluster)
         return cluster;
     return {cluster.high, (*found)->digest};

@@ -14,8 +14,11 @@ constexpr std::string_view kStateMagic = "assentST";
 constexpr std::string_view kSegmentMagic = "assentSG";
 // The format version of both kinds of block. It must also be raised when the meaning of existing
 // entries changes, because a replay would otherwise produce a different state.
-constexpr uint32_t kFormatVersion = 5;
+constexpr uint32_t kFormatVersion = 6;
 constexpr uint32_t kChecksumOffset = kBlockBytes - 4;
+// The flags of a state block.
+constexpr uint32_t kRolledBackFlag = 1;
+constexpr uint32_t kUnverifiedFlag = 2;
 
 // Writes little-endian integers to consecutive addresses, without bounds checks.
 class Writer {
@@ -98,8 +101,14 @@ std::string encode_state(const StateBlock& state_block) {
     writer.put(state_block.last_segment);
     writer.put(state_block.state.node.value);
     writer.put(state_block.state.voted_for.value);
-    writer.put(uint32_t(state_block.state.rolled_back ? 1 : 0));
+    writer.put((state_block.state.rolled_back ? kRolledBackFlag : 0) |
+               (state_block.state.unverified ? kUnverifiedFlag : 0));
     writer.put(state_block.state.forgotten_start_count);
+    const EntryId& confirmed = state_block.state.known_confirmed;
+    writer.put(confirmed.position.epoch.value);
+    writer.put(confirmed.position.index.value);
+    writer.put(confirmed.position.digest);
+    writer.put(confirmed.epoch_digest);
     seal_block(block);
     return block;
 }
@@ -118,8 +127,15 @@ BlockError decode_state(std::string_view bytes, StateBlock& block) {
     block.last_segment = reader.get<uint64_t>();
     block.state.node = NodeId(reader.get<uint32_t>());
     block.state.voted_for = NodeId(reader.get<uint32_t>());
-    block.state.rolled_back = (reader.get<uint32_t>() & 1) != 0;
+    const auto flags = reader.get<uint32_t>();
+    block.state.rolled_back = (flags & kRolledBackFlag) != 0;
+    block.state.unverified = (flags & kUnverifiedFlag) != 0;
     block.state.forgotten_start_count = reader.get<uint32_t>();
+    EntryId& confirmed = block.state.known_confirmed;
+    confirmed.position.epoch = Epoch(reader.get<uint64_t>());
+    confirmed.position.index = Index(reader.get<uint64_t>());
+    confirmed.position.digest = reader.get<uint64_t>();
+    confirmed.epoch_digest = reader.get<uint64_t>();
     // Both `sequence` and `forgotten_start_count` must be below UINT32_MAX, because the next start
     // number has to exceed them.
     const bool is_valid = block.first_segment >= 1 && block.last_segment < UINT32_MAX &&

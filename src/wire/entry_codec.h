@@ -8,7 +8,15 @@
 #include "base/failure.h"
 #include "core/types.h"
 
+namespace assent::pb {
+class EntryId;
+}  // namespace assent::pb
+
 namespace assent::wire {
+
+// Convert between an EntryId and its protobuf message.
+void fill(const EntryId& from, pb::EntryId* to);
+EntryId entry_id_of(const pb::EntryId& from);
 
 // Appends the entry to `out`.
 void encode_entry(const Entry& entry, std::string& out);
