@@ -15,6 +15,7 @@
 namespace assent::ledger {
 
 class Env;
+class WatermarkPage;
 
 struct LedgerOptions {
     // The ledger's directory, normally /var/lib/assent/GROUP. It must exist.
@@ -31,6 +32,9 @@ struct LedgerOptions {
     uint64_t quota_bytes = UINT64_MAX;
     // Whether to create a ledger if the directory contains none.
     bool create = true;
+    // Proves that the disk has not changed since the previous process used it (rule R25). Without
+    // this page, an existing ledger is always opened as unverified.
+    std::shared_ptr<WatermarkPage> watermark;
 };
 
 // The state that recovery found when the ledger was opened. All of it is durable, because recovery
@@ -47,6 +51,8 @@ struct RecoveryInfo {
     bool formatted = false;
     // The size of the incomplete record that was discarded at the end of the ledger, if any.
     uint64_t torn_bytes = 0;
+    // True if recovery has proved that synced data is missing, and has set NodeState::rolled_back.
+    bool has_lost_data = false;
     // Identifies this incarnation. It increases each time the ledger is opened.
     uint64_t start_number = 0;
 };

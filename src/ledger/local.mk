@@ -11,6 +11,7 @@ ledger_sources = \
 	src/ledger/segment.cc src/ledger/segment.h \
 	src/ledger/state_file.cc src/ledger/state_file.h \
 	src/ledger/store.cc src/ledger/store.h \
-	src/ledger/store_segments.cc src/ledger/store_write.cc
+	src/ledger/store_segments.cc src/ledger/store_write.cc \
+	src/ledger/watermark.cc src/ledger/watermark.h
 nodist_src_ledger_libassent_ledger_a_SOURCES = src/ledger/libassent_ledger_a.parts.cc
 EXTRA_src_ledger_libassent_ledger_a_SOURCES = $(ledger_sources)

@@ -79,6 +79,7 @@ struct Outline {
 struct Location {
     uint32_t segment = 0;
     uint32_t offset = 0;
+    auto operator<=>(const Location&) const = default;
 };
 
 // Maps consecutive entry indexes to the locations of their records. Segment numbers never decrease

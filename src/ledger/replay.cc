@@ -67,6 +67,7 @@ class Replayer {
             apply(segment, header, record->payload);
             has_records_ = true;
             result_.prev_crc = header.crc;
+            result_.last_record = {segment.number, result_.offset};
             result_.start_number = header.start_number;
             result_.offset += record_bytes(header.payload_size);
         }

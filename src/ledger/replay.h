@@ -28,6 +28,8 @@ struct ReplayResult {
     uint32_t offset = 0;
     // The checksum of the last record.
     uint32_t prev_crc = 0;
+    // The location of the last record. Its segment is 0 if there is none.
+    Location last_record;
     // The start number of the last record.
     uint32_t start_number = 0;
     // True if `segment` has its end record, so the next record belongs in a new segment.

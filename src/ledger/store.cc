@@ -102,7 +102,14 @@ void Store::recover(RecoveryInfo& recovery) {
         ++sync_count_;
         if (number + 1 >= state_.last_segment) throw_on_disk_error(segment.file->drop_cache());
     }
-    ReplayResult replayed = replay(dir, segments_);
+    const auto watermark = options_.watermark ? options_.watermark->load() : std::nullopt;
+    bool has_watermark_record = watermark && watermark->record.segment == 0;
+    ReplayResult replayed =
+        replay(dir, segments_,
+               [&](const Segment& segment, uint32_t offset, const RecordHeader& header, auto) {
+                   if (watermark && watermark->record == Location{segment.number, offset})
+                       has_watermark_record = header.crc == watermark->record_crc;
+               });
     recovery.compaction_point = check_consistency(env_, dir, state_, segments_, replayed);
     compaction_point_ = replayed.compaction_point;
     outline_ = std::move(replayed.outline);
@@ -113,6 +120,8 @@ void Store::recover(RecoveryInfo& recovery) {
     segment_ended_ = segments_.empty() || replayed.segment_ended;
     offset_ = synced_offset_ = replayed.offset;
     prev_crc_ = replayed.prev_crc;
+    last_record_ = replayed.last_record;
+    if (!recovery.formatted) compare_with_watermark(watermark, has_watermark_record, recovery);
     // Rewrite both state files, which repairs a damaged copy and gives this incarnation a unique
     // start number. If a discarded record is written again, it then has a different checksum, so
     // the stale records after it cannot rejoin the chain. The start number also exceeds that of any
@@ -120,6 +129,9 @@ void Store::recover(RecoveryInfo& recovery) {
     state_.sequence = std::max<uint64_t>(state_.sequence, state_.state.forgotten_start_count) + 1;
     start_number_ = uint32_t(state_.sequence);
     throw_on_disk_error(state_file_.save(state_));
+    // The old watermark is replaced only now that the result of the comparison is durable.
+    watermark_ = {state_.state.ledger, state_.sequence, last_record_, prev_crc_};
+    publish_watermark();
     clean_up_leftover_files();
     if (segments_.empty()) throw_on_disk_error(create_next_segment(true));
     recovery.state = state_.state;
@@ -128,6 +140,28 @@ void Store::recover(RecoveryInfo& recovery) {
     recovery.accepted_index = outline_.accepted_index;
     recovery.torn_bytes = replayed.torn_bytes;
     recovery.start_number = state_.sequence;
+}
+
+// Sets the flags of rule R25 in state_. `has_record` is true if the chain contains the watermark's
+// record. Later records and one later state are expected, because the previous process may have
+// been killed before it updated the watermark.
+void Store::compare_with_watermark(const std::optional<Watermark>& watermark, bool has_record,
+                                   RecoveryInfo& recovery) {
+    NodeState& state = state_.state;
+    if (!watermark || watermark->ledger != state.ledger) {
+        state.unverified = true;
+        return;
+    }
+    if (!has_record || state_.sequence < watermark->sequence) {
+        state.unverified = state.rolled_back = recovery.has_lost_data = true;
+        // The next start number must exceed those of the lost incarnations.
+        state_.sequence = std::max(state_.sequence, watermark->sequence);
+    }
+    if (state_.sequence > watermark->sequence + 1) state.unverified = true;
+}
+
+void Store::publish_watermark() {
+    if (options_.watermark) options_.watermark->store(watermark_);
 }
 
 void Store::format() {
@@ -189,6 +223,8 @@ Result<void> Store::save_state() {
     for (Result<void> result; !(result = state_file_.save(state_));) {
         if (!wait_for_retry(result.failure())) return fail(result.failure());
     }
+    watermark_.sequence = state_.sequence;
+    publish_watermark();
     return {};
 }
 

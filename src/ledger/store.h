@@ -10,6 +10,7 @@
 #include "ledger/ledger.h"
 #include "ledger/replay.h"
 #include "ledger/state_file.h"
+#include "ledger/watermark.h"
 
 namespace assent::ledger {
 
@@ -94,6 +95,9 @@ class Store {
     Store(Env& env, const LedgerOptions& options);
     void recover(RecoveryInfo& recovery);
     void format();
+    void compare_with_watermark(const std::optional<Watermark>& watermark, bool has_record,
+                                RecoveryInfo& recovery);
+    void publish_watermark();
     void clean_up_leftover_files();
     std::string path(const std::string& name) const { return options_.dir + "/" + name; }
 
@@ -158,6 +162,10 @@ class Store {
     uint64_t synced_offset_ = 0;
     bool needs_sync_ = false;
     uint32_t prev_crc_ = 0;
+    // The location of the record whose checksum is prev_crc_.
+    Location last_record_;
+    // The durable state, which publish_watermark() copies to LedgerOptions::watermark.
+    Watermark watermark_;
     uint32_t start_number_ = 0;
     // Encoded records that have not been written to the file yet.
     std::string buffer_;

@@ -177,6 +177,7 @@ void Store::seal_record(size_t record_start, RecordHeader header) {
     header.durable_offset = uint32_t(synced_offset_);
     finish_record(buffer_, record_start, header);
     prev_crc_ = header.crc;
+    last_record_ = {current_.number, uint32_t(offset_ + record_start)};
 }
 
 // Returns whether a record of this size fits and still leaves room for the end record. An empty
@@ -251,6 +252,9 @@ Result<void> Store::sync() {
         needs_sync_ = false;
         synced_offset_ = offset_;
     }
+    watermark_.record = last_record_;
+    watermark_.record_crc = prev_crc_;
+    publish_watermark();
     const std::lock_guard guard(mutex_);
     for (const TableChange& change : changes_) {
         if (change.is_truncation) {

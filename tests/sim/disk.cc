@@ -28,6 +28,13 @@ bool is_same_content(const DiskContent& a, const DiskContent& b) {
                       });
 }
 
+// Returns whether `found` is `written`, apart from the flags that recovery may set (rule R25).
+bool is_recovered_from(const NodeState& found, NodeState written) {
+    written.unverified |= found.unverified;
+    written.rolled_back |= found.rolled_back;
+    return found == written;
+}
+
 void truncate(DiskContent& content, Index from) {
     if (from.value <= content.entries.size()) content.entries.resize(from.value - 1);
     content.accepted_index = std::min(content.accepted_index, prior(from));
@@ -58,6 +65,7 @@ Disk::Disk(Schedule& schedule, uint64_t seed, NodeId node, Span latency, uint64_
     options_.dir = kLedgerDirectory;
     options_.segment_bytes = segment_bytes;
     options_.node = node;
+    options_.watermark = std::make_shared<ledger::WatermarkPage>();
     env_.on_operation([this](FaultEnv::Op op, const std::string& path) { operation(op, path); });
 }
 
@@ -146,9 +154,9 @@ Disk::OpenResult Disk::open(LedgerId fresh) {
 // Returns the violation or an empty string.
 std::string Disk::check_recovered(const DiskContent& found) const {
     if (!synced_.state.ledger) return "";
-    bool state = found.state == synced_.state;
+    bool state = is_recovered_from(found.state, synced_.state);
     for (const Persist& unit : unsynced_)
-        state = state || (unit.state && *unit.state == found.state);
+        state = state || (unit.state && is_recovered_from(found.state, *unit.state));
     DiskContent expected = synced_;
     bool content = is_same_content(found, expected);
     const auto next = [&](auto&& change) {
@@ -199,6 +207,7 @@ void Disk::kill() {
 
 void Disk::power_loss() {
     discard_process_state();
+    options_.watermark->erase();
     const bool everything = random_.one_in(4);
     env_.crash(holes_       ? FaultEnv::Loss::holes
                : everything ? FaultEnv::Loss::everything
@@ -408,6 +417,7 @@ void Disk::clear_faults() {
 
 void Disk::wipe() {
     discard_process_state();
+    options_.watermark->erase();
     env_.wipe();
     synced_ = DiskContent();
     unsynced_.clear();
@@ -423,6 +433,7 @@ Disk::Copy Disk::copy() const {
 
 void Disk::restore(const Copy& copy) {
     discard_process_state();
+    options_.watermark->erase();
     env_.wipe();
     for (const auto& [path, contents] : copy.files) env_.set_contents(path, contents);
     synced_ = copy.synced;

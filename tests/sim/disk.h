@@ -73,7 +73,7 @@ class Disk {
 
     // Simulates the exit of the process. Unsynced writes survive in the page cache.
     void kill();
-    // Simulates a power loss, which discards some or all unsynced data.
+    // Simulates a power loss, which discards the watermark and some or all unsynced data.
     void power_loss();
 
     // Fault injection.

@@ -18,6 +18,7 @@ HostedGroupOptions Daemon::make_group_options(const GroupConfig& group) {
     HostedGroupOptions options;
     options.name = group.name;
     options.state_dir = options_.state_dir + "/" + group.name;
+    options.watermark_file = options_.run_dir + "/" + group.name + ".watermark";
     options.node = cluster_->local;
     options.ledger_segment_bytes = config_->ledger_segment_bytes;
     options.ledger_retain_bytes = config_->ledger_retain_bytes;

@@ -24,6 +24,7 @@
 #include "programs/assentd/arbiter_connections.h"
 #include "programs/assentd/quarantine.h"
 #include "ledger/advice.h"
+#include "ledger/watermark.h"
 
 namespace assent {
 
@@ -67,6 +68,19 @@ std::unique_ptr<Application> open_application([[maybe_unused]] const std::string
                               options.name),
                   kExitConfig);
 #endif
+}
+
+// Returns null if the watermark is unavailable, in which case the ledger is opened as unverified.
+std::shared_ptr<ledger::WatermarkPage> open_watermark(const HostedGroupOptions& options) {
+    const std::string& path = options.watermark_file;
+    if (path.empty()) return nullptr;
+    auto page = ledger::map_watermark(path);
+    if (page) return std::move(*page);
+    if (::unlink(path.c_str()) != 0 && errno != ENOENT)
+        throw Failure(fmt::format("{}. Remove that file and restart assentd", page.error()));
+    ASSENT_WARNING("group {}: {}. A restart of assentd will be treated like a reboot", options.name,
+                   page.error());
+    return nullptr;
 }
 
 // Opens the store, or an empty one in place of a damaged one.
@@ -146,9 +160,16 @@ HostedGroup::HostedGroup(Loop& loop, ledger::Env& env, const HostedGroupOptions&
     ledger_options.quota_bytes = options_.ledger_quota_bytes;
     ledger_options.node = options_.node;
     ledger_options.new_ledger_id = LedgerId(random_u64());
+    ledger_options.watermark = open_watermark(options_);
     ledger::RecoveryInfo recovery_info;
     quarantine_if_requested(env, options_.state_dir, options_.attached);
     ledger_ = ledger::Ledger::open(env, ledger_options, recovery_info);
+    if (recovery_info.has_lost_data) {
+        ASSENT_WARNING(
+            "group {}: the ledger in {} lacks data that it had synced, because it was restored or "
+            "damaged. This node will fetch that data from the other nodes before it votes again",
+            options_.name, options_.state_dir);
+    }
     if (recovery_info.torn_bytes) {
         ASSENT_NOTICE(
             "group {}: truncated an incomplete record of {} bytes at the end of the ledger",

@@ -23,6 +23,8 @@ struct HostedGroupOptions {
     std::string name;
     // The group's own directory, which must exist.
     std::string state_dir;
+    // The file in the run directory that holds the ledger's watermark (rule R25).
+    std::string watermark_file;
     // True if the application is a separate process.
     bool attached = false;
     bool ack_by_cpg = false;

@@ -80,6 +80,8 @@ class Schedule {
     void check(const RecoveryInfo& recovery) {
         Model found;
         found.state = recovery.state;
+        // Several failed starts in a row leave the state files too far ahead of the watermark.
+        found.state.unverified = false;
         found.accepted_index = recovery.accepted_index.value;
         found.base_position = recovery.last;
         for (const EntryPtr& entry : read_all_entries(*store_))

@@ -169,6 +169,8 @@ class Deployment:
         for host in hosts:
             self._kill_all(host)
             self.disks[host].restore_power()
+            if host in self.hosts:
+                host.erase_watermarks()
 
     # ---- Administration
 
