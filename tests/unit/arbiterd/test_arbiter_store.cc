@@ -266,6 +266,18 @@ TEST_F(IdleArbiterStore, DiskTestsDoNotChangeFile) {
     EXPECT_TRUE(env_.contents("/arbiter/records") == before);
 }
 
+TEST_F(ArbiterStore, RepairsLatentDamageWhileWriting) {
+    add('a');
+    open({.disk_test = {.interval = std::chrono::milliseconds(0)}});
+    const std::string header = env_.contents("/arbiter/records").substr(0, 8);
+    env_.damage("/arbiter/records", 0, "????????", /*visible=*/false);
+    // The writer alternates between batches and tests that are due.
+    for (uint64_t epoch = 1; epoch <= 3; ++epoch)
+        ASSERT_TRUE(is_granted(get('a'), vote(epoch, kMember1)));
+    store_.reset();
+    EXPECT_EQ(env_.durable().at("/arbiter/records").substr(0, 8), header);
+}
+
 TEST_F(ArbiterStore, LocksStateDirectory) {
     EXPECT_THROW(RecordStore(env_, "/arbiter", {}, [](const std::string&) {}), Failure);
 }
