@@ -191,8 +191,8 @@ class RuleRunner {
              "this node found data that is damaged or conflicts with that of the other nodes, and "
              "quarantined it in " +
                  join_list(directories),
-             "read the file \"why\" in that directory, and inspect any ledger in it with "
-             "'assentctl -o json ledger dump --dir DIRECTORY'. Then remove the directory"});
+             "read the file \"why\" in that directory. If it contains a ledger, turn the data into "
+             "a backup with 'assentctl quarantine save FILE'. Then remove the directory"});
     }
 
     // ---- Disks and quotas

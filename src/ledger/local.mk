@@ -6,6 +6,7 @@ ledger_sources = \
 	src/ledger/directory.cc src/ledger/directory.h \
 	src/ledger/format.cc src/ledger/format.h \
 	src/ledger/ledger.cc src/ledger/ledger.h \
+	src/ledger/offline_ledger.cc src/ledger/offline_ledger.h \
 	src/ledger/outline.h \
 	src/ledger/replay.cc src/ledger/replay.h \
 	src/ledger/segment.cc src/ledger/segment.h \

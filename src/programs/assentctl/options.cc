@@ -531,6 +531,19 @@ void OptionParser::add_backup_commands() {
                      "where to save the data that is replaced (default: next to FILE)")
         ->type_name("DIRECTORY");
     add_min_fencing_option(restore);
+
+    CLI::App* quarantine =
+        app.add_subcommand("quarantine", "turn this node's quarantined data into a backup")
+            ->fallthrough();
+    quarantine->require_subcommand(1);
+    CLI::App* save = add_subcommand(quarantine, Subcommand::quarantine_save, "save",
+                                    "save the quarantined data in FILE, which 'restore' accepts");
+    save->add_option("FILE", options.file)->required()->type_name("");
+    save->add_option("--dir", options.directory,
+                     "the quarantine directory (default: the newest one of the group)")
+        ->type_name("DIRECTORY");
+    save->add_flag("--stale", options.allows_stale,
+                   "save the application's state even if writes of the ledger cannot be added");
 }
 
 void OptionParser::add_repair_commands() {

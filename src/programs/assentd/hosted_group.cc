@@ -19,6 +19,7 @@
 #include "kv/format.h"
 #include "base/clock.h"
 #include "base/log.h"
+#include "base/quarantine_files.h"
 #include "base/users.h"
 #include "core/invariants.h"
 #include "programs/assentd/arbiter_connections.h"
@@ -177,7 +178,7 @@ HostedGroup::HostedGroup(Loop& loop, ledger::Env& env, const HostedGroupOptions&
     }
     // Open the store after the ledger, because the ledger's lock also gives exclusive access to the
     // store.
-    const std::string store = options_.state_dir + "/kv";
+    const std::string store = options_.state_dir + kBuiltInStoreDirectory;
     std::unique_ptr<Application> built_in;
     if (!options_.attached) built_in = open_or_replace_store(env, store, options_);
     list_kept_directories();
@@ -226,6 +227,7 @@ HostedGroup::HostedGroup(Loop& loop, ledger::Env& env, const HostedGroupOptions&
     group_options_.digest_every = options_.digest_interval;
     if (std::ifstream file(diverged_file()); file) std::getline(file, group_options_.divergence);
     group_options_.invalid_from = load_invalid_from_index(options_.state_dir);
+    has_pending_rescue_ = options_.attached && load_pending_rescue(options_.state_dir);
     std::ifstream(last_backup_file()) >> group_options_.last_backup_ms;
     ledger_id_ = recovery_info.state.ledger;
     if (options_.attached) write_gap_ = load_write_gap(env_, options_.state_dir, ledger_id_);
@@ -246,6 +248,8 @@ void HostedGroup::start(Corosync& corosync, ports::Clients& clients, ports::Peer
     const auto post = [this](std::function<void()> fn) { loop_.post(std::move(fn)); };
     peer_reader_.emplace(post);
     reader_.emplace(post);
+    if (has_pending_rescue_)
+        rescue_.emplace(options_.name, options_.state_dir, env_, clients, post);
     processes_.emplace(loop_, [this](uint32_t pid) { group_->on_process_exited(pid); });
     if (application_) {
         loop_.add_fd(application_->event_fd(), Priority::high, EPOLLIN,
@@ -270,6 +274,7 @@ void HostedGroup::stop(Corosync& corosync) {
     loop_.del_fd(ledger_->event_fd());
     if (application_) loop_.del_fd(application_->event_fd());
     group_.reset();
+    rescue_.reset();
     processes_.reset();
     reader_.reset();
     peer_reader_.reset();
@@ -296,6 +301,29 @@ void HostedGroup::join_cpg_group(Corosync& corosync) {
     };
     cpg.on_lost = [this] { group_->on_event(event::CpgLost{}); };
     cpg_ = &corosync.join(options_.name, std::move(cpg));
+}
+
+// ---- The attached application
+
+void HostedGroup::handle_attach(const attached::AttachingProcess& process, const pb::Attach& attach,
+                                pb::AttachReply& reply) {
+    if (!rescue_ || !rescue_->attach(process, attach, reply))
+        group_->on_attach(process, attach, reply);
+}
+
+void HostedGroup::handle_attached(uint64_t session) {
+    if (rescue_ && rescue_->owns(session)) return rescue_->activate();
+    group_->on_attached(session);
+}
+
+void HostedGroup::handle_application_message(uint64_t session, const pb::FromApplication& message) {
+    if (rescue_ && rescue_->owns(session)) return rescue_->handle_message(message);
+    group_->on_application_message(session, message);
+}
+
+void HostedGroup::handle_session_closed(uint64_t session) {
+    if (rescue_ && rescue_->owns(session)) rescue_->handle_session_closed();
+    group_->on_session_closed(session);
 }
 
 // ---- Ledger

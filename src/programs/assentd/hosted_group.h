@@ -14,6 +14,7 @@
 #include "core/options.h"
 #include "corosync/corosync.h"
 #include "programs/assentd/processes.h"
+#include "programs/assentd/store_rescue.h"
 #include "group/group.h"
 #include "ledger/ledger.h"
 
@@ -66,6 +67,14 @@ class HostedGroup : private ports::Ledger, private ports::Multicast, private por
     // The Group exists between start() and stop().
     Group& operator*() { return *group_; }
     Group* operator->() { return group_.get(); }
+
+    // These functions pass the events of an application's session to the Group, unless the session
+    // first has to save the application's state with quarantined data.
+    void handle_attach(const attached::AttachingProcess& process, const pb::Attach& attach,
+                       pb::AttachReply& reply);
+    void handle_attached(uint64_t session);
+    void handle_application_message(uint64_t session, const pb::FromApplication& message);
+    void handle_session_closed(uint64_t session);
 
     // Returns the user that an attached application must run as. Returns nullopt if the application
     // is built in or the user does not exist.
@@ -127,6 +136,9 @@ class HostedGroup : private ports::Ledger, private ports::Multicast, private por
     std::unordered_set<uint64_t> sessions_;
     std::optional<Processes> processes_;
     std::unique_ptr<Group> group_;
+    // Whether start() must create rescue_.
+    bool has_pending_rescue_ = false;
+    std::optional<StoreRescue> rescue_;
     Cpg* cpg_ = nullptr;
     // The earliest time at which another undecodable CPG message is logged.
     int64_t next_drop_warning_us_ = 0;

@@ -19,6 +19,7 @@ daemon_sources = \
 	src/programs/assentd/permissions.cc src/programs/assentd/permissions.h \
 	src/programs/assentd/permission_lookup.cc src/programs/assentd/permission_lookup.h \
 	src/programs/assentd/sessions.cc src/programs/assentd/sessions.h \
+	src/programs/assentd/store_rescue.cc src/programs/assentd/store_rescue.h \
 	src/programs/assentd/quarantine.cc src/programs/assentd/quarantine.h
 nodist_src_programs_assentd_libassent_daemon_a_SOURCES = \
 	src/programs/assentd/libassent_daemon_a.parts.cc
