@@ -22,6 +22,7 @@ class Canceller;
 class ClusterView;
 class Compaction;
 class Context;
+class Departure;
 class DivergenceDetector;
 class Durability;
 class Election;
@@ -81,6 +82,7 @@ struct Components {
     Election& election;         // campaigns and votes
     Mastership& mastership;     // starting and ending a term
     Handover& handover;         // transferring mastership
+    Departure& departure;       // an orderly stop
     Suitability& suitability;   // rating nodes as masters
 
     // reads/: rule R8

@@ -149,6 +149,11 @@ struct CpuWait {
     int64_t us = 0;
 };
 
+// The packet loss on this node's paths to the arbiters has changed (see LossMeter).
+struct PacketLoss {
+    uint32_t percent = 0;
+};
+
 // The progress of a snapshot that the local application is receiving from another node.
 struct SnapshotProgress {
     LoadProgress loading;
@@ -256,11 +261,16 @@ struct AbandonRequest {
 };
 
 // Transfers mastership to `target`, or to the most suitable node if `target` is 0. The response is
-// `done` once the transfer has been sent, or `refused` if no node can take over.
+// `done` once the successor is master, `refused` if it has not taken over, or `unknown` if its
+// election takes too long.
 struct MoveMaster {
     Token token;
     NodeId target;
 };
+
+// The process or corosync is about to stop in an orderly way (rule R26). The caller should delay
+// the stop while Replica::is_delaying_stop() is true.
+struct Leave {};
 
 // Bootstraps the cluster if all nodes are ready and this node has the lowest ID. With `force`, any
 // node bootstraps with the nodes that are present. With a snapshot, this node bootstraps alone, and
@@ -318,15 +328,17 @@ struct Tick {};
 
 namespace assent {
 
-using Event = std::variant<
-    event::Start, event::View, event::CpgLost, event::Quorum, event::NodeList,
-    event::ArbitersConfigured, event::ArbiterConnection, event::ArbiterResponse, event::Connections,
-    event::TransportReport, event::ProcessLeft, event::ConnectionClosed,
-    event::ApplicationStateChanged, event::SnapshotProgress, event::DiskSpaceChanged,
-    event::MessageReceived, event::Persisted, event::PrepareResults, event::ApplicationAttached,
-    event::Applied, event::EntriesRead, event::ClientRequests, event::QueryOutcome,
-    event::AbandonRequest, event::MoveMaster, event::Bootstrap, event::Recover, event::Flush,
-    event::Tick, event::Preference, event::CpuWait, event::ApplicationVersion,
-    event::LeaseDelegation, event::NewHistory, event::Skip, event::WaitingReaders>;
+using Event =
+    std::variant<event::Start, event::View, event::CpgLost, event::Quorum, event::NodeList,
+                 event::ArbitersConfigured, event::ArbiterConnection, event::ArbiterResponse,
+                 event::Connections, event::TransportReport, event::ProcessLeft,
+                 event::ConnectionClosed, event::ApplicationStateChanged, event::SnapshotProgress,
+                 event::DiskSpaceChanged, event::MessageReceived, event::Persisted,
+                 event::PrepareResults, event::ApplicationAttached, event::Applied,
+                 event::EntriesRead, event::ClientRequests, event::QueryOutcome,
+                 event::AbandonRequest, event::MoveMaster, event::Bootstrap, event::Recover,
+                 event::Flush, event::Tick, event::Leave, event::PacketLoss, event::Preference,
+                 event::CpuWait, event::ApplicationVersion, event::LeaseDelegation,
+                 event::NewHistory, event::Skip, event::WaitingReaders>;
 
 }  // namespace assent

@@ -29,8 +29,10 @@ core_sources = \
 	src/core/arbiters/arbiter_sessions.cc src/core/arbiters/arbiter_sessions.h \
 	src/core/arbiters/bid_tracker.h \
 	src/core/arbiters/in_sync_tracker.cc src/core/arbiters/in_sync_tracker.h \
+	src/core/arbiters/loss_meter.h \
 	src/core/arbiters/node_report.h \
 	src/core/arbiters/winner_selector.cc src/core/arbiters/winner_selector.h \
+	src/core/election/departure.cc src/core/election/departure.h \
 	src/core/election/election.cc src/core/election/election.h \
 	src/core/election/handover.cc src/core/election/handover.h \
 	src/core/election/master_state.cc src/core/election/master_state.h \
@@ -70,6 +72,7 @@ core_sources = \
 	src/core/storage/durability.cc src/core/storage/durability.h \
 	src/core/storage/hard_state.h \
 	src/core/storage/log.cc src/core/storage/log.h \
+	src/core/storage/recent_epoch_entries.h \
 	src/core/storage/stamp_clock.h \
 	src/core/storage/storage.cc src/core/storage/storage.h
 nodist_src_core_libassent_core_a_SOURCES = src/core/libassent_core_a.parts.cc

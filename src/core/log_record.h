@@ -69,6 +69,10 @@ enum class LogEvent : uint8_t {
     handover_started,  // node; cause
     // node: the target of the handover.
     handover_timed_out,
+    epoch_closed,      // epoch, index
+    epoch_not_closed,  // epoch
+    // position: the last entry.
+    final_entries_copied,
     // Replication.
     fetch_started,  // node; cause
     // node: the server; position: the entry that precedes the fetched entries.
@@ -174,6 +178,9 @@ enum class LogCause : uint8_t {
     slower_disk,
     // number and other_number: the wait for CPU time here and on the target, in milliseconds.
     cpu_starved,
+    // number: the packet loss in percent.
+    packet_loss,
+    node_stops,
     // Causes of a fetch or truncation.
     too_large_for_cpg,  // index
     // position: the entry that precedes the proposal.

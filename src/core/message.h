@@ -75,6 +75,8 @@ struct Status {
     AppState application = AppState::healthy;
     // The configured election priority. A higher value is preferred.
     uint32_t priority = 0;
+    // The packet loss on the sender's paths to the arbiters (see LossMeter).
+    uint32_t loss_percent = 0;
     // The typical duration of a sync on the sender's disk, or 0 if unknown.
     int64_t sync_us = 0;
     std::vector<ListedNode> nodelist;  // sorted by node

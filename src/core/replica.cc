@@ -11,6 +11,7 @@
 #include "core/assert.h"
 #include "core/components.h"
 #include "core/context.h"
+#include "core/election/departure.h"
 #include "core/election/election.h"
 #include "core/election/handover.h"
 #include "core/election/master_state.h"
@@ -102,15 +103,25 @@ class Replica::Impl {
     // The deadline that was computed in the last full step.
     int64_t deadline_us_ = kNever;
     // References to the members below, from which each component copies the ones that it needs.
-    const core::Components components_{
-        options,      context,      update,     outbox,          log,
-        durability,   hard_state,   storage,    compaction,      proposer,
-        follower,     progress,     canceller,  outcomes,        application,
-        fetch_server, master_state, election,   mastership,      handover,
-        suitability,  heartbeats,   reads,      read_lease,      read_lease_grantor,
-        view,         peers,        bootstrap,  reconfiguration, arbiters,
-        in_sync,      rollback,     divergence, stale,           status_sender,
-        voter_health, availability};
+    const core::Components components_{options,      context,
+                                       update,       outbox,
+                                       log,          durability,
+                                       hard_state,   storage,
+                                       compaction,   proposer,
+                                       follower,     progress,
+                                       canceller,    outcomes,
+                                       application,  fetch_server,
+                                       master_state, election,
+                                       mastership,   handover,
+                                       departure,    suitability,
+                                       heartbeats,   reads,
+                                       read_lease,   read_lease_grantor,
+                                       view,         peers,
+                                       bootstrap,    reconfiguration,
+                                       arbiters,     in_sync,
+                                       rollback,     divergence,
+                                       stale,        status_sender,
+                                       voter_health, availability};
 
   public:
     // The components are public only so that Replica's accessors below can read them.
@@ -135,6 +146,7 @@ class Replica::Impl {
     core::Election election{components_};
     core::Mastership mastership{components_};
     core::Handover handover{components_};
+    core::Departure departure{components_};
     core::Suitability suitability{components_};
     core::Heartbeats heartbeats{components_};
     core::ReadQueue reads{components_};
@@ -167,6 +179,7 @@ Replica::Impl::Impl(const Options& replica_options, RecoveredLedger&& recovered)
                 recovered.undecided_entries(), outcomes.confirm_index(),
                 std::move(recovered.digests), std::move(recovered.directives),
                 recovered.decided_fencing_number);
+    log.restore_epoch_entries(std::move(recovered.epoch_entries));
     outcomes.track_recovered_entries();
 }
 
@@ -201,6 +214,7 @@ void Replica::Impl::dispatch_event(Event& event) {
         [&](event::QueryOutcome& query) { proposer.handle_outcome_query(query); },
         [&](event::AbandonRequest& request) { handle_abandon_request(request.token); },
         [&](event::MoveMaster& request) { handover.handle_move_master(request); },
+        [&](event::Leave&) { departure.begin(); },
         [&](event::Bootstrap& request) { bootstrap.handle_bootstrap_request(request); },
         [&](event::Recover& request) { bootstrap.handle_recover_request(request); },
         [&](event::NewHistory& request) { directive_proposer.handle_new_history(request); },
@@ -247,6 +261,7 @@ void Replica::Impl::dispatch_event(Event& event) {
         [&](event::ArbitersConfigured& configured) { arbiters.set_configured(configured); },
         [&](event::ArbiterConnection& change) { arbiters.handle_connection_change(change); },
         [&](event::ArbiterResponse& response) { arbiters.handle_response(response); },
+        [&](event::PacketLoss& loss) { suitability.set_loss_percent(loss.percent); },
     };
     std::visit(handlers, event);
 }
@@ -305,6 +320,7 @@ void Replica::Impl::handle_start(const event::Start& start) {
 void Replica::Impl::handle_tick() {
     if (context.is_started()) {
         status_sender.maybe_repeat_probe();
+        arbiters.maybe_measure_loss();
         run_election_timers();
     }
     if (master_state.is_master()) {
@@ -336,6 +352,7 @@ void Replica::Impl::handle_persisted(PersistSeq seq) {
 
 void Replica::Impl::handle_abandon_request(Token token) {
     bootstrap.cancel_request(token);
+    handover.cancel_request(token);
     directive_proposer.cancel_request(token);
     outcomes.cancel_waiter(token);
     if (!proposer.cancel_queued_write(token)) reads.cancel_read(token);
@@ -369,6 +386,7 @@ void Replica::Impl::handle_view(const event::View& new_view) {
 }
 
 void Replica::Impl::handle_cpg_lost() {
+    departure.end();
     view.clear_members();
     election.restart_round();
 }
@@ -430,6 +448,8 @@ void Replica::Impl::finish_step() {
     } else {
         advance_as_follower();
     }
+    handover.check_election();
+    departure.advance();
     directive_proposer.complete_requests();
     divergence.maybe_quarantine_ledger();
     status_sender.check_diverged_nodes();
@@ -465,13 +485,12 @@ void Replica::Impl::advance_as_follower() {
 
 int64_t Replica::Impl::next_deadline_us() const {
     if (!context.is_started()) return kNever;
-    int64_t deadline_us =
-        std::min({status_sender.next_deadline_us(), election.next_deadline_us(),
-                  application.next_deadline_us(), availability.next_deadline_us()});
+    int64_t deadline_us = std::min({status_sender.next_deadline_us(), election.next_deadline_us(),
+                                    application.next_deadline_us(), availability.next_deadline_us(),
+                                    handover.next_deadline_us(), departure.next_deadline_us()});
     if (master_state.is_master()) {
-        deadline_us =
-            std::min({deadline_us, heartbeats.next_deadline_us(), handover.next_deadline_us(),
-                      proposer.next_deadline_us(), in_sync.next_deadline_us()});
+        deadline_us = std::min({deadline_us, heartbeats.next_deadline_us(),
+                                proposer.next_deadline_us(), in_sync.next_deadline_us()});
     } else {
         deadline_us = std::min(deadline_us, follower.next_deadline_us());
         if (master_state.master()) {
@@ -501,7 +520,7 @@ const WriteAvailability& Replica::availability() const { return impl_->availabil
 
 bool Replica::is_master() const { return impl_->master_state.is_master(); }
 NodeId Replica::master() const { return impl_->master_state.master(); }
-bool Replica::is_handing_over() const { return impl_->handover.is_in_progress(); }
+bool Replica::is_delaying_stop() const { return impl_->departure.is_waiting(); }
 bool Replica::has_queued_writes() const { return impl_->proposer.has_queued_writes(); }
 QuorumRule Replica::quorum_rule() const { return impl_->in_sync.quorum(); }
 std::vector<Voter> Replica::read_lease_grantors(Now now) const {

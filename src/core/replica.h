@@ -29,8 +29,8 @@ class Replica {
     // Returns the full status, which is expensive to compute.
     ReplicaStatus status() const;
     bool is_master() const;
-    // Returns whether this master is waiting for another node to catch up so that it can hand over.
-    bool is_handing_over() const;
+    // Returns whether this node waits for a successor or the arbiters after event::Leave.
+    bool is_delaying_stop() const;
     // Returns whether writes are queued for the proposal that the next event::Flush triggers.
     bool has_queued_writes() const;
     // Returns the current master, or 0 if none is known.

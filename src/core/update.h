@@ -79,9 +79,9 @@ enum class ResponseKind : uint8_t {
     busy,
     // The read may be executed once the application has applied the entries up to `index`.
     read_ready,
-    // MoveMaster: mastership was transferred. Bootstrap and Recover: the cluster exists.
+    // MoveMaster: the successor is master. Bootstrap and Recover: the cluster exists.
     done,
-    // MoveMaster: no node can take over. Bootstrap and Recover: not possible on this node.
+    // MoveMaster: no successor took over. Bootstrap and Recover: not possible on this node.
     refused,
     // Bootstrap and Recover: nothing was changed, and `detail` describes the effect of `force`.
     needs_force,
@@ -136,6 +136,8 @@ struct Update {
     // If set, the complete list of arbiter addresses to which the caller must be connected.
     std::optional<std::vector<std::string>> arbiters;
     std::vector<OutgoingArbiterRequest> arbiter_requests;
+    // The caller must measure the packet loss on the paths to the arbiters (see LossMeter).
+    bool measures_loss = false;
     std::vector<Response> responses;
     // The latest time, on CLOCK_MONOTONIC_RAW, at which the caller must deliver event::Tick.
     int64_t deadline_us = kNever;

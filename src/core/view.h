@@ -34,6 +34,8 @@ struct Progress {
     int64_t sync_us = 0;
     // The disk is slow compared with those of the other nodes.
     bool slow_disk = false;
+    // The packet loss on the node's paths to the arbiters if it is high, and otherwise 0.
+    uint32_t loss_percent = 0;
     Index durable;
     Index accepted;
     // The application version that the node last announced, or 0 if it is unknown.

@@ -304,6 +304,15 @@ class RuleRunner {
     }
 
     void check_network() {
+        for (const StatusValue& voter : status_["voters"].items()) {
+            const uint64_t percent = voter["packet_loss_percent"].as_uint();
+            if (!percent) continue;
+            add({"packet-loss", Severity::advice, "Packet loss on " + name_node(voter["node"]),
+                 "writes can be slow, and the node may leave the in-sync set",
+                 fmt::format("{} % of its requests to the arbiters need a retransmission", percent),
+                 "check that node's cable, switch port and error counters (ip -s link). If all "
+                 "nodes lose packets, check the arbiter's instead"});
+        }
         for (const StatusValue& path : status_["dead_paths"].items()) {
             const Names ends = name_nodes(path);
             if (ends.size() != 2) continue;

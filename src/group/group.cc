@@ -127,6 +127,7 @@ void Group::process_queued_events() {
         step(std::move(event));
     }
     needs_flush_ = true;
+    maybe_finish_leaving();
 }
 
 void Group::step(Event&& event) {
@@ -181,6 +182,7 @@ void Group::execute_update(Update&& update) {
                                                                   : cluster(),
                                           arbiter_request);
     }
+    if (update.measures_loss && ports_.arbiters) ports_.arbiters->measure_loss();
     if (update.withdraw_from) host_->withdraw(update.withdraw_from);
     if (!update.prepare.empty()) host_->prepare(std::move(update.prepare));
     if (resets_ledger) cache_.restart(replica_->delivered());
@@ -369,7 +371,6 @@ void Group::on_timer() {
         if (skip_poll_) skip_poll_->tick();
         participant_.announce_successor(connections_);
         restore_coordinator_.tick();
-        maybe_finish_leaving();
     }
     peer_snapshots_.send_due_acks();
 }
@@ -734,14 +735,11 @@ void Group::advance_retirement() {
 
 void Group::leave(std::function<void()> done) {
     leave_callback_ = std::move(done);
-    if (replica_->is_master()) run(event::MoveMaster{Token(), NodeId()});
-    maybe_finish_leaving();
+    run(event::Leave{});
 }
 
 void Group::maybe_finish_leaving() {
-    // If no other node can take over, no handover is in progress and the master may leave
-    // immediately.
-    if (leave_callback_ && !(replica_->is_master() && replica_->is_handing_over()))
+    if (leave_callback_ && (is_stopped_ || !replica_->is_delaying_stop()))
         std::exchange(leave_callback_, nullptr)();
 }
 

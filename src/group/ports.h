@@ -210,6 +210,8 @@ class Arbiters {
     // Maintains connections to exactly these addresses.
     virtual void set_addresses(const std::vector<std::string>& addresses) = 0;
     virtual void send_request(const ClusterId& cluster, const OutgoingArbiterRequest& request) = 0;
+    // Measures the packet loss on the paths to the arbiters again (see LossMeter).
+    virtual void measure_loss() {}
     virtual ArbiterConflict conflict(const std::string& /*address*/) const { return {}; }
 };
 

@@ -18,7 +18,32 @@ template <typename Members> std::vector<Member> members_of(const Members& from) 
     return members;
 }
 
+bool is_too_large(const EpochEnd& end) {
+    return end.final_entries.size() > EpochEnd::kMaxFinalEntries ||
+           std::ranges::any_of(end.final_entries, [](const EpochEntry& entry) {
+               return entry.data.size() > EpochEntry::kMaxDataBytes;
+           });
+}
+
+void fill_epoch_end(const EpochEnd& from, pb::EpochEnd* to) {
+    to->set_last_index(from.last_index.value);
+    for (const EpochEntry& entry : from.final_entries) {
+        pb::EpochEnd::EpochEntry* encoded = to->add_final_entries();
+        encoded->set_epoch(entry.epoch.value);
+        encoded->set_fencing_number(entry.fencing_number);
+        encoded->set_data(entry.data);
+    }
+}
+
+EpochEnd epoch_end_of(const pb::EpochEnd& from) {
+    EpochEnd end{Index(from.last_index()), {}};
+    for (const pb::EpochEnd::EpochEntry& entry : from.final_entries())
+        end.final_entries.push_back({Epoch(entry.epoch()), entry.fencing_number(), entry.data()});
+    return end;
+}
+
 const char* validate(const InSyncSet& set) {
+    if (set.end && is_too_large(*set.end)) return "the end of the epoch is too large";
     if (set.members.size() > kMaxArbiterMembers) return "the in-sync set is too large";
     if (std::adjacent_find(set.members.begin(), set.members.end(), std::greater_equal<>()) !=
         set.members.end())
@@ -66,10 +91,12 @@ void fill(const InSyncSet& from, pb::InSyncSet* to) {
     to->set_generation(from.generation);
     for (const Member& m : from.members) fill(m, to->add_members());
     to->set_digest(from.digest);
+    if (from.end) fill_epoch_end(*from.end, to->mutable_end());
 }
 
 InSyncSet in_sync_set_of(const pb::InSyncSet& from) {
-    return {Epoch(from.epoch()), from.generation(), members_of(from.members()), from.digest()};
+    return {Epoch(from.epoch()), from.generation(), members_of(from.members()), from.digest(),
+            from.has_end() ? std::optional(epoch_end_of(from.end())) : std::nullopt};
 }
 
 std::string encode(const ArbiterRequestFrame& frame) {
@@ -82,6 +109,7 @@ std::string encode(const ArbiterRequestFrame& frame) {
     encoded.set_is_overdue(frame.is_overdue);
     if (frame.report) {
         fill_node_report(*frame.report, encoded.mutable_report());
+        encoded.mutable_report()->set_loss_percent(frame.loss_percent);
     } else if (const auto* bid = std::get_if<ArbiterBid>(&frame.request)) {
         pb::ArbiterBid* encoded_bid = encoded.mutable_bid();
         for (const Member& member : bid->members) fill(member, encoded_bid->add_members());
@@ -91,6 +119,7 @@ std::string encode(const ArbiterRequestFrame& frame) {
         fill(vote->candidate, v->mutable_candidate());
         for (const Member& m : vote->voters) fill(m, v->add_voters());
         v->set_last_epoch(vote->last_epoch.value);
+        v->set_last_index(vote->last_index.value);
     } else if (const auto* set = std::get_if<InSyncSet>(&frame.request)) {
         fill(*set, encoded.mutable_record());
     }
@@ -138,8 +167,9 @@ Result<ArbiterRequestFrame> decode_arbiter_request(std::string_view bytes) {
         const pb::VoteFor& v = encoded.vote();
         if (size_t(v.voters_size()) > kMaxArbiterMembers)
             return malformed_arbiter_message("the list of voters is too long");
-        frame.request = ArbiterVoteRequest{Epoch(v.epoch()), member_of(v.candidate()),
-                                           members_of(v.voters()), Epoch(v.last_epoch())};
+        frame.request =
+            ArbiterVoteRequest{Epoch(v.epoch()), member_of(v.candidate()), members_of(v.voters()),
+                               Epoch(v.last_epoch()), Index(v.last_index())};
     } else if (encoded.has_record()) {
         InSyncSet set = in_sync_set_of(encoded.record());
         if (const char* reason = set.epoch ? validate(set) : "the in-sync set has epoch 0")
@@ -153,6 +183,7 @@ Result<ArbiterRequestFrame> decode_arbiter_request(std::string_view bytes) {
         if (size_t(encoded.report().groups_size()) > kMaxReportedGroups)
             return malformed_arbiter_message("the report has too many groups");
         frame.report = node_report_of(encoded.report());
+        frame.loss_percent = std::min(encoded.report().loss_percent(), 100u);
     }
     return frame;
 }

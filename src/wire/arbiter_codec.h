@@ -37,6 +37,8 @@ struct ArbiterRequestFrame {
     bool is_overdue = false;
     // If set, this is the node's report, and all other fields except `id` are unused.
     std::optional<NodeReport> report{};
+    // With a report: the packet loss of the node (rule R26).
+    uint32_t loss_percent = 0;
 };
 
 // An unsolicited message from the arbiter.

@@ -142,6 +142,7 @@ struct BodyEncoder {
         body.set_master(message.master.value);
         for (NodeId node : message.connections) body.add_connections(node.value);
         body.set_reaches_arbiters(message.reaches_arbiters);
+        body.set_loss_percent(message.loss_percent);
         body.set_application_healthy(can_accept_writes(message.application));
         body.set_preference(message.preference);
         body.set_application_version(message.application_version);
@@ -302,6 +303,7 @@ Result<Message> status_of(const pb::Status& body) {
     message.master = NodeId(body.master());
     for (uint32_t node : body.connections()) message.connections.emplace_back(node);
     message.reaches_arbiters = body.reaches_arbiters();
+    message.loss_percent = std::min(body.loss_percent(), 100u);
     message.application = parse_app_state(body.application_state(), body.application_healthy());
     message.preference = body.preference();
     message.application_version = body.application_version();

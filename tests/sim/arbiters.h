@@ -11,6 +11,7 @@
 #include <vector>
 
 #include "core/arbiters/arbiter_record.h"
+#include "core/arbiters/loss_meter.h"
 #include "core/arbiters/winner_selector.h"
 #include "core/event.h"
 #include "core/update.h"
@@ -44,6 +45,8 @@ class Arbiters {
     void set_addresses(NodeId node, const std::vector<std::string>& addresses);
     void send_request(NodeId node, const ClusterId& cluster,
                       const OutgoingArbiterRequest& outgoing);
+    // See ports::Arbiters::measure_loss().
+    void measure_loss(NodeId node);
 
     // Returns a function that delivers the most recently sent in-sync set again to all running
     // arbiters.
@@ -66,6 +69,8 @@ class Arbiters {
     // request has timed out.
     void cut_directions(size_t arbiter_index, NodeId node, bool drops_requests,
                         bool drops_responses);
+    // Makes a host lose this share of the packets that it sends or receives.
+    void set_packet_loss(NodeId node, uint32_t percent) { paths_[node].loss_percent = percent; }
     // Starts all arbiters and repairs all connections.
     void repair_all();
 
@@ -86,7 +91,16 @@ class Arbiters {
         int64_t last_due = 0;
         // The last report on this connection, and when it was sent.
         NodeReport report;
+        uint32_t reported_loss_percent = 0;
+        // When the response of the measured exchange arrives.
+        int64_t exchange_ends_us = 0;
         int64_t report_sent_us = 0;
+    };
+    struct NodePaths {
+        // The injected loss.
+        uint32_t loss_percent = 0;
+        // The result that the group has last been notified of.
+        uint32_t announced_percent = 0;
     };
     struct PendingRequest {
         NodeId node;
@@ -108,9 +122,12 @@ class Arbiters {
         std::vector<Arbiters*> groups;
         // One for each arbiter.
         std::vector<WinnerSelector> selectors;
+        std::map<NodeId, LossMeter> loss_meters{};
     };
     // Runs `handle` on the arbiter after all earlier frames of the connection, unless it is lost.
     void transmit(size_t arbiter_index, NodeId node, std::function<void()> handle);
+    // Records the exchange of the frame that has just been transmitted, unless one is pending.
+    void measure_exchange(size_t arbiter_index, NodeId node, int64_t request_delay_us);
     void send_reports_periodically();
     void send_report_if_due(size_t arbiter_index, NodeId node);
     bool admit_request(size_t arbiter_index, const PendingRequest& pending);
@@ -131,6 +148,7 @@ class Arbiters {
     std::shared_ptr<Hosts> hosts_;
     // The incarnation of each node's daemon, or 0 if it is not running.
     std::map<NodeId, uint64_t> incarnation_;
+    std::map<NodeId, NodePaths> paths_;
     uint64_t incarnations_ = 0;
     uint64_t ids_ = 0;
     std::optional<PendingRequest> last_set_;

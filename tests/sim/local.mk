@@ -54,6 +54,7 @@ planted_texts = \
 	tests/sim/planted/R20.txt \
 	tests/sim/planted/R21.txt \
 	tests/sim/planted/R22.txt \
+	tests/sim/planted/R26.txt \
 	tests/sim/planted/applications.txt \
 	tests/sim/planted/speed.txt \
 	tests/sim/planted/claims.txt \
@@ -118,6 +119,7 @@ sim_world = \
 	tests/sim/rollback_tracker.cc tests/sim/rollback_tracker.h \
 	tests/sim/attached_app.cc tests/sim/attached_app.h \
 	tests/sim/random.h tests/sim/schedule.h \
+	tests/sim/lossy_host.h tests/sim/packet_loss.h \
 	tests/sim/peer_network.cc tests/sim/peer_network.h \
 	tests/sim/world.cc tests/sim/world.h tests/sim/failure_kind.h
 check_LIBRARIES += tests/sim/libworld.a

@@ -6,6 +6,7 @@
 
 #include "planted.h"
 #include "disk_faults.h"
+#include "lossy_host.h"
 #include "core/text.h"
 
 namespace assent::sim {
@@ -102,6 +103,10 @@ bool Nemesis::inject_connection_fault(const Fault& fault, Random& random) {
             world_.peer_network().slow_down(a, b, uint64_t(random.between(10, 1'000)));
             schedule(duration_us, [this, a, b] { world_.peer_network().slow_down(a, b, 1); });
             return true;
+        case FaultKind::packet_loss:
+            set_packet_loss(world_, a, uint32_t(random.between(1, 50)));
+            schedule(duration_us, [this, a] { set_packet_loss(world_, a, 0); });
+            return true;
         case FaultKind::cut_connection: {
             if (a == b) {
                 set_all_reachable(false);
@@ -141,6 +146,7 @@ bool Nemesis::inject_host_fault(const Fault& fault, Random& random) {
             world_.node(n).stop();
             schedule(random.between(100, 2'000'000), [this, n] { world_.boot(n); });
             return true;
+        case FaultKind::orderly_stop: shut_down(n, random); return true;
         case FaultKind::power: power_cycle(n, duration_us); return true;
         case FaultKind::power_all:
             for (uint32_t m = 1; m <= world_.size(); ++m)
@@ -169,6 +175,18 @@ bool Nemesis::inject_host_fault(const Fault& fault, Random& random) {
     }
     note("for " + ms(duration_us));
     return true;
+}
+
+// Stops `first`, or all nodes one at a time as a UPS would. They start again in any order.
+void Nemesis::shut_down(NodeId first, Random& random) {
+    const uint32_t count = random.one_in(2) ? 1 : world_.size();
+    int64_t at_us = 0;
+    for (uint32_t i = 0; i < count; ++i) {
+        const NodeId n((first.value - 1 + i) % world_.size() + 1);
+        schedule(at_us, [this, n] { world_.node(n).shut_down(); });
+        schedule(at_us + random.between(2'000'001, 4'000'000), [this, n] { world_.boot(n); });
+        at_us += random.between(0, random.one_in(2) ? 10'000 : 1'500'000);
+    }
 }
 
 // Arbiter faults.
@@ -428,6 +446,7 @@ void Nemesis::clear_host_faults(NodeId n) {
     Node& node = world_.node(n);
     node.resume();
     node.slow_down(1);
+    set_packet_loss(world_, n, 0);
     for (uint32_t peer = 1; peer <= world_.size(); ++peer)
         world_.peer_network().slow_down(n, NodeId(peer), 1);
     clear_disk_faults(world_, n);
@@ -450,6 +469,7 @@ void Nemesis::stop(const std::vector<NodeId>& stay_off) {
             continue;
         }
         clear_host_faults(n);
+        if (world_.node(n).is_shutting_down()) world_.node(n).stop();
         world_.remove_ghost(n);
         world_.cpg().set_busy(n, 0);
         if (world_.node(n).disk().is_damaged()) replace_disk(n);

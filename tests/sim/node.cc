@@ -26,7 +26,8 @@ uint32_t source_of(const Event& event) {
     if (const auto* closed = std::get_if<event::ConnectionClosed>(&event))
         return closed->node.value;
     if (std::holds_alternative<event::ArbiterConnection>(event) ||
-        std::holds_alternative<event::ArbiterResponse>(event))
+        std::holds_alternative<event::ArbiterResponse>(event) ||
+        std::holds_alternative<event::PacketLoss>(event))
         return kFromArbiters;
     const bool is_disk_event = std::holds_alternative<event::Persisted>(event) ||
                                std::holds_alternative<event::DiskSpaceChanged>(event);
@@ -295,6 +296,19 @@ void Node::stop() {
     if (terminate_daemon()) disk_.kill();
 }
 
+void Node::shut_down() {
+    constexpr int64_t kMaxShutdownUs = 2'000'000;
+    if (!is_running() || is_shutting_down()) return;
+    stopping_incarnation_ = incarnation_;
+    const auto exit = [this, incarnation = incarnation_] {
+        if (incarnation == incarnation_) stop();
+    };
+    world_.schedule().after(kMaxShutdownUs, exit);
+    enqueue(kFromTimer, [this, exit](Group& group) {
+        group.leave([this, exit] { world_.schedule().after(0, exit); });
+    });
+}
+
 void Node::power_loss() {
     terminate_daemon();
     disk_.power_loss();
@@ -460,6 +474,8 @@ void Node::set_addresses(const std::vector<std::string>& addresses) {
 void Node::send_request(const ClusterId& cluster, const OutgoingArbiterRequest& request) {
     world_.arbiters().send_request(id_, cluster, request);
 }
+
+void Node::measure_loss() { world_.arbiters().measure_loss(id_); }
 
 // Processes that hold claims.
 

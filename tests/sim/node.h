@@ -57,6 +57,9 @@ class Node : private ports::Clients,
     void start();
     void stop();
     void power_loss();
+    // Stops the daemon as SIGTERM does, which takes up to two seconds.
+    void shut_down();
+    bool is_shutting_down() const { return is_running() && stopping_incarnation_ == incarnation_; }
     // Boots the host after a delay, unless the daemon is started or stopped in the meantime.
     void boot_later(int64_t delay_us);
     bool is_running() const { return group_ != nullptr; }
@@ -198,6 +201,7 @@ class Node : private ports::Clients,
     // ---- ports::Arbiters
     void set_addresses(const std::vector<std::string>& addresses) override;
     void send_request(const ClusterId& cluster, const OutgoingArbiterRequest& request) override;
+    void measure_loss() override;
     // ---- ports::Processes
     void watch(uint32_t pid) override;
     void unwatch(uint32_t) override {}
@@ -333,6 +337,8 @@ class Node : private ports::Clients,
     // check, or INT64_MAX once the check has arrived.
     std::map<NodeId, int64_t> awaiting_rollback_check_;
     uint64_t incarnation_ = 0;
+    // The incarnation on which shut_down() was last called.
+    std::optional<uint64_t> stopping_incarnation_;
     uint64_t timer_ = 0;
 };
 

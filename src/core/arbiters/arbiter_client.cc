@@ -9,10 +9,12 @@
 #include "core/arbiters/in_sync_tracker.h"
 #include "core/context.h"
 #include "core/digest.h"
+#include "core/election/departure.h"
 #include "core/election/election.h"
 #include "core/election/master_state.h"
 #include "core/membership/voter_sets.h"
 #include "core/options.h"
+#include "core/replication/progress_tracker.h"
 #include "core/rollback/rollback_detector.h"
 #include "core/status/stale_flags.h"
 #include "core/storage/hard_state.h"
@@ -24,8 +26,9 @@ namespace assent::core {
 
 ArbiterClient::ArbiterClient(const Components& components)
     : options_(components.options), context_(components.context), log_(components.log),
-      hard_state_(components.hard_state), update_(components.update),
-      election_(components.election), in_sync_(components.in_sync), rollback_(components.rollback),
+      hard_state_(components.hard_state), progress_(components.progress),
+      update_(components.update), departure_(components.departure), election_(components.election),
+      in_sync_(components.in_sync), rollback_(components.rollback),
       master_state_(components.master_state), stale_(components.stale),
       sessions_(options_.incarnation.value), bids_(options_.master_timeout_us) {}
 
@@ -55,7 +58,7 @@ bool ArbiterClient::is_consistent_with_ledger(const InSyncSet& set) const {
 bool ArbiterClient::is_vote_expected(const ArbiterRecord& record,
                                      const std::vector<Member>& supporters) const {
     const ArbiterVoteRequest request{next(election_.highest_known_epoch()), hard_state_.self(),
-                                     supporters, log_.last().epoch};
+                                     supporters, log_.last().epoch, log_.last_index()};
     return would_grant_vote(record, request) && is_consistent_with_ledger(record.in_sync);
 }
 
@@ -121,7 +124,10 @@ void ArbiterClient::refresh_records(int64_t max_age_us) {
 
 void ArbiterClient::request_votes(const std::vector<Member>& electors, Epoch last_epoch,
                                   const std::map<ArbiterId, ArbiterRecord>& received_votes) {
-    send_request(ArbiterVoteRequest{hard_state_.ballot(), hard_state_.self(), electors, last_epoch},
+    const Index last_index =
+        master_state_.is_master() ? prior(master_state_.epoch_entry_index()) : log_.last_index();
+    send_request(ArbiterVoteRequest{hard_state_.ballot(), hard_state_.self(), electors, last_epoch,
+                                    last_index},
                  [&received_votes](ArbiterId id) { return !received_votes.contains(id); });
 }
 
@@ -132,6 +138,25 @@ bool ArbiterClient::poll_bid(const std::vector<Member>& members, const ArbiterFi
     return is_arbiter_majority(log_.config(), [this](ArbiterId id) {
         return find_connected(id) && bids_.is_approved_by(id, context_.now_us());
     });
+}
+
+void ArbiterClient::maybe_measure_loss() {
+    if (!log_.has_arbiters() || context_.now_us() < next_measurement_us_) return;
+    const auto has_become_silent = [this](int64_t last_heard_us) {
+        const int64_t silence_us = context_.elapsed_us(last_heard_us);
+        return last_heard_us && silence_us >= 3 * options_.heartbeat_us / 2 &&
+               silence_us < 2 * options_.master_timeout_us;
+    };
+    const auto is_silent_follower = [&](const auto& node_and_progress) {
+        const auto& [node, follower] = node_and_progress;
+        return node != options_.node && has_become_silent(follower.last_heard_us);
+    };
+    const bool may_bid_soon = master_state_.is_master()
+                                  ? std::ranges::any_of(progress_.followers(), is_silent_follower)
+                                  : has_become_silent(master_state_.last_master_contact_us());
+    if (!may_bid_soon) return;
+    next_measurement_us_ = context_.now_us() + kArbiterRetryUs;
+    update_.request_loss_measurement();
 }
 
 void ArbiterClient::stop_bidding() {
@@ -214,6 +239,7 @@ void ArbiterClient::handle_response(const event::ArbiterResponse& response) {
 
     // The rollback check comes first, because it may end this node's campaign or mastership.
     rollback_.check_arbiter_record(response.address, response.record.in_sync);
+    departure_.copy_final_entries(response.record.in_sync);
     election_.retry_vote_requests_if_unblocked();
 
     const auto* vote_request = std::get_if<ArbiterVoteRequest>(&sent->request);

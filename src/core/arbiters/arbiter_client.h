@@ -78,6 +78,9 @@ class ArbiterClient {
     // a majority has approved the bid, which also proves that this node has received their messages
     // since it began to bid (rule R21). Call it repeatedly.
     bool poll_bid(const std::vector<Member>& members, const ArbiterFilter& filter);
+    // Has the packet loss measured if a node has just become silent, so that the result is known by
+    // the time of a bid (rule R26).
+    void maybe_measure_loss();
     // Ends the bid, so that the next one needs new responses.
     void end_bid() { bids_.end_bid(); }
     // Like end_bid(), and also forgets how long the arbiters have been refusing.
@@ -117,8 +120,10 @@ class ArbiterClient {
     const Context& context_;
     const Log& log_;
     const HardState& hard_state_;
+    const ProgressTracker& progress_;
     // Components that this class modifies.
     UpdateBuilder& update_;
+    Departure& departure_;
     Election& election_;
     InSyncTracker& in_sync_;
     RollbackDetector& rollback_;
@@ -134,6 +139,8 @@ class ArbiterClient {
     bool has_new_configuration_ = false;
     // The newest CONFIG entry at the last call of update_addresses().
     EntryPtr last_config_entry_;
+    // The earliest time for the next measurement of the packet loss.
+    int64_t next_measurement_us_ = 0;
 };
 
 }  // namespace assent::core

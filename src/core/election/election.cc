@@ -7,6 +7,7 @@
 #include "core/arbiters/arbiter_client.h"
 #include "core/assert.h"
 #include "core/context.h"
+#include "core/election/departure.h"
 #include "core/election/master_state.h"
 #include "core/election/mastership.h"
 #include "core/election/suitability.h"
@@ -45,10 +46,11 @@ Election::Election(const Components& components)
     : options_(components.options), log_(components.log), durability_(components.durability),
       outcomes_(components.outcomes), suitability_(components.suitability), view_(components.view),
       reconfiguration_(components.reconfiguration), voter_health_(components.voter_health),
-      context_(components.context), update_(components.update), outbox_(components.outbox),
-      hard_state_(components.hard_state), follower_(components.follower),
-      mastership_(components.mastership), read_lease_grantor_(components.read_lease_grantor),
-      peers_(components.peers), bootstrap_(components.bootstrap), arbiters_(components.arbiters),
+      departure_(components.departure), context_(components.context), update_(components.update),
+      outbox_(components.outbox), hard_state_(components.hard_state),
+      follower_(components.follower), mastership_(components.mastership),
+      read_lease_grantor_(components.read_lease_grantor), peers_(components.peers),
+      bootstrap_(components.bootstrap), arbiters_(components.arbiters),
       rollback_(components.rollback), divergence_(components.divergence),
       status_sender_(components.status_sender), master_state_(components.master_state),
       stale_(components.stale) {}
@@ -306,6 +308,7 @@ void Election::schedule_election() {
 }
 
 bool Election::is_eligible() const {
+    if (departure_.is_leaving()) return false;
     const bool has_cluster =
         hard_state_.cluster() && hard_state_.cluster() == log_.config().cluster;
     if (!has_cluster || !view_.has_quorum() || !view_.contains(options_.node)) return false;

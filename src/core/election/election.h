@@ -202,6 +202,7 @@ class Election {
     const ClusterView& view_;
     const Reconfiguration& reconfiguration_;
     const VoterHealth& voter_health_;
+    const Departure& departure_;
     // Components that this class modifies.
     Context& context_;
     UpdateBuilder& update_;

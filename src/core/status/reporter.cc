@@ -174,6 +174,8 @@ void Reporter::describe_health(Progress& row) const {
     row.has_space = voter_health_.has_space(row.node);
     row.sync_us = suitability_.sync_us(row.node);
     row.slow_disk = suitability_.has_slow_disk(row.node);
+    if (suitability_.is_losing_packets(row.node))
+        row.loss_percent = suitability_.loss_percent(row.node);
     if (row.present && is_self) row.loading = application_.snapshot_progress();
     if (row.present && status) row.loading = status->loading;
 

@@ -65,6 +65,7 @@ Status StatusSender::make_status() const {
     status.nodelist = view_.nodelist();
     status.connections = view_.connections();
     status.reaches_arbiters = log_.has_arbiters() && arbiters_.is_majority_working();
+    status.loss_percent = suitability_.loss_percent(options_.node);
 
     status.application = application_.state();
     status.loading = application_.snapshot_progress();

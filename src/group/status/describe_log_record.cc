@@ -92,6 +92,12 @@ std::string describe_cause(const LogRecord& record) {
         case LogCause::slower_disk:
             return fmt::format("a disk sync takes {} ms on this node and {} ms on the new master",
                                fields.number, fields.other_number);
+        case LogCause::packet_loss:
+            return fmt::format(
+                "this node loses packets: {} % of its requests to the arbiters need a "
+                "retransmission",
+                fields.number);
+        case LogCause::node_stops: return "the master is stopping";
         case LogCause::cpu_starved:
             return fmt::format(
                 "this node is short of CPU time: its scheduling delay is {} ms, compared with {} "
@@ -242,7 +248,23 @@ std::string describe(const LogRecord& record) {
         case LogEvent::handover_started:
             return fmt::format("handing over to node {}: {}", fields.node, cause);
         case LogEvent::handover_timed_out:
-            return fmt::format("handover cancelled: node {} did not catch up in time", fields.node);
+            return fmt::format("handover cancelled: node {} did not respond or catch up in time",
+                               fields.node);
+        case LogEvent::epoch_closed:
+            return fmt::format(
+                "the arbiters recorded that epoch {} ends at index {}, so any node with those "
+                "writes can continue alone",
+                fields.epoch, fields.index);
+        case LogEvent::epoch_not_closed:
+            return fmt::format(
+                "the arbiters did not record the end of epoch {} in time, so only the in-sync "
+                "nodes can continue alone",
+                fields.epoch);
+        case LogEvent::final_entries_copied:
+            return fmt::format(
+                "the last master stopped without a write that this node lacks; copied its EPOCH "
+                "entries up to {} from an arbiter",
+                fields.position);
 
         case LogEvent::fetch_started:
             return fmt::format("fetching entries from node {}: {}", fields.node, cause);

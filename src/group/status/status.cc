@@ -100,6 +100,7 @@ Json member_json(const GroupStatus& status, const Progress& progress) {
         json["application_version"] = progress.application_version;
     json["disk"] = !progress.has_space ? "nearly full" : progress.slow_disk ? "slow" : "";
     json["sync_us"] = progress.sync_us ? Json(progress.sync_us) : Json();
+    if (progress.loss_percent) json["packet_loss_percent"] = progress.loss_percent;
     const auto reported = status.reports.times.find(progress.node);
     const NodeTimes times =
         progress.present && reported != status.reports.times.end() ? reported->second : NodeTimes();

@@ -416,7 +416,7 @@ void Server::handle_request(Id id, Connection& connection, std::string_view fram
     RecordStore::RequestResult result;
     if (request->report) {
         connection.cluster->winner.record_report(NodeId(connection.hello.node()), *request->report,
-                                                 raw_now_us());
+                                                 raw_now_us(), request->loss_percent);
         result.response.id = request->id;
         result.response.disk_problem = store_.describe_disk_problem();
     } else {

@@ -228,13 +228,20 @@ std::string format_split_groups_warning(const Json& status) {
            "can continue alone. Run 'assentctl check'\n";
 }
 
-// Returns the line that reports network problems, or an empty string if corosync's ring is stable
-// and every node can reach every other node.
+// Returns the line that reports network problems, or an empty string if corosync's ring is stable,
+// every node can reach every other node, and no node loses many packets.
 std::string format_network_line(const Json& status) {
     // This many new rings per minute indicate a problem. A normal startup forms fewer.
     constexpr unsigned kUnstableRingChanges = 6;
     const Json& changes = field_at(status, {"view", "changes"});
     std::string text;
+    for (const Json& voter : field_at(status, {"voters"})) {
+        if (!field_at(voter, {"packet_loss_percent"}).is_number()) continue;
+        text += fmt::format(
+            "{}PACKET LOSS on node {}: {} % of its requests to the arbiters need a retransmission",
+            text.empty() ? "" : "; ", format_cell(voter, {"node"}),
+            format_cell(voter, {"packet_loss_percent"}));
+    }
     for (const Json& path : field_at(status, {"dead_paths"})) {
         text += fmt::format("{}no path between {}, although other nodes reach both",
                             text.empty() ? "" : "; ", format_node_list(path, " and "));
