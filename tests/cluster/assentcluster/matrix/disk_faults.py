@@ -11,7 +11,7 @@ import re
 from ..wait import wait_for
 from .checks import check_replicas
 from .deployment import DEADLINE_S
-from .disks import LEDGER_DISK
+from .disks import ARBITER_DISK, LEDGER_DISK
 from .operations import (
     add_other_nodes,
     copy_disks,
@@ -22,6 +22,7 @@ from .operations import (
     write_without,
 )
 
+ARBITER_FILE = f"{ARBITER_DISK}/assent-arbiter/records"
 BLOCK_BYTES = 4096
 NODE_SETTINGS = ("/etc/corosync", "/etc/assent")
 # The reasons with which a node refuses to become master because it or another host lacks writes.
@@ -84,8 +85,15 @@ def revert_node_that_boots_first(deployment, host):
 
 
 def revert_node_that_boots_last(deployment, host):
+    """The intact node is already running, but cannot be elected without the reverted one."""
+    holder, *outdated = deployment.list_others(host)
     copy_disks(deployment, host)
-    holder, outdated = write_on_two_disks(deployment, host)
+    deployment.cut_power(*outdated)
+    deployment.write_round([host, holder])
+    deployment.cut_power(holder)
+    if deployment.arbiters.all:
+        deployment.wait(lambda: host.status()["in_sync"] == [host.node], "the node to be excluded")
+    deployment.cut_power(host)
     restore_disks(deployment, host)
     with deployment.watch_return(host):
         deployment.start(holder)
@@ -110,6 +118,8 @@ def revert_node_to_before_join(deployment, host):
 
 
 def destroy_last_ledger_block(deployment, host):
+    # This keeps the segment's header out of the last block.
+    deployment.put(host, "ballast", "x" * BLOCK_BYTES)
     holder, outdated = write_on_two_disks(deployment, host)
     segments = sorted(pathlib.Path(host.namespaces.path(LEDGER_DISK)).glob("kv/segment-*"))
     # A segment that is reserved for later entries has only its header.
@@ -133,14 +143,14 @@ def write_without_and_cut_power(deployment, host):
 def destroy_last_arbiter_block(deployment, host):
     [arbiter] = deployment.arbiters
     others = write_without_and_cut_power(deployment, host)
-    destroy_last_block(deployment, arbiter, pathlib.Path(arbiter.state_directory, "records"))
+    destroy_last_block(deployment, arbiter, pathlib.Path(arbiter.namespaces.path(ARBITER_FILE)))
     refusals = "reverted or damaged|has the latest confirmed writes"
     start_before_holder(deployment, [host], others, refusals)
 
 
 def revert_arbiter(deployment, host):
     [arbiter] = deployment.arbiters
-    records = pathlib.Path(arbiter.state_directory, "records")
+    records = pathlib.Path(arbiter.namespaces.path(ARBITER_FILE))
     arbiter.daemon.pause()
     old_records = records.read_bytes()
     arbiter.daemon.resume()
