@@ -7,6 +7,7 @@ the loss by themselves, so that one node has the only intact copy and the only r
 import copy
 import pathlib
 import re
+from contextlib import contextmanager
 
 from ..wait import wait_for
 from .checks import check_replicas
@@ -64,14 +65,15 @@ def wait_for_distrust(deployment, host, reasons=DISTRUST):
     deployment.wait(is_refusing, f"node {host.node} to wait for the intact copy")
 
 
-def start_before_holder(deployment, hosts, holders, reasons=DISTRUST):
-    """Starts `hosts`, which would have a quorum, and then the nodes with the intact copy."""
+@contextmanager
+def start_without_holder(deployment, hosts, reasons=DISTRUST):
+    """Starts `hosts`, which would have a quorum. The block must bring back the intact copy."""
     nodes = sorted(host.node for host in hosts)
     with deployment.watch_return(*hosts):
         deployment.start(*hosts)
         deployment.wait(lambda: hosts[0].status()["view"]["members"] == nodes, "the membership")
         wait_for_distrust(deployment, hosts[0], reasons)
-        deployment.start(*holders)
+        yield
 
 
 # ---- The intact copy survives
@@ -81,7 +83,8 @@ def revert_node_that_boots_first(deployment, host):
     copy_disks(deployment, host)
     holder, outdated = write_on_two_disks(deployment, host)
     restore_disks(deployment, host)
-    start_before_holder(deployment, [host, *outdated], [holder])
+    with start_without_holder(deployment, [host, *outdated]):
+        deployment.start(holder)
 
 
 def revert_node_that_boots_last(deployment, host):
@@ -95,10 +98,13 @@ def revert_node_that_boots_last(deployment, host):
         deployment.wait(lambda: host.status()["in_sync"] == [host.node], "the node to be excluded")
     deployment.cut_power(host)
     restore_disks(deployment, host)
-    with deployment.watch_return(host):
-        deployment.start(holder)
-        deployment.wait_reported(holder, "no-writes")
-        deployment.start(host, *outdated)
+    deployment.start(holder)
+    deployment.wait_reported(holder, "no-writes")
+    # A booting node reaches the arbiter before corosync has merged the nodes. This prolongs that.
+    for late in [host, *outdated]:
+        deployment.cluster.switch.cut(late.node, peer=holder.node)
+    with start_without_holder(deployment, [host, *outdated]):
+        deployment.cluster.switch.heal()
 
 
 def revert_node_to_before_join(deployment, host):
@@ -125,7 +131,8 @@ def destroy_last_ledger_block(deployment, host):
     # A segment that is reserved for later entries has only its header.
     used_segments = [path for path in segments if path.read_bytes()[BLOCK_BYTES:].strip(b"\0")]
     destroy_last_block(deployment, host, used_segments[-1])
-    start_before_holder(deployment, [host, *outdated], [holder])
+    with start_without_holder(deployment, [host, *outdated]):
+        deployment.start(holder)
 
 
 def write_without_and_cut_power(deployment, host):
@@ -145,7 +152,8 @@ def destroy_last_arbiter_block(deployment, host):
     others = write_without_and_cut_power(deployment, host)
     destroy_last_block(deployment, arbiter, pathlib.Path(arbiter.namespaces.path(ARBITER_FILE)))
     refusals = "reverted or damaged|has the latest confirmed writes"
-    start_before_holder(deployment, [host], others, refusals)
+    with start_without_holder(deployment, [host], refusals):
+        deployment.start(*others)
 
 
 def revert_arbiter(deployment, host):
@@ -157,7 +165,8 @@ def revert_arbiter(deployment, host):
     others = write_without_and_cut_power(deployment, host)
     records.write_bytes(old_records)
     deployment.disks[arbiter].sync()
-    start_before_holder(deployment, [host], others, "have just started")
+    with start_without_holder(deployment, [host], "have just started"):
+        deployment.start(*others)
 
 
 # ---- The intact copy returns too late
