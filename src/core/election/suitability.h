@@ -36,7 +36,7 @@ class Suitability {
     // Returns the score of `node`, whose latest STATUS is `status`.
     SuitabilityScore score(NodeId node, const Status& status) const;
     // Returns the other voter that is best suited to succeed this master, or 0 if there is none.
-    // The master has both a progress record and a STATUS for the returned node, which is not silent.
+    // The returned node is not silent, and the master has a progress record and a STATUS for it.
     NodeId best_successor() const;
     // Returns whether `node` has not responded to this master for half the master timeout.
     bool is_silent(NodeId node) const;

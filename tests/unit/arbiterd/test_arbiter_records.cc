@@ -122,7 +122,7 @@ std::vector<uint64_t> list_relevant_pages(const std::string& contents) {
     return offsets;
 }
 
-// Creates a file, appends batches of one and of several pages, tests the disk and replaces the file.
+// Creates a file, appends small and large batches, tests the disk and replaces the file.
 void run_short_script(FaultEnv& env, Script& script) {
     RecordFile file(env, kDir);
     for (const std::string& batch : {std::string("all"), std::string(5000, 'a'), std::string("b"),
