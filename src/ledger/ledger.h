@@ -16,6 +16,8 @@ namespace assent::ledger {
 
 class Env;
 class WatermarkPage;
+struct LedgerImage;
+struct LedgerRepair;
 
 struct LedgerOptions {
     // The ledger's directory, normally /var/lib/assent/GROUP. It must exist.
@@ -88,9 +90,10 @@ struct LedgerSpace {
 // submit(), completed() and stats(). It must not call read(), which waits for the disk.
 class Ledger {
   public:
-    // Opens and recovers the ledger. Throws Failure if the ledger is damaged (other than by an
-    // incomplete last write), belongs to another node, has an unsupported format, or is locked by
-    // another process. The message names the file and states how to proceed.
+    // Opens and recovers the ledger. Throws LedgerDamage if synced records are damaged. Throws
+    // Failure if files are missing, or if the ledger belongs to another node, has an unsupported
+    // format, or is locked by another process. The message names the file and states how to
+    // proceed.
     static std::unique_ptr<Ledger> open(Env& env, const LedgerOptions& options,
                                         RecoveryInfo& recovery);
     virtual ~Ledger() = default;
@@ -113,16 +116,15 @@ class Ledger {
     virtual LedgerSpace space() const = 0;
 
     // Sets the failure handler. It is called on the writer thread when a write or sync fails for
-    // the first time, and on the reading thread whenever a stored entry cannot be read. The default
-    // handler prints the error and calls _exit(1).
+    // the first time. The default handler prints the error and calls _exit(1).
     virtual void on_failure(std::function<void(const std::string&)> handler) = 0;
 
     // Reads durable entries from `from` to at most `last_index` on the calling thread, usually with
     // one disk read. Returns at least one entry, and more as long as they fit into `max_bytes` and
     // are in the same segment. Returns an error if the entry at `from` is not stored. If the entry
-    // is damaged, the failure handler is called as well.
-    virtual Result<std::vector<EntryPtr>> read(Index from, Index last_index,
-                                               uint64_t max_bytes) = 0;
+    // is stored but damaged, also sets `*is_damaged`.
+    virtual Result<std::vector<EntryPtr>> read(Index from, Index last_index, uint64_t max_bytes,
+                                               bool* is_damaged = nullptr) = 0;
     // Reports that the application has durably applied all entries up to `applied`. Segments whose
     // entries are all at or below both `applied` and the newest compaction point can then be
     // recycled, except for LedgerOptions::retain_bytes (rule R11). No entry above `applied` is
@@ -132,6 +134,12 @@ class Ledger {
     // the next entry. Thread-safe.
     virtual Index first() const = 0;
     virtual LedgerStats stats() const = 0;
+
+    // Returns the durable part of the ledger, for scrubbing. Thread-safe.
+    virtual LedgerImage image() const = 0;
+    // Queues the rewriting of damaged data, in place of any repair that has not started. Parts that
+    // no longer apply are ignored. Thread-safe.
+    virtual void repair(LedgerRepair repair) = 0;
 };
 
 }  // namespace assent::ledger

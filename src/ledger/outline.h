@@ -40,6 +40,10 @@ struct Outline {
             runs.push_back({position.epoch, position.index});
         last = position;
     }
+    // Returns whether entries are missing that no compaction point summarizes.
+    bool lacks_compaction_point() const {
+        return first ? first > next(compaction_point.index) : last != compaction_point;
+    }
     bool would_truncate(Index from) const { return last.index >= from || accepted_index >= from; }
     void truncate(Index from) {
         accepted_index = std::min(accepted_index, prior(from));

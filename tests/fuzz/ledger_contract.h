@@ -85,7 +85,7 @@ inline bool check_recovery(ledger::FaultEnv& env) {
     store = Store::open(env, ledger_options(), opened);
     NodeState expected = before.state;
     expected.unverified = true;
-    ASSENT_ASSERT(opened.last == added && opened.state == expected && opened.torn_bytes == 0);
+    ASSENT_ASSERT(opened.last == added && opened.state == expected);
     ASSENT_ASSERT(opened.first == (before.first ? before.first : added.index) &&
                   opened.accepted_index == before.accepted_index);
     return true;

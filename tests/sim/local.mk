@@ -63,10 +63,10 @@ planted_texts = \
 	tests/sim/planted/rarely.txt
 planted_core_inputs = $(core_sources) $(transport_sources) \
 	$(src_core_libassent_invariants_a_SOURCES)
-planted_inputs = $(planted_core_inputs) $(group_sources) $(ledger_sources)
+planted_inputs = $(planted_core_inputs) $(group_sources) $(ledger_sources) $(repair_sources)
 planted_core = $(planted_core_inputs:.cc=.planted.cc)
 planted_group = $(group_sources:.cc=.planted.cc)
-planted_ledger = $(ledger_sources:.cc=.planted.cc)
+planted_ledger = $(ledger_sources:.cc=.planted.cc) $(repair_sources:.cc=.planted.cc)
 planted_cppflags = -Iplanted $(AM_CPPFLAGS) -include $(top_srcdir)/tests/sim/planted.h
 # Each mutation is inserted on one line to preserve line numbers, and each copy has a #line
 # directive. Both cause harmless warnings.
@@ -159,7 +159,7 @@ nodist_tests_sim_libsim_a_SOURCES = tests/sim/libsim_a.parts.cc
 EXTRA_tests_sim_libsim_a_SOURCES = $(sim_runner)
 tests_sim_sim_SOURCES = tests/sim/main.cc
 sim_libraries = tests/sim/libsim.a tests/sim/libworld.a planted/libgroup.a \
-	src/group/libassent_descriptions.a planted/libcore.a planted/libledger.a \
+	src/group/libassent_descriptions.a planted/libledger.a planted/libcore.a \
 	tests/lincheck/liblincheck.a $(sim_world_libs)
 tests_sim_sim_LDADD = $(sim_libraries) $(MALLOC_LIBS)
 
@@ -168,6 +168,7 @@ nodist_tests_sim_test_disk_SOURCES = tests/sim/test_disk.parts.cc
 EXTRA_tests_sim_test_disk_SOURCES = tests/sim/test_disk.cc tests/sim/disk.cc tests/sim/disk.h \
 	tests/sim/random.h tests/sim/schedule.h
 tests_sim_test_disk_LDADD = tests/support/libmemory_env.a src/core/libassent_invariants.a \
+	src/repair/libassent_repair.a \
 	src/core/libassent_core.a src/ledger/libassent_ledger.a src/wire/libassent_wire.a \
 	src/base/libassent_base.a $(proto_libs) $(QB_LIBS) $(GTEST_LIBS)
 
@@ -177,6 +178,7 @@ check_PROGRAMS += tests/scenario/scenario_test
 tests_scenario_scenario_test_SOURCES = tests/scenario/runner.cc
 tests_scenario_scenario_test_LDADD = tests/sim/libworld.a src/group/libassent_group.a \
 	src/group/libassent_descriptions.a src/transport/libassent_transport.a \
+	src/repair/libassent_repair.a \
 	src/core/libassent_invariants.a src/core/libassent_core.a src/ledger/libassent_ledger.a \
 	$(sim_world_libs)
 EXTRA_DIST += \

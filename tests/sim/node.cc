@@ -113,6 +113,13 @@ Disk::Hooks Node::disk_hooks() {
                     // Entries can be missing only after World::allow_data_loss().
                     result.push_back(make_placeholder_entry(Index(result.size() + 1)));
                 return result;
+            },
+            [this](const repair::Request& request) {
+                std::vector<repair::Response> responses;
+                for (const NodeId peer : world_.all_nodes()) {
+                    if (peer != id_) responses.push_back(world_.node(peer).disk().respond(request));
+                }
+                return responses;
             }};
 }
 
@@ -134,6 +141,13 @@ void Node::start() {
         refused_ = found.refused;
         if (!refused_) boot_later(world_.random().pick(kRestart));
         return;
+    }
+    if (found.lost_data) {
+        world_.log(fmt::format("node {} has lost synced records to damage", id_.value));
+        world_.cluster().on_rollback(id_);
+        world_.rollbacks().on_rollback(id_);
+        write_gap_ = {};
+        if (app_.applied().value > found.content.entries.size()) app_.wipe();
     }
     if (app_.applied().value > found.content.entries.size())
         world_.fail(FailureKind::safety, "an application is ahead of its ledger");

@@ -58,7 +58,7 @@ Setup random_setup(const RunOptions& options, Random& random) {
         setup.digest_every = 16;
     }
     if (random.one_in(4)) setup.disk = {1'000, 60'000};
-    setup.segment_bytes = choose<uint64_t>(random, {4'096, 8'192, 16 << 10});
+    setup.segment_bytes = choose<uint64_t>(random, {12 << 10, 16 << 10, 24 << 10});
     if (random.one_in(4)) setup.cpg.deliver = {100, 30'000};
     // These are the detection times with corosync's default timeouts.
     if (random.one_in(4)) setup.cpg.detect = {5'000'000, 9'000'000};

@@ -99,15 +99,15 @@ std::unique_ptr<Application> open_or_replace_store(ledger::Env& env, const std::
 void check_store(const Application& application, const std::string& store,
                  const HostedGroupOptions& options, const ledger::RecoveryInfo& recovery_info) {
     const Index applied = application.durable_applied();
-    if (applied > recovery_info.last.index) {
-        throw Failure(
-            fmt::format(
-                "group {}: the application's store in {} has applied index {}, but the ledger in "
-                "{} ends at {}. The ledger was rolled back or lost.",
-                options.name, store, applied.value, options.state_dir,
-                recovery_info.last.index.value) +
-            ledger::recovery_advice(options.state_dir));
-    }
+    if (applied <= recovery_info.last.index) return;
+    const std::string message = fmt::format(
+        "group {}: the application's store in {} has applied index {}, but the ledger in {} ends "
+        "at {}. The ledger was rolled back or lost.{}",
+        options.name, store, applied.value, options.state_dir, recovery_info.last.index.value,
+        ledger::recovery_advice(options.state_dir));
+    // Without a cluster ID, the node cannot find a peer that has the missing entries.
+    if (!recovery_info.state.cluster) throw Failure(message);
+    throw StoreAheadOfLedger(message, applied);
 }
 
 // Throws Failure if the store and the ledger belong to different clusters. A store from a
@@ -342,9 +342,12 @@ void HostedGroup::read(ports::Reader reader, Index from, Index upto, uint64_t ma
     ReaderThread& thread = reader < ports::Reader::application ? *peer_reader_ : *reader_;
     thread.submit(uint64_t(reader),
                   [this, from, upto, max_bytes, done = std::move(done)]() -> std::function<void()> {
-                      auto entries = from > upto ? std::vector<EntryPtr>()
-                                                 : ledger_->read(from, upto, max_bytes);
-                      return [done, entries = std::move(entries)]() mutable {
+                      bool is_damaged = false;
+                      auto entries = from > upto
+                                         ? std::vector<EntryPtr>()
+                                         : ledger_->read(from, upto, max_bytes, &is_damaged);
+                      return [this, done, is_damaged, entries = std::move(entries)]() mutable {
+                          if (is_damaged) options_.on_damage(entries.error());
                           done(std::move(entries));
                       };
                   });

@@ -43,6 +43,16 @@ struct HostedGroupOptions {
     Options core;
     // Implements ports::Ledger::retire().
     std::function<void(const std::string& record)> retire;
+    // Called on the loop's thread if a stored entry cannot be read. The group must then be closed,
+    // because other nodes could otherwise wait indefinitely for an entry that only this node has.
+    std::function<void(const std::string& reason)> on_damage;
+};
+
+// Thrown if the built-in application has applied entries that the ledger has lost.
+struct StoreAheadOfLedger : Failure {
+    StoreAheadOfLedger(const std::string& message, Index applied)
+        : Failure(message), applied(applied) {}
+    Index applied;
 };
 
 class HostedGroup : private ports::Ledger, private ports::Multicast, private ports::Clock {
@@ -63,6 +73,8 @@ class HostedGroup : private ports::Ledger, private ports::Multicast, private por
 
     // Returns the IDs of the client sessions that have used this group. The caller maintains them.
     std::unordered_set<uint64_t>& sessions() { return sessions_; }
+
+    std::shared_ptr<ledger::Ledger> share_ledger() const { return ledger_; }
 
     // The Group exists between start() and stop().
     Group& operator*() { return *group_; }
@@ -118,7 +130,7 @@ class HostedGroup : private ports::Ledger, private ports::Multicast, private por
     Loop& loop_;
     ledger::Env& env_;
     const HostedGroupOptions options_;
-    std::unique_ptr<ledger::Ledger> ledger_;
+    std::shared_ptr<ledger::Ledger> ledger_;
     LedgerId ledger_id_;
     ports::WriteGap write_gap_;
     // True if the last attempt to store write_gap_ failed. Suppresses repeated warnings.

@@ -20,7 +20,7 @@ class LedgerFiles : public testing::Test {
         options_.file = directory_;
         ledger::LedgerOptions options;
         options.dir = directory_;
-        options.segment_bytes = 4096;
+        options.segment_bytes = ledger::kMinSegmentBytes;
         options.node = NodeId(1);
         options.new_ledger_id = LedgerId(7);
         ledger::RecoveryInfo opened;
