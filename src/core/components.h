@@ -1,4 +1,4 @@
-// The components of the protocol core, one directory per topic. The rules R1 to R16 that their
+// The components of the protocol core, one directory per topic. The rules that their
 // comments cite are stated in doc/internals/protocol.md. "Raft paper" refers to the extended
 // version of Ongaro and Ousterhout, "In Search of an Understandable Consensus Algorithm", and
 // "Ongaro's thesis" to "Consensus: Bridging Theory and Practice".
@@ -34,6 +34,7 @@ class Heartbeats;
 class InSyncTracker;
 class LocalApplication;
 class Log;
+class LossDetector;
 class MasterState;
 class Mastership;
 class Outbox;
@@ -47,6 +48,7 @@ class ReadQueue;
 class Reconfiguration;
 class RollbackDetector;
 class StaleFlags;
+class StartupWait;
 class StatusSender;
 class Storage;
 class Suitability;
@@ -101,9 +103,11 @@ struct Components {
     ArbiterClient& arbiters;  // requests to the arbiters
     InSyncTracker& in_sync;   // the in-sync set
 
-    // rollback/: rules R15 and R16
+    // rollback/: rules R15, R16, R23 and R24
     RollbackDetector& rollback;      // rollbacks of this node
     DivergenceDetector& divergence;  // conflicts between ledgers
+    StartupWait& startup_wait;       // distrust of the disk after a boot
+    LossDetector& losses;            // confirmed entries that this ledger lacks
 
     // status/: health and availability
     StaleFlags& stale;                  // whether the following are out of date

@@ -82,6 +82,8 @@ struct ArbiterResponse {
     uint64_t request_id = 0;
     bool granted = false;
     ArbiterRecord record;
+    // The arbiter has started recently and does not trust its record yet (rule R23).
+    bool is_waiting = false;
 };
 
 // The peers to which this node has a live connection, sorted.
@@ -311,6 +313,15 @@ struct NewHistory {
     uint64_t min_fencing_number = 0;
 };
 
+// Accepts the loss of confirmed entries (rule R24). A node that is behind gives them up and becomes
+// master, and a master acknowledges the recorded losses. The response is `done` once the
+// acknowledgement is stored, `needs_force` unless `is_confirmed` is set, `refused`, `not_master` or
+// `unknown`.
+struct AcceptLoss {
+    Token token;
+    bool is_confirmed = false;
+};
+
 // Appends a SKIP entry, unless an equal one exists (rule R20). The responses are the same as for
 // NewHistory, and `refused` if the target is not decided.
 struct Skip {
@@ -339,6 +350,6 @@ using Event =
                  event::AbandonRequest, event::MoveMaster, event::Bootstrap, event::Recover,
                  event::Flush, event::Tick, event::Leave, event::PacketLoss, event::Preference,
                  event::CpuWait, event::ApplicationVersion, event::LeaseDelegation,
-                 event::NewHistory, event::Skip, event::WaitingReaders>;
+                 event::NewHistory, event::Skip, event::WaitingReaders, event::AcceptLoss>;
 
 }  // namespace assent

@@ -9,6 +9,7 @@ core_sources = \
 	src/core/context.h \
 	src/core/log_record.h \
 	src/core/digest.cc src/core/digest.h \
+	src/core/ledger_outline.cc src/core/ledger_outline.h \
 	src/core/fencing_number.h \
 	src/core/event.h \
 	src/core/message.h \
@@ -62,7 +63,9 @@ core_sources = \
 	src/core/replication/proposal_window.h \
 	src/core/replication/proposer.cc src/core/replication/proposer.h \
 	src/core/rollback/divergence_detector.cc src/core/rollback/divergence_detector.h \
+	src/core/rollback/loss_detector.cc src/core/rollback/loss_detector.h \
 	src/core/rollback/rollback_detector.cc src/core/rollback/rollback_detector.h \
+	src/core/rollback/startup_wait.cc src/core/rollback/startup_wait.h \
 	src/core/status/availability_monitor.cc src/core/status/availability_monitor.h \
 	src/core/status/reporter.cc src/core/status/reporter.h \
 	src/core/status/stale_flags.h \

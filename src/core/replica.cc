@@ -35,7 +35,9 @@
 #include "core/replication/progress_tracker.h"
 #include "core/replication/proposer.h"
 #include "core/rollback/divergence_detector.h"
+#include "core/rollback/loss_detector.h"
 #include "core/rollback/rollback_detector.h"
+#include "core/rollback/startup_wait.h"
 #include "core/status/availability_monitor.h"
 #include "core/status/reporter.h"
 #include "core/status/stale_flags.h"
@@ -120,6 +122,7 @@ class Replica::Impl {
                                        bootstrap,    reconfiguration,
                                        arbiters,     in_sync,
                                        rollback,     divergence,
+                                       startup_wait, losses,
                                        stale,        status_sender,
                                        voter_health, availability};
 
@@ -160,6 +163,8 @@ class Replica::Impl {
     core::InSyncTracker in_sync{components_};
     core::RollbackDetector rollback;
     core::DivergenceDetector divergence{components_};
+    core::StartupWait startup_wait{components_};
+    core::LossDetector losses{components_};
     core::StaleFlags stale;
     core::StatusSender status_sender{components_};
     core::VoterHealth voter_health{components_};
@@ -219,6 +224,7 @@ void Replica::Impl::dispatch_event(Event& event) {
         [&](event::Recover& request) { bootstrap.handle_recover_request(request); },
         [&](event::NewHistory& request) { directive_proposer.handle_new_history(request); },
         [&](event::Skip& request) { directive_proposer.handle_skip(request); },
+        [&](event::AcceptLoss& request) { losses.handle_accept_loss(request); },
 
         // The ledger
         [&](event::Persisted& persisted) { handle_persisted(persisted.seq); },
@@ -312,6 +318,7 @@ void Replica::Impl::handle_start(const event::Start& start) {
     storage.start();
     read_lease_grantor.start();
     rollback.start();
+    losses.start();
     status_sender.start_round();
     update.log(LogEvent::started,
                {.index = application.accepted_index(), .number = bool(hard_state.cluster())});
@@ -354,6 +361,7 @@ void Replica::Impl::handle_abandon_request(Token token) {
     bootstrap.cancel_request(token);
     handover.cancel_request(token);
     directive_proposer.cancel_request(token);
+    losses.cancel_request(token);
     outcomes.cancel_waiter(token);
     if (!proposer.cancel_queued_write(token)) reads.cancel_read(token);
 }
@@ -363,6 +371,9 @@ void Replica::Impl::handle_status(const Header& header, const Status& status) {
     election.record_report(header, status);
     stale.invalidate_availability();
     rollback.check_peer_status(header, status);
+    losses.handle_status(header, status);
+    divergence.handle_status(header, status);
+    startup_wait.handle_status(header, status);
     if (status.reply_requested) status_sender.respond_to_request();
     election.yield_to_higher_ballot(header, status);
     bootstrap.maybe_bootstrap();
@@ -372,6 +383,7 @@ void Replica::Impl::handle_status(const Header& header, const Status& status) {
 void Replica::Impl::handle_view(const event::View& new_view) {
     rollback.expect_checks_from(new_view.members);
     view.set_view(new_view);
+    startup_wait.refresh();
     // Messages may have been lost and nodes may have restarted, even if the members are the same.
     // All nodes therefore report their state again (rule R2).
     election.restart_round();
@@ -432,6 +444,8 @@ void Replica::Impl::handle_connection_closed(NodeId node) {
 void Replica::Impl::finish_step() {
     // First make all changes that must be written, so that one persist request covers the whole
     // step.
+    startup_wait.refresh();
+    losses.review();
     rollback.maybe_finish_recovery();
     application.advance_accepted_index();
     if (master_state.is_master()) {
@@ -476,6 +490,7 @@ void Replica::Impl::advance_as_master() {
 void Replica::Impl::advance_as_follower() {
     deliver_decided_entries();
     follower.send_ack_if_changed();
+    if (master_state.master()) arbiters.poll_waiting_arbiters();
     // A former master may still have waiting clients. Without corosync or with a stalled disk it
     // cannot learn their outcomes soon, so it lets them query the new master instead.
     if (!outcomes.has_waiters()) return;
@@ -517,6 +532,12 @@ Update Replica::step(Now now, Event&& event, int64_t wall_ms) {
 ReplicaView Replica::view() const { return impl_->reporter.make_view(); }
 ReplicaStatus Replica::status() const { return impl_->reporter.make_status(); }
 const WriteAvailability& Replica::availability() const { return impl_->availability.current(); }
+
+bool Replica::needs_wall_clock() const {
+    return !master() || impl_->losses.has_unrecorded_losses();
+}
+
+NodeState Replica::make_rejoin_state() const { return impl_->losses.make_rejoin_state(); }
 
 bool Replica::is_master() const { return impl_->master_state.is_master(); }
 NodeId Replica::master() const { return impl_->master_state.master(); }

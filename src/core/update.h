@@ -62,6 +62,7 @@ struct OutgoingArbiterRequest {
     ClusterId cluster;
     // Rule R21 has delayed the request for too long, so the arbiter must apply only rule R13.
     bool is_overdue = false;
+    ArbiterRequester requester{};
 };
 
 // The result of a request that carries a Token.
@@ -145,7 +146,8 @@ struct Update {
 
     // Returns whether the ledger must be quarantined, so that the next start uses an empty ledger.
     bool requires_quarantine() const {
-        return fatal && fatal->event == LogEvent::exit_for_quarantine;
+        return fatal && (fatal->event == LogEvent::exit_for_quarantine ||
+                         fatal->event == LogEvent::exit_to_rejoin);
     }
 };
 

@@ -126,6 +126,10 @@ struct ReplicaStatus : ReplicaView {
     // The newest in-sync set known to this node (rule R14). It is empty if there are no arbiters.
     std::vector<NodeId> in_sync;
     std::vector<ArbiterStatus> arbiters;
+    // Rule R24 keeps this node from becoming master, and no other node is master.
+    bool lacks_confirmed_entries = false;
+    // The recorded losses that no operator has acknowledged, oldest first.
+    std::vector<Loss> losses{};
 };
 
 }  // namespace assent

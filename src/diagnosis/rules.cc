@@ -75,6 +75,7 @@ class RuleRunner {
         : status_(status), facts_(facts), arbiters_(status["arbiters"].items()) {}
 
     std::vector<Problem> run() && {
+        check_losses();
         check_foreign_cluster();
         check_divergence();
         check_rejected_settings();
@@ -178,6 +179,34 @@ class RuleRunner {
              "assentd is not using the settings in the configuration files", problem,
              "test the files with 'assentd -t', then reload or restart assentd, one node at a "
              "time"});
+    }
+
+    void check_losses() {
+        if (status_["lacks_confirmed_writes"].is_true()) {
+            add({"confirmed-writes-missing", Severity::outage, "Confirmed writes are missing",
+                 "the group does not elect a master, because that would discard those writes",
+                 status_["reason"].as_string(),
+                 "start every node that may still have the writes. If no copy is left, run "
+                 "'assentctl loss accept'"});
+        }
+        Names positions;
+        Names holders;
+        for (const StatusValue& loss : status_["losses"].items()) {
+            positions.push_back(fmt::format("index {} of epoch {}", loss["index"].as_uint(),
+                                            loss["epoch"].as_uint()));
+            if (loss["holder"].is_true())
+                holders.push_back(fmt::format("node {}", loss["holder"].as_uint()));
+        }
+        if (positions.empty()) return;
+        add({"data-lost", Severity::danger, "Confirmed writes were lost",
+             "clients were told that writes had succeeded which the group no longer contains",
+             "a disk was reverted or damaged, and the group continued without the confirmed "
+             "writes up to " +
+                 join_list(positions),
+             (holders.empty() ? ""
+                              : "run 'assentctl check' on " + join_list(holders) +
+                                    " to find the quarantined copy of those writes. ") +
+                 "When you have dealt with the loss, run 'assentctl loss accept'"});
     }
 
     void check_quarantine() {

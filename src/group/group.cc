@@ -145,7 +145,7 @@ void Group::step(Event&& event) {
         persist_hold_.record_results(*results, last_step_time_us_);
     if (observer_) observer_->before_step(*replica_, event);
     const bool needs_wall_clock =
-        !replica_->master() || std::holds_alternative<event::Recover>(event);
+        replica_->needs_wall_clock() || std::holds_alternative<event::Recover>(event);
     const int64_t wall_ms = needs_wall_clock ? ports_.clock.wall_ms() : 0;
     Update update = replica_->step(now, std::move(event), wall_ms);
     is_stopped_ = observer_ && !observer_->after_step(*replica_, update);
@@ -160,7 +160,11 @@ void Group::execute_update(Update&& update) {
     if (update.requires_quarantine()) {
         // Log the reason first, in case recording the quarantine request fails.
         ASSENT_ERROR("group {}: {}", name(), describe(*update.fatal));
-        ports_.ledger.request_quarantine(describe(*update.fatal));
+        const bool keeps_identity = update.fatal->event == LogEvent::exit_to_rejoin;
+        ports_.ledger.request_quarantine(describe(*update.fatal),
+                                         keeps_identity
+                                             ? std::optional(replica_->make_rejoin_state())
+                                             : std::nullopt);
     }
     if (update.fatal) throw Failure(describe(*update.fatal));
     timings_.after_step(update, last_step_time_us_);

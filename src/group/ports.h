@@ -180,8 +180,10 @@ class Ledger {
     // Returns the newest gap that is durable. It survives restarts.
     virtual WriteGap recorded_gap() const = 0;
     // Marks the current data for quarantine. The next time the daemon starts, it moves the data out
-    // of the way and begins with an empty ledger.
-    virtual void request_quarantine(const std::string& reason) = 0;
+    // of the way and begins with an empty ledger. That ledger is a new voter, unless `rejoin_state`
+    // gives it the identity of the current one (rule R24).
+    virtual void request_quarantine(const std::string& reason,
+                                    const std::optional<NodeState>& rejoin_state) = 0;
     // Destroys the group soon after the current batch. Then quarantines the group's data and stores
     // `record`, a serialized pb::RetirementRecord, as one atomic step, and starts an empty group.
     virtual void retire(const std::string& record) = 0;

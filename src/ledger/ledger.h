@@ -30,6 +30,8 @@ struct LedgerOptions {
     NodeId node;
     // A random ID that is used if a new ledger has to be created.
     LedgerId new_ledger_id;
+    // If set, a new ledger starts with this state, including its ID (rule R24).
+    std::optional<NodeState> initial_state{};
     // The maximum size of the ledger's files. Reaching it is treated like a full disk.
     uint64_t quota_bytes = UINT64_MAX;
     // Whether to create a ledger if the directory contains none.

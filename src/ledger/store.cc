@@ -195,6 +195,7 @@ void Store::format() {
     if (!options_.create) throw Failure(fmt::format("there is no ledger in {}", dir));
     state_.state.ledger = options_.new_ledger_id;
     state_.state.node = options_.node;
+    if (options_.initial_state) state_.state = *options_.initial_state;
     while (!state_.salt) {
         if (::getentropy(&state_.salt, sizeof state_.salt) != 0)
             throw Failure(fmt::format("cannot create a ledger in {}: getentropy() failed", dir));

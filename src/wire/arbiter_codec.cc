@@ -4,6 +4,7 @@
 #include <fmt/format.h>
 
 #include "proto/arbiter.pb.h"
+#include "wire/entry_codec.h"
 
 namespace assent::wire {
 
@@ -59,6 +60,8 @@ void fill_node_report(const NodeReport& from, pb::NodeReport* to) {
         encoded->set_ledger(group.ledger.value);
         encoded->set_is_ready(group.is_ready);
         encoded->set_is_preferred(group.is_preferred);
+        if (group.confirmed) wire::fill(group.confirmed, encoded->mutable_confirmed());
+        encoded->set_epoch_digest(group.epoch_digest);
     }
 }
 
@@ -68,7 +71,9 @@ NodeReport node_report_of(const pb::NodeReport& from) {
         report.push_back({{group.cluster_high(), group.cluster_low()},
                           LedgerId(group.ledger()),
                           group.is_ready(),
-                          group.is_preferred()});
+                          group.is_preferred(),
+                          entry_id_of(group.confirmed()),
+                          group.epoch_digest()});
     }
     return report;
 }
@@ -122,7 +127,14 @@ std::string encode(const ArbiterRequestFrame& frame) {
         v->set_last_index(vote->last_index.value);
     } else if (const auto* set = std::get_if<InSyncSet>(&frame.request)) {
         fill(*set, encoded.mutable_record());
+    } else if (const auto* retirement = std::get_if<ArbiterRetirement>(&frame.request)) {
+        fill(retirement->confirmed, encoded.mutable_retirement());
     }
+    // A query is never refused, so it needs no outline.
+    if (!std::holds_alternative<ArbiterQuery>(frame.request))
+        fill(frame.requester.outline, encoded.mutable_outline());
+    encoded.set_has_proved_quorum(frame.requester.has_proved_quorum);
+    encoded.set_startup_wait_us(uint64_t(frame.requester.startup_wait_us));
     return encoded.SerializeAsString();
 }
 
@@ -140,6 +152,8 @@ std::string encode(const ArbiterResponseFrame& frame) {
     encoded.set_ballot(frame.record.ballot.value);
     fill(frame.record.voted_for, encoded.mutable_voted_for());
     fill(frame.record.in_sync, encoded.mutable_in_sync());
+    if (frame.record.confirmed) fill(frame.record.confirmed, encoded.mutable_confirmed());
+    encoded.set_is_waiting(frame.is_waiting);
     return encoded.SerializeAsString();
 }
 
@@ -163,6 +177,10 @@ Result<ArbiterRequestFrame> decode_arbiter_request(std::string_view bytes) {
                               encoded.is_overdue()};
     if (!frame.cluster && !frame.probe_reply && !encoded.has_report())
         return malformed_arbiter_message("the cluster ID is missing");
+    std::optional<LedgerOutline> outline = outline_of(encoded.outline());
+    if (!outline) return malformed_arbiter_message("the ledger's outline is too long");
+    frame.requester = {std::move(*outline), encoded.has_proved_quorum(),
+                       int64_t(std::min<uint64_t>(encoded.startup_wait_us(), INT64_MAX))};
     if (encoded.has_vote()) {
         const pb::VoteFor& v = encoded.vote();
         if (size_t(v.voters_size()) > kMaxArbiterMembers)
@@ -179,6 +197,8 @@ Result<ArbiterRequestFrame> decode_arbiter_request(std::string_view bytes) {
         if (size_t(encoded.bid().members_size()) > kMaxArbiterMembers)
             return malformed_arbiter_message("the bid has too many members");
         frame.request = ArbiterBid{members_of(encoded.bid().members())};
+    } else if (encoded.has_retirement()) {
+        frame.request = ArbiterRetirement{entry_id_of(encoded.retirement())};
     } else if (encoded.has_report()) {
         if (size_t(encoded.report().groups_size()) > kMaxReportedGroups)
             return malformed_arbiter_message("the report has too many groups");
@@ -198,13 +218,15 @@ Result<ArbiterResponseFrame> decode_arbiter_response(std::string_view bytes) {
     ArbiterResponseFrame frame{encoded.id(),
                                encoded.yes(),
                                {Epoch(encoded.ballot()), member_of(encoded.voted_for()),
-                                in_sync_set_of(encoded.in_sync())},
+                                in_sync_set_of(encoded.in_sync()),
+                                entry_id_of(encoded.confirmed())},
                                encoded.refused()};
     if (const char* reason = validate(frame.record.in_sync))
         return malformed_arbiter_message(reason);
     if (encoded.disk_problem().size() > kMaxRefusalBytes)
         return malformed_arbiter_message("the description of the disk problem is too long");
     frame.disk_problem = encoded.disk_problem();
+    frame.is_waiting = encoded.is_waiting();
     if (encoded.has_notice()) {
         if (encoded.notice().refused_clones().size() > kMaxRefusalBytes)
             return malformed_arbiter_message("the list of rejected cluster clones is too long");

@@ -248,6 +248,23 @@ EntryId entry_id_of(const pb::EntryId& from) {
     return {{Epoch(from.epoch()), Index(from.index()), from.digest()}, from.epoch_digest()};
 }
 
+void fill(const LedgerOutline& from, pb::LedgerOutline* to) {
+    fill(EntryId{from.last}, to->mutable_last());
+    for (const EpochRun& run : from.runs)
+        fill(EntryId{{run.epoch, run.first, run.digest}}, to->add_runs());
+    for (const EntryId& lost : from.lost) fill(lost, to->add_lost());
+}
+
+std::optional<LedgerOutline> outline_of(const pb::LedgerOutline& from) {
+    if (size_t(from.runs_size()) > kMaxOutlineRuns || size_t(from.lost_size()) > kMaxOutlineLosses)
+        return std::nullopt;
+    LedgerOutline outline{entry_id_of(from.last()).position, {}, {}};
+    for (const pb::EntryId& run : from.runs())
+        outline.runs.push_back({Epoch(run.epoch()), Index(run.index()), run.digest()});
+    for (const pb::EntryId& lost : from.lost()) outline.lost.push_back(entry_id_of(lost));
+    return outline;
+}
+
 void encode_entry(const Entry& entry, std::string& out) {
     HeadBuffer head;
     encode_head(entry, head);

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "arbiter_disk.h"
 #include "core/text.h"
 #include "packet_loss.h"
 
@@ -205,7 +206,24 @@ void Arbiters::send_report_if_due(size_t arbiter_index, NodeId node) {
     connection.report_sent_us = schedule_.now();
     transmit(arbiter_index, node, [this, arbiter_index, node, report, loss_percent] {
         hosts_->selectors[arbiter_index].record_report(node, report, schedule_.now(), loss_percent);
+        record_confirmed_entries(arbiter_index, report);
     });
+}
+
+void Arbiters::record_confirmed_entries(size_t arbiter_index, const NodeReport& report) {
+    constexpr Span kSaveDelay{0, 2'500'000};
+    Arbiter& arbiter = arbiters_[arbiter_index];
+    for (const GroupReadiness& group : report) {
+        const auto record = arbiter.records.find(group.cluster);
+        if (record == arbiter.records.end() ||
+            !advance_confirmed_entry(record->second, group.confirmed, group.epoch_digest))
+            continue;
+        schedule_.after(random_.pick(kSaveDelay), [&arbiter, cluster = group.cluster,
+                                                   incarnation = arbiter.incarnation] {
+            if (arbiter.incarnation == incarnation)
+                arbiter.durable[cluster].confirmed = arbiter.records[cluster].confirmed;
+        });
+    }
 }
 
 bool Arbiters::admit_request(size_t arbiter_index, const PendingRequest& pending) {
@@ -233,10 +251,22 @@ std::function<void()> Arbiters::make_last_set_replay() {
 void Arbiters::handle_request(size_t arbiter_index, const PendingRequest& pending) {
     Arbiter& arbiter = arbiters_[arbiter_index];
     ArbiterRecord& record = arbiter.records[pending.cluster];
-    const bool granted = admit_request(arbiter_index, pending) &&
-                         apply_arbiter_request(record, pending.outgoing.request);
+    // This mirrors RecordStore::handle_request().
+    const ArbiterRequest& request = pending.outgoing.request;
+    const ArbiterRequester& requester = pending.outgoing.requester;
+    const int64_t uptime_us = schedule_.now() - arbiter.started_us;
+    const auto is_waiting = [&] {
+        return !arbiter.verified.contains(pending.cluster) && uptime_us < requester.startup_wait_us;
+    };
+    const bool granted = !is_disqualified(record, request, requester, is_waiting()) &&
+                         admit_request(arbiter_index, pending) &&
+                         apply_arbiter_request(record, request);
+    if (granted && verifies_record(request, requester)) arbiter.verified.insert(pending.cluster);
+    const bool is_support = std::holds_alternative<ArbiterVoteRequest>(request) ||
+                            std::holds_alternative<InSyncSet>(request);
+    if (granted && is_support) on_grant(arbiter_index, uptime_us);
     const event::ArbiterResponse response{pending.outgoing.address, pending.outgoing.id, granted,
-                                          record};
+                                          record, is_waiting()};
     schedule_.after(random_.pick(times_.sync),
                     [this, arbiter_index, pending, response, incarnation = arbiter.incarnation] {
                         Arbiter& current = arbiters_[arbiter_index];
@@ -249,8 +279,13 @@ void Arbiters::handle_request(size_t arbiter_index, const PendingRequest& pendin
                             return std::make_pair(r.ballot, r.in_sync.version());
                         };
                         ArbiterRecord& durable = current.durable[pending.cluster];
-                        if (version_of(durable) <= version_of(response.record))
+                        const bool is_retirement =
+                            std::holds_alternative<ArbiterRetirement>(pending.outgoing.request);
+                        if (version_of(durable) < version_of(response.record) ||
+                            (is_retirement && version_of(durable) == version_of(response.record))) {
                             durable = response.record;
+                            ++current.syncs;
+                        }
                         synced_(current.id, pending.cluster, response.record);
                         send_response(arbiter_index, pending.node, response, pending.generation);
                     });
@@ -285,6 +320,8 @@ void Arbiters::start(size_t arbiter_index) {
     arbiter.running = true;
     arbiter.paused_until = 0;
     arbiter.records = arbiter.durable;
+    arbiter.started_us = schedule_.now();
+    arbiter.verified.clear();
     hosts_->selectors[arbiter_index] = WinnerSelector(schedule_.now());
     for (auto& [node, connection] : arbiter.connections) {
         // The connection belonged to the previous incarnation.
@@ -303,6 +340,13 @@ void Arbiters::wipe(size_t arbiter_index) {
 void Arbiters::restore(size_t arbiter_index, const StateDirectory& state_directory) {
     stop(arbiter_index);
     arbiters_[arbiter_index].durable = state_directory;
+    arbiters_[arbiter_index].was_restored = true;
+}
+
+bool Arbiters::damage(size_t arbiter_index, Random& random) {
+    stop(arbiter_index);
+    const size_t batches = arbiters_[arbiter_index].syncs;
+    return recover_from_damaged_block(batches, random) == batches;
 }
 
 void Arbiters::pause(size_t arbiter_index, int64_t for_us) {

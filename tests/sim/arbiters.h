@@ -7,6 +7,7 @@
 #include <map>
 #include <memory>
 #include <optional>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -57,12 +58,16 @@ class Arbiters {
     bool is_up(size_t arbiter_index) const { return arbiters_[arbiter_index].running; }
     // Replaces the arbiter's disk, which gives it a new ID under the same address.
     void wipe(size_t arbiter_index);
+    bool was_restored(size_t arbiter_index) const { return arbiters_[arbiter_index].was_restored; }
+    bool has_new_disk() const { return ids_ > arbiters_.size(); }
     // The contents of an arbiter's state directory, for backup and restore.
     using StateDirectory = std::map<ClusterId, ArbiterRecord>;
     const StateDirectory& state_directory(size_t arbiter_index) const {
         return arbiters_[arbiter_index].durable;
     }
     void restore(size_t arbiter_index, const StateDirectory& state_directory);
+    // Stops the arbiter and destroys a block of its file. Returns whether its records survive.
+    bool damage(size_t arbiter_index, Random& random);
     void pause(size_t arbiter_index, int64_t for_us);
     void cut(size_t arbiter_index, NodeId node, bool on);
     // Drops the packets from the node, to the node, or both. The node notices that only after a
@@ -80,6 +85,8 @@ class Arbiters {
 
     // Returns the state of the group on a node, or nothing if the daemon is stopped or paused.
     std::function<std::optional<GroupReadiness>(NodeId)> get_readiness;
+    // Called when an arbiter grants a vote or a set.
+    std::function<void(size_t arbiter_index, int64_t uptime_us)> on_grant = [](size_t, int64_t) {};
 
   private:
     struct Connection {
@@ -113,6 +120,11 @@ class Arbiters {
         bool running = true;
         uint64_t incarnation = 0;
         int64_t paused_until = 0;
+        int64_t started_us = 0;
+        bool was_restored = false;
+        // The number of syncs, and the groups whose records a master has verified since the start.
+        size_t syncs = 0;
+        std::set<ClusterId> verified;
         std::map<ClusterId, ArbiterRecord> records;
         std::map<ClusterId, ArbiterRecord> durable;
         std::map<NodeId, Connection> connections;
@@ -130,6 +142,8 @@ class Arbiters {
     void measure_exchange(size_t arbiter_index, NodeId node, int64_t request_delay_us);
     void send_reports_periodically();
     void send_report_if_due(size_t arbiter_index, NodeId node);
+    // Takes the confirmed entries from a report, and saves them a few seconds later.
+    void record_confirmed_entries(size_t arbiter_index, const NodeReport& report);
     bool admit_request(size_t arbiter_index, const PendingRequest& pending);
     size_t index_of(const std::string& address) const;
     void check_later(size_t arbiter_index, NodeId node, Span delay);

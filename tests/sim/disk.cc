@@ -144,6 +144,7 @@ Disk::OpenResult Disk::open(LedgerId fresh) {
         return result;
     }
     result.open = true;
+    options_.initial_state.reset();
     store_->set_space_waiter([this](const std::string&) { return wait_for_space(); });
     result.violation = check_recovered(result.content);
     if (std::exchange(damaged_, false)) check_loss(result);

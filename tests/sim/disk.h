@@ -69,6 +69,10 @@ class Disk {
     OpenResult open(LedgerId fresh);
     // Responds to a peer whose ledger is damaged. The disk does not have to be open.
     repair::Response respond(const repair::Request& request) const;
+    // Sets the state of the next ledger that open() creates. See LedgerOptions::initial_state.
+    void set_initial_state(const std::optional<NodeState>& state) {
+        options_.initial_state = state;
+    }
     // The following methods require an open disk.
     void submit(Persist unit);
     void release(Index applied) { store_->release(applied); }

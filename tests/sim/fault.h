@@ -79,7 +79,7 @@ enum class FaultKind : uint8_t {
     nodelist,
     // A change of the voters, during which some applications reject writes and masters fail.
     voters_change,
-    // An arbiter stops, pauses, is wiped or is cut off from a node.
+    // An arbiter stops, pauses or is cut off from a node, or its disk is wiped, damaged or reverted.
     arbiter,
     // A targeted sequence of faults, used only with --aim.
     aimed,

@@ -16,13 +16,15 @@ DELEGATED =
 INCIDENTS =
 # If set, end each run with the restores of tests/sim/backup_restores.h.
 BACKUPS =
+# If set, most faults revert, wipe or damage disks during power cuts.
+DISKS =
 # The replication mode: auto, cpg or mixed.
 REPLICATION = auto
 # If set, add claimants, clock drift of up to 30 % and changing master preferences.
 CLAIMS =
 SIM_FLAGS = --replication $(REPLICATION) $(if $(CLAIMS),--claims) $(if $(ARBITERS),--arbiters) \
 	$(if $(ATTACHED),--attached) $(if $(STAMPS),--stamps) $(if $(DELEGATED),--delegated) \
-	$(if $(INCIDENTS),--incidents) $(if $(BACKUPS),--backups) \
+	$(if $(INCIDENTS),--incidents) $(if $(BACKUPS),--backups) $(if $(DISKS),--aim=bad-disks) \
 	$(if $(SEED),--seed $(SEED) --trace,--seeds $(SEEDS) --start $(START) --jobs $(JOBS))
 sim_program = tests/sim/sim
 
@@ -54,6 +56,8 @@ planted_texts = \
 	tests/sim/planted/R20.txt \
 	tests/sim/planted/R21.txt \
 	tests/sim/planted/R22.txt \
+	tests/sim/planted/R23.txt \
+	tests/sim/planted/R24.txt \
 	tests/sim/planted/R26.txt \
 	tests/sim/planted/applications.txt \
 	tests/sim/planted/speed.txt \
@@ -106,6 +110,8 @@ sim_world = \
 	src/corosync/outbox.cc src/corosync/outbox.h src/corosync/status.h \
 	src/corosync/view.cc src/corosync/view.h \
 	tests/sim/app.cc tests/sim/app.h \
+	tests/sim/arbiter_disk.cc tests/sim/arbiter_disk.h \
+	src/programs/arbiterd/record_file.cc src/programs/arbiterd/record_file.h \
 	tests/sim/arbiters.cc tests/sim/arbiters.h \
 	tests/sim/built_in_app.cc tests/sim/built_in_app.h \
 	tests/sim/checks.cc tests/sim/checks.h \
@@ -113,6 +119,7 @@ sim_world = \
 	tests/sim/cpg.cc tests/sim/cpg.h \
 	tests/sim/disk.cc tests/sim/disk.h \
 	tests/sim/disk_faults.cc tests/sim/disk_faults.h \
+	tests/sim/durability_oracle.cc tests/sim/durability_oracle.h \
 	tests/sim/memory_store.cc tests/sim/memory_store.h \
 	tests/sim/node.cc tests/sim/node.h tests/sim/node_checks.cc tests/sim/node_clocks.cc \
 	tests/sim/node_lease.cc \

@@ -205,15 +205,18 @@ bool Nemesis::inject_arbiter_fault(const Fault& fault, Random& random) {
             schedule(duration_us, [&arbiters, arbiter_index] { arbiters.start(arbiter_index); });
             return true;
         case 2: arbiters.pause(arbiter_index, duration_us); return true;
-        case 3: {
-            // Wipe at most one of three arbiters, because a majority must keep its records.
-            if (arbiters.size() < 3 || wiped_arbiter_) return true;
-            wiped_arbiter_ = true;
-            note(fmt::format("arbiter {} has a new disk", arbiter_index + 1));
-            arbiters.wipe(arbiter_index);
-            schedule(duration_us, [&arbiters, arbiter_index] { arbiters.start(arbiter_index); });
+        case 3:
+            // The other faults must remain frequent, so a run wipes at most one arbiter.
+            if (!wiped_arbiter_ && random.one_in(arbiters.size() < 3 ? 8 : 2)) {
+                wiped_arbiter_ = true;
+                note(fmt::format("arbiter {} has a new disk", arbiter_index + 1));
+                arbiters.wipe(arbiter_index);
+                schedule(duration_us,
+                         [&arbiters, arbiter_index] { arbiters.start(arbiter_index); });
+            } else {
+                harm_arbiter_disk(arbiter_index, duration_us, random);
+            }
             return true;
-        }
         default:
             arbiters.cut(arbiter_index, node, true);
             schedule(duration_us, [&arbiters, arbiter_index, node] {
@@ -221,6 +224,28 @@ bool Nemesis::inject_arbiter_fault(const Fault& fault, Random& random) {
             });
             return true;
     }
+}
+
+// Damages the arbiter's file after `delay_us`, or reverts its disk to the present state.
+void Nemesis::harm_arbiter_disk(size_t arbiter_index, int64_t delay_us, Random& random) {
+    Arbiters& arbiters = world_.arbiters();
+    const int64_t off_us = random.between(1'000, 2'000'000);
+    schedule(delay_us, [this, &arbiters, arbiter_index, off_us, random,
+                        id = arbiters.id(arbiter_index),
+                        copy = arbiters.state_directory(arbiter_index),
+                        copied_us = world_.schedule().now()]() mutable {
+        if (id != arbiters.id(arbiter_index)) return;
+        if (random.one_in(3)) {
+            note(fmt::format("a block of arbiter {} is damaged", arbiter_index + 1));
+            if (!arbiters.damage(arbiter_index, random))
+                world_.fail_divergence("I9: one damaged block has erased an arbiter's record");
+        } else {
+            note(fmt::format("arbiter {} is reverted", arbiter_index + 1));
+            world_.durability().on_arbiter_revert(arbiter_index, copied_us);
+            arbiters.restore(arbiter_index, copy);
+        }
+        schedule(off_us, [&arbiters, arbiter_index] { arbiters.start(arbiter_index); });
+    });
 }
 
 // Application faults. A built-in application cannot restart separately and never rejects a write.
@@ -247,14 +272,12 @@ void Nemesis::schedule_rollback(NodeId n, int64_t age_us, int64_t off_us) {
     schedule(age_us, [this, n, copy, age_us, off_us] { roll_back(n, *copy, age_us, off_us); });
 }
 
-// Rolls the node back to `copy`. Returns false if the cluster cannot tolerate that now.
+// Rolls the node back to `copy`. Returns false if the copy is empty or from another disk.
 bool Nemesis::roll_back(NodeId n, const Node::Copy& copy, int64_t age_us, int64_t off_us) {
     Node& node = world_.node(n);
     const bool is_same_ledger = copy.disk.synced.state.ledger &&
                                 copy.disk.synced.state.ledger == node.disk().synced().state.ledger;
-    if (!is_same_ledger || node.disk().is_damaged() || world_.has_lost_disk(n) ||
-        !world_.can_lose(n))
-        return false;
+    if (!is_same_ledger || node.disk().is_damaged() || !copy.durable_end) return false;
     note(fmt::format("node {} is rolled back by {}", n, ms(age_us)));
     world_.power_off(n);
     node.restore(copy);

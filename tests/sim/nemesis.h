@@ -26,6 +26,7 @@ class Nemesis {
     bool inject_application_fault(const Fault& fault, Random& random);
     bool inject_host_fault(const Fault& fault, Random& random);
     bool inject_arbiter_fault(const Fault& fault, Random& random);
+    void harm_arbiter_disk(size_t arbiter_index, int64_t delay_us, Random& random);
     bool inject_corosync_fault(const Fault& fault, Random& random);
     bool inject_environment_change(const Fault& fault, Random& random);
     bool inject_master_fault(const Fault& fault, Random& random);
@@ -66,6 +67,7 @@ class Nemesis {
     void aim_longer_read_lease(NodeId, Random& random);
     void aim_paused_master(NodeId, Random& random);
     void aim_killed_master(NodeId, Random& random);
+    void aim_bad_disk(NodeId n, Random& random);
     void lose_new_arbiters();
     void fail_next_master(int64_t lifetime_us);
     void run_when(std::function<bool()> condition, std::function<void()> action);

@@ -97,6 +97,7 @@ Node::~Node() = default;
 Disk::Hooks Node::disk_hooks() {
     return {[this](const Persist& unit) {
                 if (abandoned_) return;
+                world_.durability().on_sync(id_, unit);
                 world_.require(world_.cluster().on_sync(id_, unit));
                 world_.rollbacks().on_sync(id_, unit);
                 update_rollback_state();
@@ -110,7 +111,7 @@ Disk::Hooks Node::disk_hooks() {
             [this](Index last_index) {
                 std::vector<EntryPtr> result = world_.cluster().decided_prefix(last_index);
                 while (result.size() < last_index.value)
-                    // Entries can be missing only after World::allow_data_loss().
+                    // Entries can be missing only after the history has forked.
                     result.push_back(make_placeholder_entry(Index(result.size() + 1)));
                 return result;
             },
@@ -194,7 +195,7 @@ std::unique_ptr<Replica> Node::recover_replica(const Disk::OpenResult& opened, I
 void Node::open_group(const Disk::OpenResult& opened) {
     const auto& [state, entries, accepted_index] = opened.content;
     options_.incarnation = Incarnation(opened.start_number << 32 | world_.random().next() >> 32);
-    if (!abandoned_ && !world_.is_data_loss_allowed()) {
+    if (!abandoned_ && !world_.has_forked()) {
         world_.require(
             world_.cluster().on_restart(id_, options_.incarnation, state, entries, accepted_index));
         world_.rollbacks().on_start(id_, options_.incarnation, state.ballot);
@@ -208,6 +209,7 @@ void Node::open_group(const Disk::OpenResult& opened) {
     transport_.node = id_;
     transport_.incarnation = options_.incarnation;
     run(recover_replica(opened, applied), Transport(transport_));
+    world_.durability().on_start(*this);
     group_->start();
 }
 
@@ -294,6 +296,8 @@ void Node::resume_from_snapshot(const MachineSnapshot& snapshot) {
     }
     memory_ = std::make_shared<MachineSnapshot>(snapshot);
     run(std::move(replica), *snapshot.transport);
+    world_.durability().on_start(*this);
+    world_.durability().on_memory_rollback(id_);
     for (const std::string& address : world_.arbiters().addresses())
         enqueue(event::ArbiterConnection{address, ArbiterId()});
     enqueue(event::Connections{});
@@ -359,6 +363,8 @@ void Node::handle_disk_exit(Disk::ExitCause cause, const std::string& reason) {
 }
 
 void Node::wipe() {
+    world_.durability().on_disk_loss(id_, 0, /*is_new_voter=*/true);
+    disk_.set_initial_state(std::nullopt);
     disk_.wipe();
     app_.wipe();
     world_.rollbacks().on_wipe(id_);
@@ -369,7 +375,13 @@ void Node::wipe() {
     refused_ = abandoned_ = options_.quarantined = false;
 }
 
+Node::Copy Node::copy() const {
+    return {disk_.copy(), app_.copy(), write_gap_, world_.durability().durable_end(id_)};
+}
+
 void Node::restore(const Copy& copy) {
+    world_.durability().on_disk_loss(id_, copy.durable_end, /*is_new_voter=*/false);
+    refused_ = false;
     disk_.restore(copy.disk);
     app_.restore(copy.app);
     write_gap_ = copy.write_gap;
@@ -471,7 +483,11 @@ std::unique_ptr<ports::ProgressPage> Node::share_progress_page(uint64_t) {
     return std::make_unique<ProgressPage>(progress_ = std::make_shared<WriteStep>());
 }
 
-void Node::request_quarantine(const std::string&) { quarantine_requested_ = true; }
+void Node::request_quarantine(const std::string&, const std::optional<NodeState>& rejoin_state) {
+    world_.durability().on_quarantine(*this);
+    disk_.set_initial_state(rejoin_state);
+    quarantine_requested_ = true;
+}
 
 void Node::record_divergence(const std::string& reason) {
     diverged_ = reason;
@@ -559,7 +575,7 @@ bool Node::can_receive_from(NodeId node) const {
 void Node::send(std::string message) {
     world_.check_delegated_leases();
     const PacketPtr packet = world_.packet(id_, message);
-    if (!abandoned_ && !world_.is_data_loss_allowed()) {
+    if (!abandoned_ && !world_.has_forked()) {
         check_cpg_backlog(packet->message);
         world_.rollbacks().on_multicast(id_, packet->header, packet->message);
     }
@@ -730,14 +746,13 @@ void Node::before_step(const Replica&, const Event& event) {
         cpg_backlog_.erase(received->header.from);
         last_response_us_[received->header.from] = read.raw_us;
     }
-    if (world_.is_data_loss_allowed()) return;
-    const bool both = !abandoned_ && !world_.node(received->header.from).is_abandoned();
-    if (both && world_.rollbacks().on_receive(id_, received->header, received->message))
-        world_.allow_data_loss(fmt::format("node {} voted before its forgotten ack was received",
-                                           received->header.from.value));
+    const auto* status = std::get_if<Status>(&received->message);
+    if (status && !abandoned_) world_.durability().on_status(*this, received->header, *status);
+    if (world_.has_forked()) return;
+    if (!abandoned_ && !world_.node(received->header.from).is_abandoned())
+        world_.rollbacks().on_receive(id_, received->header, received->message);
     // A peer can report the progress of earlier incarnations only after it has seen the current
     // one.
-    const auto* status = std::get_if<Status>(&received->message);
     if (status && std::any_of(status->observations.begin(), status->observations.end(),
                               [this](const PeerObservation& k) {
                                   return k.ledger == before_.state.ledger &&
@@ -761,17 +776,16 @@ bool Node::after_step(const Replica& replica, const Update& update) {
         world_.fail_divergence(
             fmt::format("node {} truncated from index {}, but its application has applied index {}",
                         id_.value, truncated_from.value, app_.applied().value));
-    if (!world_.is_data_loss_allowed() && violates_forgotten_promise(update))
-        world_.allow_data_loss(
-            fmt::format("node {} acted before any peer could notify it of its rollback",
-                        id_.value));
-    if (world_.is_data_loss_allowed()) {
-        before_ = replica.view();
+    world_.durability().on_step(*this, update);
+    ReplicaView after = replica.view();
+    const std::string violation = invariants_->check(before_, after, update);
+    if (!violation.empty() && !world_.durability().is_stopped()) world_.fail_divergence(violation);
+    if (!world_.has_forked()) check_known_ballot(update);
+    if (world_.has_forked()) {
+        before_ = std::move(after);
         for (const Response& response : update.responses) world_.on_response(*this, response);
         return !world_.is_over();
     }
-    ReplicaView after = replica.view();
-    world_.require(invariants_->check(before_, after, update));
     world_.require(world_.cluster().on_step(id_, before_, after, update));
     check_step(after, update);
     if (after.role == Role::master && after.confirmed > before_.confirmed)

@@ -77,8 +77,10 @@ class Node : private ports::Clients,
         Disk::Copy disk;
         App::Copy app;
         ports::WriteGap write_gap{};
+        // See DurabilityOracle::durable_end().
+        uint64_t durable_end = 0;
     };
-    Copy copy() const { return {disk_.copy(), app_.copy(), write_gap_}; }
+    Copy copy() const;
     void restore(const Copy& copy);
     // A hypervisor's snapshot of the running machine. The core's memory is represented by the
     // events that produced it.
@@ -141,7 +143,10 @@ class Node : private ports::Clients,
     const App& app() const { return app_; }
     App& app() { return app_; }
     Disk& disk() { return disk_; }
+    const Disk& disk() const { return disk_; }
     uint64_t incarnation() const { return incarnation_; }
+    // Returns the incarnation that the daemon names in its messages.
+    Incarnation process_incarnation() const { return options_.incarnation; }
 
   private:
     struct Input {
@@ -181,7 +186,8 @@ class Node : private ports::Clients,
         invalid_from_ = from;
         return true;
     }
-    void request_quarantine(const std::string& reason) override;
+    void request_quarantine(const std::string& reason,
+                            const std::optional<NodeState>& rejoin_state) override;
     void retire(const std::string& record) override { next_retirement_ = record; }
     void record_retirement(const std::string& record) override {
         retirement_.ParseFromString(record);
@@ -228,7 +234,7 @@ class Node : private ports::Clients,
     void process_batch();
     void run_loop_iteration();
     void shuffle_sources();
-    bool violates_forgotten_promise(const Update& update);
+    void check_known_ballot(const Update& update);
     void handle_fatal_error(const std::string& reason);
     void quarantine_data();
     void finish_retirement();

@@ -97,6 +97,8 @@ Setup random_setup(const RunOptions& options, Random& random) {
         setup.options.master_timeout_us = 3'000'000;
         setup.settings_differ = false;
     }
+    setup.options.startup_wait_us =
+        choose<int64_t>(random, {500'000, 500'000, 3'000'000, 30'000'000, kNever, kNever});
     setup.trace = options.trace;
     setup.delegates_lease = options.delegated;
     setup.has_incidents = options.incidents && setup.stamps;

@@ -12,7 +12,7 @@
 #include <variant>
 #include <vector>
 
-#include "core/types.h"
+#include "core/ledger_outline.h"
 
 namespace assent {
 
@@ -63,6 +63,9 @@ struct ArbiterRecord {
     // The candidate that received the arbiter's vote in epoch `ballot`.
     Member voted_for;
     InSyncSet in_sync;
+    // The last confirmed entry that the nodes have reported (rule R24). It can disqualify a node,
+    // but never qualifies one, so it need not be durable before the arbiter responds.
+    EntryId confirmed{};
     // Returns the lowest epoch in which the arbiter may vote. Epochs below that of the in-sync set
     // are excluded, because a vote that a member cast before it joined the set proves nothing about
     // the entries that it has now.
@@ -98,7 +101,42 @@ struct ArbiterBid {
     bool operator==(const ArbiterBid&) const = default;
 };
 
-using ArbiterRequest = std::variant<ArbiterQuery, ArbiterVoteRequest, InSyncSet, ArbiterBid>;
+// Tells an arbiter that the group has replaced it. `confirmed` is at or after the CONFIG entry that
+// removed the arbiter, so the arbiter refuses every node that was reverted to an earlier
+// configuration (rule R24).
+struct ArbiterRetirement {
+    EntryId confirmed;
+    bool operator==(const ArbiterRetirement&) const = default;
+};
+
+using ArbiterRequest =
+    std::variant<ArbiterQuery, ArbiterVoteRequest, InSyncSet, ArbiterBid, ArbiterRetirement>;
+
+// What a node states about itself with each request.
+struct ArbiterRequester {
+    // The node's ledger, with all confirmed entries that it has given up (rule R24).
+    LedgerOutline outline;
+    // The node is master, and its quorum has responded since it connected to the arbiter.
+    bool has_proved_quorum = false;
+    // See Options::startup_wait_us.
+    int64_t startup_wait_us = 0;
+    bool operator==(const ArbiterRequester&) const = default;
+};
+
+// Returns whether the arbiter must refuse `request` whatever rule R13 says: because the requester
+// lacks a confirmed entry (rule R24), or because the arbiter `is_waiting` for a master to verify
+// its record after a start (rule R23).
+bool is_disqualified(const ArbiterRecord& record, const ArbiterRequest& request,
+                     const ArbiterRequester& requester, bool is_waiting);
+
+// Returns whether granting `request` shows that the arbiter's record is current (rule R23).
+bool verifies_record(const ArbiterRequest& request, const ArbiterRequester& requester);
+
+// Advances `record.confirmed` to the entry that a node has reported, if that entry continues the
+// recorded history. `epoch_digest` is the digest of the last EPOCH entry in that node's ledger.
+// Returns whether the record has changed.
+bool advance_confirmed_entry(ArbiterRecord& record, const EntryId& confirmed,
+                             uint64_t epoch_digest);
 
 // Returns whether an arbiter with this record would grant the vote. Nodes also call it to avoid
 // starting an election that they cannot win.

@@ -195,6 +195,8 @@ class Election {
 
     // Components that this class reads but does not modify.
     const Options& options_;
+    const LossDetector& losses_;
+    const StartupWait& startup_wait_;
     const Log& log_;
     const Durability& durability_;
     const OutcomeTracker& outcomes_;

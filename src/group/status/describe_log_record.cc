@@ -62,6 +62,12 @@ std::string describe_cause(const LogRecord& record) {
             return fmt::format("its last entry {} is older than the local last entry {}",
                                fields.position, record.last);
         case LogCause::rolled_back: return "this ledger was rolled back and must catch up first";
+        case LogCause::other_voter_is_ahead:
+            return "this node has booted, and another voter has a more recent ledger";
+        case LogCause::candidate_lacks_confirmed_entry:
+            return "the candidate's ledger lacks a confirmed entry";
+        case LogCause::confirmed_entry_missing:
+            return fmt::format("this ledger lacks the confirmed entry {}", fields.position);
 
         case LogCause::node_has_higher_ballot:
             return fmt::format("node {} has reached epoch {}, which is higher than epoch {}",
@@ -335,6 +341,22 @@ std::string describe(const LogRecord& record) {
         case LogEvent::rollback_recovered:
             return fmt::format("this ledger has caught up to index {}: this node is a voter again",
                                fields.index);
+        case LogEvent::startup_wait_expired:
+            return fmt::format(
+                "startup_wait_ms has passed without a report from {}: this node now trusts its "
+                "disk",
+                describe(fields.nodes));
+        case LogEvent::ledger_is_behind:
+            return fmt::format(
+                "this ledger lacks the confirmed entry {}, so this node cannot become master",
+                fields.position);
+        case LogEvent::loss_recorded:
+            return fmt::format(
+                "ALARM: the confirmed entries up to {} are lost, because a disk was reverted or "
+                "damaged. The group starts a new history. Run 'assentctl check'",
+                fields.position);
+        case LogEvent::arbiter_retired:
+            return fmt::format("the replaced arbiter {} is retired", fields.name);
         case LogEvent::two_masters:
             return fmt::format("ALARM: nodes {} and {} are both acting as master of epoch {}",
                                fields.node, fields.other_node, fields.epoch);
@@ -364,6 +386,12 @@ std::string describe(const LogRecord& record) {
                 "node {} has seen {}, but this process is at entry {} and epoch {}: this machine "
                 "was rolled back while it was running. assentd is exiting and must be restarted",
                 fields.node, cause, record.last, record.ballot);
+        case LogEvent::exit_to_rejoin:
+            return fmt::format(
+                "this node held an election without the confirmed entry {}, which node {} has. No "
+                "write was made since, so nothing is lost. At the next start, assentd will "
+                "quarantine the local data and resynchronize from that node",
+                fields.position, fields.node);
         case LogEvent::exit_for_quarantine:
             // This text is also stored in the file that requests the quarantine.
             return fmt::format(

@@ -401,6 +401,14 @@ std::string status_json(const GroupStatus& status) {
     json["config_problem"] = !status.config_problem.empty() || !view.foreign_node
                                  ? status.config_problem
                                  : describe_foreign_cluster(view.foreign_node);
+    json["lacks_confirmed_writes"] = view.lacks_confirmed_entries;
+    json["losses"] = Json::array();
+    for (const Loss& loss : view.losses) {
+        json["losses"].push_back({{"epoch", loss.last.position.epoch.value},
+                                  {"index", loss.last.position.index.value},
+                                  {"holder", loss.holder ? Json(loss.holder.value) : Json()},
+                                  {"time_ms", loss.time_ms}});
+    }
     json["quarantined"] = status.ledger.quarantined;
     json["replaced_data"] = status.ledger.replaced;
     json["mismatch"] = mismatch_json(status.mismatch);

@@ -558,6 +558,13 @@ void OptionParser::add_repair_commands() {
                       "confirm that clients may have to read their data again");
     add_min_fencing_option(declare);
 
+    CLI::App* loss =
+        app.add_subcommand("loss", "handle the loss of confirmed writes")->fallthrough();
+    loss->require_subcommand(1);
+    add_subcommand(loss, Subcommand::loss_accept, "accept",
+                   "continue without missing writes, or acknowledge a recorded loss")
+        ->add_flag("-y,--yes", options.yes, "accept the loss instead of only describing it");
+
     CLI::App* skip = add_subcommand(Subcommand::skip, "skip",
                                     "make all replicas omit a confirmed command that crashes them");
     skip->add_option_function<std::string>(

@@ -44,6 +44,7 @@ enum class Subcommand {
     recover_plan,
     recover_apply,
     history_new,
+    loss_accept,
     skip,
     arbiter_key,
     check,

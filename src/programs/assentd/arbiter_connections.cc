@@ -215,8 +215,9 @@ void ArbiterConnections::send_request(const std::string& group, const ClusterId&
     // The arbiter must judge the request by the current state of this node.
     if (!std::holds_alternative<ArbiterQuery>(request.request)) send_report_if_due(request.address);
     const uint64_t id = ++last_request_id_;
-    if (found->second.connection->send_request(
-            {id, cluster, group, request.request, /*probe_reply=*/0, request.is_overdue}))
+    if (found->second.connection->send_request({id, cluster, group, request.request,
+                                                /*probe_reply=*/0, request.is_overdue,
+                                                /*report=*/std::nullopt, request.requester}))
         found->second.pending_requests[id] = {group, request.id};
 }
 
@@ -243,8 +244,9 @@ void ArbiterConnections::on_response(const std::string& address,
                        response.refused);
         return;
     }
-    deliver_event_(request.group, event::ArbiterResponse{address, request.group_request_id,
-                                                         response.granted, response.record});
+    deliver_event_(request.group,
+                   event::ArbiterResponse{address, request.group_request_id, response.granted,
+                                          response.record, response.is_waiting});
 }
 
 }  // namespace assent

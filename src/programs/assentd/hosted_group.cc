@@ -164,7 +164,9 @@ HostedGroup::HostedGroup(Loop& loop, ledger::Env& env, const HostedGroupOptions&
     ledger_options.watermark = open_watermark(options_);
     ledger::RecoveryInfo recovery_info;
     quarantine_if_requested(env, options_.state_dir, options_.attached);
+    ledger_options.initial_state = load_rejoin_state(options_.state_dir);
     ledger_ = ledger::Ledger::open(env, ledger_options, recovery_info);
+    discard_rejoin_state(env, options_.state_dir);
     if (recovery_info.has_lost_data) {
         ASSENT_WARNING(
             "group {}: the ledger in {} lacks data that it had synced, because it was restored or "
@@ -406,8 +408,9 @@ void HostedGroup::record_gap(const ports::WriteGap& gap) {
     });
 }
 
-void HostedGroup::request_quarantine(const std::string& reason) {
-    assent::request_quarantine(env_, options_.state_dir, reason);
+void HostedGroup::request_quarantine(const std::string& reason,
+                                     const std::optional<NodeState>& rejoin_state) {
+    assent::request_quarantine(env_, options_.state_dir, reason, rejoin_state);
 }
 
 void HostedGroup::record_retirement(const std::string& record) {

@@ -106,7 +106,8 @@ class HostedGroup : private ports::Ledger, private ports::Multicast, private por
     void record_gap(const ports::WriteGap& gap) override;
     ports::WriteGap recorded_gap() const override { return write_gap_; }
     void list_kept_directories() const;
-    void request_quarantine(const std::string& reason) override;
+    void request_quarantine(const std::string& reason,
+                            const std::optional<NodeState>& rejoin_state) override;
     void retire(const std::string& record) override { options_.retire(record); }
     void record_retirement(const std::string& record) override;
     void record_backup(int64_t wall_ms) override;

@@ -30,6 +30,8 @@ constexpr const char* kQuarantineMarkerFile = "/set-aside";
 // The file that stores the index from which the attached application's store is invalid.
 constexpr const char* kInvalidStoreMarkerFile = "/store-void";
 constexpr const char* kWriteGapFile = "/write-gap";
+// A state block for the ledger that follows a pending quarantine.
+constexpr const char* kRejoinFile = "/rejoin";
 constexpr const char* kRetirementFile = "/retirement";
 // The record that takes effect together with a pending quarantine.
 constexpr const char* kNextRetirementFile = "/retirement.next";
@@ -131,8 +133,29 @@ void refuse_older_ledger(const std::string& dir) {
     }
 }
 
-void request_quarantine(ledger::Env& env, const std::string& dir, const std::string& reason) {
+void request_quarantine(ledger::Env& env, const std::string& dir, const std::string& reason,
+                        const std::optional<NodeState>& rejoin_state) {
+    if (rejoin_state) {
+        throw_on_error(
+            ledger::replace_file_durably(env, dir + kRejoinFile,
+                                         ledger::encode_state({.state = *rejoin_state})));
+    }
     write_marker(env, dir, kQuarantinePrefix, reason);
+}
+
+// If the file is damaged, the node becomes a new voter, which is always safe.
+std::optional<NodeState> load_rejoin_state(const std::string& dir) {
+    std::string bytes(ledger::kBlockBytes, '\0');
+    std::ifstream(dir + kRejoinFile, std::ios::binary).read(bytes.data(), ledger::kBlockBytes);
+    ledger::StateBlock block;
+    if (ledger::decode_state(bytes, block) != ledger::BlockError::none) return std::nullopt;
+    return block.state;
+}
+
+void discard_rejoin_state(ledger::Env& env, const std::string& dir) {
+    if (env.is_missing(dir + kRejoinFile)) return;
+    throw_on_error(env.unlink(dir + kRejoinFile));
+    throw_on_error(env.sync_dir(dir));
 }
 
 void request_retirement(ledger::Env& env, const std::string& dir, const std::string& record) {

@@ -34,8 +34,16 @@ struct PendingRescue {
 void refuse_older_ledger(const std::string& dir);
 
 // Durably schedules the data in group directory `dir` to be quarantined at the next start. Throws
-// Failure on an I/O error.
-void request_quarantine(ledger::Env& env, const std::string& dir, const std::string& reason);
+// Failure on an I/O error. If there is a `rejoin_state`, the next ledger starts with it.
+void request_quarantine(ledger::Env& env, const std::string& dir, const std::string& reason,
+                        const std::optional<NodeState>& rejoin_state = {});
+
+// Returns the state for a ledger that must be created after a quarantine, if one was requested.
+std::optional<NodeState> load_rejoin_state(const std::string& dir);
+
+// Durably removes that state, so that no later ledger uses it. Call it once the ledger is open.
+// Throws Failure on an I/O error.
+void discard_rejoin_state(ledger::Env& env, const std::string& dir);
 
 // Like request_quarantine(), but the quarantine also replaces the retirement record with `record`
 // (rule R22). Throws Failure on an I/O error.

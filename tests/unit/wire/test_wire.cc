@@ -252,7 +252,7 @@ TEST(EntryCodec, RejectsInvalidEntries) {
     e.index = Index(0);
     EXPECT_FALSE(wire::decode_entry(encoded(e)));
     e = *write_entry(1, "data");
-    e.kind = EntryKind(7);
+    e.kind = EntryKind(8);
     EXPECT_FALSE(wire::decode_entry(encoded(e)));
     e.kind = EntryKind(0);
     EXPECT_FALSE(wire::decode_entry(encoded(e)));

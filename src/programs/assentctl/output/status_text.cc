@@ -395,6 +395,11 @@ std::string format_status(const Json& status, bool use_color) {
     text += "can read:    " + format_yes_or_no(get_flag(status, "can_read"), reason, use_color);
     if (!get_text(status, "config_problem").empty())
         text += fmt::format("ATTENTION:   {}\n", get_text(status, "config_problem"));
+    for (const Json& loss : field_at(status, {"losses"}))
+        text += fmt::format(
+            "DATA LOST:   confirmed writes up to index {} of epoch {} are missing from this "
+            "history. Run 'assentctl check'\n",
+            format_cell(field_at(loss, {"index"})), format_cell(field_at(loss, {"epoch"})));
     for (const Json& directory : field_at(status, {"quarantined"}))
         text += fmt::format(
             "quarantined: {} (damaged or conflicting data; see the file \"why\" "

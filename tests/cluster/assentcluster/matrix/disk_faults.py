@@ -175,6 +175,7 @@ def revert_arbiter(deployment, host):
 def lose_writes_after_wait(deployment, host):
     """The wait expires, and both sides confirm writes. The operator restores the lost side."""
     [save_quarantine] = deployment.operator.steps("Data was quarantined", 1)
+    [accept_loss] = deployment.operator.steps("Lost writes", 1)
     copy_disks(deployment, host)
     surviving_contents = copy.deepcopy(deployment.contents)
     holder, outdated = write_on_two_disks(deployment, host)
@@ -198,8 +199,7 @@ def lose_writes_after_wait(deployment, host):
     backup = pathlib.Path(deployment.operator.backups(), "quarantined.snapshot")
     save_quarantine(holder)
     assert "data-lost" in deployment.list_problems(host)
-    result = host.ctl("loss", "accept", "-y", timeout=DEADLINE_S)
-    assert result.rc == 0, str(result)
+    accept_loss(host)
     deployment.wait_healthy()
     check_replicas(deployment)
 
