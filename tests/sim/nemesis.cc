@@ -464,6 +464,16 @@ void Nemesis::replace_disk(NodeId n) {
     world_.node(n).wipe();
 }
 
+void Nemesis::replace_disk_unless_repaired(NodeId n) {
+    constexpr int64_t kRepairUs = 10'000'000;
+    world_.schedule().after(kRepairUs, [this, n] {
+        Node& node = world_.node(n);
+        if (!node.disk().is_damaged() || node.is_running() || !stopped_) return;
+        replace_disk(n);
+        world_.boot(n);
+    });
+}
+
 // Ends all lasting faults on a host, even if it is off, because it may be powered on later.
 void Nemesis::clear_host_faults(NodeId n) {
     Node& node = world_.node(n);
@@ -495,7 +505,7 @@ void Nemesis::stop(const std::vector<NodeId>& stay_off) {
         if (world_.node(n).is_shutting_down()) world_.node(n).stop();
         world_.remove_ghost(n);
         world_.cpg().set_busy(n, 0);
-        if (world_.node(n).disk().is_damaged()) replace_disk(n);
+        if (world_.node(n).disk().is_damaged()) replace_disk_unless_repaired(n);
         world_.boot(n);
         world_.cpg().refresh_quorum(n);
     }

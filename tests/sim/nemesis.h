@@ -37,6 +37,7 @@ class Nemesis {
     void split(Random& random);
     void clear_host_faults(NodeId n);
     void replace_disk(NodeId n);
+    void replace_disk_unless_repaired(NodeId n);
     void shut_down(NodeId first, Random& random);
     void power_cycle(NodeId n, int64_t off_us);
     void schedule_rollback(NodeId n, int64_t age_us, int64_t off_us);

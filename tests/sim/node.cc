@@ -153,6 +153,8 @@ void Node::start() {
     if (app_.applied().value > found.content.entries.size())
         world_.fail(FailureKind::safety, "an application is ahead of its ledger");
     open_group(found);
+    if (found.lost_data)
+        world_.durability().on_disk_loss(id_, replica().last().digest, /*is_new_voter=*/false);
     update_rollback_state();
     disk_.check_space();
     join_cluster();

@@ -217,7 +217,8 @@ void ArbiterConnections::send_request(const std::string& group, const ClusterId&
     const uint64_t id = ++last_request_id_;
     if (found->second.connection->send_request({id, cluster, group, request.request,
                                                 /*probe_reply=*/0, request.is_overdue,
-                                                /*report=*/std::nullopt, request.requester}))
+                                                /*report=*/std::nullopt, /*loss_percent=*/0,
+                                                request.requester}))
         found->second.pending_requests[id] = {group, request.id};
 }
 

@@ -254,7 +254,7 @@ void write_request_and_ledger_metrics(MetricsWriter& out) {
                          [](const StatusValue& status) { return array_size(status["losses"]); });
     out.add_group_metric("lacks_confirmed_writes",
                          "1 if the group waits because confirmed writes are missing.",
-                         [](const StatusValue& status) {
+                         [](const StatusValue& status) -> Number {
                              return double(status["lacks_confirmed_writes"].is_true());
                          });
     out.add_group_metric("quarantined_directories",
