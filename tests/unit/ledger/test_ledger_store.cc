@@ -375,6 +375,16 @@ TEST_F(LedgerStore, SyncsOncePerBatch) {
     EXPECT_EQ(env_.operations(FaultEnv::Op::sync), before + 1);
 }
 
+TEST_F(LedgerStore, LoneWriteNeedsOneWriteAndOneSyncAndLittleSpace) {
+    open();
+    const uint64_t writes = env_.operations(FaultEnv::Op::write);
+    const uint64_t syncs = env_.operations(FaultEnv::Op::sync);
+    for (uint64_t i = 1; i <= 200; ++i) write_and_sync(*store_, make_append_unit(i, 1, 1, 100));
+    EXPECT_EQ(env_.operations(FaultEnv::Op::write), writes + 200);
+    EXPECT_EQ(env_.operations(FaultEnv::Op::sync), syncs + 200);
+    EXPECT_LT(store_->write_position().second - kFirstRecordOffset, store_->bytes() * 11 / 10);
+}
+
 TEST_F(LedgerStore, LocksDirectory) {
     open();
     EXPECT_NE(open_error_message(env_, options_).find("in use"), std::string::npos);
