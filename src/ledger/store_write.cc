@@ -59,6 +59,8 @@ Result<void> Store::write(std::span<const Persist> batch) {
 // A batch that extends beyond the last page cannot go to the shadow page. If the only copy of that
 // page is at its own offset, the batch starts at the next page, so that it needs only one write.
 void Store::skip_endangered_page(std::span<const Persist> batch) {
+    // Without a next segment, the writes in flight need all of the remaining space.
+    if (!shortage_reason_.empty()) return;
     const uint64_t next_page = round_up_to_page(offset_);
     if (segment_ended_ || !is_tail_endangered() || next_page + kPageBytes > current_.capacity ||
         offset_ + estimate_bytes(batch) < next_page)
