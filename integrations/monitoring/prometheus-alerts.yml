@@ -35,7 +35,8 @@ groups:
           summary: "{{ $labels.instance }}: cannot write to group {{ $labels.group }}"
           description: "Run 'assentctl status' on that node to see the cause and the remedy."
       - alert: AssentDataLost
-        expr: assent_unacknowledged_losses > 0 or assent_lacks_confirmed_writes == 1
+        expr: >
+          assent_unacknowledged_losses > 0 or min_over_time(assent_lacks_confirmed_writes[2m]) == 1
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }}: group {{ $labels.group }} lacks confirmed writes"

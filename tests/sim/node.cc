@@ -212,6 +212,7 @@ void Node::open_group(const Disk::OpenResult& opened) {
     transport_.incarnation = options_.incarnation;
     run(recover_replica(opened, applied), Transport(transport_));
     world_.durability().on_start(*this);
+    was_resumed_ = false;
     group_->start();
 }
 
@@ -300,6 +301,7 @@ void Node::resume_from_snapshot(const MachineSnapshot& snapshot) {
     run(std::move(replica), *snapshot.transport);
     world_.durability().on_start(*this);
     world_.durability().on_memory_rollback(id_);
+    was_resumed_ = true;
     for (const std::string& address : world_.arbiters().addresses())
         enqueue(event::ArbiterConnection{address, ArbiterId()});
     enqueue(event::Connections{});
@@ -690,8 +692,10 @@ void Node::process_batch() {
 // The daemon exits, and systemd restarts it.
 void Node::handle_fatal_error(const std::string& reason) {
     world_.log(fmt::format("node {} exits: {}", id_.value, reason));
-    world_.fail(FailureKind::safety,
-                fmt::format("node {} exited although no data was lost: {}", id_.value, reason));
+    if (!was_resumed_) {
+        world_.fail(FailureKind::safety,
+                    fmt::format("node {} exited although no data was lost: {}", id_.value, reason));
+    }
     stop();
     if (std::exchange(quarantine_requested_, false)) quarantine_data();
     boot_later(world_.random().pick(kRestart));

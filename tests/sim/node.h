@@ -71,6 +71,7 @@ class Node : private ports::Clients,
     // Marks the disks as belonging to an abandoned cluster. The invariant checks ignore the node
     // until it is wiped.
     void mark_abandoned() { abandoned_ = true; }
+    bool was_resumed() const { return was_resumed_; }
     bool is_abandoned() const { return abandoned_; }
     // A backup of all disks. It can be restored only while the daemon is stopped.
     struct Copy {
@@ -324,6 +325,8 @@ class Node : private ports::Clients,
     bool was_paused_ = false;
     bool refused_ = false;
     bool quarantine_requested_ = false;
+    // The running process was rolled back with its memory, and exits when it finds out.
+    bool was_resumed_ = false;
     bool abandoned_ = false;
     int64_t paused_until_ = 0;
     // The time at which the last queued ledger read finishes. Reads are serialized.

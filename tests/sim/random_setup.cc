@@ -97,8 +97,13 @@ Setup random_setup(const RunOptions& options, Random& random) {
         setup.options.master_timeout_us = 3'000'000;
         setup.settings_differ = false;
     }
+    // A separate generator leaves the other choices of each seed unchanged. Incidents reboot the
+    // nodes every few seconds, so they make progress only with a short wait.
+    Random waits(options.seed ^ 0xb007);
     setup.options.startup_wait_us =
-        choose<int64_t>(random, {500'000, 500'000, 3'000'000, 30'000'000, kNever, kNever});
+        options.incidents
+            ? 500'000
+            : choose<int64_t>(waits, {500'000, 500'000, 3'000'000, 30'000'000, kNever, kNever});
     setup.trace = options.trace;
     setup.delegates_lease = options.delegated;
     setup.has_incidents = options.incidents && setup.stamps;

@@ -462,7 +462,13 @@ class Run {
                    world_.node(n).disk().synced().state.rolled_back;
         });
         const auto can_elect = [&](ArbiterId id) {
-            const InSyncSet set = record_of(id).in_sync;
+            InSyncSet set = record_of(id).in_sync;
+            // A node does not use a reverted arbiter if another one has a newer set.
+            for (size_t i = 0; i < world_.arbiters().size(); ++i) {
+                const InSyncSet other = record_of(world_.arbiters().id(i)).in_sync;
+                if (std::pair(other.epoch, other.generation) > std::pair(set.epoch, set.generation))
+                    set = other;
+            }
             return set.epoch && std::ranges::any_of(set.members, [&](const Member& member) {
                        return is_available({member.node, member.ledger});
                    });
@@ -472,6 +478,12 @@ class Run {
             const Config& config = world_.node(n).replica().config();
             if (config.voters.empty()) return false;
             if (needs_all_voters) return !holds_for_all_voters(config, is_available);
+            // With an unlimited wait, an arbiter that has restarted helps only the last ledger.
+            const auto is_lost = [&](const Voter& v) { return !is_intact(v); };
+            const auto lost = size_t(std::ranges::count_if(config.voters, is_lost));
+            if (setup_.options.startup_wait_us == kNever && lost &&
+                lost + 1 < config.voters.size() && !is_majority(config, is_available))
+                return true;
             return !is_election_quorum(config, is_available, can_elect) &&
                    (!holds_for_all_voters(config, is_intact) || world_.arbiters().has_new_disk());
         });
@@ -576,6 +588,8 @@ class Run {
         if (world_.is_interrupted()) return;
         if (has_lost_quorum())
             return world_.end_inconclusively("too many disks were lost for an election");
+        if (std::ranges::any_of(online_, [this](NodeId n) { return world_.node(n).was_resumed(); }))
+            return world_.end_inconclusively("a process has not noticed that it was rolled back");
         if (is_only_copy_offline())
             return world_.end_inconclusively("only an offline node has the last confirmed entry");
         if (is_in_sync_set_offline())
