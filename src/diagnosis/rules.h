@@ -12,8 +12,7 @@ namespace assent::diagnosis {
 
 // The severity of a problem, from most to least severe.
 enum class Severity : uint8_t {
-    // Writes were lost, two partitions can both stay active, replicas differ, or unauthorized hosts
-    // can gain access.
+    // Two partitions can both stay active, replicas differ, or unauthorized hosts can gain access.
     danger,
     // Writes stop, either now or at the next failure, reload or restart.
     outage,

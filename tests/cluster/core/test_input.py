@@ -197,8 +197,7 @@ def find_in_ledger(host, text):
     """Returns (file, offset) of `text` in the host's ledger."""
     for path in ledger_files(host):
         with open(path, "rb") as file:
-            # The first occurrence can be in the shadow page.
-            offset = file.read().rfind(text.encode())
+            offset = file.read().find(text.encode())
             if offset >= 0:
                 return path, offset
     raise AssertionError(
@@ -245,11 +244,18 @@ def check_start_is_refused(cluster, victim, *fragments):
 
 
 @pytest.mark.ci
-def test_corrupt_ledger_is_repaired_at_startup():
-    """One bit in the middle of the ledger is flipped. assentd fetches the entry from a peer."""
+def test_corrupt_ledger_is_refused_with_file_and_offset():
+    """One bit in the middle of the ledger is flipped. assentd refuses to start and does not
+    truncate the file. It starts normally once the bit is restored.
+    """
     with Cluster() as cluster:
         victim = start_and_kill_follower(cluster)
-        flip_bit(*find_in_ledger(victim, f"{MARKER}-3-"))
+        path, offset = find_in_ledger(victim, f"{MARKER}-3-")
+        flip_bit(path, offset)
+        size = os.path.getsize(path)
+        check_start_is_refused(cluster, victim, path_on_host(victim, path), "offset")
+        assert os.path.getsize(path) == size
+        flip_bit(path, offset)
         victim.daemon.start()
         cluster.wait_master()
         cluster.wait_converged()

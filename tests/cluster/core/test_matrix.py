@@ -11,16 +11,15 @@ import os
 import pytest
 
 from assentcluster import Build
-from assentcluster.matrix import disk_faults, operations
 from assentcluster.matrix.applications import APPLICATIONS
 from assentcluster.matrix.checks import check_all_phases
 from assentcluster.matrix.contents import WrongContents
 from assentcluster.matrix.deployment import TOPOLOGIES, deploy
+from assentcluster.matrix.operations import OPERATIONS
 from assentcluster.shim import SYNC_SKIPPED
 
 pytestmark = [pytest.mark.matrix, pytest.mark.time_limit(600)]
 
-OPERATIONS = operations.OPERATIONS | disk_faults.OPERATIONS
 CI_CELLS = {
     "kv-three_nodes-damage_file",
     "machine-arbiter-restore_with_interruptions",
@@ -47,13 +46,7 @@ def list_sequences():
 
 
 def list_cells(sequences):
-    names = [
-        f"{application}-{topology}-{sequence}"
-        for application, topology, sequence in itertools.product(
-            APPLICATIONS, TOPOLOGIES, sequences
-        )
-        if topology == "arbiter" or disk_faults.ARBITER_OPERATIONS.isdisjoint(sequence.split("+"))
-    ]
+    names = map("-".join, itertools.product(APPLICATIONS, TOPOLOGIES, sequences))
     return [pytest.param(name, marks=[pytest.mark.ci] * (name in CI_CELLS)) for name in names]
 
 
@@ -79,8 +72,7 @@ def run_and_check(deployment, sequence):
 @pytest.mark.parametrize("cell", list_cells(list_sequences()))
 def test_guarantees_hold(cell):
     application_name, topology, sequence = cell.split("-")
-    startup_wait = disk_faults.STARTUP_WAITS.get(sequence)
-    with deploy_or_skip(application_name, topology, startup_wait=startup_wait) as deployment:
+    with deploy_or_skip(application_name, topology) as deployment:
         run_and_check(deployment, sequence)
 
 
