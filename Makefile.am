@@ -82,6 +82,7 @@ include src/core/local.mk
 include src/transport/local.mk
 include src/wire/local.mk
 include src/ledger/local.mk
+include src/repair/local.mk
 include src/corosync/local.mk
 include src/net/local.mk
 include src/app/local.mk

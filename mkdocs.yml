@@ -40,6 +40,7 @@ nav:
       - explanation/state-machines.md
       - explanation/how-it-works.md
       - explanation/two-nodes.md
+      - explanation/durability.md
       - explanation/alternatives.md
       - explanation/performance.md
       - explanation/security.md

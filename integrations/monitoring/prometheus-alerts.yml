@@ -34,6 +34,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: cannot write to group {{ $labels.group }}"
           description: "Run 'assentctl status' on that node to see the cause and the remedy."
+      - alert: AssentDataLost
+        expr: >
+          assent_unacknowledged_losses > 0 or min_over_time(assent_lacks_confirmed_writes[2m]) == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: group {{ $labels.group }} lacks confirmed writes"
+          description: "Run 'assentctl check' on that node, and see 'Lost writes' in the runbook."
       - alert: AssentNoRedundancy
         expr: >-
           assent_survivable_losses == 0 and assent_is_master == 1 and assent_can_write == 1

@@ -27,6 +27,8 @@ base_sources = \
 	src/base/rocksdb_log.h \
 	src/base/rocksdb_pointer.h \
 	src/base/hex.h src/base/histogram.h src/base/lifetime.h \
+	src/base/quarantine_files.h \
+	src/base/snapshot_file.cc src/base/snapshot_file.h \
 	src/base/snapshot_header.cc src/base/snapshot_header.h \
 	src/base/lease_clock.h \
 	src/base/lease_page.h \

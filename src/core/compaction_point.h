@@ -13,7 +13,7 @@
 
 namespace assent {
 
-// The maximum number of HISTORY entries, and of SKIP entries, that a compaction point keeps.
+// The maximum number of entries of each kind of directive that a compaction point keeps.
 constexpr size_t kMaxDirectivesPerKind = 1'024;
 
 struct CompactionPoint {

@@ -1,4 +1,4 @@
-// The components of the protocol core, one directory per topic. The rules R1 to R16 that their
+// The components of the protocol core, one directory per topic. The rules that their
 // comments cite are stated in doc/internals/protocol.md. "Raft paper" refers to the extended
 // version of Ongaro and Ousterhout, "In Search of an Understandable Consensus Algorithm", and
 // "Ongaro's thesis" to "Consensus: Bridging Theory and Practice".
@@ -22,6 +22,7 @@ class Canceller;
 class ClusterView;
 class Compaction;
 class Context;
+class Departure;
 class DivergenceDetector;
 class Durability;
 class Election;
@@ -33,6 +34,7 @@ class Heartbeats;
 class InSyncTracker;
 class LocalApplication;
 class Log;
+class LossDetector;
 class MasterState;
 class Mastership;
 class Outbox;
@@ -46,6 +48,7 @@ class ReadQueue;
 class Reconfiguration;
 class RollbackDetector;
 class StaleFlags;
+class StartupWait;
 class StatusSender;
 class Storage;
 class Suitability;
@@ -81,6 +84,7 @@ struct Components {
     Election& election;         // campaigns and votes
     Mastership& mastership;     // starting and ending a term
     Handover& handover;         // transferring mastership
+    Departure& departure;       // an orderly stop
     Suitability& suitability;   // rating nodes as masters
 
     // reads/: rule R8
@@ -99,9 +103,11 @@ struct Components {
     ArbiterClient& arbiters;  // requests to the arbiters
     InSyncTracker& in_sync;   // the in-sync set
 
-    // rollback/: rules R15 and R16
+    // rollback/: rules R15, R16, R23 and R24
     RollbackDetector& rollback;      // rollbacks of this node
     DivergenceDetector& divergence;  // conflicts between ledgers
+    StartupWait& startup_wait;       // distrust of the disk after a boot
+    LossDetector& losses;            // confirmed entries that this ledger lacks
 
     // status/: health and availability
     StaleFlags& stale;                  // whether the following are out of date

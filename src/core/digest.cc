@@ -51,6 +51,11 @@ uint64_t compute_digest(uint64_t previous_digest, const Entry& entry) {
                       entry.cancel.client.random, entry.cancel.sequence},
                      digest);
     if (entry.skip.index) digest = mix({entry.skip.index.value, entry.skip.step}, digest);
+    if (const auto& loss = entry.loss)
+        digest = mix({loss->last.position.epoch.value, loss->last.position.index.value,
+                      loss->last.position.digest, loss->last.epoch_digest, loss->holder.value,
+                      uint64_t(loss->time_ms)},
+                     digest);
     if (const auto& stamp = entry.stamp)
         digest =
             mix({stamp->time_us, stamp->node.value, stamp->version, stamp->elapsed_us}, digest);

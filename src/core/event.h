@@ -82,6 +82,8 @@ struct ArbiterResponse {
     uint64_t request_id = 0;
     bool granted = false;
     ArbiterRecord record;
+    // The arbiter has started recently and does not trust its record yet (rule R23).
+    bool is_waiting = false;
 };
 
 // The peers to which this node has a live connection, sorted.
@@ -147,6 +149,11 @@ struct LeaseDelegation {
 // How long this process typically has to wait for CPU time when it has work to do.
 struct CpuWait {
     int64_t us = 0;
+};
+
+// The packet loss on this node's paths to the arbiters has changed (see LossMeter).
+struct PacketLoss {
+    uint32_t percent = 0;
 };
 
 // The progress of a snapshot that the local application is receiving from another node.
@@ -256,11 +263,16 @@ struct AbandonRequest {
 };
 
 // Transfers mastership to `target`, or to the most suitable node if `target` is 0. The response is
-// `done` once the transfer has been sent, or `refused` if no node can take over.
+// `done` once the successor is master, `refused` if it has not taken over, or `unknown` if its
+// election takes too long.
 struct MoveMaster {
     Token token;
     NodeId target;
 };
+
+// The process or corosync is about to stop in an orderly way (rule R26). The caller should delay
+// the stop while Replica::is_delaying_stop() is true.
+struct Leave {};
 
 // Bootstraps the cluster if all nodes are ready and this node has the lowest ID. With `force`, any
 // node bootstraps with the nodes that are present. With a snapshot, this node bootstraps alone, and
@@ -301,6 +313,15 @@ struct NewHistory {
     uint64_t min_fencing_number = 0;
 };
 
+// Accepts the loss of confirmed entries (rule R24). A node that is behind gives them up and becomes
+// master, and a master acknowledges the recorded losses. The response is `done` once the
+// acknowledgement is stored, `needs_force` unless `is_confirmed` is set, `refused`, `not_master` or
+// `unknown`.
+struct AcceptLoss {
+    Token token;
+    bool is_confirmed = false;
+};
+
 // Appends a SKIP entry, unless an equal one exists (rule R20). The responses are the same as for
 // NewHistory, and `refused` if the target is not decided.
 struct Skip {
@@ -318,15 +339,17 @@ struct Tick {};
 
 namespace assent {
 
-using Event = std::variant<
-    event::Start, event::View, event::CpgLost, event::Quorum, event::NodeList,
-    event::ArbitersConfigured, event::ArbiterConnection, event::ArbiterResponse, event::Connections,
-    event::TransportReport, event::ProcessLeft, event::ConnectionClosed,
-    event::ApplicationStateChanged, event::SnapshotProgress, event::DiskSpaceChanged,
-    event::MessageReceived, event::Persisted, event::PrepareResults, event::ApplicationAttached,
-    event::Applied, event::EntriesRead, event::ClientRequests, event::QueryOutcome,
-    event::AbandonRequest, event::MoveMaster, event::Bootstrap, event::Recover, event::Flush,
-    event::Tick, event::Preference, event::CpuWait, event::ApplicationVersion,
-    event::LeaseDelegation, event::NewHistory, event::Skip, event::WaitingReaders>;
+using Event =
+    std::variant<event::Start, event::View, event::CpgLost, event::Quorum, event::NodeList,
+                 event::ArbitersConfigured, event::ArbiterConnection, event::ArbiterResponse,
+                 event::Connections, event::TransportReport, event::ProcessLeft,
+                 event::ConnectionClosed, event::ApplicationStateChanged, event::SnapshotProgress,
+                 event::DiskSpaceChanged, event::MessageReceived, event::Persisted,
+                 event::PrepareResults, event::ApplicationAttached, event::Applied,
+                 event::EntriesRead, event::ClientRequests, event::QueryOutcome,
+                 event::AbandonRequest, event::MoveMaster, event::Bootstrap, event::Recover,
+                 event::Flush, event::Tick, event::Leave, event::PacketLoss, event::Preference,
+                 event::CpuWait, event::ApplicationVersion, event::LeaseDelegation,
+                 event::NewHistory, event::Skip, event::WaitingReaders, event::AcceptLoss>;
 
 }  // namespace assent

@@ -22,6 +22,7 @@ bool is_same_entry(const Entry& a, const Entry& b) {
         return false;
     if (a.fencing_number != b.fencing_number || a.skip != b.skip || a.stamp != b.stamp)
         return false;
+    if (!a.loss != !b.loss || (a.loss && *a.loss != *b.loss)) return false;
     return !a.config || *a.config == *b.config;
 }
 
@@ -120,7 +121,7 @@ void Invariants::check_index_order(const ReplicaView& before, const ReplicaView&
 
 void Invariants::check_persist(const ReplicaView& before, const ReplicaView& after,
                                const Persist& persist) {
-    require(persist.seq.value == last_persist_seq_.value + 1, "R4",
+    require(!last_persist_seq_ || persist.seq.value == last_persist_seq_.value + 1, "R4",
             "persist request {} is out of sequence: the previous request was {}", persist.seq,
             last_persist_seq_);
     last_persist_seq_ = persist.seq;

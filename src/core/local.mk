@@ -9,6 +9,7 @@ core_sources = \
 	src/core/context.h \
 	src/core/log_record.h \
 	src/core/digest.cc src/core/digest.h \
+	src/core/ledger_outline.cc src/core/ledger_outline.h \
 	src/core/fencing_number.h \
 	src/core/event.h \
 	src/core/message.h \
@@ -29,8 +30,10 @@ core_sources = \
 	src/core/arbiters/arbiter_sessions.cc src/core/arbiters/arbiter_sessions.h \
 	src/core/arbiters/bid_tracker.h \
 	src/core/arbiters/in_sync_tracker.cc src/core/arbiters/in_sync_tracker.h \
+	src/core/arbiters/loss_meter.h \
 	src/core/arbiters/node_report.h \
 	src/core/arbiters/winner_selector.cc src/core/arbiters/winner_selector.h \
+	src/core/election/departure.cc src/core/election/departure.h \
 	src/core/election/election.cc src/core/election/election.h \
 	src/core/election/handover.cc src/core/election/handover.h \
 	src/core/election/master_state.cc src/core/election/master_state.h \
@@ -60,7 +63,9 @@ core_sources = \
 	src/core/replication/proposal_window.h \
 	src/core/replication/proposer.cc src/core/replication/proposer.h \
 	src/core/rollback/divergence_detector.cc src/core/rollback/divergence_detector.h \
+	src/core/rollback/loss_detector.cc src/core/rollback/loss_detector.h \
 	src/core/rollback/rollback_detector.cc src/core/rollback/rollback_detector.h \
+	src/core/rollback/startup_wait.cc src/core/rollback/startup_wait.h \
 	src/core/status/availability_monitor.cc src/core/status/availability_monitor.h \
 	src/core/status/reporter.cc src/core/status/reporter.h \
 	src/core/status/stale_flags.h \
@@ -70,6 +75,7 @@ core_sources = \
 	src/core/storage/durability.cc src/core/storage/durability.h \
 	src/core/storage/hard_state.h \
 	src/core/storage/log.cc src/core/storage/log.h \
+	src/core/storage/recent_epoch_entries.h \
 	src/core/storage/stamp_clock.h \
 	src/core/storage/storage.cc src/core/storage/storage.h
 nodist_src_core_libassent_core_a_SOURCES = src/core/libassent_core_a.parts.cc

@@ -69,6 +69,10 @@ enum class LogEvent : uint8_t {
     handover_started,  // node; cause
     // node: the target of the handover.
     handover_timed_out,
+    epoch_closed,      // epoch, index
+    epoch_not_closed,  // epoch
+    // position: the last entry.
+    final_entries_copied,
     // Replication.
     fetch_started,  // node; cause
     // node: the server; position: the entry that precedes the fetched entries.
@@ -90,6 +94,7 @@ enum class LogEvent : uint8_t {
     // epoch: the arbiter's ballot; nodes: its in-sync set.
     arbiter_vote_denied,
     arbiter_abandoned_cluster,
+    arbiter_retired,
     // other_name: the second address of the same arbiter.
     arbiter_cloned,
     arbiter_rolled_back,
@@ -108,11 +113,19 @@ enum class LogEvent : uint8_t {
     outcome_diverged,
     // node: the voter; position and other_position: the last confirmed entry here and on the voter.
     voter_diverged,
+    // nodes: the voters that have not reported.
+    startup_wait_expired,
+    // position: the missing entry.
+    ledger_is_behind,
+    // node: the node that has the entries, or 0; position: the last lost entry.
+    loss_recorded,
     // Fatal events, which are reported in Update::fatal.
     // node: the peer that revealed the rollback. The record has a cause.
     exit_rolled_back,
     // node: the master; index: the last locally confirmed entry.
     exit_for_quarantine,
+    // node: the node that has the missing entry; position: that entry.
+    exit_to_rejoin,
 };
 
 // The cause of a LogEvent.
@@ -153,6 +166,8 @@ enum class LogCause : uint8_t {
     // position: the candidate's last entry.
     candidate_ledger_behind,
     rolled_back,
+    other_voter_is_ahead,
+    candidate_lacks_confirmed_entry,
     // Reasons for a master to step down.
     node_has_higher_ballot,       // node, epoch
     node_in_later_epoch,          // node, epoch
@@ -160,6 +175,7 @@ enum class LogCause : uint8_t {
     // number: the time since a majority last responded, in milliseconds.
     majority_timed_out,
     epoch_not_stored,
+    confirmed_entry_missing,          // position
     large_entry_without_connections,  // index
     handover_to_node,                 // node
     // Causes of a handover.
@@ -174,6 +190,9 @@ enum class LogCause : uint8_t {
     slower_disk,
     // number and other_number: the wait for CPU time here and on the target, in milliseconds.
     cpu_starved,
+    // number: the packet loss in percent.
+    packet_loss,
+    node_stops,
     // Causes of a fetch or truncation.
     too_large_for_cpg,  // index
     // position: the entry that precedes the proposal.

@@ -8,6 +8,7 @@
 
 #include "core/app_state.h"
 #include "core/compaction_point.h"
+#include "core/ledger_outline.h"
 #include "core/write_availability.h"
 
 namespace assent {
@@ -56,6 +57,9 @@ struct PeerObservation {
     ReportedProgress earlier_progress;
     // The progress that the current incarnation has reported.
     ReportedProgress current_progress{};
+    // The sender is master, and a quorum has responded to a heartbeat that it sent after it first
+    // saw this incarnation (rule R23).
+    bool is_vouched_for = false;
     bool operator==(const PeerObservation&) const = default;
 };
 
@@ -75,6 +79,8 @@ struct Status {
     AppState application = AppState::healthy;
     // The configured election priority. A higher value is preferred.
     uint32_t priority = 0;
+    // The packet loss on the sender's paths to the arbiters (see LossMeter).
+    uint32_t loss_percent = 0;
     // The typical duration of a sync on the sender's disk, or 0 if unknown.
     int64_t sync_us = 0;
     std::vector<ListedNode> nodelist;  // sorted by node
@@ -107,6 +113,17 @@ struct Status {
     uint32_t preference = 0;           // see event::Preference
     uint32_t application_version = 0;  // see LocalApplication::version()
     bool has_waiting_readers = false;  // see event::WaitingReaders
+    // The sender takes part in no quorum yet (rule R23).
+    bool is_silent = false;
+    // The voters of the sender's newest configuration, sorted. The sender itself is listed only if
+    // it has the recorded ledger.
+    std::vector<NodeId> voters{};
+    // The sender's ledger, with the losses that a quorum has stored (rule R24).
+    LedgerOutline outline{};
+    EntryId confirmed{};  // see LossDetector::confirmed()
+    EntryId missing{};    // see LossDetector::missing()
+    // A write whose outcome on the sender differs from its outcome on the sender's master.
+    EntryId disputed{};
 };
 
 // A candidate's request for votes (RequestVote in Raft).
@@ -118,6 +135,8 @@ struct VoteRequest {
     bool handover = false;
     // The first CONFIG entry, which is included for nodes that do not have a cluster ID yet.
     EntryPtr first_config;
+    // The candidate's ledger, with all confirmed entries that it has given up (rule R24).
+    LedgerOutline outline{};
 };
 
 // The response to a VoteRequest.
@@ -179,6 +198,8 @@ struct Ack {
     DecidedIndexes compaction_indexes{};
     // The digest of the sender's ledger up to `durable`.
     uint64_t digest = 0;
+    // The sender has booted, and may have forgotten that it accepted a write (rule R23).
+    bool may_have_forgotten = false;
     bool operator==(const Ack&) const = default;
 };
 

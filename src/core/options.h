@@ -36,6 +36,9 @@ struct Options {
     int64_t master_timeout_us = 1'000'000;
     // Voters that are offline for longer than this are removed until they return. 0 disables this.
     int64_t remove_voter_after_us = 0;
+    // How long a node or an arbiter that has booted waits for the other voters (rule R23), or
+    // INT64_MAX for no limit.
+    int64_t startup_wait_us = 30'000'000;
     // How long the master waits for a PROPOSE to carry a new confirm index before it sends a
     // heartbeat instead.
     int64_t confirm_delay_us = 5'000;

@@ -75,6 +75,14 @@ enum class ReasonCode : uint8_t {
     non_voter_is_ahead = 23,
     election_in_progress = 24,
     no_master = 25,
+    // nodes: the voters that have not reported; number: the remaining seconds, or 0 for no limit.
+    awaiting_voters_after_boot = 26,
+    // nodes: the voters that are still waiting for other voters.
+    voters_booting = 27,
+    arbiters_booting = 28,
+    // node: a node that has the entries, or 0; positions: the last missing entry and the last
+    // confirmed entry of this ledger. The positions are not sent to other nodes.
+    confirmed_entries_missing = 29,
     // Reasons why a master accepts no writes.
     disks_full = 30,        // nodes
     master_disk_full = 31,  // node
@@ -151,6 +159,12 @@ enum class ReasonCode : uint8_t {
     skip_stored = 111,
     // number: the index that the request named.
     skip_target_undecided = 112,
+    // positions: the last entry of each loss.
+    losses_recorded = 113,
+    no_loss = 114,
+    loss_accepted = 115,
+    // node: the node with the most recent ledger.
+    accept_loss_elsewhere = 116,
 };
 
 // A reason code with its parameters. The meaning of each field depends on `code`.

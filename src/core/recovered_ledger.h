@@ -7,6 +7,7 @@
 
 #include "core/compaction_point.h"
 #include "core/options.h"
+#include "core/storage/recent_epoch_entries.h"
 #include "core/types.h"
 #include "core/decided_entry_reader.h"
 
@@ -42,6 +43,7 @@ class RecoveredLedger {
     std::vector<EntryPtr> configs;  // every CONFIG entry, oldest first
     ClientTable clients;            // the client table at decided().confirm
     CompactionPointPtr compaction_point;
+    core::RecentEpochEntries epoch_entries;
     // The HISTORY and SKIP entries, oldest first.
     std::vector<EntryPtr> directives;
     // The fencing number of the entry at decided().confirm.

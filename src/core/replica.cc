@@ -11,6 +11,7 @@
 #include "core/assert.h"
 #include "core/components.h"
 #include "core/context.h"
+#include "core/election/departure.h"
 #include "core/election/election.h"
 #include "core/election/handover.h"
 #include "core/election/master_state.h"
@@ -34,7 +35,9 @@
 #include "core/replication/progress_tracker.h"
 #include "core/replication/proposer.h"
 #include "core/rollback/divergence_detector.h"
+#include "core/rollback/loss_detector.h"
 #include "core/rollback/rollback_detector.h"
+#include "core/rollback/startup_wait.h"
 #include "core/status/availability_monitor.h"
 #include "core/status/reporter.h"
 #include "core/status/stale_flags.h"
@@ -102,15 +105,26 @@ class Replica::Impl {
     // The deadline that was computed in the last full step.
     int64_t deadline_us_ = kNever;
     // References to the members below, from which each component copies the ones that it needs.
-    const core::Components components_{
-        options,      context,      update,     outbox,          log,
-        durability,   hard_state,   storage,    compaction,      proposer,
-        follower,     progress,     canceller,  outcomes,        application,
-        fetch_server, master_state, election,   mastership,      handover,
-        suitability,  heartbeats,   reads,      read_lease,      read_lease_grantor,
-        view,         peers,        bootstrap,  reconfiguration, arbiters,
-        in_sync,      rollback,     divergence, stale,           status_sender,
-        voter_health, availability};
+    const core::Components components_{options,      context,
+                                       update,       outbox,
+                                       log,          durability,
+                                       hard_state,   storage,
+                                       compaction,   proposer,
+                                       follower,     progress,
+                                       canceller,    outcomes,
+                                       application,  fetch_server,
+                                       master_state, election,
+                                       mastership,   handover,
+                                       departure,    suitability,
+                                       heartbeats,   reads,
+                                       read_lease,   read_lease_grantor,
+                                       view,         peers,
+                                       bootstrap,    reconfiguration,
+                                       arbiters,     in_sync,
+                                       rollback,     divergence,
+                                       startup_wait, losses,
+                                       stale,        status_sender,
+                                       voter_health, availability};
 
   public:
     // The components are public only so that Replica's accessors below can read them.
@@ -135,6 +149,7 @@ class Replica::Impl {
     core::Election election{components_};
     core::Mastership mastership{components_};
     core::Handover handover{components_};
+    core::Departure departure{components_};
     core::Suitability suitability{components_};
     core::Heartbeats heartbeats{components_};
     core::ReadQueue reads{components_};
@@ -148,6 +163,8 @@ class Replica::Impl {
     core::InSyncTracker in_sync{components_};
     core::RollbackDetector rollback;
     core::DivergenceDetector divergence{components_};
+    core::StartupWait startup_wait{components_};
+    core::LossDetector losses{components_};
     core::StaleFlags stale;
     core::StatusSender status_sender{components_};
     core::VoterHealth voter_health{components_};
@@ -167,6 +184,7 @@ Replica::Impl::Impl(const Options& replica_options, RecoveredLedger&& recovered)
                 recovered.undecided_entries(), outcomes.confirm_index(),
                 std::move(recovered.digests), std::move(recovered.directives),
                 recovered.decided_fencing_number);
+    log.restore_epoch_entries(std::move(recovered.epoch_entries));
     outcomes.track_recovered_entries();
 }
 
@@ -201,10 +219,12 @@ void Replica::Impl::dispatch_event(Event& event) {
         [&](event::QueryOutcome& query) { proposer.handle_outcome_query(query); },
         [&](event::AbandonRequest& request) { handle_abandon_request(request.token); },
         [&](event::MoveMaster& request) { handover.handle_move_master(request); },
+        [&](event::Leave&) { departure.begin(); },
         [&](event::Bootstrap& request) { bootstrap.handle_bootstrap_request(request); },
         [&](event::Recover& request) { bootstrap.handle_recover_request(request); },
         [&](event::NewHistory& request) { directive_proposer.handle_new_history(request); },
         [&](event::Skip& request) { directive_proposer.handle_skip(request); },
+        [&](event::AcceptLoss& request) { losses.handle_accept_loss(request); },
 
         // The ledger
         [&](event::Persisted& persisted) { handle_persisted(persisted.seq); },
@@ -247,6 +267,7 @@ void Replica::Impl::dispatch_event(Event& event) {
         [&](event::ArbitersConfigured& configured) { arbiters.set_configured(configured); },
         [&](event::ArbiterConnection& change) { arbiters.handle_connection_change(change); },
         [&](event::ArbiterResponse& response) { arbiters.handle_response(response); },
+        [&](event::PacketLoss& loss) { suitability.set_loss_percent(loss.percent); },
     };
     std::visit(handlers, event);
 }
@@ -297,6 +318,7 @@ void Replica::Impl::handle_start(const event::Start& start) {
     storage.start();
     read_lease_grantor.start();
     rollback.start();
+    losses.start();
     status_sender.start_round();
     update.log(LogEvent::started,
                {.index = application.accepted_index(), .number = bool(hard_state.cluster())});
@@ -305,6 +327,7 @@ void Replica::Impl::handle_start(const event::Start& start) {
 void Replica::Impl::handle_tick() {
     if (context.is_started()) {
         status_sender.maybe_repeat_probe();
+        arbiters.maybe_measure_loss();
         run_election_timers();
     }
     if (master_state.is_master()) {
@@ -336,7 +359,9 @@ void Replica::Impl::handle_persisted(PersistSeq seq) {
 
 void Replica::Impl::handle_abandon_request(Token token) {
     bootstrap.cancel_request(token);
+    handover.cancel_request(token);
     directive_proposer.cancel_request(token);
+    losses.cancel_request(token);
     outcomes.cancel_waiter(token);
     if (!proposer.cancel_queued_write(token)) reads.cancel_read(token);
 }
@@ -346,6 +371,9 @@ void Replica::Impl::handle_status(const Header& header, const Status& status) {
     election.record_report(header, status);
     stale.invalidate_availability();
     rollback.check_peer_status(header, status);
+    losses.handle_status(header, status);
+    divergence.handle_status(header, status);
+    startup_wait.handle_status(header, status);
     if (status.reply_requested) status_sender.respond_to_request();
     election.yield_to_higher_ballot(header, status);
     bootstrap.maybe_bootstrap();
@@ -355,6 +383,7 @@ void Replica::Impl::handle_status(const Header& header, const Status& status) {
 void Replica::Impl::handle_view(const event::View& new_view) {
     rollback.expect_checks_from(new_view.members);
     view.set_view(new_view);
+    startup_wait.refresh();
     // Messages may have been lost and nodes may have restarted, even if the members are the same.
     // All nodes therefore report their state again (rule R2).
     election.restart_round();
@@ -369,6 +398,7 @@ void Replica::Impl::handle_view(const event::View& new_view) {
 }
 
 void Replica::Impl::handle_cpg_lost() {
+    departure.end();
     view.clear_members();
     election.restart_round();
 }
@@ -414,6 +444,8 @@ void Replica::Impl::handle_connection_closed(NodeId node) {
 void Replica::Impl::finish_step() {
     // First make all changes that must be written, so that one persist request covers the whole
     // step.
+    startup_wait.refresh();
+    losses.review();
     rollback.maybe_finish_recovery();
     application.advance_accepted_index();
     if (master_state.is_master()) {
@@ -430,6 +462,8 @@ void Replica::Impl::finish_step() {
     } else {
         advance_as_follower();
     }
+    handover.check_election();
+    departure.advance();
     directive_proposer.complete_requests();
     divergence.maybe_quarantine_ledger();
     status_sender.check_diverged_nodes();
@@ -456,6 +490,7 @@ void Replica::Impl::advance_as_master() {
 void Replica::Impl::advance_as_follower() {
     deliver_decided_entries();
     follower.send_ack_if_changed();
+    if (master_state.master()) arbiters.poll_waiting_arbiters();
     // A former master may still have waiting clients. Without corosync or with a stalled disk it
     // cannot learn their outcomes soon, so it lets them query the new master instead.
     if (!outcomes.has_waiters()) return;
@@ -465,13 +500,12 @@ void Replica::Impl::advance_as_follower() {
 
 int64_t Replica::Impl::next_deadline_us() const {
     if (!context.is_started()) return kNever;
-    int64_t deadline_us =
-        std::min({status_sender.next_deadline_us(), election.next_deadline_us(),
-                  application.next_deadline_us(), availability.next_deadline_us()});
+    int64_t deadline_us = std::min({status_sender.next_deadline_us(), election.next_deadline_us(),
+                                    application.next_deadline_us(), availability.next_deadline_us(),
+                                    handover.next_deadline_us(), departure.next_deadline_us()});
     if (master_state.is_master()) {
-        deadline_us =
-            std::min({deadline_us, heartbeats.next_deadline_us(), handover.next_deadline_us(),
-                      proposer.next_deadline_us(), in_sync.next_deadline_us()});
+        deadline_us = std::min({deadline_us, heartbeats.next_deadline_us(),
+                                proposer.next_deadline_us(), in_sync.next_deadline_us()});
     } else {
         deadline_us = std::min(deadline_us, follower.next_deadline_us());
         if (master_state.master()) {
@@ -499,9 +533,15 @@ ReplicaView Replica::view() const { return impl_->reporter.make_view(); }
 ReplicaStatus Replica::status() const { return impl_->reporter.make_status(); }
 const WriteAvailability& Replica::availability() const { return impl_->availability.current(); }
 
+bool Replica::needs_wall_clock() const {
+    return !master() || impl_->losses.has_unrecorded_losses();
+}
+
+NodeState Replica::make_rejoin_state() const { return impl_->losses.make_rejoin_state(); }
+
 bool Replica::is_master() const { return impl_->master_state.is_master(); }
 NodeId Replica::master() const { return impl_->master_state.master(); }
-bool Replica::is_handing_over() const { return impl_->handover.is_in_progress(); }
+bool Replica::is_delaying_stop() const { return impl_->departure.is_waiting(); }
 bool Replica::has_queued_writes() const { return impl_->proposer.has_queued_writes(); }
 QuorumRule Replica::quorum_rule() const { return impl_->in_sync.quorum(); }
 std::vector<Voter> Replica::read_lease_grantors(Now now) const {

@@ -22,15 +22,19 @@ class Replica {
 
     // Processes one event and returns the actions that the caller must perform. `wall_ms` is the
     // wall clock in milliseconds since 1970. It only raises fencing numbers (rule R19), and may be
-    // 0 while master() is not 0, except for event::Recover.
+    // 0 unless needs_wall_clock() is true, except for event::Recover.
     Update step(Now now, Event&& event, int64_t wall_ms = 0);
+
+    bool needs_wall_clock() const;
+    // Returns the state of the empty ledger that replaces this one after LogEvent::exit_to_rejoin.
+    NodeState make_rejoin_state() const;
 
     ReplicaView view() const;
     // Returns the full status, which is expensive to compute.
     ReplicaStatus status() const;
     bool is_master() const;
-    // Returns whether this master is waiting for another node to catch up so that it can hand over.
-    bool is_handing_over() const;
+    // Returns whether this node waits for a successor or the arbiters after event::Leave.
+    bool is_delaying_stop() const;
     // Returns whether writes are queued for the proposal that the next event::Flush triggers.
     bool has_queued_writes() const;
     // Returns the current master, or 0 if none is known.

@@ -13,8 +13,8 @@
 namespace assent {
 
 // The lowest and highest protocol versions that this build supports.
-constexpr uint32_t kProtocolMin = 8;
-constexpr uint32_t kProtocolMax = 8;
+constexpr uint32_t kProtocolMin = 9;
+constexpr uint32_t kProtocolMax = 9;
 
 // A strongly typed integer. It converts to false if it is 0, which usually means "none".
 template <typename Tag, typename Rep> struct Number {
@@ -83,6 +83,16 @@ struct Position {
     }
 };
 
+// Identifies one entry across all histories (rule R24). A rollback can cause an epoch number to be
+// used twice, so the position is accompanied by the digest of its epoch's first entry. It converts
+// to false if it identifies no entry.
+struct EntryId {
+    Position position;
+    uint64_t epoch_digest = 0;
+    bool operator==(const EntryId&) const = default;
+    explicit operator bool() const { return bool(position.index); }
+};
+
 // The confirm index and the stored index, which a master always announces together (rule R7). All
 // entries up to `confirm` are decided. If one of them was cancelled, its CANCEL entry is at or
 // below `stored`.
@@ -120,11 +130,14 @@ enum class EntryKind : uint8_t {
     history = 5,
     // Makes all applications omit a confirmed write, or one of its steps (rule R20).
     skip = 6,
+    // Records that confirmed entries were lost, or that an operator has acknowledged all earlier
+    // losses (rule R24).
+    loss = 7,
 };
 
-// Returns whether entries of this kind record an operator's decision on how writes are applied.
+// Returns whether entries of this kind record an exceptional event that compaction must retain.
 constexpr bool is_directive(EntryKind kind) {
-    return kind == EntryKind::history || kind == EntryKind::skip;
+    return kind == EntryKind::history || kind == EntryKind::skip || kind == EntryKind::loss;
 }
 
 // One step of the write at `index`, or the whole write if `step` is 0. The application defines the
@@ -215,6 +228,17 @@ struct Stamp {
     bool operator==(const Stamp&) const = default;
 };
 
+// Confirmed entries that are missing from the group's history (rule R24).
+struct Loss {
+    // The last missing entry that is known to have been confirmed.
+    EntryId last;
+    // The node whose ledger had that entry, or 0 if only a record of its position survived.
+    NodeId holder;
+    // When the loss was recorded, in milliseconds since 1970.
+    int64_t time_ms = 0;
+    bool operator==(const Loss&) const = default;
+};
+
 // A ledger entry. Which fields are used depends on `kind`.
 struct Entry {
     Index index;
@@ -241,6 +265,8 @@ struct Entry {
     // Greater than the number of every earlier entry (rule R19).
     uint64_t fencing_number = 0;
     WriteStep skip{};  // SKIP
+    // LOSS: the missing entries, or null if the entry acknowledges all earlier losses.
+    std::shared_ptr<const Loss> loss{};
 
     Position position() const { return {epoch, index, digest}; }
 };
@@ -316,6 +342,13 @@ struct NodeState {
     // The start counter of a later incarnation that peers have seen, but that this ledger has
     // forgotten because of a rollback. The next incarnation must use a higher counter.
     uint32_t forgotten_start_count = 0;
+    // The disk may have changed while no process was running, and the node has not compared its
+    // ledger with those of the other voters yet (rule R23). The ledger sets this flag when it is
+    // opened, and the core clears it.
+    bool unverified = false;
+    // A confirmed entry that this node must not forget, although its ledger may lack the entry or
+    // the proof of its confirmation (rule R24).
+    EntryId known_confirmed{};
     bool operator==(const NodeState&) const = default;
 };
 

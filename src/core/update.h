@@ -62,6 +62,7 @@ struct OutgoingArbiterRequest {
     ClusterId cluster;
     // Rule R21 has delayed the request for too long, so the arbiter must apply only rule R13.
     bool is_overdue = false;
+    ArbiterRequester requester{};
 };
 
 // The result of a request that carries a Token.
@@ -79,9 +80,9 @@ enum class ResponseKind : uint8_t {
     busy,
     // The read may be executed once the application has applied the entries up to `index`.
     read_ready,
-    // MoveMaster: mastership was transferred. Bootstrap and Recover: the cluster exists.
+    // MoveMaster: the successor is master. Bootstrap and Recover: the cluster exists.
     done,
-    // MoveMaster: no node can take over. Bootstrap and Recover: not possible on this node.
+    // MoveMaster: no successor took over. Bootstrap and Recover: not possible on this node.
     refused,
     // Bootstrap and Recover: nothing was changed, and `detail` describes the effect of `force`.
     needs_force,
@@ -136,6 +137,8 @@ struct Update {
     // If set, the complete list of arbiter addresses to which the caller must be connected.
     std::optional<std::vector<std::string>> arbiters;
     std::vector<OutgoingArbiterRequest> arbiter_requests;
+    // The caller must measure the packet loss on the paths to the arbiters (see LossMeter).
+    bool measures_loss = false;
     std::vector<Response> responses;
     // The latest time, on CLOCK_MONOTONIC_RAW, at which the caller must deliver event::Tick.
     int64_t deadline_us = kNever;
@@ -143,7 +146,8 @@ struct Update {
 
     // Returns whether the ledger must be quarantined, so that the next start uses an empty ledger.
     bool requires_quarantine() const {
-        return fatal && fatal->event == LogEvent::exit_for_quarantine;
+        return fatal && (fatal->event == LogEvent::exit_for_quarantine ||
+                         fatal->event == LogEvent::exit_to_rejoin);
     }
 };
 

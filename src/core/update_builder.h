@@ -45,6 +45,8 @@ class UpdateBuilder {
     void add_message(OutgoingMessage&& message) { update_.messages.push_back(std::move(message)); }
     // Requests that entries be read from the ledger for another node.
     void add_ledger_read(const ReadEntriesRequest& read) { update_.ledger_reads.push_back(read); }
+    // Requests a measurement of the packet loss on the paths to the arbiters.
+    void request_loss_measurement() { update_.measures_loss = true; }
 
     // Requests that the application accept or reject `entry`.
     void add_prepare(const EntryPtr& entry) { update_.prepare.push_back(entry); }

@@ -34,6 +34,8 @@ struct Progress {
     int64_t sync_us = 0;
     // The disk is slow compared with those of the other nodes.
     bool slow_disk = false;
+    // The packet loss on the node's paths to the arbiters if it is high, and otherwise 0.
+    uint32_t loss_percent = 0;
     Index durable;
     Index accepted;
     // The application version that the node last announced, or 0 if it is unknown.
@@ -124,6 +126,10 @@ struct ReplicaStatus : ReplicaView {
     // The newest in-sync set known to this node (rule R14). It is empty if there are no arbiters.
     std::vector<NodeId> in_sync;
     std::vector<ArbiterStatus> arbiters;
+    // Rule R24 keeps this node from becoming master, and no other node is master.
+    bool lacks_confirmed_entries = false;
+    // The recorded losses that no operator has acknowledged, oldest first.
+    std::vector<Loss> losses{};
 };
 
 }  // namespace assent

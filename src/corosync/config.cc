@@ -195,6 +195,14 @@ const KeyRules<DaemonConfig>& daemon_key_rules() {
         {"master_timeout_ms", number_rule(&DaemonConfig::master_timeout_ms, 100, 120'000)},
         {"request_timeout_ms", number_rule(&DaemonConfig::request_timeout_ms, 100, 600'000)},
         {"remove_voter_after_ms", number_rule(&DaemonConfig::remove_voter_after_ms, 0, 86'400'000)},
+        {"startup_wait_ms",
+         {"forever or a number from 0 to 86400000",
+          [](DaemonConfig& config, const std::string& text) {
+              const auto value = parse_number(text);
+              if (text != "forever" && (!value || *value > 86'400'000)) return false;
+              config.startup_wait_ms = value ? std::optional(int64_t(*value)) : std::nullopt;
+              return true;
+          }}},
         {"max_write_bytes", size_rule(&DaemonConfig::max_write_bytes, kKiB, 2 * kMiB)},
         {"ledger_segment_bytes", size_rule(&DaemonConfig::ledger_segment_bytes, kMiB, kGiB)},
         {"ledger_retain_bytes", size_rule(&DaemonConfig::ledger_retain_bytes, kMiB, 1024 * kGiB)},

@@ -51,7 +51,8 @@ struct DaemonConfig {
     int64_t heartbeat_ms = 100;
     int64_t master_timeout_ms = 1000;
     int64_t request_timeout_ms = 5000;
-    int64_t remove_voter_after_ms = 0;  // 0 disables shrinking.
+    int64_t remove_voter_after_ms = 0;                // 0 disables shrinking.
+    std::optional<int64_t> startup_wait_ms = 30'000;  // Nothing stands for "forever".
     // The size limits for a write to a kv group and to an attached application. The setting
     // max_write_bytes changes both. The second default is higher, because assent-etcd must accept
     // requests of 1.5 MiB, as etcd does.

@@ -75,6 +75,7 @@ class RuleRunner {
         : status_(status), facts_(facts), arbiters_(status["arbiters"].items()) {}
 
     std::vector<Problem> run() && {
+        check_losses();
         check_foreign_cluster();
         check_divergence();
         check_rejected_settings();
@@ -180,6 +181,34 @@ class RuleRunner {
              "time"});
     }
 
+    void check_losses() {
+        if (status_["lacks_confirmed_writes"].is_true()) {
+            add({"confirmed-writes-missing", Severity::outage, "Confirmed writes are missing",
+                 "the group does not elect a master, because that would discard those writes",
+                 status_["reason"].as_string(),
+                 "start every node that may still have the writes. If no copy is left, run "
+                 "'assentctl loss accept'"});
+        }
+        Names positions;
+        Names holders;
+        for (const StatusValue& loss : status_["losses"].items()) {
+            positions.push_back(fmt::format("index {} of epoch {}", loss["index"].as_uint(),
+                                            loss["epoch"].as_uint()));
+            if (loss["holder"].is_true())
+                holders.push_back(fmt::format("node {}", loss["holder"].as_uint()));
+        }
+        if (positions.empty()) return;
+        add({"data-lost", Severity::danger, "Confirmed writes were lost",
+             "clients were told that writes had succeeded which the group no longer contains",
+             "a disk was reverted or damaged, and the group continued without the confirmed "
+             "writes up to " +
+                 join_list(positions),
+             (holders.empty() ? ""
+                              : "run 'assentctl check' on " + join_list(holders) +
+                                    " to find the quarantined copy of those writes. ") +
+                 "When you have dealt with the loss, run 'assentctl loss accept'"});
+    }
+
     void check_quarantine() {
         Names directories;
         for (const StatusValue& directory : status_["quarantined"].items())
@@ -191,8 +220,8 @@ class RuleRunner {
              "this node found data that is damaged or conflicts with that of the other nodes, and "
              "quarantined it in " +
                  join_list(directories),
-             "read the file \"why\" in that directory, and inspect any ledger in it with "
-             "'assentctl -o json ledger dump --dir DIRECTORY'. Then remove the directory"});
+             "read the file \"why\" in that directory. If it contains a ledger, turn the data into "
+             "a backup with 'assentctl quarantine save FILE'. Then remove the directory"});
     }
 
     // ---- Disks and quotas
@@ -304,6 +333,15 @@ class RuleRunner {
     }
 
     void check_network() {
+        for (const StatusValue& voter : status_["voters"].items()) {
+            const uint64_t percent = voter["packet_loss_percent"].as_uint();
+            if (!percent) continue;
+            add({"packet-loss", Severity::advice, "Packet loss on " + name_node(voter["node"]),
+                 "writes can be slow, and the node may leave the in-sync set",
+                 fmt::format("{} % of its requests to the arbiters need a retransmission", percent),
+                 "check that node's cable, switch port and error counters (ip -s link). If all "
+                 "nodes lose packets, check the arbiter's instead"});
+        }
         for (const StatusValue& path : status_["dead_paths"].items()) {
             const Names ends = name_nodes(path);
             if (ends.size() != 2) continue;

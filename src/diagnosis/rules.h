@@ -12,7 +12,8 @@ namespace assent::diagnosis {
 
 // The severity of a problem, from most to least severe.
 enum class Severity : uint8_t {
-    // Two partitions can both stay active, replicas differ, or unauthorized hosts can gain access.
+    // Writes were lost, two partitions can both stay active, replicas differ, or unauthorized hosts
+    // can gain access.
     danger,
     // Writes stop, either now or at the next failure, reload or restart.
     outage,

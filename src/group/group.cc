@@ -127,6 +127,7 @@ void Group::process_queued_events() {
         step(std::move(event));
     }
     needs_flush_ = true;
+    maybe_finish_leaving();
 }
 
 void Group::step(Event&& event) {
@@ -144,7 +145,7 @@ void Group::step(Event&& event) {
         persist_hold_.record_results(*results, last_step_time_us_);
     if (observer_) observer_->before_step(*replica_, event);
     const bool needs_wall_clock =
-        !replica_->master() || std::holds_alternative<event::Recover>(event);
+        replica_->needs_wall_clock() || std::holds_alternative<event::Recover>(event);
     const int64_t wall_ms = needs_wall_clock ? ports_.clock.wall_ms() : 0;
     Update update = replica_->step(now, std::move(event), wall_ms);
     is_stopped_ = observer_ && !observer_->after_step(*replica_, update);
@@ -159,7 +160,11 @@ void Group::execute_update(Update&& update) {
     if (update.requires_quarantine()) {
         // Log the reason first, in case recording the quarantine request fails.
         ASSENT_ERROR("group {}: {}", name(), describe(*update.fatal));
-        ports_.ledger.request_quarantine(describe(*update.fatal));
+        const bool keeps_identity = update.fatal->event == LogEvent::exit_to_rejoin;
+        ports_.ledger.request_quarantine(describe(*update.fatal),
+                                         keeps_identity
+                                             ? std::optional(replica_->make_rejoin_state())
+                                             : std::nullopt);
     }
     if (update.fatal) throw Failure(describe(*update.fatal));
     timings_.after_step(update, last_step_time_us_);
@@ -181,6 +186,7 @@ void Group::execute_update(Update&& update) {
                                                                   : cluster(),
                                           arbiter_request);
     }
+    if (update.measures_loss && ports_.arbiters) ports_.arbiters->measure_loss();
     if (update.withdraw_from) host_->withdraw(update.withdraw_from);
     if (!update.prepare.empty()) host_->prepare(std::move(update.prepare));
     if (resets_ledger) cache_.restart(replica_->delivered());
@@ -369,7 +375,6 @@ void Group::on_timer() {
         if (skip_poll_) skip_poll_->tick();
         participant_.announce_successor(connections_);
         restore_coordinator_.tick();
-        maybe_finish_leaving();
     }
     peer_snapshots_.send_due_acks();
 }
@@ -734,14 +739,11 @@ void Group::advance_retirement() {
 
 void Group::leave(std::function<void()> done) {
     leave_callback_ = std::move(done);
-    if (replica_->is_master()) run(event::MoveMaster{Token(), NodeId()});
-    maybe_finish_leaving();
+    run(event::Leave{});
 }
 
 void Group::maybe_finish_leaving() {
-    // If no other node can take over, no handover is in progress and the master may leave
-    // immediately.
-    if (leave_callback_ && !(replica_->is_master() && replica_->is_handing_over()))
+    if (leave_callback_ && (is_stopped_ || !replica_->is_delaying_stop()))
         std::exchange(leave_callback_, nullptr)();
 }
 

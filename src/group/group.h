@@ -138,8 +138,8 @@ class Group : private Core, private HostListener {
 
     // ---- Functions for the daemon
 
-    // Starts a handover if this node is the master. Calls `done` when the node is no longer the
-    // master, or when no handover is possible.
+    // Prepares an orderly stop: a master hands over, or closes its epoch on the arbiters. Calls
+    // `done` when that has succeeded or failed. The callback must not destroy the group.
     void leave(std::function<void()> done);
     // Sets the configuration problem that the status shows. An empty string clears it.
     void set_config_problem(const std::string& problem) { config_problem_ = problem; }

@@ -15,14 +15,18 @@ bool is_origin(const Core& core, Index index) {
     return first.index == index && first.config->ancestor.last_index == index;
 }
 
-}  // namespace
-
 // Compaction keeps the first CONFIG entry of every cluster.
-ClusterId find_cluster_id(const Core& core, Index index) {
-    const std::vector<EntryPtr>& configs = core.configs();
+ClusterId find_cluster_in(const std::vector<EntryPtr>& configs, Index index,
+                          const ClusterId& fallback) {
     const auto config = std::find_if(configs.rbegin(), configs.rend(),
                                      [index](const EntryPtr& e) { return e->index <= index; });
-    return config == configs.rend() ? core.cluster() : (*config)->config->cluster;
+    return config == configs.rend() ? fallback : (*config)->config->cluster;
+}
+
+}  // namespace
+
+ClusterId find_cluster_id(const Core& core, Index index) {
+    return find_cluster_in(core.configs(), index, core.cluster());
 }
 
 pb::HistoryPoint history_point(const Core& core, const Position& position) {
@@ -64,14 +68,20 @@ pb::HistoryPoint make_snapshot_point(const Core& core, Index index) {
 }
 
 ClusterId find_history_id(const Core& core, Index index) {
-    const ClusterId cluster = find_cluster_id(core, index);
-    const std::vector<EntryPtr>& directives = core.directives();
+    return find_history_id(core.configs(), core.directives(), index, core.cluster());
+}
+
+ClusterId find_history_id(const std::vector<EntryPtr>& configs,
+                          const std::vector<EntryPtr>& directives, Index index,
+                          const ClusterId& cluster) {
+    const ClusterId origin = find_cluster_in(configs, index, cluster);
     const auto found =
-        std::find_if(directives.rbegin(), directives.rend(),
-                     [index](const EntryPtr& entry) { return entry->index <= index; });
-    if (found == directives.rend() || find_cluster_id(core, (*found)->index) != cluster)
-        return cluster;
-    return {cluster.high, (*found)->digest};
+        std::find_if(directives.rbegin(), directives.rend(), [index](const EntryPtr& entry) {
+            return entry->index <= index && entry->kind != EntryKind::loss;
+        });
+    if (found == directives.rend() || find_cluster_in(configs, (*found)->index, cluster) != origin)
+        return origin;
+    return {origin.high, (*found)->digest};
 }
 
 // The ID of a new cluster is known before the ledger has stored that cluster's first entry.
@@ -82,12 +92,15 @@ ClusterId find_current_history_id(const Core& core) {
 }
 
 std::vector<uint32_t> find_skipped_steps(const Core& core, Index index) {
+    return find_skipped_steps(core.directives(), index, core.stored());
+}
+
+std::vector<uint32_t> find_skipped_steps(const std::vector<EntryPtr>& directives, Index index,
+                                         Index stored) {
     std::vector<uint32_t> steps;
-    const std::vector<EntryPtr>& directives = core.directives();
     for (auto it = directives.rbegin(); it != directives.rend() && (*it)->index > index; ++it) {
         const Entry& entry = **it;
-        if (entry.skip.index == index && entry.index <= core.stored())
-            steps.push_back(entry.skip.step);
+        if (entry.skip.index == index && entry.index <= stored) steps.push_back(entry.skip.step);
     }
     return steps;
 }

@@ -33,12 +33,19 @@ ClusterId find_cluster_id(const Core& core, Index index);
 // forced recovery, each bootstrap from a snapshot and each HISTORY or SKIP entry, at the same index
 // on all nodes (rule R19).
 ClusterId find_history_id(const Core& core, Index index);
+// Does the same for the CONFIG entries and directives of any ledger that belongs to `cluster`.
+ClusterId find_history_id(const std::vector<EntryPtr>& configs,
+                          const std::vector<EntryPtr>& directives, Index index,
+                          const ClusterId& cluster);
 // Returns the ID of the history to which the next write will belong, as far as this node knows.
 ClusterId find_current_history_id(const Core& core);
 
 // Returns the steps of the write at `index` that stored SKIP entries name (rule R20). The step 0
 // stands for the whole write.
 std::vector<uint32_t> find_skipped_steps(const Core& core, Index index);
+// Does the same for the directives of any ledger, which count up to the index `stored`.
+std::vector<uint32_t> find_skipped_steps(const std::vector<EntryPtr>& directives, Index index,
+                                         Index stored);
 bool is_skipped(const Core& core, WriteStep target);
 // Identifies the SKIP entries that follow `index` but affect the state at `index`. Returns 0 if
 // there are none.

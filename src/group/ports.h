@@ -180,8 +180,10 @@ class Ledger {
     // Returns the newest gap that is durable. It survives restarts.
     virtual WriteGap recorded_gap() const = 0;
     // Marks the current data for quarantine. The next time the daemon starts, it moves the data out
-    // of the way and begins with an empty ledger.
-    virtual void request_quarantine(const std::string& reason) = 0;
+    // of the way and begins with an empty ledger. That ledger is a new voter, unless `rejoin_state`
+    // gives it the identity of the current one (rule R24).
+    virtual void request_quarantine(const std::string& reason,
+                                    const std::optional<NodeState>& rejoin_state) = 0;
     // Destroys the group soon after the current batch. Then quarantines the group's data and stores
     // `record`, a serialized pb::RetirementRecord, as one atomic step, and starts an empty group.
     virtual void retire(const std::string& record) = 0;
@@ -210,6 +212,8 @@ class Arbiters {
     // Maintains connections to exactly these addresses.
     virtual void set_addresses(const std::vector<std::string>& addresses) = 0;
     virtual void send_request(const ClusterId& cluster, const OutgoingArbiterRequest& request) = 0;
+    // Measures the packet loss on the paths to the arbiters again (see LossMeter).
+    virtual void measure_loss() {}
     virtual ArbiterConflict conflict(const std::string& /*address*/) const { return {}; }
 };
 

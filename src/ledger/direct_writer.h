@@ -21,10 +21,9 @@ class DirectWriter {
     // is available.
     static std::optional<DirectWriter> open(int fd);
 
-    // Overwrites existing data at `offset`. The range must end on a page boundary. Bytes before
-    // `offset` in the first page are preserved. Returns false on failure, in which case any part
-    // may have been written. The caller must then repeat the write with buffered I/O, which reports
-    // the actual error.
+    // Overwrites existing pages. `offset` and the size of `bytes` must be multiples of the page
+    // size. Returns false on failure, in which case any part may have been written. The caller must
+    // then repeat the write with buffered I/O, which reports the actual error.
     bool write(uint64_t offset, std::string_view bytes);
 
   private:
@@ -38,16 +37,11 @@ class DirectWriter {
     };
     explicit DirectWriter(Fd fd)
         : fd_(std::move(fd)),
-          buffer_(static_cast<char*>(
-              ::operator new[](kChunkBytes + kPageBytes, std::align_val_t(kPageBytes)))) {}
-    // Returns the cached copy of the last page written, which is stored after the write buffer.
-    char* cached_page() const { return buffer_.get() + kChunkBytes; }
-    bool read_page(uint64_t page_offset);
+          buffer_(static_cast<char*>(::operator new[](kChunkBytes, std::align_val_t(kPageBytes)))) {
+    }
 
     Fd fd_;
     std::unique_ptr<char[], AlignedDeleter> buffer_;
-    // The file offset of the cached page, or UINT64_MAX if no page is cached.
-    uint64_t cached_page_offset_ = UINT64_MAX;
 };
 
 }  // namespace assent::ledger

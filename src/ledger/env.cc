@@ -161,6 +161,12 @@ class PosixEnv : public Env {
         return {};
     }
 
+    Result<void> make_directory(const std::string& path) override {
+        if (::mkdir(path.c_str(), 0750) != 0 && errno != EEXIST)
+            return errno_fault("create the directory", path, errno);
+        return {};
+    }
+
     Result<void> sync_dir(const std::string& dir) override {
         if (!sync_directory(dir)) return errno_fault("sync the directory", dir, errno);
         return {};

@@ -25,8 +25,8 @@ struct FileSystemSpace {
     uint64_t reserve() const { return std::min<uint64_t>(total / 20, 256 << 20); }
 };
 
-// An open file, which is closed by the destructor. read_at() is thread-safe. The other methods must
-// be called by one thread at a time.
+// An open file, which is closed by the destructor. read_at() and drop_cache() are thread-safe. The
+// other methods must be called by one thread at a time.
 class File {
   public:
     virtual ~File() = default;
@@ -37,7 +37,7 @@ class File {
     // may have been written.
     virtual Result<void> write_at(uint64_t offset, std::string_view bytes) = 0;
     // Like write_at(), but may bypass the page cache. Use it for data that is synced immediately
-    // and rarely read. The range must already exist in the file and must end on a page boundary.
+    // and rarely read. The range must consist of whole pages that already exist in the file.
     virtual Result<void> write_pages(uint64_t offset, std::string_view bytes) {
         return write_at(offset, bytes);
     }
@@ -77,6 +77,8 @@ class Env {
     virtual Result<std::vector<std::string>> list(const std::string& dir) = 0;
     virtual Result<void> rename(const std::string& from, const std::string& to) = 0;
     virtual Result<void> unlink(const std::string& path) = 0;
+    // Creates a directory with mode 0750, unless it exists.
+    virtual Result<void> make_directory([[maybe_unused]] const std::string& path) { return {}; }
     // Makes all earlier creations, renames and removals of files in `dir` durable.
     virtual Result<void> sync_dir(const std::string& dir) = 0;
     // Returns the size of the file system that contains `dir`, or unlimited space if it is unknown.

@@ -14,8 +14,11 @@ constexpr std::string_view kStateMagic = "assentST";
 constexpr std::string_view kSegmentMagic = "assentSG";
 // The format version of both kinds of block. It must also be raised when the meaning of existing
 // entries changes, because a replay would otherwise produce a different state.
-constexpr uint32_t kFormatVersion = 5;
+constexpr uint32_t kFormatVersion = 6;
 constexpr uint32_t kChecksumOffset = kBlockBytes - 4;
+// The flags of a state block.
+constexpr uint32_t kRolledBackFlag = 1;
+constexpr uint32_t kUnverifiedFlag = 2;
 
 // Writes little-endian integers to consecutive addresses, without bounds checks.
 class Writer {
@@ -98,8 +101,15 @@ std::string encode_state(const StateBlock& state_block) {
     writer.put(state_block.last_segment);
     writer.put(state_block.state.node.value);
     writer.put(state_block.state.voted_for.value);
-    writer.put(uint32_t(state_block.state.rolled_back ? 1 : 0));
+    writer.put((state_block.state.rolled_back ? kRolledBackFlag : 0) |
+               (state_block.state.unverified ? kUnverifiedFlag : 0));
     writer.put(state_block.state.forgotten_start_count);
+    const EntryId& confirmed = state_block.state.known_confirmed;
+    writer.put(confirmed.position.epoch.value);
+    writer.put(confirmed.position.index.value);
+    writer.put(confirmed.position.digest);
+    writer.put(confirmed.epoch_digest);
+    writer.put(state_block.salt);
     seal_block(block);
     return block;
 }
@@ -118,8 +128,16 @@ BlockError decode_state(std::string_view bytes, StateBlock& block) {
     block.last_segment = reader.get<uint64_t>();
     block.state.node = NodeId(reader.get<uint32_t>());
     block.state.voted_for = NodeId(reader.get<uint32_t>());
-    block.state.rolled_back = (reader.get<uint32_t>() & 1) != 0;
+    const auto flags = reader.get<uint32_t>();
+    block.state.rolled_back = (flags & kRolledBackFlag) != 0;
+    block.state.unverified = (flags & kUnverifiedFlag) != 0;
     block.state.forgotten_start_count = reader.get<uint32_t>();
+    EntryId& confirmed = block.state.known_confirmed;
+    confirmed.position.epoch = Epoch(reader.get<uint64_t>());
+    confirmed.position.index = Index(reader.get<uint64_t>());
+    confirmed.position.digest = reader.get<uint64_t>();
+    confirmed.epoch_digest = reader.get<uint64_t>();
+    block.salt = reader.get<uint32_t>();
     // Both `sequence` and `forgotten_start_count` must be below UINT32_MAX, because the next start
     // number has to exceed them.
     const bool is_valid = block.first_segment >= 1 && block.last_segment < UINT32_MAX &&
@@ -172,7 +190,7 @@ void finish_record(std::string& buffer, size_t record_start, RecordHeader& heade
     writer.put(uint8_t(header.kind));
     writer.put(header.flags);
     writer.put(uint16_t(0));
-    writer.put(uint32_t(0));
+    writer.put(header.bridged_crc);
     writer.put(header.index);
     writer.put(header.epoch);
     header.crc = crc32c(std::string_view(buffer).substr(record_start + 4));
@@ -190,13 +208,15 @@ bool parse_record(std::string_view bytes, RecordHeader& header) {
     header.payload_size = reader.get<uint32_t>();
     const auto kind = reader.get<uint8_t>();
     header.flags = reader.get<uint8_t>();
-    const auto zeros = reader.get<uint16_t>() | reader.get<uint32_t>();
+    const auto zeros = reader.get<uint16_t>();
+    header.bridged_crc = reader.get<uint32_t>();
     header.index = reader.get<uint64_t>();
     header.epoch = reader.get<uint64_t>();
     if (kind < uint8_t(RecordKind::start) || kind > uint8_t(RecordKind::begin)) return false;
     header.kind = RecordKind(kind);
+    const int known_flags = kBridgeFlag | (header.kind == RecordKind::entry ? kAcceptedFlag : 0);
     return zeros == 0 && header.payload_size <= kMaxPayloadBytes &&
-           header.flags <= (header.kind == RecordKind::entry ? kAcceptedFlag : 0);
+           (header.flags & ~known_flags) == 0;
 }
 
 bool verify_record(std::string_view bytes, const RecordHeader& header) {

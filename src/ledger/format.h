@@ -11,13 +11,14 @@
 
 namespace assent::ledger {
 
-// The size of one sector, which a disk writes atomically.
+// The size of a state block and of a segment header.
 constexpr uint32_t kBlockBytes = 512;
 constexpr uint32_t kRecordHeaderBytes = 48;
 constexpr uint32_t kRecordAlign = 8;
 // The maximum payload of a record: 64 MiB of entry data plus room for the entry's other fields.
 constexpr uint32_t kMaxPayloadBytes = (64u << 20) + (128u << 10);
-constexpr uint64_t kMinSegmentBytes = 4096;
+// One page each for the header, the shadow page and the records.
+constexpr uint64_t kMinSegmentBytes = 3 * 4096;
 // This limit keeps offsets below 4 GiB even if a segment ends with a record of the maximum size.
 constexpr uint64_t kMaxSegmentBytes = 1ull << 30;
 
@@ -35,6 +36,8 @@ struct StateBlock {
     // has no segment yet.
     uint64_t first_segment = 1;
     uint64_t last_segment = 0;
+    // The salt of all segments. See SegmentBlock::salt.
+    uint32_t salt = 0;
     bool operator==(const StateBlock&) const = default;
 };
 // Returns a block of kBlockBytes bytes.
@@ -67,7 +70,8 @@ enum class RecordKind : uint8_t {
     accepted_index = 4,
     // The last record of a segment. The ledger continues in the next segment.
     end = 5,
-    // Marks a clean shutdown. All earlier records were synced before this record was written.
+    // Written at a clean shutdown and when the ledger is idle. All earlier records were synced
+    // before this record was written.
     close = 6,
     // Summarizes the entries up to `index` and `epoch`, so that they can be deleted. The payload is
     // the output of wire::encode_compaction_point().
@@ -78,6 +82,9 @@ enum class RecordKind : uint8_t {
 };
 // If this flag is set on an entry record, the accepted index advances to that entry.
 constexpr uint8_t kAcceptedFlag = 1;
+// Marks the last record that a repair has written in place of a damaged range. The chain continues
+// at its durable offset, with a record whose `prev_crc` equals its `bridged_crc`.
+constexpr uint8_t kBridgeFlag = 2;
 
 struct RecordHeader {
     // The CRC32C of the rest of the record, including its padding.
@@ -97,6 +104,8 @@ struct RecordHeader {
     uint8_t flags = 0;
     uint64_t index = 0;
     uint64_t epoch = 0;
+    // Zero unless kBridgeFlag is set.
+    uint32_t bridged_crc = 0;
 };
 
 // Returns the tag that every record in this segment carries.

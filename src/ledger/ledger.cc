@@ -82,7 +82,8 @@ class ThreadedLedger : public Ledger {
         failure_handler_ = std::move(handler);
     }
 
-    Result<std::vector<EntryPtr>> read(Index from, Index last_index, uint64_t max_bytes) override {
+    Result<std::vector<EntryPtr>> read(Index from, Index last_index, uint64_t max_bytes,
+                                       bool* is_damaged) override {
         {
             const std::lock_guard guard(mutex_);
             for (const PendingTruncation& truncation : pending_truncations_) {
@@ -93,15 +94,17 @@ class ThreadedLedger : public Ledger {
                 last_index = std::min(last_index, prior(truncation.from));
             }
         }
-        bool unreadable = false;
-        auto entries = store_->read(from, last_index, max_bytes, &unreadable);
-        // An unreadable entry is fatal, because other nodes could otherwise wait indefinitely for
-        // an entry that only this node has.
-        if (unreadable) {
-            std::unique_lock lock(mutex_);
-            fail(lock, entries.error());
+        return store_->read(from, last_index, max_bytes, is_damaged);
+    }
+
+    LedgerImage image() const override { return store_->image(); }
+
+    void repair(LedgerRepair repair) override {
+        {
+            const std::lock_guard guard(mutex_);
+            repair_ = std::move(repair);
         }
-        return entries;
+        wake_.notify_one();
     }
 
     void release(Index applied) override { store_->release(applied); }
@@ -150,8 +153,10 @@ class ThreadedLedger : public Ledger {
         for (;;) {
             // The thread also wakes up when it is idle, to preallocate the next segment in small
             // steps.
-            wake_.wait_for(lock, kCheckInterval,
-                           [&] { return stop_ || !queue_.empty() || should_prepare_segment(); });
+            const bool is_idle = !wake_.wait_for(lock, kCheckInterval, [&] {
+                return stop_ || !queue_.empty() || repair_ || should_prepare_segment();
+            });
+            const std::optional<LedgerRepair> repair = std::exchange(repair_, std::nullopt);
             batch.swap(queue_);
             if (!batch.empty()) busy_since_us_ = queued_since_us_;
             const bool stop = stop_;
@@ -159,6 +164,8 @@ class ThreadedLedger : public Ledger {
             Result<void> result = process_batch(batch, stop);
             // Free the entries outside the lock.
             batch.clear();
+            if (result && is_idle) result = store_->seal();
+            if (result && repair && !stop) result = store_->repair(*repair);
             if (result) result = run_periodic_checks();
             lock.lock();
             stats_.syncs = store_->syncs();
@@ -314,6 +321,7 @@ class ThreadedLedger : public Ledger {
     mutable std::mutex mutex_;
     std::condition_variable wake_;
     std::vector<Persist> queue_;
+    std::optional<LedgerRepair> repair_;
     // The time at which the oldest request in queue_ was submitted.
     int64_t queued_since_us_ = 0;
     // The time at which the oldest request of the current batch was submitted, or 0 if there is no

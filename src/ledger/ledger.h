@@ -15,6 +15,9 @@
 namespace assent::ledger {
 
 class Env;
+class WatermarkPage;
+struct LedgerImage;
+struct LedgerRepair;
 
 struct LedgerOptions {
     // The ledger's directory, normally /var/lib/assent/GROUP. It must exist.
@@ -27,10 +30,15 @@ struct LedgerOptions {
     NodeId node;
     // A random ID that is used if a new ledger has to be created.
     LedgerId new_ledger_id;
+    // If set, a new ledger starts with this state, including its ID (rule R24).
+    std::optional<NodeState> initial_state{};
     // The maximum size of the ledger's files. Reaching it is treated like a full disk.
     uint64_t quota_bytes = UINT64_MAX;
     // Whether to create a ledger if the directory contains none.
     bool create = true;
+    // Proves that the disk has not changed since the previous process used it (rule R25). Without
+    // this page, an existing ledger is always opened as unverified.
+    std::shared_ptr<WatermarkPage> watermark;
 };
 
 // The state that recovery found when the ledger was opened. All of it is durable, because recovery
@@ -47,6 +55,8 @@ struct RecoveryInfo {
     bool formatted = false;
     // The size of the incomplete record that was discarded at the end of the ledger, if any.
     uint64_t torn_bytes = 0;
+    // True if recovery has proved that synced data is missing, and has set NodeState::rolled_back.
+    bool has_lost_data = false;
     // Identifies this incarnation. It increases each time the ledger is opened.
     uint64_t start_number = 0;
 };
@@ -82,9 +92,10 @@ struct LedgerSpace {
 // submit(), completed() and stats(). It must not call read(), which waits for the disk.
 class Ledger {
   public:
-    // Opens and recovers the ledger. Throws Failure if the ledger is damaged (other than by an
-    // incomplete last write), belongs to another node, has an unsupported format, or is locked by
-    // another process. The message names the file and states how to proceed.
+    // Opens and recovers the ledger. Throws LedgerDamage if synced records are damaged. Throws
+    // Failure if files are missing, or if the ledger belongs to another node, has an unsupported
+    // format, or is locked by another process. The message names the file and states how to
+    // proceed.
     static std::unique_ptr<Ledger> open(Env& env, const LedgerOptions& options,
                                         RecoveryInfo& recovery);
     virtual ~Ledger() = default;
@@ -107,16 +118,15 @@ class Ledger {
     virtual LedgerSpace space() const = 0;
 
     // Sets the failure handler. It is called on the writer thread when a write or sync fails for
-    // the first time, and on the reading thread whenever a stored entry cannot be read. The default
-    // handler prints the error and calls _exit(1).
+    // the first time. The default handler prints the error and calls _exit(1).
     virtual void on_failure(std::function<void(const std::string&)> handler) = 0;
 
     // Reads durable entries from `from` to at most `last_index` on the calling thread, usually with
     // one disk read. Returns at least one entry, and more as long as they fit into `max_bytes` and
     // are in the same segment. Returns an error if the entry at `from` is not stored. If the entry
-    // is damaged, the failure handler is called as well.
-    virtual Result<std::vector<EntryPtr>> read(Index from, Index last_index,
-                                               uint64_t max_bytes) = 0;
+    // is stored but damaged, also sets `*is_damaged`.
+    virtual Result<std::vector<EntryPtr>> read(Index from, Index last_index, uint64_t max_bytes,
+                                               bool* is_damaged = nullptr) = 0;
     // Reports that the application has durably applied all entries up to `applied`. Segments whose
     // entries are all at or below both `applied` and the newest compaction point can then be
     // recycled, except for LedgerOptions::retain_bytes (rule R11). No entry above `applied` is
@@ -126,6 +136,12 @@ class Ledger {
     // the next entry. Thread-safe.
     virtual Index first() const = 0;
     virtual LedgerStats stats() const = 0;
+
+    // Returns the durable part of the ledger, for scrubbing. Thread-safe.
+    virtual LedgerImage image() const = 0;
+    // Queues the rewriting of damaged data, in place of any repair that has not started. Parts that
+    // no longer apply are ignored. Thread-safe.
+    virtual void repair(LedgerRepair repair) = 0;
 };
 
 }  // namespace assent::ledger

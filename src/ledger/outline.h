@@ -40,6 +40,10 @@ struct Outline {
             runs.push_back({position.epoch, position.index});
         last = position;
     }
+    // Returns whether entries are missing that no compaction point summarizes.
+    bool lacks_compaction_point() const {
+        return first ? first > next(compaction_point.index) : last != compaction_point;
+    }
     bool would_truncate(Index from) const { return last.index >= from || accepted_index >= from; }
     void truncate(Index from) {
         accepted_index = std::min(accepted_index, prior(from));
@@ -79,6 +83,7 @@ struct Outline {
 struct Location {
     uint32_t segment = 0;
     uint32_t offset = 0;
+    auto operator<=>(const Location&) const = default;
 };
 
 // Maps consecutive entry indexes to the locations of their records. Segment numbers never decrease

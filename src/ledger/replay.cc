@@ -21,85 +21,87 @@ class Replayer {
         : dir_(dir), segments_(segments), visit_(visit) {}
 
     ReplayResult run() {
-        for (auto it = segments_.begin(); it != segments_.end(); ++it) {
+        for (const auto& [number, segment] : segments_)
+            result_.views.emplace(number, make_view(segment));
+        for (auto it = result_.views.begin(); it != result_.views.end(); ++it) {
             if (replay_segment(it->second)) continue;
-            throw_if_corrupt(it);
+            examine_break(it);
             break;
         }
-        if (!result_.outline.first && !result_.outline.last.index)
-            result_.outline.last = result_.outline.compaction_point;
-        if (!result_.outline.first && result_.outline.last != result_.outline.compaction_point) {
-            throw_damaged(
-                segments_.begin()->second, kBlockBytes,
-                fmt::format(
-                    "the segment continues after entry {}, but the ledger contains no entries",
-                    result_.outline.last.index));
+        Outline& outline = result_.outline;
+        if (!outline.first && !outline.last.index) outline.last = outline.compaction_point;
+        if (result_.damage.empty() && outline.lacks_compaction_point()) {
+            result_.damage = fmt::format(
+                "the ledger in {} lacks the entries before {}, and no compaction point covers them",
+                dir_, outline.first ? outline.first : next(outline.last.index));
         }
         return std::move(result_);
     }
 
   private:
-    [[noreturn]] void throw_damaged(const Segment& segment, uint64_t offset,
-                                    const std::string& reason) const {
-        throw Failure(fmt::format("{} is damaged at offset {}: {}.{}", segment.path, offset, reason,
-                                  recovery_advice(dir_)));
+    static std::string describe_damage(const Segment& segment, uint64_t offset,
+                                       const std::string& reason) {
+        return fmt::format("{} is damaged at offset {}: {}", segment.path, offset, reason);
     }
 
     // Replays one segment. Returns true if it has an end record. Otherwise the chain stops in this
-    // segment, at result_.offset.
-    bool replay_segment(const Segment& segment) {
-        BufferedReader reader(*segment.file, std::min<uint64_t>(kReadAheadBytes, segment.capacity));
-        result_.segment = segment.number;
-        result_.offset = kBlockBytes;
+    // segment, at result_.link.
+    bool replay_segment(Segment& view) {
+        ChainReader chain(view, {kFirstRecordOffset, result_.link.prev_crc},
+                          ChainReader::Shadow::use);
+        result_.segment = view.number;
         result_.segment_ended = false;
         while (!result_.segment_ended) {
-            auto record = read_record(reader, segment, result_.offset);
-            if (!record) throw Failure(record.error() + "." + recovery_advice(dir_));
+            const std::optional<ParsedRecord> record = chain.next();
+            if (!record) break;
             const RecordHeader& header = record->header;
-            // The predecessor of the very first record may have been compacted, so it cannot be
-            // checked.
-            const bool is_chained = header.prev_crc == result_.prev_crc || !has_records_;
-            if (!record->is_valid || !is_chained) {
-                if (record->has_valid_header && is_chained) record_torn_bytes(segment, header);
-                return false;
-            }
-            if (visit_) visit_(segment, result_.offset, header, record->payload);
-            apply(segment, header, record->payload);
+            if (visit_) visit_(view, record->offset, header, record->payload);
+            apply(view, *record);
             has_records_ = true;
-            result_.prev_crc = header.crc;
             result_.start_number = header.start_number;
-            result_.offset += record_bytes(header.payload_size);
+            if (header.flags & kBridgeFlag) result_.is_accepted_index_lost = true;
+            if (header.kind == RecordKind::close) continue;
+            result_.last_record = {view.number, record->offset};
+            result_.last_record_crc = header.crc;
         }
-        return true;
-    }
-
-    void record_torn_bytes(const Segment& segment, const RecordHeader& header) {
-        auto size = segment.file->size();
-        if (!size) throw Failure(size.error() + "." + recovery_advice(dir_));
-        result_.torn_bytes =
-            std::min<uint64_t>(record_bytes(header.payload_size), *size - result_.offset);
+        result_.link = chain.link();
+        result_.torn_bytes = result_.segment_ended ? 0 : chain.torn_bytes();
+        if (const std::optional<Overlay>& page = chain.restored_page()) {
+            const uint64_t used_bytes = result_.link.offset - page->offset;
+            result_.restored_pages.emplace(view.number, Overlay{page->offset,
+                                                                page->bytes.substr(0, used_bytes)});
+            view = make_view(view, *page);
+        }
+        return result_.segment_ended;
     }
 
     // Applies a record to result_. The record's checksum is valid, so a contradiction with earlier
     // records cannot be explained by an incomplete write and is always reported as damage.
-    void apply(const Segment& segment, const RecordHeader& header, std::string_view payload) {
+    void apply(const Segment& segment, const ParsedRecord& record) {
+        const RecordHeader& header = record.header;
         Outline& outline = result_.outline;
         const auto require = [&](bool condition, const char* field) {
             if (condition) return;
-            throw_damaged(
-                segment, result_.offset,
+            const std::string reason =
                 fmt::format("the {} record is inconsistent with the preceding records (invalid {})",
-                            name_of(header.kind), field));
+                            name_of(header.kind), field);
+            throw Failure(describe_damage(segment, record.offset, reason) + "." +
+                          recovery_advice(dir_));
         };
+        const bool was_accepted_index_lost = result_.is_accepted_index_lost;
+        if (header.flags & kAcceptedFlag || header.kind == RecordKind::start ||
+            header.kind == RecordKind::accepted_index || header.kind == RecordKind::begin)
+            result_.is_accepted_index_lost = false;
         require(header.start_number >= result_.start_number, "start number");
-        require((header.kind == RecordKind::start) == (result_.offset == kBlockBytes),
+        require((header.kind == RecordKind::start) == (record.offset == kFirstRecordOffset),
                 "position in the segment");
         switch (header.kind) {
             case RecordKind::start: {
-                const std::optional<Index> accepted_index = decode_start(payload);
+                const std::optional<Index> accepted_index = decode_start(record.payload);
                 require(accepted_index.has_value(), "size");
                 const Position last{Epoch(header.epoch), Index(header.index)};
-                if (!has_records_) outline.accepted_index = *accepted_index;
+                if (!has_records_ || was_accepted_index_lost)
+                    outline.accepted_index = *accepted_index;
                 if (!outline.last.index) outline.last = last;
                 require(outline.last == last && outline.accepted_index == *accepted_index,
                         "index, epoch or accepted index");
@@ -109,7 +111,7 @@ class Replayer {
                 const Position position{Epoch(header.epoch), Index(header.index)};
                 require(outline.can_append(position), "index or epoch");
                 outline.append(position);
-                result_.table.append(position.index, {segment.number, result_.offset});
+                result_.table.append(position.index, {segment.number, record.offset});
                 if (header.flags & kAcceptedFlag) outline.accepted_index = position.index;
                 break;
             }
@@ -128,7 +130,7 @@ class Replayer {
                                            !outline.last.index || position <= outline.last),
                         "index or epoch");
                 outline.compaction_point = position;
-                result_.compaction_point = {segment.number, result_.offset};
+                result_.compaction_point = {segment.number, record.offset};
                 if (header.kind == RecordKind::compaction_point) break;
                 outline.begin_after(position);
                 result_.table.truncate(Index(1));
@@ -137,35 +139,28 @@ class Replayer {
         }
     }
 
-    // The record chain stops in segment `last` at result_.offset. Throws if that break was caused
-    // by corruption rather than by an incomplete write. Only the last write can be incomplete. If a
-    // later record was written after the data at the break had been synced, that data must have
-    // been damaged afterwards.
-    void throw_if_corrupt(Segments::const_iterator last) const {
-        const uint64_t break_offset = result_.offset;
-        if (const uint64_t proof_offset =
-                find_later_record_or_throw(last->second, break_offset + kRecordAlign,
-                                           break_offset)) {
-            throw_damaged(last->second, break_offset,
-                          fmt::format("the record is invalid. A valid record follows at offset {}, "
-                                      "which indicates corruption rather than an incomplete write",
-                                      proof_offset));
+    // The record chain stops in segment `last`. Decides whether that break was caused by damage or
+    // by an incomplete write. Only the last write can be incomplete. If a later record was written
+    // after the data at the break had been synced, that data must have been damaged afterwards.
+    void examine_break(Segments::const_iterator last) {
+        const Segment& view = last->second;
+        const uint64_t offset = result_.link.offset;
+        bool is_damage = find_later_record(view, offset + kRecordAlign, offset) != 0 ||
+                         has_later_record_in_shadow(view, offset);
+        for (auto it = std::next(last); it != result_.views.end() && !is_damage; ++it)
+            is_damage = find_later_record(it->second, kFirstRecordOffset, 0) != 0;
+        if (is_damage) {
+            result_.damage =
+                describe_damage(view, offset,
+                                "the record is invalid or unreadable, although it had been synced");
+        } else if (view.has_damaged_header && offset == kFirstRecordOffset && has_records_) {
+            result_.damage =
+                describe_damage(view, 0, "both the header and the first record are invalid");
         }
-        for (auto it = std::next(last); it != segments_.end(); ++it) {
-            const uint64_t proof_offset = find_later_record_or_throw(it->second, kBlockBytes, 0);
-            if (proof_offset == 0) continue;
-            throw_damaged(last->second, break_offset,
-                          fmt::format("valid records end here but resume in {} at offset {}, which "
-                                      "indicates corruption rather than an incomplete write",
-                                      it->second.path, proof_offset));
-        }
-    }
-
-    uint64_t find_later_record_or_throw(const Segment& segment, uint64_t from,
-                                        uint64_t break_offset) const {
-        const Result<uint64_t> offset = find_later_record(segment, from, break_offset);
-        if (!offset) throw Failure(offset.error() + "." + recovery_advice(dir_));
-        return *offset;
+        File& file = *segments_.at(view.number).file;
+        result_.is_tail_ambiguous =
+            result_.torn_bytes != 0 || view.has_damaged_header || !read_page(file, kShadowOffset) ||
+            !read_page(file, page_start(offset)) || !read_page(file, round_up_to_page(offset));
     }
 
     const std::string& dir_;
@@ -178,10 +173,10 @@ class Replayer {
 CompactionPointPtr read_compaction_point(const std::string& dir, const Segment& segment,
                                          const ReplayResult& replayed) {
     BufferedReader reader(*segment.file, kCompactionPointReadBytes);
-    auto record = read_record(reader, segment, replayed.compaction_point.offset);
+    const ParsedRecord record = read_record(reader, segment, replayed.compaction_point.offset);
     Result<CompactionPointPtr> compaction_point =
-        record ? wire::decode_compaction_point(record->payload)
-               : Result<CompactionPointPtr>(Error{record.error()});
+        record.is_valid ? wire::decode_compaction_point(record.payload)
+                        : Result<CompactionPointPtr>(Error{"the record is damaged"});
     if (compaction_point && (*compaction_point)->position != replayed.outline.compaction_point)
         compaction_point =
             Result<CompactionPointPtr>(Error{"its position does not match the record header"});
@@ -197,51 +192,57 @@ std::string describe_ballot_files(const std::string& dir) {
 }
 
 // Throws if a segment that the state block does not list contains records. A segment receives
-// records only after the state files list it, so the state files must have been rolled back.
+// records only after the state files list it, so the state files must have been rolled back. The
+// exception is a ledger whose damaged part was being cut off, which is marked as rolled back.
 void check_unlisted_segments(Env& env, const std::string& dir, const StateBlock& state) {
     auto names = env.list(dir);
     if (!names) throw Failure(names.error());
     for (const std::string& name : *names) {
         const auto number = uint32_t(segment_number(name));
-        if (number <= state.last_segment) continue;
-        const std::string path = dir + "/" + name;
-        auto file = env.open(path, Env::Access::read);
-        if (!file) throw Failure(file.error());
-        BufferedReader reader(**file, size_t(2) * kBlockBytes);
-        const auto header_bytes = reader.read(0, kBlockBytes);
-        if (!header_bytes) throw Failure(header_bytes.error());
-        SegmentBlock block;
-        const BlockError error = decode_segment(*header_bytes, block);
-        if (error == BlockError::newer) throw Failure(path + kNewerVersionMessage);
-        if (error == BlockError::older) throw Failure(path + kOlderVersionMessage);
-        if (error != BlockError::none) continue;
-        const Segment segment{number, compute_segment_tag(block), 0, 0, path, std::move(*file)};
-        const auto record = read_record(reader, segment, kBlockBytes);
-        if (!record) throw Failure(record.error());
-        if (record->is_valid) {
-            throw Failure(
-                fmt::format("{} do not list {}, although that segment contains records. The ballot "
-                            "files were probably restored from an old backup.{}",
-                            describe_ballot_files(dir), path, recovery_advice(dir)));
+        if (number > state.last_segment && has_records(env, dir, state, number) &&
+            !state.state.rolled_back) {
+            throw Failure(fmt::format(
+                "{} do not list {}/{}, although that segment contains records. The ballot files "
+                "were probably restored from an old backup.{}",
+                describe_ballot_files(dir), dir, name, recovery_advice(dir)));
         }
     }
 }
 
 }  // namespace
 
+Segments open_segments(Env& env, const std::string& dir, const StateBlock& state,
+                       Env::Access access) {
+    Segments segments;
+    for (auto number = uint32_t(state.first_segment); number <= state.last_segment; ++number)
+        segments.emplace(number, open_segment(env, dir, number, state, access));
+    return segments;
+}
+
+bool has_records(Env& env, const std::string& dir, const StateBlock& state, uint32_t number) {
+    const std::string path = dir + "/" + segment_name(number);
+    auto file = env.open(path, Env::Access::read);
+    if (!file) throw Failure(file.error());
+    BufferedReader reader(**file, 0);
+    SegmentBlock block;
+    const BlockError error = decode_segment(reader.read(0, kBlockBytes), block);
+    if (error == BlockError::newer) throw Failure(path + kNewerVersionMessage);
+    if (error == BlockError::older) throw Failure(path + kOlderVersionMessage);
+    if (error != BlockError::none) block = {state.state.ledger, number, 0, state.salt};
+    const Segment segment{number, compute_segment_tag(block), 0, 0, path, std::move(*file)};
+    return read_record(reader, segment, kFirstRecordOffset).is_valid;
+}
+
+std::string name_cut_directory(const std::string& dir, const StateBlock& state) {
+    return fmt::format("{}/aside-damaged-{}", dir, state.sequence);
+}
+
 CompactionPointPtr check_consistency(Env& env, const std::string& dir, const StateBlock& state,
-                                     const Segments& segments, const ReplayResult& replayed) {
+                                     const ReplayResult& replayed) {
+    if (!replayed.damage.empty()) throw LedgerDamage(replayed.damage + "." + recovery_advice(dir));
     CompactionPointPtr compaction_point;
-    if (replayed.compaction_point.segment)
-        compaction_point =
-            read_compaction_point(dir, segments.at(replayed.compaction_point.segment), replayed);
-    if (const Outline& outline = replayed.outline;
-        outline.first > next(outline.compaction_point.index)) {
-        throw Failure(
-            fmt::format("the ledger in {} begins with entry {}, but no compaction point covers the "
-                        "earlier entries.{}",
-                        dir, outline.first, recovery_advice(dir)));
-    }
+    if (const uint32_t segment = replayed.compaction_point.segment)
+        compaction_point = read_compaction_point(dir, replayed.views.at(segment), replayed);
     // A state block that is older than the records may be missing votes that this node has cast.
     if (std::max<uint64_t>(state.sequence, state.state.forgotten_start_count) <
         replayed.start_number) {
@@ -266,13 +267,8 @@ ReplayResult inspect_ledger(Env& env, const std::string& dir, const RecordVisito
     StateFile file(env, dir);
     if (!file.load(state, Env::Access::read))
         throw Failure(fmt::format("there is no ledger in {}", dir));
-    Segments segments;
-    for (uint64_t n = state.first_segment; n <= state.last_segment; ++n) {
-        segments.emplace(uint32_t(n), open_segment(env, dir, uint32_t(n), state.state.ledger,
-                                                   Env::Access::read));
-    }
-    ReplayResult replayed = replay(dir, segments, visit);
-    check_consistency(env, dir, state, segments, replayed);
+    ReplayResult replayed = replay(dir, open_segments(env, dir, state, Env::Access::read), visit);
+    check_consistency(env, dir, state, replayed);
     return replayed;
 }
 

@@ -5,12 +5,13 @@
 #include <algorithm>
 
 #include "ledger/advice.h"
+#include "ledger/segment.h"
 
 namespace assent::ledger {
 namespace {
 
-// Reads and decodes one copy. An I/O error is returned as an Error and not treated as damage,
-// because the copy may be intact and become readable again.
+// Reads and decodes one copy. An unreadable copy counts as damaged. Even if it is intact and newer,
+// its change never took effect, because the other copy lacks that change.
 Result<BlockError> read_copy(File& file, Env::Access access, StateBlock& block) {
     // Sync and drop the cache first, because a failed sync may have left data only in the cache.
     if (access == Env::Access::write) {
@@ -19,7 +20,7 @@ Result<BlockError> read_copy(File& file, Env::Access access, StateBlock& block) 
     if (const Result<void> result = file.drop_cache(); !result) return result.failure();
     std::string bytes(kBlockBytes, '\0');
     auto bytes_read = file.read_at(0, bytes.data(), bytes.size());
-    if (!bytes_read) return Error{bytes_read.error()};
+    if (!bytes_read) return BlockError::damaged;
     bytes.resize(*bytes_read);
     return decode_state(bytes, block);
 }
@@ -94,7 +95,9 @@ Result<void> StateFile::save(const StateBlock& block) {
 
 Result<void> StateFile::write(File& file, const StateBlock& block) {
     ++syncs_;
-    if (Result<void> result = file.write_at(0, encode_state(block)); !result) return result;
+    // A whole page is written, because the kernel would have to read the rest of a damaged page.
+    if (Result<void> result = file.write_at(0, pad_to_page(encode_state(block))); !result)
+        return result;
     Result<void> result = file.sync();
     // A failed sync must not be retried, because a later success would prove nothing (rule R4).
     if (!result) result.failure().is_shortage = false;

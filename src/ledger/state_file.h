@@ -13,13 +13,15 @@ class StateFile {
     StateFile(Env& env, std::string dir) : env_(env), dir_(std::move(dir)) {}
 
     // Reads the newest valid copy into `block`. Returns false if neither file exists. Throws
-    // Failure if no copy is valid, or if a copy is unreadable or has an unsupported version. With
+    // Failure if no copy is valid and readable, or if a copy has an unsupported version. With
     // Access::read, no file is modified, and format() and save() must not be called afterwards.
     bool load(StateBlock& block, Env::Access access = Env::Access::write);
     // Creates both files. After a crash, either no file exists or at least one file is intact.
     Result<void> format(const StateBlock& block);
     // Writes and syncs both copies. Requires a successful load() or format().
     Result<void> save(const StateBlock& block);
+    // Makes the next save() write this copy first.
+    void mark_damaged(int copy) { intact_copy_ = 1 - copy; }
     uint64_t syncs() const { return syncs_; }
 
     static constexpr const char* kNames[2] = {"state-a", "state-b"};

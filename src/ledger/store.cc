@@ -1,7 +1,8 @@
-// Opening, recovering and reading the Store. See also store_write.cc and store_segments.cc.
+// Opening, recovering and reading the Store. See also the other store_*.cc files.
 #include "ledger/store.h"
 
 #include <fmt/format.h>
+#include <unistd.h>
 
 #include <algorithm>
 
@@ -33,13 +34,13 @@ Result<std::vector<EntryPtr>> read_entries(const Segment& segment, Index from,
     BufferedReader reader(*segment.file, end - offsets.front());
     for (const uint32_t offset : offsets) {
         const Index index(from.value + entries.size());
-        auto record = read_record(reader, segment, offset);
-        if (!record) return Error{record.error()};
-        const RecordHeader& header = record->header;
+        const ParsedRecord record = read_record(reader, segment, offset);
+        const RecordHeader& header = record.header;
         const bool is_expected_entry =
-            record->is_valid && header.kind == RecordKind::entry && header.index == index.value;
-        auto entry = is_expected_entry ? wire::decode_entry(record->payload)
-                                       : Result<EntryPtr>(Error{"the record is damaged"});
+            record.is_valid && header.kind == RecordKind::entry && header.index == index.value;
+        auto entry = is_expected_entry
+                         ? wire::decode_entry(record.payload)
+                         : Result<EntryPtr>(Error{"the record is damaged or unreadable"});
         if (entry && (*entry)->position() != Position{Epoch(header.epoch), index}) {
             entry = Result<EntryPtr>(Error{"the record contains a different entry"});
         }
@@ -64,7 +65,9 @@ std::unique_ptr<Store> Store::open(Env& env, const LedgerOptions& options, Recov
         throw Failure(fmt::format("invalid ledger segment size {}: expected {} to {} bytes",
                                   options.segment_bytes, kMinSegmentBytes, kMaxSegmentBytes));
     }
-    std::unique_ptr<Store> store(new Store(env, options));
+    LedgerOptions aligned = options;
+    aligned.segment_bytes = page_start(options.segment_bytes);
+    std::unique_ptr<Store> store(new Store(env, aligned));
     store->recover(recovery);
     return store;
 }
@@ -88,31 +91,36 @@ void Store::recover(RecoveryInfo& recovery) {
             "this host was first started as a separate cluster, see assentd(8).",
             dir, state_.state.node, options_.node));
     }
-    for (uint64_t n = state_.first_segment; n <= state_.last_segment; ++n) {
-        const Segment segment =
-            open_segment(env_, dir, uint32_t(n), state_.state.ledger, Env::Access::write);
-        segment_file_bytes_ += segment.bytes;
-        segments_.emplace(uint32_t(n), segment);
-    }
+    segments_ = open_segments(env_, dir, state_, Env::Access::write);
     // Sync before reading, because everything that recovery finds is treated as durable (rule R4).
-    // A sync that failed in an earlier incarnation may have left unwritten pages in the cache. Only
-    // the last two segments can have such pages, so only their cache is dropped.
+    // The cache is dropped, because it can hide damage, and because a sync that failed in an
+    // earlier incarnation may have left unwritten pages in it.
     for (auto& [number, segment] : segments_) {
         throw_on_disk_error(segment.file->sync());
         ++sync_count_;
-        if (number + 1 >= state_.last_segment) throw_on_disk_error(segment.file->drop_cache());
+        throw_on_disk_error(segment.file->drop_cache());
+        segment_file_bytes_ += segment.bytes;
     }
-    ReplayResult replayed = replay(dir, segments_);
-    recovery.compaction_point = check_consistency(env_, dir, state_, segments_, replayed);
+    const auto watermark = options_.watermark ? options_.watermark->load() : std::nullopt;
+    bool has_watermark_record = watermark && watermark->record.segment == 0;
+    ReplayResult replayed =
+        replay(dir, segments_,
+               [&](const Segment& segment, uint32_t offset, const RecordHeader& header, auto) {
+                   if (watermark && watermark->record == Location{segment.number, offset})
+                       has_watermark_record = header.crc == watermark->record_crc;
+               });
+    recovery.compaction_point = check_consistency(env_, dir, state_, replayed);
+    newest_compaction_point_ = recovery.compaction_point;
     compaction_point_ = replayed.compaction_point;
     outline_ = std::move(replayed.outline);
     table_ = std::move(replayed.table);
     next_index_ = next(outline_.last.index);
-    if (const auto it = segments_.find(replayed.segment); it != segments_.end())
-        current_ = it->second;
-    segment_ended_ = segments_.empty() || replayed.segment_ended;
-    offset_ = synced_offset_ = replayed.offset;
-    prev_crc_ = replayed.prev_crc;
+    load_tail(replayed);
+    if (!recovery.formatted) compare_with_watermark(watermark, has_watermark_record, recovery);
+    if (replayed.is_tail_ambiguous) state_.state.unverified = true;
+    // The node may have forgotten that its application has accepted an entry (rules R7 and R15).
+    if (replayed.is_accepted_index_lost)
+        state_.state.unverified = state_.state.rolled_back = recovery.has_lost_data = true;
     // Rewrite both state files, which repairs a damaged copy and gives this incarnation a unique
     // start number. If a discarded record is written again, it then has a different checksum, so
     // the stale records after it cannot rejoin the chain. The start number also exceeds that of any
@@ -120,14 +128,58 @@ void Store::recover(RecoveryInfo& recovery) {
     state_.sequence = std::max<uint64_t>(state_.sequence, state_.state.forgotten_start_count) + 1;
     start_number_ = uint32_t(state_.sequence);
     throw_on_disk_error(state_file_.save(state_));
+    // The old watermark is replaced only now that the result of the comparison is durable.
+    watermark_ = {state_.state.ledger, state_.sequence, last_record_, last_record_crc_};
+    publish_watermark();
+    for (const auto& [number, page] : replayed.restored_pages)
+        throw_on_disk_error(restore_page(segments_.at(number), page));
+    for (const auto& [number, segment] : segments_) {
+        if (segment.has_damaged_header) throw_on_disk_error(rewrite_header(segment));
+    }
     clean_up_leftover_files();
     if (segments_.empty()) throw_on_disk_error(create_next_segment(true));
+    throw_on_disk_error(replayed.is_accepted_index_lost ? restate() : sync());
     recovery.state = state_.state;
     recovery.first = outline_.first;
     recovery.last = outline_.last;
     recovery.accepted_index = outline_.accepted_index;
     recovery.torn_bytes = replayed.torn_bytes;
     recovery.start_number = state_.sequence;
+}
+
+// Continues writing where the chain stops.
+void Store::load_tail(const ReplayResult& replayed) {
+    segment_ended_ = segments_.empty() || replayed.segment_ended;
+    offset_ = synced_offset_ = replayed.link.offset;
+    prev_crc_ = replayed.link.prev_crc.value_or(0);
+    last_record_ = replayed.last_record;
+    last_record_crc_ = replayed.last_record_crc;
+    if (segments_.empty()) return;
+    current_ = segments_.at(replayed.segment);
+    tail_ = read_page(*replayed.views.at(replayed.segment).file, page_start(offset_)).value();
+    tail_.resize(offset_ % kPageBytes);
+}
+
+// Sets the flags of rule R25 in state_. `has_record` is true if the chain contains the watermark's
+// record. Later records and one later state are expected, because the previous process may have
+// been killed before it updated the watermark.
+void Store::compare_with_watermark(const std::optional<Watermark>& watermark, bool has_record,
+                                   RecoveryInfo& recovery) {
+    NodeState& state = state_.state;
+    if (!watermark || watermark->ledger != state.ledger) {
+        state.unverified = true;
+        return;
+    }
+    if (!has_record || state_.sequence < watermark->sequence) {
+        state.unverified = state.rolled_back = recovery.has_lost_data = true;
+        // The next start number must exceed those of the lost incarnations.
+        state_.sequence = std::max(state_.sequence, watermark->sequence);
+    }
+    if (state_.sequence > watermark->sequence + 1) state.unverified = true;
+}
+
+void Store::publish_watermark() {
+    if (options_.watermark) options_.watermark->store(watermark_);
 }
 
 void Store::format() {
@@ -143,6 +195,11 @@ void Store::format() {
     if (!options_.create) throw Failure(fmt::format("there is no ledger in {}", dir));
     state_.state.ledger = options_.new_ledger_id;
     state_.state.node = options_.node;
+    if (options_.initial_state) state_.state = *options_.initial_state;
+    while (!state_.salt) {
+        if (::getentropy(&state_.salt, sizeof state_.salt) != 0)
+            throw Failure(fmt::format("cannot create a ledger in {}: getentropy() failed", dir));
+    }
     throw_on_disk_error(state_file_.format(state_));
 }
 
@@ -155,10 +212,13 @@ void Store::clean_up_leftover_files() {
     std::vector<Segment> unused;
     for (const std::string& name : *names) {
         const uint64_t number = segment_number(name);
-        const bool is_temporary = name == "new" ||
+        const bool is_temporary = name == "new" || name == kReplacementName ||
                                   name == std::string(StateFile::kNames[0]) + ".new" ||
                                   name == std::string(StateFile::kNames[1]) + ".new";
-        if (is_temporary || number > state_.last_segment) {
+        if (number > state_.last_segment &&
+            has_records(env_, options_.dir, state_, uint32_t(number))) {
+            move_aside(name);
+        } else if (is_temporary || number > state_.last_segment) {
             throw_on_disk_error(env_.unlink(path(name)));
         } else if (number != 0 && number < state_.first_segment) {
             unused.push_back({uint32_t(number), 0, 0, 0, path(name), nullptr});
@@ -177,6 +237,15 @@ void Store::clean_up_leftover_files() {
     throw_on_disk_error(recycle_segments(unused));
 }
 
+// Keeps a segment that remains from an interrupted cut of the ledger.
+void Store::move_aside(const std::string& name) {
+    const std::string aside = name_cut_directory(options_.dir, state_);
+    throw_on_disk_error(env_.make_directory(aside));
+    throw_on_disk_error(env_.rename(path(name), aside + "/" + name));
+    throw_on_disk_error(env_.sync_dir(aside));
+    throw_on_disk_error(env_.sync_dir(options_.dir));
+}
+
 Result<void> Store::fail(Error error) {
     // The failure is permanent, even if a shortage has caused it.
     if (!error_) error_ = Error{std::move(error.text)};
@@ -189,6 +258,8 @@ Result<void> Store::save_state() {
     for (Result<void> result; !(result = state_file_.save(state_));) {
         if (!wait_for_retry(result.failure())) return fail(result.failure());
     }
+    watermark_.sequence = state_.sequence;
+    publish_watermark();
     return {};
 }
 
@@ -205,7 +276,8 @@ Result<std::vector<EntryPtr>> Store::read(Index from, Index last_index, uint64_t
         for (Index i = from; from <= last_index && table_.has(i); i = next(i)) {
             const Location& location = table_[i];
             if (offsets.empty()) {
-                segment = segments_.at(location.segment);
+                segment = make_view(segments_.at(location.segment),
+                                    location.segment == durable_.segment ? durable_.tail : nullptr);
             } else if (location.segment != segment.number) {
                 break;
             } else if (i > last_index || offsets.size() == kMaxEntriesPerRead ||

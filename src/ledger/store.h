@@ -7,15 +7,16 @@
 #include <span>
 #include <utility>
 
+#include "ledger/image.h"
 #include "ledger/ledger.h"
-#include "ledger/replay.h"
 #include "ledger/state_file.h"
+#include "ledger/watermark.h"
 
 namespace assent::ledger {
 
-// read(), for_each(), first() and release() are thread-safe. All other methods must be called by
-// one thread. After the first error, every method that writes returns that error and does nothing,
-// and the store must be reopened.
+// read(), for_each(), first(), image() and release() are thread-safe. All other methods must be
+// called by one thread. After the first error, every method that writes returns that error and does
+// nothing, and the store must be reopened.
 class Store {
   public:
     // Opens and recovers the store. See Ledger::open().
@@ -63,9 +64,19 @@ class Store {
     // fail the write. If no waiter is set, every shortage is a failure.
     using SpaceWaiter = std::function<bool(const std::string& reason)>;
     void set_space_waiter(SpaceWaiter waiter) { space_waiter_ = std::move(waiter); }
-    // Syncs all data and appends a close record, so that the next recovery can distinguish damage
-    // to the last batch from an incomplete write.
+    // Syncs all data, appends a close record and writes both copies of the last page. The next
+    // recovery can then repair damage to that page, and can distinguish damage to the last batch
+    // from an incomplete write. Call it when the ledger is idle.
+    Result<void> seal();
+    // Returns whether nothing has been written since the last seal().
+    bool is_sealed() const { return is_sealed_; }
+    // Seals the store and releases its lock.
     Result<void> close();
+
+    // See Ledger::image().
+    LedgerImage image() const;
+    // See Ledger::repair(). Must not be called between write() and sync().
+    Result<void> repair(const LedgerRepair& repair);
 
     // Reads durable entries; see Ledger::read(). On error, `*unreadable` is set if the entry is
     // stored but cannot be read.
@@ -91,9 +102,17 @@ class Store {
   private:
     static constexpr size_t kMaxSpares = 2;
 
+    // The copies of the last, partially filled page that are up to date.
+    enum class TailPlace { home, shadow, both };
+
     Store(Env& env, const LedgerOptions& options);
     void recover(RecoveryInfo& recovery);
     void format();
+    void load_tail(const ReplayResult& replayed);
+    void move_aside(const std::string& name);
+    void compare_with_watermark(const std::optional<Watermark>& watermark, bool has_record,
+                                RecoveryInfo& recovery);
+    void publish_watermark();
     void clean_up_leftover_files();
     std::string path(const std::string& name) const { return options_.dir + "/" + name; }
 
@@ -117,6 +136,20 @@ class Store {
     bool has_room_for(uint64_t bytes) const;
     Result<void> switch_segment();
     Result<void> flush();
+    void skip_endangered_page(std::span<const Persist> batch);
+    bool is_tail_endangered() const { return !tail_.empty() && tail_place_ == TailPlace::home; }
+    Result<void> write_pages(const Segment& segment, uint64_t offset, std::string_view bytes);
+    Result<void> write_page(const Segment& segment, uint64_t offset, const std::string& bytes);
+    Result<void> mirror_tail();
+    Result<void> sync_segment();
+    void update_durable_state();
+    // Rewriting damaged data (store_repair.cc).
+    Result<void> rewrite_header(const Segment& segment);
+    Result<void> restore_page(const Segment& segment, const Overlay& page);
+    Result<void> restate();
+    std::vector<Index> list_patched_entries(const SegmentPatch& patch) const;
+    bool can_apply(const SegmentPatch& patch) const;
+    Result<void> apply_patch(const SegmentPatch& patch);
     // Managing segment files (store_segments.cc).
     Result<void> abandon_next_segment(Error error);
     Result<void> create_next_segment(bool run_to_completion);
@@ -148,6 +181,7 @@ class Store {
     Outline outline_;
     // The location of the newest compaction point record.
     Location compaction_point_;
+    CompactionPointPtr newest_compaction_point_;
     // The segment that is being written. Its number is 0 if there is none yet.
     Segment current_;
     // True if current_ has its end record or does not exist.
@@ -158,6 +192,15 @@ class Store {
     uint64_t synced_offset_ = 0;
     bool needs_sync_ = false;
     uint32_t prev_crc_ = 0;
+    // The location and checksum of the last record other than a close record.
+    Location last_record_;
+    uint32_t last_record_crc_ = 0;
+    // The bytes of current_ from the last page boundary up to offset_.
+    std::string tail_;
+    TailPlace tail_place_ = TailPlace::home;
+    bool is_sealed_ = false;
+    // The durable state, which publish_watermark() copies to LedgerOptions::watermark.
+    Watermark watermark_;
     uint32_t start_number_ = 0;
     // Encoded records that have not been written to the file yet.
     std::string buffer_;
@@ -182,6 +225,15 @@ class Store {
     Index next_index_;
     Segments segments_;
     Index released_index_;
+    // The end of the ledger as of the last sync().
+    struct {
+        ClusterId cluster;
+        Position last;
+        // The segment that contains `tail`, or 0 if there is none.
+        uint32_t segment = 0;
+        std::shared_ptr<const Overlay> tail;
+        TailPlace tail_place = TailPlace::home;
+    } durable_;
 };
 
 }  // namespace assent::ledger

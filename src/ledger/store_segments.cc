@@ -1,6 +1,5 @@
 // The part of Store that preallocates, drops and recycles segment files.
 #include <fmt/format.h>
-#include <unistd.h>
 
 #include <algorithm>
 
@@ -95,14 +94,11 @@ Result<void> Store::create_next_segment(bool run_to_completion) {
 // only when the state block lists it, and by then its header and its name are durable.
 Result<void> Store::install_segment(const std::string& from, std::unique_ptr<File> file) {
     const auto number = uint32_t(state_.last_segment + 1);
-    SegmentBlock block{state_.state.ledger, number, options_.segment_bytes};
-    while (!block.salt) {
-        if (::getentropy(&block.salt, sizeof block.salt) != 0)
-            return fail(Error{"cannot create a ledger segment: getentropy() failed"});
-    }
+    const SegmentBlock block{state_.state.ledger, number, options_.segment_bytes, state_.salt};
     const std::string to = path(segment_name(number));
     ++sync_count_;
-    if (Result<void> result = file->write_at(0, encode_segment(block)); !result)
+    if (Result<void> result = file->write_at(0, encode_header_page(state_, number, block.capacity));
+        !result)
         return fail(result.failure());
     if (Result<void> result = file->sync(); !result) return fail(result.failure());
     if (Result<void> result = env_.rename(from, to); !result)

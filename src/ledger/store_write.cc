@@ -14,6 +14,19 @@ namespace {
 // A write buffer that has grown beyond this size is freed after use.
 constexpr size_t kMaxIdleBufferBytes = 4 << 20;
 
+// Estimates the size of the records for `batch`. An error costs only space or time.
+uint64_t estimate_bytes(std::span<const Persist> batch) {
+    constexpr uint32_t kTypicalEntryHeadBytes = 96;
+    uint64_t bytes = 0;
+    for (const Persist& request : batch) {
+        if (request.compaction_point) bytes += kPageBytes;
+        if (request.truncate_from || request.append.empty()) bytes += kRecordHeaderBytes;
+        for (const EntryPtr& entry : request.append)
+            bytes += kRecordHeaderBytes + kTypicalEntryHeadBytes + entry->data.size();
+    }
+    return bytes;
+}
+
 }  // namespace
 
 Result<void> Store::write(std::span<const Persist> batch) {
@@ -36,10 +49,24 @@ Result<void> Store::write(std::span<const Persist> batch) {
         if (Result<void> result = save_state(); !result) return result;
     }
     if (!has_records) return {};
+    skip_endangered_page(batch);
     for (const Persist& request : batch) {
         if (Result<void> result = append_request(request); !result) return fail(result.failure());
     }
     return flush();
+}
+
+// A batch that extends beyond the last page cannot go to the shadow page. If the only copy of that
+// page is at its own offset, the batch starts at the next page, so that it needs only one write.
+void Store::skip_endangered_page(std::span<const Persist> batch) {
+    // Without a next segment, the writes in flight need all of the remaining space.
+    if (!shortage_reason_.empty()) return;
+    const uint64_t next_page = round_up_to_page(offset_);
+    if (segment_ended_ || !is_tail_endangered() || next_page + kPageBytes > current_.capacity ||
+        offset_ + estimate_bytes(batch) < next_page)
+        return;
+    offset_ = next_page;
+    tail_.clear();
 }
 
 Result<void> Store::append_request(const Persist& request) {
@@ -55,6 +82,7 @@ Result<void> Store::append_request(const Persist& request) {
                 append_compaction_point(*request.compaction_point, request.resets_ledger);
             !result)
             return result;
+        newest_compaction_point_ = request.compaction_point;
     }
     for (const EntryPtr& entry : request.append) {
         // If the accepted index is that of the last appended entry, set a flag on that entry
@@ -121,7 +149,7 @@ Result<void> Store::append_record(RecordHeader header, const Encode& encode, Loc
     if (segment_ended_) {
         if (Result<void> result = switch_segment(); !result) return result;
     }
-    if (end_offset() == kBlockBytes) append_start_record();
+    if (end_offset() == kFirstRecordOffset) append_start_record();
     size_t record_start = buffer_.size();
     buffer_.resize(record_start + kRecordHeaderBytes, '\0');
     encode(buffer_);
@@ -149,7 +177,7 @@ Result<void> Store::append_empty_record(RecordKind kind, Index index, Epoch epoc
     if (segment_ended_ || !has_room_for(kRecordHeaderBytes)) {
         if (Result<void> result = switch_segment(); !result) return result;
     }
-    if (end_offset() == kBlockBytes) append_start_record();
+    if (end_offset() == kFirstRecordOffset) append_start_record();
     const size_t record_start = buffer_.size();
     buffer_.append(kRecordHeaderBytes, '\0');
     RecordHeader header;
@@ -177,12 +205,16 @@ void Store::seal_record(size_t record_start, RecordHeader header) {
     header.durable_offset = uint32_t(synced_offset_);
     finish_record(buffer_, record_start, header);
     prev_crc_ = header.crc;
+    if (header.kind == RecordKind::close) return;
+    is_sealed_ = false;
+    last_record_ = {current_.number, uint32_t(offset_ + record_start)};
+    last_record_crc_ = header.crc;
 }
 
 // Returns whether a record of this size fits and still leaves room for the end record. An empty
 // segment accepts a record of any size, and its file grows if necessary.
 bool Store::has_room_for(uint64_t bytes) const {
-    const bool is_empty = end_offset() <= kBlockBytes + record_bytes(kStartPayloadBytes);
+    const bool is_empty = end_offset() <= kFirstRecordOffset + record_bytes(kStartPayloadBytes);
     return is_empty || end_offset() + bytes + kRecordHeaderBytes <= current_.capacity;
 }
 
@@ -197,9 +229,10 @@ Result<void> Store::switch_segment() {
         seal_record(record_start, header);
         segment_ended_ = true;
         if (Result<void> result = flush(); !result) return result;
-        ++sync_count_;
-        if (Result<void> result = current_.file->sync(); !result) return fail(result.failure());
-        needs_sync_ = false;
+        if (Result<void> result = sync_segment(); !result) return result;
+        if (tail_place_ == TailPlace::shadow) {
+            if (Result<void> result = mirror_tail(); !result) return result;
+        }
         current_.file->release_page_writer();
     }
     for (Result<void> result; !(result = create_next_segment(true));) {
@@ -210,30 +243,35 @@ Result<void> Store::switch_segment() {
     }
     current_ =
         segments_.at(current_.number == 0 ? uint32_t(state_.first_segment) : current_.number + 1);
-    offset_ = synced_offset_ = kBlockBytes;
+    offset_ = synced_offset_ = kFirstRecordOffset;
+    tail_.clear();
     segment_ended_ = false;
     return {};
 }
 
+// Writes buffer_, but never to the only copy of a synced record, because a power failure can
+// destroy the pages that are being written (rule R25). While the last page is being filled, the
+// writes therefore alternate between its own offset and the shadow page.
 Result<void> Store::flush() {
     if (buffer_.empty()) return {};
-    const size_t size = buffer_.size();
-    const uint64_t page_end = (end_offset() + kPageBytes - 1) / kPageBytes * kPageBytes;
-    // Only an entry that is too large for any segment extends beyond the preallocated space.
-    const bool is_preallocated = page_end <= current_.capacity;
-    if (is_preallocated) buffer_.resize(page_end - offset_, '\0');
-    needs_sync_ = true;
-    File& file = *current_.file;
-    for (Result<void> result; !(result = is_preallocated ? file.write_pages(offset_, buffer_)
-                                                         : file.write_at(offset_, buffer_));) {
-        if (!wait_for_retry(result.failure())) return fail(result.failure());
+    // The choice of the page assumes that the previous write is durable.
+    if (Result<void> result = sync_segment(); !result) return result;
+    if (is_tail_endangered() && tail_.size() + buffer_.size() >= kPageBytes) {
+        if (Result<void> result = mirror_tail(); !result) return result;
     }
-    bytes_ += size;
-    offset_ += size;
-    if (!is_preallocated) {
+    tail_place_ = is_tail_endangered() ? TailPlace::shadow : TailPlace::home;
+    const uint64_t target = tail_place_ == TailPlace::shadow ? kShadowOffset : page_start(offset_);
+    bytes_ += buffer_.size();
+    offset_ += buffer_.size();
+    buffer_.insert(0, tail_);
+    tail_.assign(buffer_, page_start(buffer_.size()));
+    buffer_.resize(round_up_to_page(buffer_.size()), '\0');
+    needs_sync_ = true;
+    if (Result<void> result = write_pages(current_, target, buffer_); !result) return result;
+    if (const uint64_t end = round_up_to_page(offset_); end > current_.bytes) {
         const std::lock_guard guard(mutex_);
-        segment_file_bytes_ +=
-            offset_ - std::exchange(segments_.at(current_.number).bytes, offset_);
+        segment_file_bytes_ += end - current_.bytes;
+        segments_.at(current_.number).bytes = current_.bytes = end;
     }
     if (buffer_.capacity() > kMaxIdleBufferBytes) {
         buffer_ = std::string();
@@ -243,15 +281,63 @@ Result<void> Store::flush() {
     return {};
 }
 
+Result<void> Store::write_pages(const Segment& segment, uint64_t offset, std::string_view bytes) {
+    // Only an entry that is too large for any segment extends beyond the preallocated space.
+    const bool is_preallocated = offset + bytes.size() <= segment.capacity;
+    File& file = *segment.file;
+    for (Result<void> result; !(result = is_preallocated ? file.write_pages(offset, bytes)
+                                                         : file.write_at(offset, bytes));) {
+        if (!wait_for_retry(result.failure())) return fail(result.failure());
+    }
+    return {};
+}
+
+// Writes and syncs one page.
+Result<void> Store::write_page(const Segment& segment, uint64_t offset, const std::string& bytes) {
+    if (Result<void> result = write_pages(segment, offset, pad_to_page(bytes)); !result)
+        return result;
+    ++sync_count_;
+    if (Result<void> result = segment.file->sync(); !result) return fail(result.failure());
+    if (segment.number != current_.number) segment.file->release_page_writer();
+    return {};
+}
+
+// Writes and syncs the outdated copy of the last page. The other copy must be durable.
+Result<void> Store::mirror_tail() {
+    if (tail_.empty() || tail_place_ == TailPlace::both) return {};
+    const uint64_t target = tail_place_ == TailPlace::home ? kShadowOffset : page_start(offset_);
+    tail_place_ = TailPlace::both;
+    return write_page(current_, target, tail_);
+}
+
+Result<void> Store::sync_segment() {
+    if (!needs_sync_) return {};
+    ++sync_count_;
+    if (Result<void> result = current_.file->sync(); !result) return fail(result.failure());
+    needs_sync_ = false;
+    synced_offset_ = offset_;
+    return {};
+}
+
+// Requires the lock, and that everything is synced.
+void Store::update_durable_state() {
+    durable_.cluster = state_.state.cluster;
+    durable_.last = outline_.last;
+    // A skipped page that no record follows yet is still the last page.
+    if (offset_ != synced_offset_) return;
+    durable_.segment = current_.number;
+    durable_.tail = std::make_shared<const Overlay>(Overlay{page_start(offset_), tail_, true});
+    durable_.tail_place = tail_place_;
+}
+
 Result<void> Store::sync() {
     if (error_) return *error_;
-    if (needs_sync_) {
-        ++sync_count_;
-        if (Result<void> result = current_.file->sync(); !result) return fail(result.failure());
-        needs_sync_ = false;
-        synced_offset_ = offset_;
-    }
+    if (Result<void> result = sync_segment(); !result) return result;
+    watermark_.record = last_record_;
+    watermark_.record_crc = last_record_crc_;
+    publish_watermark();
     const std::lock_guard guard(mutex_);
+    update_durable_state();
     for (const TableChange& change : changes_) {
         if (change.is_truncation) {
             table_.truncate(change.is_reset ? Index(1) : change.index);
@@ -264,19 +350,27 @@ Result<void> Store::sync() {
     return {};
 }
 
-Result<void> Store::close() {
+Result<void> Store::seal() {
     if (error_) return *error_;
-    const bool has_room = !segment_ended_ && end_offset() > kBlockBytes &&
+    if (is_sealed_) return {};
+    if (Result<void> result = sync(); !result) return result;
+    const bool has_room = !segment_ended_ && end_offset() > kFirstRecordOffset &&
                           end_offset() + 2 * kRecordHeaderBytes <= current_.capacity;
     if (has_room) {
-        if (Result<void> result = sync(); !result) return result;
         if (Result<void> result =
                 append_empty_record(RecordKind::close, outline_.last.index, outline_.last.epoch);
             !result)
             return fail(result.failure());
         if (Result<void> result = flush(); !result) return result;
     }
-    if (Result<void> result = sync(); !result) return result;
+    if (Result<void> result = sync_segment(); !result) return result;
+    if (Result<void> result = mirror_tail(); !result) return result;
+    is_sealed_ = true;
+    return sync();
+}
+
+Result<void> Store::close() {
+    if (Result<void> result = seal(); !result) return result;
     (void)fail(Error{fmt::format("the ledger in {} is closed", options_.dir)});
     lock_.reset();
     return {};

@@ -7,6 +7,7 @@
 #include <algorithm>
 #include <cerrno>
 #include <cstring>
+#include <utility>
 
 #include "base/clock.h"
 #include "base/log.h"
@@ -131,10 +132,25 @@ bool ArbiterClient::send_request(const wire::ArbiterRequestFrame& request) {
         });
     }
     if (pending_requests_++ == 0) {
+        earlier_retransmissions_ = count_retransmissions(stream_->fd());
         timeout_start_us_ = raw_now_us();
         schedule(options_.response_timeout_us, &ArbiterClient::check_timeout);
     }
     return true;
+}
+
+// The kernel's counter is used instead of the response time, which a busy host would distort.
+void ArbiterClient::check_exchange(bool has_response) {
+    if (!earlier_retransmissions_) return;
+    const bool was_lost = count_retransmissions(stream_->fd()) > *earlier_retransmissions_;
+    if (!was_lost && !has_response) return;
+    exchange_result_ = was_lost;
+    earlier_retransmissions_.reset();
+}
+
+std::optional<bool> ArbiterClient::take_exchange_result() {
+    if (!exchange_result_) check_exchange(/*has_response=*/false);
+    return std::exchange(exchange_result_, std::nullopt);
 }
 
 void ArbiterClient::handle_frame(std::string_view frame) {
@@ -145,6 +161,7 @@ void ArbiterClient::handle_frame(std::string_view frame) {
         return handle_failure(response ? "the arbiter sent a response when no request was pending"
                                        : response.error());
     --pending_requests_;
+    check_exchange(/*has_response=*/true);
     timeout_start_us_ = raw_now_us();
     on_response_(*response);
 }
@@ -205,6 +222,8 @@ void ArbiterClient::check_timeout() {
 void ArbiterClient::handle_failure(const std::string& reason) {
     const bool was_up = is_up();
     const bool was_rejected = !was_up && stream_ && stream_->was_closed_by_peer();
+    check_exchange(/*has_response=*/false);
+    earlier_retransmissions_.reset();
     if (stream_) stream_->close();
     stream_.reset();
     arbiter_ = ArbiterId();

@@ -5,6 +5,7 @@
 
 #include <functional>
 #include <memory>
+#include <optional>
 #include <random>
 #include <string>
 #include <vector>
@@ -72,6 +73,10 @@ class ArbiterClient {
     // The response carries the ID of the request. No response arrives if the connection fails
     // first.
     bool send_request(const wire::ArbiterRequestFrame& request);
+    bool has_pending_requests() const { return pending_requests_ > 0; }
+    // Returns whether the latest exchange needed a retransmission, once that is known, and only
+    // once per exchange. An exchange starts with a request on an idle connection.
+    std::optional<bool> take_exchange_result();
     // Returns whether the arbiter has rejected this node as a clone and has not accepted it since.
     bool is_refused_as_clone() const { return is_refused_as_clone_; }
     // Returns the IP addresses of any clones of this cluster that the arbiter is currently
@@ -85,6 +90,8 @@ class ArbiterClient {
     void handle_welcome(std::string_view frame);
     void handle_notice(const wire::ArbiterNotice& notice);
     void handle_failure(const std::string& reason);
+    // Ends the current exchange, if any, if it was retransmitted or `has_response` is true.
+    void check_exchange(bool has_response);
     void check_timeout();
     void schedule(int64_t delay_us, void (ArbiterClient::*next)());
 
@@ -107,6 +114,10 @@ class ArbiterClient {
     // The number of failures since the connection was last up.
     size_t failure_count_ = 0;
     size_t pending_requests_ = 0;
+    // The connection's count of retransmissions at the start of the current exchange, if any.
+    std::optional<uint32_t> earlier_retransmissions_;
+    // See take_exchange_result().
+    std::optional<bool> exchange_result_;
     // The time at which the current timeout started. It restarts with each connection attempt, each
     // response, and the first request after an idle period.
     int64_t timeout_start_us_ = 0;

@@ -37,6 +37,12 @@ void use_small_segments(int fd) {
     set_option(fd, IPPROTO_TCP, TCP_MAXSEG, kSegmentBytes);
 }
 
+uint32_t count_retransmissions(int fd) {
+    tcp_info info{};
+    socklen_t size = sizeof info;
+    return ::getsockopt(fd, IPPROTO_TCP, TCP_INFO, &info, &size) == 0 ? info.tcpi_total_retrans : 0;
+}
+
 bool is_connected(int fd) {
     sockaddr_storage peer{};
     socklen_t size = sizeof peer;

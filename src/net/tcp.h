@@ -2,6 +2,7 @@
 #pragma once
 
 #include <chrono>
+#include <cstdint>
 
 namespace assent::net {
 
@@ -15,6 +16,8 @@ void tune_tcp(int fd, std::chrono::milliseconds ack_timeout = std::chrono::secon
 void use_small_segments(int fd);
 // Returns the number of bytes in the socket's send queue that the peer has not acknowledged.
 size_t unacknowledged_bytes(int fd);
+// Returns the number of segments that the kernel has retransmitted on this connection.
+uint32_t count_retransmissions(int fd);
 
 // Returns whether a non-blocking connect() has succeeded.
 bool is_connected(int fd);

@@ -4,6 +4,7 @@
 #include <fmt/format.h>
 
 #include "proto/arbiter.pb.h"
+#include "wire/entry_codec.h"
 
 namespace assent::wire {
 
@@ -18,7 +19,32 @@ template <typename Members> std::vector<Member> members_of(const Members& from) 
     return members;
 }
 
+bool is_too_large(const EpochEnd& end) {
+    return end.final_entries.size() > EpochEnd::kMaxFinalEntries ||
+           std::ranges::any_of(end.final_entries, [](const EpochEntry& entry) {
+               return entry.data.size() > EpochEntry::kMaxDataBytes;
+           });
+}
+
+void fill_epoch_end(const EpochEnd& from, pb::EpochEnd* to) {
+    to->set_last_index(from.last_index.value);
+    for (const EpochEntry& entry : from.final_entries) {
+        pb::EpochEnd::EpochEntry* encoded = to->add_final_entries();
+        encoded->set_epoch(entry.epoch.value);
+        encoded->set_fencing_number(entry.fencing_number);
+        encoded->set_data(entry.data);
+    }
+}
+
+EpochEnd epoch_end_of(const pb::EpochEnd& from) {
+    EpochEnd end{Index(from.last_index()), {}};
+    for (const pb::EpochEnd::EpochEntry& entry : from.final_entries())
+        end.final_entries.push_back({Epoch(entry.epoch()), entry.fencing_number(), entry.data()});
+    return end;
+}
+
 const char* validate(const InSyncSet& set) {
+    if (set.end && is_too_large(*set.end)) return "the end of the epoch is too large";
     if (set.members.size() > kMaxArbiterMembers) return "the in-sync set is too large";
     if (std::adjacent_find(set.members.begin(), set.members.end(), std::greater_equal<>()) !=
         set.members.end())
@@ -34,6 +60,8 @@ void fill_node_report(const NodeReport& from, pb::NodeReport* to) {
         encoded->set_ledger(group.ledger.value);
         encoded->set_is_ready(group.is_ready);
         encoded->set_is_preferred(group.is_preferred);
+        if (group.confirmed) wire::fill(group.confirmed, encoded->mutable_confirmed());
+        encoded->set_epoch_digest(group.epoch_digest);
     }
 }
 
@@ -43,7 +71,9 @@ NodeReport node_report_of(const pb::NodeReport& from) {
         report.push_back({{group.cluster_high(), group.cluster_low()},
                           LedgerId(group.ledger()),
                           group.is_ready(),
-                          group.is_preferred()});
+                          group.is_preferred(),
+                          entry_id_of(group.confirmed()),
+                          group.epoch_digest()});
     }
     return report;
 }
@@ -66,10 +96,12 @@ void fill(const InSyncSet& from, pb::InSyncSet* to) {
     to->set_generation(from.generation);
     for (const Member& m : from.members) fill(m, to->add_members());
     to->set_digest(from.digest);
+    if (from.end) fill_epoch_end(*from.end, to->mutable_end());
 }
 
 InSyncSet in_sync_set_of(const pb::InSyncSet& from) {
-    return {Epoch(from.epoch()), from.generation(), members_of(from.members()), from.digest()};
+    return {Epoch(from.epoch()), from.generation(), members_of(from.members()), from.digest(),
+            from.has_end() ? std::optional(epoch_end_of(from.end())) : std::nullopt};
 }
 
 std::string encode(const ArbiterRequestFrame& frame) {
@@ -82,6 +114,7 @@ std::string encode(const ArbiterRequestFrame& frame) {
     encoded.set_is_overdue(frame.is_overdue);
     if (frame.report) {
         fill_node_report(*frame.report, encoded.mutable_report());
+        encoded.mutable_report()->set_loss_percent(frame.loss_percent);
     } else if (const auto* bid = std::get_if<ArbiterBid>(&frame.request)) {
         pb::ArbiterBid* encoded_bid = encoded.mutable_bid();
         for (const Member& member : bid->members) fill(member, encoded_bid->add_members());
@@ -91,9 +124,17 @@ std::string encode(const ArbiterRequestFrame& frame) {
         fill(vote->candidate, v->mutable_candidate());
         for (const Member& m : vote->voters) fill(m, v->add_voters());
         v->set_last_epoch(vote->last_epoch.value);
+        v->set_last_index(vote->last_index.value);
     } else if (const auto* set = std::get_if<InSyncSet>(&frame.request)) {
         fill(*set, encoded.mutable_record());
+    } else if (const auto* retirement = std::get_if<ArbiterRetirement>(&frame.request)) {
+        fill(retirement->confirmed, encoded.mutable_retirement());
     }
+    // A query is never refused, so it needs no outline.
+    if (!std::holds_alternative<ArbiterQuery>(frame.request))
+        fill(frame.requester.outline, encoded.mutable_outline());
+    encoded.set_has_proved_quorum(frame.requester.has_proved_quorum);
+    encoded.set_startup_wait_us(uint64_t(frame.requester.startup_wait_us));
     return encoded.SerializeAsString();
 }
 
@@ -111,6 +152,8 @@ std::string encode(const ArbiterResponseFrame& frame) {
     encoded.set_ballot(frame.record.ballot.value);
     fill(frame.record.voted_for, encoded.mutable_voted_for());
     fill(frame.record.in_sync, encoded.mutable_in_sync());
+    if (frame.record.confirmed) fill(frame.record.confirmed, encoded.mutable_confirmed());
+    encoded.set_is_waiting(frame.is_waiting);
     return encoded.SerializeAsString();
 }
 
@@ -134,12 +177,17 @@ Result<ArbiterRequestFrame> decode_arbiter_request(std::string_view bytes) {
                               encoded.is_overdue()};
     if (!frame.cluster && !frame.probe_reply && !encoded.has_report())
         return malformed_arbiter_message("the cluster ID is missing");
+    std::optional<LedgerOutline> outline = outline_of(encoded.outline());
+    if (!outline) return malformed_arbiter_message("the ledger's outline is too long");
+    frame.requester = {std::move(*outline), encoded.has_proved_quorum(),
+                       int64_t(std::min<uint64_t>(encoded.startup_wait_us(), INT64_MAX))};
     if (encoded.has_vote()) {
         const pb::VoteFor& v = encoded.vote();
         if (size_t(v.voters_size()) > kMaxArbiterMembers)
             return malformed_arbiter_message("the list of voters is too long");
-        frame.request = ArbiterVoteRequest{Epoch(v.epoch()), member_of(v.candidate()),
-                                           members_of(v.voters()), Epoch(v.last_epoch())};
+        frame.request =
+            ArbiterVoteRequest{Epoch(v.epoch()), member_of(v.candidate()), members_of(v.voters()),
+                               Epoch(v.last_epoch()), Index(v.last_index())};
     } else if (encoded.has_record()) {
         InSyncSet set = in_sync_set_of(encoded.record());
         if (const char* reason = set.epoch ? validate(set) : "the in-sync set has epoch 0")
@@ -149,10 +197,13 @@ Result<ArbiterRequestFrame> decode_arbiter_request(std::string_view bytes) {
         if (size_t(encoded.bid().members_size()) > kMaxArbiterMembers)
             return malformed_arbiter_message("the bid has too many members");
         frame.request = ArbiterBid{members_of(encoded.bid().members())};
+    } else if (encoded.has_retirement()) {
+        frame.request = ArbiterRetirement{entry_id_of(encoded.retirement())};
     } else if (encoded.has_report()) {
         if (size_t(encoded.report().groups_size()) > kMaxReportedGroups)
             return malformed_arbiter_message("the report has too many groups");
         frame.report = node_report_of(encoded.report());
+        frame.loss_percent = std::min(encoded.report().loss_percent(), 100u);
     }
     return frame;
 }
@@ -167,13 +218,15 @@ Result<ArbiterResponseFrame> decode_arbiter_response(std::string_view bytes) {
     ArbiterResponseFrame frame{encoded.id(),
                                encoded.yes(),
                                {Epoch(encoded.ballot()), member_of(encoded.voted_for()),
-                                in_sync_set_of(encoded.in_sync())},
+                                in_sync_set_of(encoded.in_sync()),
+                                entry_id_of(encoded.confirmed())},
                                encoded.refused()};
     if (const char* reason = validate(frame.record.in_sync))
         return malformed_arbiter_message(reason);
     if (encoded.disk_problem().size() > kMaxRefusalBytes)
         return malformed_arbiter_message("the description of the disk problem is too long");
     frame.disk_problem = encoded.disk_problem();
+    frame.is_waiting = encoded.is_waiting();
     if (encoded.has_notice()) {
         if (encoded.notice().refused_clones().size() > kMaxRefusalBytes)
             return malformed_arbiter_message("the list of rejected cluster clones is too long");

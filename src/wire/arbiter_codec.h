@@ -17,8 +17,8 @@ class Member;
 namespace assent::wire {
 
 // The lowest and highest versions of the arbiter protocol that this build supports.
-constexpr uint32_t kMinArbiterVersion = 3;
-constexpr uint32_t kArbiterVersion = 3;
+constexpr uint32_t kMinArbiterVersion = 4;
+constexpr uint32_t kArbiterVersion = 4;
 constexpr size_t kMaxArbiterAddressBytes = 255;
 constexpr size_t kMaxArbiterMembers = 64;
 constexpr size_t kMaxReportedGroups = 64;
@@ -37,6 +37,9 @@ struct ArbiterRequestFrame {
     bool is_overdue = false;
     // If set, this is the node's report, and all other fields except `id` are unused.
     std::optional<NodeReport> report{};
+    // With a report: the packet loss of the node (rule R26).
+    uint32_t loss_percent = 0;
+    ArbiterRequester requester{};
 };
 
 // An unsolicited message from the arbiter.
@@ -58,6 +61,8 @@ struct ArbiterResponseFrame {
     std::optional<ArbiterNotice> notice{};
     // In the response to a report: why the arbiter may be unable to store a record, if at all.
     std::string disk_problem{};
+    // See event::ArbiterResponse::is_waiting.
+    bool is_waiting = false;
 };
 
 void fill(const Member& from, pb::Member* to);

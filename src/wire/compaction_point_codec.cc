@@ -107,7 +107,7 @@ Result<CompactionPointPtr> decode_compaction_point(std::string_view bytes) {
     if (!encoded.ParseFromArray(bytes.data(), int(bytes.size())))
         return malformed_compaction_point("truncated or corrupt data");
     if (encoded.runs_size() > kMaxRuns || encoded.configs_size() > kMaxConfigs ||
-        size_t(encoded.directives_size()) > 2 * kMaxDirectivesPerKind ||
+        size_t(encoded.directives_size()) > 3 * kMaxDirectivesPerKind ||
         encoded.clients_size() > kMaxClients)
         return malformed_compaction_point("too many epoch runs, retained entries or clients");
     auto compaction_point = std::make_shared<CompactionPoint>();

@@ -20,7 +20,7 @@ constexpr int kMaxArbiters = 5;
 constexpr size_t kMaxAddressBytes = 300;
 constexpr size_t kMaxArbiterKeyBytes = 64;
 // The maximum size of an entry's fields without the contents of its data and messages.
-constexpr size_t kMaxScalarBytes = pb::Entry::kSkipStepFieldNumber * FieldWriter::kMaxFieldBytes;
+constexpr size_t kMaxScalarBytes = pb::Entry::kLossFieldNumber * FieldWriter::kMaxFieldBytes;
 // Stays on the stack unless the entry has a configuration or a long principal.
 using HeadBuffer = fmt::basic_memory_buffer<char, 2 * kMaxScalarBytes>;
 
@@ -74,6 +74,7 @@ struct NestedFields {
     std::optional<pb::Config> config;
     std::optional<pb::CancelTarget> cancel;
     std::optional<pb::Stamp> stamp;
+    std::optional<pb::Loss> loss;
 };
 
 NestedFields::NestedFields(const Entry& entry) {
@@ -105,6 +106,11 @@ NestedFields::NestedFields(const Entry& entry) {
         if (!entry.stamp->principal.empty()) stamp->set_principal(entry.stamp->principal);
         stamp->set_is_privileged(entry.stamp->is_privileged);
     }
+    if (entry.loss) {
+        wire::fill(entry.loss->last, loss.emplace().mutable_last());
+        loss->set_holder(entry.loss->holder.value);
+        loss->set_time_ms(entry.loss->time_ms);
+    }
 }
 
 // Returns whether a field was added by a later version. An entry with such a field must be
@@ -123,17 +129,20 @@ bool is_unknown_field(uint32_t field, std::string_view value) {
         return has_field_above(pb::CancelTarget::kSequenceFieldNumber);
     if (field == pb::Entry::kStampFieldNumber)
         return has_field_above(pb::Stamp::kIsPrivilegedFieldNumber);
-    return field > pb::Entry::kSkipStepFieldNumber;
+    if (field == pb::Entry::kLossFieldNumber) return has_field_above(pb::Loss::kTimeMsFieldNumber);
+    return field > pb::Entry::kLossFieldNumber;
 }
 
 // Returns the reason why the entry is invalid, or null if it is valid.
 const char* validate(const pb::Entry& head) {
     if (head.index() == 0) return "the entry index is 0";
-    if (head.kind() < pb::ENTRY_WRITE || head.kind() > pb::ENTRY_SKIP) return "unknown entry kind";
+    if (head.kind() < pb::ENTRY_WRITE || head.kind() > pb::ENTRY_LOSS) return "unknown entry kind";
     if (head.kind() == pb::ENTRY_CONFIG && head.config().voters().empty())
         return "a CONFIG entry has no voters";
     if (head.has_stamp() && head.kind() != pb::ENTRY_WRITE)
         return "an entry other than a WRITE has a stamp";
+    if (head.has_loss() && head.kind() != pb::ENTRY_LOSS)
+        return "an entry other than a LOSS describes a loss";
     if ((head.kind() == pb::ENTRY_SKIP) != (head.skip_index() != 0) ||
         head.skip_index() >= head.index())
         return "the index of the skipped write is invalid";
@@ -178,6 +187,11 @@ EntryPtr entry_of(const pb::Entry& head, std::string_view data) {
         entry->stamp = Stamp{stamp.time_us(),    NodeId(stamp.node()), stamp.version(),
                              stamp.elapsed_us(), stamp.principal(),    stamp.is_privileged()};
     }
+    if (head.has_loss()) {
+        const pb::Loss& loss = head.loss();
+        entry->loss = std::make_shared<Loss>(
+            Loss{entry_id_of(loss.last()), NodeId(loss.holder()), loss.time_ms()});
+    }
     if (head.has_cancel()) {
         const pb::CancelTarget& c = head.cancel();
         entry->cancel = {Index(c.index()),
@@ -197,8 +211,8 @@ void encode_head(const Entry& entry, HeadBuffer& head) {
     const NestedFields nested(entry);
     const auto measure = [](const auto& field) { return field ? field->ByteSizeLong() : 0; };
     const size_t config_bytes = measure(nested.config), cancel_bytes = measure(nested.cancel),
-                 stamp_bytes = measure(nested.stamp);
-    head.resize(kMaxScalarBytes + config_bytes + cancel_bytes + stamp_bytes);
+                 stamp_bytes = measure(nested.stamp), loss_bytes = measure(nested.loss);
+    head.resize(kMaxScalarBytes + config_bytes + cancel_bytes + stamp_bytes + loss_bytes);
     FieldWriter writer(head.data());
     writer.add_varint(Fields::kIndexFieldNumber, entry.index.value);
     writer.add_varint(Fields::kEpochFieldNumber, entry.epoch.value);
@@ -216,11 +230,40 @@ void encode_head(const Entry& entry, HeadBuffer& head) {
     writer.add_fixed64(Fields::kFencingNumberFieldNumber, entry.fencing_number);
     writer.add_varint(Fields::kSkipIndexFieldNumber, entry.skip.index.value);
     writer.add_varint(Fields::kSkipStepFieldNumber, entry.skip.step);
+    if (nested.loss) writer.add_message(Fields::kLossFieldNumber, *nested.loss, loss_bytes);
     if (!entry.data.empty()) writer.add_length(Fields::kDataFieldNumber, entry.data.size());
     head.resize(size_t(writer.end() - head.data()));
 }
 
 }  // namespace
+
+void fill(const EntryId& from, pb::EntryId* to) {
+    to->set_epoch(from.position.epoch.value);
+    to->set_index(from.position.index.value);
+    to->set_digest(from.position.digest);
+    to->set_epoch_digest(from.epoch_digest);
+}
+
+EntryId entry_id_of(const pb::EntryId& from) {
+    return {{Epoch(from.epoch()), Index(from.index()), from.digest()}, from.epoch_digest()};
+}
+
+void fill(const LedgerOutline& from, pb::LedgerOutline* to) {
+    fill(EntryId{from.last}, to->mutable_last());
+    for (const EpochRun& run : from.runs)
+        fill(EntryId{{run.epoch, run.first, run.digest}}, to->add_runs());
+    for (const EntryId& lost : from.lost) fill(lost, to->add_lost());
+}
+
+std::optional<LedgerOutline> outline_of(const pb::LedgerOutline& from) {
+    if (size_t(from.runs_size()) > kMaxOutlineRuns || size_t(from.lost_size()) > kMaxOutlineLosses)
+        return std::nullopt;
+    LedgerOutline outline{entry_id_of(from.last()).position, {}, {}};
+    for (const pb::EntryId& run : from.runs())
+        outline.runs.push_back({Epoch(run.epoch()), Index(run.index()), run.digest()});
+    for (const pb::EntryId& lost : from.lost()) outline.lost.push_back(entry_id_of(lost));
+    return outline;
+}
 
 void encode_entry(const Entry& entry, std::string& out) {
     HeadBuffer head;

@@ -6,9 +6,21 @@
 #include <string_view>
 
 #include "base/failure.h"
-#include "core/types.h"
+#include "core/ledger_outline.h"
+
+namespace assent::pb {
+class EntryId;
+class LedgerOutline;
+}  // namespace assent::pb
 
 namespace assent::wire {
+
+// Convert between an EntryId and its protobuf message.
+void fill(const EntryId& from, pb::EntryId* to);
+EntryId entry_id_of(const pb::EntryId& from);
+// Convert between an outline and its protobuf message. A list that is too long yields nothing.
+void fill(const LedgerOutline& from, pb::LedgerOutline* to);
+std::optional<LedgerOutline> outline_of(const pb::LedgerOutline& from);
 
 // Appends the entry to `out`.
 void encode_entry(const Entry& entry, std::string& out);

@@ -4,6 +4,8 @@
 
 #include <algorithm>
 
+#include "wire/entry_codec.h"
+
 namespace assent::wire {
 
 void fill(const Position& from, pb::Position* to) {
@@ -142,6 +144,7 @@ struct BodyEncoder {
         body.set_master(message.master.value);
         for (NodeId node : message.connections) body.add_connections(node.value);
         body.set_reaches_arbiters(message.reaches_arbiters);
+        body.set_loss_percent(message.loss_percent);
         body.set_application_healthy(can_accept_writes(message.application));
         body.set_preference(message.preference);
         body.set_application_version(message.application_version);
@@ -173,6 +176,7 @@ struct BodyEncoder {
             k->set_ballot_now(known.current_progress.ballot.value);
             fill(known.current_progress.durable, k->mutable_durable_now());
             k->set_accepted_now(known.current_progress.accepted.value);
+            k->set_is_vouched_for(known.is_vouched_for);
         }
         body.set_replaces(message.replaced_incarnation.value);
         body.set_older_copy(message.rolled_back);
@@ -180,12 +184,19 @@ struct BodyEncoder {
         for (NodeId node : message.diverged_nodes) body.add_differs(node.value);
         for (Incarnation incarnation : message.dropped_incarnations)
             body.add_dropped(incarnation.value);
+        body.set_is_silent(message.is_silent);
+        for (NodeId node : message.voters) body.add_voters(node.value);
+        fill(message.outline, body.mutable_outline());
+        if (message.confirmed) fill(message.confirmed, body.mutable_confirmed());
+        if (message.missing) fill(message.missing, body.mutable_missing());
+        if (message.disputed) fill(message.disputed, body.mutable_disputed());
     }
     void operator()(const VoteRequest& message) const {
         pb::VoteRequest& body = *to.mutable_vote_request();
         body.set_epoch(message.epoch.value);
         fill(message.last, body.mutable_last());
         body.set_handover(message.handover);
+        fill(message.outline, body.mutable_outline());
     }
     void operator()(const Vote& message) const {
         pb::Vote& body = *to.mutable_vote();
@@ -217,6 +228,7 @@ struct BodyEncoder {
         body.set_durable(message.durable.value);
         body.set_accepted(message.accepted.value);
         body.set_lacks_state(message.needs_snapshot);
+        body.set_may_have_forgotten(message.may_have_forgotten);
         body.set_digest(message.digest);
         if (message.needs_snapshot) fill(message.compaction_indexes, body.mutable_begins_with());
         for (const Rejection& r : message.rejected) {
@@ -281,7 +293,7 @@ Error list_too_long(const char* list_name) {
 Result<Message> status_of(const pb::Status& body) {
     const bool too_many_nodes = body.connections_size() > kMaxNodes ||
                                 body.nodelist_size() > kMaxNodes || body.known_size() > kMaxNodes ||
-                                body.differs_size() > kMaxNodes ||
+                                body.differs_size() > kMaxNodes || body.voters_size() > kMaxNodes ||
                                 body.availability().needed_size() > kMaxNodes ||
                                 body.availability().in_sync_size() > kMaxNodes;
     if (too_many_nodes) return list_too_long("nodes");
@@ -302,6 +314,7 @@ Result<Message> status_of(const pb::Status& body) {
     message.master = NodeId(body.master());
     for (uint32_t node : body.connections()) message.connections.emplace_back(node);
     message.reaches_arbiters = body.reaches_arbiters();
+    message.loss_percent = std::min(body.loss_percent(), 100u);
     message.application = parse_app_state(body.application_state(), body.application_healthy());
     message.preference = body.preference();
     message.application_version = body.application_version();
@@ -325,7 +338,8 @@ Result<Message> status_of(const pb::Status& body) {
             {LedgerId(k.ledger()),
              Incarnation(k.incarnation()),
              earlier,
-             {Epoch(k.ballot_now()), position(k.durable_now()), Index(k.accepted_now())}});
+             {Epoch(k.ballot_now()), position(k.durable_now()), Index(k.accepted_now())},
+             k.is_vouched_for()});
     }
     message.replaced_incarnation = Incarnation(body.replaces());
     message.rolled_back = body.older_copy();
@@ -333,6 +347,14 @@ Result<Message> status_of(const pb::Status& body) {
     for (uint32_t node : body.differs()) message.diverged_nodes.emplace_back(node);
     for (uint64_t incarnation : body.dropped())
         message.dropped_incarnations.emplace_back(incarnation);
+    message.is_silent = body.is_silent();
+    for (uint32_t node : body.voters()) message.voters.emplace_back(node);
+    std::optional<LedgerOutline> outline = outline_of(body.outline());
+    if (!outline) return list_too_long("epochs or losses");
+    message.outline = std::move(*outline);
+    message.confirmed = entry_id_of(body.confirmed());
+    message.missing = entry_id_of(body.missing());
+    message.disputed = entry_id_of(body.disputed());
     return Message(std::move(message));
 }
 
@@ -341,7 +363,7 @@ Result<Message> ack_of(const pb::Ack& body) {
     Ack message{Epoch(body.epoch()),    Index(body.durable()),
                 Index(body.accepted()), {},
                 body.lacks_state(),     decided_indexes_of(body.begins_with()),
-                body.digest()};
+                body.digest(),          body.may_have_forgotten()};
     for (const pb::Rejection& r : body.rejected()) {
         if (r.reason().size() > kMaxReasonBytes)
             return Error{"malformed message: a reason string is too long"};
@@ -395,8 +417,10 @@ Result<Message> message_of(const pb::Envelope& e) {
         case pb::Envelope::kStatus: return status_of(e.status());
         case pb::Envelope::kVoteRequest: {
             const pb::VoteRequest& body = e.vote_request();
-            return Message(
-                VoteRequest{Epoch(body.epoch()), position(body.last()), body.handover(), nullptr});
+            std::optional<LedgerOutline> outline = outline_of(body.outline());
+            if (!outline) return list_too_long("epochs or losses");
+            return Message(VoteRequest{Epoch(body.epoch()), position(body.last()), body.handover(),
+                                       nullptr, std::move(*outline)});
         }
         case pb::Envelope::kVote: {
             const pb::Vote& body = e.vote();

@@ -34,7 +34,8 @@ class Writer {
         for (const char* name : StateFile::kNames)
             env.set_contents(fuzz::ledger_path(name), encode_state(state));
         for (uint64_t n = 1; n <= kSegments; ++n)
-            bytes_[n] = encode_segment({kLedger, n, kMinSegmentBytes});
+            bytes_[n] = encode_header_page(state, uint32_t(n), kMinSegmentBytes) +
+                        std::string(kPageBytes, '\0');
         start();
     }
 
@@ -98,7 +99,7 @@ class Writer {
         header.segment_tag =
             compute_segment_tag({kLedger, segment_ + (corruption & other_use ? 1 : 0)});
         header.start_number = start_number_ += corruption & later_start ? 1 : 0;
-        header.durable_offset = corruption & synced ? uint32_t(bytes.size()) : kBlockBytes;
+        header.durable_offset = corruption & synced ? uint32_t(bytes.size()) : kFirstRecordOffset;
         const size_t at = bytes.size();
         bytes.append(kRecordHeaderBytes, '\0');
         bytes += payload;

@@ -8,7 +8,7 @@
 
 #include "base/crc32c.h"
 #include "core/assert.h"
-#include "programs/assentctl/commands/snapshot_file.h"
+#include "base/snapshot_file.h"
 #include "fuzz/heap_bound.h"
 #include "fuzz/input.h"
 

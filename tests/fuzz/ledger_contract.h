@@ -83,7 +83,9 @@ inline bool check_recovery(ledger::FaultEnv& env) {
     env.crash();
     const RecoveryInfo before = opened;
     store = Store::open(env, ledger_options(), opened);
-    ASSENT_ASSERT(opened.last == added && opened.state == before.state && opened.torn_bytes == 0);
+    NodeState expected = before.state;
+    expected.unverified = true;
+    ASSENT_ASSERT(opened.last == added && opened.state == expected);
     ASSENT_ASSERT(opened.first == (before.first ? before.first : added.index) &&
                   opened.accepted_index == before.accepted_index);
     return true;

@@ -41,7 +41,6 @@ fuzz_headers = tests/fuzz/heap_bound.h tests/fuzz/input.h tests/fuzz/ledger_cont
 	tests/fuzz/same.h tests/fuzz/scripted_daemon.h
 
 tests_fuzz_make_seeds_SOURCES = tests/fuzz/make_seeds.cc \
-	src/programs/assentctl/commands/snapshot_file.cc \
 	$(fuzz_headers)
 tests_fuzz_make_seeds_CPPFLAGS = $(fuzz_cppflags)
 tests_fuzz_make_seeds_LDADD = src/net/libassent_net.a src/net/libassent_channel.la \
@@ -195,8 +194,7 @@ tests_fuzz_fuzz_setup_LDFLAGS = $(fuzz_ldflags)
 tests_fuzz_fuzz_setup_LDADD = src/programs/assentctl/libassent_setup.a \
 	$(src_programs_assentctl_assentctl_LDADD)
 
-tests_fuzz_fuzz_snapshot_SOURCES = tests/fuzz/fuzz_snapshot.cc \
-	src/programs/assentctl/commands/snapshot_file.cc
+tests_fuzz_fuzz_snapshot_SOURCES = tests/fuzz/fuzz_snapshot.cc
 tests_fuzz_fuzz_snapshot_CPPFLAGS = $(fuzz_cppflags)
 tests_fuzz_fuzz_snapshot_LDFLAGS = $(fuzz_ldflags)
 tests_fuzz_fuzz_snapshot_LDADD = $(fuzz_libs)

@@ -10,7 +10,7 @@
 #include "base/crc32c.h"
 #include "core/message.h"
 #include "programs/assentctl/options.h"
-#include "programs/assentctl/commands/snapshot_file.h"
+#include "base/snapshot_file.h"
 #include "fuzz/input.h"
 #include "ledger/format.h"
 #include "net/frames.h"

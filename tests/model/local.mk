@@ -7,5 +7,8 @@ tests_model_arbitration_SOURCES = tests/model/arbitration.cc \
 check_PROGRAMS += tests/model/histories
 tests_model_histories_SOURCES = tests/model/histories.cc
 
+check_PROGRAMS += tests/model/reverts
+tests_model_reverts_SOURCES = tests/model/reverts.cc
+
 check_PROGRAMS += tests/model/winner
 tests_model_winner_SOURCES = tests/model/winner.cc

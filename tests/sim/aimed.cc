@@ -1,5 +1,6 @@
 // Targeted fault sequences for `sim --aim=NAME`. Each creates a situation that needs several faults
 // in a specific order, which random faults produce very rarely or never.
+#include "disk_faults.h"
 #include "nemesis.h"
 #include "two_machines.h"
 #include "core/text.h"
@@ -23,6 +24,7 @@ const std::map<std::string, Nemesis::Inject> Nemesis::kAims = {
     {"longer-lease", &Nemesis::aim_longer_read_lease},
     {"paused-master", &Nemesis::aim_paused_master},
     {"killed-master", &Nemesis::aim_killed_master},
+    {"bad-disks", &Nemesis::aim_bad_disk},
     // Set up by the constructor, before the fault phase.
     {"new-arbiters-lost", &Nemesis::no_op},
     // Every run ends with a forced recovery after the fault phase.
@@ -55,10 +57,44 @@ void Nemesis::isolate(NodeId n, int64_t for_us) {
     schedule(for_us, [this] { world_.heal(); });
 }
 
+// Some nodes miss the latest writes. The power then fails on most hosts, one disk is reverted,
+// damaged or wiped, and the hosts boot in a random order, some of them after the others have
+// stopped waiting.
+void Nemesis::aim_bad_disk(NodeId n, Random& random) {
+    if (world_.schedule().now() < next_aimed_fault_us_) return;
+    const int64_t age_us = random.between(10'000, 3'000'000);
+    const int64_t wait_us = std::min<int64_t>(world_.setup().options.startup_wait_us, 3'000'000);
+    const int64_t max_off_us = 2 * wait_us + 3'000'000;
+    next_aimed_fault_us_ = world_.schedule().now() + age_us + max_off_us + 1'000'000;
+    const bool hits_arbiter = world_.setup().arbiters && random.one_in(3);
+    for (size_t i = 0; hits_arbiter && i < world_.arbiters().size(); ++i)
+        harm_arbiter_disk(i, age_us + 1, random);
+    const NodeId lagging = world_.any_node();
+    if ((hits_arbiter || lagging != n) && !random.one_in(3)) {
+        schedule(random.between(0, age_us / 2), [this, lagging, age_us, is_off = random.one_in(2)] {
+            is_off ? power_cycle(lagging, age_us) : isolate(lagging, 2 * age_us);
+        });
+    }
+    schedule(age_us, [this, n, copy = world_.node(n).copy(), age_us, max_off_us, hits_arbiter,
+                      random]() mutable {
+        for (const NodeId other : world_.all_nodes()) {
+            if (other != n && !random.one_in(4))
+                power_cycle(other, random.between(1'000, random.one_in(2) ? 100'000 : max_off_us));
+        }
+        const int64_t off_us = random.between(1'000, 1'000'000);
+        if (hits_arbiter || random.one_in(4)) {
+            if (!hits_arbiter) destroy_disk_data(world_, n, random);
+            power_cycle(n, off_us);
+        } else {
+            roll_back(n, copy, age_us, off_us);
+        }
+    });
+}
+
 // The last confirmed entries exist on only two disks. One of them is off and the other has been
 // wiped when the lagging nodes hold an election.
 void Nemesis::aim_wiped_voter(NodeId voter, Random& random) {
-    if (!world_.master() || world_.master()->id() == voter || !world_.can_lose(voter)) return;
+    if (!world_.master() || world_.master()->id() == voter || !world_.can_wipe(voter)) return;
     const NodeId master = world_.master()->id();
     const int64_t lag_us = random.between(100'000, 1'500'000);
     for (uint32_t m = 1; m <= world_.size(); ++m) {
@@ -66,7 +102,7 @@ void Nemesis::aim_wiped_voter(NodeId voter, Random& random) {
             power_cycle(NodeId(m), lag_us + 1'000);
     }
     schedule(lag_us, [this, voter, master] {
-        if (!world_.can_lose(voter)) return;
+        if (!world_.can_wipe(voter)) return;
         replace_disk(voter);
         power_cycle(master, 4'000'000);
         schedule(1'000, [this, voter] { world_.boot(voter); });
@@ -189,7 +225,7 @@ void Nemesis::fail_next_master(int64_t lifetime_us) {
 
 // The power fails while a new ledger is being formatted.
 void Nemesis::aim_crash_during_format(NodeId n, Random& random) {
-    if (!world_.can_lose(n)) return;
+    if (!world_.can_wipe(n)) return;
     replace_disk(n);
     world_.node(n).disk().crash_at(uint64_t(random.between(1, 24)), Disk::ExitCause::power);
     world_.boot(n);
@@ -197,7 +233,7 @@ void Nemesis::aim_crash_during_format(NodeId n, Random& random) {
 
 // One copy of the ballot is damaged, so the next start must use the other copy.
 void Nemesis::aim_damaged_ballot(NodeId n, Random&) {
-    if (!world_.can_lose(n) || world_.has_lost_disk(n)) return;
+    if (!world_.can_wipe(n) || world_.has_lost_disk(n)) return;
     const std::string action = world_.node(n).disk().damage("/state");
     if (action.empty()) return;
     note(fmt::format("disk of node {}: {}", n.value, action));

@@ -2,7 +2,9 @@
 
 #include <algorithm>
 
+#include "arbiter_disk.h"
 #include "core/text.h"
+#include "packet_loss.h"
 
 namespace assent::sim {
 
@@ -35,9 +37,14 @@ size_t Arbiters::index_of(const std::string& address) const {
 
 // Connections.
 
-void Arbiters::process_up(NodeId node) { incarnation_[node] = ++incarnations_; }
+void Arbiters::process_up(NodeId node) {
+    incarnation_[node] = ++incarnations_;
+    paths_.try_emplace(node);
+}
 
 void Arbiters::process_down(NodeId node) {
+    paths_[node].announced_percent = 0;
+    hosts_->loss_meters.erase(node);
     incarnation_[node] = 0;
     for (size_t i = 0; i < arbiters_.size(); ++i) {
         Connection& connection = arbiters_[i].connections[node];
@@ -75,6 +82,7 @@ void Arbiters::set_connected(size_t arbiter_index, NodeId node, bool on) {
     connection.report.clear();
     ++connection.generation;
     connection.last_due = schedule_.now();
+    connection.exchange_ends_us = 0;
     if (incarnation_[node])
         deliver_(node, event::ArbiterConnection{fmt::format("a{}", arbiter_index + 1),
                                                 on ? arbiter.id : ArbiterId()});
@@ -111,9 +119,56 @@ void Arbiters::transmit(size_t arbiter_index, NodeId node, std::function<void()>
                             if (arbiter.incarnation == incarnation && arbiter.running) handle();
                         });
     };
+    const int64_t delay_us = draw_retransmission_delay_us(random_, paths_[node].loss_percent);
     connection.last_due =
-        std::max(connection.last_due, schedule_.now() + random_.pick(times_.deliver));
+        std::max(connection.last_due, schedule_.now() + delay_us + random_.pick(times_.deliver));
     schedule_.after(connection.last_due - schedule_.now(), arrive);
+    measure_exchange(arbiter_index, node, delay_us);
+}
+
+// Mirrors src/net/arbiter_client.cc. A lost response also makes the node retransmit, because that
+// response carries the acknowledgement.
+void Arbiters::measure_exchange(size_t arbiter_index, NodeId node, int64_t request_delay_us) {
+    constexpr int64_t kRetransmissionUs = 205'000, kTimeoutUs = 1'000'000;
+    Connection& connection = arbiters_[arbiter_index].connections[node];
+    if (schedule_.now() < connection.exchange_ends_us) return;
+    const int64_t response_delay_us =
+        draw_retransmission_delay_us(random_, paths_[node].loss_percent);
+    const bool is_cut = connection.drops_requests || connection.drops_responses;
+    const bool was_lost = request_delay_us || response_delay_us || is_cut;
+    const int64_t duration_us =
+        connection.last_due - schedule_.now() + response_delay_us + random_.pick(times_.deliver);
+    connection.exchange_ends_us = schedule_.now() + (is_cut ? kTimeoutUs : duration_us);
+    const auto if_connected = [&connection, generation = connection.generation](auto action) {
+        return [&connection, generation, action] {
+            if (connection.generation == generation) action();
+        };
+    };
+    const std::string address = addresses()[arbiter_index];
+    schedule_.after(was_lost ? kRetransmissionUs : duration_us,
+                    if_connected([this, node, address, was_lost] {
+                        hosts_->loss_meters[node].record_exchange(address, was_lost,
+                                                                  schedule_.now());
+                    }));
+    if (is_cut) return;
+    const bool times_out = request_delay_us + response_delay_us >= kTimeoutUs;
+    schedule_.after(times_out ? kTimeoutUs : duration_us,
+                    if_connected([this, arbiter_index, node, address, times_out] {
+                        if (times_out) {
+                            hosts_->selectors[arbiter_index].forget_node(node);
+                            set_connected(arbiter_index, node, false);
+                            check_later(arbiter_index, node, times_.connect);
+                        } else if (hosts_->loss_meters[node].needs_exchange(address)) {
+                            send_report_if_due(arbiter_index, node);
+                        }
+                    }));
+}
+
+void Arbiters::measure_loss(NodeId node) {
+    hosts_->loss_meters[node].start_measurement();
+    for (size_t i = 0; i < arbiters_.size(); ++i) {
+        if (arbiters_[i].connections[node].connected) send_report_if_due(i, node);
+    }
 }
 
 void Arbiters::send_reports_periodically() {
@@ -121,6 +176,11 @@ void Arbiters::send_reports_periodically() {
         for (const auto& [node, connection] : arbiters_[i].connections) {
             if (connection.connected) send_report_if_due(i, node);
         }
+    }
+    for (auto& [node, paths] : paths_) {
+        const uint32_t percent = hosts_->loss_meters[node].current_percent(schedule_.now());
+        if (incarnation_[node] && std::exchange(paths.announced_percent, percent) != percent)
+            deliver_(node, event::PacketLoss{percent});
     }
     schedule_.after(kNodeReportCheckUs, [this] { send_reports_periodically(); });
 }
@@ -134,14 +194,36 @@ void Arbiters::send_report_if_due(size_t arbiter_index, NodeId node) {
         report.push_back(*readiness);
     }
     Connection& connection = arbiters_[arbiter_index].connections[node];
-    if (report == connection.report &&
-        schedule_.now() - connection.report_sent_us < kNodeReportIntervalUs)
+    const LossMeter& meter = hosts_->loss_meters[node];
+    const uint32_t loss_percent = meter.percent();
+    const bool is_measuring = schedule_.now() >= connection.exchange_ends_us &&
+                              meter.needs_exchange(addresses()[arbiter_index]);
+    if (report == connection.report && loss_percent == connection.reported_loss_percent &&
+        !is_measuring && schedule_.now() - connection.report_sent_us < kNodeReportIntervalUs)
         return;
     connection.report = report;
+    connection.reported_loss_percent = loss_percent;
     connection.report_sent_us = schedule_.now();
-    transmit(arbiter_index, node, [this, arbiter_index, node, report] {
-        hosts_->selectors[arbiter_index].record_report(node, report, schedule_.now());
+    transmit(arbiter_index, node, [this, arbiter_index, node, report, loss_percent] {
+        hosts_->selectors[arbiter_index].record_report(node, report, schedule_.now(), loss_percent);
+        record_confirmed_entries(arbiter_index, report);
     });
+}
+
+void Arbiters::record_confirmed_entries(size_t arbiter_index, const NodeReport& report) {
+    constexpr Span kSaveDelay{0, 2'500'000};
+    Arbiter& arbiter = arbiters_[arbiter_index];
+    for (const GroupReadiness& group : report) {
+        const auto record = arbiter.records.find(group.cluster);
+        if (record == arbiter.records.end() ||
+            !advance_confirmed_entry(record->second, group.confirmed, group.epoch_digest))
+            continue;
+        schedule_.after(random_.pick(kSaveDelay), [&arbiter, cluster = group.cluster,
+                                                   incarnation = arbiter.incarnation] {
+            if (arbiter.incarnation == incarnation)
+                arbiter.durable[cluster].confirmed = arbiter.records[cluster].confirmed;
+        });
+    }
 }
 
 bool Arbiters::admit_request(size_t arbiter_index, const PendingRequest& pending) {
@@ -169,10 +251,22 @@ std::function<void()> Arbiters::make_last_set_replay() {
 void Arbiters::handle_request(size_t arbiter_index, const PendingRequest& pending) {
     Arbiter& arbiter = arbiters_[arbiter_index];
     ArbiterRecord& record = arbiter.records[pending.cluster];
-    const bool granted = admit_request(arbiter_index, pending) &&
-                         apply_arbiter_request(record, pending.outgoing.request);
+    // This mirrors RecordStore::handle_request().
+    const ArbiterRequest& request = pending.outgoing.request;
+    const ArbiterRequester& requester = pending.outgoing.requester;
+    const int64_t uptime_us = schedule_.now() - arbiter.started_us;
+    const auto is_waiting = [&] {
+        return !arbiter.verified.contains(pending.cluster) && uptime_us < requester.startup_wait_us;
+    };
+    const bool granted = !is_disqualified(record, request, requester, is_waiting()) &&
+                         admit_request(arbiter_index, pending) &&
+                         apply_arbiter_request(record, request);
+    if (granted && verifies_record(request, requester)) arbiter.verified.insert(pending.cluster);
+    const bool is_support = std::holds_alternative<ArbiterVoteRequest>(request) ||
+                            std::holds_alternative<InSyncSet>(request);
+    if (granted && is_support) on_grant(arbiter_index, uptime_us);
     const event::ArbiterResponse response{pending.outgoing.address, pending.outgoing.id, granted,
-                                          record};
+                                          record, is_waiting()};
     schedule_.after(random_.pick(times_.sync),
                     [this, arbiter_index, pending, response, incarnation = arbiter.incarnation] {
                         Arbiter& current = arbiters_[arbiter_index];
@@ -185,8 +279,13 @@ void Arbiters::handle_request(size_t arbiter_index, const PendingRequest& pendin
                             return std::make_pair(r.ballot, r.in_sync.version());
                         };
                         ArbiterRecord& durable = current.durable[pending.cluster];
-                        if (version_of(durable) <= version_of(response.record))
+                        const bool is_retirement =
+                            std::holds_alternative<ArbiterRetirement>(pending.outgoing.request);
+                        if (version_of(durable) < version_of(response.record) ||
+                            (is_retirement && version_of(durable) == version_of(response.record))) {
                             durable = response.record;
+                            ++current.syncs;
+                        }
                         synced_(current.id, pending.cluster, response.record);
                         send_response(arbiter_index, pending.node, response, pending.generation);
                     });
@@ -194,7 +293,8 @@ void Arbiters::handle_request(size_t arbiter_index, const PendingRequest& pendin
 
 void Arbiters::send_response(size_t arbiter_index, NodeId node,
                              const event::ArbiterResponse& response, uint64_t generation) {
-    schedule_.after(random_.pick(times_.deliver),
+    schedule_.after(draw_retransmission_delay_us(random_, paths_[node].loss_percent) +
+                        random_.pick(times_.deliver),
                     [this, arbiter_index, node, response, generation] {
                         const Connection& connection = arbiters_[arbiter_index].connections[node];
                         if (connection.generation == generation && connection.connected &&
@@ -220,6 +320,8 @@ void Arbiters::start(size_t arbiter_index) {
     arbiter.running = true;
     arbiter.paused_until = 0;
     arbiter.records = arbiter.durable;
+    arbiter.started_us = schedule_.now();
+    arbiter.verified.clear();
     hosts_->selectors[arbiter_index] = WinnerSelector(schedule_.now());
     for (auto& [node, connection] : arbiter.connections) {
         // The connection belonged to the previous incarnation.
@@ -238,6 +340,13 @@ void Arbiters::wipe(size_t arbiter_index) {
 void Arbiters::restore(size_t arbiter_index, const StateDirectory& state_directory) {
     stop(arbiter_index);
     arbiters_[arbiter_index].durable = state_directory;
+    arbiters_[arbiter_index].was_restored = true;
+}
+
+bool Arbiters::damage(size_t arbiter_index, Random& random) {
+    stop(arbiter_index);
+    const size_t batches = arbiters_[arbiter_index].syncs;
+    return recover_from_damaged_block(batches, random) == batches;
 }
 
 void Arbiters::pause(size_t arbiter_index, int64_t for_us) {

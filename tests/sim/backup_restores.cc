@@ -16,7 +16,7 @@ constexpr char kRestoredKey[] = "k0";
 std::string BackupRestores::run() {
     if (!world_.master() || !world_.master()->app().applied()) return {};
     save_backup();
-    world_.allow_data_loss("operators restore a backup");
+    world_.begin_backup_restore();
     world_.on_application_refused = [this](NodeId node) {
         world_.fail_divergence(fmt::format("R22: the application of node {} is refused", node));
     };

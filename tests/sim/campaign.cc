@@ -147,11 +147,11 @@ class Campaign {
         if (c.excused)
             fmt::print("{} runs ended early in a state in which the protocol makes no guarantees\n",
                        c.excused);
-        if (c.runs_with_data_loss)
-            fmt::print(
-                "{} runs had an undetectable rollback and were checked only for agreement between "
-                "the nodes\n",
-                c.runs_with_data_loss);
+        for (size_t i = 0; i < kExceptions; ++i) {
+            if (c.forks[i] || c.lost_writes[i] || c.runs > 1)
+                fmt::print("exception \"{}\": {} runs forked, {} confirmed writes lost\n",
+                           name(Exception(i)), c.forks[i], c.lost_writes[i]);
+        }
         if (c.forced_recoveries)
             fmt::print(
                 "{} runs permanently lost all nodes except one and performed a forced recovery\n",

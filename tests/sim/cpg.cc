@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <iterator>
 
+#include "packet_loss.h"
+
 namespace assent::sim {
 namespace {
 
@@ -317,7 +319,13 @@ CsStatus Cpg::mcast(NodeId n) {
 void Cpg::schedule_ordering(NodeId n) {
     if (at(n).ordering_scheduled) return;
     at(n).ordering_scheduled = true;
-    schedule_.after(random_.pick(times_.order), [this, n] {
+    uint32_t loss_percent = 0;
+    if (at(n).ring) {
+        for (const NodeId member : at(n).ring->nodes)
+            loss_percent = std::max(loss_percent, at(member).loss_percent);
+    }
+    const int64_t stall_us = draw_retransmission_delay_us(random_, loss_percent);
+    schedule_.after(stall_us + random_.pick(times_.order), [this, n] {
         Node& node = at(n);
         node.ordering_scheduled = false;
         if (!node.ring || node.ring->frozen || node.queue.empty()) return;

@@ -87,6 +87,8 @@ class Cpg {
     void set_noise(uint32_t loss_permille, uint32_t duplicate_permille) {
         loss_ = loss_permille, duplicate_ = duplicate_permille;
     }
+    // Makes a host lose this share of its packets. Retransmissions then delay its whole ring.
+    void set_packet_loss(NodeId n, uint32_t percent) { at(n).loss_percent = percent; }
     // Makes corosync respond with TRY_AGAIN for `for_us` microseconds. A value of 0 ends this.
     void set_busy(NodeId n, int64_t for_us) { at(n).busy_until = schedule_.now() + for_us; }
     // Sets the size above which messages are fragmented. Some nodes may then miss a fragmented
@@ -124,6 +126,7 @@ class Cpg {
         uint64_t ring_sequence = 0;
         uint64_t corosync_incarnation = 0;
         int64_t busy_until = 0;
+        uint32_t loss_percent = 0;
         std::shared_ptr<Ring> ring;
         // The next item of the ring's log to deliver to this process.
         size_t cursor = 0;

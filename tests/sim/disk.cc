@@ -15,7 +15,8 @@ using ledger::FaultEnv;
 using ledger::Store;
 
 constexpr const char* kLedgerDirectory = "/ledger";
-constexpr uint64_t kSector = 512;
+constexpr int64_t kSealDelayUs = 500'000;
+constexpr Span kScrubDelay{1'000, 1'000'000};
 // The interval between checks for free space.
 constexpr int64_t kSpaceCheckIntervalUs = 500'000;
 
@@ -26,6 +27,13 @@ bool is_same_content(const DiskContent& a, const DiskContent& b) {
                       [](const EntryPtr& x, const EntryPtr& y) {
                           return x == y || is_same_entry(*x, *y);
                       });
+}
+
+// Returns whether `found` is `written`, apart from the flags that recovery may set (rule R25).
+bool is_recovered_from(const NodeState& found, NodeState written) {
+    written.unverified |= found.unverified;
+    written.rolled_back |= found.rolled_back;
+    return found == written;
 }
 
 void truncate(DiskContent& content, Index from) {
@@ -58,6 +66,7 @@ Disk::Disk(Schedule& schedule, uint64_t seed, NodeId node, Span latency, uint64_
     options_.dir = kLedgerDirectory;
     options_.segment_bytes = segment_bytes;
     options_.node = node;
+    options_.watermark = std::make_shared<ledger::WatermarkPage>();
     env_.on_operation([this](FaultEnv::Op op, const std::string& path) { operation(op, path); });
 }
 
@@ -120,6 +129,12 @@ Disk::OpenResult Disk::open(LedgerId fresh) {
         result.reason = "crashed during startup";
         consume_crash() == ExitCause::power ? power_loss() : kill();
         return result;
+    } catch (const ledger::LedgerDamage& damage) {
+        result.reason = damage.what();
+        if (!damaged_) result.violation = "I9: an undamaged ledger was refused: " + result.reason;
+        kill();
+        repair_closed_ledger();
+        return result;
     } catch (const Failure& failure) {
         result.reason = failure.what();
         result.refused = env_.failed() == failed;
@@ -129,8 +144,10 @@ Disk::OpenResult Disk::open(LedgerId fresh) {
         return result;
     }
     result.open = true;
+    options_.initial_state.reset();
     store_->set_space_waiter([this](const std::string&) { return wait_for_space(); });
     result.violation = check_recovered(result.content);
+    if (std::exchange(damaged_, false)) check_loss(result);
     for (const Persist& unit : unsynced_) {
         for (const EntryPtr& e : unit.append) {
             if (unit.accepted_index == e->index) accepted_.insert(e->position());
@@ -142,13 +159,83 @@ Disk::OpenResult Disk::open(LedgerId fresh) {
     return result;
 }
 
+// Decides whether the injected damage has cost synced records, and checks that the ledger has
+// marked itself accordingly (rule R25).
+void Disk::check_loss(OpenResult& result) {
+    const NodeState& state = result.content.state;
+    const bool is_marked = state.rolled_back || (is_damage_near_tail_ && state.unverified);
+    result.lost_data =
+        !result.violation.empty() || (state.rolled_back && !synced_.state.rolled_back);
+    if (is_marked && state.ballot >= synced_.state.ballot) result.violation.clear();
+}
+
+// Repair (rule R25).
+
+std::vector<repair::Response> Disk::ask_peers(const repair::Request& request) const {
+    return hooks_.ask_peers ? hooks_.ask_peers(request) : std::vector<repair::Response>();
+}
+
+repair::Response Disk::respond(const repair::Request& request) const {
+    if (damaged_ledger_) return damaged_ledger_->respond(request);
+    if (!store_) return {};
+    const ledger::LedgerImage image = store_->image();
+    const auto read = [this](Index index) {
+        const auto entries = store_->read(index, index, 1);
+        return entries ? entries->front() : nullptr;
+    };
+    const bool is_intact = !scrubber_ || scrubber_->damage().empty();
+    return repair::respond(request, {image.cluster, store_->first(), image.last, is_intact, read});
+}
+
+// The next start finds out whether the repair has succeeded.
+void Disk::repair_closed_ledger() {
+    try {
+        repair::DamagedLedger ledger(env_, kLedgerDirectory);
+        if (ledger.repair(ask_peers(ledger.make_request())) ==
+            repair::DamagedLedger::Outcome::unchanged)
+            damaged_ledger_.emplace(std::move(ledger));
+    } catch (const SimulatedCrash&) {
+        consume_crash() == ExitCause::power ? power_loss() : kill();
+    } catch (const Failure&) {
+        kill();
+    }
+}
+
+// Only a damaged disk is scrubbed, which saves time.
+void Disk::scrub_later() {
+    schedule_.after(random_.pick(kScrubDelay), [this, incarnation = incarnation_] {
+        if (incarnation == incarnation_ && store_ && damaged_) scrub();
+    });
+}
+
+void Disk::scrub() {
+    if (busy_ || blocked_for_us() > 0 || is_full()) return scrub_later();
+    if (!scrubber_) scrubber_.emplace(env_, [this] { return store_->image(); });
+    const bool has_succeeded = run_operation([this] {
+        const uint64_t failed = env_.failed();
+        const repair::Scrubber::Step step = scrubber_->step(UINT64_MAX);
+        const bool has_gap = !scrubber_->damage().empty();
+        damaged_ = has_gap || !step.repair.is_empty() || env_.failed() != failed;
+        if (Result<void> result = store_->repair(step.repair); !result || !has_gap) return result;
+        return store_->repair(scrubber_->plan_repair(ask_peers(scrubber_->make_request())));
+    });
+    if (has_succeeded) scrub_later();
+}
+
+void Disk::seal_later() {
+    schedule_.after(kSealDelayUs, [this, incarnation = incarnation_, batches = ++batches_] {
+        if (incarnation == incarnation_ && batches == batches_ && !busy_ && blocked_for_us() <= 0)
+            run_operation([this] { return store_->seal(); });
+    });
+}
+
 // Checks that recovery found all synced requests, followed by a prefix of the unsynced ones.
 // Returns the violation or an empty string.
 std::string Disk::check_recovered(const DiskContent& found) const {
     if (!synced_.state.ledger) return "";
-    bool state = found.state == synced_.state;
+    bool state = is_recovered_from(found.state, synced_.state);
     for (const Persist& unit : unsynced_)
-        state = state || (unit.state && *unit.state == found.state);
+        state = state || (unit.state && is_recovered_from(found.state, *unit.state));
     DiskContent expected = synced_;
     bool content = is_same_content(found, expected);
     const auto next = [&](auto&& change) {
@@ -181,6 +268,8 @@ std::string Disk::check_recovered(const DiskContent& found) const {
 
 void Disk::discard_process_state() {
     ++incarnation_;
+    scrubber_.reset();
+    damaged_ledger_.reset();
     store_.reset();
     queue_.clear();
     unsynced_.insert(unsynced_.end(), std::make_move_iterator(batch_.begin()),
@@ -199,10 +288,11 @@ void Disk::kill() {
 
 void Disk::power_loss() {
     discard_process_state();
-    const bool everything = random_.one_in(4);
-    env_.crash(holes_       ? FaultEnv::Loss::holes
-               : everything ? FaultEnv::Loss::everything
-                            : FaultEnv::Loss::some);
+    options_.watermark->erase();
+    using Loss = FaultEnv::Loss;
+    constexpr Loss kLosses[] = {Loss::everything, Loss::some, Loss::some, Loss::blocks,
+                                Loss::blocks};
+    env_.crash(holes_ ? Loss::holes : kLosses[random_.below(std::size(kLosses))]);
     holes_ = false;
 }
 
@@ -262,6 +352,7 @@ void Disk::sync() {
         hooks_.synced(unit);
     }
     hooks_.completed(batch.back().seq);
+    seal_later();
     check_space();
     if (!run_operation([this] { return store_->compact(space_ != DiskSpace::sufficient); })) return;
     if (can_prepare() && store_->needs_next_segment_urgently()) return prepare();
@@ -408,6 +499,7 @@ void Disk::clear_faults() {
 
 void Disk::wipe() {
     discard_process_state();
+    options_.watermark->erase();
     env_.wipe();
     synced_ = DiskContent();
     unsynced_.clear();
@@ -423,67 +515,47 @@ Disk::Copy Disk::copy() const {
 
 void Disk::restore(const Copy& copy) {
     discard_process_state();
+    options_.watermark->erase();
     env_.wipe();
     for (const auto& [path, contents] : copy.files) env_.set_contents(path, contents);
     synced_ = copy.synced;
+    is_damage_near_tail_ = true;
     unsynced_ = copy.unsynced;
 }
 
 std::string Disk::damage(std::string_view in_path) {
     auto files = env_.durable();
     std::erase_if(files, [in_path](const auto& file) {
-        return file.second.empty() || file.first.find(in_path) == std::string::npos;
+        return file.second.empty() || file.first.find("/aside-") != std::string::npos ||
+               file.first.find(in_path) == std::string::npos;
     });
     if (damaged_ || files.empty()) return "";
     const FileOffset location = random_location(files);
     const bool seen = random_.one_in(2);
-    const uint64_t sector = location.offset / kSector * kSector;
     const std::string where = fmt::format(" at offset {} of {}", location.offset, location.path);
-    if (random_.one_in(2)) {
-        if (!is_detectable(location, 1)) return "";
+    is_damage_near_tail_ =
+        !store_ || std::ranges::none_of(store_->image().files, [&](const auto& file) {
+            return file.second.path > location.path;
+        });
+    damaged_ = true;
+    scrub_later();
+    if (random_.one_in(3)) {
         const char byte = char(files.at(location.path)[location.offset] ^ (1 << random_.below(8)));
         env_.damage(location.path, location.offset, std::string_view(&byte, 1), seen);
-        damaged_ = true;
         return "a bit is flipped" + where;
     }
-    if (!is_detectable({location.path, sector}, kSector)) return "";
-    damaged_ = true;
-    if (random_.one_in(2)) {
-        env_.lose_sector(location.path, sector, seen);
-        return "a sector cannot be read" + where;
-    }
-    env_.damage(location.path, sector, std::string(kSector, random_.one_in(2) ? '\0' : '\xff'),
-                seen);
-    return "a sector is overwritten" + where;
+    env_.destroy_block(location.path, location.offset, seen);
+    return "a block is destroyed" + where;
 }
 
 Disk::FileOffset Disk::random_location(const std::map<std::string, std::string>& files) {
-    const auto file = std::next(files.begin(), std::ptrdiff_t(random_.below(files.size())));
-    const uint64_t size = file->second.size();
-    return {file->first, random_.below(random_.one_in(2) ? size : std::min<uint64_t>(size, 4096))};
-}
-
-bool Disk::is_detectable(const FileOffset& location, uint64_t bytes) const {
-    FaultEnv copy;
-    for (const auto& [path, contents] : env_.durable()) copy.set_contents(path, contents);
-    // The last segment that contains a record.
-    std::string last;
-    // The offset up to which a later record proves that this segment was synced.
-    uint64_t proven = 0;
-    // The end offset of the last record.
-    uint64_t end = 0;
-    try {
-        ledger::inspect_ledger(copy, kLedgerDirectory,
-                               [&](const ledger::Segment& s, uint32_t at,
-                                   const ledger::RecordHeader& h, auto) {
-                                   last = s.path;
-                                   proven = h.durable_offset;
-                                   end = at + ledger::record_bytes(h.payload_size);
-                               });
-    } catch (const Failure&) {
-        return false;
+    if (store_ && random_.one_in(3)) {
+        const auto [last, end] = store_->write_position();
+        const auto file = files.find(last.path);
+        if (file != files.end() && end <= file->second.size()) return {last.path, end - 1};
     }
-    return location.path != last || location.offset + bytes <= proven || location.offset >= end;
+    const auto file = std::next(files.begin(), std::ptrdiff_t(random_.below(files.size())));
+    return {file->first, random_.below(file->second.size())};
 }
 
 }  // namespace assent::sim

@@ -15,6 +15,8 @@
 #include "../support/memory_env.h"
 #include "ledger/store.h"
 #include "random.h"
+#include "repair/damaged_ledger.h"
+#include "repair/scrubber.h"
 #include "schedule.h"
 
 namespace assent::sim {
@@ -42,6 +44,8 @@ class Disk {
         // Returns the decided entries up to an index, for ledgers that have compacted or never had
         // them.
         std::function<std::vector<EntryPtr>(Index last_index)> decided = {};
+        // Returns the peers' responses to a request for the entries that damage has destroyed.
+        std::function<std::vector<repair::Response>(const repair::Request&)> ask_peers = {};
     };
     // All random choices derive from `seed`.
     Disk(Schedule& schedule, uint64_t seed, NodeId node, Span latency, uint64_t segment_bytes,
@@ -55,12 +59,20 @@ class Disk {
         DiskContent content;
         CompactionPointPtr compaction_point;
         uint64_t start_number = 0;
+        // Injected damage has destroyed synced records, which amounts to a rollback.
+        bool lost_data = false;
         // A violation of I9: synced data is missing, or an undamaged ledger was refused.
         std::string violation;
     };
     // Runs recovery, as the daemon does when it starts. `fresh` is the ID to use if a new ledger
     // must be created.
     OpenResult open(LedgerId fresh);
+    // Responds to a peer whose ledger is damaged. The disk does not have to be open.
+    repair::Response respond(const repair::Request& request) const;
+    // Sets the state of the next ledger that open() creates. See LedgerOptions::initial_state.
+    void set_initial_state(const std::optional<NodeState>& state) {
+        options_.initial_state = state;
+    }
     // The following methods require an open disk.
     void submit(Persist unit);
     void release(Index applied) { store_->release(applied); }
@@ -73,7 +85,7 @@ class Disk {
 
     // Simulates the exit of the process. Unsynced writes survive in the page cache.
     void kill();
-    // Simulates a power loss, which discards some or all unsynced data.
+    // Simulates a power loss, which discards the watermark and some or all unsynced data.
     void power_loss();
 
     // Fault injection.
@@ -98,11 +110,10 @@ class Disk {
     void lose_a_batch() { loses_batch_ = true; }
     // Makes the nth write of each following start fail, using one element of `nth` per start.
     void fail_starts(std::vector<uint64_t> nth) { failing_starts_ = std::move(nth); }
-    // Flips a bit or destroys a sector of durable data in a file whose path contains `in_path`. It
-    // spares the last batch, where the format cannot detect damage (see
-    // doc/reference/ledger-format.md). Returns a description of the damage, or an empty string if
-    // nothing was damaged.
+    // Flips a bit or destroys a 4 KiB block of durable data in a file whose path contains
+    // `in_path`. Returns a description of the damage, or an empty string if nothing was damaged.
     std::string damage(std::string_view in_path = {});
+    // Returns true from damage() until the ledger has been opened or scrubbed without a finding.
     bool is_damaged() const { return damaged_; }
     // Ends all injected faults. Existing damage remains.
     void clear_faults();
@@ -153,7 +164,12 @@ class Disk {
     void apply_reset(DiskContent& content, const Persist& unit) const;
     std::string check_recovered(const DiskContent& found) const;
     FileOffset random_location(const std::map<std::string, std::string>& files);
-    bool is_detectable(const FileOffset& location, uint64_t bytes) const;
+    void check_loss(OpenResult& result);
+    std::vector<repair::Response> ask_peers(const repair::Request& request) const;
+    void repair_closed_ledger();
+    void scrub_later();
+    void scrub();
+    void seal_later();
 
     Schedule& schedule_;
     Random random_;
@@ -197,6 +213,13 @@ class Disk {
     std::set<uint64_t> stale_records_;
     uint64_t end_at_start_ = 0;
     bool damaged_ = false;
+    // The damaged file is not a segment that had a successor with records.
+    bool is_damage_near_tail_ = false;
+    std::optional<repair::Scrubber> scrubber_;
+    // Set while the ledger cannot be opened because of damage.
+    std::optional<repair::DamagedLedger> damaged_ledger_;
+    // Counts the batches, so that only an idle ledger is sealed.
+    uint64_t batches_ = 0;
 };
 
 }  // namespace assent::sim

@@ -84,7 +84,7 @@ void power_off_for_a_while(World& world, NodeId n, Random& random) {
 }
 
 void damage_disk(World& world, NodeId n, Random& random) {
-    if (!world.can_lose(n) || world.has_lost_disk(n)) return;
+    if (!world.can_wipe(n) || world.has_lost_disk(n)) return;
     const std::string description = world.node(n).disk().damage();
     if (description.empty()) return;
     log_fault(world, n, description);
@@ -93,7 +93,7 @@ void damage_disk(World& world, NodeId n, Random& random) {
 
 // Replaces the disk, as an operator would after a hardware failure or a refused ledger.
 void wipe_disk(World& world, NodeId n, Random& random) {
-    if (!world.can_lose(n)) return;
+    if (!world.can_wipe(n)) return;
     log_fault(world, n, "is wiped");
     world.power_off(n);
     world.node(n).wipe();
@@ -101,6 +101,10 @@ void wipe_disk(World& world, NodeId n, Random& random) {
 }
 
 }  // namespace
+
+void destroy_disk_data(World& world, NodeId n, Random& random) {
+    random.one_in(4) ? wipe_disk(world, n, random) : damage_disk(world, n, random);
+}
 
 void inject_disk_fault(World& world, NodeId n, Random& random) {
     switch (random.below(17)) {
@@ -120,9 +124,7 @@ void inject_disk_fault(World& world, NodeId n, Random& random) {
         case 14:
         case 15: crash_twice_during_io(world, n, random); break;
         case 16: fail_next_starts(world, n, random); break;
-        case 11:
-            random.one_in(4) ? wipe_disk(world, n, random) : damage_disk(world, n, random);
-            break;
+        case 11: destroy_disk_data(world, n, random); break;
     }
 }
 

@@ -21,6 +21,8 @@ enum class FaultKind : uint8_t {
     hidden_view,
     // Kills the daemon with SIGKILL.
     kill,
+    // Stops the daemon with SIGTERM, and sometimes the other daemons soon afterwards.
+    orderly_stop,
     // A power loss on one host.
     power,
     // A simultaneous power loss on all hosts.
@@ -53,6 +55,8 @@ enum class FaultKind : uint8_t {
     break_connection,
     // Delays the traffic on a peer connection.
     slow_connection,
+    // A host loses a part of its packets.
+    packet_loss,
     // corosync responds with TRY_AGAIN.
     cpg_busy,
     // CPG loses and duplicates messages.
@@ -75,7 +79,7 @@ enum class FaultKind : uint8_t {
     nodelist,
     // A change of the voters, during which some applications reject writes and masters fail.
     voters_change,
-    // An arbiter stops, pauses, is wiped or is cut off from a node.
+    // An arbiter stops, pauses or is cut off from a node, or its disk is wiped, damaged or reverted.
     arbiter,
     // A targeted sequence of faults, used only with --aim.
     aimed,

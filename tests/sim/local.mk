@@ -16,13 +16,15 @@ DELEGATED =
 INCIDENTS =
 # If set, end each run with the restores of tests/sim/backup_restores.h.
 BACKUPS =
+# If set, most faults revert, wipe or damage disks during power cuts.
+DISKS =
 # The replication mode: auto, cpg or mixed.
 REPLICATION = auto
 # If set, add claimants, clock drift of up to 30 % and changing master preferences.
 CLAIMS =
 SIM_FLAGS = --replication $(REPLICATION) $(if $(CLAIMS),--claims) $(if $(ARBITERS),--arbiters) \
 	$(if $(ATTACHED),--attached) $(if $(STAMPS),--stamps) $(if $(DELEGATED),--delegated) \
-	$(if $(INCIDENTS),--incidents) $(if $(BACKUPS),--backups) \
+	$(if $(INCIDENTS),--incidents) $(if $(BACKUPS),--backups) $(if $(DISKS),--aim=bad-disks) \
 	$(if $(SEED),--seed $(SEED) --trace,--seeds $(SEEDS) --start $(START) --jobs $(JOBS))
 sim_program = tests/sim/sim
 
@@ -54,6 +56,9 @@ planted_texts = \
 	tests/sim/planted/R20.txt \
 	tests/sim/planted/R21.txt \
 	tests/sim/planted/R22.txt \
+	tests/sim/planted/R23.txt \
+	tests/sim/planted/R24.txt \
+	tests/sim/planted/R26.txt \
 	tests/sim/planted/applications.txt \
 	tests/sim/planted/speed.txt \
 	tests/sim/planted/claims.txt \
@@ -62,10 +67,10 @@ planted_texts = \
 	tests/sim/planted/rarely.txt
 planted_core_inputs = $(core_sources) $(transport_sources) \
 	$(src_core_libassent_invariants_a_SOURCES)
-planted_inputs = $(planted_core_inputs) $(group_sources) $(ledger_sources)
+planted_inputs = $(planted_core_inputs) $(group_sources) $(ledger_sources) $(repair_sources)
 planted_core = $(planted_core_inputs:.cc=.planted.cc)
 planted_group = $(group_sources:.cc=.planted.cc)
-planted_ledger = $(ledger_sources:.cc=.planted.cc)
+planted_ledger = $(ledger_sources:.cc=.planted.cc) $(repair_sources:.cc=.planted.cc)
 planted_cppflags = -Iplanted $(AM_CPPFLAGS) -include $(top_srcdir)/tests/sim/planted.h
 # Each mutation is inserted on one line to preserve line numbers, and each copy has a #line
 # directive. Both cause harmless warnings.
@@ -105,6 +110,8 @@ sim_world = \
 	src/corosync/outbox.cc src/corosync/outbox.h src/corosync/status.h \
 	src/corosync/view.cc src/corosync/view.h \
 	tests/sim/app.cc tests/sim/app.h \
+	tests/sim/arbiter_disk.cc tests/sim/arbiter_disk.h \
+	src/programs/arbiterd/record_file.cc src/programs/arbiterd/record_file.h \
 	tests/sim/arbiters.cc tests/sim/arbiters.h \
 	tests/sim/built_in_app.cc tests/sim/built_in_app.h \
 	tests/sim/checks.cc tests/sim/checks.h \
@@ -112,12 +119,14 @@ sim_world = \
 	tests/sim/cpg.cc tests/sim/cpg.h \
 	tests/sim/disk.cc tests/sim/disk.h \
 	tests/sim/disk_faults.cc tests/sim/disk_faults.h \
+	tests/sim/durability_oracle.cc tests/sim/durability_oracle.h \
 	tests/sim/memory_store.cc tests/sim/memory_store.h \
 	tests/sim/node.cc tests/sim/node.h tests/sim/node_checks.cc tests/sim/node_clocks.cc \
 	tests/sim/node_lease.cc \
 	tests/sim/rollback_tracker.cc tests/sim/rollback_tracker.h \
 	tests/sim/attached_app.cc tests/sim/attached_app.h \
 	tests/sim/random.h tests/sim/schedule.h \
+	tests/sim/lossy_host.h tests/sim/packet_loss.h \
 	tests/sim/peer_network.cc tests/sim/peer_network.h \
 	tests/sim/world.cc tests/sim/world.h tests/sim/failure_kind.h
 check_LIBRARIES += tests/sim/libworld.a
@@ -157,7 +166,7 @@ nodist_tests_sim_libsim_a_SOURCES = tests/sim/libsim_a.parts.cc
 EXTRA_tests_sim_libsim_a_SOURCES = $(sim_runner)
 tests_sim_sim_SOURCES = tests/sim/main.cc
 sim_libraries = tests/sim/libsim.a tests/sim/libworld.a planted/libgroup.a \
-	src/group/libassent_descriptions.a planted/libcore.a planted/libledger.a \
+	src/group/libassent_descriptions.a planted/libledger.a planted/libcore.a \
 	tests/lincheck/liblincheck.a $(sim_world_libs)
 tests_sim_sim_LDADD = $(sim_libraries) $(MALLOC_LIBS)
 
@@ -166,6 +175,7 @@ nodist_tests_sim_test_disk_SOURCES = tests/sim/test_disk.parts.cc
 EXTRA_tests_sim_test_disk_SOURCES = tests/sim/test_disk.cc tests/sim/disk.cc tests/sim/disk.h \
 	tests/sim/random.h tests/sim/schedule.h
 tests_sim_test_disk_LDADD = tests/support/libmemory_env.a src/core/libassent_invariants.a \
+	src/repair/libassent_repair.a \
 	src/core/libassent_core.a src/ledger/libassent_ledger.a src/wire/libassent_wire.a \
 	src/base/libassent_base.a $(proto_libs) $(QB_LIBS) $(GTEST_LIBS)
 
@@ -175,6 +185,7 @@ check_PROGRAMS += tests/scenario/scenario_test
 tests_scenario_scenario_test_SOURCES = tests/scenario/runner.cc
 tests_scenario_scenario_test_LDADD = tests/sim/libworld.a src/group/libassent_group.a \
 	src/group/libassent_descriptions.a src/transport/libassent_transport.a \
+	src/repair/libassent_repair.a \
 	src/core/libassent_invariants.a src/core/libassent_core.a src/ledger/libassent_ledger.a \
 	$(sim_world_libs)
 EXTRA_DIST += \

@@ -6,6 +6,7 @@
 
 #include "planted.h"
 #include "disk_faults.h"
+#include "lossy_host.h"
 #include "core/text.h"
 
 namespace assent::sim {
@@ -102,6 +103,10 @@ bool Nemesis::inject_connection_fault(const Fault& fault, Random& random) {
             world_.peer_network().slow_down(a, b, uint64_t(random.between(10, 1'000)));
             schedule(duration_us, [this, a, b] { world_.peer_network().slow_down(a, b, 1); });
             return true;
+        case FaultKind::packet_loss:
+            set_packet_loss(world_, a, uint32_t(random.between(1, 50)));
+            schedule(duration_us, [this, a] { set_packet_loss(world_, a, 0); });
+            return true;
         case FaultKind::cut_connection: {
             if (a == b) {
                 set_all_reachable(false);
@@ -141,6 +146,7 @@ bool Nemesis::inject_host_fault(const Fault& fault, Random& random) {
             world_.node(n).stop();
             schedule(random.between(100, 2'000'000), [this, n] { world_.boot(n); });
             return true;
+        case FaultKind::orderly_stop: shut_down(n, random); return true;
         case FaultKind::power: power_cycle(n, duration_us); return true;
         case FaultKind::power_all:
             for (uint32_t m = 1; m <= world_.size(); ++m)
@@ -171,6 +177,18 @@ bool Nemesis::inject_host_fault(const Fault& fault, Random& random) {
     return true;
 }
 
+// Stops `first`, or all nodes one at a time as a UPS would. They start again in any order.
+void Nemesis::shut_down(NodeId first, Random& random) {
+    const uint32_t count = random.one_in(2) ? 1 : world_.size();
+    int64_t at_us = 0;
+    for (uint32_t i = 0; i < count; ++i) {
+        const NodeId n((first.value - 1 + i) % world_.size() + 1);
+        schedule(at_us, [this, n] { world_.node(n).shut_down(); });
+        schedule(at_us + random.between(2'000'001, 4'000'000), [this, n] { world_.boot(n); });
+        at_us += random.between(0, random.one_in(2) ? 10'000 : 1'500'000);
+    }
+}
+
 // Arbiter faults.
 
 bool Nemesis::inject_arbiter_fault(const Fault& fault, Random& random) {
@@ -187,15 +205,18 @@ bool Nemesis::inject_arbiter_fault(const Fault& fault, Random& random) {
             schedule(duration_us, [&arbiters, arbiter_index] { arbiters.start(arbiter_index); });
             return true;
         case 2: arbiters.pause(arbiter_index, duration_us); return true;
-        case 3: {
-            // Wipe at most one of three arbiters, because a majority must keep its records.
-            if (arbiters.size() < 3 || wiped_arbiter_) return true;
-            wiped_arbiter_ = true;
-            note(fmt::format("arbiter {} has a new disk", arbiter_index + 1));
-            arbiters.wipe(arbiter_index);
-            schedule(duration_us, [&arbiters, arbiter_index] { arbiters.start(arbiter_index); });
+        case 3:
+            // The other faults must remain frequent, so a run wipes at most one arbiter.
+            if (!wiped_arbiter_ && random.one_in(arbiters.size() < 3 ? 8 : 2)) {
+                wiped_arbiter_ = true;
+                note(fmt::format("arbiter {} has a new disk", arbiter_index + 1));
+                arbiters.wipe(arbiter_index);
+                schedule(duration_us,
+                         [&arbiters, arbiter_index] { arbiters.start(arbiter_index); });
+            } else {
+                harm_arbiter_disk(arbiter_index, duration_us, random);
+            }
             return true;
-        }
         default:
             arbiters.cut(arbiter_index, node, true);
             schedule(duration_us, [&arbiters, arbiter_index, node] {
@@ -203,6 +224,28 @@ bool Nemesis::inject_arbiter_fault(const Fault& fault, Random& random) {
             });
             return true;
     }
+}
+
+// Damages the arbiter's file after `delay_us`, or reverts its disk to the present state.
+void Nemesis::harm_arbiter_disk(size_t arbiter_index, int64_t delay_us, Random& random) {
+    Arbiters& arbiters = world_.arbiters();
+    const int64_t off_us = random.between(1'000, 2'000'000);
+    schedule(delay_us, [this, &arbiters, arbiter_index, off_us, random,
+                        id = arbiters.id(arbiter_index),
+                        copy = arbiters.state_directory(arbiter_index),
+                        copied_us = world_.schedule().now()]() mutable {
+        if (id != arbiters.id(arbiter_index)) return;
+        if (random.one_in(3)) {
+            note(fmt::format("a block of arbiter {} is damaged", arbiter_index + 1));
+            if (!arbiters.damage(arbiter_index, random))
+                world_.fail_divergence("I9: one damaged block has erased an arbiter's record");
+        } else {
+            note(fmt::format("arbiter {} is reverted", arbiter_index + 1));
+            world_.durability().on_arbiter_revert(arbiter_index, copied_us);
+            arbiters.restore(arbiter_index, copy);
+        }
+        schedule(off_us, [&arbiters, arbiter_index] { arbiters.start(arbiter_index); });
+    });
 }
 
 // Application faults. A built-in application cannot restart separately and never rejects a write.
@@ -229,14 +272,12 @@ void Nemesis::schedule_rollback(NodeId n, int64_t age_us, int64_t off_us) {
     schedule(age_us, [this, n, copy, age_us, off_us] { roll_back(n, *copy, age_us, off_us); });
 }
 
-// Rolls the node back to `copy`. Returns false if the cluster cannot tolerate that now.
+// Rolls the node back to `copy`. Returns false if the copy is empty or from another disk.
 bool Nemesis::roll_back(NodeId n, const Node::Copy& copy, int64_t age_us, int64_t off_us) {
     Node& node = world_.node(n);
     const bool is_same_ledger = copy.disk.synced.state.ledger &&
                                 copy.disk.synced.state.ledger == node.disk().synced().state.ledger;
-    if (!is_same_ledger || node.disk().is_damaged() || world_.has_lost_disk(n) ||
-        !world_.can_lose(n))
-        return false;
+    if (!is_same_ledger || node.disk().is_damaged() || !copy.durable_end) return false;
     note(fmt::format("node {} is rolled back by {}", n, ms(age_us)));
     world_.power_off(n);
     node.restore(copy);
@@ -423,11 +464,22 @@ void Nemesis::replace_disk(NodeId n) {
     world_.node(n).wipe();
 }
 
+void Nemesis::replace_disk_unless_repaired(NodeId n) {
+    constexpr int64_t kRepairUs = 10'000'000;
+    world_.schedule().after(kRepairUs, [this, n] {
+        Node& node = world_.node(n);
+        if (!node.disk().is_damaged() || node.is_running() || !stopped_) return;
+        replace_disk(n);
+        world_.boot(n);
+    });
+}
+
 // Ends all lasting faults on a host, even if it is off, because it may be powered on later.
 void Nemesis::clear_host_faults(NodeId n) {
     Node& node = world_.node(n);
     node.resume();
     node.slow_down(1);
+    set_packet_loss(world_, n, 0);
     for (uint32_t peer = 1; peer <= world_.size(); ++peer)
         world_.peer_network().slow_down(n, NodeId(peer), 1);
     clear_disk_faults(world_, n);
@@ -450,9 +502,10 @@ void Nemesis::stop(const std::vector<NodeId>& stay_off) {
             continue;
         }
         clear_host_faults(n);
+        if (world_.node(n).is_shutting_down()) world_.node(n).stop();
         world_.remove_ghost(n);
         world_.cpg().set_busy(n, 0);
-        if (world_.node(n).disk().is_damaged()) replace_disk(n);
+        if (world_.node(n).disk().is_damaged()) replace_disk_unless_repaired(n);
         world_.boot(n);
         world_.cpg().refresh_quorum(n);
     }

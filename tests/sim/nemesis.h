@@ -26,6 +26,7 @@ class Nemesis {
     bool inject_application_fault(const Fault& fault, Random& random);
     bool inject_host_fault(const Fault& fault, Random& random);
     bool inject_arbiter_fault(const Fault& fault, Random& random);
+    void harm_arbiter_disk(size_t arbiter_index, int64_t delay_us, Random& random);
     bool inject_corosync_fault(const Fault& fault, Random& random);
     bool inject_environment_change(const Fault& fault, Random& random);
     bool inject_master_fault(const Fault& fault, Random& random);
@@ -36,6 +37,8 @@ class Nemesis {
     void split(Random& random);
     void clear_host_faults(NodeId n);
     void replace_disk(NodeId n);
+    void replace_disk_unless_repaired(NodeId n);
+    void shut_down(NodeId first, Random& random);
     void power_cycle(NodeId n, int64_t off_us);
     void schedule_rollback(NodeId n, int64_t age_us, int64_t off_us);
     bool roll_back(NodeId n, const Node::Copy& copy, int64_t age_us, int64_t off_us);
@@ -65,6 +68,7 @@ class Nemesis {
     void aim_longer_read_lease(NodeId, Random& random);
     void aim_paused_master(NodeId, Random& random);
     void aim_killed_master(NodeId, Random& random);
+    void aim_bad_disk(NodeId n, Random& random);
     void lose_new_arbiters();
     void fail_next_master(int64_t lifetime_us);
     void run_when(std::function<bool()> condition, std::function<void()> action);

@@ -26,7 +26,8 @@ uint32_t source_of(const Event& event) {
     if (const auto* closed = std::get_if<event::ConnectionClosed>(&event))
         return closed->node.value;
     if (std::holds_alternative<event::ArbiterConnection>(event) ||
-        std::holds_alternative<event::ArbiterResponse>(event))
+        std::holds_alternative<event::ArbiterResponse>(event) ||
+        std::holds_alternative<event::PacketLoss>(event))
         return kFromArbiters;
     const bool is_disk_event = std::holds_alternative<event::Persisted>(event) ||
                                std::holds_alternative<event::DiskSpaceChanged>(event);
@@ -96,6 +97,7 @@ Node::~Node() = default;
 Disk::Hooks Node::disk_hooks() {
     return {[this](const Persist& unit) {
                 if (abandoned_) return;
+                world_.durability().on_sync(id_, unit);
                 world_.require(world_.cluster().on_sync(id_, unit));
                 world_.rollbacks().on_sync(id_, unit);
                 update_rollback_state();
@@ -109,9 +111,16 @@ Disk::Hooks Node::disk_hooks() {
             [this](Index last_index) {
                 std::vector<EntryPtr> result = world_.cluster().decided_prefix(last_index);
                 while (result.size() < last_index.value)
-                    // Entries can be missing only after World::allow_data_loss().
+                    // Entries can be missing only after the history has forked.
                     result.push_back(make_placeholder_entry(Index(result.size() + 1)));
                 return result;
+            },
+            [this](const repair::Request& request) {
+                std::vector<repair::Response> responses;
+                for (const NodeId peer : world_.all_nodes()) {
+                    if (peer != id_) responses.push_back(world_.node(peer).disk().respond(request));
+                }
+                return responses;
             }};
 }
 
@@ -134,9 +143,18 @@ void Node::start() {
         if (!refused_) boot_later(world_.random().pick(kRestart));
         return;
     }
+    if (found.lost_data) {
+        world_.log(fmt::format("node {} has lost synced records to damage", id_.value));
+        world_.cluster().on_rollback(id_);
+        world_.rollbacks().on_rollback(id_);
+        write_gap_ = {};
+        if (app_.applied().value > found.content.entries.size()) app_.wipe();
+    }
     if (app_.applied().value > found.content.entries.size())
         world_.fail(FailureKind::safety, "an application is ahead of its ledger");
     open_group(found);
+    if (found.lost_data)
+        world_.durability().on_disk_loss(id_, replica().last().digest, /*is_new_voter=*/false);
     update_rollback_state();
     disk_.check_space();
     join_cluster();
@@ -179,7 +197,7 @@ std::unique_ptr<Replica> Node::recover_replica(const Disk::OpenResult& opened, I
 void Node::open_group(const Disk::OpenResult& opened) {
     const auto& [state, entries, accepted_index] = opened.content;
     options_.incarnation = Incarnation(opened.start_number << 32 | world_.random().next() >> 32);
-    if (!abandoned_ && !world_.is_data_loss_allowed()) {
+    if (!abandoned_ && !world_.has_forked()) {
         world_.require(
             world_.cluster().on_restart(id_, options_.incarnation, state, entries, accepted_index));
         world_.rollbacks().on_start(id_, options_.incarnation, state.ballot);
@@ -193,6 +211,8 @@ void Node::open_group(const Disk::OpenResult& opened) {
     transport_.node = id_;
     transport_.incarnation = options_.incarnation;
     run(recover_replica(opened, applied), Transport(transport_));
+    world_.durability().on_start(*this);
+    was_resumed_ = false;
     group_->start();
 }
 
@@ -279,6 +299,9 @@ void Node::resume_from_snapshot(const MachineSnapshot& snapshot) {
     }
     memory_ = std::make_shared<MachineSnapshot>(snapshot);
     run(std::move(replica), *snapshot.transport);
+    world_.durability().on_start(*this);
+    world_.durability().on_memory_rollback(id_);
+    was_resumed_ = true;
     for (const std::string& address : world_.arbiters().addresses())
         enqueue(event::ArbiterConnection{address, ArbiterId()});
     enqueue(event::Connections{});
@@ -293,6 +316,19 @@ void Node::boot_later(int64_t delay_us) {
 
 void Node::stop() {
     if (terminate_daemon()) disk_.kill();
+}
+
+void Node::shut_down() {
+    constexpr int64_t kMaxShutdownUs = 2'000'000;
+    if (!is_running() || is_shutting_down()) return;
+    stopping_incarnation_ = incarnation_;
+    const auto exit = [this, incarnation = incarnation_] {
+        if (incarnation == incarnation_) stop();
+    };
+    world_.schedule().after(kMaxShutdownUs, exit);
+    enqueue(kFromTimer, [this, exit](Group& group) {
+        group.leave([this, exit] { world_.schedule().after(0, exit); });
+    });
 }
 
 void Node::power_loss() {
@@ -331,6 +367,8 @@ void Node::handle_disk_exit(Disk::ExitCause cause, const std::string& reason) {
 }
 
 void Node::wipe() {
+    world_.durability().on_disk_loss(id_, 0, /*is_new_voter=*/true);
+    disk_.set_initial_state(std::nullopt);
     disk_.wipe();
     app_.wipe();
     world_.rollbacks().on_wipe(id_);
@@ -341,7 +379,13 @@ void Node::wipe() {
     refused_ = abandoned_ = options_.quarantined = false;
 }
 
+Node::Copy Node::copy() const {
+    return {disk_.copy(), app_.copy(), write_gap_, world_.durability().durable_end(id_)};
+}
+
 void Node::restore(const Copy& copy) {
+    world_.durability().on_disk_loss(id_, copy.durable_end, /*is_new_voter=*/false);
+    refused_ = false;
     disk_.restore(copy.disk);
     app_.restore(copy.app);
     write_gap_ = copy.write_gap;
@@ -443,7 +487,11 @@ std::unique_ptr<ports::ProgressPage> Node::share_progress_page(uint64_t) {
     return std::make_unique<ProgressPage>(progress_ = std::make_shared<WriteStep>());
 }
 
-void Node::request_quarantine(const std::string&) { quarantine_requested_ = true; }
+void Node::request_quarantine(const std::string&, const std::optional<NodeState>& rejoin_state) {
+    world_.durability().on_quarantine(*this);
+    disk_.set_initial_state(rejoin_state);
+    quarantine_requested_ = true;
+}
 
 void Node::record_divergence(const std::string& reason) {
     diverged_ = reason;
@@ -460,6 +508,8 @@ void Node::set_addresses(const std::vector<std::string>& addresses) {
 void Node::send_request(const ClusterId& cluster, const OutgoingArbiterRequest& request) {
     world_.arbiters().send_request(id_, cluster, request);
 }
+
+void Node::measure_loss() { world_.arbiters().measure_loss(id_); }
 
 // Processes that hold claims.
 
@@ -529,7 +579,7 @@ bool Node::can_receive_from(NodeId node) const {
 void Node::send(std::string message) {
     world_.check_delegated_leases();
     const PacketPtr packet = world_.packet(id_, message);
-    if (!abandoned_ && !world_.is_data_loss_allowed()) {
+    if (!abandoned_ && !world_.has_forked()) {
         check_cpg_backlog(packet->message);
         world_.rollbacks().on_multicast(id_, packet->header, packet->message);
     }
@@ -642,8 +692,10 @@ void Node::process_batch() {
 // The daemon exits, and systemd restarts it.
 void Node::handle_fatal_error(const std::string& reason) {
     world_.log(fmt::format("node {} exits: {}", id_.value, reason));
-    world_.fail(FailureKind::safety,
-                fmt::format("node {} exited although no data was lost: {}", id_.value, reason));
+    if (!was_resumed_) {
+        world_.fail(FailureKind::safety,
+                    fmt::format("node {} exited although no data was lost: {}", id_.value, reason));
+    }
     stop();
     if (std::exchange(quarantine_requested_, false)) quarantine_data();
     boot_later(world_.random().pick(kRestart));
@@ -700,14 +752,13 @@ void Node::before_step(const Replica&, const Event& event) {
         cpg_backlog_.erase(received->header.from);
         last_response_us_[received->header.from] = read.raw_us;
     }
-    if (world_.is_data_loss_allowed()) return;
-    const bool both = !abandoned_ && !world_.node(received->header.from).is_abandoned();
-    if (both && world_.rollbacks().on_receive(id_, received->header, received->message))
-        world_.allow_data_loss(fmt::format("node {} voted before its forgotten ack was received",
-                                           received->header.from.value));
+    const auto* status = std::get_if<Status>(&received->message);
+    if (status && !abandoned_) world_.durability().on_status(*this, received->header, *status);
+    if (world_.has_forked()) return;
+    if (!abandoned_ && !world_.node(received->header.from).is_abandoned())
+        world_.rollbacks().on_receive(id_, received->header, received->message);
     // A peer can report the progress of earlier incarnations only after it has seen the current
     // one.
-    const auto* status = std::get_if<Status>(&received->message);
     if (status && std::any_of(status->observations.begin(), status->observations.end(),
                               [this](const PeerObservation& k) {
                                   return k.ledger == before_.state.ledger &&
@@ -731,17 +782,16 @@ bool Node::after_step(const Replica& replica, const Update& update) {
         world_.fail_divergence(
             fmt::format("node {} truncated from index {}, but its application has applied index {}",
                         id_.value, truncated_from.value, app_.applied().value));
-    if (!world_.is_data_loss_allowed() && violates_forgotten_promise(update))
-        world_.allow_data_loss(
-            fmt::format("node {} acted before any peer could notify it of its rollback",
-                        id_.value));
-    if (world_.is_data_loss_allowed()) {
-        before_ = replica.view();
+    world_.durability().on_step(*this, update);
+    ReplicaView after = replica.view();
+    const std::string violation = invariants_->check(before_, after, update);
+    if (!violation.empty() && !world_.durability().is_stopped()) world_.fail_divergence(violation);
+    if (!world_.has_forked()) check_known_ballot(update);
+    if (world_.has_forked()) {
+        before_ = std::move(after);
         for (const Response& response : update.responses) world_.on_response(*this, response);
         return !world_.is_over();
     }
-    ReplicaView after = replica.view();
-    world_.require(invariants_->check(before_, after, update));
     world_.require(world_.cluster().on_step(id_, before_, after, update));
     check_step(after, update);
     if (after.role == Role::master && after.confirmed > before_.confirmed)

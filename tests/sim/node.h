@@ -57,6 +57,9 @@ class Node : private ports::Clients,
     void start();
     void stop();
     void power_loss();
+    // Stops the daemon as SIGTERM does, which takes up to two seconds.
+    void shut_down();
+    bool is_shutting_down() const { return is_running() && stopping_incarnation_ == incarnation_; }
     // Boots the host after a delay, unless the daemon is started or stopped in the meantime.
     void boot_later(int64_t delay_us);
     bool is_running() const { return group_ != nullptr; }
@@ -68,14 +71,17 @@ class Node : private ports::Clients,
     // Marks the disks as belonging to an abandoned cluster. The invariant checks ignore the node
     // until it is wiped.
     void mark_abandoned() { abandoned_ = true; }
+    bool was_resumed() const { return was_resumed_; }
     bool is_abandoned() const { return abandoned_; }
     // A backup of all disks. It can be restored only while the daemon is stopped.
     struct Copy {
         Disk::Copy disk;
         App::Copy app;
         ports::WriteGap write_gap{};
+        // See DurabilityOracle::durable_end().
+        uint64_t durable_end = 0;
     };
-    Copy copy() const { return {disk_.copy(), app_.copy(), write_gap_}; }
+    Copy copy() const;
     void restore(const Copy& copy);
     // A hypervisor's snapshot of the running machine. The core's memory is represented by the
     // events that produced it.
@@ -138,7 +144,10 @@ class Node : private ports::Clients,
     const App& app() const { return app_; }
     App& app() { return app_; }
     Disk& disk() { return disk_; }
+    const Disk& disk() const { return disk_; }
     uint64_t incarnation() const { return incarnation_; }
+    // Returns the incarnation that the daemon names in its messages.
+    Incarnation process_incarnation() const { return options_.incarnation; }
 
   private:
     struct Input {
@@ -178,7 +187,8 @@ class Node : private ports::Clients,
         invalid_from_ = from;
         return true;
     }
-    void request_quarantine(const std::string& reason) override;
+    void request_quarantine(const std::string& reason,
+                            const std::optional<NodeState>& rejoin_state) override;
     void retire(const std::string& record) override { next_retirement_ = record; }
     void record_retirement(const std::string& record) override {
         retirement_.ParseFromString(record);
@@ -198,6 +208,7 @@ class Node : private ports::Clients,
     // ---- ports::Arbiters
     void set_addresses(const std::vector<std::string>& addresses) override;
     void send_request(const ClusterId& cluster, const OutgoingArbiterRequest& request) override;
+    void measure_loss() override;
     // ---- ports::Processes
     void watch(uint32_t pid) override;
     void unwatch(uint32_t) override {}
@@ -224,7 +235,7 @@ class Node : private ports::Clients,
     void process_batch();
     void run_loop_iteration();
     void shuffle_sources();
-    bool violates_forgotten_promise(const Update& update);
+    void check_known_ballot(const Update& update);
     void handle_fatal_error(const std::string& reason);
     void quarantine_data();
     void finish_retirement();
@@ -314,6 +325,8 @@ class Node : private ports::Clients,
     bool was_paused_ = false;
     bool refused_ = false;
     bool quarantine_requested_ = false;
+    // The running process was rolled back with its memory, and exits when it finds out.
+    bool was_resumed_ = false;
     bool abandoned_ = false;
     int64_t paused_until_ = 0;
     // The time at which the last queued ledger read finishes. Reads are serialized.
@@ -333,6 +346,8 @@ class Node : private ports::Clients,
     // check, or INT64_MAX once the check has arrived.
     std::map<NodeId, int64_t> awaiting_rollback_check_;
     uint64_t incarnation_ = 0;
+    // The incarnation on which shut_down() was last called.
+    std::optional<uint64_t> stopping_incarnation_;
     uint64_t timer_ = 0;
 };
 

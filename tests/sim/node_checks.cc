@@ -9,26 +9,22 @@
 
 namespace assent::sim {
 
-bool Node::violates_forgotten_promise(const Update& update) {
+void Node::check_known_ballot(const Update& update) {
     if (update.persist) world_.rollbacks().on_persist(id_, *update.persist);
     for (const OutgoingMessage& out : update.messages) {
-        if (world_.rollbacks().may_break_promise(id_, out)) return true;
         if (world_.rollbacks().acts_below_known_ballot(id_, out))
             world_.fail(FailureKind::safety,
                         fmt::format("R15: node {} was notified of its own later ballot but acted "
                                     "in an earlier epoch: {} in epoch {}",
                                     id_.value, message_name(out.message),
                                     RollbackTracker::promise_in(out.message).ballot.value));
-        world_.rollbacks().on_send(id_, out);
     }
-    return false;
 }
 
 // Ends the tracking of a rollback once the node has all decided entries and no future decision can
 // depend on what it forgot.
 void Node::update_rollback_state() {
-    if (world_.is_data_loss_allowed() || !world_.rollbacks().is_missing_data(id_) || !is_running())
-        return;
+    if (world_.has_forked() || !world_.rollbacks().is_missing_data(id_) || !is_running()) return;
     const RollbackTracker::Promise& promise = world_.rollbacks().promised(id_);
     const DiskContent& content = disk_.synced();
     const Index last(content.entries.size());

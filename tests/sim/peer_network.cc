@@ -2,6 +2,8 @@
 
 #include <algorithm>
 
+#include "packet_loss.h"
+
 namespace assent::sim {
 
 // Limits the delay, so that data in flight when the faults end arrives within the recovery phase.
@@ -135,6 +137,8 @@ void PeerNetwork::send(NodeId from, NodeId to, PacketPtr packet) {
     Connection& connection = connections_.at({from, to});
     if (!connection.up) return;
     int64_t delay_us = random_.pick(times_.deliver) * int64_t(factor_[from.value][to.value]);
+    delay_us +=
+        draw_retransmission_delay_us(random_, std::max(loss_percent_[from], loss_percent_[to]));
     delay_us = std::min(delay_us, kMaxDelayUs);
     connection.last_due = std::max(connection.last_due, schedule_.now() + delay_us);
     schedule_.after(connection.last_due - schedule_.now(),

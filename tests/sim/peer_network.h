@@ -46,6 +46,8 @@ class PeerNetwork {
     void slow_down(NodeId from, NodeId to, uint64_t factor) {
         factor_[from.value][to.value] = factor;
     }
+    // Makes a host lose this share of the packets that it sends or receives.
+    void set_packet_loss(NodeId n, uint32_t percent) { loss_percent_[n] = percent; }
 
   private:
     struct Connection {
@@ -75,6 +77,7 @@ class PeerNetwork {
     std::vector<std::vector<bool>> cut_;
     std::vector<std::vector<uint64_t>> factor_;
     std::map<Pair, Connection> connections_;
+    std::map<NodeId, uint32_t> loss_percent_;
 };
 
 }  // namespace assent::sim

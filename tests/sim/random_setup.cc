@@ -58,7 +58,7 @@ Setup random_setup(const RunOptions& options, Random& random) {
         setup.digest_every = 16;
     }
     if (random.one_in(4)) setup.disk = {1'000, 60'000};
-    setup.segment_bytes = choose<uint64_t>(random, {4'096, 8'192, 16 << 10});
+    setup.segment_bytes = choose<uint64_t>(random, {12 << 10, 16 << 10, 24 << 10});
     if (random.one_in(4)) setup.cpg.deliver = {100, 30'000};
     // These are the detection times with corosync's default timeouts.
     if (random.one_in(4)) setup.cpg.detect = {5'000'000, 9'000'000};
@@ -97,6 +97,13 @@ Setup random_setup(const RunOptions& options, Random& random) {
         setup.options.master_timeout_us = 3'000'000;
         setup.settings_differ = false;
     }
+    // A separate generator leaves the other choices of each seed unchanged. Incidents reboot the
+    // nodes every few seconds, so they make progress only with a short wait.
+    Random waits(options.seed ^ 0xb007);
+    setup.options.startup_wait_us =
+        options.incidents
+            ? 500'000
+            : choose<int64_t>(waits, {500'000, 500'000, 3'000'000, 30'000'000, kNever, kNever});
     setup.trace = options.trace;
     setup.delegates_lease = options.delegated;
     setup.has_incidents = options.incidents && setup.stamps;

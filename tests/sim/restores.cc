@@ -25,7 +25,7 @@ void Restores::execute() {
     if (world_.is_over()) return;
     if (plan_ == Plan::disks) restore();
     if (plan_ == Plan::memory) resume_from_snapshots();
-    if (plan_ == Plan::forgotten_accepts && !world_.is_data_loss_allowed()) forget_accepts();
+    if (plan_ == Plan::forgotten_accepts && !world_.has_forked()) forget_accepts();
 }
 
 // Skips a machine that has no data yet or is still waiting for a snapshot, as the runbook requires.
@@ -61,10 +61,10 @@ void Restores::back_up(int64_t faults_us) {
 void Restores::restore() {
     if (copies_.size() < world_.size() || !world_.cluster().decided()) return;
     nemesis_.stop(world_.all_nodes());
-    world_.allow_data_loss("all machines are restored from backups taken at different times");
-    if (world_.is_over()) return;
+    world_.log("all machines are restored from backups taken at different times");
     on_cluster_restore();
     for (const auto& [i, directory] : arbiter_backups_) {
+        world_.durability().on_arbiter_revert(i, 0);
         world_.arbiters().restore(i, directory);
         world_.arbiters().start(i);
     }
@@ -99,8 +99,7 @@ void Restores::forget_accepts() {
     for (NodeId n : world_.all_nodes()) world_.node(n).hang_application(false);
     world_.run_for(random_.between(50'000, 1'000'000));
     if (copies_.size() < world_.size() || world_.is_interrupted()) return;
-    world_.allow_data_loss(
-        "all machines except one are restored and reject writes that they had accepted");
+    world_.log("all machines except one are restored and reject writes that they had accepted");
     const NodeId spared = world_.any_node();
     world_.split(world_.isolating_partition(spared));
     if (random_.one_in(2)) world_.power_off(spared);
@@ -133,8 +132,7 @@ void Restores::save_memory(int64_t faults_us) {
 void Restores::resume_from_snapshots() {
     if (snapshots_.empty() || !world_.cluster().decided()) return;
     nemesis_.stop({});
-    world_.allow_data_loss("a machine is rolled back with its memory");
-    if (world_.is_over()) return;
+    world_.log("a machine is rolled back with its memory");
     world_.run_for(1'000'000);
     for (const auto& [n, memory] : snapshots_) {
         const int64_t off_us = random_.one_in(2) ? 0 : random_.between(0, 4'000'000);

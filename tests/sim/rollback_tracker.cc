@@ -38,8 +38,8 @@ void RollbackTracker::on_start(NodeId n, Incarnation incarnation, Epoch ballot) 
     rollback->second = {promised, false, {}, false, undetectable};
 }
 
-bool RollbackTracker::on_receive(NodeId n, const Header& header, const Message& message) {
-    if (header.from == n) return false;
+void RollbackTracker::on_receive(NodeId n, const Header& header, const Message& message) {
+    if (header.from == n) return;
     const auto notifications = notifications_.find(n);
     auto rollback = rollbacks_.find(n);
     if (rollback != rollbacks_.end() && notifications != notifications_.end() &&
@@ -55,15 +55,13 @@ bool RollbackTracker::on_receive(NodeId n, const Header& header, const Message& 
     if (!present && observation.incarnation == incarnations_[header.from])
         // The message is from an earlier incarnation and arrived after a message from the current
         // one.
-        return false;
+        return;
     if (present) observation.incarnation = header.incarnation;
     observation.promised[header.incarnation].add(promise);
     promises_[header.from].add(promise);
     // The message was sent before the sender's disk was rolled back.
     const bool before = !present || forgotten_[header.from].count(header.incarnation);
     if (before && rollbacks_.count(header.from)) rollbacks_[header.from].promised.add(promise);
-    return promise.durable && forgotten_[header.from].count(header.incarnation) &&
-           last_vote_epoch_[header.from] > promise.ballot;
 }
 
 // Returns whether `n` has observed everything that the disk of `other` has forgotten. Messages sent
@@ -74,12 +72,6 @@ bool RollbackTracker::knows_forgotten_state(NodeId n, NodeId other) const {
         if (forgotten_.at(other).count(incarnation)) forgotten.add(promise);
     }
     return forgotten.covers(rollbacks_.at(other).promised);
-}
-
-void RollbackTracker::on_send(NodeId n, const OutgoingMessage& out) {
-    const auto* vote = std::get_if<Vote>(&out.message);
-    if ((vote && vote->granted) || std::holds_alternative<VoteRequest>(out.message))
-        last_vote_epoch_[n] = std::max(last_vote_epoch_[n], promise_in(out.message).ballot);
 }
 
 void RollbackTracker::on_multicast(NodeId n, const Header& header, const Message& message) {
@@ -116,7 +108,6 @@ void RollbackTracker::on_sync(NodeId n, const Persist& unit) {
 
 void RollbackTracker::on_rollback(NodeId n) {
     forgotten_[n].merge(recent_incarnations_[n]);
-    last_vote_epoch_.erase(n);
     const auto before = rollbacks_.find(n);
     const bool undetectable =
         before != rollbacks_.end() &&
@@ -141,19 +132,6 @@ bool RollbackTracker::acts_below_known_ballot(NodeId n, const OutgoingMessage& o
                       std::holds_alternative<HeartbeatResponse>(out.message);
     if (!acts) return false;
     return promise_in(out.message).ballot < rollback->second.notified_ballot;
-}
-
-bool RollbackTracker::may_break_promise(NodeId n, const OutgoingMessage& out) const {
-    auto rollback = rollbacks_.find(n);
-    if (rollback == rollbacks_.end() || rollback->second.notified) return false;
-    const Promise& promise = rollback->second.promised;
-    if (const auto* vote = std::get_if<Vote>(&out.message)) return vote->granted;
-    if (std::holds_alternative<VoteRequest>(out.message)) return true;
-    if (const auto* response = std::get_if<HeartbeatResponse>(&out.message))
-        return response->epoch < promise.ballot;
-    const auto* ack = std::get_if<Ack>(&out.message);
-    return ack && (ack->epoch < promise.ballot ||
-                   (ack->accepted < ack->durable && ack->accepted < promise.accepted));
 }
 
 }  // namespace assent::sim

@@ -1,6 +1,5 @@
 // Tracks rolled-back disks: what each one has forgotten, and whether a node that knows this has
-// notified it. Until then, no protocol rule can protect the data, so the simulator relaxes its
-// checks as soon as such a node does something that it may have promised not to do.
+// notified it (rule R15).
 #pragma once
 
 #include <map>
@@ -26,11 +25,7 @@ class RollbackTracker {
 
     // These methods must be called for every node from the start of the run.
     void on_start(NodeId n, Incarnation incarnation, Epoch ballot);
-    // Records a received message. Returns true if it is a delayed ack that the sender has since
-    // forgotten in a rollback, and the sender has already taken part in a later election. No node
-    // could have warned the sender in that case.
-    bool on_receive(NodeId n, const Header& header, const Message& message);
-    void on_send(NodeId n, const OutgoingMessage& out);
+    void on_receive(NodeId n, const Header& header, const Message& message);
     // Records a CPG message. Call it after the transport has assigned the sequence number.
     void on_multicast(NodeId n, const Header& header, const Message& message);
     // Records that a master counted its own ledger for a decision. No other node knows this until
@@ -50,9 +45,6 @@ class RollbackTracker {
     bool was_ever_rolled_back(NodeId n) const { return ever_rolled_back_.count(n) != 0; }
     // Returns the progress that other nodes had observed of a rolled-back node.
     const Promise& promised(NodeId n) const { return rollbacks_.at(n).promised; }
-    // Returns whether the node, which has not been notified of its rollback, may break an earlier
-    // promise by sending `out`.
-    bool may_break_promise(NodeId n, const OutgoingMessage& out) const;
     // Returns whether the node acts in an epoch below a ballot of its own that it has been notified
     // of.
     bool acts_below_known_ballot(NodeId n, const OutgoingMessage& out) const;
@@ -88,8 +80,6 @@ class RollbackTracker {
     std::map<NodeId, std::set<Incarnation>> recent_incarnations_;
     // Each node's incarnations before its last rollback.
     std::map<NodeId, std::set<Incarnation>> forgotten_;
-    // The highest epoch in which each node has voted since its last rollback.
-    std::map<NodeId, Epoch> last_vote_epoch_;
     // Each node's highest progress that a peer has received or on which a decision depends.
     std::map<NodeId, Promise> promises_;
     std::map<NodeId, std::map<NodeId, Observation>> observations_;

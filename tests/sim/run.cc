@@ -29,6 +29,7 @@ constexpr int64_t kSlowEntryUs = 60'000;
 // The time after which all messages in flight have arrived.
 constexpr int64_t kInFlightDrainUs = 10'000'000;
 constexpr int64_t kProbeUs = 5'000'000;
+constexpr int64_t kOperatorIntervalUs = 10'000'000;
 // The first number of the faults that are injected after a forced recovery.
 constexpr uint32_t kFirstPostRecoveryFault = 200'000;
 
@@ -70,11 +71,11 @@ class Run {
             run_forced_recovery();
         if (!world_.is_interrupted()) run_recovery_phase();
         if (setup_.has_incidents && !world_.is_interrupted()) run_incidents();
-        if (world_.is_data_loss_allowed()) {
+        if (!world_.has_forked()) clients_.check_history();
+        if (world_.has_forked() && !world_.is_over()) {
             check_agreement();
-        } else {
-            clients_.check_history();
-            if (options_.backups && !world_.is_over()) run_backup_restores();
+        } else if (options_.backups && !world_.is_over()) {
+            run_backup_restores();
         }
         if (options_.fingerprint) {
             fmt::print("seed {}: fingerprint {:016x}\n", options_.seed, world_.fingerprint());
@@ -96,7 +97,9 @@ class Run {
         result.counts.claims = claimants_.grant_count();
         result.counts.simulated_us = uint64_t(world_.schedule().now());
         result.counts.excused = world_.is_excused();
-        result.counts.runs_with_data_loss = had_data_loss_;
+        if (const auto exception = world_.fork_exception())
+            result.counts.forks[size_t(*exception)] = 1;
+        result.counts.lost_writes = world_.durability().count_lost_writes();
         result.counts.faults = nemesis_.counts();
         result.counts.forced_recoveries = had_forced_recovery_;
         result.counts.cpu_us = cpu_us() - cpu;
@@ -166,18 +169,43 @@ class Run {
     // After an unavoidable data loss, checks that all nodes converge or report that they have
     // diverged.
     void check_agreement() {
-        had_data_loss_ = true;
         online_ = world_.all_nodes();
         nemesis_.stop({});
         clients_.stop();
         claimants_.stop();
         world_.restore_nodelist();
+        call_operator();
         limit_ = world_.schedule().now() + 3 * kRecoveryUs;
         if (!world_.run(limit_, [this] { return world_.check_step_limit() || all_agree(); }) &&
             !world_.has_failed() && !all_report_divergence())
             world_.fail_divergence("nodes have different data but do not report it:" +
                                    describe_nodes());
+        if (all_agree()) world_.durability().check_final_history(*world_.master());
         check_watches_of_lost_history();
+    }
+
+    void call_operator() {
+        if (!std::exchange(is_operator_on_call_, true)) accept_losses_periodically();
+    }
+
+    // The operator accepts a loss only if an exception has caused it. A group that waits for any
+    // other reason fails the run.
+    void accept_losses_periodically() {
+        world_.schedule().after(kOperatorIntervalUs, [this] {
+            Node* best = nullptr;
+            for (NodeId n : online_) {
+                Node& node = world_.node(n);
+                if (node.is_running() && node.status().lacks_confirmed_entries &&
+                    (!best || node.replica().last() > best->replica().last()))
+                    best = &node;
+            }
+            if (best && (world_.has_forked() || world_.durability().find_exception())) {
+                world_.log(fmt::format("the operator accepts the loss on node {}", best->id()));
+                world_.durability().on_loss_accepted();
+                best->enqueue(event::AcceptLoss{Token(~uint64_t(0)), /*is_confirmed=*/true});
+            }
+            accept_losses_periodically();
+        });
     }
 
     // A watcher that is beyond the end of the restored history must be notified, although no
@@ -420,9 +448,58 @@ class Run {
         return needs_more;
     }
 
+    // Returns whether the injected faults have destroyed so many disks that only a forced recovery
+    // can help.
+    bool has_lost_quorum() {
+        const auto is_intact = [this](const Voter& v) {
+            const Disk& disk = world_.node(v.node).disk();
+            return disk.synced().state.ledger == v.ledger && !disk.is_damaged();
+        };
+        const auto is_available = [&](const Voter& v) { return is_online(v.node) && is_intact(v); };
+        // A node that knows of its rollback votes only when all recorded ledgers are present.
+        const bool needs_all_voters = std::ranges::any_of(online_, [this](NodeId n) {
+            return world_.rollbacks().was_ever_rolled_back(n) &&
+                   world_.node(n).disk().synced().state.rolled_back;
+        });
+        const auto can_elect = [&](ArbiterId id) {
+            InSyncSet set = record_of(id).in_sync;
+            // A node does not use a reverted arbiter if another one has a newer set.
+            for (size_t i = 0; i < world_.arbiters().size(); ++i) {
+                const InSyncSet other = record_of(world_.arbiters().id(i)).in_sync;
+                if (std::pair(other.epoch, other.generation) > std::pair(set.epoch, set.generation))
+                    set = other;
+            }
+            return set.epoch && std::ranges::any_of(set.members, [&](const Member& member) {
+                       return is_available({member.node, member.ledger});
+                   });
+        };
+        return std::ranges::any_of(online_, [&](NodeId n) {
+            if (!world_.node(n).is_running()) return false;
+            const Config& config = world_.node(n).replica().config();
+            if (config.voters.empty()) return false;
+            if (needs_all_voters) return !holds_for_all_voters(config, is_available);
+            // With an unlimited wait, an arbiter that has restarted helps only the last ledger.
+            const auto is_lost = [&](const Voter& v) { return !is_intact(v); };
+            const auto lost = size_t(std::ranges::count_if(config.voters, is_lost));
+            if (setup_.options.startup_wait_us == kNever && lost &&
+                lost + 1 < config.voters.size() && !is_majority(config, is_available))
+                return true;
+            return !is_election_quorum(config, is_available, can_elect) &&
+                   (!holds_for_all_voters(config, is_intact) || world_.arbiters().has_new_disk());
+        });
+    }
+
+    bool is_only_copy_offline() {
+        const auto has_copy = [this](NodeId n) {
+            return world_.durability().has_all_confirmed_entries(n);
+        };
+        return std::ranges::none_of(online_, has_copy) &&
+               std::ranges::any_of(world_.all_nodes(), has_copy);
+    }
+
     void run_recovery_phase() {
         std::vector<NodeId> off;
-        if (setup_.has_incidents || options_.backups) {
+        if (setup_.has_incidents || options_.backups || setup_.options.startup_wait_us == kNever) {
             world_.restore_nodelist();
         } else {
             off = choose_offline_nodes(choose_removed_nodes());
@@ -434,7 +511,10 @@ class Run {
         clients_.stop();
         claimants_.stop();
         watchers_.use_full_window();
-        limit_ = world_.schedule().now() + kRecoveryUs;
+        call_operator();
+        // A node and then the arbiters may each wait for the nodes that stay off (R23).
+        limit_ = world_.schedule().now() + kRecoveryUs +
+                 2 * std::min(setup_.options.startup_wait_us, kRecoveryUs);
         // Allow more time if ledger reads are slow, because a node may have to fetch the entire
         // ledger. After a forced recovery, all nodes except one must do so.
         if (setup_.read.max_us > 1'000'000)
@@ -465,6 +545,10 @@ class Run {
         }
         if (!wait_until([this] { return all_in_sync(); })) {
             fail_liveness("the arbiters' in-sync set does not include all running voters");
+            return;
+        }
+        if (!wait_until([this] { return arbiters_know_last_write(); })) {
+            fail_liveness("the arbiters have not saved the last confirmed write");
             return;
         }
         if (!wait_until([this] { return all_serve_clients(); })) {
@@ -502,6 +586,12 @@ class Run {
 
     void fail_liveness(const std::string& description) {
         if (world_.is_interrupted()) return;
+        if (has_lost_quorum())
+            return world_.end_inconclusively("too many disks were lost for an election");
+        if (std::ranges::any_of(online_, [this](NodeId n) { return world_.node(n).was_resumed(); }))
+            return world_.end_inconclusively("a process has not noticed that it was rolled back");
+        if (is_only_copy_offline())
+            return world_.end_inconclusively("only an offline node has the last confirmed entry");
         if (is_in_sync_set_offline())
             return world_.end_inconclusively(
                 "no running node has the most recently confirmed entries");
@@ -545,6 +635,15 @@ class Run {
                                [&](const Voter& v) { return in_sync(v) || !is_online(v.node); });
         };
         return is_arbiter_majority(config->arbitration, lists_all_voters);
+    }
+
+    bool arbiters_know_last_write() {
+        const Config* config = world_.cluster().config();
+        const Node* master = world_.master();
+        if (!config->arbitration) return true;
+        return master && is_arbiter_majority(config->arbitration, [&](ArbiterId id) {
+                   return record_of(id).confirmed == master->replica().readiness().confirmed;
+               });
     }
 
     // Probes each node again until it has served a write and a read of each level.
@@ -630,7 +729,7 @@ class Run {
     Incidents incidents_{world_, sessions_};
     BackupRestores backup_restores_{world_, sessions_, options_.claims ? 4u : 0u};
     bool had_forced_recovery_ = false;
-    bool had_data_loss_ = false;
+    bool is_operator_on_call_ = false;
     int64_t faults_from_ = 0;
     int64_t limit_ = 0;
     // The nodes that run during the recovery phase.
@@ -649,7 +748,10 @@ void Counts::add(const Counts& other) {
     cancelled += other.cancelled;
     unknown += other.unknown;
     excused += other.excused;
-    runs_with_data_loss += other.runs_with_data_loss;
+    for (size_t i = 0; i < kExceptions; ++i) {
+        forks[i] += other.forks[i];
+        lost_writes[i] += other.lost_writes[i];
+    }
     forced_recoveries += other.forced_recoveries;
     reads += other.reads;
     claims += other.claims;

@@ -7,6 +7,7 @@
 #include <vector>
 
 #include "rare_branches.h"
+#include "durability_oracle.h"
 #include "failure_kind.h"
 #include "fault.h"
 
@@ -59,8 +60,9 @@ struct Counts {
     uint64_t unknown = 0;
     // Runs that ended early in a state in which the protocol makes no guarantees.
     uint64_t excused = 0;
-    // Runs in which an undetectable rollback may have lost confirmed writes.
-    uint64_t runs_with_data_loss = 0;
+    // For each exception, the runs whose history forked under it, and the writes that it excused.
+    ExceptionCounts forks{};
+    ExceptionCounts lost_writes{};
     // Runs in which all nodes except one were permanently lost.
     uint64_t forced_recoveries = 0;
     uint64_t reads = 0;

@@ -5,8 +5,10 @@
 #include <algorithm>
 #include <array>
 #include <deque>
+#include <map>
 
 #include "clients.h"
+#include "lossy_host.h"
 
 namespace assent::sim {
 namespace {
@@ -64,6 +66,69 @@ class TwoMachines {
         }
     }
 
+    void run_lossy_node() {
+        start(/*group_count=*/random_.one_in(2) ? 1 : 2, random_.one_in(3) ? 3 : 1);
+        for (SimulatedGroup& group : groups_) move_master(group.world, pick_node());
+        const NodeId sick = pick_node();
+        for (SimulatedGroup& group : groups_) set_packet_loss(group.world, sick, 30);
+        run_for(random_.between(1'000'000, 15'000'000));
+        power_off(sick);
+        expect_winner_among({peer_of(sick)});
+    }
+
+    void run_orderly_stop() {
+        start(/*group_count=*/1, random_.one_in(3) ? 3 : 1, /*may_have_writes=*/false);
+        SimulatedGroup& group = groups_[0];
+        World& world = group.world;
+        move_master(world, pick_node());
+        const NodeId first = pick_node();
+        const NodeId last = peer_of(first);
+        expect_writes(group, first);
+        // A request that was resent may still be in flight.
+        run_for(2'000'000);
+        random_.one_in(2) ? shut_down(world, first) : world.power_off(first);
+        for (int64_t restarts = random_.between(0, 2); restarts > 0; --restarts) {
+            expect_lone_master(world, last);
+            random_.one_in(2) ? shut_down(world, last) : world.node(last).stop();
+            world.boot(last);
+        }
+        expect_lone_master(world, last);
+        // In a third of the runs there is an earlier write, and in another third a concurrent one.
+        const bool may_miss_writes = options_.seed % 3 != 0;
+        if (options_.seed % 3 == 1) expect_writes(group, last);
+        if (options_.seed % 3 == 2) group.clients.probe(last);
+        shut_down(world, last);
+        world.boot(first);
+        if (may_miss_writes) {
+            // The invariants fail if an outdated node is elected.
+            run_for(kRepairUs);
+        } else {
+            expect_lone_master(world, first);
+            expect_writes(group, first);
+        }
+        const LedgerId ledger = world.node(last).disk().synced().state.ledger;
+        world.boot(last);
+        expect(kRepairUs, "R26: the last node does not rejoin with its ledger", [&] {
+            return is_redundant(world) && world.node(last).disk().synced().state.ledger == ledger;
+        });
+    }
+
+    void run_frozen_successor() {
+        start(/*group_count=*/1, /*arbiter_count=*/1, /*may_have_writes=*/false);
+        World& world = groups_[0].world;
+        const NodeId master = pick_node();
+        move_master(world, master);
+        const Epoch epoch = world.node(master).view().state.ballot;
+        world.node(peer_of(master)).pause(kRepairUs);
+        run_for(random_.between(0, random_.one_in(2) ? 400'000 : 3'000'000));
+        world.node(master).enqueue(
+            event::MoveMaster{Token(), random_.one_in(2) ? peer_of(master) : NodeId()});
+        run_for(3'000'000);
+        expect(0, "R26: the master has resigned in favor of a frozen node",
+               [&] { return world.node(master).view().state.ballot == epoch; });
+        expect_writes(groups_[0], master);
+    }
+
     RunResult finish() {
         RunResult result;
         result.counts.runs = result.clients = 1;
@@ -93,7 +158,7 @@ class TwoMachines {
 
     NodeId pick_node() { return kBothNodes[random_.below(2)]; }
 
-    void start(size_t group_count, uint32_t arbiter_count) {
+    void start(size_t group_count, uint32_t arbiter_count, bool may_have_writes = true) {
         Setup setup;
         setup.nodes = 2;
         setup.arbiters = arbiter_count;
@@ -115,7 +180,7 @@ class TwoMachines {
         run_for(kResponseTimeoutUs);
         // An idle group never excludes a node whose application has stopped.
         for (SimulatedGroup& group : groups_) {
-            if (random_.one_in(2)) group.clients.start();
+            if (may_have_writes && random_.one_in(2)) group.clients.start();
         }
     }
 
@@ -128,6 +193,21 @@ class TwoMachines {
         expect(kRepairUs, "the master does not move",
                [&] { return is_redundant(world) && world.master()->id() == node; });
         run_for(random_.between(300'000, 1'000'000));
+    }
+
+    void shut_down(World& world, NodeId node) {
+        world.node(node).shut_down();
+        expect(kFailoverUs, "the daemon does not stop",
+               [&] { return !world.node(node).is_running(); });
+        world.power_off(node);
+    }
+
+    void expect_lone_master(World& world, NodeId node) {
+        expect(kRepairUs, fmt::format("R26: node {} does not continue alone", node.value), [&] {
+            const Node* master = world.master();
+            return master && master->id() == node && master->view().has_read_lease &&
+                   master->replica().quorum_rule().in_sync.size() == 1;
+        });
     }
 
     void set_link(bool is_up) {
@@ -255,15 +335,21 @@ class TwoMachines {
     int64_t now_us_ = 0;
 };
 
+const std::map<std::string, void (TwoMachines::*)()> kTwoMachineAims{
+    {"one-way-cuts", &TwoMachines::run_one_way_cuts},
+    {"split-groups", &TwoMachines::run_split_groups},
+    {"lossy-node", &TwoMachines::run_lossy_node},
+    {"orderly-stop", &TwoMachines::run_orderly_stop},
+    {"frozen-successor", &TwoMachines::run_frozen_successor},
+};
+
 }  // namespace
 
-bool is_two_machine_aim(const std::string& name) {
-    return name == "one-way-cuts" || name == "split-groups";
-}
+bool is_two_machine_aim(const std::string& name) { return kTwoMachineAims.contains(name); }
 
 RunResult run_two_machines(const RunOptions& options) {
     TwoMachines machines(options);
-    options.aim == "one-way-cuts" ? machines.run_one_way_cuts() : machines.run_split_groups();
+    (machines.*kTwoMachineAims.at(options.aim))();
     return machines.finish();
 }
 

@@ -3,6 +3,9 @@
 //
 //   --aim=one-way-cuts   The seed modulo 64 selects the directions that are cut between the hosts.
 //   --aim=split-groups   The link between the nodes flaps or fails while three groups are running.
+//   --aim=lossy-node     One node loses 30 % of its packets, and is then switched off.
+//   --aim=orderly-stop   Both nodes stop one at a time, and the first one starts alone.
+//   --aim=frozen-successor   A handover is requested while the follower is paused.
 #pragma once
 
 #include <string>

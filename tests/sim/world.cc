@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <cstdio>
 
+#include "core/membership/voter_sets.h"
 #include "core/digest.h"
 #include "kv/write.h"
 #include "group/status/descriptions.h"
@@ -41,6 +42,9 @@ World::World(const Setup& setup)
                                                if (of == cluster_id())
                                                    cluster_.on_arbiter_sync(id, record);
                                            });
+    arbiters_->on_grant = [this](size_t arbiter, int64_t uptime_us) {
+        durability_.on_arbiter_grant(arbiter, uptime_us);
+    };
     arbiters_->get_readiness = [this](NodeId n) -> std::optional<GroupReadiness> {
         if (!node(n).is_running() || node(n).is_paused()) return std::nullopt;
         return node(n).replica().readiness();
@@ -168,16 +172,21 @@ std::vector<NodeId> World::ever_rolled_back_nodes() const {
     return all;
 }
 
-bool World::can_lose(NodeId n) const {
-    // The bootstrap needs all nodes.
-    if (!cluster_.config()) return false;
-    // The node may soon be one of the last two voters.
-    if (setup_.options.remove_voter_after_us) return false;
-    // The node may be the only one that has all entries.
-    if (setup_.arbiters) return false;
-    std::vector<NodeId> without = ever_rolled_back_nodes();
-    without.push_back(n);
-    return has_majority_without(without);
+bool World::can_wipe(NodeId n) const {
+    return cluster_.config() && std::ranges::all_of(possible_nodelists_, [&](const auto& list) {
+               return std::ranges::any_of(list, [&](const ListedNode& listed) {
+                   const Node& other = *nodes_[listed.node.value - 1];
+                   return listed.node != n && listed.votes && !other.is_abandoned() &&
+                          durability_.durable_end(listed.node) && !other.disk().is_damaged();
+               });
+           });
+}
+
+bool World::is_always_listed(NodeId n) const {
+    return std::ranges::all_of(possible_nodelists_, [n](const std::vector<ListedNode>& list) {
+        const ListedNode* listed = core::find_by_node(list, n);
+        return listed && listed->votes;
+    });
 }
 
 void World::change_nodelist(NodeId n, uint32_t votes) {
@@ -340,7 +349,7 @@ PacketPtr World::packet(NodeId from, const std::string& bytes) {
 }
 
 void World::check_applied(NodeId n, const Entry& entry) {
-    if (data_loss_allowed_) return;
+    if (has_forked_) return;
     const std::string description =
         fmt::format("I7: the application of node {} received index {}", n.value, entry.index.value);
     if (entry.index > cluster_.decided())
@@ -357,7 +366,7 @@ void World::check_applied(NodeId n, const Entry& entry) {
 }
 
 void World::check_stamp(NodeId n, Index index, const pb::ToApplication::Stamp& stamp) {
-    if (!setup().stamps || data_loss_allowed_ || index > cluster_.decided()) return;
+    if (!setup().stamps || has_forked_ || index > cluster_.decided()) return;
     const Entry& decided = *cluster_.decided(index);
     const Stamp received{stamp.time_us(), NodeId(stamp.node()), stamp.version(),
                          stamp.elapsed_us()};
@@ -370,7 +379,7 @@ void World::check_stamp(NodeId n, Index index, const pb::ToApplication::Stamp& s
 }
 
 std::vector<std::pair<Index, std::string>> World::writes(Index last_index) const {
-    if (data_loss_allowed_) return {};
+    if (has_forked_) return {};
     std::vector<std::pair<Index, std::string>> all;
     for (const EntryPtr& e : cluster_.decided_prefix(last_index)) {
         if (e->kind == EntryKind::write && !cluster_.is_cancelled(e->index))
@@ -416,7 +425,7 @@ void World::check_read_lease(Node& master) {
 }
 
 void World::check_delegated_leases() {
-    if (!setup_.delegates_lease || data_loss_allowed_ || schedule_.now() <= stale_until_us_) return;
+    if (!setup_.delegates_lease || has_forked_ || schedule_.now() <= stale_until_us_) return;
     for (const auto& node : nodes_) node->check_lease_pages();
 }
 
@@ -485,7 +494,7 @@ void World::check_arbiters_recorded_set(NodeId master, const Entry& entry) {
     if (!config.arbitration || configs.size() < 2 || configs.back()->index != entry.index) return;
     const bool have_recorded = is_arbiter_majority(config.arbitration, [&](ArbiterId id) {
         for (size_t i = 0; i < arbiters().size(); ++i) {
-            if (arbiters().id(i) == id)
+            if (arbiters().id(i) == id && !arbiters().was_restored(i))
                 return arbiters().durable(i, config.cluster).in_sync.epoch >= entry.epoch;
         }
         // The arbiter may have recorded the set before it lost its disk.
@@ -511,16 +520,17 @@ void World::log(const std::string& line) {
     if (on_log_line) on_log_line(line);
 }
 
-void World::allow_data_loss(const std::string& reason) {
+void World::begin_backup_restore() {
     // After a forced recovery, the checks can no longer track which node belongs to which cluster.
-    if (recovered_node_) return end_inconclusively(reason);
-    if (!data_loss_allowed_) log("confirmed writes may be lost from now on: " + reason);
-    data_loss_allowed_ = true;
+    if (recovered_node_) return end_inconclusively("operators restore a backup");
+    durability_.stop();
+    has_forked_ = true;
 }
 
 void World::fail_divergence(const std::string& description) {
-    data_loss_allowed_ = false;
-    fail(FailureKind::safety, description);
+    if (has_failed()) return;
+    failure_ = FailureKind::safety;
+    description_ = description;
 }
 
 void World::end_inconclusively(const std::string& reason) {
@@ -533,7 +543,14 @@ bool World::is_rolled_back(NodeId n) const {
 }
 
 void World::fail(FailureKind kind, const std::string& description) {
-    if (has_failed() || (data_loss_allowed_ && kind == FailureKind::safety)) return;
+    if (has_failed() || (has_forked_ && kind == FailureKind::safety)) return;
+    if (kind == FailureKind::safety && (fork_exception_ = durability_.find_exception())) {
+        log(fmt::format("the history forks ({}): {}", name(*fork_exception_), description));
+        has_forked_ = true;
+        // After a forced recovery, the checks cannot track which node belongs to which cluster.
+        if (recovered_node_) end_inconclusively("the history has forked after a forced recovery");
+        return;
+    }
     failure_ = kind;
     description_ = description;
 }

@@ -12,6 +12,7 @@
 #include "arbiters.h"
 #include "cluster_invariants.h"
 #include "cpg.h"
+#include "durability_oracle.h"
 #include "failure_kind.h"
 #include "node.h"
 #include "rollback_tracker.h"
@@ -94,12 +95,15 @@ class World {
     ClusterId cluster_id() const;
     TableCheck& tables() { return tables_; }
     RollbackTracker& rollbacks() { return rollbacks_; }
+    DurabilityOracle& durability() { return durability_; }
     uint32_t size() const { return setup_.nodes; }
     Node& node(NodeId n) { return *nodes_[n.value - 1]; }
     std::vector<NodeId> all_nodes() const;
     NodeId any_node() { return NodeId(uint32_t(1 + random_.below(setup_.nodes))); }
     const std::vector<ListedNode>& nodelist() const { return nodelist_; }
     std::vector<NodeId> unlisted() const;
+    // Returns whether `n` has votes in every nodelist that a node may still be using.
+    bool is_always_listed(NodeId n) const;
 
     ClientSink& clients() { return *clients_; }
     void set_clients(ClientSink& clients) { clients_ = &clients; }
@@ -137,9 +141,9 @@ class World {
     // Returns the nodes that have ever been rolled back. Even a node that has caught up may learn
     // of its rollback late, and then votes only if all nodes are present.
     std::vector<NodeId> ever_rolled_back_nodes() const;
-    // Returns whether the cluster can tolerate losing this node's data, with any voters that it may
-    // pass through on the way to the nodelist.
-    bool can_lose(NodeId n) const;
+    // Returns whether wiping this node would leave a listed node with data. Otherwise the nodes
+    // would bootstrap a new cluster.
+    bool can_wipe(NodeId n) const;
     // Changes corosync's nodelist as an administrator would. With 0 votes, the node is removed.
     void change_nodelist(NodeId n, uint32_t votes);
     void change_nodelist(std::vector<ListedNode> changed);
@@ -220,19 +224,23 @@ class World {
     void require(const std::string& violation) {
         if (!violation.empty()) fail(FailureKind::safety, violation);
     }
+    // A safety violation that an exception explains only sets has_forked().
     void fail(FailureKind kind, const std::string& description);
     bool has_failed() const { return failure_ != FailureKind::none; }
     // Ends the run without a failure, because the protocol makes no guarantees from here on.
     void end_inconclusively(const std::string& reason);
     bool is_excused() const { return excused_; }
     bool is_over() const { return has_failed() || excused_; }
-    // Records that a disk has forgotten something that no other node knows, so confirmed writes may
-    // be lost. From then on, the only safety check is that nodes with different data notice it; see
-    // fail_divergence().
-    void allow_data_loss(const std::string& reason);
-    bool is_data_loss_allowed() const { return data_loss_allowed_; }
+    // Returns whether the cluster has contradicted its past under one of the exceptions of
+    // DurabilityOracle. The checks that assume a single history no longer apply then. The oracle
+    // and the checks of single nodes continue, and report through fail_divergence().
+    bool has_forked() const { return has_forked_; }
+    // Returns the exception under which that happened.
+    std::optional<Exception> fork_exception() const { return fork_exception_; }
+    // Ends the checks that assume a single history, because an operator restores a backup.
+    void begin_backup_restore();
     bool had_forced_recovery() const { return bool(recovered_node_); }
-    bool is_interrupted() const { return is_over() || data_loss_allowed_; }
+    bool is_interrupted() const { return is_over() || has_forked_; }
     void fail_divergence(const std::string& description);
     FailureKind failure() const { return failure_; }
     const std::string& description() const { return description_; }
@@ -253,8 +261,10 @@ class World {
     ClusterInvariants cluster_;
     TableCheck tables_;
     RollbackTracker rollbacks_;
+    DurabilityOracle durability_{*this};
+    std::optional<Exception> fork_exception_;
     bool excused_ = false;
-    bool data_loss_allowed_ = false;
+    bool has_forked_ = false;
     std::vector<ListedNode> nodelist_;
     std::unique_ptr<Cpg> cpg_;
     std::unique_ptr<PeerNetwork> peer_network_;

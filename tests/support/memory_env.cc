@@ -178,6 +178,25 @@ void FaultEnv::apply_write(Inode& inode, uint64_t offset, const std::string& byt
     }
 }
 
+void FaultEnv::destroy_block(Inode& inode, uint64_t offset, bool visible) {
+    offset = offset / kPageBytes * kPageBytes;
+    if (offset >= inode.durable.at.size()) return;
+    const uint64_t mode = next_random() % 3;
+    std::string bytes(std::min<uint64_t>(kPageBytes, inode.durable.at.size() - offset), '\0');
+    if (mode != 0) std::ranges::generate(bytes, [this] { return char(next_random()); });
+    for (Bytes* copy : {&inode.durable, &inode.cached}) {
+        if (copy == &inode.cached && !visible) continue;
+        copy->put(offset, bytes);
+        for (uint64_t at = 0; mode == 2 && at < bytes.size(); at += kSector)
+            copy->lost.insert(offset + at);
+    }
+}
+
+void FaultEnv::destroy_block(const std::string& path, uint64_t offset, bool visible) {
+    const std::lock_guard guard(mutex_);
+    destroy_block(*durable_.at(path), offset, visible);
+}
+
 void FaultEnv::apply_change(std::map<std::string, std::shared_ptr<Inode>>& names,
                             const NameChange& change) {
     if (!change.from.empty()) names.erase(change.from);
@@ -274,6 +293,12 @@ void FaultEnv::crash(Loss loss) {
         if (!visible.insert(inode.get()).second) continue;
         for (const auto& [offset, bytes] : inode->unsynced)
             apply_write(*inode, offset, bytes, loss);
+        for (const auto& [offset, bytes] : inode->unsynced) {
+            for (uint64_t at = offset / kPageBytes * kPageBytes;
+                 loss == Loss::blocks && at < offset + bytes.size(); at += kPageBytes) {
+                if (next_random() % 2 == 0) destroy_block(*inode, at, false);
+            }
+        }
         inode->unsynced.clear();
         inode->cached = inode->durable;
     }

@@ -31,6 +31,8 @@ class FaultEnv : public Env {
         holes,
         // Nothing is lost, because only the process crashed.
         nothing,
+        // Like `some`, but the 4 KiB blocks that were being written can also be destroyed.
+        blocks,
     };
 
     explicit FaultEnv(uint64_t seed = 1);
@@ -70,6 +72,9 @@ class FaultEnv : public Env {
     void damage(const std::string& path, uint64_t offset, std::string_view bytes, bool visible);
     // Makes reads of the sector at `offset` fail until it is overwritten.
     void lose_sector(const std::string& path, uint64_t offset, bool visible);
+    // Fills the 4 KiB block at `offset` with garbage or zeros, or makes it unreadable until it is
+    // overwritten.
+    void destroy_block(const std::string& path, uint64_t offset, bool visible);
     // Returns the files that would remain after a crash with Loss::everything.
     std::map<std::string, std::string> durable() const;
     // Deletes all files.
@@ -93,6 +98,7 @@ class FaultEnv : public Env {
     // Allocates up to `bytes` bytes of free space and returns the amount allocated.
     uint64_t allocate_space(uint64_t bytes);
     void apply_write(Inode& inode, uint64_t offset, const std::string& bytes, Loss loss);
+    void destroy_block(Inode& inode, uint64_t offset, bool visible);
     static void apply_change(std::map<std::string, std::shared_ptr<Inode>>& names,
                              const NameChange& change);
 

@@ -23,7 +23,8 @@ endif
 # exceptions.
 #
 # The model checkers contain no code of the product.
-unsanitized_tests = tests/model/arbitration tests/model/histories tests/model/winner
+unsanitized_tests = tests/model/arbitration tests/model/histories tests/model/reverts \
+	tests/model/winner
 asan_tests = $(filter-out $(unsanitized_tests),$(check_PROGRAMS))
 # The simulator and the scenarios run in one thread, because they must be deterministic.
 single_threaded_tests = $(sim_program) tests/unit/sim/test_sim tests/scenario/scenario_test

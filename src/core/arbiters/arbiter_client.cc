@@ -9,10 +9,15 @@
 #include "core/arbiters/in_sync_tracker.h"
 #include "core/context.h"
 #include "core/digest.h"
+#include "core/election/departure.h"
 #include "core/election/election.h"
 #include "core/election/master_state.h"
+#include "core/membership/peer_table.h"
 #include "core/membership/voter_sets.h"
 #include "core/options.h"
+#include "core/reads/heartbeats.h"
+#include "core/replication/progress_tracker.h"
+#include "core/rollback/loss_detector.h"
 #include "core/rollback/rollback_detector.h"
 #include "core/status/stale_flags.h"
 #include "core/storage/hard_state.h"
@@ -24,10 +29,12 @@ namespace assent::core {
 
 ArbiterClient::ArbiterClient(const Components& components)
     : options_(components.options), context_(components.context), log_(components.log),
-      hard_state_(components.hard_state), update_(components.update),
-      election_(components.election), in_sync_(components.in_sync), rollback_(components.rollback),
-      master_state_(components.master_state), stale_(components.stale),
-      sessions_(options_.incarnation.value), bids_(options_.master_timeout_us) {}
+      hard_state_(components.hard_state), progress_(components.progress), peers_(components.peers),
+      update_(components.update), departure_(components.departure), election_(components.election),
+      heartbeats_(components.heartbeats), losses_(components.losses), in_sync_(components.in_sync),
+      rollback_(components.rollback), master_state_(components.master_state),
+      stale_(components.stale), sessions_(options_.incarnation.value),
+      bids_(options_.master_timeout_us) {}
 
 bool ArbiterClient::is_majority_connected() const {
     return is_arbiter_majority(log_.config(),
@@ -37,8 +44,27 @@ bool ArbiterClient::is_majority_connected() const {
 bool ArbiterClient::is_majority_working() const {
     return is_arbiter_majority(log_.config(), [this](ArbiterId id) {
         const ArbiterSession* session = find_connected(id);
-        return session && session->problem.empty();
+        return session && session->problem.empty() && !session->is_waiting;
     });
+}
+
+bool ArbiterClient::is_majority_waiting() const {
+    return is_majority_connected() && !is_arbiter_majority(log_.config(), [this](ArbiterId id) {
+               const ArbiterSession* session = find_connected(id);
+               return session && !session->is_waiting;
+           });
+}
+
+bool ArbiterClient::has_proved_quorum_to(const ArbiterSession& session) const {
+    if (master_state_.is_master() && heartbeats_.has_proved_quorum_since(session.connected_us))
+        return true;
+    // No quorum can form without the arbiter, but no other master can depend on it either.
+    return session.is_waiting && peers_.have_other_voters_lost_disks();
+}
+
+bool ArbiterClient::can_verify(ArbiterId id) const {
+    const ArbiterSession* session = find_connected(id);
+    return session && session->is_waiting && has_proved_quorum_to(*session);
 }
 
 bool ArbiterClient::has_recent_record(ArbiterId id, int64_t max_age_us) const {
@@ -55,7 +81,7 @@ bool ArbiterClient::is_consistent_with_ledger(const InSyncSet& set) const {
 bool ArbiterClient::is_vote_expected(const ArbiterRecord& record,
                                      const std::vector<Member>& supporters) const {
     const ArbiterVoteRequest request{next(election_.highest_known_epoch()), hard_state_.self(),
-                                     supporters, log_.last().epoch};
+                                     supporters, log_.last().epoch, log_.last_index()};
     return would_grant_vote(record, request) && is_consistent_with_ledger(record.in_sync);
 }
 
@@ -75,6 +101,16 @@ void ArbiterClient::set_configured(const event::ArbitersConfigured& configured) 
     has_new_configuration_ = true;
 }
 
+std::set<std::string> ArbiterClient::list_current_addresses() const {
+    std::set<std::string> addresses(configured_.addresses.begin(), configured_.addresses.end());
+    const Config& config = log_.config();
+    for (const Arbitration* arbitration : {&config.arbitration, &config.outgoing_arbitration}) {
+        for (const ArbiterEndpoint& endpoint : arbitration->arbiters)
+            addresses.insert(endpoint.address);
+    }
+    return addresses;
+}
+
 void ArbiterClient::update_addresses() {
     // This runs after every step, so return early unless the configuration file or the newest
     // CONFIG entry has changed.
@@ -85,12 +121,10 @@ void ArbiterClient::update_addresses() {
     // STATUS reports whether this node reaches the arbiters of the newest configuration.
     if (log_.has_arbiters()) stale_.invalidate_status();
 
-    std::set<std::string> addresses(configured_.addresses.begin(), configured_.addresses.end());
-    const Config& config = log_.config();
-    for (const Arbitration* arbitration : {&config.arbitration, &config.outgoing_arbitration}) {
-        for (const ArbiterEndpoint& endpoint : arbitration->arbiters)
-            addresses.insert(endpoint.address);
-    }
+    std::set<std::string> addresses = list_current_addresses();
+    std::erase_if(retiring_,
+                  [&](const std::string& address) { return addresses.contains(address); });
+    addresses.insert(retiring_.begin(), retiring_.end());
     if (sessions_.set_addresses(addresses)) update_.set_arbiter_addresses(addresses);
 }
 
@@ -99,6 +133,8 @@ void ArbiterClient::send_to(const std::string& address, const ArbiterRequest& re
     auto message = sessions_.start_request(address, request, context_.now_us(), cluster);
     if (!message) return;
     message->is_overdue = is_overdue;
+    message->requester = {losses_.make_outline(), has_proved_quorum_to(*sessions_.find(address)),
+                          options_.startup_wait_us};
     update_.add_arbiter_request(std::move(*message));
 }
 
@@ -121,7 +157,10 @@ void ArbiterClient::refresh_records(int64_t max_age_us) {
 
 void ArbiterClient::request_votes(const std::vector<Member>& electors, Epoch last_epoch,
                                   const std::map<ArbiterId, ArbiterRecord>& received_votes) {
-    send_request(ArbiterVoteRequest{hard_state_.ballot(), hard_state_.self(), electors, last_epoch},
+    const Index last_index =
+        master_state_.is_master() ? prior(master_state_.epoch_entry_index()) : log_.last_index();
+    send_request(ArbiterVoteRequest{hard_state_.ballot(), hard_state_.self(), electors, last_epoch,
+                                    last_index},
                  [&received_votes](ArbiterId id) { return !received_votes.contains(id); });
 }
 
@@ -132,6 +171,25 @@ bool ArbiterClient::poll_bid(const std::vector<Member>& members, const ArbiterFi
     return is_arbiter_majority(log_.config(), [this](ArbiterId id) {
         return find_connected(id) && bids_.is_approved_by(id, context_.now_us());
     });
+}
+
+void ArbiterClient::maybe_measure_loss() {
+    if (!log_.has_arbiters() || context_.now_us() < next_measurement_us_) return;
+    const auto has_become_silent = [this](int64_t last_heard_us) {
+        const int64_t silence_us = context_.elapsed_us(last_heard_us);
+        return last_heard_us && silence_us >= 3 * options_.heartbeat_us / 2 &&
+               silence_us < 2 * options_.master_timeout_us;
+    };
+    const auto is_silent_follower = [&](const auto& node_and_progress) {
+        const auto& [node, follower] = node_and_progress;
+        return node != options_.node && has_become_silent(follower.last_heard_us);
+    };
+    const bool may_bid_soon = master_state_.is_master()
+                                  ? std::ranges::any_of(progress_.followers(), is_silent_follower)
+                                  : has_become_silent(master_state_.last_master_contact_us());
+    if (!may_bid_soon) return;
+    next_measurement_us_ = context_.now_us() + kArbiterRetryUs;
+    update_.request_loss_measurement();
 }
 
 void ArbiterClient::stop_bidding() {
@@ -148,7 +206,7 @@ bool ArbiterClient::poll_election_support(const std::vector<Member>& supporters,
     const bool may_proceed = !is_due || poll_bid(supporters, [](ArbiterId) { return true; });
     const auto would_vote = [&](ArbiterId id) {
         const ArbiterSession* session = find_connected(id);
-        return session && is_vote_expected(session->record, supporters);
+        return session && !session->is_waiting && is_vote_expected(session->record, supporters);
     };
     // A node that is not in sync waits because of rule R13, which has no time limit.
     if (!is_arbiter_majority(log_.config(), would_vote)) bids_.reset_delay();
@@ -175,12 +233,52 @@ void ArbiterClient::retire_ancestor_cluster() {
     }
 }
 
+void ArbiterClient::retire_replaced_arbiters() {
+    // A replaced arbiter has usually failed, so each master tries for a limited time.
+    constexpr int64_t kRetirementTimeoutUs = 600'000'000;
+    const Config* previous = log_.previous_config();
+    if (previous && previous->outgoing_arbitration && retiring_config_ != log_.configs().back() &&
+        losses_.confirmed().position.index >= log_.config_index()) {
+        retiring_config_ = log_.configs().back();
+        retiring_until_us_ = context_.now_us() + kRetirementTimeoutUs;
+        const std::set<std::string> current = list_current_addresses();
+        for (const ArbiterEndpoint& endpoint : previous->outgoing_arbitration.arbiters) {
+            if (!current.contains(endpoint.address))
+                has_new_configuration_ |= retiring_.insert(endpoint.address).second;
+        }
+    }
+    if (retiring_.empty()) return;
+    if (context_.now_us() >= retiring_until_us_) {
+        retiring_.clear();
+        has_new_configuration_ = true;
+    }
+    for (const std::string& address : retiring_) {
+        // A pending request is repeated unchanged, so that its response still counts.
+        const ArbiterSession* session = sessions_.find(address);
+        const bool is_pending =
+            session && session->last_request &&
+            std::holds_alternative<ArbiterRetirement>(session->last_request->request);
+        send_to(address,
+                is_pending ? ArbiterRequest(session->last_request->request)
+                           : ArbiterRetirement{losses_.confirmed()},
+                {});
+    }
+}
+
+void ArbiterClient::poll_waiting_arbiters() {
+    send_request(ArbiterQuery{}, [this](ArbiterId id) {
+        const ArbiterSession* session = find_connected(id);
+        return session && session->is_waiting;
+    });
+}
+
 void ArbiterClient::handle_connection_change(const event::ArbiterConnection& change) {
     if (sessions_.set_problem(change.address, change.problem)) {
         stale_.invalidate_status();
         stale_.invalidate_availability();
     }
-    if (!sessions_.set_connection(change.address, change.id)) return;
+    if (!sessions_.set_connection(change.address, change.id, context_.now_us())) return;
+    if (is_being_retired(change.address)) return;
     update_.log(change.id ? LogEvent::arbiter_reachable : LogEvent::arbiter_unreachable,
                 {.name = change.address});
     for (const auto& [address, other] : sessions_.all()) {
@@ -189,8 +287,12 @@ void ArbiterClient::handle_connection_change(const event::ArbiterConnection& cha
         if (is_clone)
             update_.log(LogEvent::arbiter_cloned, {.name = address, .other_name = change.address});
     }
-    const ArbiterId changed_id = sessions_.find(change.address)->id;
-    send_request(ArbiterQuery{}, [changed_id](ArbiterId id) { return id == changed_id; });
+    // A master that decides alone proves its quorum immediately, before a reverted arbiter's
+    // response can suspend the in-sync set.
+    if (change.id && master_state_.is_master()) heartbeats_.send();
+    // An arbiter outside the configuration is asked too, because this ledger may have been reverted
+    // to a time before that arbiter was added.
+    if (hard_state_.cluster()) send_to(change.address, ArbiterQuery{}, {});
     stale_.invalidate_status();
     stale_.invalidate_availability();
     in_sync_.schedule_review();
@@ -205,15 +307,33 @@ void ArbiterClient::handle_response(const event::ArbiterResponse& response) {
         handle_retirement_response(response, sent->cluster);
         return;
     }
+    if (std::holds_alternative<ArbiterRetirement>(sent->request)) {
+        update_.log(LogEvent::arbiter_retired, {.name = response.address});
+        has_new_configuration_ |= retiring_.erase(response.address) != 0;
+        return;
+    }
     const ArbiterSession& session = *sessions_.find(response.address);
+    if (session.is_waiting != response.is_waiting) {
+        stale_.invalidate_status();
+        stale_.invalidate_availability();
+    }
     if (session.record.in_sync != response.record.in_sync) stale_.invalidate_availability();
-    sessions_.set_record(response.address, response.record, context_.now_us());
+    sessions_.set_record(response.address, response.record, context_.now_us(), response.is_waiting);
     if (std::holds_alternative<ArbiterBid>(sent->request))
         bids_.record_response(session.id, response.granted, context_.now_us());
-    if (!response.granted && is_majority_connected()) bids_.record_refusal(context_.now_us());
+    if (!response.granted && !response.is_waiting && is_majority_connected())
+        bids_.record_refusal(context_.now_us());
 
     // The rollback check comes first, because it may end this node's campaign or mastership.
+    const auto is_responder = [&](const ArbiterEndpoint& endpoint) {
+        return endpoint.id == session.id;
+    };
+    losses_.handle_arbiter_record(
+        response.record,
+        std::ranges::any_of(log_.config().arbitration.arbiters, is_responder) ||
+            std::ranges::any_of(log_.config().outgoing_arbitration.arbiters, is_responder));
     rollback_.check_arbiter_record(response.address, response.record.in_sync);
+    departure_.copy_final_entries(response.record.in_sync);
     election_.retry_vote_requests_if_unblocked();
 
     const auto* vote_request = std::get_if<ArbiterVoteRequest>(&sent->request);

@@ -41,6 +41,13 @@ class ArbiterClient {
     bool is_majority_working() const;
     // Returns whether the arbiter `id` is connected and its record is less than `max_age_us` old.
     bool has_recent_record(ArbiterId id, int64_t max_age_us) const;
+    // Returns whether the arbiter `id` waits for a master to verify its record, and this node can
+    // do so by sending its in-sync set (rule R23).
+    bool can_verify(ArbiterId id) const;
+    // Returns whether too many arbiters are waiting after a start to support an election.
+    bool is_majority_waiting() const;
+    // Returns whether this node connects to `address` only in order to retire that arbiter.
+    bool is_being_retired(const std::string& address) const { return retiring_.contains(address); }
     // Returns the state of this node's bid (rule R21).
     const BidTracker& bids() const { return bids_; }
     // Returns the arbiters listed in the configuration file.
@@ -78,6 +85,9 @@ class ArbiterClient {
     // a majority has approved the bid, which also proves that this node has received their messages
     // since it began to bid (rule R21). Call it repeatedly.
     bool poll_bid(const std::vector<Member>& members, const ArbiterFilter& filter);
+    // Has the packet loss measured if a node has just become silent, so that the result is known by
+    // the time of a bid (rule R26).
+    void maybe_measure_loss();
     // Ends the bid, so that the next one needs new responses.
     void end_bid() { bids_.end_bid(); }
     // Like end_bid(), and also forgets how long the arbiters have been refusing.
@@ -97,6 +107,11 @@ class ArbiterClient {
     // Otherwise a single surviving node could use their votes to keep that cluster running
     // (rule R9).
     void retire_ancestor_cluster();
+    // Tells the arbiters that the newest configuration has replaced to refuse every node that is
+    // reverted to an earlier one (rule R24). Call it periodically on the master.
+    void retire_replaced_arbiters();
+    // Requests the record of each arbiter that has not trusted its record so far (rule R23).
+    void poll_waiting_arbiters();
     // Discards the arbiters' records, because they describe a cluster that has been replaced.
     void forget_records() { sessions_.forget_records(); }
 
@@ -105,6 +120,11 @@ class ArbiterClient {
     // node's cluster if `cluster` is zero.
     void send_to(const std::string& address, const ArbiterRequest& request,
                  const ClusterId& cluster, bool is_overdue = false);
+    // Returns whether this node is master, and its quorum has responded since `session` connected,
+    // or whether this node has the only ledger that is left.
+    bool has_proved_quorum_to(const ArbiterSession& session) const;
+    // Returns the addresses in the configuration file and in the newest CONFIG entry.
+    std::set<std::string> list_current_addresses() const;
     // Handles the response to a request from retire_ancestor_cluster().
     void handle_retirement_response(const event::ArbiterResponse& response,
                                     const ClusterId& cluster);
@@ -117,9 +137,14 @@ class ArbiterClient {
     const Context& context_;
     const Log& log_;
     const HardState& hard_state_;
+    const ProgressTracker& progress_;
+    const PeerTable& peers_;
     // Components that this class modifies.
     UpdateBuilder& update_;
+    Departure& departure_;
     Election& election_;
+    Heartbeats& heartbeats_;
+    LossDetector& losses_;
     InSyncTracker& in_sync_;
     RollbackDetector& rollback_;
     MasterState& master_state_;
@@ -130,10 +155,17 @@ class ArbiterClient {
     BidTracker bids_;
     event::ArbitersConfigured configured_;
     int64_t configured_at_us_ = 0;
-    // Whether `configured_` has been set since the last call of update_addresses().
+    // Whether `configured_` or `retiring_` has changed since the last call of update_addresses().
     bool has_new_configuration_ = false;
     // The newest CONFIG entry at the last call of update_addresses().
     EntryPtr last_config_entry_;
+    // The earliest time for the next measurement of the packet loss.
+    int64_t next_measurement_us_ = 0;
+    // The replaced arbiters that have not acknowledged their retirement, the CONFIG entry that
+    // removed them, and the time at which this node stops trying.
+    std::set<std::string> retiring_;
+    EntryPtr retiring_config_;
+    int64_t retiring_until_us_ = 0;
 };
 
 }  // namespace assent::core

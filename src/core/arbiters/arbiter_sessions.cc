@@ -25,13 +25,14 @@ bool ArbiterSessions::set_addresses(const std::set<std::string>& addresses) {
     return has_changed;
 }
 
-bool ArbiterSessions::set_connection(const std::string& address, ArbiterId id) {
+bool ArbiterSessions::set_connection(const std::string& address, ArbiterId id, int64_t now_us) {
     const auto found = sessions_.find(address);
     if (found == sessions_.end()) return false;
     ArbiterSession& session = found->second;
     const ArbiterId connected_id = session.is_connected ? session.id : ArbiterId();
     if (connected_id == id) return false;
     session.is_connected = bool(id);
+    session.connected_us = now_us;
     // A reformatted arbiter has a new ID. It must not count as its predecessor, because it has
     // forgotten that arbiter's votes and in-sync set (rule R12).
     if (id) session.id = id;
@@ -75,8 +76,9 @@ std::optional<OutgoingArbiterRequest> ArbiterSessions::complete_request(const st
 }
 
 void ArbiterSessions::set_record(const std::string& address, const ArbiterRecord& record,
-                                 int64_t now_us) {
+                                 int64_t now_us, bool is_waiting) {
     ArbiterSession& session = sessions_.at(address);
+    session.is_waiting = is_waiting;
     session.record = record;
     session.record_received_us = now_us;
 }

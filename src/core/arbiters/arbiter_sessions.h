@@ -23,12 +23,15 @@ struct ArbiterSession {
     // The ID with which the arbiter last connected, or 0 if it has never been reached.
     ArbiterId id;
     bool is_connected = false;
+    int64_t connected_us = 0;
     // If not empty, the reason why the connected arbiter may be unable to store a record.
     std::string problem;
     // The record from the arbiter's last response, and the time at which it arrived (0 if the
     // arbiter has not responded yet).
     ArbiterRecord record;
     int64_t record_received_us = 0;
+    // The last response stated that the arbiter does not trust its record yet (rule R23).
+    bool is_waiting = false;
     // The last request, when it was last sent, and whether a response has arrived.
     std::optional<OutgoingArbiterRequest> last_request;
     int64_t request_sent_us = 0;
@@ -55,7 +58,7 @@ class ArbiterSessions {
     bool set_addresses(const std::set<std::string>& addresses);
     // Records that the arbiter `id` has connected at `address`, or that the connection was lost if
     // `id` is 0. Returns whether anything changed.
-    bool set_connection(const std::string& address, ArbiterId id);
+    bool set_connection(const std::string& address, ArbiterId id, int64_t now_us = 0);
     // Records the problem of the arbiter at `address`. Returns whether it has changed.
     bool set_problem(const std::string& address, const std::string& problem);
     // Returns the message to send for `request`, or nothing if the arbiter is not connected or the
@@ -70,7 +73,8 @@ class ArbiterSessions {
     std::optional<OutgoingArbiterRequest> complete_request(const std::string& address,
                                                            uint64_t request_id);
     // Stores the record that the arbiter at `address` has returned. The session must exist.
-    void set_record(const std::string& address, const ArbiterRecord& record, int64_t now_us);
+    void set_record(const std::string& address, const ArbiterRecord& record, int64_t now_us,
+                    bool is_waiting = false);
     // Records that the arbiter at `address` is being asked to retire a cluster.
     void record_retirement_request(const std::string& address, int64_t now_us) {
         sessions_.at(address).retirement_requested_us = now_us;

@@ -160,8 +160,10 @@ void InSyncTracker::send_newest_set() {
     const bool is_overdue = is_recorded(newest)
                                 ? context_.elapsed_us(newest.proposed_at_us) >= bids.max_delay_us()
                                 : bids.is_overdue();
-    arbiters_.send_request(
-        newest.set, [this](ArbiterId id) { return is_missing_newest_set(id); }, is_overdue);
+    const auto needs_set = [this](ArbiterId id) {
+        return is_missing_newest_set(id) || arbiters_.can_verify(id);
+    };
+    arbiters_.send_request(newest.set, needs_set, is_overdue);
 }
 
 void InSyncTracker::propose_set(std::vector<Member> members) {

@@ -17,6 +17,9 @@ struct GroupReadiness {
     bool is_ready = false;
     // The application prefers this node as master.
     bool is_preferred = false;
+    // The node's last confirmed entry, and the digest of its last EPOCH entry (rule R24).
+    EntryId confirmed{};
+    uint64_t epoch_digest = 0;
     bool operator==(const GroupReadiness&) const = default;
 };
 

@@ -23,8 +23,9 @@ bool can_serve_group(NodeId node, const GroupReadiness& group, const ArbiterReco
 
 }  // namespace
 
-void WinnerSelector::record_report(NodeId node, NodeReport report, int64_t now_us) {
-    reports_[node] = {std::move(report), now_us};
+void WinnerSelector::record_report(NodeId node, NodeReport report, int64_t now_us,
+                                   uint32_t loss_percent) {
+    reports_[node] = {std::move(report), now_us, loss_percent};
 }
 
 bool WinnerSelector::admit_request(const ClusterId& group, const ArbiterRequest& request,
@@ -62,7 +63,19 @@ std::vector<NodeId> WinnerSelector::find_best_nodes(const ClusterId& group,
         best_count = count;
         best.push_back(node);
     }
+    remove_lossy_nodes(best);
     return best;
+}
+
+// A single lost exchange counts against a node if the other has none, because a node with heavy
+// loss completes only one or two exchanges before its first bid.
+void WinnerSelector::remove_lossy_nodes(std::vector<NodeId>& nodes) const {
+    constexpr uint32_t kMaxLossRatio = 3;
+    uint32_t lowest = 100;
+    for (const NodeId node : nodes) lowest = std::min(lowest, reports_.at(node).loss_percent);
+    std::erase_if(nodes, [&](NodeId node) {
+        return reports_.at(node).loss_percent > kMaxLossRatio * lowest;
+    });
 }
 
 // After a restart of the arbiter, the first node to reconnect would otherwise be the only live one.

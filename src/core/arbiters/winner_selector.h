@@ -25,8 +25,8 @@ class WinnerSelector {
     // `started_us` is the time at which the arbiter began to accept connections.
     explicit WinnerSelector(int64_t started_us = 0) : started_us_(started_us) {}
 
-    // Replaces the report of `node`.
-    void record_report(NodeId node, NodeReport report, int64_t now_us);
+    // Replaces the report of `node`. `loss_percent` is its packet loss (see LossMeter).
+    void record_report(NodeId node, NodeReport report, int64_t now_us, uint32_t loss_percent = 0);
     // Discards the report of a node whose connection has ended.
     void forget_node(NodeId node) { reports_.erase(node); }
     // Returns whether `request` for `group` may be passed to apply_arbiter_request(). Otherwise the
@@ -38,6 +38,7 @@ class WinnerSelector {
     struct ReceivedReport {
         NodeReport groups;
         int64_t received_us = 0;
+        uint32_t loss_percent = 0;
     };
     struct Reservation {
         NodeId node;
@@ -45,10 +46,12 @@ class WinnerSelector {
         int64_t renewed_us = 0;
     };
 
-    // Of the live nodes that can serve `group`, returns those that can serve the most groups, in
-    // ascending order.
+    // Of the live nodes that can serve `group`, returns those that can serve the most groups and
+    // have no clearly worse path than another such node, in ascending order.
     std::vector<NodeId> find_best_nodes(const ClusterId& group, const FindRecord& find_record,
                                         int64_t now_us) const;
+    // Removes the nodes that lose clearly more packets than another one of `nodes` (rule R26).
+    void remove_lossy_nodes(std::vector<NodeId>& nodes) const;
     // Returns whether a member of the group's set may not have had the time to report yet.
     bool is_awaiting_reports(const ArbiterRecord* record, int64_t now_us) const;
     // Returns whether a group other than `group` prefers one of `nodes`, which must have reported.

@@ -7,6 +7,7 @@
 #include "core/arbiters/arbiter_client.h"
 #include "core/assert.h"
 #include "core/context.h"
+#include "core/election/departure.h"
 #include "core/election/master_state.h"
 #include "core/election/mastership.h"
 #include "core/election/suitability.h"
@@ -16,6 +17,8 @@
 #include "core/membership/reconfiguration.h"
 #include "core/membership/voter_sets.h"
 #include "core/options.h"
+#include "core/rollback/loss_detector.h"
+#include "core/rollback/startup_wait.h"
 #include "core/outbox.h"
 #include "core/quorum.h"
 #include "core/reads/read_lease_grantor.h"
@@ -42,13 +45,16 @@ constexpr int64_t kRankDelayUs = 60'000;
 }  // namespace
 
 Election::Election(const Components& components)
-    : options_(components.options), log_(components.log), durability_(components.durability),
-      outcomes_(components.outcomes), suitability_(components.suitability), view_(components.view),
+    : options_(components.options), losses_(components.losses),
+      startup_wait_(components.startup_wait), log_(components.log),
+      durability_(components.durability), outcomes_(components.outcomes),
+      suitability_(components.suitability), view_(components.view),
       reconfiguration_(components.reconfiguration), voter_health_(components.voter_health),
-      context_(components.context), update_(components.update), outbox_(components.outbox),
-      hard_state_(components.hard_state), follower_(components.follower),
-      mastership_(components.mastership), read_lease_grantor_(components.read_lease_grantor),
-      peers_(components.peers), bootstrap_(components.bootstrap), arbiters_(components.arbiters),
+      departure_(components.departure), context_(components.context), update_(components.update),
+      outbox_(components.outbox), hard_state_(components.hard_state),
+      follower_(components.follower), mastership_(components.mastership),
+      read_lease_grantor_(components.read_lease_grantor), peers_(components.peers),
+      bootstrap_(components.bootstrap), arbiters_(components.arbiters),
       rollback_(components.rollback), divergence_(components.divergence),
       status_sender_(components.status_sender), master_state_(components.master_state),
       stale_(components.stale) {}
@@ -265,6 +271,7 @@ void Election::schedule_election() {
         if (!is_seeking_master(voter) ||
             divergence_.is_missing_entries_of({voter.node, voter.ledger}))
             return false;
+        if (voter.node != options_.node && reports_.at(voter.node).status.is_silent) return false;
         return all_present || voter.node == options_.node ||
                !reports_.at(voter.node).status.rolled_back;
     };
@@ -306,10 +313,12 @@ void Election::schedule_election() {
 }
 
 bool Election::is_eligible() const {
+    if (departure_.is_leaving()) return false;
     const bool has_cluster =
         hard_state_.cluster() && hard_state_.cluster() == log_.config().cluster;
     if (!has_cluster || !view_.has_quorum() || !view_.contains(options_.node)) return false;
     if (role() != Role::follower || !rollback_.can_vote_for(log_.last())) return false;
+    if (!startup_wait_.can_vote_for(log_.last()) || losses_.is_behind()) return false;
     return reconfiguration_.is_current_or_previous_voter();
 }
 
@@ -344,7 +353,8 @@ size_t Election::compute_rank() const {
     // Nodes that can win and have a responsive application rank first. Ties are broken by the more
     // recent ledger, then the better suitability score, and then the lower node ID.
     const auto sort_key = [this](NodeId node, const Status& status) {
-        const bool is_viable = can_accept_writes(status.application) && is_electable(status.last);
+        const bool is_viable = can_accept_writes(status.application) && is_electable(status.last) &&
+                               !status.missing && !status.is_silent;
         return std::make_tuple(is_viable, status.last, suitability_.score(node, status));
     };
     const auto own_key = sort_key(options_.node, status_sender_.make_status());
@@ -461,7 +471,8 @@ void Election::advance_campaign() {
     if (!hard_state_.is_durable()) return;
     if (!campaign_->has_sent_request) {
         campaign_->has_sent_request = true;
-        VoteRequest request{hard_state_.ballot(), log_.last(), campaign_->is_handover, nullptr};
+        VoteRequest request{hard_state_.ballot(), log_.last(), campaign_->is_handover, nullptr,
+                            losses_.make_outline()};
         // The first CONFIG lets nodes that have no cluster ID yet see that they are voters.
         if (log_.last_index() && log_.epoch_at(Index(1)) == Epoch(0))
             request.first_config = log_.first_config();
@@ -651,6 +662,12 @@ void Election::respond_to_vote_request(const Header& header, const VoteRequest& 
         }
     } else if (!rollback_.can_vote_for(request.last)) {
         update_.log(LogEvent::vote_denied, {.node = candidate}, {LogCause::rolled_back});
+    } else if (!startup_wait_.can_vote_for(request.last)) {
+        update_.log(LogEvent::vote_denied, {.node = candidate}, {LogCause::other_voter_is_ahead});
+    } else if (!losses_.can_vote_for(request.outline)) {
+        // A higher epoch does not prove that the candidate has the confirmed entries (rule R24).
+        update_.log(LogEvent::vote_denied, {.node = candidate},
+                    {LogCause::candidate_lacks_confirmed_entry});
     } else {
         cast_vote(header, request);
         vote.granted = true;

@@ -195,6 +195,8 @@ class Election {
 
     // Components that this class reads but does not modify.
     const Options& options_;
+    const LossDetector& losses_;
+    const StartupWait& startup_wait_;
     const Log& log_;
     const Durability& durability_;
     const OutcomeTracker& outcomes_;
@@ -202,6 +204,7 @@ class Election {
     const ClusterView& view_;
     const Reconfiguration& reconfiguration_;
     const VoterHealth& voter_health_;
+    const Departure& departure_;
     // Components that this class modifies.
     Context& context_;
     UpdateBuilder& update_;

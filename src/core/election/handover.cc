@@ -1,6 +1,7 @@
 #include "core/election/handover.h"
 
 #include <algorithm>
+#include <utility>
 
 #include "core/arbiters/in_sync_tracker.h"
 #include "core/context.h"
@@ -14,6 +15,7 @@
 #include "core/message.h"
 #include "core/options.h"
 #include "core/outbox.h"
+#include "core/reads/heartbeats.h"
 #include "core/replication/local_application.h"
 #include "core/replication/progress_tracker.h"
 #include "core/storage/hard_state.h"
@@ -30,7 +32,7 @@ Handover::Handover(const Components& components)
       peers_(components.peers), reconfiguration_(components.reconfiguration),
       in_sync_(components.in_sync), master_state_(components.master_state),
       update_(components.update), outbox_(components.outbox), mastership_(components.mastership),
-      suitability_(components.suitability) {}
+      heartbeats_(components.heartbeats), suitability_(components.suitability) {}
 
 void Handover::begin_mastership() {
     disk_last_healthy_us_ = cpu_last_sufficient_us_ = context_.now_us();
@@ -39,12 +41,50 @@ void Handover::begin_mastership() {
 
 void Handover::start(NodeId successor, const Cause& cause, Token token) {
     update_.log(LogEvent::handover_started, {.node = successor}, cause);
-    attempt_ = Attempt{successor, token, context_.now_us() + options_.master_timeout_us};
+    heartbeats_.send();
+    attempt_ = Attempt{successor, token, context_.now_us() + options_.master_timeout_us,
+                       heartbeats_.last_id()};
 }
 
-void Handover::finish(ResponseKind result) {
-    if (attempt_ && attempt_->token) update_.reply(attempt_->token, result);
-    attempt_.reset();
+bool Handover::start_with_best_successor(const Cause& cause, Token token) {
+    const NodeId successor = suitability_.best_successor();
+    if (!successor || !is_electable(successor)) return false;
+    start(successor, cause, token);
+    attempt_->replacement_cause = cause;
+    return true;
+}
+
+bool Handover::is_electable(NodeId node) const {
+    const Voter* voter = find_by_node(log_.config().voters, node);
+    // A node cannot be elected if its ledger ID differs from the one in the configuration.
+    return voter && view_.contains(node) && peers_.current_ledger_id(node) == voter->ledger;
+}
+
+int64_t Handover::next_deadline_us() const {
+    return std::min(attempt_ ? attempt_->deadline_us : kNever,
+                    transferred_ ? transferred_->deadline_us : kNever);
+}
+
+void Handover::finish(std::optional<Attempt>& attempt, ResponseKind result) {
+    if (attempt && attempt->token) update_.reply(attempt->token, result);
+    attempt.reset();
+}
+
+void Handover::cancel_request(Token token) {
+    if (attempt_ && attempt_->token == token) finish(attempt_, ResponseKind::refused);
+    if (transferred_ && transferred_->token == token) finish(transferred_, ResponseKind::unknown);
+}
+
+void Handover::abandon_successor() {
+    update_.log(LogEvent::handover_timed_out, {.node = attempt_->successor});
+    const Attempt failed = *attempt_;
+    if (failed.replacement_cause && context_.now_us() < failed.deadline_us &&
+        start_with_best_successor(*failed.replacement_cause, failed.token)) {
+        attempt_->deadline_us = failed.deadline_us;
+        return;
+    }
+    finish(attempt_, ResponseKind::refused);
+    next_check_us_ = context_.now_us() + options_.master_timeout_us;
 }
 
 bool Handover::maybe_complete() {
@@ -55,12 +95,26 @@ bool Handover::maybe_complete() {
     // Wait until the successor has the whole ledger, because voters might otherwise refuse to vote
     // for it (rule R2).
     if (follower->progress.durable < log_.last_index()) return false;
+    // The ledger of a frozen node is complete too while the group is idle (rule R26).
+    if (follower->last_heartbeat_id < attempt_->heartbeat_id) return false;
     outbox_.broadcast(Transfer{hard_state_.ballot(), successor});
-    finish(ResponseKind::done);
+    transferred_ = std::exchange(attempt_, std::nullopt);
+    transferred_->deadline_us = context_.now_us() + 2 * options_.master_timeout_us;
     // TRANSFER releases the followers from their read lease promises, so this node must stop acting
     // as master in the same step (rule R8).
     mastership_.resign({LogCause::handover_to_node, {.node = successor}});
     return true;
+}
+
+void Handover::check_election() {
+    if (!transferred_) return;
+    if (const NodeId master = master_state_.master()) {
+        finish(transferred_,
+               master == transferred_->successor ? ResponseKind::done : ResponseKind::refused);
+    } else if (context_.now_us() >= transferred_->deadline_us ||
+               !view_.contains(transferred_->successor)) {
+        finish(transferred_, ResponseKind::unknown);
+    }
 }
 
 void Handover::handle_move_master(const event::MoveMaster& request) {
@@ -72,28 +126,24 @@ void Handover::handle_move_master(const event::MoveMaster& request) {
         update_.reply(request.token, ResponseKind::done);
         return;
     }
-    const NodeId successor = request.target ? request.target : suitability_.best_successor();
-    const Voter* voter = find_by_node(log_.config().voters, successor);
-    // A node cannot be elected if its ledger ID differs from the one in the configuration.
-    const bool is_electable =
-        voter && view_.contains(successor) && peers_.current_ledger_id(successor) == voter->ledger;
-    if (attempt_ || !is_electable) {
+    const Cause cause{LogCause::handover_requested};
+    if (!attempt_ && !request.target && start_with_best_successor(cause, request.token)) return;
+    if (attempt_ || !is_electable(request.target) || suitability_.is_silent(request.target)) {
         update_.reply(request.token, ResponseKind::refused);
         return;
     }
-    start(successor, {LogCause::handover_requested}, request.token);
+    start(request.target, cause, request.token);
 }
 
 void Handover::handle_tick() {
     const int64_t now_us = context_.now_us();
-    if (attempt_ && now_us >= attempt_->deadline_us) {
-        update_.log(LogEvent::handover_timed_out, {.node = attempt_->successor});
-        finish(ResponseKind::refused);
-        next_check_us_ = now_us + options_.master_timeout_us;
-    }
+    if (attempt_ && (now_us >= attempt_->deadline_us || !view_.contains(attempt_->successor) ||
+                     suitability_.is_silent(attempt_->successor)))
+        abandon_successor();
     if (attempt_ || now_us < next_check_us_) return;
     next_check_us_ = now_us + options_.heartbeat_us;
     maybe_hand_over_for_cpu_starvation();
+    if (!attempt_) maybe_hand_over_for_packet_loss();
     if (!attempt_) maybe_hand_over_for_local_problem();
 }
 
@@ -116,6 +166,19 @@ void Handover::maybe_hand_over_for_cpu_starvation() {
     start(successor, {LogCause::cpu_starved,
                       {.number = to_milliseconds(suitability_.cpu_wait_us(options_.node)),
                        .other_number = to_milliseconds(suitability_.cpu_wait_us(successor))}});
+}
+
+// The arbiters do not let this master exclude a node with a better path, so its writes would be
+// slow for as long as the loss lasts (rule R26).
+void Handover::maybe_hand_over_for_packet_loss() {
+    if (!suitability_.is_losing_packets(options_.node)) return;
+    const NodeId successor = suitability_.best_successor();
+    if (!successor || suitability_.loss_percent(successor) > 0) return;
+    const Status& status = *peers_.latest_status(successor);
+    if (!status.reaches_arbiters || !suitability_.score(successor, status).is_fast ||
+        status.disk_low)
+        return;
+    start(successor, {LogCause::packet_loss, {.number = suitability_.loss_percent(options_.node)}});
 }
 
 void Handover::maybe_hand_over_for_local_problem() {

@@ -93,6 +93,7 @@ void Mastership::handle_tick() {
     heartbeats_.send_if_due();
     read_lease_grantor_.maybe_shorten_startup_wait();
     arbiters_.retire_ancestor_cluster();
+    arbiters_.retire_replaced_arbiters();
 
     // A master that cannot reach a quorum steps down, so that its clients can find another master
     // (Ongaro's thesis, section 6.2). Safety does not depend on this.

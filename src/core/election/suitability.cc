@@ -5,6 +5,7 @@
 #include <tuple>
 
 #include "core/arbiters/arbiter_client.h"
+#include "core/arbiters/loss_meter.h"
 #include "core/context.h"
 #include "core/election/election.h"
 #include "core/election/master_state.h"
@@ -42,7 +43,7 @@ SuitabilityScore Suitability::score(NodeId node, const Status& status) const {
     return {.reaches_quorum = can_reach_quorum(node, status.connections),
             .is_responsive = can_accept_writes(status.application),
             .has_space = !status.disk_low,
-            .is_fast = !has_slow_disk(node) && !is_cpu_starved(node),
+            .is_fast = !has_slow_disk(node) && !is_cpu_starved(node) && !is_losing_packets(node),
             .preference = status.preference,
             .priority = status.priority};
 }
@@ -55,6 +56,7 @@ NodeId Suitability::best_successor() const {
         const FollowerProgress* follower = progress_.find_node(voter.node);
         const Status* status = peers_.latest_status(voter.node);
         if (!follower || follower->progress.ledger != voter.ledger || !status) continue;
+        if (is_silent(voter.node)) continue;
         if (!can_accept_writes(status->application) || status->rolled_back) continue;
         const auto key = std::make_tuple(!progress_.is_lagging(*follower),
                                          score(voter.node, *status), follower->progress.durable);
@@ -64,6 +66,24 @@ NodeId Suitability::best_successor() const {
         }
     }
     return best;
+}
+
+// A frozen process stays in the view, and its ledger stays complete while the group is idle.
+bool Suitability::is_silent(NodeId node) const {
+    const FollowerProgress* follower = progress_.find_node(node);
+    const int64_t silence_us =
+        follower ? context_.elapsed_us(follower->last_heard_us) : master_state_.tenure_us();
+    return silence_us >= std::max(options_.master_timeout_us / 2, 2 * options_.heartbeat_us);
+}
+
+uint32_t Suitability::loss_percent(NodeId node) const {
+    if (node == options_.node) return loss_percent_;
+    const Status* status = peers_.latest_status(node);
+    return status ? status->loss_percent : 0;
+}
+
+bool Suitability::is_losing_packets(NodeId node) const {
+    return loss_percent(node) >= kHighLossPercent;
 }
 
 bool Suitability::can_reach_quorum(NodeId node, const std::vector<NodeId>& connections) const {
@@ -129,6 +149,11 @@ int64_t Suitability::reported_cpu_wait_us() const {
 void Suitability::set_preference(uint32_t preference) {
     if (preference_ != preference) stale_.invalidate_status();
     preference_ = preference;
+}
+
+void Suitability::set_loss_percent(uint32_t percent) {
+    if (loss_percent_ != percent) stale_.invalidate_status();
+    loss_percent_ = percent;
 }
 
 void Suitability::hold_cpu_wait() {

@@ -19,7 +19,8 @@ struct SuitabilityScore {
     bool is_responsive;
     // Whether the node's disk has space for new writes.
     bool has_space;
-    // False if the node's disk or CPU is much slower than that of another voter.
+    // False if the node's disk or CPU is much slower than that of another voter, or if the node
+    // loses many packets.
     bool is_fast;
     // How strongly the node's application wants this node to be master.
     uint32_t preference;
@@ -35,8 +36,14 @@ class Suitability {
     // Returns the score of `node`, whose latest STATUS is `status`.
     SuitabilityScore score(NodeId node, const Status& status) const;
     // Returns the other voter that is best suited to succeed this master, or 0 if there is none.
-    // The master has both a progress record and a STATUS for the returned node.
+    // The returned node is not silent, and the master has a progress record and a STATUS for it.
     NodeId best_successor() const;
+    // Returns whether `node` has not responded to this master for half the master timeout.
+    bool is_silent(NodeId node) const;
+    // Returns the packet loss that `node` has last reported (see LossMeter).
+    uint32_t loss_percent(NodeId node) const;
+    // Returns whether that loss is high.
+    bool is_losing_packets(NodeId node) const;
     // Returns whether `node` can reach enough voters and arbiters to be master. `connections` is
     // the sorted list of the peers to which it is connected.
     bool can_reach_quorum(NodeId node, const std::vector<NodeId>& connections) const;
@@ -62,6 +69,8 @@ class Suitability {
 
     // Records the local application's preference, and announces it if it has changed.
     void set_preference(uint32_t preference);
+    // Records the packet loss of this node, and announces it if it has changed.
+    void set_loss_percent(uint32_t percent);
     // Records how long this process typically waits for CPU time.
     void set_cpu_wait_us(int64_t wait_us) { cpu_wait_us_ = wait_us; }
     // Keeps reporting the current CPU wait time for a while after a handover. A node with a CPU
@@ -86,6 +95,8 @@ class Suitability {
 
     // See preference().
     uint32_t preference_ = 0;
+    // See loss_percent().
+    uint32_t loss_percent_ = 0;
     // How long this process typically waits for CPU time, or 0 if that is unknown.
     int64_t cpu_wait_us_ = 0;
     // Until `hold_until_us_`, the reported CPU wait time is at least `held_cpu_wait_us_`.

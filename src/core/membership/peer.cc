@@ -73,7 +73,7 @@ PeerObservation Peer::summarize_reports() const {
     return {ledger_id_, incarnation_, before_restart, progress_};
 }
 
-void Peer::begin_incarnation(const Header& header) {
+void Peer::begin_incarnation(const Header& header, int64_t now_us) {
     constexpr size_t kMaxPastIncarnations = 8;
     constexpr size_t kMaxArchivedLedgers = 8;
     if (incarnation_)
@@ -81,6 +81,7 @@ void Peer::begin_incarnation(const Header& header) {
             {ledger_id_, incarnation_, progress_, last_cpg_incarnation_ == incarnation_});
     incarnation_ = header.incarnation;
     ledger_id_ = header.ledger;
+    first_heard_us_ = now_us;
     cpg_sequence_ = status_sequence_ = 0;
     progress_ = ReportedProgress();
 

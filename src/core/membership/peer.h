@@ -22,6 +22,8 @@ class Peer {
     LedgerId ledger_id() const { return ledger_id_; }
     // Returns the current incarnation, or 0 if no message has arrived.
     Incarnation incarnation() const { return incarnation_; }
+    // Returns when the first message of the current incarnation arrived.
+    int64_t first_heard_us() const { return first_heard_us_; }
     // Returns when the peer's last message to this node arrived.
     int64_t last_heard_us() const { return last_heard_us_; }
     // Returns whether the peer's last message came from another cluster.
@@ -37,7 +39,7 @@ class Peer {
     PeerObservation summarize_reports() const;
 
     // Makes the sender of `header` the current incarnation.
-    void begin_incarnation(const Header& header);
+    void begin_incarnation(const Header& header, int64_t now_us = 0);
     // Records what a dropped message from an earlier incarnation reveals about its ledger.
     void record_stale_message(const Header& header, const Message& message);
     // Records the ballot of a message from the current incarnation, and whether the message arrived
@@ -75,6 +77,7 @@ class Peer {
     // These members are documented at their accessors.
     LedgerId ledger_id_;
     Incarnation incarnation_;
+    int64_t first_heard_us_ = 0;
     int64_t last_heard_us_ = 0;
     bool is_foreign_ = false;
     uint64_t cpg_sequence_ = 0;

@@ -1,5 +1,6 @@
 #include "core/membership/peer_table.h"
 
+#include <algorithm>
 #include <variant>
 
 #include "core/context.h"
@@ -79,7 +80,7 @@ bool PeerTable::admit_incarnation(Peer& peer, const event::MessageReceived& rece
         stale_.invalidate_status();
         return false;
     }
-    peer.begin_incarnation(header);
+    peer.begin_incarnation(header, context_.now_us());
     dropped_incarnations_.erase(header.incarnation);
     return true;
 }
@@ -126,6 +127,22 @@ LedgerId PeerTable::current_ledger_id(NodeId node) const {
     if (node == options_.node) return hard_state_.ledger_id();
     const Peer* peer = find(node);
     return peer && view_.contains(node) ? peer->ledger_id() : LedgerId();
+}
+
+bool PeerTable::have_other_voters_lost_disks() const {
+    const auto has_nothing_newer = [this](NodeId node) {
+        const Status* status = latest_status(node);
+        return node == options_.node ||
+               (status && view_.contains(node) && status->last <= log_.last());
+    };
+    return holds_for_all_voters(log_.config(),
+                                [&](const Voter& voter) {
+                                    return voter.node == options_.node ||
+                                           (!is_present(voter) && has_nothing_newer(voter.node));
+                                }) &&
+           std::ranges::all_of(view_.nodelist(), [&](const ListedNode& listed) {
+               return !listed.votes || has_nothing_newer(listed.node);
+           });
 }
 
 bool PeerTable::is_present(const Voter& voter) const {

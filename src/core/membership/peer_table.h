@@ -37,6 +37,9 @@ class PeerTable {
     LedgerId current_ledger_id(NodeId node) const;
     // Returns whether `voter` is in the view and is not known to have a different ledger ID.
     bool is_present(const Voter& voter) const;
+    // Returns whether all other voters are present with new disks, and no listed node has a more
+    // recent ledger than this one.
+    bool have_other_voters_lost_disks() const;
     // Returns whether `node` has sent a message, or the view has changed, within the last master
     // timeout. This is meaningful only while there is no master, because all nodes then send STATUS
     // periodically.

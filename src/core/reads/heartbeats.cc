@@ -30,6 +30,7 @@ Heartbeats::Heartbeats(const Components& components)
 
 void Heartbeats::begin_mastership() {
     last_id_ = 0;
+    proved_us_ = -1;
     sent_heartbeats_.clear();
     next_heartbeat_us_ = last_quorum_contact_us_ = context_.now_us();
     announce_confirm_at_us_ = kNever;
@@ -141,6 +142,7 @@ const Heartbeats::SentHeartbeat* Heartbeats::find_sent_heartbeat(uint64_t id) co
 }
 
 void Heartbeats::record_quorum_response(const SentHeartbeat& heartbeat, int64_t base_us) {
+    proved_us_ = std::max(proved_us_, heartbeat.sent_at.raw_us);
     if (heartbeat.sent_at.raw_us <= last_quorum_contact_us_) return;
     last_quorum_contact_us_ = heartbeat.sent_at.raw_us;
     proposer_.record_heartbeat_round_trip(heartbeat.unstored_bytes, quorum_silence_us(), base_us);

@@ -26,6 +26,8 @@ class Heartbeats {
     // Returns the time since the newest heartbeat acknowledged by a quorum was sent. If there is no
     // such heartbeat, returns the time since this node became master.
     int64_t quorum_silence_us() const;
+    // Returns whether a quorum has responded to a heartbeat that was sent at or after `since_us`.
+    bool has_proved_quorum_since(int64_t since_us) const { return proved_us_ >= since_us; }
     // Returns whether this master can serve reads, and a quorum has responded to a heartbeat that
     // was sent after the last change of corosync's view.
     bool is_established_in_ring() const;
@@ -96,6 +98,8 @@ class Heartbeats {
     int64_t announce_confirm_at_us_ = kNever;
     // The send time of the newest heartbeat that a quorum has acknowledged.
     int64_t last_quorum_contact_us_ = 0;
+    // The same, but -1 until a quorum has responded in this epoch.
+    int64_t proved_us_ = -1;
 };
 
 }  // namespace assent::core

@@ -13,6 +13,8 @@
 #include "core/election/master_state.h"
 #include "core/membership/voter_sets.h"
 #include "core/options.h"
+#include "core/rollback/loss_detector.h"
+#include "core/rollback/startup_wait.h"
 #include "core/quorum.h"
 #include "core/replication/local_application.h"
 #include "core/replication/outcome_tracker.h"
@@ -26,8 +28,10 @@
 namespace assent::core {
 
 Canceller::Canceller(const Components& components)
-    : options_(components.options), log_(components.log), hard_state_(components.hard_state),
-      storage_(components.storage), progress_(components.progress), outcomes_(components.outcomes),
+    : options_(components.options), losses_(components.losses),
+      startup_wait_(components.startup_wait), log_(components.log),
+      hard_state_(components.hard_state), storage_(components.storage),
+      progress_(components.progress), outcomes_(components.outcomes),
       application_(components.application), in_sync_(components.in_sync),
       master_state_(components.master_state), update_(components.update),
       proposer_(components.proposer) {}
@@ -88,6 +92,8 @@ bool Canceller::is_blocked_by_rejections(Index index) const {
 bool Canceller::is_provably_unconfirmed(Index index) const {
     // No earlier master has seen an entry of the current epoch.
     if (log_.epoch_at(index) == hard_state_.ballot()) return true;
+    // Another host has seen the entry confirmed, so the voters have forgotten their acceptance.
+    if (index <= losses_.confirmed().position.index) return false;
 
     // An inherited entry was not confirmed if the voters that may have accepted it are too few for
     // any quorum that an earlier master could have used. That includes every configuration since
@@ -108,10 +114,22 @@ bool Canceller::is_provably_unconfirmed(Index index) const {
     });
 }
 
+// A voter that has booted may have forgotten its acceptance (rule R23). That matters only if some
+// other voter may have accepted the entry, because otherwise no intact copy is left.
+bool Canceller::is_possible_acceptor(const Voter& voter, Index index) const {
+    if (lacks_proof_against_acceptance(voter, index)) return true;
+    const bool is_unverified = voter.node == options_.node
+                                   ? startup_wait_.may_have_forgotten_acceptances()
+                                   : progress_.find(voter)->may_have_forgotten;
+    return is_unverified && !holds_for_all_voters(log_.config(), [&](const Voter& other) {
+               return !lacks_proof_against_acceptance(other, index);
+           });
+}
+
 // Acceptances are durable and final (rule R5), so a voter that reports an entry as durable but not
 // accepted in this epoch did not accept it for an earlier master either. A voter that does not have
 // the entry proves nothing, because it may have accepted the entry and truncated it since.
-bool Canceller::is_possible_acceptor(const Voter& voter, Index index) const {
+bool Canceller::lacks_proof_against_acceptance(const Voter& voter, Index index) const {
     if (voter.node == options_.node) {
         const bool may_have_forgotten =
             voter.ledger != hard_state_.ledger_id() || hard_state_.is_rolled_back();

@@ -30,6 +30,8 @@ class Canceller {
   private:
     // Returns true unless `voter` is known never to have accepted the entry at `index`.
     bool is_possible_acceptor(const Voter& voter, Index index) const;
+    // Like is_possible_acceptor(), but trusts the disk of a voter that has booted.
+    bool lacks_proof_against_acceptance(const Voter& voter, Index index) const;
     // Returns whether the arbiters' records prove that no in-sync set confirmed the entry at
     // `index`.
     bool can_rule_out_in_sync_confirmation(Index index) const;
@@ -44,6 +46,8 @@ class Canceller {
 
     // Components that this class reads but does not modify.
     const Options& options_;
+    const LossDetector& losses_;
+    const StartupWait& startup_wait_;
     const Log& log_;
     const HardState& hard_state_;
     const Storage& storage_;

@@ -12,6 +12,7 @@
 #include "core/membership/cluster_view.h"
 #include "core/membership/peer_table.h"
 #include "core/options.h"
+#include "core/rollback/startup_wait.h"
 #include "core/outbox.h"
 #include "core/reads/read_lease_grantor.h"
 #include "core/replication/local_application.h"
@@ -28,10 +29,10 @@
 namespace assent::core {
 
 Follower::Follower(const Components& components)
-    : options_(components.options), context_(components.context), log_(components.log),
-      durability_(components.durability), hard_state_(components.hard_state),
-      application_(components.application), suitability_(components.suitability),
-      view_(components.view), rollback_(components.rollback),
+    : options_(components.options), startup_wait_(components.startup_wait),
+      context_(components.context), log_(components.log), durability_(components.durability),
+      hard_state_(components.hard_state), application_(components.application),
+      suitability_(components.suitability), view_(components.view), rollback_(components.rollback),
       master_state_(components.master_state), update_(components.update),
       outbox_(components.outbox), storage_(components.storage), compaction_(components.compaction),
       outcomes_(components.outcomes), election_(components.election),
@@ -182,6 +183,8 @@ void Follower::handle_persisted() {
 
 void Follower::send_ack(bool even_if_unchanged) {
     if (!master_state_.master() || !epoch_state_.matched_index) return;
+    // This node may have promised a later master not to support this one (rule R23).
+    if (startup_wait_.is_silent()) return;
     // The ballot must be durable first. Otherwise this node could crash, forget the epoch, and let
     // an earlier master overwrite the entries that it has acknowledged (rule R1).
     if (!hard_state_.is_durable()) return;
@@ -195,6 +198,7 @@ void Follower::send_ack(bool even_if_unchanged) {
         ack.rejected.clear();
     }
     ack.digest = log_.position_at(ack.durable).digest;
+    ack.may_have_forgotten = startup_wait_.may_have_forgotten_acceptances();
     if (!even_if_unchanged && ack == last_ack_) return;
     last_ack_ = ack;
     // The master must have applied this much before it can provide a usable snapshot (rule R11).
@@ -228,6 +232,7 @@ void Follower::handle_heartbeat(const Header& header, const Heartbeat& heartbeat
     // The ACK goes first, so that a master that was rolled back detects this before the heartbeat
     // response allows it to serve a read (rule R15).
     send_ack(/*even_if_unchanged=*/true);
+    if (startup_wait_.is_silent()) return;
     HeartbeatResponse response{heartbeat.epoch, heartbeat.id, is_read_lease_granted,
                                durability_.typical_sync_us(), suitability_.reported_cpu_wait_us()};
     response.declines_proposals = epoch_state_.has_discarded_proposal && pacer_.is_pipelining();

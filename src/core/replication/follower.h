@@ -145,6 +145,7 @@ class Follower {
 
     // Components that this class reads but does not modify.
     const Options& options_;
+    const StartupWait& startup_wait_;
     const Context& context_;
     const Log& log_;
     const Durability& durability_;

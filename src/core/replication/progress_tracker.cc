@@ -57,6 +57,7 @@ void ProgressTracker::handle_ack(const Header& header, const Ack& ack) {
     follower->progress.accepted = ack.accepted;
     follower->max_accepted = std::max(follower->max_accepted, ack.accepted);
     follower->rejections = ack.rejected;
+    follower->may_have_forgotten = ack.may_have_forgotten;
     follower->needs_snapshot = ack.needs_snapshot;
     peers_.record_durable(header.from, acknowledged, ack.accepted);
 

@@ -26,6 +26,8 @@ struct FollowerProgress {
     // The highest accepted index that the node has reported in this epoch. An acceptance stays
     // valid even if a rollback makes the node forget it.
     Index max_accepted;
+    // See Ack::may_have_forgotten.
+    bool may_have_forgotten = false;
     // Whether the node's application is waiting for a snapshot.
     bool needs_snapshot = false;
     // When the node's last ACK or heartbeat response arrived.

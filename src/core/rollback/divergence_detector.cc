@@ -12,6 +12,7 @@
 #include "core/membership/reconfiguration.h"
 #include "core/membership/voter_sets.h"
 #include "core/options.h"
+#include "core/rollback/loss_detector.h"
 #include "core/quorum.h"
 #include "core/replication/follower.h"
 #include "core/replication/outcome_tracker.h"
@@ -25,15 +26,16 @@
 namespace assent::core {
 
 DivergenceDetector::DivergenceDetector(const Components& components)
-    : options_(components.options), log_(components.log), hard_state_(components.hard_state),
-      compaction_(components.compaction), follower_(components.follower),
-      outcomes_(components.outcomes), view_(components.view), peers_(components.peers),
-      reconfiguration_(components.reconfiguration), master_state_(components.master_state),
-      update_(components.update), storage_(components.storage), arbiters_(components.arbiters),
-      stale_(components.stale) {}
+    : options_(components.options), losses_(components.losses), log_(components.log),
+      hard_state_(components.hard_state), compaction_(components.compaction),
+      follower_(components.follower), outcomes_(components.outcomes), view_(components.view),
+      peers_(components.peers), reconfiguration_(components.reconfiguration),
+      master_state_(components.master_state), update_(components.update),
+      storage_(components.storage), arbiters_(components.arbiters), stale_(components.stale) {}
 
 void DivergenceDetector::begin_epoch() {
     master_epoch_entry_ = Position();
+    disputed_entry_ = EntryId();
     has_diverged_from_master_ = needs_refetch_ = false;
 }
 
@@ -79,6 +81,10 @@ bool DivergenceDetector::verify_master_epoch() {
     return false;
 }
 
+Index DivergenceDetector::protected_index() const {
+    return std::max(outcomes_.confirm_index(), losses_.confirmed().position.index);
+}
+
 bool DivergenceDetector::truncate_conflict(Index from, Epoch master_entry_epoch) {
     // A master never replaces its own entries (Leader Append-Only, Raft paper, section 5.3). If it
     // appears to, it has been rolled back, and the entries here may already be confirmed.
@@ -88,7 +94,7 @@ bool DivergenceDetector::truncate_conflict(Index from, Epoch master_entry_epoch)
     }
     // Neither a confirmed entry nor a CANCEL that took effect may be removed, because clients and
     // the application have already received the outcome (rule R16).
-    if (from <= outcomes_.confirm_index()) {
+    if (from <= protected_index()) {
         handle_confirmed_conflict();
         return false;
     }
@@ -159,6 +165,8 @@ void DivergenceDetector::handle_confirmed_conflict() {
 void DivergenceDetector::handle_outcome_conflict(Index index) {
     if (!master_epoch_entry_.index || has_diverged_from_master_) return;
     has_diverged_from_master_ = true;
+    const Position position = log_.position_at(index);
+    disputed_entry_ = {position, log_.find_run(position.epoch)->digest};
     update_.log(LogEvent::outcome_diverged,
                 {.node = master_state_.master(),
                  .index = index,
@@ -178,23 +186,36 @@ void DivergenceDetector::report_master_rollback(Index index) {
 // master may be using a configuration that was replaced long ago (rule R16).
 void DivergenceDetector::maybe_quarantine_ledger() {
     if (!has_diverged_from_master_ || !follower_.first_announced_stored_index()) return;
+    const NodeId master = master_state_.master();
+    const Status* status = peers_.latest_status(master);
+    if (!status || !is_accounted_for_by(*status)) return;
+    if (!losses_.is_outranked_by(master, *status) && !has_quorum_adopted_master()) return;
+    update_.request_exit(LogEvent::exit_for_quarantine,
+                         {.node = master, .index = outcomes_.confirm_index()});
+}
+
+// A master that lacks confirmed writes either steps down or records their loss (rule R24).
+bool DivergenceDetector::is_accounted_for_by(const Status& master) const {
+    if (master.master_epoch != hard_state_.ballot()) return false;
+    if (disputed_entry_ && !master.outline.has_given_up(disputed_entry_)) return false;
+    return !master.outline.is_behind(losses_.confirmed());
+}
+
+bool DivergenceDetector::has_quorum_adopted_master() {
     const Config& config = log_.config();
     const auto has_other_history = [this](const Voter& voter) {
         return shares_history_with_master(voter);
     };
-    if (!is_majority(config, has_other_history)) {
-        // Fewer voters are enough if the arbiters have recorded an in-sync set of that master.
-        if (!log_.has_arbiters() || !can_reach_quorum(config, has_other_history)) return;
-        arbiters_.refresh_records(options_.heartbeat_us);
-        const auto has_recorded_master = [this](ArbiterId id) {
-            const ArbiterSession* session = arbiters_.find_connected(id);
-            return session && session->record.in_sync.epoch == hard_state_.ballot() &&
-                   digests_agree(session->record.in_sync.digest, master_epoch_entry_.digest);
-        };
-        if (!is_arbiter_majority(config, has_recorded_master)) return;
-    }
-    update_.request_exit(LogEvent::exit_for_quarantine,
-                         {.node = master_state_.master(), .index = outcomes_.confirm_index()});
+    if (is_majority(config, has_other_history)) return true;
+    // Fewer voters are enough if the arbiters have recorded an in-sync set of that master.
+    if (!log_.has_arbiters() || !can_reach_quorum(config, has_other_history)) return false;
+    arbiters_.refresh_records(options_.heartbeat_us);
+    const auto has_recorded_master = [this](ArbiterId id) {
+        const ArbiterSession* session = arbiters_.find_connected(id);
+        return session && session->record.in_sync.epoch == hard_state_.ballot() &&
+               digests_agree(session->record.in_sync.digest, master_epoch_entry_.digest);
+    };
+    return is_arbiter_majority(config, has_recorded_master);
 }
 
 bool DivergenceDetector::shares_history_with_master(const Voter& voter) const {
@@ -232,6 +253,10 @@ bool DivergenceDetector::verify_voter_history(const Header& header, const Positi
                      .other_position = confirmed});
     stale_.invalidate_status();
     return false;
+}
+
+void DivergenceDetector::handle_status(const Header& header, const Status& status) {
+    if (status.ledger_empty) unmatched_confirmed_positions_.erase({header.from, header.ledger});
 }
 
 bool DivergenceDetector::is_missing_entries_of(const Member& member) const {

@@ -34,6 +34,8 @@ class DivergenceDetector {
     // Returns whether this node cannot be a candidate although its ledger is more recent than those
     // of all voters. This can happen after a restore, and prevents any election.
     bool is_ahead_of_all_voters() const;
+    // Returns the write whose outcome differs on the master, if there is one.
+    const EntryId& disputed_entry() const { return disputed_entry_; }
     // Returns whether list_diverged_nodes() may return any nodes. This is a cheap test.
     bool has_possible_divergence() const { return !unmatched_confirmed_positions_.empty(); }
     // Returns the nodes whose confirmed entries this node has found to differ from its own.
@@ -60,6 +62,8 @@ class DivergenceDetector {
     // process moves this ledger to another directory and starts with an empty one.
     void maybe_quarantine_ledger();
 
+    // Forgets a mismatch with the sender of `status` if that node has given up the entry.
+    void handle_status(const Header& header, const Status& status);
     // Records the position of the master's EPOCH entry, which each heartbeat includes.
     void set_master_epoch_entry(const Position& position) { master_epoch_entry_ = position; }
     // Returns whether the next FETCH must start at the confirm index, and clears that request.
@@ -74,6 +78,13 @@ class DivergenceDetector {
     Index find_outcome_depending_on(Index from) const;
     // Returns the index of a delivered entry whose outcome `entry` would change, or 0.
     Index find_outcome_changed_by(const Entry& entry) const;
+    // Returns the last index that is known to be confirmed, here or by another host (rule R24).
+    Index protected_index() const;
+    // Returns whether the master has all confirmed writes of this ledger, or has recorded their
+    // loss.
+    bool is_accounted_for_by(const Status& master) const;
+    // Returns whether a quorum of the voters in this node's configuration has the master's history.
+    bool has_quorum_adopted_master();
     // Returns whether `voter` is the master, or follows it and has the same history.
     bool shares_history_with_master(const Voter& voter) const;
 
@@ -89,6 +100,7 @@ class DivergenceDetector {
 
     // Components that this class reads but does not modify.
     const Options& options_;
+    const LossDetector& losses_;
     const Log& log_;
     const HardState& hard_state_;
     const Compaction& compaction_;
@@ -108,6 +120,8 @@ class DivergenceDetector {
     Position master_epoch_entry_;
     // See has_diverged_from_master().
     bool has_diverged_from_master_ = false;
+    // See disputed_entry().
+    EntryId disputed_entry_;
     // Whether the ledgers differ within one epoch. Comparing epochs then cannot locate the first
     // difference, so all unconfirmed entries must be fetched and compared.
     bool needs_refetch_ = false;

@@ -12,6 +12,8 @@
 #include "core/membership/peer_table.h"
 #include "core/membership/voter_sets.h"
 #include "core/options.h"
+#include "core/rollback/loss_detector.h"
+#include "core/rollback/startup_wait.h"
 #include "core/outbox.h"
 #include "core/quorum.h"
 #include "core/replication/follower.h"
@@ -36,7 +38,8 @@ RollbackDetector::RollbackDetector(const Components& components, const Recovered
       peers_(components.peers), arbiters_(components.arbiters),
       master_state_(components.master_state), update_(components.update),
       outbox_(components.outbox), hard_state_(components.hard_state), storage_(components.storage),
-      election_(components.election), mastership_(components.mastership), stale_(components.stale),
+      election_(components.election), mastership_(components.mastership),
+      startup_wait_(components.startup_wait), losses_(components.losses), stale_(components.stale),
       log_at_start_(recovered.last, recovered.runs), ballot_at_start_(recovered.state.ballot),
       accepted_index_at_start_(recovered.accepted_index), checked_by_{options_.node} {}
 
@@ -54,6 +57,7 @@ void RollbackDetector::expect_checks_from(const std::vector<NodeId>& new_members
 bool RollbackDetector::is_check_pending() const { return context_.now_us() < check_deadline_us(); }
 
 int64_t RollbackDetector::check_deadline_us() const {
+    if (startup_wait_.is_silent()) return startup_wait_.silent_until_us();
     // This runs in every step, so return early in the common case.
     if (context_.now_us() >= std::max(peer_deadline_us_, arbiter_deadline_us_)) return 0;
     const bool peers_have_checked =
@@ -249,7 +253,7 @@ std::optional<Index> RollbackDetector::recovery_target() const {
 }
 
 void RollbackDetector::maybe_finish_recovery() {
-    if (caught_up_epoch_ == hard_state_.ballot()) return;
+    if (caught_up_epoch_ == hard_state_.ballot() || startup_wait_.is_silent()) return;
     // The target must be confirmed as well as durable. Otherwise an entry could still be undecided
     // although this node may have forgotten that it accepted it (rules R7 and R15).
     const std::optional<Index> target = recovery_target();
@@ -257,6 +261,7 @@ void RollbackDetector::maybe_finish_recovery() {
         outcomes_.confirm_index() < *target)
         return;
     caught_up_epoch_ = hard_state_.ballot();
+    startup_wait_.finish();
     if (!hard_state_.is_rolled_back()) return;
     hard_state_.set_rolled_back(false);
     stale_.invalidate_status();
@@ -264,6 +269,8 @@ void RollbackDetector::maybe_finish_recovery() {
 }
 
 void RollbackDetector::reset_for_new_cluster() {
+    startup_wait_.finish();
+    losses_.reset_for_new_cluster();
     hard_state_.set_rolled_back(false);
     caught_up_epoch_ = hard_state_.ballot();
 }

@@ -32,7 +32,7 @@ class RollbackDetector {
     RollbackDetector(const Components& components, const RecoveredLedger& recovered);
 
     // Returns whether a peer or an arbiter may still report a rollback. Until then, this node
-    // neither votes nor campaigns.
+    // neither votes nor campaigns. This includes the wait after a boot (rule R23).
     bool is_check_pending() const;
     // Returns the latest time at which is_check_pending() becomes false. The result is 0 or in the
     // past if no check is pending.
@@ -115,6 +115,8 @@ class RollbackDetector {
     Storage& storage_;
     Election& election_;
     Mastership& mastership_;
+    StartupWait& startup_wait_;
+    LossDetector& losses_;
     StaleFlags& stale_;
 
     // The ledger's epochs and last position, the ballot and the accepted index, all as of startup.

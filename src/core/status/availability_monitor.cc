@@ -18,6 +18,8 @@
 #include "core/membership/voter_sets.h"
 #include "core/message.h"
 #include "core/options.h"
+#include "core/rollback/loss_detector.h"
+#include "core/rollback/startup_wait.h"
 #include "core/quorum.h"
 #include "core/reads/read_queue.h"
 #include "core/replication/canceller.h"
@@ -120,7 +122,8 @@ std::optional<uint32_t> count_tolerated_failures(const std::vector<Node>& nodes,
 }  // namespace
 
 AvailabilityMonitor::AvailabilityMonitor(const Components& components)
-    : options_(components.options), context_(components.context), log_(components.log),
+    : options_(components.options), losses_(components.losses),
+      startup_wait_(components.startup_wait), context_(components.context), log_(components.log),
       hard_state_(components.hard_state), canceller_(components.canceller),
       outcomes_(components.outcomes), election_(components.election),
       handover_(components.handover), reads_(components.reads), view_(components.view),
@@ -215,7 +218,7 @@ WriteAvailability AvailabilityMonitor::evaluate_requests() const {
 
 WriteAvailability AvailabilityMonitor::evaluate_as_follower() const {
     const NodeId master = master_state_.master();
-    if (divergence_.has_diverged_from_master())
+    if (master && divergence_.has_diverged_from_master())
         return lasting_outage({ReasonCode::master_diverged, master});
     if (!master_state_.has_live_master()) return evaluate_without_master();
     // Requests are forwarded to the master only over the peer connection, never over CPG.
@@ -231,7 +234,9 @@ WriteAvailability AvailabilityMonitor::evaluate_as_follower() const {
 WriteAvailability AvailabilityMonitor::evaluate_without_master() const {
     const std::vector<Voter>& voters = log_.config().voters;
     if (voters.empty()) return lasting_outage({ReasonCode::ledger_empty});
+    if (lacks_confirmed_entries()) return lasting_outage(losses_.explain_missing());
     if (Reason missing = explain_missing_voters()) return lasting_outage(std::move(missing));
+    if (Reason booting = explain_startup_wait()) return lasting_outage(std::move(booting));
     if (!voter_health_.has_enough_electors()) {
         // Enough voters are present, so some of them must have diverged or been rolled back.
         const bool histories_have_diverged =
@@ -265,6 +270,9 @@ WriteAvailability AvailabilityMonitor::evaluate_without_master() const {
 
 WriteAvailability AvailabilityMonitor::evaluate_as_master() const {
     if (Reason missing = explain_missing_voters()) return lasting_outage(std::move(missing));
+    const auto is_present = [this](const Voter& voter) { return peers_.is_present(voter); };
+    if (arbiters_.is_majority_waiting() && !is_quorum(in_sync_.quorum(), is_present))
+        return lasting_outage({ReasonCode::arbiters_booting});
     std::vector<Voter> healthy;
     for (const auto* voters : {&log_.config().voters, &log_.config().outgoing}) {
         for (const Voter& voter : *voters) {
@@ -303,6 +311,40 @@ WriteAvailability AvailabilityMonitor::evaluate_as_master() const {
     availability.voter_changes = reconfiguration_.blocked_changes();
     if (availability.can_write) compute_fault_tolerance(healthy, availability);
     return availability;
+}
+
+// A node that is merely outdated waits for an election, or for the nodes that are in sync.
+bool AvailabilityMonitor::lacks_confirmed_entries() const {
+    if (master_state_.has_live_master() || !losses_.is_behind()) return false;
+    const bool is_holder_present = std::ranges::any_of(view_.members(), [this](NodeId node) {
+        const Status* status = peers_.latest_status(node);
+        return status && status->outline.contains(losses_.missing());
+    });
+    if (is_holder_present) return log_.last() > losses_.missing().position;
+    const auto is_present = [this](const Voter& voter) { return peers_.is_present(voter); };
+    return voter_health_.can_form_quorum(is_present) || hard_state_.is_rolled_back();
+}
+
+Reason AvailabilityMonitor::explain_startup_wait() const {
+    if (startup_wait_.is_silent()) {
+        const int64_t until_us = startup_wait_.silent_until_us();
+        constexpr int64_t kSecondUs = 1'000'000;
+        // The time is rounded up to five seconds, because each new reason is logged.
+        const int64_t seconds = (until_us - context_.now_us()) / (5 * kSecondUs) * 5 + 5;
+        return {.code = ReasonCode::awaiting_voters_after_boot,
+                .number = until_us == kNever ? 0 : uint64_t(seconds),
+                .nodes = startup_wait_.list_awaited_nodes()};
+    }
+    Reason booting{ReasonCode::voters_booting};
+    const auto is_ready = [&](const Voter& voter) {
+        return peers_.is_present(voter) && !std::ranges::count(booting.nodes, voter.node);
+    };
+    for (const auto& [node, status] : peers_.latest_statuses()) {
+        if (status.is_silent && view_.contains(node)) booting.nodes.push_back(node);
+    }
+    if (is_majority(log_.config(), is_ready)) return {};
+    if (arbiters_.is_majority_waiting()) return {ReasonCode::arbiters_booting};
+    return booting.nodes.empty() || voter_health_.can_form_quorum(is_ready) ? Reason() : booting;
 }
 
 Reason AvailabilityMonitor::explain_missing_voters() const {

@@ -32,6 +32,9 @@ class AvailabilityMonitor {
     // also announces any change, and refuses its queued writes during a prolonged outage.
     void refresh();
 
+    // Returns whether the group has no master because confirmed entries are missing (rule R24).
+    bool lacks_confirmed_entries() const;
+
   private:
     // Returns when the cached availability must be evaluated again.
     int64_t cache_deadline_us() const;
@@ -55,6 +58,8 @@ class AvailabilityMonitor {
     WriteAvailability evaluate_as_master() const;
     // Returns why the voters that are present are not enough, or an empty reason if they are.
     Reason explain_missing_voters() const;
+    // Returns a reason if nodes or arbiters that have booted prevent an election (rule R23).
+    Reason explain_startup_wait() const;
     // Returns a reason that names the next entry if it is rejected but cannot be cancelled because
     // an earlier master may have confirmed it (rule R7). Otherwise returns an empty reason.
     Reason explain_entry_in_doubt() const;
@@ -76,6 +81,8 @@ class AvailabilityMonitor {
 
     // Components that this class reads but does not modify.
     const Options& options_;
+    const LossDetector& losses_;
+    const StartupWait& startup_wait_;
     const Context& context_;
     const Log& log_;
     const HardState& hard_state_;

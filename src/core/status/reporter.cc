@@ -15,6 +15,8 @@
 #include "core/membership/voter_sets.h"
 #include "core/message.h"
 #include "core/options.h"
+#include "core/rollback/loss_detector.h"
+#include "core/rollback/startup_wait.h"
 #include "core/quorum.h"
 #include "core/reads/read_lease.h"
 #include "core/replication/follower.h"
@@ -31,7 +33,8 @@
 namespace assent::core {
 
 Reporter::Reporter(const Components& components)
-    : options_(components.options), context_(components.context), log_(components.log),
+    : options_(components.options), losses_(components.losses),
+      startup_wait_(components.startup_wait), context_(components.context), log_(components.log),
       durability_(components.durability), hard_state_(components.hard_state),
       storage_(components.storage), follower_(components.follower), progress_(components.progress),
       outcomes_(components.outcomes), application_(components.application),
@@ -92,20 +95,25 @@ ReplicaStatus Reporter::make_status() const {
                          {}};
     status.availability.refuses_requests = availability_.current().refuses_requests;
     describe_arbiters(status);
+    status.lacks_confirmed_entries = availability_.lacks_confirmed_entries();
+    status.losses = losses_.list_unacknowledged_losses();
     return status;
 }
 
 GroupReadiness Reporter::make_readiness() const {
     const bool can_campaign = find_voter(log_.config(), options_.node, hard_state_.ledger_id()) &&
                               view_.contains(options_.node) && !hard_state_.is_rolled_back() &&
-                              log_.has_arbiters() && arbiters_.is_majority_connected();
+                              !startup_wait_.is_silent() && log_.has_arbiters() &&
+                              arbiters_.is_majority_connected();
     const bool has_working_disk =
         storage_.disk_space() == DiskSpace::sufficient && !suitability_.is_local_disk_stalled();
     const bool has_application = application_.is_responsive() && !application_.needs_snapshot();
     return {.cluster = hard_state_.cluster(),
             .ledger = hard_state_.ledger_id(),
             .is_ready = can_campaign && has_working_disk && has_application,
-            .is_preferred = master_state_.is_master() && suitability_.preference() > 0};
+            .is_preferred = master_state_.is_master() && suitability_.preference() > 0,
+            .confirmed = losses_.confirmed(),
+            .epoch_digest = log_.runs().empty() ? 0 : log_.runs().back().digest};
 }
 
 std::vector<NodeId> Reporter::list_serving_nodes() const {
@@ -174,6 +182,8 @@ void Reporter::describe_health(Progress& row) const {
     row.has_space = voter_health_.has_space(row.node);
     row.sync_us = suitability_.sync_us(row.node);
     row.slow_disk = suitability_.has_slow_disk(row.node);
+    if (suitability_.is_losing_packets(row.node))
+        row.loss_percent = suitability_.loss_percent(row.node);
     if (row.present && is_self) row.loading = application_.snapshot_progress();
     if (row.present && status) row.loading = status->loading;
 
@@ -204,6 +214,7 @@ void Reporter::describe_arbiters(ReplicaStatus& status) const {
 
     const Config& config = log_.config();
     for (const auto& [address, session] : sessions) {
+        if (arbiters_.is_being_retired(address)) continue;
         const ArbiterEndpoint endpoint{address, session.id};
         const auto contains_endpoint = [&endpoint](const Arbitration& arbitration) {
             return std::find(arbitration.arbiters.begin(), arbitration.arbiters.end(), endpoint) !=

@@ -12,6 +12,10 @@
 #include "core/membership/cluster_view.h"
 #include "core/membership/peer_table.h"
 #include "core/options.h"
+#include "core/membership/voter_sets.h"
+#include "core/reads/heartbeats.h"
+#include "core/rollback/loss_detector.h"
+#include "core/rollback/startup_wait.h"
 #include "core/outbox.h"
 #include "core/quorum.h"
 #include "core/replication/local_application.h"
@@ -35,14 +39,15 @@ constexpr int64_t kStatusRoundIntervalUs = 250'000;
 }  // namespace
 
 StatusSender::StatusSender(const Components& components)
-    : options_(components.options), log_(components.log), durability_(components.durability),
-      hard_state_(components.hard_state), storage_(components.storage),
-      application_(components.application), suitability_(components.suitability),
-      view_(components.view), arbiters_(components.arbiters), rollback_(components.rollback),
-      divergence_(components.divergence), availability_(components.availability),
-      master_state_(components.master_state), context_(components.context),
-      outbox_(components.outbox), election_(components.election), peers_(components.peers),
-      stale_(components.stale) {}
+    : options_(components.options), heartbeats_(components.heartbeats), losses_(components.losses),
+      startup_wait_(components.startup_wait), log_(components.log),
+      durability_(components.durability), hard_state_(components.hard_state),
+      storage_(components.storage), application_(components.application),
+      suitability_(components.suitability), view_(components.view), arbiters_(components.arbiters),
+      rollback_(components.rollback), divergence_(components.divergence),
+      availability_(components.availability), master_state_(components.master_state),
+      context_(components.context), outbox_(components.outbox), election_(components.election),
+      peers_(components.peers), stale_(components.stale) {}
 
 Status StatusSender::make_status() const {
     Status status;
@@ -57,6 +62,8 @@ Status StatusSender::make_status() const {
     status.ledger_empty = !log_.last_index();
     if (!log_.runs().empty()) status.epoch_digest = log_.runs().back().digest;
     status.rolled_back = hard_state_.is_rolled_back();
+    status.is_silent = startup_wait_.is_silent();
+    status.missing = losses_.missing();
     status.diverged_nodes = divergence_.list_diverged_nodes();
     status.disk_low = storage_.disk_space() != DiskSpace::sufficient;
     status.disk_full = storage_.disk_space() == DiskSpace::exhausted;
@@ -65,6 +72,7 @@ Status StatusSender::make_status() const {
     status.nodelist = view_.nodelist();
     status.connections = view_.connections();
     status.reaches_arbiters = log_.has_arbiters() && arbiters_.is_majority_working();
+    status.loss_percent = suitability_.loss_percent(options_.node);
 
     status.application = application_.state();
     status.loading = application_.snapshot_progress();
@@ -76,6 +84,23 @@ Status StatusSender::make_status() const {
     return status;
 }
 
+void StatusSender::describe_history(Status& status) const {
+    status.outline = losses_.make_stored_outline();
+    status.confirmed = losses_.confirmed();
+    status.disputed = divergence_.disputed_entry();
+    status.voters = node_ids_of(select_voters(log_.config(), [this](const Voter& voter) {
+        return voter.node != options_.node || voter.ledger == hard_state_.ledger_id();
+    }));
+    if (!master_state_.is_master()) return;
+    for (PeerObservation& observation : status.observations) {
+        for (const auto& [node, peer] : peers_.all()) {
+            if (peer.ledger_id() == observation.ledger)
+                observation.is_vouched_for =
+                    heartbeats_.has_proved_quorum_since(peer.first_heard_us() + 1);
+        }
+    }
+}
+
 void StatusSender::send(bool wants_responses) {
     constexpr int64_t kMinSpacingUs = 20'000;
     // Without a periodic refresh, a lost STATUS would leave the other nodes with outdated
@@ -84,6 +109,7 @@ void StatusSender::send(bool wants_responses) {
     Status status = make_status();
     status.reply_requested = wants_responses;
     status.observations = peers_.summarize_reports();
+    describe_history(status);
     status.replaced_incarnation = rollback_.replaced_incarnation();
     status.dropped_incarnations = peers_.take_dropped_incarnations();
     announced_diverged_nodes_ = status.diverged_nodes;
@@ -122,8 +148,8 @@ bool StatusSender::should_run_rounds() const {
         return true;
     // This node cannot finish recovering from a rollback or report rejections until the master has
     // checked it for a rollback.
-    const bool needs_master_check =
-        hard_state_.is_rolled_back() || !application_.is_accepting_implicitly();
+    const bool needs_master_check = hard_state_.is_rolled_back() || hard_state_.is_unverified() ||
+                                    !application_.is_accepting_implicitly();
     return needs_master_check && !rollback_.is_checked_by(master_state_.master());
 }
 

@@ -53,11 +53,17 @@ class StatusSender {
     bool should_run_rounds() const;
     // Returns when maybe_repeat_probe() is due, or kNever.
     int64_t repeat_probe_deadline_us() const;
+    // Adds the fields from which other nodes judge ledgers (rules R23 and R24). Call it after
+    // setting the observations.
+    void describe_history(Status& status) const;
     // Broadcasts a STATUS once the hard state is durable, and restarts all timers.
     void send(bool wants_responses);
 
     // Components that this class reads but does not modify.
     const Options& options_;
+    const Heartbeats& heartbeats_;
+    const LossDetector& losses_;
+    const StartupWait& startup_wait_;
     const Log& log_;
     const Durability& durability_;
     const HardState& hard_state_;

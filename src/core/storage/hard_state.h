@@ -34,13 +34,15 @@ class HardState {
     Member self() const { return {state_.node, state_.ledger}; }
     // Returns whether the ledger has been rolled back and has not caught up yet (rule R15).
     bool is_rolled_back() const { return state_.rolled_back; }
+    // Returns whether the disk may have changed since this node last caught up (rule R23).
+    bool is_unverified() const { return state_.unverified; }
     // Returns the duration of the longest read lease that this node has granted and that may still
     // be valid (rule R8).
     uint64_t longest_read_lease_us() const { return state_.longest_lease_us; }
 
     // Returns whether the state has changed in the current step.
-    bool is_dirty() const { return is_dirty_; }
-    // Returns whether all changes have been synced to disk.
+    bool is_dirty() const { return is_dirty_ || has_hint_; }
+    // Returns whether all changes on which a message may depend have been synced to disk.
     bool is_durable() const { return !is_dirty_ && durability_.last_completed() >= last_persist_; }
     // Returns the persist request that must complete before the current state is durable.
     PersistSeq required_persist() const {
@@ -74,10 +76,22 @@ class HardState {
         state_.longest_lease_us = duration_us;
         is_dirty_ = true;
     }
+    // Clears the flag that is_unverified() returns. No message waits for this change.
+    void mark_verified() {
+        state_.unverified = false;
+        has_hint_ = true;
+    }
+    // Sets the confirmed entry that the next process must know of (rule R24). No message waits for
+    // this change.
+    void set_known_confirmed(const EntryId& entry) {
+        state_.known_confirmed = entry;
+        has_hint_ = true;
+    }
+
     // Records that persist request `seq` is writing the current state.
     void mark_saved(PersistSeq seq) {
-        last_persist_ = seq;
-        is_dirty_ = false;
+        if (is_dirty_) last_persist_ = seq;
+        is_dirty_ = has_hint_ = false;
     }
 
   private:
@@ -87,7 +101,9 @@ class HardState {
     NodeState state_;
     // Whether `state_` has changes that are not part of any persist request yet.
     bool is_dirty_ = false;
-    // The last persist request that included the state.
+    // The same for the changes for which no message waits.
+    bool has_hint_ = false;
+    // The last persist request that included a change for which messages wait.
     PersistSeq last_persist_;
 };
 

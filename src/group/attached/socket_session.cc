@@ -17,19 +17,23 @@ constexpr int64_t kMaxPongDelayForQueriesUs = 50'000;
 
 // Copies the stamp of `entry`, if it has one, to a Prepare or Confirm message.
 template <typename Message> void copy_stamp(const Entry& entry, Message& message) {
-    if (!entry.stamp) return;
-    pb::ToApplication::Stamp& stamp = *message.mutable_stamp();
+    if (entry.stamp) *message.mutable_stamp() = encode_stamp(entry);
+}
+
+}  // namespace
+
+pb::ToApplication::Stamp encode_stamp(const Entry& entry) {
+    pb::ToApplication::Stamp stamp;
     stamp.set_time_us(entry.stamp->time_us);
     stamp.set_node(entry.stamp->node.value);
     stamp.set_version(entry.stamp->version);
     stamp.set_elapsed_us(entry.stamp->elapsed_us);
     stamp.set_seed(derive_seed(entry));
-    if (entry.stamp->principal.empty()) return;
+    if (entry.stamp->principal.empty()) return stamp;
     stamp.mutable_caller()->set_principal(entry.stamp->principal);
     stamp.mutable_caller()->set_is_privileged(entry.stamp->is_privileged);
+    return stamp;
 }
-
-}  // namespace
 
 SocketSession::SocketSession(const pb::Attach& attach, const SessionLimits& limits,
                              ports::Clients& clients, uint64_t id, const Core& core)

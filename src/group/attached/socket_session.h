@@ -224,4 +224,7 @@ class SocketSession final : public ApplicationSession {
     Replies replies_;
 };
 
+// Returns the stamp of `entry`, which must have one, for a Prepare or Confirm message.
+pb::ToApplication::Stamp encode_stamp(const Entry& entry);
+
 }  // namespace assent::attached

@@ -35,6 +35,8 @@ constexpr int64_t kRunningNoticeTimeoutUs = 2'000'000;
 // The time within which a live node sends the first notice or reports a crash. The crash also
 // causes a handover, of which the forwarding node may learn first.
 constexpr int64_t kFirstNoticeTimeoutUs = 500'000;
+// The former master replies to a handover request only once its successor has been elected.
+constexpr int64_t kHandoverReplyTimeoutUs = 3'000'000;
 
 bool is_barrier(const pb::Request& request) { return request.read().level() == pb::LEVEL_BARRIER; }
 
@@ -142,7 +144,8 @@ void Requests::submit(const Origin& origin, pb::Request&& request) {
         start_read(pending);
     } else if (origin.kind == Origin::Kind::peer && pending.request.outcome().index() != 0) {
         handle_confirmed(pending, Index(pending.request.outcome().index()), Epoch());
-    } else if (pending.request.has_bootstrap() || pending.request.has_recover()) {
+    } else if (pending.request.has_bootstrap() || pending.request.has_recover() ||
+               (pending.request.has_accept_loss() && !core_.master())) {
         // These requests are handled locally, because they are used when there is no master.
         submit_to_core(pending);
     } else {
@@ -489,6 +492,8 @@ bool Requests::forward_to_peer(PendingRequest& pending, NodeId node, bool relay)
     const bool is_attached_query =
         !host_.is_built_in() && request.has_read() && !is_barrier(request);
     pending.retry_after_us = is_attached_query ? ports_.clock.raw_us() + kFirstNoticeTimeoutUs : 0;
+    if (request.has_move_master() && !request.move_master().node())
+        pending.retry_after_us = ports_.clock.raw_us() + kHandoverReplyTimeoutUs;
     return true;
 }
 
@@ -591,8 +596,9 @@ void Requests::on_core_response(const Response& response) {
                 return finish(pending, pb::OTHER_ERROR,
                               "nothing was done: " + describe(response.detail));
             finish(pending, pb::OTHER_ERROR,
-                   "that node cannot take over mastership: it is not a voter, is offline, or did "
-                   "not catch up in time; see 'assentctl status'");
+                   "that node cannot take over mastership: it is not a voter, is offline or not "
+                   "responding, did not catch up in time, or lost the election; see 'assentctl "
+                   "status'");
             return;
         case ResponseKind::busy:
             finish(pending, pb::BUSY,

@@ -62,6 +62,12 @@ std::string describe_cause(const LogRecord& record) {
             return fmt::format("its last entry {} is older than the local last entry {}",
                                fields.position, record.last);
         case LogCause::rolled_back: return "this ledger was rolled back and must catch up first";
+        case LogCause::other_voter_is_ahead:
+            return "this node has booted, and another voter has a more recent ledger";
+        case LogCause::candidate_lacks_confirmed_entry:
+            return "the candidate's ledger lacks a confirmed entry";
+        case LogCause::confirmed_entry_missing:
+            return fmt::format("this ledger lacks the confirmed entry {}", fields.position);
 
         case LogCause::node_has_higher_ballot:
             return fmt::format("node {} has reached epoch {}, which is higher than epoch {}",
@@ -92,6 +98,12 @@ std::string describe_cause(const LogRecord& record) {
         case LogCause::slower_disk:
             return fmt::format("a disk sync takes {} ms on this node and {} ms on the new master",
                                fields.number, fields.other_number);
+        case LogCause::packet_loss:
+            return fmt::format(
+                "this node loses packets: {} % of its requests to the arbiters need a "
+                "retransmission",
+                fields.number);
+        case LogCause::node_stops: return "the master is stopping";
         case LogCause::cpu_starved:
             return fmt::format(
                 "this node is short of CPU time: its scheduling delay is {} ms, compared with {} "
@@ -242,7 +254,23 @@ std::string describe(const LogRecord& record) {
         case LogEvent::handover_started:
             return fmt::format("handing over to node {}: {}", fields.node, cause);
         case LogEvent::handover_timed_out:
-            return fmt::format("handover cancelled: node {} did not catch up in time", fields.node);
+            return fmt::format("handover cancelled: node {} did not respond or catch up in time",
+                               fields.node);
+        case LogEvent::epoch_closed:
+            return fmt::format(
+                "the arbiters recorded that epoch {} ends at index {}, so any node with those "
+                "writes can continue alone",
+                fields.epoch, fields.index);
+        case LogEvent::epoch_not_closed:
+            return fmt::format(
+                "the arbiters did not record the end of epoch {} in time, so only the in-sync "
+                "nodes can continue alone",
+                fields.epoch);
+        case LogEvent::final_entries_copied:
+            return fmt::format(
+                "the last master stopped without a write that this node lacks; copied its EPOCH "
+                "entries up to {} from an arbiter",
+                fields.position);
 
         case LogEvent::fetch_started:
             return fmt::format("fetching entries from node {}: {}", fields.node, cause);
@@ -313,6 +341,22 @@ std::string describe(const LogRecord& record) {
         case LogEvent::rollback_recovered:
             return fmt::format("this ledger has caught up to index {}: this node is a voter again",
                                fields.index);
+        case LogEvent::startup_wait_expired:
+            return fmt::format(
+                "startup_wait_ms has passed without a report from {}: this node now trusts its "
+                "disk",
+                describe(fields.nodes));
+        case LogEvent::ledger_is_behind:
+            return fmt::format(
+                "this ledger lacks the confirmed entry {}, so this node cannot become master",
+                fields.position);
+        case LogEvent::loss_recorded:
+            return fmt::format(
+                "ALARM: the confirmed entries up to {} are lost, because a disk was reverted or "
+                "damaged. The group starts a new history. Run 'assentctl check'",
+                fields.position);
+        case LogEvent::arbiter_retired:
+            return fmt::format("the replaced arbiter {} is retired", fields.name);
         case LogEvent::two_masters:
             return fmt::format("ALARM: nodes {} and {} are both acting as master of epoch {}",
                                fields.node, fields.other_node, fields.epoch);
@@ -342,6 +386,12 @@ std::string describe(const LogRecord& record) {
                 "node {} has seen {}, but this process is at entry {} and epoch {}: this machine "
                 "was rolled back while it was running. assentd is exiting and must be restarted",
                 fields.node, cause, record.last, record.ballot);
+        case LogEvent::exit_to_rejoin:
+            return fmt::format(
+                "this node held an election without the confirmed entry {}, which node {} has. No "
+                "write was made since, so nothing is lost. At the next start, assentd will "
+                "quarantine the local data and resynchronize from that node",
+                fields.position, fields.node);
         case LogEvent::exit_for_quarantine:
             // This text is also stored in the file that requests the quarantine.
             return fmt::format(

@@ -16,6 +16,49 @@ constexpr const char* kFixNodelistHint =
     "corosync is not quorate: remove the lost nodes from the nodelist in corosync.conf, remove any "
     "quorum device and its expected_votes, and then run 'corosync-cfgtool -R'";
 
+std::string describe_startup_wait(const Reason& reason) {
+    const std::string limit = reason.number
+                                  ? fmt::format("for at most {} more seconds", reason.number)
+                                  : "without a time limit, because startup_wait_ms is 'forever'";
+    if (reason.nodes.empty())
+        return fmt::format(
+            "no master: this node has booted and knows of no other voter. It waits {}, in case its "
+            "disk was reverted to a time before other nodes joined",
+            limit);
+    return fmt::format(
+        "no master: this node has booted, and cannot rule out that its disk has lost writes. It "
+        "waits for node {} {}",
+        join_node_ids(reason.nodes, ", node "), limit);
+}
+
+std::string describe_missing_entries(const Reason& reason) {
+    const std::string positions =
+        reason.positions.size() < 2
+            ? ""
+            : fmt::format(" up to {}, but this ledger has them only up to {}",
+                          to_string(reason.positions[0]), to_string(reason.positions[1]));
+    const std::string remedy =
+        reason.node ? fmt::format(
+                          "Node {} has those writes, but cannot be elected because this ledger has "
+                          "other writes. Run 'assentctl recover plan' there to keep its history, "
+                          "or 'assentctl loss accept --yes' here to give it up",
+                          reason.node)
+                    : "Start the nodes that have those writes. If no copy is left, run 'assentctl "
+                      "loss accept --yes' to continue without them";
+    return fmt::format(
+        "no master: a disk was reverted or damaged. The group has confirmed writes{}. {}",
+        positions.empty() ? " that this ledger lacks" : positions, remedy);
+}
+
+std::string describe_recorded_losses(const Reason& reason) {
+    std::vector<std::string> positions;
+    for (const Position& position : reason.positions) positions.push_back(to_string(position));
+    return fmt::format(
+        "the group has lost the confirmed writes up to {}. 'assentctl check' shows where a copy "
+        "may be. Add --yes to acknowledge the loss",
+        fmt::join(positions, " and "));
+}
+
 // Lists the nodes with their problems, for example "node 2 (hung), node 3 (behind)".
 std::string describe_problems(const Reason& reason) {
     std::vector<std::string> items;
@@ -160,6 +203,17 @@ std::string describe_cluster_reason(const Reason& reason) {
         case ReasonCode::non_voter_is_ahead:
             return "no master: this node has the most recent ledger but is not a voter. This can "
                    "happen after a restore from backup. Run 'assentctl recover plan' on this node";
+        case ReasonCode::awaiting_voters_after_boot: return describe_startup_wait(reason);
+        case ReasonCode::voters_booting:
+            return fmt::format(
+                "no master: {} booted and is waiting for the absent voters before it trusts its "
+                "disk. Start the other nodes, or see 'assentctl status' there",
+                describe(reason.nodes));
+        case ReasonCode::arbiters_booting:
+            return "the arbiters have just started, and do not trust their disks until a master "
+                   "has verified their records or startup_wait_ms has passed. Start the other "
+                   "nodes, or wait";
+        case ReasonCode::confirmed_entries_missing: return describe_missing_entries(reason);
         case ReasonCode::election_in_progress:
             return "no master: this node has started an election";
         case ReasonCode::no_master: return "no master known";
@@ -300,6 +354,15 @@ std::string describe_recovery_reason(const Reason& reason) {
             return fmt::format(
                 "the group has started a new history, whose fencing numbers exceed {}",
                 reason.number);
+        case ReasonCode::losses_recorded: return describe_recorded_losses(reason);
+        case ReasonCode::no_loss: return "the group has no unacknowledged loss";
+        case ReasonCode::loss_accepted:
+            return "the loss is acknowledged, and the group continues without those writes";
+        case ReasonCode::accept_loss_elsewhere:
+            return fmt::format(
+                "node {} has a more recent ledger than this node. Run the command there, so that "
+                "fewer writes are lost",
+                reason.node);
         case ReasonCode::skip_stored:
             return fmt::format(
                 "all replicas will skip {}. Start the applications that have stopped",

@@ -100,6 +100,7 @@ Json member_json(const GroupStatus& status, const Progress& progress) {
         json["application_version"] = progress.application_version;
     json["disk"] = !progress.has_space ? "nearly full" : progress.slow_disk ? "slow" : "";
     json["sync_us"] = progress.sync_us ? Json(progress.sync_us) : Json();
+    if (progress.loss_percent) json["packet_loss_percent"] = progress.loss_percent;
     const auto reported = status.reports.times.find(progress.node);
     const NodeTimes times =
         progress.present && reported != status.reports.times.end() ? reported->second : NodeTimes();
@@ -400,6 +401,14 @@ std::string status_json(const GroupStatus& status) {
     json["config_problem"] = !status.config_problem.empty() || !view.foreign_node
                                  ? status.config_problem
                                  : describe_foreign_cluster(view.foreign_node);
+    json["lacks_confirmed_writes"] = view.lacks_confirmed_entries;
+    json["losses"] = Json::array();
+    for (const Loss& loss : view.losses) {
+        json["losses"].push_back({{"epoch", loss.last.position.epoch.value},
+                                  {"index", loss.last.position.index.value},
+                                  {"holder", loss.holder ? Json(loss.holder.value) : Json()},
+                                  {"time_ms", loss.time_ms}});
+    }
     json["quarantined"] = status.ledger.quarantined;
     json["replaced_data"] = status.ledger.replaced;
     json["mismatch"] = mismatch_json(status.mismatch);

@@ -2,6 +2,7 @@
 #include "programs/arbiterd/cluster_record.h"
 
 #include "wire/arbiter_codec.h"
+#include "wire/entry_codec.h"
 
 namespace assent::arbiter {
 
@@ -21,6 +22,7 @@ void to_proto(const ClusterRecord& cluster, ClusterId id, const GroupRecord& fro
     to->set_ballot(from.record.ballot.value);
     wire::fill(from.record.voted_for, to->mutable_voted_for());
     wire::fill(from.record.in_sync, to->mutable_in_sync());
+    wire::fill(from.record.confirmed, to->mutable_confirmed());
 }
 
 void from_proto(const pb::ArbiterCluster& from, ClusterRecord& to) {
@@ -33,7 +35,7 @@ void from_proto(const pb::ArbiterCluster& from, ClusterRecord& to) {
 GroupRecord group_from_proto(const pb::ArbiterGroup& from) {
     return {from.name(),
             {Epoch(from.ballot()), wire::member_of(from.voted_for()),
-             wire::in_sync_set_of(from.in_sync())}};
+             wire::in_sync_set_of(from.in_sync()), wire::entry_id_of(from.confirmed())}};
 }
 
 }  // namespace assent::arbiter

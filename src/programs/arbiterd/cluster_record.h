@@ -17,6 +17,8 @@ struct GroupRecord {
     ArbiterRecord record;
     // The number of the batch that contains the last change to this record (see record_store.h).
     uint64_t batch = 0;
+    // A master has shown since the start that the record is current (rule R23).
+    bool is_verified = false;
 };
 
 struct ClusterRecord {

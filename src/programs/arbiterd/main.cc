@@ -78,7 +78,7 @@ Arguments parse_arguments(int argc, char** argv) {
         ->type_name("ADDRESS");
     app.add_option("--port", port, "TCP port for connections from nodes (5409)")->type_name("PORT");
     app.add_option("--disk-test-interval", arguments.disk_test_interval_s,
-                   "test the disk after this long without a write (60)")
+                   "time between two tests of the disk (60)")
         ->check(CLI::Range(1, 3600))
         ->type_name("SECONDS");
     app.add_option("--log-level", log_level, "error, warning, notice, info (default) or debug")

@@ -43,7 +43,7 @@ void append_to_batch(const ClusterRecord& cluster, ClusterId id, const GroupReco
 
 RecordStore::RecordStore(ledger::Env& env, const std::string& dir, const StoreLimits& limits,
                          Writer::FailedFn on_failed)
-    : limits_(limits) {
+    : limits_(limits), started_us_(raw_now_us()) {
     auto lock = env.lock(dir);
     if (!lock) throw Failure(lock.error());
     lock_ = std::move(*lock);
@@ -67,6 +67,7 @@ RecordStore::RecordStore(ledger::Env& env, const std::string& dir, const StoreLi
 }
 
 RecordStore::~RecordStore() {
+    save_confirmed_entries();
     for (auto& [identity, cluster] : clusters_)
         if (cluster.last_contact_ms != cluster.persisted_contact_ms)
             changed_clusters_[&cluster].is_cluster_changed = true;
@@ -131,6 +132,7 @@ Result<ClusterRecord*> RecordStore::add(const net::TlsKey& key) {
 
 void RecordStore::remove(ClusterRecord& cluster) {
     changed_clusters_.erase(&cluster);
+    advanced_groups_.erase(&cluster);
     removed_clusters_.push_back(cluster.id);
     group_count_ -= cluster.groups.size();
     clusters_.erase(clusters_.find(cluster.key.identity));
@@ -147,10 +149,18 @@ RecordStore::RequestResult RecordStore::handle_request(ClusterRecord& cluster,
         const auto found = cluster.groups.find(id);
         return found == cluster.groups.end() ? nullptr : &found->second.record;
     };
+    const bool was_verified = existing != cluster.groups.end() && existing->second.is_verified;
+    const bool is_waiting =
+        !was_verified && raw_now_us() - started_us_ < request.requester.startup_wait_us;
     const bool is_admitted =
-        request.is_overdue ||
-        cluster.winner.admit_request(request.cluster, request.request, find_record, raw_now_us());
+        !is_disqualified(before, request.request, request.requester, is_waiting) &&
+        (request.is_overdue ||
+         cluster.winner.admit_request(request.cluster, request.request, find_record, raw_now_us()));
     response.granted = is_admitted && apply_arbiter_request(response.record, request.request);
+    const bool is_verified =
+        was_verified || (response.granted && verifies_record(request.request, request.requester));
+    response.is_waiting = is_waiting && !is_verified;
+    if (existing != cluster.groups.end()) existing->second.is_verified = is_verified;
     if (response.record == before) {
         result.batch = existing == cluster.groups.end() ? 0 : existing->second.batch;
         return result;
@@ -170,10 +180,25 @@ RecordStore::RequestResult RecordStore::handle_request(ClusterRecord& cluster,
     }
     GroupRecord& group = cluster.groups[request.cluster];
     group_count_ += existing == cluster.groups.end();
-    group = {request.group, response.record, next_batch_};
+    group = {request.group, response.record, next_batch_, is_verified};
     changed_clusters_[&cluster].groups.insert(request.cluster);
     result.batch = next_batch_;
     return result;
+}
+
+void RecordStore::record_report(ClusterRecord& cluster, const NodeReport& report) {
+    for (const GroupReadiness& reported : report) {
+        const auto group = cluster.groups.find(reported.cluster);
+        if (group != cluster.groups.end() &&
+            advance_confirmed_entry(group->second.record, reported.confirmed,
+                                    reported.epoch_digest))
+            advanced_groups_[&cluster].insert(reported.cluster);
+    }
+}
+
+void RecordStore::save_confirmed_entries() {
+    for (auto& [cluster, groups] : std::exchange(advanced_groups_, {}))
+        changed_clusters_[cluster].groups.merge(groups);
 }
 
 void RecordStore::record_contact(ClusterRecord& cluster, const std::string& name) {

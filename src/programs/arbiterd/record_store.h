@@ -55,6 +55,11 @@ class RecordStore {
     void remove(ClusterRecord& cluster);
 
     RequestResult handle_request(ClusterRecord& cluster, const wire::ArbiterRequestFrame& request);
+    // Takes the confirmed entries from a node's report (rule R24). They reach the disk with the
+    // next call of save_confirmed_entries(), because no response depends on them.
+    void record_report(ClusterRecord& cluster, const NodeReport& report);
+    // Adds the confirmed entries that have changed to the next batch.
+    void save_confirmed_entries();
     // Records a contact with the cluster and its current name. The time is written to disk at most
     // once per hour, and at a clean shutdown.
     void record_contact(ClusterRecord& cluster, const std::string& name);
@@ -87,11 +92,14 @@ class RecordStore {
     std::string encode_full_state() const;
 
     const StoreLimits limits_;
+    const int64_t started_us_;
     std::unique_ptr<ledger::Env::Lock> lock_;
     std::map<std::string, ClusterRecord, std::less<>> clusters_;
     size_t group_count_ = 0;
     // The clusters that have changed since the last flush.
     std::map<const ClusterRecord*, Changes> changed_clusters_;
+    // The groups whose confirmed entry has changed since the last save_confirmed_entries().
+    std::map<const ClusterRecord*, std::set<ClusterId>> advanced_groups_;
     // The clusters that have been removed since the last flush.
     std::vector<ArbiterId> removed_clusters_;
     // The number of the batch that will contain the pending changes.

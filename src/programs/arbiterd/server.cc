@@ -18,6 +18,8 @@ namespace assent::arbiter {
 namespace {
 
 constexpr int64_t kTickUs = 500'000;
+// The confirmed entries of all clusters share one sync per interval.
+constexpr int64_t kConfirmedSaveIntervalUs = 2'000'000;
 constexpr size_t kMaxLoggedRefusals = 64;
 constexpr int64_t kRefusalLogResetUs = int64_t(3600) * 1'000'000;
 constexpr size_t kMaxClusterNameBytes = 255;
@@ -416,7 +418,8 @@ void Server::handle_request(Id id, Connection& connection, std::string_view fram
     RecordStore::RequestResult result;
     if (request->report) {
         connection.cluster->winner.record_report(NodeId(connection.hello.node()), *request->report,
-                                                 raw_now_us());
+                                                 raw_now_us(), request->loss_percent);
+        store_.record_report(*connection.cluster, *request->report);
         result.response.id = request->id;
         result.response.disk_problem = store_.describe_disk_problem();
     } else {
@@ -484,6 +487,10 @@ void Server::tick() {
     if (now - refusal_log_reset_us_ > kRefusalLogResetUs) {
         logged_refusals_.clear();
         refusal_log_reset_us_ = now;
+    }
+    if (now - confirmed_saved_us_ >= kConfirmedSaveIntervalUs) {
+        confirmed_saved_us_ = now;
+        store_.save_confirmed_entries();
     }
     expire_probes();
     expire_refused_clones(now);

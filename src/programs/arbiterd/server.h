@@ -141,6 +141,7 @@ class Server {
     std::map<const ClusterRecord*, std::map<std::string, int64_t>> refused_clones_;
     std::map<const ClusterRecord*, Holdoff> holdoffs_;
     int64_t refusal_log_reset_us_ = 0;
+    int64_t confirmed_saved_us_ = 0;
     std::unique_ptr<net::Listener> listener_;
     Loop::HookId hook_ = 0;
     Loop::TimerId tick_timer_ = 0;

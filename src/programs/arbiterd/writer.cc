@@ -69,11 +69,15 @@ std::string Writer::describe_problem() const {
 
 void Writer::run() {
     std::unique_lock lock(mutex_);
+    auto test_at = std::chrono::steady_clock::now() + times_.interval;
+    bool was_test = false;
     for (;;) {
-        state_changed_.wait_for(lock, times_.interval, [this] { return busy_ || should_stop_; });
-        const bool is_test = !busy_;
-        if (is_test && should_stop_) return;
-        std::string batch = std::exchange(batch_, {});
+        state_changed_.wait_until(lock, test_at, [this] { return busy_ || should_stop_; });
+        if (!busy_ && should_stop_) return;
+        // On a busy arbiter, a test that is due goes before the next batch.
+        const bool is_test = !busy_ || (!was_test && std::chrono::steady_clock::now() >= test_at);
+        was_test = is_test;
+        const std::string batch = is_test ? "" : std::exchange(batch_, {});
         const bool is_full_state = is_full_state_;
         io_started_at_ = std::chrono::steady_clock::now();
         lock.unlock();
@@ -83,7 +87,10 @@ void Writer::run() {
         lock.lock();
         io_started_at_.reset();
         has_space_ = has_space;
-        if (is_test) continue;
+        if (is_test) {
+            test_at = std::chrono::steady_clock::now() + times_.interval;
+            continue;
+        }
         ++sync_count_;
         busy_ = false;
         state_changed_.notify_all();

@@ -1,6 +1,6 @@
 // The thread that writes the arbiter's records to disk. It writes one batch at a time, so changes
-// that arrive during a write share the next sync. While there is nothing to write, the thread
-// tests the disk periodically, so that a failure is known before a cluster needs the arbiter.
+// that arrive during a write share the next sync. Between writes, the thread tests the disk
+// periodically, so that a failure is known before a cluster needs the arbiter.
 #pragma once
 
 #include <chrono>
@@ -17,7 +17,7 @@
 namespace assent::arbiter {
 
 struct DiskTestTimes {
-    // The disk is tested when nothing has been written for this long.
+    // The time between two tests of the disk.
     std::chrono::milliseconds interval{60'000};
     // A write or test that takes longer than this is reported as a problem.
     std::chrono::milliseconds max_duration{3'000};

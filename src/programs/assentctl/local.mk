@@ -5,6 +5,8 @@ ctl_sources = \
 	src/programs/assentctl/backup/archive.h \
 	src/programs/assentctl/backup/backup.cc \
 	src/programs/assentctl/backup/backup.h \
+	src/programs/assentctl/backup/quarantine.cc \
+	src/programs/assentctl/backup/quarantine.h \
 	src/programs/assentctl/backup/restore.cc \
 	src/programs/assentctl/backup/restore.h \
 	src/programs/assentctl/check/check.cc \
@@ -39,8 +41,6 @@ ctl_sources = \
 	src/programs/assentctl/commands/report.h \
 	src/programs/assentctl/commands/snapshot.cc \
 	src/programs/assentctl/commands/snapshot.h \
-	src/programs/assentctl/commands/snapshot_file.cc \
-	src/programs/assentctl/commands/snapshot_file.h \
 	src/programs/assentctl/commands/txn.cc \
 	src/programs/assentctl/commands/txn.h \
 	src/programs/assentctl/commands/watch.cc \
@@ -117,8 +117,19 @@ pkglibexec_PROGRAMS = src/programs/assentctl/claim-guard
 src_programs_assentctl_claim_guard_SOURCES = src/programs/assentctl/lock/guard_main.cc \
 	src/programs/assentctl/lock/process_tree.cc
 
+if WITH_ROCKSDB
+pkglibexec_PROGRAMS += src/programs/assentctl/export-store
+src_programs_assentctl_export_store_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS)
+src_programs_assentctl_export_store_SOURCES = src/programs/assentctl/backup/export_main.cc
+src_programs_assentctl_export_store_LDADD = $(kv_library) \
+	src/ledger/libassent_ledger.a src/wire/libassent_wire.a src/base/libassent_base.a \
+	$(proto_libs) $(QB_LIBS) $(kv_external_libs)
+export_store = src/programs/assentctl/export-store$(EXEEXT)
+endif
+
 bin_PROGRAMS += src/programs/assentctl/assentctl
-EXTRA_src_programs_assentctl_assentctl_DEPENDENCIES = src/programs/assentctl/claim-guard$(EXEEXT)
+EXTRA_src_programs_assentctl_assentctl_DEPENDENCIES = \
+	src/programs/assentctl/claim-guard$(EXEEXT) $(export_store)
 src_programs_assentctl_assentctl_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS) \
 	-DPKGLIBEXECDIR='"$(pkglibexecdir)"'
 src_programs_assentctl_assentctl_SOURCES = src/programs/assentctl/main.cc

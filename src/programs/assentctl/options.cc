@@ -531,6 +531,19 @@ void OptionParser::add_backup_commands() {
                      "where to save the data that is replaced (default: next to FILE)")
         ->type_name("DIRECTORY");
     add_min_fencing_option(restore);
+
+    CLI::App* quarantine =
+        app.add_subcommand("quarantine", "turn this node's quarantined data into a backup")
+            ->fallthrough();
+    quarantine->require_subcommand(1);
+    CLI::App* save = add_subcommand(quarantine, Subcommand::quarantine_save, "save",
+                                    "save the quarantined data in FILE, which 'restore' accepts");
+    save->add_option("FILE", options.file)->required()->type_name("");
+    save->add_option("--dir", options.directory,
+                     "the quarantine directory (default: the newest one of the group)")
+        ->type_name("DIRECTORY");
+    save->add_flag("--stale", options.allows_stale,
+                   "save the application's state even if writes of the ledger cannot be added");
 }
 
 void OptionParser::add_repair_commands() {
@@ -544,6 +557,13 @@ void OptionParser::add_repair_commands() {
     declare->add_flag("--force", options.force,
                       "confirm that clients may have to read their data again");
     add_min_fencing_option(declare);
+
+    CLI::App* loss =
+        app.add_subcommand("loss", "handle the loss of confirmed writes")->fallthrough();
+    loss->require_subcommand(1);
+    add_subcommand(loss, Subcommand::loss_accept, "accept",
+                   "continue without missing writes, or acknowledge a recorded loss")
+        ->add_flag("-y,--yes", options.yes, "accept the loss instead of only describing it");
 
     CLI::App* skip = add_subcommand(Subcommand::skip, "skip",
                                     "make all replicas omit a confirmed command that crashes them");

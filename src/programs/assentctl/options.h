@@ -39,10 +39,12 @@ enum class Subcommand {
     ledger_dump,
     bootstrap,
     backup,
+    quarantine_save,
     restore,
     recover_plan,
     recover_apply,
     history_new,
+    loss_accept,
     skip,
     arbiter_key,
     check,
@@ -133,7 +135,7 @@ struct CommandLine {
     bool omits_settings = false;
     // The number of backups to keep, or 0 to keep all.
     uint32_t keep = 0;
-    // The directory in which `backup` or `restore` saves a backup.
+    // The directory in which `backup` or `restore` saves a backup, or a quarantine directory.
     std::string directory;
     // The secret of a client lease in hexadecimal. For `put`, it can also be a ttl in seconds.
     std::string lease;

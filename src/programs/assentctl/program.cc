@@ -16,6 +16,7 @@
 #include "libassent/addresses.h"
 #include "base/argv.h"
 #include "programs/assentctl/backup/backup.h"
+#include "programs/assentctl/backup/quarantine.h"
 #include "programs/assentctl/backup/restore.h"
 #include "programs/assentctl/check/check.h"
 #include "programs/assentctl/commands/call.h"
@@ -161,6 +162,8 @@ CommandOutput dispatch_subcommand(const CommandLine& options, Invocation& invoca
         case Subcommand::bootstrap: return run_bootstrap(options, deadline);
         case Subcommand::backup: return backup::run_backup(options, deadline);
         case Subcommand::restore: return backup::run_restore(options, deadline);
+        case Subcommand::quarantine_save:
+            return backup::run_quarantine_save(options, deadline, invocation.libexec_directory);
         case Subcommand::claim:
         case Subcommand::lease_grant: return run_claim(options, reactor, client, deadline, emit);
         case Subcommand::lock:

@@ -5,7 +5,7 @@
 namespace assent::ctl {
 
 // Runs assentctl with the arguments of main(), and returns the exit code. `libexec_directory` is
-// the configured installation directory of claim-guard.
+// the configured installation directory of its helper programs.
 int run_assentctl(int argc, char** argv, const char* libexec_directory);
 
 }  // namespace assent::ctl

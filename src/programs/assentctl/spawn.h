@@ -6,9 +6,24 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include <filesystem>
+
 #include "base/argv.h"
 
 namespace assent::ctl {
+
+// Returns the path of one of assentctl's helper programs, or an empty string if it is not found.
+// Searches the build tree, a relocated installation and the `configured` directory, in that order.
+inline std::string find_helper_program(const char* name, const std::filesystem::path& configured) {
+    std::error_code ignored_error;
+    const std::filesystem::path own_directory =
+        std::filesystem::read_symlink("/proc/self/exe", ignored_error).parent_path();
+    for (const auto& directory :
+         {own_directory, own_directory.parent_path() / "libexec/assent", configured}) {
+        if (::access((directory / name).c_str(), X_OK) == 0) return directory / name;
+    }
+    return {};
+}
 
 // Starts `command` with the given descriptors as standard output, error and input, where -1 stands
 // for empty input. Returns its process ID, or 0 if it could not be started.

@@ -43,6 +43,7 @@ ports::Arbiters& ArbiterConnections::port(const std::string& group) {
 // The connections stay open until the next change, because the group may be opened again at once.
 void ArbiterConnections::remove_group(const std::string& group) {
     addresses_by_group_.erase(group);
+    announced_loss_percent_.erase(group);
     for (auto& [address, arbiter] : arbiters_) {
         std::erase_if(arbiter.pending_requests,
                       [&group](const auto& item) { return item.second.group == group; });
@@ -122,7 +123,7 @@ void ArbiterConnections::on_connection_changed(const std::string& address, Arbit
     arbiter.problem = id ? "it has not reported the state of its disk yet" : "";
     announce_to_groups(address);
     // Whether a group is ready depends on the connections, so the other arbiters are affected too.
-    for (auto& [other_address, other] : arbiters_) send_report_if_due(other);
+    send_due_reports();
 }
 
 void ArbiterConnections::set_placement_problems(
@@ -145,22 +146,55 @@ void ArbiterConnections::announce_to_groups(const std::string& address) {
 }
 
 void ArbiterConnections::send_reports_periodically() {
-    for (auto& [address, arbiter] : arbiters_) send_report_if_due(arbiter);
+    send_due_reports();
+    announce_loss_if_changed();
     report_timer_ = loop_.timer_once(kNodeReportCheckUs, [this] { send_reports_periodically(); });
+}
+
+void ArbiterConnections::send_due_reports() {
+    for (const auto& [address, arbiter] : arbiters_) send_report_if_due(address);
+}
+
+void ArbiterConnections::measure_loss() {
+    loss_meter_.start_measurement();
+    send_due_reports();
+}
+
+void ArbiterConnections::collect_exchange_results() {
+    for (auto& [address, arbiter] : arbiters_) {
+        if (const std::optional<bool> was_lost = arbiter.connection->take_exchange_result())
+            loss_meter_.record_exchange(address, *was_lost, raw_now_us());
+    }
+}
+
+void ArbiterConnections::announce_loss_if_changed() {
+    const uint32_t percent = loss_meter_.current_percent(raw_now_us());
+    for (const auto& [group, addresses] : addresses_by_group_) {
+        if (std::exchange(announced_loss_percent_[group], percent) != percent)
+            deliver_event_(group, event::PacketLoss{percent});
+    }
 }
 
 // The connection fails if a report gets no response, so an arbiter that is connected has responded
 // recently.
-void ArbiterConnections::send_report_if_due(Arbiter& arbiter) {
+void ArbiterConnections::send_report_if_due(const std::string& address) {
+    collect_exchange_results();
+    Arbiter& arbiter = arbiters_.at(address);
     if (!arbiter.id) return;
     wire::ArbiterRequestFrame frame;
     frame.id = kReportRequestId;
     frame.report = make_report_();
+    frame.loss_percent = loss_meter_.percent();
     const int64_t now_us = raw_now_us();
-    if (frame.report == arbiter.report && now_us - arbiter.report_sent_us < kNodeReportIntervalUs)
+    const bool has_changed =
+        frame.report != arbiter.report || frame.loss_percent != arbiter.reported_loss_percent;
+    const bool is_measuring =
+        loss_meter_.needs_exchange(address) && !arbiter.connection->has_pending_requests();
+    if (!has_changed && !is_measuring && now_us - arbiter.report_sent_us < kNodeReportIntervalUs)
         return;
     if (!arbiter.connection->send_request(frame)) return;
     arbiter.report = std::move(frame.report);
+    arbiter.reported_loss_percent = frame.loss_percent;
     arbiter.report_sent_us = now_us;
 }
 
@@ -179,10 +213,12 @@ void ArbiterConnections::send_request(const std::string& group, const ClusterId&
     const auto found = arbiters_.find(request.address);
     if (found == arbiters_.end() || !found->second.id) return;
     // The arbiter must judge the request by the current state of this node.
-    if (!std::holds_alternative<ArbiterQuery>(request.request)) send_report_if_due(found->second);
+    if (!std::holds_alternative<ArbiterQuery>(request.request)) send_report_if_due(request.address);
     const uint64_t id = ++last_request_id_;
-    if (found->second.connection->send_request(
-            {id, cluster, group, request.request, /*probe_reply=*/0, request.is_overdue}))
+    if (found->second.connection->send_request({id, cluster, group, request.request,
+                                                /*probe_reply=*/0, request.is_overdue,
+                                                /*report=*/std::nullopt, /*loss_percent=*/0,
+                                                request.requester}))
         found->second.pending_requests[id] = {group, request.id};
 }
 
@@ -195,6 +231,8 @@ ports::ArbiterConflict ArbiterConnections::conflict(const std::string& address) 
 
 void ArbiterConnections::on_response(const std::string& address,
                                      const wire::ArbiterResponseFrame& response) {
+    collect_exchange_results();
+    if (loss_meter_.needs_exchange(address)) send_report_if_due(address);
     if (response.id == kReportRequestId)
         return handle_report_response(address, response.disk_problem);
     auto& pending = arbiters_.at(address).pending_requests;
@@ -207,8 +245,9 @@ void ArbiterConnections::on_response(const std::string& address,
                        response.refused);
         return;
     }
-    deliver_event_(request.group, event::ArbiterResponse{address, request.group_request_id,
-                                                         response.granted, response.record});
+    deliver_event_(request.group,
+                   event::ArbiterResponse{address, request.group_request_id, response.granted,
+                                          response.record, response.is_waiting});
 }
 
 }  // namespace assent

@@ -11,6 +11,7 @@
 #include <vector>
 
 #include "base/loop.h"
+#include "core/arbiters/loss_meter.h"
 #include "core/event.h"
 #include "group/ports.h"
 #include "net/arbiter_client.h"
@@ -63,6 +64,7 @@ class ArbiterConnections {
         std::map<uint64_t, PendingRequest> pending_requests;
         // The last report on this connection, and when it was sent.
         std::optional<NodeReport> report;
+        uint32_t reported_loss_percent = 0;
         int64_t report_sent_us = 0;
         // If not empty, the reason why the connected arbiter may be unable to store a record.
         std::string problem;
@@ -78,6 +80,7 @@ class ArbiterConnections {
                           const OutgoingArbiterRequest& request) override {
             connections_.send_request(group_, cluster, request);
         }
+        void measure_loss() override { connections_.measure_loss(); }
         ports::ArbiterConflict conflict(const std::string& address) const override {
             return connections_.conflict(address);
         }
@@ -93,7 +96,12 @@ class ArbiterConnections {
     ports::ArbiterConflict conflict(const std::string& address) const;
     void update_connections();
     void send_reports_periodically();
-    void send_report_if_due(Arbiter& arbiter);
+    void send_report_if_due(const std::string& address);
+    void send_due_reports();
+    void measure_loss();
+    // Passes the results of the latest exchanges to the loss meter.
+    void collect_exchange_results();
+    void announce_loss_if_changed();
     void handle_report_response(const std::string& address, const std::string& problem);
     event::ArbiterConnection describe_connection(const std::string& address) const;
     void announce_to_groups(const std::string& address);
@@ -114,6 +122,9 @@ class ArbiterConnections {
     std::map<std::string, Arbiter> arbiters_;  // by address
     std::map<std::string, std::string> placement_problems_;
     uint64_t last_request_id_ = 0;
+    LossMeter loss_meter_;
+    // The packet loss that each group has last been notified of, by group name.
+    std::map<std::string, uint32_t> announced_loss_percent_;
     Lifetime lifetime_;
 };
 

@@ -168,11 +168,7 @@ void Daemon::open_groups() {
             if (HostedGroup* g = find_group(group)) (*g)->on_event(std::move(event));
         });
     has_bootstrap_file_ = ::access(bootstrap_file().c_str(), F_OK) == 0;
-    for (const GroupConfig& group : config_->groups) {
-        HostedGroupOptions options = make_group_options(group);
-        options.core.auto_bootstrap = has_bootstrap_file_;
-        start_group(group.name, open_group_files(options));
-    }
+    open_initial_groups();
     announce_arbiters_to_groups();
     guard_.send_heartbeat();
 }
@@ -238,9 +234,10 @@ void Daemon::update_arbiter_key() {
 // Pacemaker's resources while the other partition takes them over.
 void Daemon::update_device_vote() {
     HostedGroup* hosted = config_ ? find_group(config_->quorum_group) : nullptr;
-    if (!hosted || !quorum_device_.ring.sequence) return;
-    const Replica& replica = (*hosted)->replica();
-    if (replica.ring() == quorum_device_.ring && replica.has_established_master()) {
+    if ((!hosted && !groups_open_) || !quorum_device_.ring.sequence) return;
+    // A group that is closed, for example because of damage, has no master.
+    const Replica* replica = hosted ? &(*hosted)->replica() : nullptr;
+    if (replica && replica->ring() == quorum_device_.ring && replica->has_established_master()) {
         no_master_since_us_ = 0;
         return corosync_->vote(quorum_device_.ring, DeviceVote::yes);
     }
@@ -332,6 +329,8 @@ void Daemon::on_frame(NodeId from, net::FrameKind kind, std::string_view payload
             ASSENT_WARNING("dropped a malformed forwarded message from node {}", from.value);
         } else if (forwarded.group().empty()) {
             host_reports_->on_report(from, forwarded.reply());
+        } else if (forwarded.has_ledger_repair()) {
+            repairs_.on_message(from, forwarded.group(), forwarded.ledger_repair());
         } else if (HostedGroup* hosted = find_group(forwarded.group())) {
             (*hosted)->on_forwarded(from, forwarded);
         }

@@ -18,6 +18,7 @@
 #include "programs/assentd/guard.h"
 #include "programs/assentd/hosted_group.h"
 #include "programs/assentd/host_reports.h"
+#include "programs/assentd/ledger_repairs.h"
 #include "programs/assentd/lost_settings.h"
 #include "programs/assentd/permission_lookup.h"
 #include "ledger/env.h"
@@ -79,6 +80,14 @@ class Daemon : private ports::Clients, private ports::Peers {
     // close_group() is called. Does nothing if the group is open or being opened.
     void open_group(const std::string& name);
     void load_group(const std::string& name, uint64_t attempt);
+    bool is_opening(const std::string& name, uint64_t attempt) const;
+    // Opens all groups at startup, and leaves those that fail to open_group(). Throws Failure if no
+    // group is open or can be repaired.
+    void open_initial_groups();
+    void repair_group(const std::string& name, uint64_t attempt,
+                      std::shared_ptr<repair::DamagedLedger> ledger, Index applied,
+                      int64_t retry_us);
+    LedgerRepairs::Hooks make_repair_hooks();
     // Stops a group at once, and closes its client sessions with `reason`. Its files are then
     // closed in the background, where `after_close` runs before any later open_group() reads them.
     // A Failure from `after_close` is logged. Must not be called while a group is handling an
@@ -226,6 +235,7 @@ class Daemon : private ports::Clients, private ports::Peers {
     // Opens and closes the files of groups, one job at a time.
     ReaderThread group_thread_{[this](std::function<void()> fn) { loop_.post(std::move(fn)); }};
     uint64_t last_group_job_ = 0;
+    LedgerRepairs repairs_{loop_, env_, make_repair_hooks()};
     // True while bootstrap_file() permits the groups that were opened at startup to bootstrap.
     bool has_bootstrap_file_ = false;
     Permissions permissions_;

@@ -41,12 +41,12 @@ net::ClientServer::Handlers Daemon::make_client_handlers() {
     handlers.on_attach = [this](const auto& session, const pb::Attach& attach,
                                 pb::AttachReply& reply) { on_attach(session, attach, reply); };
     handlers.on_attached = [this](net::SessionId session) {
-        (*applications_.at(session))->on_attached(session);
+        applications_.at(session)->handle_attached(session);
     };
     handlers.on_application = [this](net::SessionId session, const pb::FromApplication& message) {
         const auto found = applications_.find(session);
         if (found != applications_.end())
-            (*found->second)->on_application_message(session, message);
+            found->second->handle_application_message(session, message);
     };
     handlers.on_continuation = [this](net::SessionId session, const pb::ClientFrame& frame) {
         on_continuation(session, frame);
@@ -230,10 +230,10 @@ void Daemon::on_attach(const net::SessionInfo& session, const pb::Attach& attach
         reply.set_reason(describe_unknown_group(attach.group()));
         return;
     }
-    (*hosted)->on_attach({session.id, session.pid,
-                          session.program + ", " + session.peer_description,
-                          hosted->describe_attach_denial(session.uid)},
-                         attach, reply);
+    hosted->handle_attach({session.id, session.pid,
+                           session.program + ", " + session.peer_description,
+                           hosted->describe_attach_denial(session.uid)},
+                          attach, reply);
     if (reply.code() != pb::DONE) return;
     applications_[session.id] = hosted;
     hosted->sessions().insert(session.id);
@@ -272,7 +272,7 @@ void Daemon::on_closed(net::SessionId session) {
     principals_.erase(session);
     for (auto& [name, group] : groups_) {
         group->sessions().erase(session);
-        (*group)->on_session_closed(session);
+        group->handle_session_closed(session);
     }
 }
 

@@ -361,6 +361,8 @@ std::string Daemon::config_problem() const {
         if (!group.error.empty())
             combined += (combined.empty() ? "" : "; ") + explain_closed_group(name);
     }
+    for (const std::string& text : repairs_.describe_problems())
+        combined += (combined.empty() ? "" : "; ") + text;
     if (const std::string key_file_error = server_->key_file_error(); !key_file_error.empty())
         combined += (combined.empty() ? "" : "; ") + std::string("keys of remote clients: ") +
                     key_file_error;

@@ -18,6 +18,7 @@ HostedGroupOptions Daemon::make_group_options(const GroupConfig& group) {
     HostedGroupOptions options;
     options.name = group.name;
     options.state_dir = options_.state_dir + "/" + group.name;
+    options.watermark_file = options_.run_dir + "/" + group.name + ".watermark";
     options.node = cluster_->local;
     options.ledger_segment_bytes = config_->ledger_segment_bytes;
     options.ledger_retain_bytes = config_->ledger_retain_bytes;
@@ -31,6 +32,8 @@ HostedGroupOptions Daemon::make_group_options(const GroupConfig& group) {
     options.core.heartbeat_us = config_->heartbeat_ms * 1000;
     options.core.master_timeout_us = config_->master_timeout_ms * 1000;
     options.core.remove_voter_after_us = config_->remove_voter_after_ms * 1000;
+    options.core.startup_wait_us =
+        config_->startup_wait_ms ? *config_->startup_wait_ms * 1000 : kNever;
     options.ack_by_cpg = config_->ack_transport == AckTransport::cpg;
     options.replicate_by_cpg = config_->replication == ReplicationMode::cpg;
     options.attached = group.application == ApplicationKind::attached;
@@ -39,6 +42,13 @@ HostedGroupOptions Daemon::make_group_options(const GroupConfig& group) {
     options.core.auto_bootstrap = false;
     options.retire = [this, name = group.name](const std::string& record) {
         loop_.defer([this, name, record] { retire_group(name, record); });
+    };
+    options.on_damage = [this, name = group.name](const std::string& reason) {
+        loop_.defer([this, name, reason] {
+            if (!find_group(name)) return;
+            close_group(name, reason + ". The group will be reopened after its repair");
+            open_group(name);
+        });
     };
     return options;
 }
@@ -61,6 +71,7 @@ std::unique_ptr<HostedGroup> Daemon::open_group_files(const HostedGroupOptions& 
 void Daemon::start_group(const std::string& name, std::unique_ptr<HostedGroup> group) {
     group->start(*corosync_, *this, *this, arbiters_->port(name));
     HostedGroup& hosted = *(groups_[name] = std::move(group));
+    repairs_.add_open(name, hosted.share_ledger());
     hosted->on_event(event::Quorum{quorate_});
     if (const auto user = hosted.application_user()) server_->trust(*user);
     register_flush_hook();
@@ -73,49 +84,148 @@ void Daemon::start_group(const std::string& name, std::unique_ptr<HostedGroup> g
     announce_nodelist_to_groups();
 }
 
+void Daemon::open_initial_groups() {
+    std::optional<Failure> first_failure;
+    bool can_repair = false;
+    for (const GroupConfig& group : config_->groups) {
+        HostedGroupOptions options = make_group_options(group);
+        options.core.auto_bootstrap = has_bootstrap_file_;
+        std::unique_ptr<HostedGroup> hosted;
+        try {
+            hosted = open_group_files(options);
+        } catch (const ledger::LedgerDamage&) {
+            can_repair = true;
+        } catch (const StoreAheadOfLedger&) {
+            can_repair = true;
+        } catch (const Failure& failure) {
+            if (!first_failure) first_failure = failure;
+        }
+        if (hosted) start_group(group.name, std::move(hosted));
+    }
+    if (first_failure && groups_.empty() && !can_repair) throw Failure(*first_failure);
+    for (const GroupConfig& group : config_->groups) open_group(group.name);
+}
+
+bool Daemon::is_opening(const std::string& name, uint64_t attempt) const {
+    const auto found = opening_groups_.find(name);
+    return found != opening_groups_.end() && found->second.attempt == attempt;
+}
+
 void Daemon::open_group(const std::string& name) {
     if (groups_.contains(name) || opening_groups_.contains(name)) return;
     load_group(name, opening_groups_[name].attempt = ++last_group_job_);
 }
 
 void Daemon::load_group(const std::string& name, uint64_t attempt) {
-    constexpr int64_t kRetryUs = 2'000'000;
-    const auto is_wanted = [this, name, attempt] {
-        const auto found = opening_groups_.find(name);
-        return found != opening_groups_.end() && found->second.attempt == attempt;
+    struct Loaded {
+        std::unique_ptr<HostedGroup> group;
+        std::string error;
+        std::shared_ptr<repair::DamagedLedger> damaged;
+        // The index of a store that is ahead of the ledger.
+        Index applied;
+        int64_t duration_us = 0;
     };
-    if (!is_wanted()) return;
+    if (!is_opening(name, attempt)) return;
     const auto config = std::find_if(config_->groups.begin(), config_->groups.end(),
                                      [&](const GroupConfig& group) { return group.name == name; });
     if (config == config_->groups.end()) return void(opening_groups_.erase(name));
 
-    const auto group = std::make_shared<std::unique_ptr<HostedGroup>>();
-    const auto finish = [=, this](const std::string& error) {
-        if (!is_wanted()) return close_group_files(std::move(*group), [] {});
-        if (*group) {
+    const auto loaded = std::make_shared<Loaded>();
+    const auto finish = [=, this] {
+        if (!is_opening(name, attempt)) return close_group_files(std::move(loaded->group), [] {});
+        if (loaded->group) {
             opening_groups_.erase(name);
-            return start_group(name, std::move(*group));
+            return start_group(name, std::move(loaded->group));
         }
-        if (std::exchange(opening_groups_[name].error, error) != error)
+        if (std::exchange(opening_groups_[name].error, loaded->error) != loaded->error)
             log_long_error(explain_closed_group(name));
-        loop_.timer_once(kRetryUs, [=, this] { load_group(name, attempt); });
+        // Each attempt reads the whole ledger, so a large ledger is retried less often.
+        const int64_t retry_us = std::max<int64_t>(2'000'000, 5 * loaded->duration_us);
+        if (loaded->damaged)
+            return repair_group(name, attempt, loaded->damaged, loaded->applied, retry_us);
+        repairs_.remove(name);
+        loop_.timer_once(retry_us, [=, this] { load_group(name, attempt); });
     };
     const uint32_t generation = group_generation(settings_, name);
     group_thread_.submit(attempt, [=, this, options = make_group_options(*config)] {
-        std::string error;
+        const int64_t start_us = raw_now_us();
+        const auto examine = [&](const std::string& cause) {
+            loaded->damaged =
+                std::make_shared<repair::DamagedLedger>(env_, options.state_dir, loaded->applied);
+            loaded->error = fmt::format(
+                "{}. Nothing was deleted. The ledger will be repaired when a node with the missing "
+                "entries is reachable, so start all nodes and check the disk. If no node has them, "
+                "see 'A ledger is damaged' in the runbook",
+                loaded->damaged->damage().empty() ? cause : loaded->damaged->damage());
+        };
         try {
-            advance_generation(env_, options.state_dir, generation);
-            *group = open_group_files(options);
+            try {
+                advance_generation(env_, options.state_dir, generation);
+                loaded->group = open_group_files(options);
+            } catch (const ledger::LedgerDamage&) {
+                examine("the ledger was unreadable");
+            } catch (const StoreAheadOfLedger& failure) {
+                loaded->applied = failure.applied;
+                examine(
+                    fmt::format("the application's store in {}/kv has applied index {}, which "
+                                "the ledger lacks because it was rolled back or damaged",
+                                options.state_dir, failure.applied.value));
+            }
         } catch (const Failure& failure) {
-            error = failure.what();
+            loaded->error = failure.what();
         }
-        return std::function<void()>([finish, error] { finish(error); });
+        loaded->duration_us = raw_now_us() - start_us;
+        return std::function<void()>(finish);
     });
+}
+
+// Asks the peers once for the missing entries, and then loads the group again.
+void Daemon::repair_group(const std::string& name, uint64_t attempt,
+                          std::shared_ptr<repair::DamagedLedger> ledger, Index applied,
+                          int64_t retry_us) {
+    using Outcome = repair::DamagedLedger::Outcome;
+    const std::string dir = options_.state_dir + "/" + name;
+    const auto repair = [=, this](const LedgerRepairs::Responses& responses) {
+        Outcome outcome = Outcome::unchanged;
+        try {
+            outcome = ledger->repair(responses);
+            if (outcome == Outcome::repaired)
+                ASSENT_NOTICE("group {}: repaired the ledger: {}", name, ledger->damage());
+            if (outcome == Outcome::cut && applied)
+                quarantine_store(env_, dir, dir + "/kv", "the store is ahead of the ledger");
+            if (outcome == Outcome::cut)
+                ASSENT_WARNING(
+                    "group {}: continuing with the intact part of the ledger. The rest "
+                    "is kept in a subdirectory of {}",
+                    name, dir);
+        } catch (const Failure& failure) {
+            outcome = Outcome::unchanged;
+            log_long_error(failure.what());
+        }
+        return std::function<void()>([=, this] {
+            loop_.timer_once(outcome == Outcome::unchanged ? retry_us : 0,
+                             [=, this] { load_group(name, attempt); });
+        });
+    };
+    repairs_.add_damaged(name, ledger, [=, this](LedgerRepairs::Responses responses) {
+        group_thread_.submit(++last_group_job_, [=] { return repair(responses); });
+    });
+}
+
+LedgerRepairs::Hooks Daemon::make_repair_hooks() {
+    return {[this](LedgerRepairs::Job job) {
+                group_thread_.submit(++last_group_job_, std::move(job));
+            },
+            [this] { return connections_->connected_peers(); },
+            [this](NodeId to, const pb::Forwarded& message) {
+                forward(to, message.SerializeAsString());
+            }};
 }
 
 void Daemon::close_group(const std::string& name, const std::string& reason,
                          std::function<void()> after_close) {
     opening_groups_.erase(name);
+    repairs_.remove(name);
     std::unique_ptr<HostedGroup> group;
     if (HostedGroup* hosted = find_group(name)) {
         for (const net::SessionId session : std::exchange(hosted->sessions(), {}))

@@ -19,11 +19,13 @@
 #include "kv/format.h"
 #include "base/clock.h"
 #include "base/log.h"
+#include "base/quarantine_files.h"
 #include "base/users.h"
 #include "core/invariants.h"
 #include "programs/assentd/arbiter_connections.h"
 #include "programs/assentd/quarantine.h"
 #include "ledger/advice.h"
+#include "ledger/watermark.h"
 
 namespace assent {
 
@@ -69,6 +71,19 @@ std::unique_ptr<Application> open_application([[maybe_unused]] const std::string
 #endif
 }
 
+// Returns null if the watermark is unavailable, in which case the ledger is opened as unverified.
+std::shared_ptr<ledger::WatermarkPage> open_watermark(const HostedGroupOptions& options) {
+    const std::string& path = options.watermark_file;
+    if (path.empty()) return nullptr;
+    auto page = ledger::map_watermark(path);
+    if (page) return std::move(*page);
+    if (::unlink(path.c_str()) != 0 && errno != ENOENT)
+        throw Failure(fmt::format("{}. Remove that file and restart assentd", page.error()));
+    ASSENT_WARNING("group {}: {}. A restart of assentd will be treated like a reboot", options.name,
+                   page.error());
+    return nullptr;
+}
+
 // Opens the store, or an empty one in place of a damaged one.
 std::unique_ptr<Application> open_or_replace_store(ledger::Env& env, const std::string& store,
                                                    const HostedGroupOptions& options) {
@@ -84,15 +99,15 @@ std::unique_ptr<Application> open_or_replace_store(ledger::Env& env, const std::
 void check_store(const Application& application, const std::string& store,
                  const HostedGroupOptions& options, const ledger::RecoveryInfo& recovery_info) {
     const Index applied = application.durable_applied();
-    if (applied > recovery_info.last.index) {
-        throw Failure(
-            fmt::format(
-                "group {}: the application's store in {} has applied index {}, but the ledger in "
-                "{} ends at {}. The ledger was rolled back or lost.",
-                options.name, store, applied.value, options.state_dir,
-                recovery_info.last.index.value) +
-            ledger::recovery_advice(options.state_dir));
-    }
+    if (applied <= recovery_info.last.index) return;
+    const std::string message = fmt::format(
+        "group {}: the application's store in {} has applied index {}, but the ledger in {} ends "
+        "at {}. The ledger was rolled back or lost.{}",
+        options.name, store, applied.value, options.state_dir, recovery_info.last.index.value,
+        ledger::recovery_advice(options.state_dir));
+    // Without a cluster ID, the node cannot find a peer that has the missing entries.
+    if (!recovery_info.state.cluster) throw Failure(message);
+    throw StoreAheadOfLedger(message, applied);
 }
 
 // Throws Failure if the store and the ledger belong to different clusters. A store from a
@@ -146,9 +161,18 @@ HostedGroup::HostedGroup(Loop& loop, ledger::Env& env, const HostedGroupOptions&
     ledger_options.quota_bytes = options_.ledger_quota_bytes;
     ledger_options.node = options_.node;
     ledger_options.new_ledger_id = LedgerId(random_u64());
+    ledger_options.watermark = open_watermark(options_);
     ledger::RecoveryInfo recovery_info;
     quarantine_if_requested(env, options_.state_dir, options_.attached);
+    ledger_options.initial_state = load_rejoin_state(options_.state_dir);
     ledger_ = ledger::Ledger::open(env, ledger_options, recovery_info);
+    discard_rejoin_state(env, options_.state_dir);
+    if (recovery_info.has_lost_data) {
+        ASSENT_WARNING(
+            "group {}: the ledger in {} lacks data that it had synced, because it was restored or "
+            "damaged. This node will fetch that data from the other nodes before it votes again",
+            options_.name, options_.state_dir);
+    }
     if (recovery_info.torn_bytes) {
         ASSENT_NOTICE(
             "group {}: truncated an incomplete record of {} bytes at the end of the ledger",
@@ -156,7 +180,7 @@ HostedGroup::HostedGroup(Loop& loop, ledger::Env& env, const HostedGroupOptions&
     }
     // Open the store after the ledger, because the ledger's lock also gives exclusive access to the
     // store.
-    const std::string store = options_.state_dir + "/kv";
+    const std::string store = options_.state_dir + kBuiltInStoreDirectory;
     std::unique_ptr<Application> built_in;
     if (!options_.attached) built_in = open_or_replace_store(env, store, options_);
     list_kept_directories();
@@ -205,6 +229,7 @@ HostedGroup::HostedGroup(Loop& loop, ledger::Env& env, const HostedGroupOptions&
     group_options_.digest_every = options_.digest_interval;
     if (std::ifstream file(diverged_file()); file) std::getline(file, group_options_.divergence);
     group_options_.invalid_from = load_invalid_from_index(options_.state_dir);
+    has_pending_rescue_ = options_.attached && load_pending_rescue(options_.state_dir);
     std::ifstream(last_backup_file()) >> group_options_.last_backup_ms;
     ledger_id_ = recovery_info.state.ledger;
     if (options_.attached) write_gap_ = load_write_gap(env_, options_.state_dir, ledger_id_);
@@ -225,6 +250,8 @@ void HostedGroup::start(Corosync& corosync, ports::Clients& clients, ports::Peer
     const auto post = [this](std::function<void()> fn) { loop_.post(std::move(fn)); };
     peer_reader_.emplace(post);
     reader_.emplace(post);
+    if (has_pending_rescue_)
+        rescue_.emplace(options_.name, options_.state_dir, env_, clients, post);
     processes_.emplace(loop_, [this](uint32_t pid) { group_->on_process_exited(pid); });
     if (application_) {
         loop_.add_fd(application_->event_fd(), Priority::high, EPOLLIN,
@@ -249,6 +276,7 @@ void HostedGroup::stop(Corosync& corosync) {
     loop_.del_fd(ledger_->event_fd());
     if (application_) loop_.del_fd(application_->event_fd());
     group_.reset();
+    rescue_.reset();
     processes_.reset();
     reader_.reset();
     peer_reader_.reset();
@@ -277,6 +305,29 @@ void HostedGroup::join_cpg_group(Corosync& corosync) {
     cpg_ = &corosync.join(options_.name, std::move(cpg));
 }
 
+// ---- The attached application
+
+void HostedGroup::handle_attach(const attached::AttachingProcess& process, const pb::Attach& attach,
+                                pb::AttachReply& reply) {
+    if (!rescue_ || !rescue_->attach(process, attach, reply))
+        group_->on_attach(process, attach, reply);
+}
+
+void HostedGroup::handle_attached(uint64_t session) {
+    if (rescue_ && rescue_->owns(session)) return rescue_->activate();
+    group_->on_attached(session);
+}
+
+void HostedGroup::handle_application_message(uint64_t session, const pb::FromApplication& message) {
+    if (rescue_ && rescue_->owns(session)) return rescue_->handle_message(message);
+    group_->on_application_message(session, message);
+}
+
+void HostedGroup::handle_session_closed(uint64_t session) {
+    if (rescue_ && rescue_->owns(session)) rescue_->handle_session_closed();
+    group_->on_session_closed(session);
+}
+
 // ---- Ledger
 
 void HostedGroup::on_ledger_event() {
@@ -293,9 +344,12 @@ void HostedGroup::read(ports::Reader reader, Index from, Index upto, uint64_t ma
     ReaderThread& thread = reader < ports::Reader::application ? *peer_reader_ : *reader_;
     thread.submit(uint64_t(reader),
                   [this, from, upto, max_bytes, done = std::move(done)]() -> std::function<void()> {
-                      auto entries = from > upto ? std::vector<EntryPtr>()
-                                                 : ledger_->read(from, upto, max_bytes);
-                      return [done, entries = std::move(entries)]() mutable {
+                      bool is_damaged = false;
+                      auto entries = from > upto
+                                         ? std::vector<EntryPtr>()
+                                         : ledger_->read(from, upto, max_bytes, &is_damaged);
+                      return [this, done, is_damaged, entries = std::move(entries)]() mutable {
+                          if (is_damaged) options_.on_damage(entries.error());
                           done(std::move(entries));
                       };
                   });
@@ -354,8 +408,9 @@ void HostedGroup::record_gap(const ports::WriteGap& gap) {
     });
 }
 
-void HostedGroup::request_quarantine(const std::string& reason) {
-    assent::request_quarantine(env_, options_.state_dir, reason);
+void HostedGroup::request_quarantine(const std::string& reason,
+                                     const std::optional<NodeState>& rejoin_state) {
+    assent::request_quarantine(env_, options_.state_dir, reason, rejoin_state);
 }
 
 void HostedGroup::record_retirement(const std::string& record) {

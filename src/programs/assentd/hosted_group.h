@@ -14,6 +14,7 @@
 #include "core/options.h"
 #include "corosync/corosync.h"
 #include "programs/assentd/processes.h"
+#include "programs/assentd/store_rescue.h"
 #include "group/group.h"
 #include "ledger/ledger.h"
 
@@ -23,6 +24,8 @@ struct HostedGroupOptions {
     std::string name;
     // The group's own directory, which must exist.
     std::string state_dir;
+    // The file in the run directory that holds the ledger's watermark (rule R25).
+    std::string watermark_file;
     // True if the application is a separate process.
     bool attached = false;
     bool ack_by_cpg = false;
@@ -40,6 +43,16 @@ struct HostedGroupOptions {
     Options core;
     // Implements ports::Ledger::retire().
     std::function<void(const std::string& record)> retire;
+    // Called on the loop's thread if a stored entry cannot be read. The group must then be closed,
+    // because other nodes could otherwise wait indefinitely for an entry that only this node has.
+    std::function<void(const std::string& reason)> on_damage;
+};
+
+// Thrown if the built-in application has applied entries that the ledger has lost.
+struct StoreAheadOfLedger : Failure {
+    StoreAheadOfLedger(const std::string& message, Index applied)
+        : Failure(message), applied(applied) {}
+    Index applied;
 };
 
 class HostedGroup : private ports::Ledger, private ports::Multicast, private ports::Clock {
@@ -61,9 +74,19 @@ class HostedGroup : private ports::Ledger, private ports::Multicast, private por
     // Returns the IDs of the client sessions that have used this group. The caller maintains them.
     std::unordered_set<uint64_t>& sessions() { return sessions_; }
 
+    std::shared_ptr<ledger::Ledger> share_ledger() const { return ledger_; }
+
     // The Group exists between start() and stop().
     Group& operator*() { return *group_; }
     Group* operator->() { return group_.get(); }
+
+    // These functions pass the events of an application's session to the Group, unless the session
+    // first has to save the application's state with quarantined data.
+    void handle_attach(const attached::AttachingProcess& process, const pb::Attach& attach,
+                       pb::AttachReply& reply);
+    void handle_attached(uint64_t session);
+    void handle_application_message(uint64_t session, const pb::FromApplication& message);
+    void handle_session_closed(uint64_t session);
 
     // Returns the user that an attached application must run as. Returns nullopt if the application
     // is built in or the user does not exist.
@@ -83,7 +106,8 @@ class HostedGroup : private ports::Ledger, private ports::Multicast, private por
     void record_gap(const ports::WriteGap& gap) override;
     ports::WriteGap recorded_gap() const override { return write_gap_; }
     void list_kept_directories() const;
-    void request_quarantine(const std::string& reason) override;
+    void request_quarantine(const std::string& reason,
+                            const std::optional<NodeState>& rejoin_state) override;
     void retire(const std::string& record) override { options_.retire(record); }
     void record_retirement(const std::string& record) override;
     void record_backup(int64_t wall_ms) override;
@@ -107,7 +131,7 @@ class HostedGroup : private ports::Ledger, private ports::Multicast, private por
     Loop& loop_;
     ledger::Env& env_;
     const HostedGroupOptions options_;
-    std::unique_ptr<ledger::Ledger> ledger_;
+    std::shared_ptr<ledger::Ledger> ledger_;
     LedgerId ledger_id_;
     ports::WriteGap write_gap_;
     // True if the last attempt to store write_gap_ failed. Suppresses repeated warnings.
@@ -125,6 +149,9 @@ class HostedGroup : private ports::Ledger, private ports::Multicast, private por
     std::unordered_set<uint64_t> sessions_;
     std::optional<Processes> processes_;
     std::unique_ptr<Group> group_;
+    // Whether start() must create rescue_.
+    bool has_pending_rescue_ = false;
+    std::optional<StoreRescue> rescue_;
     Cpg* cpg_ = nullptr;
     // The earliest time at which another undecodable CPG message is logged.
     int64_t next_drop_warning_us_ = 0;

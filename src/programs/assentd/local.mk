@@ -11,6 +11,7 @@ daemon_sources = \
 	src/programs/assentd/hosted_group.cc src/programs/assentd/hosted_group.h \
 	src/programs/assentd/host_reports.cc src/programs/assentd/host_reports.h \
 	src/programs/assentd/generation.cc src/programs/assentd/generation.h \
+	src/programs/assentd/ledger_repairs.cc src/programs/assentd/ledger_repairs.h \
 	src/programs/assentd/lost_settings.cc src/programs/assentd/lost_settings.h \
 	src/programs/assentd/memfd_lease_page.cc src/programs/assentd/memfd_lease_page.h \
 	src/programs/assentd/memfd_progress_page.cc src/programs/assentd/memfd_progress_page.h \
@@ -19,6 +20,7 @@ daemon_sources = \
 	src/programs/assentd/permissions.cc src/programs/assentd/permissions.h \
 	src/programs/assentd/permission_lookup.cc src/programs/assentd/permission_lookup.h \
 	src/programs/assentd/sessions.cc src/programs/assentd/sessions.h \
+	src/programs/assentd/store_rescue.cc src/programs/assentd/store_rescue.h \
 	src/programs/assentd/quarantine.cc src/programs/assentd/quarantine.h
 nodist_src_programs_assentd_libassent_daemon_a_SOURCES = \
 	src/programs/assentd/libassent_daemon_a.parts.cc
@@ -35,7 +37,7 @@ src_programs_assentd_assentd_LDADD = \
 	$(kv_library) \
 	src/net/libassent_net.a src/net/libassent_channel.la \
 	src/corosync/libassent_corosync.a src/corosync/libassent_cmap.a \
-	src/ledger/libassent_ledger.a \
+	src/repair/libassent_repair.a src/ledger/libassent_ledger.a \
 	src/wire/libassent_wire.a \
 	$(invariants) \
 	src/core/libassent_core.a \

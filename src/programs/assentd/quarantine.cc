@@ -30,6 +30,8 @@ constexpr const char* kQuarantineMarkerFile = "/set-aside";
 // The file that stores the index from which the attached application's store is invalid.
 constexpr const char* kInvalidStoreMarkerFile = "/store-void";
 constexpr const char* kWriteGapFile = "/write-gap";
+// A state block for the ledger that follows a pending quarantine.
+constexpr const char* kRejoinFile = "/rejoin";
 constexpr const char* kRetirementFile = "/retirement";
 // The record that takes effect together with a pending quarantine.
 constexpr const char* kNextRetirementFile = "/retirement.next";
@@ -78,6 +80,18 @@ void write_marker(ledger::Env& env, const std::string& dir, std::string_view pre
                                      new_quarantine_name(dir, prefix) + "\n" + reason + "\n"));
 }
 
+// Schedules the rescue of the attached application's store into the directory `name`. This must
+// precede the move of the files, because it reads the old mark of an invalid store. A store that is
+// still waiting for its rescue belongs to an earlier quarantine.
+void schedule_rescue(ledger::Env& env, const std::string& dir, const std::string& name) {
+    std::string scheduled_name;
+    std::ifstream(dir + kPendingRescueFile) >> scheduled_name;
+    if (scheduled_name == name || load_pending_rescue(dir)) return;
+    throw_on_error(ledger::replace_file_durably(env, dir + kPendingRescueFile,
+                                                fmt::format("{}\n{}\n", name,
+                                                            load_invalid_from_index(dir).value)));
+}
+
 // Frees the blocks of the zeros at the end of a file, which keeps its size and contents.
 void deallocate_trailing_zeros(const fs::path& path) {
     constexpr off_t kChunkBytes = 1 << 20;
@@ -119,8 +133,29 @@ void refuse_older_ledger(const std::string& dir) {
     }
 }
 
-void request_quarantine(ledger::Env& env, const std::string& dir, const std::string& reason) {
+void request_quarantine(ledger::Env& env, const std::string& dir, const std::string& reason,
+                        const std::optional<NodeState>& rejoin_state) {
+    if (rejoin_state) {
+        throw_on_error(
+            ledger::replace_file_durably(env, dir + kRejoinFile,
+                                         ledger::encode_state({.state = *rejoin_state})));
+    }
     write_marker(env, dir, kQuarantinePrefix, reason);
+}
+
+// If the file is damaged, the node becomes a new voter, which is always safe.
+std::optional<NodeState> load_rejoin_state(const std::string& dir) {
+    std::string bytes(ledger::kBlockBytes, '\0');
+    std::ifstream(dir + kRejoinFile, std::ios::binary).read(bytes.data(), ledger::kBlockBytes);
+    ledger::StateBlock block;
+    if (ledger::decode_state(bytes, block) != ledger::BlockError::none) return std::nullopt;
+    return block.state;
+}
+
+void discard_rejoin_state(ledger::Env& env, const std::string& dir) {
+    if (env.is_missing(dir + kRejoinFile)) return;
+    throw_on_error(env.unlink(dir + kRejoinFile));
+    throw_on_error(env.sync_dir(dir));
 }
 
 void request_retirement(ledger::Env& env, const std::string& dir, const std::string& record) {
@@ -169,6 +204,7 @@ void quarantine_if_requested(ledger::Env& env, const std::string& dir, bool atta
     refuse_older_ledger(dir);
     const auto files = env.list(dir);
     if (!files) throw Failure(fmt::format("cannot quarantine the group's data: {}", files.error()));
+    if (attached && name.starts_with(kQuarantinePrefix)) schedule_rescue(env, dir, name);
     try {
         fs::create_directory(quarantine_dir);
         for (const std::string& file : *files) {
@@ -194,6 +230,24 @@ void quarantine_if_requested(ledger::Env& env, const std::string& dir, bool atta
         "quarantined the data of {} in {} (see the file \"why\" for the reason). This node will "
         "resynchronize from the other nodes",
         dir, quarantine_dir);
+}
+
+std::optional<PendingRescue> load_pending_rescue(const std::string& dir) {
+    std::string name;
+    PendingRescue pending;
+    std::ifstream(dir + kPendingRescueFile) >> name >> pending.invalid_from.value;
+    pending.directory = dir + "/" + name;
+    std::error_code error;
+    const bool is_removed = !fs::exists(pending.directory, error) && !error;
+    if (!name.starts_with(kQuarantinePrefix) || is_removed || !load_invalid_from_index(dir))
+        return std::nullopt;
+    return pending;
+}
+
+void finish_pending_rescue(ledger::Env& env, const std::string& dir) {
+    std::error_code error;
+    if (fs::remove(dir + kPendingRescueFile, error)) throw_on_error(env.sync_dir(dir));
+    if (error) throw_on_error(Error{dir + kPendingRescueFile + ": " + error.message()});
 }
 
 void quarantine_store(ledger::Env& env, const std::string& dir, const std::string& store,
@@ -226,6 +280,8 @@ void quarantine_store(ledger::Env& env, const std::string& dir, const std::strin
 void store_invalid_from_index(ledger::Env& env, const std::string& dir, Index from) {
     const std::string file = dir + kInvalidStoreMarkerFile;
     if (!from) {
+        // The store has been replaced, so it no longer belongs to the quarantined data.
+        finish_pending_rescue(env, dir);
         std::error_code error;
         if (fs::remove(file, error))
             // Sync the removal. Otherwise, the file could reappear after a power failure, when its

@@ -3,6 +3,7 @@
 // also manages the group's small marker files.
 #pragma once
 
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -17,12 +18,32 @@ namespace assent {
 constexpr std::string_view kQuarantinePrefix = "aside-";
 constexpr std::string_view kReplacedDataPrefix = "replaced-";
 
+// The file in a group's directory that records a PendingRescue.
+constexpr const char* kPendingRescueFile = "/save-store";
+
+// Records that the state of an attached application belongs to quarantined data, and must be saved
+// before it is replaced.
+struct PendingRescue {
+    // The path of the quarantine directory.
+    std::string directory;
+    // The index from which the store was already invalid before the quarantine, or 0.
+    Index invalid_from;
+};
+
 // Throws Failure if the ledger in `dir` has an older format, whose files must be left in place.
 void refuse_older_ledger(const std::string& dir);
 
 // Durably schedules the data in group directory `dir` to be quarantined at the next start. Throws
-// Failure on an I/O error.
-void request_quarantine(ledger::Env& env, const std::string& dir, const std::string& reason);
+// Failure on an I/O error. If there is a `rejoin_state`, the next ledger starts with it.
+void request_quarantine(ledger::Env& env, const std::string& dir, const std::string& reason,
+                        const std::optional<NodeState>& rejoin_state = {});
+
+// Returns the state for a ledger that must be created after a quarantine, if one was requested.
+std::optional<NodeState> load_rejoin_state(const std::string& dir);
+
+// Durably removes that state, so that no later ledger uses it. Call it once the ledger is open.
+// Throws Failure on an I/O error.
+void discard_rejoin_state(ledger::Env& env, const std::string& dir);
 
 // Like request_quarantine(), but the quarantine also replaces the retirement record with `record`
 // (rule R22). Throws Failure on an I/O error.
@@ -36,6 +57,12 @@ pb::RetirementRecord load_retirement_record(const std::string& dir);
 // ledger. If `attached` is true, also records that the application's external store is invalid.
 // Throws Failure on an I/O error.
 void quarantine_if_requested(ledger::Env& env, const std::string& dir, bool attached);
+
+// Returns nothing if no rescue is pending, or if an administrator has removed its directory or has
+// declared the store valid.
+std::optional<PendingRescue> load_pending_rescue(const std::string& dir);
+// Durably removes the record. Throws Failure on an I/O error.
+void finish_pending_rescue(ledger::Env& env, const std::string& dir);
 
 // Moves the damaged `store` of a built-in application to a new quarantine directory in group
 // directory `dir`, and leaves the ledger in place. The caller must hold the ledger's lock. Throws

@@ -249,6 +249,14 @@ void write_request_and_ledger_metrics(MetricsWriter& out) {
                          "quota_bytes");
     out.add_field_metric("disk_free_bytes", "Free space on the file system of this node's ledger.",
                          "ledger", "disk_free_bytes");
+    out.add_group_metric("unacknowledged_losses",
+                         "Number of losses of confirmed writes that no operator has acknowledged.",
+                         [](const StatusValue& status) { return array_size(status["losses"]); });
+    out.add_group_metric("lacks_confirmed_writes",
+                         "1 if the group waits because confirmed writes are missing.",
+                         [](const StatusValue& status) -> Number {
+                             return double(status["lacks_confirmed_writes"].is_true());
+                         });
     out.add_group_metric("quarantined_directories",
                          "Number of quarantine directories with damaged or conflicting data.",
                          [](const StatusValue& status) {

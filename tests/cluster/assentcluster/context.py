@@ -67,6 +67,7 @@ class FaultContext:
 
     def roll_back(self, node, rng):
         dropped = self.shims[node].roll_back(rng)
+        self.cluster[node].erase_watermarks()
         self.log(f"node {node}: discarded {dropped} unsynced writes")
 
     def ledger(self, node):

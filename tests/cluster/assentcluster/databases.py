@@ -147,4 +147,5 @@ class Databases:
         self.cluster.switch.cut(node)
         moment = time.monotonic()
         self.kill_all(node)
+        self.cluster[node].erase_watermarks()
         return moment

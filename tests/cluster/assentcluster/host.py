@@ -116,6 +116,11 @@ class Host:
         else:
             path.unlink(missing_ok=True)
 
+    def erase_watermarks(self):
+        """Makes the next start of assentd look like the first one after a boot (rule R25)."""
+        for path in pathlib.Path(self.namespaces.path("/run/assent")).glob("*.watermark"):
+            path.unlink()
+
     def write_conf(self, text):
         with open(os.path.join(self.directory, "etc/corosync.conf"), "w") as conf:
             conf.write(text)

@@ -304,6 +304,7 @@ class ControlPlane:
             store = reversed(self._list_store_processes(node))
             for process in (*store, self.api_servers[node], *self._controllers[node]):
                 process.kill()
+            self.cluster[node].erase_watermarks()
 
     def boot(self, *nodes):
         """Reconnects the hosts, and starts their stores and API servers unless they run."""

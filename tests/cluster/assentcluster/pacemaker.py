@@ -196,6 +196,7 @@ class Pacemaker:
         for process in (other.host.daemon, other.host.corosync):
             process.kill()
         other.kill()
+        other.host.erase_watermarks()
         with contextlib.suppress(FileNotFoundError):
             os.unlink(other.host.namespaces.path(RESOURCE_STATE))
         shutil.rmtree(other.host.namespaces.path("/run/resource-agents"), ignore_errors=True)

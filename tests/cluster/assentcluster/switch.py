@@ -62,6 +62,14 @@ class Switch:
                 )
         self._load()
 
+    def lose_packets(self, node, percent):
+        """Drops a random share of the IP packets from and to a node, until heal() is called."""
+        self._rules += [
+            f'{side}ifname "p{node}" ether type ip numgen random mod 100 < {percent} drop'
+            for side in "io"
+        ]
+        self._load()
+
     def drop_large_packets(self, above):
         """Silently drops packets of the peer connections that are larger than `above` bytes.
 

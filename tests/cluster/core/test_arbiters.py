@@ -180,6 +180,8 @@ def test_cluster_recovers_after_nodes_and_arbiters_lose_power():
         with Load(cluster, clients=16, rate=50) as load:
             for process in processes:
                 process.kill()
+            for host in cluster:
+                host.erase_watermarks()
             for process in processes:
                 process.start()
             load.wait_confirmed(time.monotonic(), deadline=40)

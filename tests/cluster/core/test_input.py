@@ -197,7 +197,8 @@ def find_in_ledger(host, text):
     """Returns (file, offset) of `text` in the host's ledger."""
     for path in ledger_files(host):
         with open(path, "rb") as file:
-            offset = file.read().find(text.encode())
+            # The first occurrence can be in the shadow page.
+            offset = file.read().rfind(text.encode())
             if offset >= 0:
                 return path, offset
     raise AssertionError(
@@ -244,18 +245,11 @@ def check_start_is_refused(cluster, victim, *fragments):
 
 
 @pytest.mark.ci
-def test_corrupt_ledger_is_refused_with_file_and_offset():
-    """One bit in the middle of the ledger is flipped. assentd refuses to start and does not
-    truncate the file. It starts normally once the bit is restored.
-    """
+def test_corrupt_ledger_is_repaired_at_startup():
+    """One bit in the middle of the ledger is flipped. assentd fetches the entry from a peer."""
     with Cluster() as cluster:
         victim = start_and_kill_follower(cluster)
-        path, offset = find_in_ledger(victim, f"{MARKER}-3-")
-        flip_bit(path, offset)
-        size = os.path.getsize(path)
-        check_start_is_refused(cluster, victim, path_on_host(victim, path), "offset")
-        assert os.path.getsize(path) == size
-        flip_bit(path, offset)
+        flip_bit(*find_in_ledger(victim, f"{MARKER}-3-"))
         victim.daemon.start()
         cluster.wait_master()
         cluster.wait_converged()

@@ -83,6 +83,7 @@ def test_no_write_is_lost_when_all_hosts_are_killed():
             for host in cluster:
                 host.corosync.kill()
                 host.daemon.kill()
+                host.erase_watermarks()
             cluster.start_corosync()
             for host in cluster:
                 host.daemon.start()

@@ -11,15 +11,16 @@ import os
 import pytest
 
 from assentcluster import Build
+from assentcluster.matrix import disk_faults, operations
 from assentcluster.matrix.applications import APPLICATIONS
 from assentcluster.matrix.checks import check_all_phases
 from assentcluster.matrix.contents import WrongContents
 from assentcluster.matrix.deployment import TOPOLOGIES, deploy
-from assentcluster.matrix.operations import OPERATIONS
 from assentcluster.shim import SYNC_SKIPPED
 
 pytestmark = [pytest.mark.matrix, pytest.mark.time_limit(600)]
 
+OPERATIONS = operations.OPERATIONS | disk_faults.OPERATIONS
 CI_CELLS = {
     "kv-three_nodes-damage_file",
     "machine-arbiter-restore_with_interruptions",
@@ -46,7 +47,13 @@ def list_sequences():
 
 
 def list_cells(sequences):
-    names = map("-".join, itertools.product(APPLICATIONS, TOPOLOGIES, sequences))
+    names = [
+        f"{application}-{topology}-{sequence}"
+        for application, topology, sequence in itertools.product(
+            APPLICATIONS, TOPOLOGIES, sequences
+        )
+        if topology == "arbiter" or disk_faults.ARBITER_OPERATIONS.isdisjoint(sequence.split("+"))
+    ]
     return [pytest.param(name, marks=[pytest.mark.ci] * (name in CI_CELLS)) for name in names]
 
 
@@ -72,7 +79,8 @@ def run_and_check(deployment, sequence):
 @pytest.mark.parametrize("cell", list_cells(list_sequences()))
 def test_guarantees_hold(cell):
     application_name, topology, sequence = cell.split("-")
-    with deploy_or_skip(application_name, topology) as deployment:
+    startup_wait = disk_faults.STARTUP_WAITS.get(sequence)
+    with deploy_or_skip(application_name, topology, startup_wait=startup_wait) as deployment:
         run_and_check(deployment, sequence)
 
 

@@ -93,6 +93,7 @@ class Site:
         self.cluster.switch.cut(node)
         self.cluster[node].daemon.kill()
         self.cluster[node].corosync.kill()
+        self.cluster[node].erase_watermarks()
 
     def fence_and_write(self, winner):
         self.power_off(3 - winner)

@@ -100,6 +100,8 @@ def inject_faults(
             kills["unsynced write"] += sum(
                 shim.roll_back(rng) for node in nodes for shim in shims[node]
             )
+            for node in nodes:
+                program.cluster[node].erase_watermarks()
         # This sleep is the downtime of the killed processes.
         time.sleep(rng.choice([0, 0, 0.5, 2]))
         start(program, kind, nodes)

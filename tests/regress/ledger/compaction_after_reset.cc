@@ -9,7 +9,7 @@ namespace {
 
 TEST(LedgerReset, ObsoleteSegmentsAreDroppedAlthoughNothingIsApplied) {
     FaultEnv env;
-    LedgerOptions options = test_options(4096);
+    LedgerOptions options = test_options(kMinSegmentBytes);
     RecoveryInfo opened;
     auto store = Store::open(env, options, opened);
     uint64_t reset_index = 1000;

@@ -10,12 +10,12 @@ namespace {
 // Returns `size` bytes of forged records. They use only what a client can know: the ledger ID and
 // the number of a future segment.
 std::string forge_records(LedgerId ledger, uint64_t segment, size_t size) {
-    std::string bytes(kBlockBytes, '\0');
+    std::string bytes(kFirstRecordOffset, '\0');
     while (bytes.size() + kRecordHeaderBytes <= size) {
         RecordHeader header;
         header.kind = RecordKind::close;
         header.segment_tag = compute_segment_tag({ledger, segment});
-        header.durable_offset = kBlockBytes;
+        header.durable_offset = kFirstRecordOffset;
         const size_t offset = bytes.size();
         bytes.resize(offset + kRecordHeaderBytes);
         finish_record(bytes, offset, header);

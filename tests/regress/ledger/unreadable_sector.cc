@@ -1,8 +1,7 @@
 // Bug (seed 1072547, at the time): a sector of the master's ledger became unreadable. The master
 // could not answer FETCH requests for those entries, which no other node had, but it stayed master,
 // so the followers waited forever.
-// Fix: failing to read an existing entry is fatal, like a failed sync. The process exits, and the
-// next start reports the damage.
+// Fix: the ledger reports that the entry is damaged, and the daemon closes the group for a repair.
 #include <poll.h>
 
 #include "../../unit/ledger/ledger_helpers.h"
@@ -16,8 +15,7 @@ class UnreadableLedger : public ::testing::Test {
     UnreadableLedger() {
         RecoveryInfo opened;
         ledger_ = Ledger::open(env_, test_options(), opened);
-        ledger_->on_failure([this](const std::string& message) { failure_ = message; });
-        Persist unit = make_append_unit(1, 3, 1, 2000);
+        Persist unit = make_append_unit(1, 3, 1, 3000);
         unit.seq = PersistSeq(1);
         ledger_->submit(std::move(unit));
         while (ledger_->completed() < PersistSeq(1)) {
@@ -29,19 +27,19 @@ class UnreadableLedger : public ::testing::Test {
 
     FaultEnv env_;
     std::unique_ptr<Ledger> ledger_;
-    std::string failure_;
+    bool is_damaged_ = false;
 };
 
-TEST_F(UnreadableLedger, ReadErrorIsReportedAsLedgerFailure) {
-    env_.lose_sector(segment_path(1), 512 + 3000, true);
-    EXPECT_FALSE(ledger_->read(Index(1), Index(3), 1 << 20));
-    EXPECT_NE(failure_.find("cannot read"), std::string::npos) << failure_;
+TEST_F(UnreadableLedger, ReadErrorIsReportedAsDamage) {
+    env_.lose_sector(segment_path(1), kFirstRecordOffset + 3000, true);
+    EXPECT_FALSE(ledger_->read(Index(1), Index(3), 1 << 20, &is_damaged_));
+    EXPECT_TRUE(is_damaged_);
 }
 
-TEST_F(UnreadableLedger, ReadBeyondLastEntryIsNotLedgerFailure) {
-    EXPECT_FALSE(ledger_->read(Index(4), Index(9), 1 << 20));
-    EXPECT_TRUE(ledger_->read(Index(2), Index(9), 1 << 20));
-    EXPECT_EQ(failure_, "");
+TEST_F(UnreadableLedger, ReadBeyondLastEntryIsNotDamage) {
+    EXPECT_FALSE(ledger_->read(Index(4), Index(9), 1 << 20, &is_damaged_));
+    EXPECT_TRUE(ledger_->read(Index(2), Index(9), 1 << 20, &is_damaged_));
+    EXPECT_FALSE(is_damaged_);
 }
 
 }  // namespace

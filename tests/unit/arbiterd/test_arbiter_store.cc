@@ -176,6 +176,17 @@ TEST_F(ArbiterStore, EnforcesClusterAndGroupLimits) {
     EXPECT_TRUE(is_granted(get('b'), vote(1, kMember1, {2, 2})));
 }
 
+TEST_F(ArbiterStore, EndOfEpochSurvivesEncodingAndPowerFailure) {
+    InSyncSet set{Epoch(5), 2, {kMember1}, 77, EpochEnd{Index(40), {{Epoch(5), 1234, "99"}}}};
+    const auto decoded = wire::decode_arbiter_request(wire::encode(make_request(set)));
+    ASSERT_TRUE(decoded);
+    ASSERT_TRUE(is_granted(add('a'), *decoded));
+    crash(FaultEnv::Loss::everything);
+    EXPECT_EQ(get('a').groups.at(kGroup).record.in_sync, set);
+    set.end->final_entries.resize(EpochEnd::kMaxFinalEntries + 1);
+    EXPECT_FALSE(wire::decode_arbiter_request(wire::encode(make_request(set))));
+}
+
 TEST_F(ArbiterStore, FileSizeStaysBounded) {
     add('a');
     for (uint64_t epoch = 1; epoch < 3000; ++epoch)
@@ -264,6 +275,18 @@ TEST_F(IdleArbiterStore, DiskTestsDoNotChangeFile) {
     const uint64_t syncs = env_.operations(FaultEnv::Op::sync);
     ASSERT_TRUE(becomes_true([&] { return env_.operations(FaultEnv::Op::sync) > syncs + 5; }));
     EXPECT_TRUE(env_.contents("/arbiter/records") == before);
+}
+
+TEST_F(ArbiterStore, RepairsLatentDamageWhileWriting) {
+    add('a');
+    open({.disk_test = {.interval = std::chrono::milliseconds(0)}});
+    const std::string header = env_.contents("/arbiter/records").substr(0, 8);
+    env_.damage("/arbiter/records", 0, "????????", /*visible=*/false);
+    // The writer alternates between batches and tests that are due.
+    for (uint64_t epoch = 1; epoch <= 3; ++epoch)
+        ASSERT_TRUE(is_granted(get('a'), vote(epoch, kMember1)));
+    store_.reset();
+    EXPECT_EQ(env_.durable().at("/arbiter/records").substr(0, 8), header);
 }
 
 TEST_F(ArbiterStore, LocksStateDirectory) {

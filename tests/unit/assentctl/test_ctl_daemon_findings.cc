@@ -155,6 +155,13 @@ TEST(Findings, ReportsSlowDisk) {
     EXPECT_NE(find_problems(observed)[0].cause.find("node 1 (412 ms)"), std::string::npos);
 }
 
+TEST(Findings, ReportsPacketLoss) {
+    TestFacts observed = healthy_cluster();
+    observed.status["voters"] =
+        Json::parse(R"([{"node":1,"packet_loss_percent":50},{"node":2},{"node":3}])");
+    EXPECT_EQ(finding_ids(observed), Ids{"packet-loss"});
+}
+
 TEST(Findings, ReportsPathThatDropsLargePackets) {
     TestFacts observed = healthy_cluster();
     observed.status["links"] =

@@ -7,6 +7,7 @@
 #include <fstream>
 
 #include "programs/assentctl/commands/ledger.h"
+#include "ledger/offline_ledger.h"
 #include "ledger/store.h"
 
 namespace assent::ctl {
@@ -19,7 +20,7 @@ class LedgerFiles : public testing::Test {
         options_.file = directory_;
         ledger::LedgerOptions options;
         options.dir = directory_;
-        options.segment_bytes = 4096;
+        options.segment_bytes = ledger::kMinSegmentBytes;
         options.node = NodeId(1);
         options.new_ledger_id = LedgerId(7);
         ledger::RecoveryInfo opened;
@@ -76,6 +77,15 @@ TEST_F(LedgerFiles, DumpPrintsEntriesAndTruncations) {
     options_.format = OutputFormat::json;
     run(Subcommand::ledger_dump);
     EXPECT_NE(lines_.find(R"("data":"kept")"), std::string::npos) << lines_;
+}
+
+TEST_F(LedgerFiles, OfflineLedgerOmitsTruncatedEntries) {
+    const ledger::OfflineLedger offline(ledger::posix_env(), directory_);
+    EXPECT_EQ(offline.last(), Index(2));
+    EXPECT_EQ(offline.history().epoch, 2u);
+    std::vector<std::string> writes;
+    offline.read_entries(Index(1), [&](const EntryPtr& entry) { writes.push_back(entry->data); });
+    EXPECT_EQ(writes, std::vector<std::string>{"kept"});
 }
 
 TEST_F(LedgerFiles, VerifyDetectsCorruption) {

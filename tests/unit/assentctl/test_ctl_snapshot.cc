@@ -7,7 +7,7 @@
 #include <fstream>
 
 #include "programs/assentctl/options.h"
-#include "programs/assentctl/commands/snapshot_file.h"
+#include "base/snapshot_file.h"
 
 namespace assent::ctl {
 namespace {

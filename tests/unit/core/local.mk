@@ -2,10 +2,12 @@ check_PROGRAMS += tests/unit/core/test_core
 nodist_tests_unit_core_test_core_SOURCES = tests/unit/core/test_core.parts.cc
 EXTRA_tests_unit_core_test_core_SOURCES = \
 	tests/unit/core/test_core_arbiters.cc \
+	tests/unit/core/test_core_bad_disks.cc \
 	tests/unit/core/test_core_cancel.cc \
 	tests/unit/core/test_core_catch_up.cc \
 	tests/unit/core/test_core_clients.cc \
 	tests/unit/core/test_core_compaction.cc \
+	tests/unit/core/test_core_departure.cc \
 	tests/unit/core/test_core_recovery.cc \
 	tests/unit/core/test_core_durability.cc tests/unit/core/test_core_lease.cc \
 	tests/unit/core/test_core_availability.cc \

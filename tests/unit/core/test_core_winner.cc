@@ -69,6 +69,23 @@ TEST_F(WinnerSelectorTest, LateSetCannotExcludeOnlyNodeWithAllGroups) {
     EXPECT_TRUE(admit(kEtcd, InSyncSet{Epoch(1), 2, {kMember1}}));
 }
 
+TEST_F(WinnerSelectorTest, NodeWithClearlyWorsePathCannotExcludeTheOther) {
+    const auto report_loss = [this](const Member& member, uint32_t percent) {
+        selector.record_report(member.node, {{kKv, member.ledger, true}}, now_us, percent);
+    };
+    report_loss(kMember1, 6);
+    report_loss(kMember2, 0);
+    EXPECT_FALSE(bid(kKv, kMember1));
+    EXPECT_FALSE(admit(kKv, InSyncSet{Epoch(1), 2, {kMember1}}));
+    EXPECT_TRUE(admit(kKv, InSyncSet{Epoch(1), 2, {kMember2}}));
+    report_loss(kMember1, 50);
+    report_loss(kMember2, 31);
+    EXPECT_TRUE(bid(kKv, kMember1)) << "the loss is probably on the side of the arbiter";
+    report_loss(kMember2, 0);
+    set_in_sync(kKv, {kMember1});
+    EXPECT_TRUE(bid(kKv, kMember1)) << "node 2 cannot take over";
+}
+
 TEST_F(WinnerSelectorTest, RetirementIsAlwaysAdmitted) {
     set_in_sync(kKv, {kMember1});
     EXPECT_TRUE(admit(kEtcd, InSyncSet{kAbandonedEpoch, 1, {kMember2}}));

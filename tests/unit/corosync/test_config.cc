@@ -127,6 +127,13 @@ TEST(DaemonConfig, ParsesAllKeys) {
     EXPECT_EQ(config.replication, ReplicationMode::cpg);
 }
 
+TEST(DaemonConfig, StartupWaitIsNumberOrForever) {
+    EXPECT_EQ(parse_config({}).startup_wait_ms, 30'000);
+    EXPECT_EQ(parse_config({{"startup_wait_ms", "0"}}).startup_wait_ms, 0);
+    EXPECT_EQ(parse_config({{"startup_wait_ms", "forever"}}).startup_wait_ms, std::nullopt);
+    EXPECT_TRUE(contains_text(config_error({{"startup_wait_ms", "never"}}), "forever or"));
+}
+
 TEST(DaemonConfig, RenamedKeyErrorNamesSuccessor) {
     EXPECT_TRUE(contains_text(config_error({{"ack_path", "cpg"}}), "with ack_transport"));
     EXPECT_TRUE(

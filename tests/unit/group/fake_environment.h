@@ -203,7 +203,7 @@ class FakeEnvironment : public Core,
         invalid_from = from;
         return can_record_invalid_from;
     }
-    void request_quarantine(const std::string&) override {}
+    void request_quarantine(const std::string&, const std::optional<NodeState>&) override {}
     void record_gap(const ports::WriteGap& gap) override { requested_gap = gap; }
     ports::WriteGap recorded_gap() const override { return durable_gap; }
     ports::LedgerStats stats() const override {

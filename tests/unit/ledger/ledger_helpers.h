@@ -16,6 +16,7 @@ inline LedgerOptions test_options(uint64_t segment_bytes = 64 << 10) {
     options.dir = kDir;
     options.segment_bytes = segment_bytes;
     options.node = NodeId(7);
+    options.watermark = std::make_shared<WatermarkPage>();
     options.new_ledger_id = LedgerId(0x1122334455667788);
     return options;
 }

@@ -20,6 +20,13 @@ class LedgerRecovery : public ::testing::Test {
     }
     // The store is not closed, which simulates a crash of the process.
     void stop() { store_.reset(); }
+    // Stops the store, and leaves only one copy of each record, at its own offset.
+    void stop_without_shadow() {
+        open();
+        stop();
+        for (uint64_t number = 1; env_.exists(segment_path(number)); ++number)
+            env_.damage(segment_path(number), kShadowOffset, std::string(kPageBytes, '\0'), true);
+    }
 
     std::vector<RecordLocation> list_records(uint64_t segment) {
         std::vector<RecordLocation> found;
@@ -46,7 +53,7 @@ class LedgerRecovery : public ::testing::Test {
     }
 
     FaultEnv env_;
-    LedgerOptions options_ = test_options(4096);
+    LedgerOptions options_ = test_options(kMinSegmentBytes);
     RecoveryInfo recovery_;
     std::unique_ptr<Store> store_;
 };
@@ -54,7 +61,7 @@ class LedgerRecovery : public ::testing::Test {
 TEST_F(LedgerRecovery, DiscardsTailTornAtAnyByte) {
     write_and_sync(open(), make_append_unit(1, 5));
     write_and_sync(*store_, make_append_unit(6, 1));
-    stop();
+    stop_without_shadow();
     const RecordLocation last = list_records(1).back();
     const std::string intact = env_.contents(segment_path(1));
     for (uint64_t cut = 0; cut < last.size; ++cut) {
@@ -80,7 +87,7 @@ TEST_F(LedgerRecovery, ReportsOffsetOfAnyFlippedBitBeforeLastBatch) {
     write_and_sync(open(), make_append_unit(1, 2));
     write_and_sync(*store_, make_truncate_unit(2));
     write_and_sync(*store_, make_append_unit(2, 2));
-    stop();
+    stop_without_shadow();
     const auto records = list_records(1);
     ASSERT_EQ(records.size(), 6u);
     const std::string intact = env_.contents(segment_path(1));
@@ -97,7 +104,7 @@ TEST_F(LedgerRecovery, ReportsOffsetOfAnyFlippedBitBeforeLastBatch) {
 TEST_F(LedgerRecovery, DetectsCorruptionOfLastBatchAfterCleanShutdown) {
     write_and_sync(open(), make_append_unit(1, 3));
     ASSERT_TRUE(store_->close());
-    stop();
+    stop_without_shadow();
     const auto records = list_records(1);
     ASSERT_EQ(records.back().kind, RecordKind::close);
     env_.flip_bit(segment_path(1), records[records.size() - 2].offset + 60, 3);
@@ -107,7 +114,7 @@ TEST_F(LedgerRecovery, DetectsCorruptionOfLastBatchAfterCleanShutdown) {
 TEST_F(LedgerRecovery, ToleratesIncompleteBatchThatLacksOnlyItsFirstRecord) {
     write_and_sync(open(), make_append_unit(1, 3));
     write_and_sync(*store_, make_append_unit(4, 5));
-    stop();
+    stop_without_shadow();
     const auto records = list_records(1);
     // Damage entry 4.
     env_.flip_bit(segment_path(1), records[4].offset + 50, 0);
@@ -148,7 +155,7 @@ TEST_F(LedgerRecovery, StaleRecordsDoNotFollowRewrittenRecord) {
 TEST_F(LedgerRecovery, RejectsDamageInOlderSegment) {
     open();
     for (uint64_t i = 1; i <= 100; ++i) write_and_sync(*store_, make_append_unit(i, 1));
-    stop();
+    stop_without_shadow();
     const auto records = list_records(1);
     EXPECT_EQ(records.back().kind, RecordKind::end);
     const std::string intact = env_.contents(segment_path(1));
@@ -166,7 +173,8 @@ TEST_F(LedgerRecovery, RejectsDamagedMissingForeignOrTruncatedFiles) {
     stop();
     const std::string path = segment_path(2), intact = env_.contents(path);
     env_.flip_bit(path, 20, 1);
-    expect_refused_at(path, 0);
+    EXPECT_EQ(refusal(), "");
+    EXPECT_EQ(env_.contents(path).substr(0, kPageBytes), intact.substr(0, kPageBytes));
     env_.set_contents(path, intact.substr(0, 3000));
     expect_refused_at(path, 3000);
     env_.set_contents(path, env_.contents(segment_path(1)));

@@ -179,7 +179,7 @@ TEST_F(LedgerStore, RejectsNonConsecutiveEntry) {
 }
 
 TEST_F(LedgerStore, SpansAndCompactsSegments) {
-    options_.segment_bytes = 4096;
+    options_.segment_bytes = ledger::kMinSegmentBytes;
     open();
     for (uint64_t i = 1; i <= 200; ++i) write_and_sync(*store_, make_append_unit(i, 1));
     expect_entries(*store_, 1, 200);
@@ -209,7 +209,7 @@ TEST_F(LedgerStore, SpansAndCompactsSegments) {
 }
 
 TEST_F(LedgerStore, CanCompactAllEntries) {
-    options_.segment_bytes = 4096;
+    options_.segment_bytes = ledger::kMinSegmentBytes;
     open();
     for (uint64_t i = 1; i <= 100; ++i) write_and_sync(*store_, make_append_unit(i, 1));
     // This compaction point is large enough to need its own segment.
@@ -242,8 +242,8 @@ TEST_F(LedgerStore, CanCompactAllEntries) {
 }
 
 TEST_F(LedgerStore, RetainsEntriesForLaggingPeers) {
-    options_.segment_bytes = 4096;
-    options_.retain_bytes = 3 * 4096 - 1;
+    options_.segment_bytes = ledger::kMinSegmentBytes;
+    options_.retain_bytes = 3 * kMinSegmentBytes - 1;
     open();
     for (uint64_t i = 1; i <= 300; ++i) write_and_sync(*store_, make_append_unit(i, 1));
     write_and_sync(*store_, make_compaction_unit({Epoch(1), Index(300)}));
@@ -262,13 +262,13 @@ TEST_F(LedgerStore, RetainsEntriesForLaggingPeers) {
                         // A node that is low on space retains nothing for its peers.
                         true));
     EXPECT_GT(store_->first(), Index(280));
-    EXPECT_LE(store_->kept_bytes(), 3u * 4096);
+    EXPECT_LE(store_->kept_bytes(), 3 * kMinSegmentBytes);
     EXPECT_LE(env_.list(kDir)->size(), 2u + 1u + 3u);
 }
 
 // A node resets its ledger when its peers have compacted the entries that it lacks.
 TEST_F(LedgerStore, ResetsToCompactionPoint) {
-    options_.segment_bytes = 4096;
+    options_.segment_bytes = ledger::kMinSegmentBytes;
     write_and_sync(open(), make_append_unit(1, 50));
     write_and_sync(*store_, make_accepted_index_unit(40));
     write_and_sync(*store_, make_compaction_unit({Epoch(3), Index(1000)}, 1, true));
@@ -288,7 +288,7 @@ TEST_F(LedgerStore, ResetsToCompactionPoint) {
 }
 
 TEST_F(LedgerStore, IgnoresOldRecordsInReusedSegment) {
-    options_.segment_bytes = 4096;
+    options_.segment_bytes = ledger::kMinSegmentBytes;
     open();
     uint64_t last = 0;
     for (int round = 0; round < 40; ++round) {
@@ -306,7 +306,7 @@ TEST_F(LedgerStore, IgnoresOldRecordsInReusedSegment) {
 }
 
 TEST_F(LedgerStore, BatchCanSpanSegments) {
-    options_.segment_bytes = 4096;
+    options_.segment_bytes = ledger::kMinSegmentBytes;
     std::vector<Persist> batch;
     for (uint64_t i = 0; i < 30; ++i) {
         batch.push_back(make_append_unit(1 + i * 10, 10));
@@ -321,7 +321,7 @@ TEST_F(LedgerStore, BatchCanSpanSegments) {
 }
 
 TEST_F(LedgerStore, StoresEntriesLargerThanSegment) {
-    options_.segment_bytes = 4096;
+    options_.segment_bytes = ledger::kMinSegmentBytes;
     write_and_sync(open(), make_append_unit(1, 2));
     write_and_sync(*store_, make_append_unit(3, 3, 1, 100000));
     write_and_sync(*store_, make_append_unit(6, 2));
@@ -375,6 +375,16 @@ TEST_F(LedgerStore, SyncsOncePerBatch) {
     EXPECT_EQ(env_.operations(FaultEnv::Op::sync), before + 1);
 }
 
+TEST_F(LedgerStore, LoneWriteNeedsOneWriteAndOneSyncAndLittleSpace) {
+    open();
+    const uint64_t writes = env_.operations(FaultEnv::Op::write);
+    const uint64_t syncs = env_.operations(FaultEnv::Op::sync);
+    for (uint64_t i = 1; i <= 200; ++i) write_and_sync(*store_, make_append_unit(i, 1, 1, 100));
+    EXPECT_EQ(env_.operations(FaultEnv::Op::write), writes + 200);
+    EXPECT_EQ(env_.operations(FaultEnv::Op::sync), syncs + 200);
+    EXPECT_LT(store_->write_position().second - kFirstRecordOffset, store_->bytes() * 11 / 10);
+}
+
 TEST_F(LedgerStore, LocksDirectory) {
     open();
     EXPECT_NE(open_error_message(env_, options_).find("in use"), std::string::npos);
@@ -423,7 +433,7 @@ TEST_F(LedgerStore, WaitsForSpaceOnFullDisk) {
 // The entire ledger was kept for a detached application. The application catches up while a write
 // is waiting for space, so compaction can free that space.
 TEST_F(LedgerStore, CompactsWhileWriteWaitsForSpace) {
-    options_.segment_bytes = 4096;
+    options_.segment_bytes = ledger::kMinSegmentBytes;
     open();
     for (uint64_t i = 1; i <= 100; ++i) write_and_sync(*store_, make_append_unit(i, 1));
     write_and_sync(*store_, make_compaction_unit({Epoch(1), Index(100)}));

@@ -72,7 +72,7 @@ TEST(PosixFile, WritePagesMatchesWriteAt) {
         if (run == 0) {
             ASSERT_TRUE((*file)->write_at(0, expected));
         }
-        for (size_t end = run * 1000, number = 0; end + (700 << 10) < kSize; ++number) {
+        for (size_t end = run * kPageBytes, number = 0; end + (700 << 10) < kSize; ++number) {
             const size_t size = number % 7 == 6 ? 600 << 10 : 1 + random() % 9000;
             std::string bytes(size, char('a' + number % 26));
             bytes.resize((end + size + kPageBytes - 1) / kPageBytes * kPageBytes - end, '\0');
@@ -83,7 +83,7 @@ TEST(PosixFile, WritePagesMatchesWriteAt) {
             ASSERT_EQ(*(*file)->read_at(from, read.data(), read.size()), read.size());
             ASSERT_TRUE(read == expected.substr(from, read.size()))
                 << "run " << run << ", write " << number;
-            end += size;
+            end += size / kPageBytes * kPageBytes;
             if (number % 11 == 10) (*file)->release_page_writer();
         }
     }

@@ -22,5 +22,13 @@ TEST(TwoMachineRuns, EveryCombinationOfOneWayCutsLetsTwoConnectedVotersContinue)
 
 TEST(TwoMachineRuns, PartitionGivesAllGroupsToOneNode) { expect_seeds_pass("split-groups", 40); }
 
+TEST(TwoMachineRuns, NodeWithoutPacketLossWins) { expect_seeds_pass("lossy-node", 20); }
+
+TEST(TwoMachineRuns, FirstNodeStartsAloneUnlessItMissedWrites) {
+    expect_seeds_pass("orderly-stop", 12);
+}
+
+TEST(TwoMachineRuns, MasterDoesNotResignForFrozenNode) { expect_seeds_pass("frozen-successor", 8); }
+
 }  // namespace
 }  // namespace assent::sim

@@ -252,7 +252,7 @@ TEST(EntryCodec, RejectsInvalidEntries) {
     e.index = Index(0);
     EXPECT_FALSE(wire::decode_entry(encoded(e)));
     e = *write_entry(1, "data");
-    e.kind = EntryKind(7);
+    e.kind = EntryKind(8);
     EXPECT_FALSE(wire::decode_entry(encoded(e)));
     e.kind = EntryKind(0);
     EXPECT_FALSE(wire::decode_entry(encoded(e)));
@@ -284,7 +284,7 @@ TEST(EntryCodec, RefusesStampFieldsOfALaterVersion) {
 }
 
 TEST(EntryCodec, RefusesFieldsOfALaterVersion) {
-    const std::string later = "\x90\x01\x01";  // field 18: 1
+    const std::string later = "\x98\x01\x01";  // field 19: 1
     const std::string entry = encoded(*write_entry(3, ""));
     ASSERT_TRUE(wire::decode_entry(entry));
     EXPECT_FALSE(wire::decode_entry(later + entry));

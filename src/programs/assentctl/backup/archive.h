@@ -8,7 +8,7 @@
 #include <string>
 #include <vector>
 
-#include "programs/assentctl/commands/snapshot_file.h"
+#include "base/snapshot_file.h"
 #include "programs/assentctl/host_files.h"
 
 namespace assent::ctl::backup {

@@ -250,6 +250,12 @@ CommandOutput run_history_new(const CommandLine& options, CommandContext& contex
     return run_operator_request(std::move(request), options, context);
 }
 
+CommandOutput run_loss_accept(const CommandLine& options, CommandContext& context) {
+    pb::Request request;
+    request.mutable_accept_loss()->set_is_confirmed(options.yes);
+    return run_operator_request(std::move(request), options, context);
+}
+
 CommandOutput run_skip(const CommandLine& options, CommandContext& context) {
     pb::Request request;
     request.mutable_skip()->set_index(options.skip_index);
@@ -379,6 +385,7 @@ CommandOutput run_subcommand(const CommandLine& parsed_options, CommandContext& 
         case Subcommand::outcome: return run_outcome(options, context);
         case Subcommand::move_master: return run_move_master(options, context);
         case Subcommand::history_new: return run_history_new(options, context);
+        case Subcommand::loss_accept: return run_loss_accept(options, context);
         case Subcommand::skip: return run_skip(options, context);
         case Subcommand::recover_plan:
         case Subcommand::recover_apply: return run_recover(options, context);

@@ -25,6 +25,7 @@ const char* entry_kind_name(EntryKind kind) {
         case EntryKind::cancel: return "cancel";
         case EntryKind::history: return "history";
         case EntryKind::skip: return "skip";
+        case EntryKind::loss: return "loss";
     }
     return "unknown";
 }
@@ -60,6 +61,11 @@ std::string format_entry_details(const Entry& entry) {
     if (entry.kind == EntryKind::skip) return "\tskips " + to_string(entry.skip);
     if (entry.kind == EntryKind::history)
         return fmt::format("\tfencing number {}", entry.fencing_number);
+    if (entry.kind == EntryKind::loss) {
+        return entry.loss ? "\tconfirmed entries up to " + to_string(entry.loss->last.position) +
+                                " were lost"
+                          : "\tacknowledges the earlier losses";
+    }
     if (entry.kind != EntryKind::config) return {};
     const Config& config = *entry.config;
     std::string text = fmt::format("\tvoters {}", format_voter_ids(config.voters));

@@ -2,7 +2,7 @@
 #pragma once
 
 #include "programs/assentctl/commands/commands.h"
-#include "programs/assentctl/commands/snapshot_file.h"
+#include "base/snapshot_file.h"
 
 namespace assent::ctl {
 

@@ -17,6 +17,7 @@
 #include "base/hex.h"
 #include "base/argv.h"
 #include "programs/assentctl/lock/process_tree.h"
+#include "programs/assentctl/spawn.h"
 
 namespace assent::ctl {
 namespace {
@@ -25,16 +26,10 @@ std::string claim_tag(const std::string& group, const std::string& claim) {
     return format_hex(std::hash<std::string>()(group + '\0' + claim));
 }
 
-// Returns the path of claim-guard. Searches the build tree, a relocated installation and the
-// configured directory, in that order. Throws Failure if the program is not found.
-std::string find_guard_program(const std::filesystem::path& assentctl,
-                               const std::filesystem::path& configured) {
-    const std::filesystem::path own_directory = assentctl.parent_path();
-    for (const auto& directory :
-         {own_directory, own_directory.parent_path() / "libexec/assent", configured}) {
-        if (::access((directory / kGuardProgram).c_str(), X_OK) == 0)
-            return directory / kGuardProgram;
-    }
+// Returns the path of claim-guard. Throws Failure if the program is not found.
+std::string find_guard_program(const std::filesystem::path& configured) {
+    if (std::string path = find_helper_program(kGuardProgram, configured); !path.empty())
+        return path;
     throw Failure(
         fmt::format("cannot run the command: {} is missing or not executable. Reinstall assent",
                     (configured / kGuardProgram).string()));
@@ -79,7 +74,7 @@ CommandGuard::CommandGuard(const Options& options) : grace_us_(options.grace_us)
             "stop the command in time. Mount /proc");
     const std::filesystem::path assentctl =
         std::filesystem::read_symlink("/proc/self/exe", ignored);
-    const std::string program = find_guard_program(assentctl, options.directory);
+    const std::string program = find_guard_program(options.directory);
     std::signal(SIGCHLD, SIG_DFL);
     if (reap_children(0, status_)) {
         for (const auto& [pid, info] : find_descendants()) inherited_children_.insert(pid);

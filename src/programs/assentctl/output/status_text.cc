@@ -228,13 +228,20 @@ std::string format_split_groups_warning(const Json& status) {
            "can continue alone. Run 'assentctl check'\n";
 }
 
-// Returns the line that reports network problems, or an empty string if corosync's ring is stable
-// and every node can reach every other node.
+// Returns the line that reports network problems, or an empty string if corosync's ring is stable,
+// every node can reach every other node, and no node loses many packets.
 std::string format_network_line(const Json& status) {
     // This many new rings per minute indicate a problem. A normal startup forms fewer.
     constexpr unsigned kUnstableRingChanges = 6;
     const Json& changes = field_at(status, {"view", "changes"});
     std::string text;
+    for (const Json& voter : field_at(status, {"voters"})) {
+        if (!field_at(voter, {"packet_loss_percent"}).is_number()) continue;
+        text += fmt::format(
+            "{}PACKET LOSS on node {}: {} % of its requests to the arbiters need a retransmission",
+            text.empty() ? "" : "; ", format_cell(voter, {"node"}),
+            format_cell(voter, {"packet_loss_percent"}));
+    }
     for (const Json& path : field_at(status, {"dead_paths"})) {
         text += fmt::format("{}no path between {}, although other nodes reach both",
                             text.empty() ? "" : "; ", format_node_list(path, " and "));
@@ -388,6 +395,11 @@ std::string format_status(const Json& status, bool use_color) {
     text += "can read:    " + format_yes_or_no(get_flag(status, "can_read"), reason, use_color);
     if (!get_text(status, "config_problem").empty())
         text += fmt::format("ATTENTION:   {}\n", get_text(status, "config_problem"));
+    for (const Json& loss : field_at(status, {"losses"}))
+        text += fmt::format(
+            "DATA LOST:   confirmed writes up to index {} of epoch {} are missing from this "
+            "history. Run 'assentctl check'\n",
+            format_cell(field_at(loss, {"index"})), format_cell(field_at(loss, {"epoch"})));
     for (const Json& directory : field_at(status, {"quarantined"}))
         text += fmt::format(
             "quarantined: {} (damaged or conflicting data; see the file \"why\" "

@@ -35,10 +35,14 @@ HEALTHY_STATUS = r"the loss of any.*application: \w+, healthy"
 
 
 @contextmanager
-def deploy(application, topology, can_skip_syncs=False):
-    """Yields a healthy Deployment that contains some keys."""
+def deploy(application, topology, can_skip_syncs=False, startup_wait=None):
+    """Yields a healthy Deployment that contains some keys.
+
+    `startup_wait` is the value of startup_wait_ms, or None for the default.
+    """
     node_count, arbiter_count = TOPOLOGIES[topology]
     settings = Arbiters.conf(arbiter_count) + SETTINGS
+    settings += f"startup_wait_ms: {startup_wait}\n" if startup_wait else ""
     settings += ATTACHED_GROUP if application.is_attached else ""
     with ExitStack() as stack:
         cluster = stack.enter_context(Cluster(node_count, settings, application.build))
@@ -169,6 +173,8 @@ class Deployment:
         for host in hosts:
             self._kill_all(host)
             self.disks[host].restore_power()
+            if host in self.hosts:
+                host.erase_watermarks()
 
     # ---- Administration
 

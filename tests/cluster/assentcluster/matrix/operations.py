@@ -178,12 +178,17 @@ def copy_disks(deployment, *hosts):
             host.run("cp", "-a", *NODE_DISKS, "/run/copy", timeout=DEADLINE_S)
 
 
-def revert_disks(deployment, *hosts):
-    deployment.kill(*hosts)
+def restore_disks(deployment, *hosts):
+    """Returns the disks of stopped hosts to their copies."""
     for host in hosts:
         erase(host, *NODE_DISKS)
         host.run("sh", "-ec", "cp -a /run/copy/* /var/lib; rm -r /run/copy", timeout=DEADLINE_S)
         deployment.disks[host].sync()
+
+
+def revert_disks(deployment, *hosts):
+    deployment.kill(*hosts)
+    restore_disks(deployment, *hosts)
 
 
 def roll_back_one_node(deployment, host):

@@ -9,7 +9,7 @@
 #include "base/fd.h"
 #include "base/snapshot_header.h"
 
-namespace assent::ctl {
+namespace assent {
 
 // Writes a snapshot file under a temporary name in the directory of `path`. The destructor removes
 // the temporary file unless finish() has renamed it.
@@ -56,4 +56,4 @@ class SnapshotReader {
     uint64_t data_bytes_ = 0;
 };
 
-}  // namespace assent::ctl
+}  // namespace assent

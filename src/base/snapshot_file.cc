@@ -1,4 +1,4 @@
-#include "programs/assentctl/commands/snapshot_file.h"
+#include "base/snapshot_file.h"
 
 #include <fcntl.h>
 #include <fmt/format.h>
@@ -12,7 +12,7 @@
 
 #include "base/crc32c.h"
 
-namespace assent::ctl {
+namespace assent {
 
 namespace {
 
@@ -139,4 +139,4 @@ Result<std::string> SnapshotReader::read(uint64_t offset, size_t size) const {
                    size_t(std::min<uint64_t>(size, data_bytes_ - std::min(offset, data_bytes_))));
 }
 
-}  // namespace assent::ctl
+}  // namespace assent

@@ -1,0 +1,375 @@
+#include "core/rollback/loss_detector.h"
+
+#include <algorithm>
+
+#include "core/context.h"
+#include "core/digest.h"
+#include "core/election/election.h"
+#include "core/election/master_state.h"
+#include "core/election/mastership.h"
+#include "core/fencing_number.h"
+#include "core/membership/cluster_view.h"
+#include "core/membership/peer_table.h"
+#include "core/options.h"
+#include "core/quorum.h"
+#include "core/replication/outcome_tracker.h"
+#include "core/replication/proposer.h"
+#include "core/status/stale_flags.h"
+#include "core/storage/hard_state.h"
+#include "core/storage/log.h"
+#include "core/update_builder.h"
+
+namespace assent::core {
+
+LossDetector::LossDetector(const Components& components)
+    : options_(components.options), log_(components.log), outcomes_(components.outcomes),
+      view_(components.view), peers_(components.peers), master_state_(components.master_state),
+      context_(components.context), update_(components.update), hard_state_(components.hard_state),
+      election_(components.election), mastership_(components.mastership),
+      proposer_(components.proposer), stale_(components.stale) {}
+
+// Describing this ledger
+
+EntryId LossDetector::find_last_write(Index index) const {
+    const std::vector<EpochRun>& runs = log_.runs();
+    for (auto run = runs.rbegin(); run != runs.rend(); ++run) {
+        if (run->first < index) return {log_.position_at(index), run->digest};
+        if (run->first == index) index = prior(index);
+    }
+    return {};
+}
+
+EntryId LossDetector::confirmed() const {
+    return find_last_write(std::max(outcomes_.confirm_index(), witnessed_.position.index));
+}
+
+bool LossDetector::contains(const EntryId& entry) const {
+    if (entry.position.index > log_.last_index()) return false;
+    // The oldest run has no digest if it stands for a snapshot or for merged epochs (rule R11).
+    // Nothing is known about the entries in it.
+    const std::vector<EpochRun>& runs = log_.runs();
+    if (!runs.front().digest && (runs.size() == 1 || entry.position.index < runs[1].first))
+        return entry.position.epoch <= runs.front().epoch;
+    const EpochRun* run = log_.find_run(entry.position.epoch);
+    return run && digests_agree(run->digest, entry.epoch_digest) && log_.contains(entry.position);
+}
+
+bool LossDetector::is_recorded_as_lost(const EntryId& entry) const {
+    return std::ranges::any_of(log_.directives(), [&entry](const EntryPtr& directive) {
+        return directive->loss && is_at_or_before(entry, directive->loss->last);
+    });
+}
+
+LedgerOutline LossDetector::make_outline_with_losses(Index last_loss) const {
+    const std::vector<EpochRun>& runs = log_.runs();
+    const auto first_run = runs.end() - std::ptrdiff_t(std::min(runs.size(), kMaxOutlineRuns));
+    LedgerOutline outline{log_.last(), {first_run, runs.end()}, {}};
+    const std::vector<EntryPtr>& directives = log_.directives();
+    for (auto it = directives.rbegin();
+         it != directives.rend() && outline.lost.size() < kMaxOutlineLosses; ++it) {
+        if ((*it)->loss && (*it)->index <= last_loss) outline.lost.push_back((*it)->loss->last);
+    }
+    return outline;
+}
+
+LedgerOutline LossDetector::make_stored_outline() const {
+    return make_outline_with_losses(outcomes_.stored_index());
+}
+
+LedgerOutline LossDetector::make_outline() const {
+    LedgerOutline outline = make_outline_with_losses(log_.last_index());
+    for (const Evidence& evidence : evidence_) {
+        if (is_given_up(evidence)) outline.lost.insert(outline.lost.begin(), evidence.entry);
+    }
+    if (outline.lost.size() > kMaxOutlineLosses) outline.lost.resize(kMaxOutlineLosses);
+    return outline;
+}
+
+std::vector<Loss> LossDetector::list_unacknowledged_losses() const {
+    std::vector<Loss> losses;
+    for (const EntryPtr& directive : log_.directives()) {
+        if (directive->loss) {
+            losses.push_back(*directive->loss);
+        } else if (directive->kind == EntryKind::loss) {
+            losses.clear();
+        }
+    }
+    return losses;
+}
+
+// Collecting evidence
+
+void LossDetector::start() { add_evidence({.entry = hard_state_.state().known_confirmed}); }
+
+void LossDetector::handle_status(const Header& header, const Status& status) {
+    if (!hard_state_.cluster() || header.cluster != hard_state_.cluster()) return;
+    add_evidence({.entry = status.confirmed,
+                  .holder = header.from,
+                  .is_forked = has_forked_from(status),
+                  .outranks_this_node = is_outranked_by(header.from, status)});
+    add_evidence({.entry = status.missing});
+    // The entries that another history has given up must be quarantined here, and not truncated.
+    for (const EntryId& lost : status.outline.lost) {
+        if (contains(lost)) add_evidence({.entry = lost});
+    }
+    if (master_state_.is_master() && status.master == options_.node)
+        add_evidence({.entry = status.disputed, .holder = header.from, .is_disputed = true});
+}
+
+void LossDetector::handle_arbiter_record(const ArbiterRecord& record, bool is_in_config) {
+    add_evidence({.entry = record.confirmed, .outranks_this_node = !is_in_config});
+}
+
+bool LossDetector::has_forked_from(const Status& status) const {
+    return status.confirmed && !contains(status.confirmed) && status.outline.lacks(confirmed());
+}
+
+bool LossDetector::is_outranked_by(NodeId node, const Status& status) const {
+    const Config& config = log_.config();
+    return std::binary_search(status.voters.begin(), status.voters.end(), options_.node) &&
+           !find_by_node(config.voters, node) && !find_by_node(config.outgoing, node);
+}
+
+void LossDetector::add_evidence(Evidence evidence) {
+    if (!evidence.entry) return;
+    const auto known = std::ranges::find_if(evidence_, [&](const Evidence& other) {
+        return is_at_or_before(other.entry, evidence.entry) ||
+               is_at_or_before(evidence.entry, other.entry);
+    });
+    const bool is_settled = !evidence.is_disputed && contains(evidence.entry);
+    if (is_settled) {
+        if (evidence.entry.position.index > witnessed_.position.index) witnessed_ = evidence.entry;
+    } else if (is_recorded_as_lost(evidence.entry)) {
+        return;
+    } else if (known == evidence_.end()) {
+        // The newest evidence is kept. The hosts repeat whatever is discarded here.
+        if (evidence_.size() == kMaxOutlineLosses) evidence_.erase(evidence_.begin());
+        evidence_.push_back(evidence);
+    } else if (evidence.entry.position.index > known->entry.position.index) {
+        // An operator's acceptance does not extend to the additional entries.
+        evidence.is_forked = evidence.is_forked || known->is_forked;
+        evidence.outranks_this_node = evidence.outranks_this_node || known->outranks_this_node;
+        *known = evidence;
+    } else if (evidence.holder && evidence.entry == known->entry) {
+        evidence.is_accepted_by_operator = known->is_accepted_by_operator;
+        *known = evidence;
+    }
+}
+
+void LossDetector::discard_settled_evidence() {
+    std::erase_if(evidence_, [this](const Evidence& evidence) {
+        if (evidence.is_disputed)
+            return !master_state_.is_master() || is_recorded_as_lost(evidence.entry);
+        if (!contains(evidence.entry)) return is_recorded_as_lost(evidence.entry);
+        if (evidence.entry.position.index > witnessed_.position.index) witnessed_ = evidence.entry;
+        return true;
+    });
+}
+
+// Judging evidence
+
+bool LossDetector::is_given_up(const Evidence& evidence) const {
+    if (evidence.is_accepted_by_operator || evidence.is_disputed) return true;
+    if (evidence.outranks_this_node) return false;
+    // If this ledger's last confirmed write preceded the missing entry in one history, it would
+    // have a lower index and no higher epoch. Otherwise both histories have confirmed writes, and
+    // stopping this one would save nothing.
+    const EntryId own = confirmed();
+    const bool precedes_entry = own.position.epoch < evidence.entry.position.epoch
+                                    ? own.position.index < evidence.entry.position.index
+                                    : own != evidence.entry && is_at_or_before(own, evidence.entry);
+    return evidence.is_forked || (own && !precedes_entry);
+}
+
+const LossDetector::Evidence* LossDetector::find_missing() const {
+    const auto found = std::ranges::find_if(evidence_, [this](const Evidence& evidence) {
+        return !is_given_up(evidence) && !contains(evidence.entry);
+    });
+    return found == evidence_.end() ? nullptr : &*found;
+}
+
+EntryId LossDetector::missing() const {
+    const Evidence* evidence = find_missing();
+    return evidence ? evidence->entry : EntryId();
+}
+
+Reason LossDetector::explain_missing() const {
+    const Evidence& evidence = *find_missing();
+    return {.code = ReasonCode::confirmed_entries_missing,
+            .node = view_.contains(evidence.holder) ? evidence.holder : NodeId(),
+            .positions = {evidence.entry.position, confirmed().position}};
+}
+
+bool LossDetector::can_vote_for(const LedgerOutline& candidate) const {
+    return !candidate.is_behind(confirmed()) &&
+           std::ranges::none_of(evidence_, [&](const Evidence& evidence) {
+               return !is_given_up(evidence) && candidate.is_behind(evidence.entry);
+           });
+}
+
+bool LossDetector::has_unrecorded_losses() const {
+    return std::ranges::any_of(evidence_, [this](const Evidence& e) { return is_given_up(e); });
+}
+
+// Acting on evidence
+
+void LossDetector::review() {
+    if (!evidence_.empty()) {
+        discard_settled_evidence();
+        if (const Evidence* evidence = find_missing()) {
+            act_on_missing_entry(Evidence(*evidence));
+        } else {
+            record_losses();
+        }
+    }
+    if (accept_request_) advance_accept_request();
+    if (context_.now_us() >= next_sample_us_) save_confirmed_entry();
+}
+
+void LossDetector::act_on_missing_entry(const Evidence& evidence) {
+    const Cause cause{LogCause::confirmed_entry_missing, {.position = evidence.entry.position}};
+    if (master_state_.is_master()) mastership_.step_down(cause);
+    election_.cancel_campaign();
+    // No master of an earlier epoch has the entry, so this node must not support one.
+    if (evidence.entry.position.epoch > hard_state_.ballot())
+        election_.raise_ballot(evidence.entry.position.epoch, NodeId(), cause);
+    // A follower is behind whenever an entry is still on its way.
+    if (master_state_.has_live_master()) return;
+    if (std::exchange(logged_missing_, evidence.entry) != evidence.entry) {
+        update_.log(LogEvent::ledger_is_behind, {.position = evidence.entry.position});
+        stale_.invalidate_status();
+        stale_.invalidate_availability();
+    }
+    // The source of the evidence may be gone after a restart.
+    if (hard_state_.state().known_confirmed != evidence.entry)
+        hard_state_.set_known_confirmed(evidence.entry);
+    if (is_obstructing_holder(evidence)) {
+        update_.request_exit(LogEvent::exit_to_rejoin,
+                             {.node = evidence.holder, .position = evidence.entry.position});
+    }
+}
+
+bool LossDetector::is_obstructing_holder(const Evidence& evidence) const {
+    const Status* status = peers_.latest_status(evidence.holder);
+    if (!status || !view_.contains(evidence.holder) || !log_.last_index()) return false;
+    const LedgerOutline& holder = status->outline;
+    // The holder must have the durable entries that this node is about to give up.
+    if (!holder.contains(evidence.entry) || !holder.contains(find_last_write(log_.last_index())))
+        return false;
+    const Position decided = log_.position_at(outcomes_.confirm_index());
+    const EpochRun* run = log_.find_run(decided.epoch);
+    return log_.last() > holder.last || (run && holder.lacks({decided, run->digest}));
+}
+
+// The node stays the same voter. That is safe because it votes only for a ledger that contains the
+// missing entry, and thus everything that it has acknowledged. The higher ballot tells the peers
+// that the shorter ledger is no further rollback (rule R15).
+NodeState LossDetector::make_rejoin_state() const {
+    NodeState state = hard_state_.state();
+    state.ballot = next(election_.highest_known_epoch());
+    state.voted_for = NodeId();
+    state.rolled_back = false;
+    state.forgotten_start_count =
+        std::max(state.forgotten_start_count, uint32_t(options_.incarnation.value >> 32));
+    return state;
+}
+
+void LossDetector::record_losses() {
+    // The wall clock is provided from the step after the one that found the loss.
+    if (evidence_.empty() || !master_state_.is_master() || !master_state_.is_epoch_entry_stored() ||
+        !proposer_.can_propose() || !context_.wall_ms())
+        return;
+    // Clients may have seen the lost writes and their fencing numbers (rule R19).
+    std::vector<std::shared_ptr<Entry>> batch{proposer_.make_entry(EntryKind::history)};
+    batch[0]->data = std::to_string(context_.draw_random());
+    batch[0]->fencing_number =
+        choose_first_fencing_number(log_.last_fencing_number(), context_.wall_ms(), 0);
+    for (const Evidence& evidence : std::exchange(evidence_, {})) {
+        update_.log(LogEvent::loss_recorded,
+                    {.node = evidence.holder, .position = evidence.entry.position});
+        batch.push_back(proposer_.make_entry(EntryKind::loss, batch.size()));
+        batch.back()->loss =
+            std::make_shared<Loss>(Loss{evidence.entry, evidence.holder, context_.wall_ms()});
+    }
+    proposer_.propose(batch);
+}
+
+// The ledger proves a confirmation only with the next batch, so the last write of an idle group
+// would look undecided after a restart.
+void LossDetector::save_confirmed_entry() {
+    constexpr int64_t kSampleIntervalUs = 500'000;
+    next_sample_us_ = context_.now_us() + kSampleIntervalUs;
+    const EntryId current = confirmed();
+    const bool is_idle = std::exchange(sampled_confirmed_, current) == current;
+    if (is_idle && !is_behind() && current != hard_state_.state().known_confirmed)
+        hard_state_.set_known_confirmed(current);
+}
+
+void LossDetector::reset_for_new_cluster() {
+    evidence_.clear();
+    hard_state_.set_known_confirmed({});
+}
+
+// The operator's acceptance
+
+NodeId LossDetector::find_more_recent_node() const {
+    for (const auto& [node, status] : peers_.latest_statuses()) {
+        if (view_.contains(node) && status.missing && status.last > log_.last()) return node;
+    }
+    return {};
+}
+
+void LossDetector::handle_accept_loss(const event::AcceptLoss& request) {
+    const auto refuse = [&](ResponseKind kind, Reason reason) {
+        update_.reply_with_reason(request.token, kind, std::move(reason));
+    };
+    if (master_state_.is_master() && !is_behind()) {
+        Reason losses{ReasonCode::losses_recorded};
+        for (const Loss& loss : list_unacknowledged_losses())
+            losses.positions.push_back(loss.last.position);
+        for (const Evidence& evidence : evidence_)
+            losses.positions.push_back(evidence.entry.position);
+        if (losses.positions.empty())
+            return update_.reply_with_reason(request.token, ResponseKind::done,
+                                             {ReasonCode::no_loss});
+        if (!request.is_confirmed) return refuse(ResponseKind::needs_force, std::move(losses));
+    } else if (master_state_.has_live_master() || !is_behind()) {
+        return update_.reply(request.token, ResponseKind::not_master);
+    } else if (const NodeId node = find_more_recent_node()) {
+        return refuse(ResponseKind::refused, {ReasonCode::accept_loss_elsewhere, node});
+    } else if (!request.is_confirmed) {
+        return refuse(ResponseKind::needs_force, explain_missing());
+    }
+    if (accept_request_) update_.reply(accept_request_, ResponseKind::unknown);
+    accept_request_ = request.token;
+    acknowledgement_ = Index();
+    for (Evidence& evidence : evidence_) evidence.is_accepted_by_operator = true;
+    stale_.invalidate_status();
+    stale_.invalidate_availability();
+    election_.schedule_election();
+}
+
+void LossDetector::advance_accept_request() {
+    if (!master_state_.is_master()) {
+        if (acknowledgement_ || master_state_.has_live_master() || is_behind())
+            cancel_request(accept_request_);
+    } else if (acknowledgement_) {
+        if (outcomes_.stored_index() < acknowledgement_) return;
+        update_.reply_with_reason(std::exchange(accept_request_, Token()), ResponseKind::done,
+                                  {ReasonCode::loss_accepted}, acknowledgement_);
+    } else if (evidence_.empty() && master_state_.is_epoch_entry_stored() &&
+               proposer_.can_propose()) {
+        const auto entry = proposer_.make_entry(EntryKind::loss);
+        proposer_.propose({entry});
+        acknowledgement_ = entry->index;
+    }
+}
+
+void LossDetector::cancel_request(Token token) {
+    if (!accept_request_ || token != accept_request_) return;
+    update_.reply(std::exchange(accept_request_, Token()), ResponseKind::unknown);
+    for (Evidence& evidence : evidence_) evidence.is_accepted_by_operator = false;
+    stale_.invalidate_status();
+}
+
+}  // namespace assent::core

@@ -1,0 +1,125 @@
+"""Tests that the healthy node wins (rule R26), and that an arbiter repairs its records."""
+
+import pathlib
+import re
+from contextlib import contextmanager
+
+import pytest
+
+from assentcluster import Cluster, wait_for
+from assentcluster.arbiters import Arbiters
+from assentcluster.cluster import move_master
+from assentcluster.corosync_conf import STEADY_MASTER
+
+pytestmark = pytest.mark.time_limit(180)
+
+
+@contextmanager
+def run_pair():
+    """Yields two nodes and their arbiters. Node 1 is master."""
+    with Cluster(2, assent=Arbiters.conf(1)) as cluster, Arbiters(cluster, 1) as arbiters:
+        arbiters.start(cluster.start())
+        arbiters.wait_agreed(60)
+        move_master(cluster, 1)
+        arbiters.wait_agreed(60)
+        yield cluster, arbiters
+
+
+def read_log(process):
+    return "".join(process.log_tail(2000))
+
+
+def wait_write(host, key="probe"):
+    wait_for(lambda: host.ctl("put", key, "1").rc == 0, 30, f"node {host.node} to write", 0.2)
+
+
+def wait_refusal(host, other):
+    text = f"node {other.node} has the latest confirmed writes"
+    wait_for(lambda: text in host.ctl("status", as_json=False).out, 60, f'"{text}"', 0.2)
+
+
+@pytest.mark.parametrize("reason", ["move", "stop"])
+def test_handover_skips_frozen_node(reason):
+    with Cluster(3, assent=STEADY_MASTER) as cluster:
+        cluster.start()
+        move_master(cluster, 1)
+        cluster.wait_converged()
+        master, frozen, healthy = cluster
+        frozen.daemon.pause()
+        if reason == "move":
+            assert master.ctl("master", "move", frozen.node, timeout=15).rc != 0
+        else:
+            wait_for(lambda: master.status()["tolerated_failures"] == 0, 30, "a silent node", 0.2)
+        assert master.ctl("node", "drain", timeout=2).rc != 0
+        assert master.status()["master"] == master.node
+        if reason == "move":
+            assert healthy.ctl("master", "move", timeout=15).rc == 0
+            assert healthy.status()["master"] == healthy.node
+        else:
+            master.daemon.stop()
+        assert f"handed over to node {healthy.node}" in read_log(master.daemon)
+        assert f"handed over to node {frozen.node}" not in read_log(master.daemon)
+        frozen.daemon.resume()
+
+
+@pytest.mark.parametrize(
+    "first_node, signal, has_missed_write",
+    [(2, "stop", False), (1, "stop", False), (1, "kill", False), (1, "stop", True)],
+)
+def test_first_node_starts_alone_after_orderly_stop(first_node, signal, has_missed_write):
+    with run_pair() as (cluster, arbiters):
+        first, last = cluster[first_node], cluster[3 - first_node]
+        first.put("before", "1")
+        getattr(first.daemon, signal)()
+        arbiters.wait_agreed(30, nodes=[last.node])
+        if has_missed_write:
+            last.put("missed", "1")
+        last.daemon.stop()
+        first.daemon.start()
+        if has_missed_write:
+            wait_refusal(first, last)
+        else:
+            wait_write(first)
+        last.daemon.start()
+        arbiters.wait_agreed(60)
+        assert last.ctl("get", "missed" if has_missed_write else "probe").rc == 0
+        assert "quarantine" not in read_log(first.daemon) + read_log(last.daemon)
+
+
+@pytest.mark.parametrize("sick_node", [1, 2], ids=["master", "follower"])
+def test_node_without_packet_loss_wins(sick_node):
+    with run_pair() as (cluster, _):
+        sick, healthy = cluster[sick_node], cluster[3 - sick_node]
+        known_bytes = len(read_log(sick.daemon))
+        cluster.switch.lose_packets(sick.node, 30)
+
+        def is_loss_shown():
+            healthy.ctl("put", "load", "1", timeout=1)
+            text = f"PACKET LOSS on node {sick.node}"
+            return all(text in host.ctl("status", as_json=False).out for host in cluster)
+
+        wait_for(is_loss_shown, 90, "both nodes to show the packet loss", 0.2)
+        wait_for(lambda: healthy.status()["master"] == healthy.node, 30, "the healthy master", 0.2)
+        log = read_log(sick.daemon)[known_bytes:]
+        assert not re.search(rf"recorded the in-sync set: node {sick.node}\b", log), log
+        sick.daemon.kill()
+        sick.corosync.kill()
+        wait_write(healthy)
+
+
+def test_arbiter_repairs_its_last_page():
+    with run_pair() as (cluster, arbiters):
+        current, outdated = cluster
+        outdated.daemon.stop()
+        arbiters.wait_agreed(30, nodes=[current.node])
+        current.put("missed", "1")
+        current.daemon.kill()
+        arbiters[0].daemon.kill()
+        path = pathlib.Path(arbiters[0].state_directory, "records")
+        with path.open("r+b") as file:
+            file.seek((len(file.read().rstrip(b"\0")) - 1) // 4096 * 4096)
+            file.write(b"?" * 4096)
+        arbiters[0].daemon.start()
+        outdated.daemon.start()
+        wait_refusal(outdated, current)
+        assert "repaired 1 damaged or incomplete pages" in read_log(arbiters[0].daemon)

@@ -1,0 +1,86 @@
+"""Damaged ledgers are repaired from the peers, and do not stop the other groups (rule R25)."""
+
+import pathlib
+
+import pytest
+
+from assentcluster import Cluster, wait_for
+
+SETTINGS = "groups: kv,jobs\nmax_write_bytes: 262144\nledger_segment_bytes: 1M\n"
+BLOCK_BYTES = 4096
+FIRST_RECORD_OFFSET = 2 * BLOCK_BYTES
+KEYS = 24
+
+
+def make_value(number):
+    return f"value-{number}-".ljust(1500, "x")
+
+
+def wait_writable(host, group):
+    wait_for(lambda: host.ctl("put", "a", "b", group=group, limit=60).rc == 0, 60, "a write")
+
+
+def fill_jobs(cluster):
+    cluster.start()
+    wait_writable(cluster[1], "jobs")
+    for number in range(KEYS):
+        assert cluster[1].ctl("put", f"key{number}", make_value(number), group="jobs").rc == 0
+    for host in cluster:
+        wait_writable(host, "jobs")
+
+
+def find_segment(host):
+    return pathlib.Path(host.state_directory, "jobs", "segment-0000000001")
+
+
+def destroy_block(host, number):
+    """Overwrites the block in which the value `number` starts."""
+    path = find_segment(host)
+    offset = path.read_bytes().index(f"value-{number}-".encode(), FIRST_RECORD_OFFSET)
+    with open(path, "r+b") as file:
+        file.seek(offset // BLOCK_BYTES * BLOCK_BYTES)
+        file.write(b"?" * BLOCK_BYTES)
+
+
+def is_complete(host):
+    contents = find_segment(host).read_bytes()
+    return all(make_value(number).encode() in contents for number in range(KEYS))
+
+
+@pytest.mark.time_limit(180)
+@pytest.mark.parametrize("is_running", [True, False], ids=["running", "stopped"])
+def test_nodes_repair_each_other(is_running):
+    with Cluster(assent=SETTINGS) as cluster:
+        fill_jobs(cluster)
+        for host in cluster:
+            if not is_running:
+                host.daemon.kill()
+            destroy_block(host, 6 * host.node - 4)
+        for host in cluster:
+            if not is_running:
+                host.daemon.start()
+        wait_for(lambda: all(map(is_complete, cluster)), 60, "the repairs", interval=0.2)
+        for host in cluster:
+            wait_writable(host, "jobs")
+            assert not host.ctl("status", group="jobs").json["quarantined"]
+
+
+@pytest.mark.time_limit(180)
+def test_group_without_intact_copy_waits_for_operator_while_others_run():
+    with Cluster(assent=SETTINGS) as cluster:
+        fill_jobs(cluster)
+        for host in cluster:
+            host.daemon.kill()
+            destroy_block(host, 10)
+        before = find_segment(cluster[1]).read_bytes()
+        for host in cluster:
+            host.daemon.start()
+        wait_writable(cluster[1], "kv")
+        wait_for(
+            lambda: "segment-0000000001 is damaged" in cluster[1].status()["config_problem"],
+            30,
+            "the status to name the file",
+        )
+        result = cluster[1].ctl("status", group="jobs", timeout=1, limit=60)
+        assert "is damaged" in result.out + result.err, str(result)
+        assert find_segment(cluster[1]).read_bytes() == before

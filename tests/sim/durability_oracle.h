@@ -1,0 +1,160 @@
+// Checks that a confirmed write survives while one intact copy exists (invariant I11).
+//
+// The oracle keeps a tree of all entries that any node has appended, so it continues to work when
+// the histories fork. Whenever a history is confirmed that lacks a confirmed write, that write must
+// fall under one of the exceptions in doc/explanation/durability.md. The oracle decides this from
+// the injected faults and from the messages that hosts have received, never from what a node has
+// noticed.
+#pragma once
+
+#include <array>
+#include <map>
+#include <optional>
+#include <set>
+#include <string>
+#include <unordered_map>
+#include <vector>
+
+#include "core/replica.h"
+
+namespace assent::sim {
+
+class Node;
+class World;
+
+// The rows of the table in doc/explanation/durability.md, in the same order.
+enum class Exception : uint8_t {
+    no_intact_copy,
+    node_wait_expired,
+    arbiter_wait_expired,
+    unknown_voters,
+    resumed_with_memory,
+    accepted_by_operator,
+    count
+};
+constexpr size_t kExceptions = size_t(Exception::count);
+const char* name(Exception exception);
+
+// For each exception, a number of runs or of writes.
+using ExceptionCounts = std::array<uint64_t, kExceptions>;
+
+class DurabilityOracle {
+  public:
+    explicit DurabilityOracle(World& world) : world_(world) {}
+
+    // Returns the digest of the last entry that is durable on the node's disk.
+    uint64_t durable_end(NodeId n) const;
+    // Returns whether the node's disk has the last confirmed entry.
+    bool has_all_confirmed_entries(NodeId n) const {
+        return history_.empty() || is_in_history(history_.back(), durable_end(n));
+    }
+    // Returns the exception under which the cluster may now contradict its own past, if any.
+    std::optional<Exception> find_exception() const;
+    // Returns the number of confirmed writes that are missing from the surviving history.
+    ExceptionCounts count_lost_writes() const;
+
+    // The ordinary events of a node.
+    void on_start(Node& node);
+    void on_status(Node& receiver, const Header& header, const Status& status);
+    // Records that a message has told the node about a confirmed entry.
+    void on_evidence(NodeId n, const EntryId& confirmed);
+    void on_step(Node& node, const Update& update);
+    void on_sync(NodeId n, const Persist& unit);
+    // Records that the node is about to move its ledger to a quarantine directory.
+    void on_quarantine(Node& node);
+
+    // Records that a fault has shortened the node's ledger to the entry with the digest `end`, or
+    // has replaced the ledger if `is_new_voter` is set. Call it before the disk changes.
+    void on_disk_loss(NodeId n, uint64_t end, bool is_new_voter);
+    // Records that a running machine was rolled back together with its memory.
+    void on_memory_rollback(NodeId n);
+    // Records that an arbiter's disk was reverted to its state at `copied_us`.
+    void on_arbiter_revert(size_t arbiter, int64_t copied_us);
+    // Records that an arbiter that has run for `uptime_us` has granted a vote or a set.
+    void on_arbiter_grant(size_t arbiter, int64_t uptime_us);
+    void on_loss_accepted();
+    // Ends all checks, because an operator replaces the cluster with a backup.
+    void stop() { is_stopped_ = true; }
+    bool is_stopped() const { return is_stopped_; }
+
+    // Checks, once all nodes agree, that `master` has every write that is not excused, and that no
+    // confirmed entry was quarantined without a record of the loss.
+    void check_final_history(const Node& master);
+
+  private:
+    using Digest = uint64_t;
+    struct Link {
+        EntryPtr entry;
+        Digest parent = 0;
+        // When a node first delivered the entry, or -1, and whether it was cancelled then.
+        int64_t delivered_us = -1;
+        bool is_cancelled = false;
+        // The exception under which several histories continue from this entry.
+        std::optional<Exception> fork{};
+    };
+    struct Host {
+        Digest end = 0;
+        bool is_voter = false;
+        // The node's clock at its start, and at the last STATUS of each peer that mentioned it.
+        int64_t started_us = 0;
+        std::map<NodeId, int64_t> heard_us;
+        // The confirmed entries that other hosts have reported to the running process.
+        std::map<Digest, EntryId> evidence;
+        // Set from a fault until the node has caught up: the entry to which the ledger was
+        // shortened, the ballot before the fault, and the time of the fault.
+        std::optional<Digest> shortened_to;
+        Epoch forgotten_ballot;
+        int64_t fault_us = 0;
+    };
+    // An action of a host that could not know what it had forgotten.
+    struct BlindAction {
+        Exception exception;
+        int64_t at_us = 0;
+        // Writes that one of these ledgers contains, or that were confirmed before `kept_until_us`,
+        // are not affected.
+        std::vector<Digest> known_ends{};
+        int64_t kept_until_us = -1;
+    };
+
+    // Returns the digest of the entry at `index` in the history that ends with `end`, or 0.
+    Digest find_ancestor(Digest end, Index index) const;
+    bool is_in_history(Digest entry, Digest end) const;
+    bool is_confirmed_write(Digest entry) const;
+    // Returns whether a voter's intact disk has the entry, and its acceptance if that is required.
+    bool has_intact_copy(Digest entry, bool needs_acceptance) const;
+    bool is_recorded_as_lost(const EntryId& entry) const;
+    std::optional<Exception> find_excuse(Digest write, bool was_cancelled) const;
+
+    void record_entries(Node& node, const Persist& unit);
+    void record_delivery(NodeId n, const DecidedEntry& decided);
+    void switch_history(NodeId n, Digest end);
+    void record_lost_write(NodeId n, Digest write, std::optional<Exception> exception);
+    void check_evidence_is_heeded(Node& master, Digest end);
+    void record_promise(Node& node);
+    void add_blind_action(uint64_t actor, BlindAction action);
+    void end_repaired_faults();
+
+    World& world_;
+    bool is_stopped_ = false;
+    std::unordered_map<Digest, Link> links_;
+    // The history that was confirmed last, starting at index 1.
+    std::vector<Digest> history_;
+    std::map<NodeId, Host> hosts_;
+    // The time to which each reverted arbiter was reverted, and the time of that fault.
+    std::map<size_t, std::pair<int64_t, int64_t>> reverted_arbiters_;
+    // The distinct blind actions of each actor since all nodes last agreed.
+    std::multimap<uint64_t, BlindAction> blind_actions_;
+    // A fault has erased data since all nodes last agreed, and when the last such fault occurred.
+    std::optional<int64_t> disk_loss_us_;
+    // A fault has erased a ballot that no other node had reached.
+    bool has_lost_only_ballot_ = false;
+    // The confirmed writes that some node has removed from its ledger without a fault.
+    std::set<Digest> discarded_;
+    std::map<Digest, Exception> lost_writes_;
+    std::vector<EntryId> recorded_losses_;
+    // The last confirmed entry of each ledger that was quarantined.
+    std::vector<EntryId> quarantined_;
+    int64_t next_review_us_ = 0;
+};
+
+}  // namespace assent::sim

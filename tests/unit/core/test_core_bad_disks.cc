@@ -1,0 +1,142 @@
+// Tests of rules R23 and R24: the wait after a boot, and the evidence of confirmed entries.
+#include <gtest/gtest.h>
+
+#include "core/ledger_outline.h"
+#include "replica_bench.h"
+
+namespace assent {
+namespace {
+
+constexpr int64_t kOneSecondUs = 1'000'000;
+
+// Node 1 is the only one of two nodes that runs, and the arbiter lists both as in sync.
+struct BootedNodeTest : testing::Test {
+    void boot(int64_t startup_wait_us) {
+        NodeState state = Bench::member_state(1);
+        state.unverified = true;
+        Options options = Bench::default_options();
+        options.startup_wait_us = startup_wait_us;
+        bench.emplace(2, state, Bench::ledger_with_arbiter(2, 1), options);
+        bench->deliver(event::View{RingId{NodeId(1), 4}, {NodeId(1)}});
+        bench->deliver(event::ArbiterConnection{"a", ArbiterId(7)});
+        record.in_sync = {Epoch(1), 1, {kMember1, kMember2}};
+    }
+    Role run(int64_t us) {
+        bench->deliver(event::Tick{});
+        bench->run_with_arbiters(us, record);
+        return bench->view().role;
+    }
+    // Returns whether node 1 votes for node 2, whose ledger ends at `last`.
+    bool is_vote_granted(Epoch epoch, Position last) {
+        VoteRequest request;
+        request.epoch = epoch;
+        request.last = request.outline.last = last;
+        bench->take_all_sent();
+        bench->receive(2, request);
+        bench->sync();
+        return std::ranges::any_of(bench->take_sent<Vote>(), [](const RoutedMessage& sent) {
+            return std::get<Vote>(sent.message).granted;
+        });
+    }
+    Status make_peer_status(Epoch ballot, Position last) const {
+        Status status = bench->peer_status();
+        status.ballot = ballot;
+        status.last = last;
+        status.voters = {NodeId(1), NodeId(2)};
+        return status;
+    }
+
+    std::optional<Bench> bench;
+    ArbiterRecord record;
+};
+
+TEST_F(BootedNodeTest, StartsAloneOnlyAfterWait) {
+    boot(5 * kOneSecondUs);
+    EXPECT_EQ(run(4 * kOneSecondUs), Role::follower);
+    EXPECT_EQ(bench->replica().availability().reason.code, ReasonCode::awaiting_voters_after_boot);
+    EXPECT_EQ(run(4 * kOneSecondUs), Role::master);
+    EXPECT_FALSE(bench->view().state.unverified);
+}
+
+TEST_F(BootedNodeTest, NeverStartsAloneWithUnlimitedWait) {
+    boot(kNever);
+    EXPECT_EQ(run(100 * kOneSecondUs), Role::follower);
+    EXPECT_EQ(record.ballot, Epoch());
+}
+
+TEST_F(BootedNodeTest, AdoptsBallotAndVotesOnlyForLedgerOfFirstReport) {
+    boot(kNever);
+    bench->connect_all_nodes();
+    bench->receive(2, make_peer_status(Epoch(5), {Epoch(1), Index(9)}));
+    EXPECT_EQ(bench->view().state.ballot, Epoch(5));
+    EXPECT_EQ(run(2 * kOneSecondUs), Role::follower);
+    EXPECT_FALSE(is_vote_granted(Epoch(6), {Epoch(1), Index(8)}));
+    EXPECT_TRUE(is_vote_granted(Epoch(7), {Epoch(1), Index(9)}));
+}
+
+TEST_F(BootedNodeTest, IgnoresStatusThatMayPredateBoot) {
+    boot(kNever);
+    bench->connect_all_nodes();
+    Status status = make_peer_status(Epoch(1), {Epoch(1), Index(3)});
+    status.observations.clear();
+    bench->receive(2, status);
+    run(2 * kOneSecondUs);
+    EXPECT_FALSE(is_vote_granted(Epoch(2), status.last));
+}
+
+TEST_F(BootedNodeTest, WaitsForOperatorIfArbiterKnowsLaterConfirmedWrite) {
+    boot(kOneSecondUs);
+    record.confirmed = {{Epoch(1), Index(9)}, 0};
+    EXPECT_EQ(run(10 * kOneSecondUs), Role::follower);
+    EXPECT_TRUE(bench->status().lacks_confirmed_entries);
+    EXPECT_EQ(bench->view().state.known_confirmed, record.confirmed);
+
+    bench->deliver(event::AcceptLoss{Token(1), false});
+    EXPECT_EQ(bench->take_responses().at(0).kind, ResponseKind::needs_force);
+    EXPECT_EQ(run(2 * kOneSecondUs), Role::follower);
+
+    bench->deliver(event::AcceptLoss{Token(2), true});
+    EXPECT_EQ(run(3 * kOneSecondUs), Role::master);
+}
+
+// A ledger with the entries 2 to 5 of epoch 1, and 6 to 7 of epoch 3.
+LedgerOutline make_sample_outline() {
+    return {{Epoch(3), Index(7)}, {{Epoch(1), Index(2), 11}, {Epoch(3), Index(6), 33}}, {}};
+}
+
+TEST(LedgerOutlineTest, HigherEpochDoesNotImplyThatEntryIsPresent) {
+    LedgerOutline outline = make_sample_outline();
+    EXPECT_TRUE(outline.contains({{Epoch(1), Index(5)}, 11}));
+    EXPECT_TRUE(outline.lacks({{Epoch(1), Index(6)}, 11}));
+    EXPECT_TRUE(outline.lacks({{Epoch(2), Index(6)}, 22}));
+    EXPECT_TRUE(outline.lacks({{Epoch(3), Index(7)}, 34})) << "the epoch was used twice";
+
+    outline.lost = {{{Epoch(1), Index(8)}, 11}};
+    EXPECT_FALSE(outline.is_behind({{Epoch(1), Index(8)}, 11}));
+    EXPECT_TRUE(outline.is_behind({{Epoch(1), Index(9)}, 11}));
+}
+
+TEST(ArbiterRulesTest, ConfirmedEntryDisqualifiesButNeverQualifies) {
+    ArbiterRecord record;
+    record.in_sync = {Epoch(3), 1, {kMember2}, 33};
+    const ArbiterVoteRequest vote{Epoch(4), kMember1, {kMember1}, Epoch(3)};
+    const ArbiterRequester requester{make_sample_outline()};
+    ASSERT_TRUE(advance_confirmed_entry(record, {{Epoch(3), Index(7)}, 33}, 33));
+    EXPECT_FALSE(is_disqualified(record, vote, requester, false));
+    EXPECT_FALSE(would_grant_vote(record, vote));
+
+    EXPECT_FALSE(advance_confirmed_entry(record, {{Epoch(4), Index(9)}, 44}, 44));
+    ASSERT_TRUE(advance_confirmed_entry(record, {{Epoch(3), Index(8)}, 33}, 33));
+    EXPECT_TRUE(is_disqualified(record, vote, requester, false));
+    EXPECT_TRUE(is_disqualified(record, InSyncSet{Epoch(4), 1, {kMember1}}, requester, false));
+}
+
+TEST(ArbiterRulesTest, WaitingArbiterTrustsOnlyMasterWithProvedQuorum) {
+    const InSyncSet set{Epoch(3), 1, {kMember1, kMember2}};
+    EXPECT_TRUE(is_disqualified({}, set, {.has_proved_quorum = false}, true));
+    EXPECT_FALSE(is_disqualified({}, set, {.has_proved_quorum = true}, true));
+    EXPECT_FALSE(is_disqualified({}, ArbiterQuery{}, {}, true));
+}
+
+}  // namespace
+}  // namespace assent
