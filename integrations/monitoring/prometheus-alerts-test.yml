@@ -26,19 +26,22 @@ tests:
           - {labels: '{alertname="AssentCannotWrite",instance="c",group="kv"}', value: 1}
           - {labels: '{alertname="AssentConfigProblem",instance="c",group="kv"}', value: 1}
 
-  - name: confirmed writes that are lost or missing
+  - name: confirmed writes that are lost, missing or damaged
     interval: 1m
     input_series:
       - {series: 'assent_unacknowledged_losses{instance="lost",group="kv"}', values: 1x2}
       - {series: 'assent_lacks_confirmed_writes{instance="waiting",group="kv"}', values: 1x2}
       - {series: 'assent_unacknowledged_losses{instance="accepted",group="kv"}', values: 1 1 0}
       - {series: 'assent_lacks_confirmed_writes{instance="accepted",group="kv"}', values: 0x2}
+      - {series: 'assent_ledger_damaged{instance="damaged",group="kv"}', values: 1x2}
+      - {series: 'assent_ledger_damaged{instance="repaired",group="kv"}', values: 1 1 0}
     promql_expr_test:
       - expr: *firing
         eval_time: 2m
         exp_samples:
           - {labels: '{alertname="AssentDataLost",instance="lost",group="kv"}', value: 1}
           - {labels: '{alertname="AssentDataLost",instance="waiting",group="kv"}', value: 1}
+          - {labels: '{alertname="AssentLedgerDamaged",instance="damaged"}', value: 1}
 
   - name: only the master reports a lost node, and a single-node cluster raises no alert
     interval: 1m

@@ -41,6 +41,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: group {{ $labels.group }} lacks confirmed writes"
           description: "Run 'assentctl check' on that node, and see 'Lost writes' in the runbook."
+      - alert: AssentLedgerDamaged
+        expr: max without (group) (assent_ledger_damaged) == 1
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: a ledger is damaged, and no other node has repaired it"
+          description: "Run 'assentctl check' there, and see 'A ledger is damaged' in the runbook."
       - alert: AssentNoRedundancy
         expr: >-
           assent_survivable_losses == 0 and assent_is_master == 1 and assent_can_write == 1

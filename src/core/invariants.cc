@@ -205,8 +205,8 @@ void Invariants::check_message(const ReplicaView& after, const OutgoingMessage& 
         require(ack->epoch >= after.state.ballot, "R1",
                 "sent an ack for epoch {}, which is older than the node's current epoch {}",
                 ack->epoch, after.state.ballot);
-        require(!rolled_back || ack->accepted == ack->durable, "R15",
-                "the ledger was rolled back, but an ack reports entry {} as not accepted",
+        require(!rolled_back || ack->may_have_forgotten, "R15",
+                "the ledger was rolled back, but an ack denies that entry {} was ever accepted",
                 next(ack->accepted));
     }
 }

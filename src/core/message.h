@@ -198,7 +198,7 @@ struct Ack {
     DecidedIndexes compaction_indexes{};
     // The digest of the sender's ledger up to `durable`.
     uint64_t digest = 0;
-    // The sender has booted, and may have forgotten that it accepted a write (rule R23).
+    // The sender may have forgotten that it accepted a write (rules R15 and R23).
     bool may_have_forgotten = false;
     bool operator==(const Ack&) const = default;
 };

@@ -72,7 +72,7 @@ enum class ReasonCode : uint8_t {
     majority_unresponsive = 20,  // problems
     no_master_disks_full = 21,   // details: disks_full
     rollback_awaits_master = 22,
-    non_voter_is_ahead = 23,
+    non_voter_is_ahead = 23,  // node
     election_in_progress = 24,
     no_master = 25,
     // nodes: the voters that have not reported; number: the remaining seconds, or 0 for no limit.

@@ -76,6 +76,7 @@ class RuleRunner {
 
     std::vector<Problem> run() && {
         check_losses();
+        check_ledger_damage();
         check_foreign_cluster();
         check_divergence();
         check_rejected_settings();
@@ -207,6 +208,14 @@ class RuleRunner {
                               : "run 'assentctl check' on " + join_list(holders) +
                                     " to find the quarantined copy of those writes. ") +
                  "When you have dealt with the loss, run 'assentctl loss accept'"});
+    }
+
+    void check_ledger_damage() {
+        const std::string damage = status_["ledger_damage"].as_string();
+        if (damage.empty()) return;
+        add({"ledger-damaged", Severity::outage, "A ledger on this node is damaged",
+             "the group stops on this node when it needs the damaged entries", damage,
+             "start all nodes, so that one of them can supply the entries, and check the disk"});
     }
 
     void check_quarantine() {

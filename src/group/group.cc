@@ -772,6 +772,7 @@ GroupStatus Group::status() const {
     }
     snapshot.rates = catch_up_meter_.rates();
     snapshot.config_problem = config_problem_;
+    snapshot.ledger_damage = ledger_damage_;
     snapshot.reports = reports_;
     snapshot.sessions = session_count_;
     snapshot.is_restoring = participant_.record().is_pending();

@@ -143,6 +143,8 @@ class Group : private Core, private HostListener {
     void leave(std::function<void()> done);
     // Sets the configuration problem that the status shows. An empty string clears it.
     void set_config_problem(const std::string& problem) { config_problem_ = problem; }
+    // Sets the description of damaged ledgers that the status shows. An empty string clears it.
+    void set_ledger_damage(const std::string& description) { ledger_damage_ = description; }
     void set_hosts(const pb::Hosts& hosts) { reports_ = extract_reports(hosts, name(), master()); }
     void set_session_count(size_t sessions) { session_count_ = sessions; }
     // Sets GroupStatus::nodes_serving_all_groups.
@@ -309,6 +311,7 @@ class Group : private Core, private HostListener {
 
     Cluster cluster_;
     std::string config_problem_;
+    std::string ledger_damage_;
     Reports reports_;
     size_t session_count_ = 0;
     int64_t last_backup_ms_ = options_.last_backup_ms;

@@ -508,7 +508,7 @@ void Disk::wipe() {
 }
 
 Disk::Copy Disk::copy() const {
-    Copy c{env_.durable(), synced_, unsynced_};
+    Copy c{env_.durable(), synced_, unsynced_, damaged_};
     c.unsynced.insert(c.unsynced.end(), batch_.begin(), batch_.end());
     return c;
 }
@@ -519,6 +519,7 @@ void Disk::restore(const Copy& copy) {
     env_.wipe();
     for (const auto& [path, contents] : copy.files) env_.set_contents(path, contents);
     synced_ = copy.synced;
+    damaged_ = copy.is_damaged;
     is_damage_near_tail_ = true;
     unsynced_ = copy.unsynced;
 }

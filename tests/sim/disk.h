@@ -124,6 +124,7 @@ class Disk {
         std::map<std::string, std::string> files;
         DiskContent synced;
         std::vector<Persist> unsynced;
+        bool is_damaged = false;
     };
     Copy copy() const;
     bool is_busy() const { return busy_ || !queue_.empty() || !unsynced_.empty(); }

@@ -175,6 +175,7 @@ void DurabilityOracle::record_delivery(NodeId n, const DecidedEntry& decided) {
     }
     link.delivered_us = world_.schedule().now();
     link.is_cancelled = bool(decided.cancel);
+    if (decided.cancel) last_cancel_ = decided.cancel->digest;
     const uint64_t index = decided.entry->index.value;
     if (index > history_.size() || history_[index - 1] != digest) switch_history(n, digest);
 }
@@ -396,6 +397,7 @@ void DurabilityOracle::end_repaired_faults() {
         });
     if (!is_repaired) return;
     blind_actions_.clear();
+    last_cancel_ = 0;
     disk_loss_us_.reset();
     has_lost_only_ballot_ = false;
 }
@@ -406,6 +408,8 @@ std::optional<Exception> DurabilityOracle::find_exception() const {
     const ClusterInvariants& cluster = world_.cluster();
     std::vector<Digest> last_entries;
     if (!history_.empty()) last_entries.push_back(history_.back());
+    // A CANCEL takes effect before it is decided itself.
+    if (last_cancel_ && !has_intact_copy(last_cancel_, false)) return Exception::no_intact_copy;
     if (cluster.decided() && !world_.has_forked())
         last_entries.push_back(cluster.decided(cluster.decided())->digest);
     for (Digest entry : last_entries) {

@@ -139,6 +139,8 @@ class DurabilityOracle {
     std::unordered_map<Digest, Link> links_;
     // The history that was confirmed last, starting at index 1.
     std::vector<Digest> history_;
+    // The CANCEL that took effect last, or 0.
+    Digest last_cancel_ = 0;
     std::map<NodeId, Host> hosts_;
     // The time to which each reverted arbiter was reverted, and the time of that fault.
     std::map<size_t, std::pair<int64_t, int64_t>> reverted_arbiters_;

@@ -497,6 +497,17 @@ class Run {
                std::ranges::any_of(world_.all_nodes(), has_copy);
     }
 
+    // Returns whether the voters have lost entries that a non-voter still has. The group must then
+    // wait, and ask for a forced recovery on that node.
+    bool is_newest_copy_on_non_voter() {
+        return !world_.ever_rolled_back_nodes().empty() &&
+               std::ranges::any_of(online_, [this](NodeId n) {
+                   if (!world_.node(n).is_running()) return false;
+                   const Reason reason = world_.node(n).status().availability.reason;
+                   return reason.code == ReasonCode::non_voter_is_ahead && reason.node == n;
+               });
+    }
+
     void run_recovery_phase() {
         std::vector<NodeId> off;
         if (setup_.has_incidents || options_.backups || setup_.options.startup_wait_us == kNever) {
@@ -592,6 +603,8 @@ class Run {
             return world_.end_inconclusively("a process has not noticed that it was rolled back");
         if (is_only_copy_offline())
             return world_.end_inconclusively("only an offline node has the last confirmed entry");
+        if (is_newest_copy_on_non_voter())
+            return world_.end_inconclusively("only a non-voter has the most recent ledger");
         if (is_in_sync_set_offline())
             return world_.end_inconclusively(
                 "no running node has the most recently confirmed entries");

@@ -206,7 +206,8 @@ bool ArbiterClient::poll_election_support(const std::vector<Member>& supporters,
     const bool may_proceed = !is_due || poll_bid(supporters, [](ArbiterId) { return true; });
     const auto would_vote = [&](ArbiterId id) {
         const ArbiterSession* session = find_connected(id);
-        return session && !session->is_waiting && is_vote_expected(session->record, supporters);
+        return session && (!session->is_waiting || can_verify(id)) &&
+               is_vote_expected(session->record, supporters);
     };
     // A node that is not in sync waits because of rule R13, which has no time limit.
     if (!is_arbiter_majority(log_.config(), would_vote)) bids_.reset_delay();

@@ -325,8 +325,8 @@ Reason Bootstrap::explain_recovery_refusal() const {
         if (Reason reason = find_better_recovery_node()) return reason;
         // The newest CONFIG cannot be used to predict an election if it belongs to an interrupted
         // recovery, or if all of its voters have older ledgers than this node.
-        const bool is_config_usable =
-            log_.config().cluster == hard_state_.cluster() && !divergence_.is_ahead_of_all_voters();
+        const bool is_config_usable = log_.config().cluster == hard_state_.cluster() &&
+                                      divergence_.find_non_voter_ahead() != options_.node;
         if (!is_config_usable || !voter_health_.has_enough_electors())
             return find_surviving_voter();
     }

@@ -14,6 +14,7 @@
 #include "core/membership/voter_sets.h"
 #include "core/options.h"
 #include "core/rollback/loss_detector.h"
+#include "core/rollback/rollback_detector.h"
 #include "core/rollback/startup_wait.h"
 #include "core/quorum.h"
 #include "core/replication/local_application.h"
@@ -28,7 +29,7 @@
 namespace assent::core {
 
 Canceller::Canceller(const Components& components)
-    : options_(components.options), losses_(components.losses),
+    : options_(components.options), losses_(components.losses), rollback_(components.rollback),
       startup_wait_(components.startup_wait), log_(components.log),
       hard_state_(components.hard_state), storage_(components.storage),
       progress_(components.progress), outcomes_(components.outcomes),
@@ -114,30 +115,39 @@ bool Canceller::is_provably_unconfirmed(Index index) const {
     });
 }
 
-// A voter that has booted may have forgotten its acceptance (rule R23). That matters only if some
-// other voter may have accepted the entry, because otherwise no intact copy is left.
+// Acceptances are durable and final (rule R5), so a voter that reports an entry as durable but not
+// accepted in this epoch did not accept it for an earlier master either, unless it has lost data.
+// If every voter's node reports the entry in that way, no intact copy of an acceptance is left, and
+// waiting would save nothing.
 bool Canceller::is_possible_acceptor(const Voter& voter, Index index) const {
-    if (lacks_proof_against_acceptance(voter, index)) return true;
-    const bool is_unverified = voter.node == options_.node
-                                   ? startup_wait_.may_have_forgotten_acceptances()
-                                   : progress_.find(voter)->may_have_forgotten;
-    return is_unverified && !holds_for_all_voters(log_.config(), [&](const Voter& other) {
-               return !lacks_proof_against_acceptance(other, index);
-           });
+    if (!denies_acceptance(voter.node, index)) return true;
+    if (!may_have_forgotten_acceptances(voter)) return false;
+    return !std::ranges::all_of(log_.configs_since(index), [&](const EntryPtr& entry) {
+        return holds_for_all_voters(*entry->config, [&](const Voter& other) {
+            return denies_acceptance(other.node, index) ||
+                   startup_wait_.has_given_up(voter, other.node);
+        });
+    });
 }
 
-// Acceptances are durable and final (rule R5), so a voter that reports an entry as durable but not
-// accepted in this epoch did not accept it for an earlier master either. A voter that does not have
-// the entry proves nothing, because it may have accepted the entry and truncated it since.
-bool Canceller::lacks_proof_against_acceptance(const Voter& voter, Index index) const {
+// A node that does not have the entry denies nothing, because it may have accepted the entry and
+// truncated it since.
+bool Canceller::denies_acceptance(NodeId node, Index index) const {
+    if (node == options_.node) {
+        return storage_.matched_durable_index() >= index &&
+               storage_.matched_accepted_index() < index;
+    }
+    const FollowerProgress* follower = progress_.find_node(node);
+    return follower && follower->progress.durable >= index && follower->max_accepted < index;
+}
+
+bool Canceller::may_have_forgotten_acceptances(const Voter& voter) const {
     if (voter.node == options_.node) {
-        const bool may_have_forgotten =
-            voter.ledger != hard_state_.ledger_id() || hard_state_.is_rolled_back();
-        return may_have_forgotten || storage_.matched_durable_index() < index ||
-               storage_.matched_accepted_index() >= index;
+        return voter.ledger != hard_state_.ledger_id() ||
+               rollback_.may_have_forgotten_acceptances();
     }
     const FollowerProgress* follower = progress_.find(voter);
-    return !follower || follower->progress.durable < index || follower->max_accepted >= index;
+    return !follower || follower->may_have_forgotten;
 }
 
 // An in-sync set confirms an entry only if all of its members accept it. A later set admits only

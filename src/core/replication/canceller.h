@@ -30,8 +30,10 @@ class Canceller {
   private:
     // Returns true unless `voter` is known never to have accepted the entry at `index`.
     bool is_possible_acceptor(const Voter& voter, Index index) const;
-    // Like is_possible_acceptor(), but trusts the disk of a voter that has booted.
-    bool lacks_proof_against_acceptance(const Voter& voter, Index index) const;
+    // Returns whether `node` reports the entry at `index` as durable but not accepted.
+    bool denies_acceptance(NodeId node, Index index) const;
+    // Returns whether the disk of `voter` was replaced, or may have lost data.
+    bool may_have_forgotten_acceptances(const Voter& voter) const;
     // Returns whether the arbiters' records prove that no in-sync set confirmed the entry at
     // `index`.
     bool can_rule_out_in_sync_confirmation(Index index) const;
@@ -47,6 +49,7 @@ class Canceller {
     // Components that this class reads but does not modify.
     const Options& options_;
     const LossDetector& losses_;
+    const RollbackDetector& rollback_;
     const StartupWait& startup_wait_;
     const Log& log_;
     const HardState& hard_state_;

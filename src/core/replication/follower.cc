@@ -191,14 +191,10 @@ void Follower::send_ack(bool even_if_unchanged) {
     Ack ack{hard_state_.ballot(), storage_.matched_durable_index(),
             storage_.matched_accepted_index(), application_.reportable_rejections(),
             application_.needs_snapshot()};
-    // The master treats "durable but not accepted" as proof that this node never accepted an entry
-    // (rule R7). A node that may have been rolled back cannot guarantee that (rule R15).
-    if (!rollback_.is_acceptance_history_reliable()) {
-        ack.durable = ack.accepted;
-        ack.rejected.clear();
-    }
     ack.digest = log_.position_at(ack.durable).digest;
-    ack.may_have_forgotten = startup_wait_.may_have_forgotten_acceptances();
+    // The master treats "durable but not accepted" as proof that this node never accepted an entry
+    // (rule R7). A node that may have lost data cannot guarantee that (rules R15 and R23).
+    ack.may_have_forgotten = rollback_.may_have_forgotten_acceptances();
     if (!even_if_unchanged && ack == last_ack_) return;
     last_ack_ = ack;
     // The master must have applied this much before it can provide a usable snapshot (rule R11).

@@ -285,13 +285,23 @@ std::vector<NodeId> DivergenceDetector::list_diverged_nodes() const {
     return nodes;
 }
 
-bool DivergenceDetector::is_ahead_of_all_voters() const {
-    if (master_state_.has_live_master() || log_.config().voters.empty()) return false;
-    if (reconfiguration_.is_current_or_previous_voter()) return false;
-    return holds_for_all_voters(log_.config(), [this](const Voter& voter) {
+NodeId DivergenceDetector::find_non_voter_ahead() const {
+    if (master_state_.has_live_master() || log_.config().voters.empty()) return {};
+    NodeId most_recent = options_.node;
+    Position last = log_.last();
+    bool is_voter = reconfiguration_.is_current_or_previous_voter();
+    for (const auto& [node, status] : peers_.latest_statuses()) {
+        if (!view_.contains(node) || status.last <= last) continue;
+        most_recent = node;
+        last = status.last;
+        is_voter = std::ranges::binary_search(status.voters, node);
+    }
+    const auto is_behind = [&](const Voter& voter) {
+        if (voter.node == options_.node) return log_.last() < last;
         const Status* status = peers_.latest_status(voter.node);
-        return view_.contains(voter.node) && status && status->last < log_.last();
-    });
+        return view_.contains(voter.node) && status && status->last < last;
+    };
+    return !is_voter && holds_for_all_voters(log_.config(), is_behind) ? most_recent : NodeId();
 }
 
 std::vector<Reason> DivergenceDetector::describe_other_histories() const {

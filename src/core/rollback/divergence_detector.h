@@ -31,9 +31,9 @@ class DivergenceDetector {
     bool is_missing_entries_of(const Member& member) const;
     // Returns whether this node or `voter` has found that their confirmed entries differ.
     bool has_different_history(const Voter& voter) const;
-    // Returns whether this node cannot be a candidate although its ledger is more recent than those
-    // of all voters. This can happen after a restore, and prevents any election.
-    bool is_ahead_of_all_voters() const;
+    // Returns the node that cannot be a candidate although its ledger is more recent than those of
+    // all voters, or 0. This can happen after a restore or a rollback, and prevents any election.
+    NodeId find_non_voter_ahead() const;
     // Returns the write whose outcome differs on the master, if there is one.
     const EntryId& disputed_entry() const { return disputed_entry_; }
     // Returns whether list_diverged_nodes() may return any nodes. This is a cheap test.

@@ -210,10 +210,11 @@ void RollbackDetector::mark_rolled_back(const Cause& cause) {
 
 // Restrictions and recovery
 
-bool RollbackDetector::is_acceptance_history_reliable() const {
-    // The master is checked separately, because it may not be in this node's view yet.
-    return !hard_state_.is_rolled_back() && !is_check_pending() &&
-           is_checked_by(master_state_.master());
+bool RollbackDetector::may_have_forgotten_acceptances() const {
+    if (hard_state_.is_rolled_back() || hard_state_.is_unverified()) return true;
+    // A follower also waits for the check of its master, which may not be in its view yet.
+    return !master_state_.is_master() &&
+           (is_check_pending() || !is_checked_by(master_state_.master()));
 }
 
 // A rolled-back node may have forgotten entries that it acknowledged, so its own ledger cannot be

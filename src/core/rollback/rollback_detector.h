@@ -40,8 +40,8 @@ class RollbackDetector {
     // Returns whether `node` has checked this incarnation for a rollback. Always true for the local
     // node.
     bool is_checked_by(NodeId node) const { return checked_by_.contains(node); }
-    // Returns whether this node is known to remember every entry that it has accepted.
-    bool is_acceptance_history_reliable() const;
+    // Returns false if this node is known to remember every entry that it has accepted.
+    bool may_have_forgotten_acceptances() const;
     // Returns whether the rollback rules allow a vote for a candidate whose ledger ends at
     // `candidate_last`. Always true if this node is not marked as rolled back.
     bool can_vote_for(Position candidate_last) const;

@@ -78,9 +78,19 @@ bool StartupWait::is_possible_master(NodeId node, const Status& status) const {
            !status.missing && !losses_.has_forked_from(status);
 }
 
-bool StartupWait::may_have_forgotten_acceptances() const {
-    return hard_state_.is_unverified() &&
-           (!started_us_ || context_.now_us() < add_wait(*started_us_, options_.startup_wait_us));
+bool StartupWait::has_given_up(const Voter& booted, NodeId absent) const {
+    if (!started_us_ || !peers_.is_present(booted) || peers_.is_responding(absent)) return false;
+    int64_t since_us = *started_us_;
+    if (const Peer* peer = peers_.find(absent))
+        since_us = std::max(since_us, peer->last_heard_us());
+    if (booted.node == options_.node) {
+        if (hard_state_.is_rolled_back()) return false;
+    } else {
+        const Status* status = peers_.latest_status(booted.node);
+        if (!status || status->rolled_back) return false;
+        since_us = std::max(since_us, peers_.find(booted.node)->first_heard_us());
+    }
+    return context_.now_us() >= add_wait(since_us, options_.startup_wait_us);
 }
 
 void StartupWait::handle_status(const Header& header, const Status& status) {
@@ -106,8 +116,8 @@ void StartupWait::handle_status(const Header& header, const Status& status) {
 }
 
 void StartupWait::refresh() {
-    if (!hard_state_.is_unverified()) return;
     if (!started_us_ && view_.contains(options_.node)) started_us_ = context_.now_us();
+    if (!hard_state_.is_unverified()) return;
     if (std::exchange(was_silent_, is_silent()) == was_silent_) return;
     stale_.invalidate_status();
     stale_.invalidate_availability();

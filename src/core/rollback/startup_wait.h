@@ -32,8 +32,9 @@ class StartupWait {
     // Returns whether a candidate whose ledger ends at `candidate_last` has every entry that this
     // node may have acknowledged and forgotten.
     bool can_vote_for(Position candidate_last) const;
-    // Returns whether this node may have forgotten that it accepted a write (rule R7).
-    bool may_have_forgotten_acceptances() const;
+    // Returns whether the node `absent` has been unreachable for the whole wait since the voter
+    // `booted` has started. Always false if that voter is known to have lost data.
+    bool has_given_up(const Voter& booted, NodeId absent) const;
 
     // Records a STATUS, after RollbackDetector has checked it. May raise the ballot.
     void handle_status(const Header& header, const Status& status);

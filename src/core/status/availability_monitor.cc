@@ -237,6 +237,8 @@ WriteAvailability AvailabilityMonitor::evaluate_without_master() const {
     if (lacks_confirmed_entries()) return lasting_outage(losses_.explain_missing());
     if (Reason missing = explain_missing_voters()) return lasting_outage(std::move(missing));
     if (Reason booting = explain_startup_wait()) return lasting_outage(std::move(booting));
+    if (const NodeId node = divergence_.find_non_voter_ahead(); node && !election_.is_candidate())
+        return lasting_outage({ReasonCode::non_voter_is_ahead, node});
     if (!voter_health_.has_enough_electors()) {
         // Enough voters are present, so some of them must have diverged or been rolled back.
         const bool histories_have_diverged =
@@ -262,8 +264,6 @@ WriteAvailability AvailabilityMonitor::evaluate_without_master() const {
         return lasting_outage(std::move(reason));
     }
     if (hard_state_.is_rolled_back()) return transient_outage({ReasonCode::rollback_awaits_master});
-    if (divergence_.is_ahead_of_all_voters())
-        return lasting_outage({ReasonCode::non_voter_is_ahead});
     return transient_outage(
         {election_.is_candidate() ? ReasonCode::election_in_progress : ReasonCode::no_master});
 }

@@ -201,8 +201,10 @@ std::string describe_cluster_reason(const Reason& reason) {
                    "snapshot): this node will vote again once it has caught up with a master, or "
                    "once all voters are present";
         case ReasonCode::non_voter_is_ahead:
-            return "no master: this node has the most recent ledger but is not a voter. This can "
-                   "happen after a restore from backup. Run 'assentctl recover plan' on this node";
+            return fmt::format(
+                "no master: node {} has the most recent ledger but is not a voter. This can happen "
+                "after a restore from backup. Run 'assentctl recover plan' on that node",
+                reason.node.value);
         case ReasonCode::awaiting_voters_after_boot: return describe_startup_wait(reason);
         case ReasonCode::voters_booting:
             return fmt::format(

@@ -401,6 +401,7 @@ std::string status_json(const GroupStatus& status) {
     json["config_problem"] = !status.config_problem.empty() || !view.foreign_node
                                  ? status.config_problem
                                  : describe_foreign_cluster(view.foreign_node);
+    json["ledger_damage"] = status.ledger_damage;
     json["lacks_confirmed_writes"] = view.lacks_confirmed_entries;
     json["losses"] = Json::array();
     for (const Loss& loss : view.losses) {

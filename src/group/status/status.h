@@ -102,6 +102,7 @@ struct GroupStatus {
     // The time that has elapsed since that transfer started.
     int64_t load_elapsed_us = 0;
     std::string config_problem;
+    std::string ledger_damage;
     Reports reports;
 };
 

@@ -387,6 +387,7 @@ void Daemon::run_periodic_tasks() {
     StatusKeys keys;
     for (auto& [name, group] : groups_) {
         (*group)->set_config_problem(config_problem());
+        (*group)->set_ledger_damage(describe_ledger_damage());
         (*group)->set_hosts(hosts);
         (*group)->set_session_count(server_->sessions());
         keys.merge((*group)->keys());

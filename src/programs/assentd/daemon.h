@@ -70,6 +70,8 @@ class Daemon : private ports::Clients, private ports::Peers {
     // Problems are shown in the status and in cmap until they are resolved.
     void report_problems(std::vector<std::string>& reported, std::vector<std::string> current);
     std::string config_problem() const;
+    // Describes the unrepaired damage in the ledgers of all groups, or returns an empty string.
+    std::string describe_ledger_damage() const;
     bool has_ledgers() const;
     void open_groups();
     HostedGroupOptions make_group_options(const GroupConfig& group);
@@ -230,6 +232,8 @@ class Daemon : private ports::Clients, private ports::Peers {
         uint64_t attempt = 0;
         // Why the group's files could not be opened, or empty.
         std::string error{};
+        // The error is damage that a peer can repair.
+        bool is_damaged = false;
     };
     std::map<std::string, OpeningGroup> opening_groups_;
     // Opens and closes the files of groups, one job at a time.

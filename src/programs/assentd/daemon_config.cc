@@ -358,11 +358,9 @@ std::string Daemon::config_problem() const {
     for (const auto* problems : {&cluster_problems_, &config_problems_, &file_problems_})
         for (const std::string& text : *problems) combined += (combined.empty() ? "" : "; ") + text;
     for (const auto& [name, group] : opening_groups_) {
-        if (!group.error.empty())
+        if (!group.error.empty() && !group.is_damaged)
             combined += (combined.empty() ? "" : "; ") + explain_closed_group(name);
     }
-    for (const std::string& text : repairs_.describe_problems())
-        combined += (combined.empty() ? "" : "; ") + text;
     if (const std::string key_file_error = server_->key_file_error(); !key_file_error.empty())
         combined += (combined.empty() ? "" : "; ") + std::string("keys of remote clients: ") +
                     key_file_error;

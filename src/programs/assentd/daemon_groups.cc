@@ -137,6 +137,7 @@ void Daemon::load_group(const std::string& name, uint64_t attempt) {
             opening_groups_.erase(name);
             return start_group(name, std::move(loaded->group));
         }
+        opening_groups_[name].is_damaged = loaded->damaged != nullptr;
         if (std::exchange(opening_groups_[name].error, loaded->error) != loaded->error)
             log_long_error(explain_closed_group(name));
         // Each attempt reads the whole ledger, so a large ledger is retried less often.
@@ -306,6 +307,14 @@ std::string Daemon::explain_closed_group(const std::string& name) const {
     if (found->second.error.empty())
         return fmt::format("group {} is being opened on this node; try again", name);
     return fmt::format("cannot open group {}, and retrying: {}", name, found->second.error);
+}
+
+std::string Daemon::describe_ledger_damage() const {
+    std::vector<std::string> descriptions = repairs_.describe_problems();
+    for (const auto& [name, group] : opening_groups_) {
+        if (group.is_damaged) descriptions.push_back(explain_closed_group(name));
+    }
+    return fmt::format("{}", fmt::join(descriptions, "; "));
 }
 
 // The file must not outlive the first start, because it would permit a second bootstrap after the

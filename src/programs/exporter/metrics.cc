@@ -257,6 +257,10 @@ void write_request_and_ledger_metrics(MetricsWriter& out) {
                          [](const StatusValue& status) -> Number {
                              return double(status["lacks_confirmed_writes"].is_true());
                          });
+    out.add_group_metric("ledger_damaged", "1 if a ledger on this node has unrepaired damage.",
+                         [](const StatusValue& status) -> Number {
+                             return !status["ledger_damage"].as_string().empty();
+                         });
     out.add_group_metric("quarantined_directories",
                          "Number of quarantine directories with damaged or conflicting data.",
                          [](const StatusValue& status) {

@@ -77,10 +77,21 @@ def test_group_without_intact_copy_waits_for_operator_while_others_run():
             host.daemon.start()
         wait_writable(cluster[1], "kv")
         wait_for(
-            lambda: "segment-0000000001 is damaged" in cluster[1].status()["config_problem"],
+            lambda: "segment-0000000001 is damaged" in cluster[1].status()["ledger_damage"],
             30,
             "the status to name the file",
         )
         result = cluster[1].ctl("status", group="jobs", timeout=1, limit=60)
         assert "is damaged" in result.out + result.err, str(result)
         assert find_segment(cluster[1]).read_bytes() == before
+        assert "ledger-damaged" in cluster[1].ctl("check", timeout=20).out
+
+        for host in cluster:
+            find_segment(host).with_name("cut-damaged.once").touch()
+        wait_for(
+            lambda: cluster[1].ctl("loss", "accept", "--yes", group="jobs").rc == 0,
+            60,
+            "the acceptance of the loss",
+        )
+        for host in cluster:
+            wait_writable(host, "jobs")

@@ -20,7 +20,8 @@ TEST(LedgerReset, ObsoleteSegmentsAreDroppedAlthoughNothingIsApplied) {
         ASSERT_TRUE(store->compact(true));
         reset_index += 1000;
     }
-    EXPECT_LT(store->kept_bytes(), 10u * 4096) << "only the last 100 entries are in the ledger";
+    EXPECT_LT(store->kept_bytes(), 4 * kMinSegmentBytes + 1)
+        << "only the last 100 entries are in the ledger";
 }
 
 }  // namespace

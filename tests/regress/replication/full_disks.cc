@@ -33,6 +33,13 @@ class LowDiskSpaceTest : public testing::Test {
         status.disk_low = is_low;
         bench_.receive(node, status);
     }
+    void respond_to_heartbeats() {
+        for (const RoutedMessage& sent : bench_.take_sent<Heartbeat>()) {
+            const auto& heartbeat = std::get<Heartbeat>(sent.message);
+            bench_.receive(sent.header.to.value,
+                           HeartbeatResponse{heartbeat.epoch, heartbeat.id, false});
+        }
+    }
     // Submits a write. Returns the reason for its refusal, or an empty string if it was proposed.
     std::string submit_write() {
         const Index last = bench_.view().last.index;
@@ -98,15 +105,12 @@ TEST_F(LowDiskSpaceTest, MasterWithLowDiskHandsOverToNodeWithSpace) {
     // Wait, because a newly elected master does not hand over immediately.
     for (int i = 0; i < 12; ++i) {
         bench_.sleep(100'000);
-        for (const RoutedMessage& sent : bench_.take_sent<Heartbeat>()) {
-            const auto& heartbeat = std::get<Heartbeat>(sent.message);
-            bench_.receive(sent.header.to.value,
-                           HeartbeatResponse{heartbeat.epoch, heartbeat.id, false});
-        }
+        respond_to_heartbeats();
     }
     ASSERT_TRUE(bench_.replica().is_master());
     bench_.deliver(event::DiskSpaceChanged{DiskSpace::low});
     bench_.sleep(200'000);
+    respond_to_heartbeats();
     const auto transfers = bench_.take_sent<Transfer>();
     ASSERT_EQ(transfers.size(), 1u);
     EXPECT_EQ(std::get<Transfer>(transfers[0].message).target, NodeId(3));

@@ -68,7 +68,12 @@ TEST(DivergedHistory, NodeQuarantinesDataOnlyIfMajorityHasOtherHistory) {
     other.last = other_history.back()->position();
     other.epoch_digest = other_history[1]->digest;
     node.receive(3, other);
-    EXPECT_TRUE(node.quarantines_on(announced)) << "a majority has the other history";
+    other.outline = {other.last, {{Epoch(1), Index(2), other.epoch_digest}}, {}};
+    node.receive(2, other);
+    EXPECT_FALSE(node.quarantines_on(announced)) << "the master has not recorded the loss";
+    other.outline.lost = {node.replica().readiness().confirmed};
+    node.receive(2, other);
+    EXPECT_NE(node.fatal(), "") << "a majority has the other history";
     EXPECT_NE(node.fatal().find("will quarantine the local data"), std::string::npos);
 }
 

@@ -84,10 +84,9 @@ TEST(RolledBackLedger, DoesNotVoteAfterRestart) {
     EXPECT_EQ(count_votes_granted_to(bench, 2, Epoch(20)), 0u);
 }
 
-// The application accepts an entry after a delay. Until that acceptance is durable, an ACK must not
-// report the entry as durable but unaccepted, because the node may have accepted it before the
-// rollback.
-TEST(RolledBackLedger, AckOmitsEntryWhoseAcceptanceIsNotYetDurable) {
+// The application accepts an entry after a delay. Until then, an ACK must not prove that the entry
+// was never accepted, because the node may have accepted it before the rollback.
+TEST(RolledBackLedger, AckStatesThatAcceptancesMayBeForgotten) {
     NodeState state = Bench::member_state();
     state.rolled_back = true;
     Bench bench(3, state, Bench::bootstrapped_ledger(3));
@@ -106,9 +105,8 @@ TEST(RolledBackLedger, AckOmitsEntryWhoseAcceptanceIsNotYetDurable) {
     const auto acks = bench.take_sent<Ack>();
     ASSERT_EQ(acks.size(), 1u);
     const Ack& ack = std::get<Ack>(acks[0].message);
-    EXPECT_EQ(ack.durable, ack.accepted);
-    bench.sync();
-    EXPECT_EQ(std::get<Ack>(bench.take_sent<Ack>().back().message).durable, Index(3));
+    EXPECT_GT(ack.durable, ack.accepted);
+    EXPECT_TRUE(ack.may_have_forgotten);
 }
 
 TEST(RolledBackLedger, FlagIsClearedAfterCatchingUp) {
@@ -133,7 +131,7 @@ TEST(RolledBackLedger, FlagIsClearedAfterCatchingUp) {
 // A restarted node can follow the master over a connection before corosync shows it any peer (seed
 // 20038161). It reported an entry that it had accepted before a rollback as durable but unaccepted.
 // The master took that as proof that the entry was never confirmed, and answered a read without it.
-TEST(RolledBackLedger, AckOmitsUnacceptedEntryUntilRollbackCheckCompletes) {
+TEST(RolledBackLedger, AckIsNoProofUntilRollbackCheckCompletes) {
     Options options = Bench::default_options();
     options.auto_accept = false;
     Bench bench(3, Bench::member_state(), Bench::bootstrapped_ledger(3), options);
@@ -143,7 +141,7 @@ TEST(RolledBackLedger, AckOmitsUnacceptedEntryUntilRollbackCheckCompletes) {
     bench.sync();
     const auto first = bench.take_sent<Ack>();
     ASSERT_FALSE(first.empty());
-    EXPECT_EQ(std::get<Ack>(first.back().message).durable, Index(1));
+    EXPECT_TRUE(std::get<Ack>(first.back().message).may_have_forgotten);
     bench.connect_all_nodes();
     bench.receive(2, bench.peer_status());
     bench.receive(3, bench.peer_status());
@@ -151,7 +149,7 @@ TEST(RolledBackLedger, AckOmitsUnacceptedEntryUntilRollbackCheckCompletes) {
     bench.sync();
     const auto acks = bench.take_sent<Ack>();
     ASSERT_FALSE(acks.empty());
-    EXPECT_EQ(std::get<Ack>(acks.back().message).durable, Index(2));
+    EXPECT_FALSE(std::get<Ack>(acks.back().message).may_have_forgotten);
 }
 
 // A peer that knows about a rollback may be slower than the first candidate.

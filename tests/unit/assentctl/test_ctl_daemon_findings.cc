@@ -106,6 +106,12 @@ TEST(Findings, ReportsNodeOfAnotherCluster) {
     EXPECT_EQ(finding_ids(observed), Ids{"two-clusters"});
 }
 
+TEST(Findings, ReportsDamagedLedger) {
+    TestFacts observed = healthy_cluster();
+    observed.status["ledger_damage"] = "group jobs: segment-0000000001 is damaged";
+    EXPECT_EQ(finding_ids(observed), Ids{"ledger-damaged"});
+}
+
 TEST(Findings, ReportsFullDisksThatStopWrites) {
     TestFacts observed = healthy_cluster();
     observed.status["can_write"] = false;

@@ -94,7 +94,7 @@ TEST_F(LedgerFiles, VerifyDetectsCorruption) {
         if (file.path().filename().string().starts_with("segment-")) segment = file.path();
     }
     std::fstream file(segment, std::ios::in | std::ios::out | std::ios::binary);
-    file.seekp(700);
+    file.seekp(ledger::kFirstRecordOffset + 20);
     file.put('\x5a');
     file.close();
     const CommandOutput output = run(Subcommand::ledger_verify);

@@ -99,6 +99,61 @@ TEST_F(BootedNodeTest, WaitsForOperatorIfArbiterKnowsLaterConfirmedWrite) {
     EXPECT_EQ(run(3 * kOneSecondUs), Role::master);
 }
 
+// Node 1 is the master of three voters, and has inherited the undecided write at index 2. Its
+// application rejects that write.
+struct InheritedWriteTest : testing::Test {
+    InheritedWriteTest() {
+        std::vector<EntryPtr> ledger = Bench::bootstrapped_ledger(3);
+        ledger.push_back(entry_at(2, 1));
+        Options options = Bench::options_with_application();
+        options.startup_wait_us = 5 * kOneSecondUs;
+        bench.emplace(3, Bench::member_state(1), ledger, options);
+        epoch = bench->start_election();
+        bench->receive(2, Vote{epoch, true, epoch, {Epoch(1), Index(2)}});
+        bench->sync();
+        bench->deliver(event::PrepareResults{{}, {{Index(2), "no"}}});
+    }
+    Ack make_rejection(bool may_have_forgotten) const {
+        Ack ack{epoch, Index(3), Index(1), {{Index(2), "no"}}};
+        ack.may_have_forgotten = may_have_forgotten;
+        return ack;
+    }
+    // Repeats the followers' ACKs for `us`, and returns whether the master has appended a CANCEL.
+    bool is_cancelled_within(int64_t us, const std::map<uint32_t, Ack>& acks) {
+        for (; us > 0; us -= 100'000) {
+            bench->run_as_master(100'000, {});
+            for (const auto& [node, ack] : acks) {
+                bench->receive(node, HeartbeatResponse{epoch, bench->last_heartbeat_id(), true});
+                bench->receive(node, ack);
+            }
+        }
+        EXPECT_EQ(bench->view().role, Role::master);
+        return bench->view().last.index > Index(3);
+    }
+
+    std::optional<Bench> bench;
+    Epoch epoch;
+};
+
+TEST_F(InheritedWriteTest, IsCancelledIfNoVoterRemembersAnAcceptance) {
+    EXPECT_TRUE(
+        is_cancelled_within(kOneSecondUs, {{2, make_rejection(true)}, {3, make_rejection(true)}}));
+}
+
+TEST_F(InheritedWriteTest, IsNeverCancelledIfBootedVoterAndAcceptorCouldBeQuorum) {
+    const Ack acceptance{epoch, Index(3), Index(3), {}};
+    EXPECT_FALSE(
+        is_cancelled_within(20 * kOneSecondUs, {{2, make_rejection(true)}, {3, acceptance}}));
+    EXPECT_FALSE(bench->status().availability.can_read);
+    EXPECT_TRUE(is_cancelled_within(kOneSecondUs, {{2, make_rejection(false)}, {3, acceptance}}));
+}
+
+TEST_F(InheritedWriteTest, IsCancelledWithoutAbsentVoterOnlyAfterWait) {
+    bench->receive(2, bench->peer_status());
+    EXPECT_FALSE(is_cancelled_within(3 * kOneSecondUs, {{2, make_rejection(true)}}));
+    EXPECT_TRUE(is_cancelled_within(5 * kOneSecondUs, {{2, make_rejection(true)}}));
+}
+
 // A ledger with the entries 2 to 5 of epoch 1, and 6 to 7 of epoch 3.
 LedgerOutline make_sample_outline() {
     return {{Epoch(3), Index(7)}, {{Epoch(1), Index(2), 11}, {Epoch(3), Index(6), 33}}, {}};

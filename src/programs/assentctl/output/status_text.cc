@@ -395,6 +395,8 @@ std::string format_status(const Json& status, bool use_color) {
     text += "can read:    " + format_yes_or_no(get_flag(status, "can_read"), reason, use_color);
     if (!get_text(status, "config_problem").empty())
         text += fmt::format("ATTENTION:   {}\n", get_text(status, "config_problem"));
+    if (!get_text(status, "ledger_damage").empty())
+        text += fmt::format("DAMAGED:     {}\n", get_text(status, "ledger_damage"));
     for (const Json& loss : field_at(status, {"losses"}))
         text += fmt::format(
             "DATA LOST:   confirmed writes up to index {} of epoch {} are missing from this "
