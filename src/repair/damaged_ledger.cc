@@ -107,12 +107,9 @@ DamagedLedger::Outcome DamagedLedger::repair(std::span<const Response> responses
             return Outcome::repaired;
         }
     }
-    const bool is_permitted = has_cut_permission();
-    if (!is_permitted &&
+    if (!has_cut_permission() &&
         std::ranges::none_of(responses, [this](const auto& item) { return is_covered_by(item); }))
         return Outcome::unchanged;
-    // The permission is removed first, so that it cannot apply to later damage.
-    if (is_permitted) require(env_.unlink(path(kCutPermissionName)));
     cut(state_file);
     return Outcome::cut;
 }

@@ -8,7 +8,7 @@
 namespace assent::repair {
 
 // If a file with this name exists in the ledger's directory, the operator accepts that the damaged
-// part is cut off although no peer has its entries.
+// part is cut off although no peer has its entries. The daemon removes it once the group is open.
 constexpr const char* kCutPermissionName = "cut-damaged.once";
 
 class DamagedLedger {

@@ -327,7 +327,15 @@ Reason Bootstrap::explain_recovery_refusal() const {
         // recovery, or if all of its voters have older ledgers than this node.
         const bool is_config_usable = log_.config().cluster == hard_state_.cluster() &&
                                       divergence_.find_non_voter_ahead() != options_.node;
-        if (!is_config_usable || !voter_health_.has_enough_electors())
+        const bool waits_forever =
+            options_.startup_wait_us == kNever && availability_.explain_startup_wait();
+        // A node that lacks confirmed entries cannot win, but still refuses older ledgers.
+        const bool is_obstructed = std::ranges::any_of(view_.members(), [this](NodeId node) {
+            const Status* status = peers_.latest_status(node);
+            return status && status->last > log_.last() && lacks_local_writes(*status);
+        });
+        if (!is_config_usable || waits_forever || is_obstructed ||
+            !voter_health_.has_enough_electors())
             return find_surviving_voter();
     }
     // The cluster has a master or can elect one, so it needs no recovery.
@@ -338,13 +346,17 @@ Reason Bootstrap::explain_recovery_refusal() const {
                       : Reason{ReasonCode::majority_present};
 }
 
+bool Bootstrap::lacks_local_writes(const Status& status) const {
+    return status.missing && log_.contains(status.missing.position);
+}
+
 Reason Bootstrap::find_better_recovery_node() const {
     if (const NodeId foreign = peers_.find_foreign_node())
         return {ReasonCode::foreign_or_recovered_cluster, foreign};
     for (const auto& [node, status] : peers_.latest_statuses()) {
         if (!view_.contains(node) || status.last <= log_.last()) continue;
         // A node that is waiting for a snapshot has no complete state to recover from.
-        if (status.application == AppState::loading) continue;
+        if (status.application == AppState::loading || lacks_local_writes(status)) continue;
         if (divergence_.has_different_history({node, peers_.find(node)->ledger_id()})) continue;
         Reason reason{ReasonCode::other_node_is_ahead, node};
         reason.positions = {status.last, log_.last()};

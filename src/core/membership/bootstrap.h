@@ -60,6 +60,8 @@ class Bootstrap {
     Reason explain_recovery_refusal() const;
     // Returns why another node is a better place for a forced recovery, or an empty reason.
     Reason find_better_recovery_node() const;
+    // Returns whether the sender of `status` lacks a confirmed entry of this ledger (rule R24).
+    bool lacks_local_writes(const Status& status) const;
     // Returns a reason that names a voter whose daemon is absent although its host is still
     // running. The reason is empty if there is no such voter.
     Reason find_surviving_voter() const;

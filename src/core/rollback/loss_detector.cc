@@ -14,6 +14,7 @@
 #include "core/quorum.h"
 #include "core/replication/outcome_tracker.h"
 #include "core/replication/proposer.h"
+#include "core/status/availability_monitor.h"
 #include "core/status/stale_flags.h"
 #include "core/storage/hard_state.h"
 #include "core/storage/log.h"
@@ -24,7 +25,8 @@ namespace assent::core {
 LossDetector::LossDetector(const Components& components)
     : options_(components.options), log_(components.log), outcomes_(components.outcomes),
       view_(components.view), peers_(components.peers), master_state_(components.master_state),
-      context_(components.context), update_(components.update), hard_state_(components.hard_state),
+      availability_(components.availability), context_(components.context),
+      update_(components.update), hard_state_(components.hard_state),
       election_(components.election), mastership_(components.mastership),
       proposer_(components.proposer), stale_(components.stale) {}
 
@@ -337,6 +339,8 @@ void LossDetector::handle_accept_loss(const event::AcceptLoss& request) {
         return update_.reply(request.token, ResponseKind::not_master);
     } else if (const NodeId node = find_more_recent_node()) {
         return refuse(ResponseKind::refused, {ReasonCode::accept_loss_elsewhere, node});
+    } else if (Reason obstacle = availability_.explain_election_obstacle()) {
+        return refuse(ResponseKind::refused, std::move(obstacle));
     } else if (!request.is_confirmed) {
         return refuse(ResponseKind::needs_force, explain_missing());
     }

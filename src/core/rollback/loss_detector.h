@@ -109,6 +109,7 @@ class LossDetector {
     const ClusterView& view_;
     const PeerTable& peers_;
     const MasterState& master_state_;
+    const AvailabilityMonitor& availability_;
 
     // Components that this class modifies.
     Context& context_;

@@ -231,27 +231,29 @@ WriteAvailability AvailabilityMonitor::evaluate_as_follower() const {
     return *status->availability;
 }
 
-WriteAvailability AvailabilityMonitor::evaluate_without_master() const {
-    const std::vector<Voter>& voters = log_.config().voters;
-    if (voters.empty()) return lasting_outage({ReasonCode::ledger_empty});
-    if (lacks_confirmed_entries()) return lasting_outage(losses_.explain_missing());
-    if (Reason missing = explain_missing_voters()) return lasting_outage(std::move(missing));
-    if (Reason booting = explain_startup_wait()) return lasting_outage(std::move(booting));
+Reason AvailabilityMonitor::explain_election_obstacle() const {
+    if (Reason missing = explain_missing_voters()) return missing;
+    if (Reason booting = explain_startup_wait()) return booting;
     if (const NodeId node = divergence_.find_non_voter_ahead(); node && !election_.is_candidate())
-        return lasting_outage({ReasonCode::non_voter_is_ahead, node});
-    if (!voter_health_.has_enough_electors()) {
-        // Enough voters are present, so some of them must have diverged or been rolled back.
-        const bool histories_have_diverged =
-            std::any_of(voters.begin(), voters.end(), [this](const Voter& voter) {
-                return peers_.is_present(voter) && divergence_.has_different_history(voter);
-            });
-        Reason reason =
-            reason_with_problems(histories_have_diverged ? ReasonCode::histories_diverged
-                                                         : ReasonCode::rollback_needs_all_nodes,
-                                 voter_health_.list_problems());
-        if (!histories_have_diverged) reason.nodes = voter_health_.list_blocking_non_voters();
-        return lasting_outage(std::move(reason));
-    }
+        return {ReasonCode::non_voter_is_ahead, node};
+    if (voter_health_.has_enough_electors()) return {};
+    // Enough voters are present, so some of them must have diverged or been rolled back.
+    const bool histories_have_diverged =
+        std::ranges::any_of(log_.config().voters, [this](const Voter& voter) {
+            return peers_.is_present(voter) && divergence_.has_different_history(voter);
+        });
+    Reason reason =
+        reason_with_problems(histories_have_diverged ? ReasonCode::histories_diverged
+                                                     : ReasonCode::rollback_needs_all_nodes,
+                             voter_health_.list_problems());
+    if (!histories_have_diverged) reason.nodes = voter_health_.list_blocking_non_voters();
+    return reason;
+}
+
+WriteAvailability AvailabilityMonitor::evaluate_without_master() const {
+    if (log_.config().voters.empty()) return lasting_outage({ReasonCode::ledger_empty});
+    if (lacks_confirmed_entries()) return lasting_outage(losses_.explain_missing());
+    if (Reason obstacle = explain_election_obstacle()) return lasting_outage(std::move(obstacle));
     const auto is_responding = [this](const Voter& voter) {
         return peers_.is_present(voter) && peers_.is_responding(voter.node);
     };

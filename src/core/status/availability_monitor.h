@@ -34,6 +34,10 @@ class AvailabilityMonitor {
 
     // Returns whether the group has no master because confirmed entries are missing (rule R24).
     bool lacks_confirmed_entries() const;
+    // Explains why the voters that are present cannot elect a master, or returns an empty reason.
+    Reason explain_election_obstacle() const;
+    // Like explain_election_obstacle(), but considers only the wait after a boot (rule R23).
+    Reason explain_startup_wait() const;
 
   private:
     // Returns when the cached availability must be evaluated again.
@@ -58,8 +62,6 @@ class AvailabilityMonitor {
     WriteAvailability evaluate_as_master() const;
     // Returns why the voters that are present are not enough, or an empty reason if they are.
     Reason explain_missing_voters() const;
-    // Returns a reason if nodes or arbiters that have booted prevent an election (rule R23).
-    Reason explain_startup_wait() const;
     // Returns a reason that names the next entry if it is rejected but cannot be cancelled because
     // an earlier master may have confirmed it (rule R7). Otherwise returns an empty reason.
     Reason explain_entry_in_doubt() const;

@@ -27,8 +27,9 @@ std::string describe_startup_wait(const Reason& reason) {
             limit);
     return fmt::format(
         "no master: this node has booted, and cannot rule out that its disk has lost writes. It "
-        "waits for node {} {}",
-        join_node_ids(reason.nodes, ", node "), limit);
+        "waits for node {} {}{}",
+        join_node_ids(reason.nodes, ", node "), limit,
+        reason.number ? "" : ". If those nodes are permanently lost, run 'assentctl recover plan'");
 }
 
 std::string describe_missing_entries(const Reason& reason) {

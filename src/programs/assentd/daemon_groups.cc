@@ -65,7 +65,15 @@ void Daemon::retire_group(const std::string& name, const std::string& record) {
 std::unique_ptr<HostedGroup> Daemon::open_group_files(const HostedGroupOptions& options) {
     if (const auto result = ledger::make_durable_directory(env_, options.state_dir, 0750); !result)
         throw Failure(result.error() + ". Check the disk and the owner of the state directory");
-    return std::make_unique<HostedGroup>(loop_, env_, options);
+    auto group = std::make_unique<HostedGroup>(loop_, env_, options);
+    // The operator's permission must not apply to later damage.
+    if (const std::string permission = options.state_dir + "/" + repair::kCutPermissionName;
+        !env_.is_missing(permission)) {
+        Result<void> result = env_.unlink(permission);
+        if (result) result = env_.sync_dir(options.state_dir);
+        if (!result) throw Failure(result.error() + ". Check the disk, and remove the file");
+    }
+    return group;
 }
 
 void Daemon::start_group(const std::string& name, std::unique_ptr<HostedGroup> group) {

@@ -86,12 +86,17 @@ def test_group_without_intact_copy_waits_for_operator_while_others_run():
         assert find_segment(cluster[1]).read_bytes() == before
         assert "ledger-damaged" in cluster[1].ctl("check", timeout=20).out
 
-        for host in cluster:
-            find_segment(host).with_name("cut-damaged.once").touch()
-        wait_for(
-            lambda: cluster[1].ctl("loss", "accept", "--yes", group="jobs").rc == 0,
-            60,
-            "the acceptance of the loss",
+        backup = str(pathlib.Path(cluster[1].state_directory).with_name("jobs.snapshot"))
+        directory = str(find_segment(cluster[1]).parent)
+        result = cluster[1].ctl(
+            "quarantine", "save", "--stale", "--dir", directory, backup, group="jobs", limit=60
         )
-        for host in cluster:
-            wait_writable(host, "jobs")
+        assert result.rc == 0, str(result)
+        permissions = [find_segment(host).with_name("cut-damaged.once") for host in cluster]
+        for permission in permissions:
+            permission.touch()
+        wait_for(lambda: not any(path.exists() for path in permissions), 60, "the groups to open")
+        result = cluster[1].ctl("restore", "--force", backup, group="jobs", timeout=60, limit=90)
+        assert result.rc == 0, str(result)
+        for number in range(KEYS):
+            assert make_value(number) in cluster[2].ctl("get", f"key{number}", group="jobs").out

@@ -99,6 +99,36 @@ TEST_F(BootedNodeTest, WaitsForOperatorIfArbiterKnowsLaterConfirmedWrite) {
     EXPECT_EQ(run(3 * kOneSecondUs), Role::master);
 }
 
+TEST_F(BootedNodeTest, UnlimitedWaitAllowsForcedRecovery) {
+    for (const int64_t wait_us : {100 * kOneSecondUs, kNever}) {
+        boot(wait_us);
+        run(2 * kOneSecondUs);
+        bench->deliver(event::Recover{Token(1), false});
+        EXPECT_EQ(bench->take_responses().at(0).kind,
+                  wait_us == kNever ? ResponseKind::needs_force : ResponseKind::refused);
+    }
+}
+
+TEST_F(BootedNodeTest, RefusesToAcceptLossIfNoElectionCouldFollow) {
+    boot(kNever);
+    record.confirmed = {{Epoch(1), Index(9)}, 0};
+    run(2 * kOneSecondUs);
+    bench->deliver(event::AcceptLoss{Token(1), true});
+    const Response response = bench->take_responses().at(0);
+    EXPECT_EQ(response.kind, ResponseKind::refused);
+    EXPECT_NE(reason_of(response).find("assentctl recover plan"), std::string::npos);
+}
+
+TEST_F(BootedNodeTest, ForcedRecoveryIgnoresNewerLedgerThatLacksConfirmedWrite) {
+    boot(kOneSecondUs);
+    bench->connect_all_nodes();
+    Status status = make_peer_status(Epoch(5), {Epoch(5), Index(9)});
+    status.missing = {bench->view().last, 0};
+    bench->receive(2, status);
+    bench->deliver(event::Recover{Token(1), false});
+    EXPECT_EQ(bench->take_responses().at(0).kind, ResponseKind::needs_force);
+}
+
 // Node 1 is the master of three voters, and has inherited the undecided write at index 2. Its
 // application rejects that write.
 struct InheritedWriteTest : testing::Test {
