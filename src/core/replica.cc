@@ -490,7 +490,7 @@ void Replica::Impl::advance_as_master() {
 void Replica::Impl::advance_as_follower() {
     deliver_decided_entries();
     follower.send_ack_if_changed();
-    if (master_state.master()) arbiters.poll_waiting_arbiters();
+    if (master_state.master() || losses.is_behind()) arbiters.poll_waiting_arbiters();
     // A former master may still have waiting clients. Without corosync or with a stalled disk it
     // cannot learn their outcomes soon, so it lets them query the new master instead.
     if (!outcomes.has_waiters()) return;

@@ -229,7 +229,8 @@ class RuleRunner {
              "this node found data that is damaged or conflicts with that of the other nodes, and "
              "quarantined it in " +
                  join_list(directories),
-             "read the file \"why\" in that directory. If it contains a ledger, turn the data into "
+             "read the file \"why\" in that directory. Unless only a store was damaged, turn the "
+             "data into "
              "a backup with 'assentctl quarantine save FILE'. Then remove the directory"});
     }
 

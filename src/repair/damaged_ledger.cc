@@ -5,6 +5,8 @@
 #include <algorithm>
 
 #include "ledger/directory.h"
+#include "wire/compaction_point_codec.h"
+#include "wire/entry_codec.h"
 
 namespace assent::repair {
 namespace {
@@ -57,8 +59,15 @@ void DamagedLedger::note_record(const ledger::Segment& view, const ledger::Parse
     if (kind == RecordKind::compaction_point || kind == RecordKind::begin) {
         compaction_point_ = position;
         compaction_payload_ = record.payload;
+        const auto point = wire::decode_compaction_point(record.payload);
+        if (point && !(*point)->configs.empty())
+            arbiter_key_ = (*point)->configs.back()->config->arbiter_key;
     }
     if (kind != RecordKind::entry) return;
+    if (arbiter_key_.empty()) {
+        const Result<EntryPtr> entry = wire::decode_entry(record.payload);
+        if (entry && (*entry)->config) arbiter_key_ = (*entry)->config->arbiter_key;
+    }
     const Index index = position.index;
     if (index < table_.first ||
         index.value - table_.first.value > table_.locations.size() + kMaxMissingEntries)
@@ -107,10 +116,10 @@ DamagedLedger::Outcome DamagedLedger::repair(std::span<const Response> responses
             return Outcome::repaired;
         }
     }
-    if (!has_cut_permission() &&
-        std::ranges::none_of(responses, [this](const auto& item) { return is_covered_by(item); }))
-        return Outcome::unchanged;
-    cut(state_file);
+    const bool is_covered =
+        std::ranges::any_of(responses, [this](const auto& item) { return is_covered_by(item); });
+    if (!is_covered && !has_cut_permission()) return Outcome::unchanged;
+    cut(state_file, is_covered);
     return Outcome::cut;
 }
 
@@ -142,10 +151,14 @@ ledger::Segment DamagedLedger::make_cut_segment() const {
 
 // The mark is durable before any record disappears. After a crash, recovery either finds the damage
 // again or opens a shorter ledger, and moves the remaining segments aside.
-void DamagedLedger::cut(ledger::StateFile& state_file) {
+void DamagedLedger::cut(ledger::StateFile& state_file, bool is_covered) {
     ledger::StateBlock state = state_;
     ++state.sequence;
     state.state.rolled_back = state.state.unverified = true;
+    // Clients may have seen the entries that are cut off, so the group must record a loss (R24).
+    const Position end{last_.epoch, std::max(last_.index, applied_)};
+    if (!is_covered && end > state.state.known_confirmed.position)
+        state.state.known_confirmed = {end, 0};
     if (damage().empty()) return require(state_file.save(state));
 
     const ledger::Segment shortened = make_cut_segment();

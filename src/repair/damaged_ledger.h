@@ -19,6 +19,8 @@ class DamagedLedger {
 
     // Describes the first damaged place. It is empty if the ledger is only behind its store.
     const std::string& damage() const { return gap_->prefix().damage; }
+    // Returns the key for the arbiters from an intact CONFIG entry, or an empty string.
+    const std::string& arbiter_key() const { return arbiter_key_; }
     Request make_request() const { return gap_->make_request(state_.state.cluster); }
     Response respond(const Request& request) const;
 
@@ -42,7 +44,8 @@ class DamagedLedger {
     bool has_cut_permission() const;
     void replace_segment(const ledger::Segment& view);
     ledger::Segment make_cut_segment() const;
-    void cut(ledger::StateFile& state_file);
+    // `is_covered` is true if a peer has everything that is cut off.
+    void cut(ledger::StateFile& state_file, bool is_covered);
     std::string path(const std::string& name) const { return dir_ + "/" + name; }
 
     ledger::Env& env_;
@@ -59,6 +62,7 @@ class DamagedLedger {
     // The position and the payload of the newest compaction point.
     Position compaction_point_;
     std::string compaction_payload_;
+    std::string arbiter_key_;
 };
 
 }  // namespace assent::repair

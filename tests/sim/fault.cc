@@ -16,7 +16,6 @@ constexpr KindRow kKinds[] = {
     {"heal", 20},
     {"hidden view", 12},
     {"kill", 12},
-    {"orderly stop", 8},
     {"power", 12},
     {"power loss on all", 3},
     {"corosync killed", 8},
@@ -34,7 +33,6 @@ constexpr KindRow kKinds[] = {
     {"link cut", 8},
     {"link broken", 5},
     {"link slow", 6},
-    {"packet loss", 5},
     {"CPG busy", 6},
     {"CPG noise", 8},
     {"ghost", 5},
@@ -46,8 +44,10 @@ constexpr KindRow kKinds[] = {
     {"rollback", 8},
     {"nodelist", 8},
     {"voters change", 6},
-    // Arbiter faults are drawn separately.
+    // The remaining kinds are drawn separately.
     {"arbiter", 0},
+    {"orderly stop", 0},
+    {"packet loss", 0},
     {"aimed", 0},
 };
 static_assert(std::size(kKinds) == kFaultKinds);
@@ -92,6 +92,21 @@ std::vector<Fault> draw_arbiter_faults(uint64_t seed, uint32_t arbiters, int64_t
         const auto number = uint32_t(kNumbersFrom + faults.size());
         const NodeId arbiter(uint32_t(1 + random.below(arbiters)));
         faults.push_back({number, at, FaultKind::arbiter, arbiter, random.next()});
+    }
+    return faults;
+}
+
+std::vector<Fault> draw_stops_and_packet_loss(uint64_t seed, uint32_t nodes, int64_t duration_us) {
+    constexpr uint32_t kNumbersFrom = 150'000;
+    Random random(seed ^ 0x570b5);
+    std::vector<Fault> faults;
+    if (!random.one_in(3)) return faults;
+    const Span pace = kPaces[1 + random.below(2)];
+    for (int64_t at = random.pick(pace); at < duration_us; at += random.pick(pace)) {
+        const auto number = uint32_t(kNumbersFrom + faults.size());
+        const FaultKind kind = random.one_in(2) ? FaultKind::orderly_stop : FaultKind::packet_loss;
+        const NodeId node(uint32_t(1 + random.below(nodes)));
+        faults.push_back({number, at, kind, node, random.next()});
     }
     return faults;
 }

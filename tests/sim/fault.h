@@ -21,8 +21,6 @@ enum class FaultKind : uint8_t {
     hidden_view,
     // Kills the daemon with SIGKILL.
     kill,
-    // Stops the daemon with SIGTERM, and sometimes the other daemons soon afterwards.
-    orderly_stop,
     // A power loss on one host.
     power,
     // A simultaneous power loss on all hosts.
@@ -55,8 +53,6 @@ enum class FaultKind : uint8_t {
     break_connection,
     // Delays the traffic on a peer connection.
     slow_connection,
-    // A host loses a part of its packets.
-    packet_loss,
     // corosync responds with TRY_AGAIN.
     cpg_busy,
     // CPG loses and duplicates messages.
@@ -81,6 +77,10 @@ enum class FaultKind : uint8_t {
     voters_change,
     // An arbiter stops, pauses or is cut off from a node, or its disk is wiped, damaged or reverted.
     arbiter,
+    // Stops the daemon with SIGTERM, and sometimes the other daemons soon afterwards.
+    orderly_stop,
+    // A host loses a part of its packets.
+    packet_loss,
     // A targeted sequence of faults, used only with --aim.
     aimed,
     count
@@ -107,5 +107,7 @@ std::vector<Fault> draw_faults(uint64_t seed, uint32_t nodes, int64_t duration_u
 // Returns the arbiter faults, in which `node` is the number of an arbiter. They use a separate
 // random stream, so they do not affect the other faults.
 std::vector<Fault> draw_arbiter_faults(uint64_t seed, uint32_t arbiters, int64_t duration_us);
+// Returns orderly stops and periods of packet loss for a third of the seeds, from another stream.
+std::vector<Fault> draw_stops_and_packet_loss(uint64_t seed, uint32_t nodes, int64_t duration_us);
 
 }  // namespace assent::sim

@@ -98,10 +98,11 @@ Setup random_setup(const RunOptions& options, Random& random) {
         setup.settings_differ = false;
     }
     // A separate generator leaves the other choices of each seed unchanged. Incidents reboot the
-    // nodes every few seconds, so they make progress only with a short wait.
+    // nodes every few seconds, so they make progress only with a short wait. A salt varies a run
+    // that is known to suit a mutant, which a long wait would hide.
     Random waits(options.seed ^ 0xb007);
     setup.options.startup_wait_us =
-        options.incidents
+        options.incidents || options.salt
             ? 500'000
             : choose<int64_t>(waits, {500'000, 500'000, 3'000'000, 30'000'000, kNever, kNever});
     setup.trace = options.trace;

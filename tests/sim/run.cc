@@ -122,6 +122,11 @@ class Run {
         const std::vector<Fault> more =
             draw_arbiter_faults(options_.seed, setup_.arbiters, faults_us_);
         all.insert(all.end(), more.begin(), more.end());
+        if (options_.aim.empty()) {
+            std::ranges::copy(draw_stops_and_packet_loss(options_.seed + options_.salt,
+                                                         setup_.nodes, faults_us_),
+                              std::back_inserter(all));
+        }
         return filter_selected(std::move(all));
     }
 

@@ -321,6 +321,12 @@ NodeId LossDetector::find_more_recent_node() const {
     return {};
 }
 
+// Only these two states can keep a node from campaigning indefinitely (rules R15 and R23).
+Reason LossDetector::explain_lasting_obstacle() const {
+    if (!hard_state_.is_rolled_back() && options_.startup_wait_us != kNever) return {};
+    return availability_.explain_election_obstacle();
+}
+
 void LossDetector::handle_accept_loss(const event::AcceptLoss& request) {
     const auto refuse = [&](ResponseKind kind, Reason reason) {
         update_.reply_with_reason(request.token, kind, std::move(reason));
@@ -339,7 +345,7 @@ void LossDetector::handle_accept_loss(const event::AcceptLoss& request) {
         return update_.reply(request.token, ResponseKind::not_master);
     } else if (const NodeId node = find_more_recent_node()) {
         return refuse(ResponseKind::refused, {ReasonCode::accept_loss_elsewhere, node});
-    } else if (Reason obstacle = availability_.explain_election_obstacle()) {
+    } else if (Reason obstacle = explain_lasting_obstacle()) {
         return refuse(ResponseKind::refused, std::move(obstacle));
     } else if (!request.is_confirmed) {
         return refuse(ResponseKind::needs_force, explain_missing());

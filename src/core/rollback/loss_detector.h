@@ -94,6 +94,8 @@ class LossDetector {
     bool is_obstructing_holder(const Evidence& evidence) const;
     // Returns a node that is behind as well, but has a more recent ledger, or 0.
     NodeId find_more_recent_node() const;
+    // Explains why no election would follow the acceptance of a loss, or returns an empty reason.
+    Reason explain_lasting_obstacle() const;
 
     void add_evidence(Evidence evidence);
     void discard_settled_evidence();

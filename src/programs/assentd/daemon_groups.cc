@@ -194,6 +194,9 @@ void Daemon::repair_group(const std::string& name, uint64_t attempt,
                           int64_t retry_us) {
     using Outcome = repair::DamagedLedger::Outcome;
     const std::string dir = options_.state_dir + "/" + name;
+    // The other groups need this group's key to reach the arbiters.
+    if (name == config_->quorum_group && !ledger->arbiter_key().empty())
+        arbiters_->set_key(ledger->arbiter_key());
     const auto repair = [=, this](const LedgerRepairs::Responses& responses) {
         Outcome outcome = Outcome::unchanged;
         try {
@@ -201,7 +204,10 @@ void Daemon::repair_group(const std::string& name, uint64_t attempt,
             if (outcome == Outcome::repaired)
                 ASSENT_NOTICE("group {}: repaired the ledger: {}", name, ledger->damage());
             if (outcome == Outcome::cut && applied)
-                quarantine_store(env_, dir, dir + "/kv", "the store is ahead of the ledger");
+                quarantine_store(
+                    env_, dir, dir + "/kv",
+                    "the store is ahead of the ledger, so it may be the only copy of confirmed "
+                    "writes. Save it with 'assentctl quarantine save --stale FILE'");
             if (outcome == Outcome::cut)
                 ASSENT_WARNING(
                     "group {}: continuing with the intact part of the ledger. The rest "

@@ -342,17 +342,19 @@ void HostedGroup::on_ledger_event() {
 void HostedGroup::read(ports::Reader reader, Index from, Index upto, uint64_t max_bytes,
                        ReadFn done) {
     ReaderThread& thread = reader < ports::Reader::application ? *peer_reader_ : *reader_;
-    thread.submit(uint64_t(reader),
-                  [this, from, upto, max_bytes, done = std::move(done)]() -> std::function<void()> {
-                      bool is_damaged = false;
-                      auto entries = from > upto
-                                         ? std::vector<EntryPtr>()
-                                         : ledger_->read(from, upto, max_bytes, &is_damaged);
-                      return [this, done, is_damaged, entries = std::move(entries)]() mutable {
-                          if (is_damaged) options_.on_damage(entries.error());
-                          done(std::move(entries));
-                      };
-                  });
+    thread.submit(uint64_t(reader), [=, this, done = std::move(done)]() -> std::function<void()> {
+        bool is_damaged = false;
+        auto entries = from > upto ? std::vector<EntryPtr>()
+                                   : ledger_->read(from, upto, max_bytes, &is_damaged);
+        return [=, this, entries = std::move(entries)]() mutable {
+            // Closing the group would not help a peer that fetches an old entry. The
+            // scrubber reports that damage, and repairs it if it can.
+            const bool is_needed =
+                reader >= ports::Reader::application || from > group_->replica().applied();
+            if (is_damaged && is_needed) options_.on_damage(entries.error());
+            done(std::move(entries));
+        };
+    });
 }
 
 void HostedGroup::list_kept_directories() const {

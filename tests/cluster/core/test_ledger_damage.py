@@ -1,10 +1,12 @@
 """Damaged ledgers are repaired from the peers, and do not stop the other groups (rule R25)."""
 
 import pathlib
+from contextlib import contextmanager
 
 import pytest
 
 from assentcluster import Cluster, wait_for
+from assentcluster.arbiters import Arbiters
 
 SETTINGS = "groups: kv,jobs\nmax_write_bytes: 262144\nledger_segment_bytes: 1M\n"
 BLOCK_BYTES = 4096
@@ -29,13 +31,13 @@ def fill_jobs(cluster):
         wait_writable(host, "jobs")
 
 
-def find_segment(host):
-    return pathlib.Path(host.state_directory, "jobs", "segment-0000000001")
+def find_segment(host, group="jobs"):
+    return pathlib.Path(host.state_directory, group, "segment-0000000001")
 
 
-def destroy_block(host, number):
+def destroy_block(host, number, group="jobs"):
     """Overwrites the block in which the value `number` starts."""
-    path = find_segment(host)
+    path = find_segment(host, group)
     offset = path.read_bytes().index(f"value-{number}-".encode(), FIRST_RECORD_OFFSET)
     with open(path, "r+b") as file:
         file.seek(offset // BLOCK_BYTES * BLOCK_BYTES)
@@ -100,3 +102,47 @@ def test_group_without_intact_copy_waits_for_operator_while_others_run():
         assert result.rc == 0, str(result)
         for number in range(KEYS):
             assert make_value(number) in cluster[2].ctl("get", f"key{number}", group="jobs").out
+
+
+@contextmanager
+def run_with_only_copy():
+    """Yields two nodes. The second is stopped, and lacks the writes of the first one's group kv."""
+    with Cluster(2, assent=Arbiters.conf(1) + SETTINGS) as cluster, Arbiters(
+        cluster, 1
+    ) as arbiters:
+        arbiters.start(cluster.start())
+        arbiters.wait_agreed(60)
+        wait_for(
+            lambda: all(host.ctl("check", timeout=20).rc == 0 for host in cluster), 60, "redundancy"
+        )
+        holder, outdated = cluster
+        outdated.daemon.kill()
+        for group in ("kv", "jobs"):
+            wait_writable(holder, group)
+        for number in range(KEYS):
+            assert holder.ctl("put", f"key{number}", make_value(number)).rc == 0
+        yield holder, outdated
+
+
+@pytest.mark.time_limit(180)
+def test_other_groups_reach_arbiter_while_quorum_group_is_damaged():
+    with run_with_only_copy() as (holder, _):
+        holder.daemon.kill()
+        destroy_block(holder, 10, "kv")
+        holder.daemon.start()
+        wait_writable(holder, "jobs")
+        assert "is damaged" in holder.ctl("status", group="jobs").json["ledger_damage"]
+
+
+@pytest.mark.time_limit(180)
+def test_group_keeps_running_if_peer_needs_damaged_entry():
+    with run_with_only_copy() as (holder, outdated):
+        # The restart removes the entries from the daemon's memory.
+        holder.daemon.stop()
+        holder.daemon.start()
+        wait_writable(holder, "kv")
+        destroy_block(holder, 10, "kv")
+        outdated.daemon.start()
+        wait_for(lambda: outdated.status()["master"] == holder.node, 60, "the node to follow")
+        wait_for(lambda: holder.status()["ledger_damage"], 60, "the report of the damage")
+        assert holder.ctl("put", "a", "b").rc == 0

@@ -140,5 +140,15 @@ TEST_F(LedgerRepairs, IsCutIfRecentPeerHasCompactedTheEntries) {
     EXPECT_EQ(read_all_entries(*store_).size(), entries_.size());
 }
 
+TEST_F(LedgerRepairs, CutWithoutAnyCopyLeavesEvidenceOfTheLoss) {
+    write_ledger();
+    env_->destroy_block(segment_path(1), kFirstRecordOffset + kPageBytes, true);
+    ASSERT_FALSE(open());
+    env_->set_contents(std::string(kDir) + "/" + repair::kCutPermissionName, "");
+    EXPECT_EQ(repair::DamagedLedger(*env_, kDir).repair({}), Outcome::cut);
+    ASSERT_TRUE(open());
+    EXPECT_EQ(recovery_.state.known_confirmed.position, entries_.back()->position());
+}
+
 }  // namespace
 }  // namespace assent::ledger

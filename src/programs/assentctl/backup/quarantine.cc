@@ -47,15 +47,19 @@ bool has_ledger(const fs::path& directory) {
                                [&](const char* name) { return fs::exists(directory / name); });
 }
 
-// A directory without a ledger contains only a damaged store, whose writes the node has kept.
+// Prefers a whole ledger to a store alone. The part that was cut off a ledger is never usable.
 fs::path find_newest_quarantine(const CommandLine& options, TimePoint deadline) {
     if (!is_path(options.socket))
         throw Failure("the files of another host are not accessible. Run the command on that node",
                       int(ExitCode::usage));
-    const std::vector<std::string> directories =
+    std::vector<std::string> directories =
         read_status(options, options.group, deadline).value("quarantined", Json::array());
+    std::erase_if(directories, [](const fs::path& directory) {
+        return directory.filename().string().starts_with("aside-damaged-");
+    });
     const auto newest = std::find_if(directories.rbegin(), directories.rend(), has_ledger);
     if (newest != directories.rend()) return *newest;
+    if (!directories.empty()) return directories.back();
     throw Failure(fmt::format(
         "group {} has no quarantined ledger on this node. Run the command on the node on which "
         "'assentctl check' reports data-quarantined, or name a directory with --dir",
