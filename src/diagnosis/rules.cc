@@ -188,7 +188,7 @@ class RuleRunner {
                  "the group does not elect a master, because that would discard those writes",
                  status_["reason"].as_string(),
                  "start every node that may still have the writes. If no copy is left, run "
-                 "'assentctl loss accept'"});
+                 "'assentctl loss accept --yes'"});
         }
         Names positions;
         Names holders;
@@ -207,7 +207,7 @@ class RuleRunner {
              (holders.empty() ? ""
                               : "run 'assentctl check' on " + join_list(holders) +
                                     " to find the quarantined copy of those writes. ") +
-                 "When you have dealt with the loss, run 'assentctl loss accept'"});
+                 "When you have dealt with the loss, run 'assentctl loss accept --yes'"});
     }
 
     void check_ledger_damage() {

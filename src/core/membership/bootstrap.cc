@@ -339,6 +339,7 @@ Reason Bootstrap::explain_recovery_refusal() const {
             return find_surviving_voter();
     }
     // The cluster has a master or can elect one, so it needs no recovery.
+    if (availability_.lacks_confirmed_entries()) return availability_.evaluate().reason;
     if (!view_.is_quorate()) return {ReasonCode::majority_not_quorate};
     if (divergence_.has_diverged_from_master())
         return {ReasonCode::diverged_master_exists, master_state_.master()};

@@ -215,7 +215,7 @@ std::string describe(const LogRecord& record) {
             return fmt::format("CONFIG at {}: {} voters", fields.position, fields.number);
         case LogEvent::history_appended:
             return fmt::format(
-                "HISTORY at {}: an operator has declared a new history, whose fencing numbers "
+                "HISTORY at {}: a new history starts, whose fencing numbers "
                 "start at {}",
                 fields.position, fields.number);
         case LogEvent::skip_appended:

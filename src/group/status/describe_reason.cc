@@ -29,7 +29,9 @@ std::string describe_startup_wait(const Reason& reason) {
         "no master: this node has booted, and cannot rule out that its disk has lost writes. It "
         "waits for node {} {}{}",
         join_node_ids(reason.nodes, ", node "), limit,
-        reason.number ? "" : ". If those nodes are permanently lost, run 'assentctl recover plan'");
+        reason.number ? ""
+                      : ". If those nodes are permanently lost, set startup_wait_ms to a number "
+                        "and restart assentd, or run 'assentctl recover plan'");
 }
 
 std::string describe_missing_entries(const Reason& reason) {
@@ -45,7 +47,8 @@ std::string describe_missing_entries(const Reason& reason) {
                           "or 'assentctl loss accept --yes' here to give it up",
                           reason.node)
                     : "Start the nodes that have those writes. If no copy is left, run 'assentctl "
-                      "loss accept --yes' to continue without them";
+                      "loss accept --yes' to continue without them. That command explains "
+                      "what to do if no quorum is left";
     return fmt::format(
         "no master: a disk was reverted or damaged. The group has confirmed writes{}. {}",
         positions.empty() ? " that this ledger lacks" : positions, remedy);

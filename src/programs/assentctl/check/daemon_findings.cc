@@ -26,7 +26,8 @@ void ProblemFinder::check_daemon() {
             "run: systemctl start assentd. If that fails, run: systemctl status assentd");
     if (!facts_.status_errors.empty())
         add("no-status", Severity::outage, "a group is not available on this node",
-            join_list(facts_.status_errors), "see the log of assentd: journalctl -u assentd");
+            join_list(facts_.status_errors),
+            "follow the advice in the cause, or see the log of assentd: journalctl -u assentd");
 }
 
 // Returns true if `node` is in corosync's membership, or if the membership is unknown. cmap
