@@ -124,7 +124,8 @@ DamagedLedger::Outcome DamagedLedger::repair(std::span<const Response> responses
 }
 
 void DamagedLedger::replace_segment(const ledger::Segment& view) {
-    require(copy_segment(env_, view, path(ledger::kReplacementName)));
+    const ledger::Overlay header{0, ledger::encode_header_page(state_, view.number, view.capacity)};
+    require(copy_segment(env_, make_view(view, header), path(ledger::kReplacementName)));
     require(env_.rename(path(ledger::kReplacementName), view.path));
     require(env_.sync_dir(dir_));
 }

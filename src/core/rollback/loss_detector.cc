@@ -128,8 +128,9 @@ bool LossDetector::has_forked_from(const Status& status) const {
 
 bool LossDetector::is_outranked_by(NodeId node, const Status& status) const {
     const Config& config = log_.config();
-    return std::binary_search(status.voters.begin(), status.voters.end(), options_.node) &&
-           !find_by_node(config.voters, node) && !find_by_node(config.outgoing, node);
+    return std::ranges::binary_search(status.voters, options_.node) &&
+           std::ranges::binary_search(status.voters, node) && !find_by_node(config.voters, node) &&
+           !find_by_node(config.outgoing, node);
 }
 
 void LossDetector::add_evidence(Evidence evidence) {

@@ -323,8 +323,13 @@ bool AvailabilityMonitor::lacks_confirmed_entries() const {
         return status && status->outline.contains(losses_.missing());
     });
     if (is_holder_present) return log_.last() > losses_.missing().position;
-    const auto is_present = [this](const Voter& voter) { return peers_.is_present(voter); };
-    return voter_health_.can_form_quorum(is_present) || hard_state_.is_rolled_back();
+    // A peer whose STATUS is absent or outdated may have the entry.
+    const auto is_behind = [this](const Voter& voter) {
+        const Status* status = peers_.latest_status(voter.node);
+        return peers_.is_present(voter) &&
+               (voter.node == options_.node || (status && status->missing));
+    };
+    return voter_health_.can_form_quorum(is_behind) || hard_state_.is_rolled_back();
 }
 
 Reason AvailabilityMonitor::explain_startup_wait() const {

@@ -234,6 +234,8 @@ class Daemon : private ports::Clients, private ports::Peers {
         std::string error{};
         // The error is damage that a peer can repair.
         bool is_damaged = false;
+        // The damage that was last cut off. Another cut would only fill the disk with copies.
+        std::string cut_damage{};
     };
     std::map<std::string, OpeningGroup> opening_groups_;
     // Opens and closes the files of groups, one job at a time.

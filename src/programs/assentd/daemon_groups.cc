@@ -150,7 +150,8 @@ void Daemon::load_group(const std::string& name, uint64_t attempt) {
             log_long_error(explain_closed_group(name));
         // Each attempt reads the whole ledger, so a large ledger is retried less often.
         const int64_t retry_us = std::max<int64_t>(2'000'000, 5 * loaded->duration_us);
-        if (loaded->damaged)
+        if (loaded->damaged && (loaded->damaged->damage().empty() ||
+                                loaded->damaged->damage() != opening_groups_[name].cut_damage))
             return repair_group(name, attempt, loaded->damaged, loaded->applied, retry_us);
         repairs_.remove(name);
         loop_.timer_once(retry_us, [=, this] { load_group(name, attempt); });
@@ -218,6 +219,8 @@ void Daemon::repair_group(const std::string& name, uint64_t attempt,
             log_long_error(failure.what());
         }
         return std::function<void()>([=, this] {
+            if (outcome == Outcome::cut && is_opening(name, attempt))
+                opening_groups_[name].cut_damage = ledger->damage();
             loop_.timer_once(outcome == Outcome::unchanged ? retry_us : 0,
                              [=, this] { load_group(name, attempt); });
         });

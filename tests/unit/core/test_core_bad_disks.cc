@@ -99,6 +99,15 @@ TEST_F(BootedNodeTest, WaitsForOperatorIfArbiterKnowsLaterConfirmedWrite) {
     EXPECT_EQ(run(3 * kOneSecondUs), Role::master);
 }
 
+TEST_F(BootedNodeTest, OutdatedNodeReportsNoLossWhilePeerHasNotReported) {
+    boot(kOneSecondUs);
+    record.in_sync.members = {kMember2};
+    record.confirmed = {{Epoch(1), Index(9)}, 0};
+    bench->deliver(event::View{RingId{NodeId(1), 8}, {NodeId(1), NodeId(2)}});
+    run(3 * kOneSecondUs);
+    EXPECT_FALSE(bench->status().lacks_confirmed_entries);
+}
+
 TEST_F(BootedNodeTest, UnlimitedWaitAllowsForcedRecovery) {
     for (const int64_t wait_us : {100 * kOneSecondUs, kNever}) {
         boot(wait_us);

@@ -140,6 +140,16 @@ TEST_F(LedgerRepairs, IsCutIfRecentPeerHasCompactedTheEntries) {
     EXPECT_EQ(read_all_entries(*store_).size(), entries_.size());
 }
 
+TEST_F(LedgerRepairs, OpensAfterOneCutIfLastSegmentIsZeroed) {
+    write_ledger();
+    const std::string path = store_->write_position().first.path;
+    store_.reset();
+    env_->set_contents(path, std::string(env_->contents(path).size(), '\0'));
+    ASSERT_FALSE(open());
+    EXPECT_EQ(repair_closed(), Outcome::cut);
+    EXPECT_TRUE(open());
+}
+
 TEST_F(LedgerRepairs, CutWithoutAnyCopyLeavesEvidenceOfTheLoss) {
     write_ledger();
     env_->destroy_block(segment_path(1), kFirstRecordOffset + kPageBytes, true);
