@@ -513,6 +513,15 @@ class Run {
                });
     }
 
+    // Returns whether rollbacks have erased every application state that a ledger can continue.
+    bool has_lost_all_states() {
+        return !world_.ever_rolled_back_nodes().empty() &&
+               std::ranges::all_of(online_, [this](NodeId n) {
+                   Node& node = world_.node(n);
+                   return node.is_running() && next(node.app().applied()) < node.disk().first();
+               });
+    }
+
     void run_recovery_phase() {
         std::vector<NodeId> off;
         if (setup_.has_incidents || options_.backups || setup_.options.startup_wait_us == kNever) {
@@ -610,6 +619,9 @@ class Run {
             return world_.end_inconclusively("only an offline node has the last confirmed entry");
         if (is_newest_copy_on_non_voter())
             return world_.end_inconclusively("only a non-voter has the most recent ledger");
+        if (has_lost_all_states())
+            return world_.end_inconclusively(
+                "no application has the state of the compacted entries");
         if (is_in_sync_set_offline())
             return world_.end_inconclusively(
                 "no running node has the most recently confirmed entries");

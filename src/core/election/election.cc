@@ -91,7 +91,7 @@ bool Election::follow_master(const Header& header, Epoch epoch) {
     }
     // A delayed message from a master that has stepped down is valid, but it does not show that the
     // master is still active.
-    if (read_lease_grantor_.is_released(epoch)) return true;
+    if (read_lease_grantor_.is_released_by(header.from, epoch)) return true;
     // An epoch can have two masters only if voters have been rolled back (rule R16).
     if (master_state_.master() && master_state_.master() != header.from) {
         update_.log(LogEvent::two_masters,
@@ -159,7 +159,7 @@ bool Election::accept_resignation(const Header& header, Epoch epoch, const Cause
         return false;
     // The master stopped serving reads before it sent the message, so its read lease can end early
     // (rule R8).
-    read_lease_grantor_.mark_released(epoch);
+    read_lease_grantor_.mark_released(header.from, epoch);
     if (read_lease_grantor_.promise().is_holder(header.from)) read_lease_grantor_.revoke();
     forget_master(cause);
     return true;

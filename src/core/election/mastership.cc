@@ -72,7 +72,7 @@ void Mastership::end(const Cause& cause) {
 
 void Mastership::resign(const Cause& cause) {
     end(cause);
-    read_lease_grantor_.mark_released(hard_state_.ballot());
+    read_lease_grantor_.mark_released(options_.node, hard_state_.ballot());
     read_lease_grantor_.revoke();
     election_.postpone_election(options_.master_timeout_us / 2);
 }

@@ -19,6 +19,10 @@ class ReadLeaseGrantor {
     const ReadLeasePromise& promise() const { return promise_; }
     // Returns whether the master of `epoch` has stepped down and released its lease.
     bool is_released(Epoch epoch) const { return released_epoch_ == epoch; }
+    // Also compares the master, because an epoch can have two after a rollback (rule R16).
+    bool is_released_by(NodeId master, Epoch epoch) const {
+        return is_released(epoch) && released_by_ == master;
+    }
 
     // Blocks this node's vote until any lease that it granted before the restart has expired.
     void start();
@@ -35,7 +39,10 @@ class ReadLeaseGrantor {
     void revoke() { promise_.revoke(); }
     // Records that the master of `epoch` has stepped down, so that its delayed heartbeats are not
     // granted a lease.
-    void mark_released(Epoch epoch) { released_epoch_ = epoch; }
+    void mark_released(NodeId master, Epoch epoch) {
+        released_by_ = master;
+        released_epoch_ = epoch;
+    }
     // If `node` holds the lease and its process is known to have exited, revokes the grants that
     // are not delegated and schedules an election.
     void revoke_if_holder_exited(NodeId node);
@@ -53,8 +60,9 @@ class ReadLeaseGrantor {
 
     // The promise that results from the grants so far.
     ReadLeasePromise promise_;
-    // The latest epoch whose master has stepped down.
+    // The latest epoch whose master has stepped down, and that master.
     Epoch released_epoch_;
+    NodeId released_by_;
 };
 
 }  // namespace assent::core

@@ -238,8 +238,10 @@ void LossDetector::act_on_missing_entry(const Evidence& evidence) {
         election_.raise_ballot(evidence.entry.position.epoch, NodeId(), cause);
     // A follower is behind whenever an entry is still on its way.
     if (master_state_.has_live_master()) return;
-    if (std::exchange(logged_missing_, evidence.entry) != evidence.entry) {
-        update_.log(LogEvent::ledger_is_behind, {.position = evidence.entry.position});
+    if (const EntryId logged = std::exchange(logged_missing_, evidence.entry);
+        logged != evidence.entry) {
+        if (!logged || !is_at_or_before(logged, evidence.entry))
+            update_.log(LogEvent::ledger_is_behind, {.position = evidence.entry.position});
         stale_.invalidate_status();
         stale_.invalidate_availability();
     }

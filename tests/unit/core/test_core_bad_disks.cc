@@ -193,6 +193,19 @@ TEST_F(InheritedWriteTest, IsCancelledWithoutAbsentVoterOnlyAfterWait) {
     EXPECT_TRUE(is_cancelled_within(5 * kOneSecondUs, {{2, make_rejection(true)}}));
 }
 
+// The node can quarantine its history only while it follows the other master.
+TEST(ForkedEpochTest, DeposedMasterFollowsOtherMasterOfSameEpoch) {
+    Bench bench(3);
+    bench.become_master_of_three();
+    const Epoch epoch = bench.view().state.ballot;
+    Status status = bench.peer_status();
+    status.confirmed = {{epoch, Index(9)}, 0};
+    bench.receive(2, status);
+    ASSERT_EQ(bench.view().role, Role::follower);
+    bench.receive(2, Heartbeat{epoch, 1, 0, {epoch, Index(9)}, {}, {}, {}});
+    EXPECT_EQ(bench.view().master, NodeId(2));
+}
+
 // A ledger with the entries 2 to 5 of epoch 1, and 6 to 7 of epoch 3.
 LedgerOutline make_sample_outline() {
     return {{Epoch(3), Index(7)}, {{Epoch(1), Index(2), 11}, {Epoch(3), Index(6), 33}}, {}};
