@@ -25,6 +25,11 @@ const std::map<std::string, Nemesis::Inject> Nemesis::kAims = {
     {"paused-master", &Nemesis::aim_paused_master},
     {"killed-master", &Nemesis::aim_killed_master},
     {"bad-disks", &Nemesis::aim_bad_disk},
+    {"late-responses", &Nemesis::aim_late_responses},
+    {"corosync-lost", &Nemesis::aim_lost_corosync},
+    {"full-disks", &Nemesis::aim_full_disks},
+    {"older-incarnation", &Nemesis::aim_rolled_back_incarnation},
+    {"reverted-arbiter", &Nemesis::aim_reverted_arbiter},
     // Set up by the constructor, before the fault phase.
     {"new-arbiters-lost", &Nemesis::no_op},
     // Every run ends with a forced recovery after the fault phase.
@@ -89,6 +94,63 @@ void Nemesis::aim_bad_disk(NodeId n, Random& random) {
             roll_back(n, copy, age_us, off_us);
         }
     });
+}
+
+// The responses of `slow` from one of a master's epochs arrive in its next one, which `slow` has
+// not seen.
+void Nemesis::aim_late_responses(NodeId slow, Random& random) {
+    const NodeId other = world_.any_node();
+    if (!world_.master() || world_.schedule().now() < next_aimed_fault_us_) return;
+    const NodeId master = world_.master()->id();
+    if (slow == master || other == master || other == slow) return;
+    next_aimed_fault_us_ = world_.schedule().now() + 3'000'000;
+    world_.peer_network().slow_down(slow, other, uint64_t(random.between(200, 3'000)));
+    move_master(other);
+    schedule(150'000,
+             [this, slow, master] { world_.node(slow).pause(2'000'000), move_master(master); });
+    schedule(300'000, [this, other] { move_master(other); });
+    schedule(2'500'000, [this, slow, other] { world_.peer_network().slow_down(slow, other, 1); });
+}
+
+// The master loses corosync while forwarded writes are undecided, and no successor is elected
+// before their deadlines.
+void Nemesis::aim_lost_corosync(NodeId, Random& random) {
+    if (!world_.master() || world_.schedule().now() < next_aimed_fault_us_) return;
+    const int64_t outage_us = random.between(1'000'000, 6'000'000);
+    next_aimed_fault_us_ = world_.schedule().now() + outage_us + 1'000'000;
+    for (const NodeId n : world_.all_nodes()) {
+        world_.node(n).disk().hang(300'000);
+        schedule(n == world_.master()->id() ? 200'000 : random.between(230'000, 600'000),
+                 [this, n] { world_.stop_corosync(n); });
+        schedule(outage_us, [this, n] { world_.start_corosync(n); });
+    }
+}
+
+void Nemesis::aim_full_disks(NodeId, Random& random) {
+    for (const NodeId n : world_.all_nodes())
+        world_.node(n).disk().fill(0, random.between(10'000, 1'000'000));
+}
+
+// A node restarts twice, and is then rolled back to a time before those restarts.
+void Nemesis::aim_rolled_back_incarnation(NodeId n, Random&) {
+    if (!world_.master() || world_.schedule().now() < next_aimed_fault_us_) return;
+    next_aimed_fault_us_ = world_.schedule().now() + 20'000'000;
+    for (const int64_t at_us : {0, 700'000})
+        schedule(at_us, [this, n] { world_.node(n).stop(), world_.boot(n); });
+    schedule(1'400'000,
+             [this, n, copy = world_.node(n).copy()] { roll_back(n, copy, 1'400'000, 1'000); });
+}
+
+// The arbiters forget that `n` has left the in-sync set, and `n` returns while the master is off.
+void Nemesis::aim_reverted_arbiter(NodeId n, Random& random) {
+    if (!world_.master() || world_.master()->id() == n ||
+        world_.schedule().now() < next_aimed_fault_us_)
+        return;
+    next_aimed_fault_us_ = world_.schedule().now() + 10'000'000;
+    world_.node(n).stop();
+    schedule(1'990'000, [this, master = world_.master()->id()] { power_cycle(master, 6'000'000); });
+    for (size_t i = 0; i < world_.arbiters().size(); ++i) harm_arbiter_disk(i, 2'000'000, random);
+    schedule(2'010'000, [this, n] { world_.boot(n); });
 }
 
 // The last confirmed entries exist on only two disks. One of them is off and the other has been

@@ -69,6 +69,11 @@ class Nemesis {
     void aim_paused_master(NodeId, Random& random);
     void aim_killed_master(NodeId, Random& random);
     void aim_bad_disk(NodeId n, Random& random);
+    void aim_late_responses(NodeId slow, Random& random);
+    void aim_lost_corosync(NodeId, Random& random);
+    void aim_full_disks(NodeId, Random& random);
+    void aim_rolled_back_incarnation(NodeId n, Random&);
+    void aim_reverted_arbiter(NodeId n, Random& random);
     void lose_new_arbiters();
     void fail_next_master(int64_t lifetime_us);
     void run_when(std::function<bool()> condition, std::function<void()> action);

@@ -244,6 +244,7 @@ TEST(RolledBackLedger, FormerSoleVoterDoesNotElectItself) {
     bench.deliver(event::Quorum{true});
     Status status = status_reporting(bench, kThisIncarnation, {Epoch(3), {Epoch(3), Index(9)}, {}});
     status.last = {Epoch(3), Index(9)};
+    status.voters = {NodeId(1), NodeId(2)};
     for (int i = 0; i < 20; ++i) {
         bench.receive(2, status);
         bench.sleep(200'000);

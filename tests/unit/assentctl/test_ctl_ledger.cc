@@ -94,8 +94,9 @@ TEST_F(LedgerFiles, VerifyDetectsCorruption) {
         if (file.path().filename().string().starts_with("segment-")) segment = file.path();
     }
     std::fstream file(segment, std::ios::in | std::ios::out | std::ios::binary);
-    file.seekp(ledger::kFirstRecordOffset + 20);
-    file.put('\x5a');
+    // The last page has two copies.
+    for (const uint32_t page : {ledger::kShadowOffset, ledger::kFirstRecordOffset})
+        file.seekp(page + 20).put('\x5a');
     file.close();
     const CommandOutput output = run(Subcommand::ledger_verify);
     EXPECT_EQ(output.code, ExitCode::bad_data);

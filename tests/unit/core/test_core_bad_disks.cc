@@ -146,7 +146,7 @@ struct InheritedWriteTest : testing::Test {
         ledger.push_back(entry_at(2, 1));
         Options options = Bench::options_with_application();
         options.startup_wait_us = 5 * kOneSecondUs;
-        bench.emplace(3, Bench::member_state(1), ledger, options);
+        bench.emplace(3, Bench::member_state(1), ledger, options, /*accepted=*/Index(1));
         epoch = bench->start_election();
         bench->receive(2, Vote{epoch, true, epoch, {Epoch(1), Index(2)}});
         bench->sync();

@@ -134,7 +134,7 @@ TEST_F(LedgerResetTest, FollowerAcceptsNothingUntilApplicationHasSnapshot) {
 
 // The master treats "durable but not accepted" as proof that a node never accepted an entry, but a
 // rolled-back node may have forgotten an acceptance (seed 90012689).
-TEST_F(LedgerResetTest, AckOmitsUnacceptedEntryUntilRollbackCheckCompletes) {
+TEST_F(LedgerResetTest, AckIsNoProofUntilRollbackCheckCompletes) {
     Bench unchecked(3, Bench::member_state(3), initial_ledger());
     event::View view;
     view.ring = RingId{NodeId(1), 4};
@@ -161,7 +161,7 @@ TEST_F(LedgerResetTest, AckOmitsUnacceptedEntryUntilRollbackCheckCompletes) {
     const auto acks = unchecked.take_sent<Ack>();
     ASSERT_FALSE(acks.empty());
     for (const RoutedMessage& out : acks)
-        EXPECT_EQ(std::get<Ack>(out.message).durable, std::get<Ack>(out.message).accepted);
+        EXPECT_TRUE(std::get<Ack>(out.message).may_have_forgotten);
 }
 
 TEST_F(LedgerResetTest, LedgerThatContainsCompactionPointIsNotReset) {
