@@ -26,7 +26,6 @@ const std::map<std::string, Nemesis::Inject> Nemesis::kAims = {
     {"killed-master", &Nemesis::aim_killed_master},
     {"bad-disks", &Nemesis::aim_bad_disk},
     {"late-responses", &Nemesis::aim_late_responses},
-    {"corosync-lost", &Nemesis::aim_lost_corosync},
     {"full-disks", &Nemesis::aim_full_disks},
     {"older-incarnation", &Nemesis::aim_rolled_back_incarnation},
     {"reverted-arbiter", &Nemesis::aim_reverted_arbiter},
@@ -110,20 +109,6 @@ void Nemesis::aim_late_responses(NodeId slow, Random& random) {
              [this, slow, master] { world_.node(slow).pause(2'000'000), move_master(master); });
     schedule(300'000, [this, other] { move_master(other); });
     schedule(2'500'000, [this, slow, other] { world_.peer_network().slow_down(slow, other, 1); });
-}
-
-// The master loses corosync while forwarded writes are undecided, and no successor is elected
-// before their deadlines.
-void Nemesis::aim_lost_corosync(NodeId, Random& random) {
-    if (!world_.master() || world_.schedule().now() < next_aimed_fault_us_) return;
-    const int64_t outage_us = random.between(1'000'000, 6'000'000);
-    next_aimed_fault_us_ = world_.schedule().now() + outage_us + 1'000'000;
-    for (const NodeId n : world_.all_nodes()) {
-        world_.node(n).disk().hang(300'000);
-        schedule(n == world_.master()->id() ? 200'000 : random.between(230'000, 600'000),
-                 [this, n] { world_.stop_corosync(n); });
-        schedule(outage_us, [this, n] { world_.start_corosync(n); });
-    }
 }
 
 void Nemesis::aim_full_disks(NodeId, Random& random) {

@@ -282,7 +282,13 @@ void Node::resume_from_snapshot(const MachineSnapshot& snapshot) {
     suspended_us_ = drifted_in_suspend_us_ = 0;
     ++incarnation_;
     options_ = snapshot.options;
-    if (!disk_.open(LedgerId(1)).open) return boot_later(0);
+    const Disk::OpenResult opened = disk_.open(LedgerId(1));
+    if (!opened.open) return boot_later(0);
+    // The cluster's checks must see the reverted ledger. The rollback itself is no violation.
+    if (!world_.has_forked()) {
+        const auto& [state, entries, accepted_index] = opened.content;
+        world_.cluster().on_restart(id_, options_.incarnation, state, entries, accepted_index);
+    }
     std::unique_ptr<Replica> replica = recover_replica(snapshot.found, snapshot.applied);
     for (const auto& [now, event, wall_ms] : snapshot.events) {
         Event replayed = event;
