@@ -128,11 +128,12 @@ void Store::recover(RecoveryInfo& recovery) {
     state_.sequence = std::max<uint64_t>(state_.sequence, state_.state.forgotten_start_count) + 1;
     start_number_ = uint32_t(state_.sequence);
     throw_on_disk_error(state_file_.save(state_));
-    // The old watermark is replaced only now that the result of the comparison is durable.
-    watermark_ = {state_.state.ledger, state_.sequence, last_record_, last_record_crc_};
-    publish_watermark();
     for (const auto& [number, page] : replayed.restored_pages)
         throw_on_disk_error(restore_page(segments_.at(number), page));
+    // The old watermark is replaced only now that the result of the comparison is durable, and that
+    // no interrupted restoration can lose the last records again.
+    watermark_ = {state_.state.ledger, state_.sequence, last_record_, last_record_crc_};
+    publish_watermark();
     for (const auto& [number, segment] : segments_) {
         if (segment.has_damaged_header) throw_on_disk_error(rewrite_header(segment));
     }

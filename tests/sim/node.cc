@@ -698,7 +698,7 @@ void Node::process_batch() {
 // The daemon exits, and systemd restarts it.
 void Node::handle_fatal_error(const std::string& reason) {
     world_.log(fmt::format("node {} exits: {}", id_.value, reason));
-    if (!was_resumed_) {
+    if (!was_resumed_ && !world_.rollbacks().is_superseded(id_)) {
         world_.fail(FailureKind::safety,
                     fmt::format("node {} exited although no data was lost: {}", id_.value, reason));
     }

@@ -30,6 +30,7 @@ void RollbackTracker::on_start(NodeId n, Incarnation incarnation, Epoch ballot) 
     incarnations_[n] = incarnation;
     recent_incarnations_[n].insert(incarnation);
     observations_.erase(n);
+    superseded_.erase(n);
     notifications_.erase(n);
     auto rollback = rollbacks_.find(n);
     if (rollback == rollbacks_.end() || rollback->second.durable) return;
@@ -52,10 +53,12 @@ void RollbackTracker::on_receive(NodeId n, const Header& header, const Message& 
     if (header.to && header.to != n) promise = {promise.ballot, {}, {}};
     Observation& observation = observations_[n][header.from];
     const bool present = header.incarnation == incarnations_[header.from];
-    if (!present && observation.incarnation == incarnations_[header.from])
+    if (!present && observation.incarnation == incarnations_[header.from]) {
         // The message is from an earlier incarnation and arrived after a message from the current
         // one.
+        if (header.incarnation > observation.incarnation) superseded_.insert(header.from);
         return;
+    }
     if (present) observation.incarnation = header.incarnation;
     observation.promised[header.incarnation].add(promise);
     promises_[header.from].add(promise);

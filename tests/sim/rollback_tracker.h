@@ -43,6 +43,9 @@ class RollbackTracker {
     void on_caught_up(NodeId n) { rollbacks_.erase(n); }
     bool is_missing_data(NodeId n) const { return rollbacks_.count(n) != 0; }
     bool was_ever_rolled_back(NodeId n) const { return ever_rolled_back_.count(n) != 0; }
+    // Returns whether a peer has received a delayed message from before the node's rollback after
+    // one from its current process. That peer drops the current process until it exits (R15).
+    bool is_superseded(NodeId n) const { return superseded_.contains(n); }
     // Returns the progress that other nodes had observed of a rolled-back node.
     const Promise& promised(NodeId n) const { return rollbacks_.at(n).promised; }
     // Returns whether the node acts in an epoch below a ballot of its own that it has been notified
@@ -86,6 +89,7 @@ class RollbackTracker {
     std::map<NodeId, Rollback> rollbacks_;
     std::map<NodeId, std::set<Notification>> notifications_;
     std::set<NodeId> ever_rolled_back_;
+    std::set<NodeId> superseded_;
 };
 
 }  // namespace assent::sim

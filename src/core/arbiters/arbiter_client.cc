@@ -357,7 +357,7 @@ void ArbiterClient::handle_vote_response(ArbiterId id, const event::ArbiterRespo
                  .nodes = node_ids_of(record.in_sync.members)});
     if (!response.granted) return;
     if (master_state_.is_master()) {
-        master_state_.record_late_arbiter_vote(id, record);
+        master_state_.record_late_arbiter_vote(id, record, response.is_waiting);
     } else {
         election_.record_arbiter_vote(id, record);
     }

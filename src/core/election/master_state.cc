@@ -56,6 +56,7 @@ void MasterState::begin_mastership(std::vector<Member> electors,
     electors_ = std::move(electors);
     election_config_ = log_.config();
     arbiter_votes_ = std::move(arbiter_votes);
+    unverified_votes_.clear();
 }
 
 }  // namespace assent::core

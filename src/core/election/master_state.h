@@ -6,6 +6,7 @@
 #pragma once
 
 #include <map>
+#include <set>
 #include <vector>
 
 #include "core/arbiters/arbiter_record.h"
@@ -48,6 +49,9 @@ class MasterState {
     const Config& election_config() const { return election_config_; }
     // Returns the record that each arbiter returned when it voted for this master (rule R13).
     const std::map<ArbiterId, ArbiterRecord>& arbiter_votes() const { return arbiter_votes_; }
+    // Returns whether that arbiter voted during its wait after a start, so that its record may have
+    // been reverted (rule R23).
+    bool is_vote_unverified(ArbiterId id) const { return unverified_votes_.contains(id); }
 
     // Records the master of the ballot's epoch, or 0 if none is known.
     void set_master(NodeId node) { master_ = node; }
@@ -58,8 +62,9 @@ class MasterState {
                           std::map<ArbiterId, ArbiterRecord> arbiter_votes);
     void end_mastership() { is_master_ = false; }
     // Records an arbiter's vote that arrived after the election.
-    void record_late_arbiter_vote(ArbiterId id, const ArbiterRecord& record) {
+    void record_late_arbiter_vote(ArbiterId id, const ArbiterRecord& record, bool is_unverified) {
         arbiter_votes_[id] = record;
+        if (is_unverified) unverified_votes_.insert(id);
     }
 
   private:
@@ -78,6 +83,7 @@ class MasterState {
     std::vector<Member> electors_;
     Config election_config_;
     std::map<ArbiterId, ArbiterRecord> arbiter_votes_;
+    std::set<ArbiterId> unverified_votes_;
     // When this node became master.
     int64_t started_at_us_ = 0;
 };

@@ -165,7 +165,8 @@ bool Canceller::can_rule_out_in_sync_confirmation(Index index) const {
             });
         const auto has_no_newer_set = [&](ArbiterId id) {
             const auto record = records.find(id);
-            return record != records.end() && record->second.in_sync.version() <= set.version();
+            return record != records.end() && !master_state_.is_vote_unverified(id) &&
+                   record->second.in_sync.version() <= set.version();
         };
         return (predates_entry || has_non_acceptor) &&
                is_arbiter_majority(master_state_.election_config(), has_no_newer_set);
