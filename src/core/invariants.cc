@@ -50,11 +50,12 @@ std::string Invariants::check(const ReplicaView& before, const ReplicaView& afte
     has_stepped_ = true;
     check_decided_entries(after, update.decided_entries);
     const bool is_rolled_back = before.state.rolled_back && after.state.rolled_back;
-    const bool has_resigned = before.role == Role::master && after.role != Role::master;
+    const bool has_resigned =
+        std::ranges::count(update.log_records, LogEvent::stepped_down, &LogRecord::event) != 0;
     for (const OutgoingMessage& outgoing : update.messages) {
         // A master that stops can propose an entry and then resign in the same step.
         const auto* propose = std::get_if<Propose>(&outgoing.message);
-        if (has_resigned && propose && propose->epoch == before.master_epoch) continue;
+        if (has_resigned && propose && propose->epoch == before.state.ballot) continue;
         check_message(after, outgoing, is_rolled_back);
     }
     return violation_;

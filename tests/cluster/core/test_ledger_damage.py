@@ -72,7 +72,7 @@ def test_group_without_intact_copy_waits_for_operator_while_others_run():
     with Cluster(assent=SETTINGS) as cluster:
         fill_jobs(cluster)
         for host in cluster:
-            host.daemon.kill()
+            host.daemon.stop()
             destroy_block(host, 10)
         before = find_segment(cluster[1]).read_bytes()
         for host in cluster:
@@ -98,7 +98,9 @@ def test_group_without_intact_copy_waits_for_operator_while_others_run():
         for permission in permissions:
             permission.touch()
         wait_for(lambda: not any(path.exists() for path in permissions), 60, "the groups to open")
-        result = cluster[1].ctl("restore", "--force", backup, group="jobs", timeout=60, limit=90)
+        result = cluster[1].ctl(
+            "restore", "--force", "--yes", backup, group="jobs", timeout=60, limit=90
+        )
         assert result.rc == 0, str(result)
         for number in range(KEYS):
             assert make_value(number) in cluster[2].ctl("get", f"key{number}", group="jobs").out
@@ -107,7 +109,7 @@ def test_group_without_intact_copy_waits_for_operator_while_others_run():
 @contextmanager
 def run_with_only_copy():
     """Yields two nodes. The second is stopped, and lacks the writes of the first one's group kv."""
-    with Cluster(2, assent=Arbiters.conf(1) + SETTINGS) as cluster, Arbiters(
+    with Cluster(2, assent=SETTINGS + Arbiters.conf(1)) as cluster, Arbiters(
         cluster, 1
     ) as arbiters:
         arbiters.start(cluster.start())
@@ -131,7 +133,11 @@ def test_other_groups_reach_arbiter_while_quorum_group_is_damaged():
         destroy_block(holder, 10, "kv")
         holder.daemon.start()
         wait_writable(holder, "jobs")
-        assert "is damaged" in holder.ctl("status", group="jobs").json["ledger_damage"]
+        wait_for(
+            lambda: "is damaged" in holder.ctl("status", group="jobs").json["ledger_damage"],
+            30,
+            "the report of the damage",
+        )
 
 
 @pytest.mark.time_limit(180)
