@@ -1,8 +1,12 @@
-// The names of the files in a quarantine directory that both assentd and assentctl use. Each name
-// starts with a slash.
+// The names of quarantined data that both assentd and assentctl use.
 #pragma once
 
 namespace assent {
+
+// Begins the name of each directory with records that were cut off a damaged ledger.
+constexpr const char* kCutDirectoryPrefix = "aside-damaged-";
+
+// The files in a quarantine directory. Each name starts with a slash.
 
 // The store of the built-in application.
 constexpr const char* kBuiltInStoreDirectory = "/kv";

@@ -40,24 +40,26 @@ std::string Invariants::check(const ReplicaView& before, const ReplicaView& afte
     violation_.clear();
     check_monotonicity(before, after);
     // A stored entry may be truncated only if other nodes have lost it in a rollback (rule R15).
-    const Index truncated_from = update.persist ? update.persist->truncate_from : Index();
-    require(after.stored >=
-                (truncated_from ? std::min(before.stored, prior(truncated_from)) : before.stored),
-            "I6", "the stored index decreased from {} to {}", before.stored, after.stored);
+    Index kept = before.stored;
+    if (update.persist && update.persist->truncate_from)
+        kept = std::min(kept, prior(update.persist->truncate_from));
+    if (update.persist && update.persist->resets_ledger)
+        kept = std::min(kept, update.persist->compaction_point->position.index);
+    require(after.stored >= kept, "I6", "the stored index decreased from {} to {}", before.stored,
+            after.stored);
     check_index_order(before, after);
     if (update.persist) check_persist(before, after, *update.persist);
     if (!has_stepped_) delivered_index_ = before.delivered;
     has_stepped_ = true;
     check_decided_entries(after, update.decided_entries);
     const bool is_rolled_back = before.state.rolled_back && after.state.rolled_back;
+    // A master that stops can propose an entry and then resign in the same step.
     const bool has_resigned =
         std::ranges::count(update.log_records, LogEvent::stepped_down, &LogRecord::event) != 0;
-    for (const OutgoingMessage& outgoing : update.messages) {
-        // A master that stops can propose an entry and then resign in the same step.
-        const auto* propose = std::get_if<Propose>(&outgoing.message);
-        if (has_resigned && propose && propose->epoch == before.state.ballot) continue;
-        check_message(after, outgoing, is_rolled_back);
-    }
+    Epoch mastered_epoch = has_resigned ? before.state.ballot : Epoch();
+    if (after.role == Role::master) mastered_epoch = after.master_epoch;
+    for (const OutgoingMessage& outgoing : update.messages)
+        check_message(after, outgoing, is_rolled_back, mastered_epoch);
     return violation_;
 }
 
@@ -194,11 +196,11 @@ void Invariants::check_decided_entries(const ReplicaView& after,
 }
 
 void Invariants::check_message(const ReplicaView& after, const OutgoingMessage& outgoing,
-                               bool rolled_back) {
+                               bool rolled_back, Epoch mastered_epoch) {
     require(outgoing.header.from == node_ && outgoing.header.incarnation == incarnation_, "R1",
             "sent {} with the wrong node ID or incarnation", message_name(outgoing.message));
     if (const auto* propose = std::get_if<Propose>(&outgoing.message)) {
-        require(after.role == Role::master && propose->epoch == after.master_epoch, "R3",
+        require(mastered_epoch && propose->epoch == mastered_epoch, "R3",
                 "the node proposed entries in epoch {}, but it is not the master of that epoch",
                 propose->epoch);
         require(propose->announced.confirm <= after.confirmed, "R7",

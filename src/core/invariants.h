@@ -27,7 +27,9 @@ class Invariants {
     void check_persist(const ReplicaView& before, const ReplicaView& after, const Persist& persist);
     void check_decided_entries(const ReplicaView& after,
                                const std::vector<DecidedEntry>& decided_entries);
-    void check_message(const ReplicaView& after, const OutgoingMessage& outgoing, bool rolled_back);
+    // `mastered_epoch` is the epoch in which the node was master during the step, or 0.
+    void check_message(const ReplicaView& after, const OutgoingMessage& outgoing, bool rolled_back,
+                       Epoch mastered_epoch);
     void record_violation(const char* rule, const std::string& detail);
 
     NodeId node_;

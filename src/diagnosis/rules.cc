@@ -230,8 +230,8 @@ class RuleRunner {
              "quarantined it in " +
                  join_list(directories),
              "read the file \"why\" in that directory. Unless only a store was damaged, turn the "
-             "data into "
-             "a backup with 'assentctl quarantine save FILE'. Then remove the directory"});
+             "data into a backup with 'assentctl quarantine save FILE'. Then remove the "
+             "directory"});
     }
 
     // ---- Disks and quotas

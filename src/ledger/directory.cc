@@ -37,4 +37,10 @@ Result<void> replace_file_durably(Env& env, const std::string& path, std::string
     return env.sync_dir(path.substr(0, path.rfind('/')));
 }
 
+Result<void> remove_file_durably(Env& env, const std::string& path) {
+    if (env.is_missing(path)) return {};
+    if (Result<void> result = env.unlink(path); !result) return result;
+    return env.sync_dir(path.substr(0, path.rfind('/')));
+}
+
 }  // namespace assent::ledger

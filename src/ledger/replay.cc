@@ -4,6 +4,7 @@
 
 #include <algorithm>
 
+#include "base/quarantine_files.h"
 #include "core/text.h"
 #include "ledger/advice.h"
 #include "ledger/state_file.h"
@@ -234,7 +235,7 @@ bool has_records(Env& env, const std::string& dir, const StateBlock& state, uint
 }
 
 std::string name_cut_directory(const std::string& dir, const StateBlock& state) {
-    return fmt::format("{}/aside-damaged-{}", dir, state.sequence);
+    return fmt::format("{}/{}{}", dir, kCutDirectoryPrefix, state.sequence);
 }
 
 CompactionPointPtr check_consistency(Env& env, const std::string& dir, const StateBlock& state,

@@ -79,6 +79,12 @@ bool DurabilityOracle::is_recorded_as_lost(const EntryId& entry) const {
                                [&](const EntryId& lost) { return is_at_or_before(entry, lost); });
 }
 
+bool DurabilityOracle::has_twin(const EntryId& entry, Digest end) const {
+    const auto twin = links_.find(find_ancestor(end, entry.position.index));
+    return twin != links_.end() && twin->second.entry->epoch == entry.position.epoch &&
+           is_in_history(entry.epoch_digest, end);
+}
+
 // Ordinary events
 
 void DurabilityOracle::on_start(Node& node) {
@@ -151,9 +157,9 @@ void DurabilityOracle::on_sync(NodeId n, const Persist& unit) {
     }
 }
 
-void DurabilityOracle::on_quarantine(Node& node) {
+void DurabilityOracle::on_quarantine(Node& node, bool was_compared) {
     if (is_stopped_) return;
-    quarantined_.push_back(node.replica().readiness().confirmed);
+    quarantined_.push_back({node.replica().readiness().confirmed, was_compared});
     Host& host = hosts_[node.id()];
     // Only the writes of which this ledger was the last copy count as discarded.
     for (Digest entry = std::exchange(host.end, 0);
@@ -258,10 +264,12 @@ void DurabilityOracle::check_final_history(const Node& master) {
     if (is_stopped_ || world_.has_failed()) return;
     const Digest end = master.replica().last().digest;
     if (!history_.empty() && !is_in_history(history_.back(), end)) switch_history(master.id(), end);
-    for (const EntryId& entry : quarantined_) {
+    for (const auto& [entry, was_compared] : quarantined_) {
         const Digest digest = entry.position.digest;
         if (!links_.contains(digest) || is_in_history(digest, end) || is_recorded_as_lost(entry))
             continue;
+        // An outline cannot tell the two entries apart (see the limits of rule R24).
+        if (!was_compared && has_twin(entry, end)) continue;
         // A later fault may have erased the entry from the history that replaced the ledger.
         const auto lost = lost_writes_.find(digest);
         if (lost != lost_writes_.end() && lost->second == Exception::no_intact_copy) continue;

@@ -60,8 +60,9 @@ class DurabilityOracle {
     void on_evidence(NodeId n, const EntryId& confirmed);
     void on_step(Node& node, const Update& update);
     void on_sync(NodeId n, const Persist& unit);
-    // Records that the node is about to move its ledger to a quarantine directory.
-    void on_quarantine(Node& node);
+    // Records that the node is about to move its ledger to a quarantine directory. `was_compared`
+    // is false if the node has seen only the outline of the ledger that replaces its own.
+    void on_quarantine(Node& node, bool was_compared);
 
     // Records that a fault has shortened the node's ledger to the entry with the digest `end`, or
     // has replaced the ledger if `is_new_voter` is set. Call it before the disk changes.
@@ -106,6 +107,11 @@ class DurabilityOracle {
         Epoch forgotten_ballot;
         int64_t fault_us = 0;
     };
+    struct QuarantinedLedger {
+        EntryId last_confirmed;
+        // See on_quarantine().
+        bool was_compared = false;
+    };
     // An action of a host that could not know what it had forgotten.
     struct BlindAction {
         Exception exception;
@@ -123,6 +129,9 @@ class DurabilityOracle {
     // Returns whether a voter's intact disk has the entry, and its acceptance if that is required.
     bool has_intact_copy(Digest entry, bool needs_acceptance) const;
     bool is_recorded_as_lost(const EntryId& entry) const;
+    // Returns whether the history that ends with `end` has another entry at the same position, which
+    // the same master has appended before or after it was resumed from a snapshot of its memory.
+    bool has_twin(const EntryId& entry, Digest end) const;
     std::optional<Exception> find_excuse(Digest write, bool was_cancelled) const;
 
     void record_entries(Node& node, const Persist& unit);
@@ -154,8 +163,7 @@ class DurabilityOracle {
     std::set<Digest> discarded_;
     std::map<Digest, Exception> lost_writes_;
     std::vector<EntryId> recorded_losses_;
-    // The last confirmed entry of each ledger that was quarantined.
-    std::vector<EntryId> quarantined_;
+    std::vector<QuarantinedLedger> quarantined_;
     int64_t next_review_us_ = 0;
 };
 

@@ -30,6 +30,7 @@ constexpr int64_t kSlowEntryUs = 60'000;
 constexpr int64_t kInFlightDrainUs = 10'000'000;
 constexpr int64_t kProbeUs = 5'000'000;
 constexpr int64_t kOperatorIntervalUs = 10'000'000;
+constexpr Token kOperatorToken{~uint64_t(0)};
 // The first number of the faults that are injected after a forced recovery.
 constexpr uint32_t kFirstPostRecoveryFault = 200'000;
 
@@ -190,7 +191,15 @@ class Run {
     }
 
     void call_operator() {
-        if (!std::exchange(is_operator_on_call_, true)) accept_losses_periodically();
+        if (std::exchange(is_operator_on_call_, true)) return;
+        world_.on_response = [this](Node& node, const Response& response) {
+            if (response.token != kOperatorToken) return;
+            const Reason& reason = operator_reasons_[node.id()] =
+                response.detail ? *response.detail : Reason();
+            world_.log(
+                fmt::format("node {} responds to the operator: {}", node.id(), describe(reason)));
+        };
+        accept_losses_periodically();
     }
 
     // The operator accepts a loss only if an exception has caused it. A group that waits for any
@@ -207,7 +216,7 @@ class Run {
             if (best && (world_.has_forked() || world_.durability().find_exception())) {
                 world_.log(fmt::format("the operator accepts the loss on node {}", best->id()));
                 world_.durability().on_loss_accepted();
-                best->enqueue(event::AcceptLoss{Token(~uint64_t(0)), /*is_confirmed=*/true});
+                best->enqueue(event::AcceptLoss{kOperatorToken, /*is_confirmed=*/true});
             }
             accept_losses_periodically();
         });
@@ -508,8 +517,11 @@ class Run {
         return !world_.ever_rolled_back_nodes().empty() &&
                std::ranges::any_of(online_, [this](NodeId n) {
                    if (!world_.node(n).is_running()) return false;
-                   const Reason reason = world_.node(n).status().availability.reason;
-                   return reason.code == ReasonCode::non_voter_is_ahead && reason.node == n;
+                   const auto asks_for_recovery = [n](const Reason& reason) {
+                       return reason.code == ReasonCode::non_voter_is_ahead && reason.node == n;
+                   };
+                   return asks_for_recovery(world_.node(n).status().availability.reason) ||
+                          asks_for_recovery(operator_reasons_[n]);
                });
     }
 
@@ -760,6 +772,8 @@ class Run {
     BackupRestores backup_restores_{world_, sessions_, options_.claims ? 4u : 0u};
     bool had_forced_recovery_ = false;
     bool is_operator_on_call_ = false;
+    // The reason in each node's last response to the operator.
+    std::map<NodeId, Reason> operator_reasons_;
     int64_t faults_from_ = 0;
     int64_t limit_ = 0;
     // The nodes that run during the recovery phase.

@@ -59,7 +59,7 @@ bool ArbiterClient::has_proved_quorum_to(const ArbiterSession& session) const {
     if (master_state_.is_master() && heartbeats_.has_proved_quorum_since(session.connected_us))
         return true;
     // No quorum can form without the arbiter, but no other master can depend on it either.
-    return session.is_waiting && peers_.have_other_voters_lost_disks();
+    return session.is_waiting && peers_.is_self_indispensable();
 }
 
 bool ArbiterClient::can_verify(ArbiterId id) const {

@@ -129,16 +129,20 @@ LedgerId PeerTable::current_ledger_id(NodeId node) const {
     return peer && view_.contains(node) ? peer->ledger_id() : LedgerId();
 }
 
-bool PeerTable::have_other_voters_lost_disks() const {
+bool PeerTable::is_self_indispensable() const {
     const auto has_nothing_newer = [this](NodeId node) {
         const Status* status = latest_status(node);
         return node == options_.node ||
                (status && view_.contains(node) && status->last <= log_.last());
     };
-    return holds_for_all_voters(log_.config(),
+    const auto is_other_voter = [this](const Voter& voter) {
+        return voter.node != options_.node && is_present(voter);
+    };
+    const Config& config = log_.config();
+    return !can_reach_quorum(config, is_other_voter) &&
+           holds_for_all_voters(config,
                                 [&](const Voter& voter) {
-                                    return voter.node == options_.node ||
-                                           (!is_present(voter) && has_nothing_newer(voter.node));
+                                    return has_nothing_newer(voter.node);
                                 }) &&
            std::ranges::all_of(view_.nodelist(), [&](const ListedNode& listed) {
                return !listed.votes || has_nothing_newer(listed.node);

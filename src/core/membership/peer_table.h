@@ -37,9 +37,10 @@ class PeerTable {
     LedgerId current_ledger_id(NodeId node) const;
     // Returns whether `voter` is in the view and is not known to have a different ledger ID.
     bool is_present(const Voter& voter) const;
-    // Returns whether all other voters are present with new disks, and no listed node has a more
-    // recent ledger than this one.
-    bool have_other_voters_lost_disks() const;
+    // Returns whether the nodes of all voters and of the nodelist are present, none has a more
+    // recent ledger than this one, and the other voters are no quorum even with the arbiters. That
+    // is the case if the other voters have new disks.
+    bool is_self_indispensable() const;
     // Returns whether `node` has sent a message, or the view has changed, within the last master
     // timeout. This is meaningful only while there is no master, because all nodes then send STATUS
     // periodically.

@@ -36,6 +36,7 @@ DivergenceDetector::DivergenceDetector(const Components& components)
 void DivergenceDetector::begin_epoch() {
     master_epoch_entry_ = Position();
     disputed_entry_ = EntryId();
+    conflict_index_ = Index();
     has_diverged_from_master_ = needs_refetch_ = false;
 }
 
@@ -60,7 +61,7 @@ bool DivergenceDetector::verify_previous_entry(const Position& previous,
     if (previous.index <= follower_.matched_index()) {
         report_master_rollback(previous.index);
     } else if (previous.index <= confirm) {
-        handle_confirmed_conflict();
+        handle_confirmed_conflict(previous.index);
     } else if (log_.epoch_at(previous.index) == previous.epoch) {
         needs_refetch_ = true;
         verify_master_epoch();  // may already show that confirmed entries differ
@@ -73,8 +74,9 @@ bool DivergenceDetector::verify_master_epoch() {
     const EpochRun* run = log_.find_run(master_epoch_entry_.epoch);
     if (!run || log_.has_epoch_start(master_epoch_entry_)) return true;
     // This ledger has entries from another master that used the same epoch number.
-    if (std::min(run->first, master_epoch_entry_.index) <= outcomes_.confirm_index()) {
-        handle_confirmed_conflict();
+    const Index first = std::min(run->first, master_epoch_entry_.index);
+    if (first <= outcomes_.confirm_index()) {
+        handle_confirmed_conflict(first);
     } else {
         needs_refetch_ = true;
     }
@@ -95,7 +97,7 @@ bool DivergenceDetector::truncate_conflict(Index from, Epoch master_entry_epoch)
     // Neither a confirmed entry nor a CANCEL that took effect may be removed, because clients and
     // the application have already received the outcome (rule R16).
     if (from <= protected_index()) {
-        handle_confirmed_conflict();
+        handle_confirmed_conflict(from);
         return false;
     }
     if (const Index cancelled = find_outcome_depending_on(from)) {
@@ -147,7 +149,8 @@ Index DivergenceDetector::find_outcome_changed_by(const Entry& entry) const {
                : Index();
 }
 
-void DivergenceDetector::handle_confirmed_conflict() {
+void DivergenceDetector::handle_confirmed_conflict(Index index) {
+    conflict_index_ = conflict_index_ ? std::min(conflict_index_, index) : index;
     // Without the master's EPOCH entry the cause cannot be determined, so wait for a heartbeat.
     if (!master_epoch_entry_.index || has_diverged_from_master_) return;
     // If both ledgers have that entry, the master contradicts its own earlier entries.
@@ -188,15 +191,26 @@ void DivergenceDetector::maybe_quarantine_ledger() {
     if (!has_diverged_from_master_ || !follower_.first_announced_stored_index()) return;
     const NodeId master = master_state_.master();
     const Status* status = peers_.latest_status(master);
-    if (!status || !is_accounted_for_by(*status)) return;
+    if (!status || status->master_epoch != hard_state_.ballot()) return;
+    dispute_hidden_loss(*status);
+    if (!is_accounted_for_by(*status)) return;
     if (!losses_.is_outranked_by(master, *status) && !has_quorum_adopted_master()) return;
     update_.request_exit(LogEvent::exit_for_quarantine,
                          {.node = master, .index = outcomes_.confirm_index()});
 }
 
+// An outline does not show a fork that is older than its runs. Nor does it show a fork within an
+// epoch, which occurs if a master is resumed from a snapshot of its memory.
+void DivergenceDetector::dispute_hidden_loss(const Status& master) {
+    const EntryId confirmed = losses_.confirmed();
+    const bool is_lost = conflict_index_ && conflict_index_ <= confirmed.position.index;
+    if (!is_lost || disputed_entry_ || master.outline.lacks(confirmed)) return;
+    disputed_entry_ = confirmed;
+    stale_.invalidate_status();
+}
+
 // A master that lacks confirmed writes either steps down or records their loss (rule R24).
 bool DivergenceDetector::is_accounted_for_by(const Status& master) const {
-    if (master.master_epoch != hard_state_.ballot()) return false;
     if (disputed_entry_ && !master.outline.has_given_up(disputed_entry_)) return false;
     return !master.outline.is_behind(losses_.confirmed());
 }
@@ -297,6 +311,8 @@ NodeId DivergenceDetector::find_non_voter_ahead() const {
         is_voter = std::ranges::binary_search(status.voters, node);
     }
     const auto is_behind = [&](const Voter& voter) {
+        // The most recent ledger may be on a disk that has replaced this voter's disk.
+        if (voter.node == most_recent) return !peers_.is_present(voter);
         if (voter.node == options_.node) return log_.last() < last;
         const Status* status = peers_.latest_status(voter.node);
         return view_.contains(voter.node) && status && status->last < last;

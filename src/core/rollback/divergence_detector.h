@@ -34,7 +34,8 @@ class DivergenceDetector {
     // Returns the node that cannot be a candidate although its ledger is more recent than those of
     // all voters, or 0. This can happen after a restore or a rollback, and prevents any election.
     NodeId find_non_voter_ahead() const;
-    // Returns the write whose outcome differs on the master, if there is one.
+    // Returns a confirmed entry that the master appears to have, but whose content or outcome
+    // differs there, if there is one.
     const EntryId& disputed_entry() const { return disputed_entry_; }
     // Returns whether list_diverged_nodes() may return any nodes. This is a cheap test.
     bool has_possible_divergence() const { return !unmatched_confirmed_positions_.empty(); }
@@ -56,8 +57,9 @@ class DivergenceDetector {
     // Truncates the ledger from index `from`, where the master has a different entry whose epoch is
     // `master_entry_epoch`. Returns false and keeps the entries if truncation would be unsafe.
     bool truncate_conflict(Index from, Epoch master_entry_epoch);
-    // Handles a conflict between the master's ledger and an entry that is confirmed here.
-    void handle_confirmed_conflict();
+    // Handles a conflict between the master's ledger and an entry that is confirmed here. The
+    // ledgers differ at `index` or before it.
+    void handle_confirmed_conflict(Index index);
     // If this node has diverged and a quorum has the master's history, requests an exit. The next
     // process moves this ledger to another directory and starts with an empty one.
     void maybe_quarantine_ledger();
@@ -80,6 +82,8 @@ class DivergenceDetector {
     Index find_outcome_changed_by(const Entry& entry) const;
     // Returns the last index that is known to be confirmed, here or by another host (rule R24).
     Index protected_index() const;
+    // Sets disputed_entry() if the master lacks the last confirmed entry but cannot notice that.
+    void dispute_hidden_loss(const Status& master);
     // Returns whether the master has all confirmed writes of this ledger, or has recorded their
     // loss.
     bool is_accounted_for_by(const Status& master) const;
@@ -120,6 +124,8 @@ class DivergenceDetector {
     Position master_epoch_entry_;
     // See has_diverged_from_master().
     bool has_diverged_from_master_ = false;
+    // The lowest index that was passed to handle_confirmed_conflict(), or 0.
+    Index conflict_index_;
     // See disputed_entry().
     EntryId disputed_entry_;
     // Whether the ledgers differ within one epoch. Comparing epochs then cannot locate the first

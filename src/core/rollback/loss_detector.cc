@@ -184,11 +184,19 @@ bool LossDetector::is_given_up(const Evidence& evidence) const {
     return evidence.is_forked || (own && !precedes_entry);
 }
 
+bool LossDetector::is_missing(const Evidence& evidence) const {
+    return !is_given_up(evidence) && !contains(evidence.entry);
+}
+
+// The peers learn only of this entry. An older one would not do, because a candidate that has it
+// could not find out why this node refuses to vote.
 const LossDetector::Evidence* LossDetector::find_missing() const {
-    const auto found = std::ranges::find_if(evidence_, [this](const Evidence& evidence) {
-        return !is_given_up(evidence) && !contains(evidence.entry);
-    });
-    return found == evidence_.end() ? nullptr : &*found;
+    const Evidence* newest = nullptr;
+    for (const Evidence& evidence : evidence_) {
+        if (is_missing(evidence) && (!newest || evidence.entry.position > newest->entry.position))
+            newest = &evidence;
+    }
+    return newest;
 }
 
 EntryId LossDetector::missing() const {
@@ -248,9 +256,12 @@ void LossDetector::act_on_missing_entry(const Evidence& evidence) {
     // The source of the evidence may be gone after a restart.
     if (hard_state_.state().known_confirmed != evidence.entry)
         hard_state_.set_known_confirmed(evidence.entry);
-    if (is_obstructing_holder(evidence)) {
+    const auto obstructed = std::ranges::find_if(evidence_, [this](const Evidence& other) {
+        return is_missing(other) && is_obstructing_holder(other);
+    });
+    if (obstructed != evidence_.end()) {
         update_.request_exit(LogEvent::exit_to_rejoin,
-                             {.node = evidence.holder, .position = evidence.entry.position});
+                             {.node = obstructed->holder, .position = obstructed->entry.position});
     }
 }
 
@@ -324,10 +335,12 @@ NodeId LossDetector::find_more_recent_node() const {
     return {};
 }
 
-// Only these two states can keep a node from campaigning indefinitely (rules R15 and R23).
+// Only these states can keep a node from campaigning indefinitely (rules R9, R15 and R23).
 Reason LossDetector::explain_lasting_obstacle() const {
-    if (!hard_state_.is_rolled_back() && options_.startup_wait_us != kNever) return {};
-    return availability_.explain_election_obstacle();
+    Reason obstacle = availability_.explain_election_obstacle();
+    const bool is_lasting = obstacle.code == ReasonCode::non_voter_is_ahead ||
+                            hard_state_.is_rolled_back() || options_.startup_wait_us == kNever;
+    return is_lasting ? obstacle : Reason();
 }
 
 void LossDetector::handle_accept_loss(const event::AcceptLoss& request) {

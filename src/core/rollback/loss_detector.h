@@ -86,7 +86,9 @@ class LossDetector {
     bool contains(const EntryId& entry) const;
     bool is_recorded_as_lost(const EntryId& entry) const;
     bool is_given_up(const Evidence& evidence) const;
-    // Returns the first evidence that is not given up, or null.
+    // Returns whether this ledger lacks the entry and has not given it up.
+    bool is_missing(const Evidence& evidence) const;
+    // Returns the newest evidence for which is_missing() holds, or null.
     const Evidence* find_missing() const;
     LedgerOutline make_outline_with_losses(Index last_loss) const;
     // Returns whether this ledger has nothing but EPOCH entries that the holder's lacks, and those

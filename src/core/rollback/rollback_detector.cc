@@ -232,7 +232,8 @@ bool RollbackDetector::can_vote_for(Position candidate_last) const {
         if (listed.votes && listed.node != options_.node && !is_not_ahead(listed.node))
             return false;
     }
-    if (log_.config().voters.empty()) return false;
+    // An empty ledger names no voters, so only the nodelist and the candidate's own check remain.
+    if (log_.config().voters.empty()) return !view_.nodelist().empty();
     return holds_for_all_voters(log_.config(), [&](const Voter& voter) {
         if (voter.node == options_.node) return true;
         return is_not_ahead(voter.node) && peers_.find(voter.node)->ledger_id() == voter.ledger;

@@ -232,10 +232,10 @@ WriteAvailability AvailabilityMonitor::evaluate_as_follower() const {
 }
 
 Reason AvailabilityMonitor::explain_election_obstacle() const {
-    if (Reason missing = explain_missing_voters()) return missing;
-    if (Reason booting = explain_startup_wait()) return booting;
     if (const NodeId node = divergence_.find_non_voter_ahead(); node && !election_.is_candidate())
         return {ReasonCode::non_voter_is_ahead, node};
+    if (Reason missing = explain_missing_voters()) return missing;
+    if (Reason booting = explain_startup_wait()) return booting;
     if (voter_health_.has_enough_electors()) return {};
     // Enough voters are present, so some of them must have diverged or been rolled back.
     const bool histories_have_diverged =

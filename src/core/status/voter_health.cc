@@ -10,6 +10,7 @@
 #include "core/event.h"
 #include "core/membership/cluster_view.h"
 #include "core/membership/peer_table.h"
+#include "core/membership/reconfiguration.h"
 #include "core/membership/voter_sets.h"
 #include "core/message.h"
 #include "core/options.h"
@@ -31,8 +32,9 @@ VoterHealth::VoterHealth(const Components& components)
       progress_(components.progress), canceller_(components.canceller),
       outcomes_(components.outcomes), application_(components.application),
       suitability_(components.suitability), view_(components.view), peers_(components.peers),
-      arbiters_(components.arbiters), in_sync_(components.in_sync),
-      divergence_(components.divergence), master_state_(components.master_state) {}
+      reconfiguration_(components.reconfiguration), arbiters_(components.arbiters),
+      in_sync_(components.in_sync), divergence_(components.divergence),
+      master_state_(components.master_state) {}
 
 ProblemKind VoterHealth::diagnose(const Voter& voter) const {
     if (!view_.contains(voter.node)) return ProblemKind::absent;
@@ -142,7 +144,9 @@ std::vector<NodeId> VoterHealth::list_blocking_non_voters() const {
         return status ? status->last : Position();
     };
     const Config& config = log_.config();
-    Position most_recent;
+    // This node can be the candidate even if the newest configuration has removed it (rule R9).
+    Position most_recent =
+        reconfiguration_.is_current_or_previous_voter() ? log_.last() : Position();
     for (const Voter& voter : config.voters)
         most_recent = std::max(most_recent, last_entry_of(voter.node));
     for (const Voter& voter : config.outgoing)

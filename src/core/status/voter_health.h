@@ -73,6 +73,7 @@ class VoterHealth {
     const Suitability& suitability_;
     const ClusterView& view_;
     const PeerTable& peers_;
+    const Reconfiguration& reconfiguration_;
     const ArbiterClient& arbiters_;
     const InSyncTracker& in_sync_;
     const DivergenceDetector& divergence_;

@@ -110,7 +110,7 @@ bool Compaction::handle_received_point(NodeId server, const CompactionPointPtr& 
         return true;
     // Installing the point would replace confirmed entries with different ones.
     if (point->position.index <= outcomes_.confirm_index() || !has_same_epoch_starts(*point)) {
-        divergence_.handle_confirmed_conflict();
+        divergence_.handle_confirmed_conflict(point->position.index);
         return false;
     }
     update_.log(LogEvent::ledger_reset, {.node = server, .position = point->position});

@@ -29,9 +29,10 @@ std::string describe_startup_wait(const Reason& reason) {
         "no master: this node has booted, and cannot rule out that its disk has lost writes. It "
         "waits for node {} {}{}",
         join_node_ids(reason.nodes, ", node "), limit,
-        reason.number ? ""
-                      : ". If those nodes are permanently lost, set startup_wait_ms to a number "
-                        "and restart assentd, or run 'assentctl recover plan'");
+        reason.number
+            ? ""
+            : ". If those nodes are permanently lost, run 'assentctl recover plan'. To trust this "
+              "disk instead, set startup_wait_ms to a number and restart assentd");
 }
 
 std::string describe_missing_entries(const Reason& reason) {

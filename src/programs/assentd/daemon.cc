@@ -384,10 +384,11 @@ void Daemon::run_periodic_tasks() {
     update_arbiter_key();
     update_nodes_serving_all_groups();
     const pb::Hosts hosts = host_reports_->current_reports();
+    const std::string ledger_damage = describe_ledger_damage();
     StatusKeys keys;
     for (auto& [name, group] : groups_) {
         (*group)->set_config_problem(config_problem());
-        (*group)->set_ledger_damage(describe_ledger_damage());
+        (*group)->set_ledger_damage(ledger_damage);
         (*group)->set_hosts(hosts);
         (*group)->set_session_count(server_->sessions());
         keys.merge((*group)->keys());

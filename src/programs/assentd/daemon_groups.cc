@@ -67,12 +67,9 @@ std::unique_ptr<HostedGroup> Daemon::open_group_files(const HostedGroupOptions& 
         throw Failure(result.error() + ". Check the disk and the owner of the state directory");
     auto group = std::make_unique<HostedGroup>(loop_, env_, options);
     // The operator's permission must not apply to later damage.
-    if (const std::string permission = options.state_dir + "/" + repair::kCutPermissionName;
-        !env_.is_missing(permission)) {
-        Result<void> result = env_.unlink(permission);
-        if (result) result = env_.sync_dir(options.state_dir);
-        if (!result) throw Failure(result.error() + ". Check the disk, and remove the file");
-    }
+    const std::string permission = options.state_dir + "/" + repair::kCutPermissionName;
+    if (const Result<void> result = ledger::remove_file_durably(env_, permission); !result)
+        throw Failure(result.error() + ". Check the disk, and remove the file");
     return group;
 }
 

@@ -153,9 +153,7 @@ std::optional<NodeState> load_rejoin_state(const std::string& dir) {
 }
 
 void discard_rejoin_state(ledger::Env& env, const std::string& dir) {
-    if (std::error_code error; !fs::exists(dir + kRejoinFile, error) && !error) return;
-    throw_on_error(env.unlink(dir + kRejoinFile));
-    throw_on_error(env.sync_dir(dir));
+    throw_on_error(ledger::remove_file_durably(env, dir + kRejoinFile));
 }
 
 void request_retirement(ledger::Env& env, const std::string& dir, const std::string& record) {

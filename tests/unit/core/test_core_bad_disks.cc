@@ -138,6 +138,121 @@ TEST_F(BootedNodeTest, ForcedRecoveryIgnoresNewerLedgerThatLacksConfirmedWrite) 
     EXPECT_EQ(bench->take_responses().at(0).kind, ResponseKind::needs_force);
 }
 
+// A candidate that has only the older entry must learn why this node refuses to vote.
+TEST_F(BootedNodeTest, ReportsNewestMissingEntry) {
+    boot(kOneSecondUs);
+    bench->connect_all_nodes();
+    Status status = make_peer_status(Epoch(1), {Epoch(1), Index(9)});
+    status.confirmed = {status.last, 0};
+    status.outline = {status.last, {{Epoch(1), Index(2)}}, {}};
+    bench->receive(2, status);
+    record.confirmed = {{Epoch(2), Index(12)}, 0};
+    run(2 * kOneSecondUs);
+    EXPECT_EQ(bench->view().state.known_confirmed, record.confirmed);
+    EXPECT_TRUE(bench->status().lacks_confirmed_entries);
+}
+
+// Node 1 has a new disk, on which it has received all entries, and node 2 was then reverted.
+struct NewDiskTest : BootedNodeTest {
+    NewDiskTest() {
+        NodeState state = Bench::member_state(1);
+        state.ledger = LedgerId(1'101);
+        bench.emplace(2, state, Bench::ledger_with_arbiter(2, 1));
+        bench->connect_all_nodes();
+        bench->deliver(event::ArbiterConnection{"a", ArbiterId(7)});
+        record.in_sync = {Epoch(1), 1, {kMember2}};
+        status = make_peer_status(Epoch(1), {Epoch(1), Index(2)});
+        status.observations[0].ledger = state.ledger;
+    }
+    Status status;
+};
+
+TEST_F(NewDiskTest, AsksForForcedRecovery) {
+    bench->receive(2, status);
+    run(2 * kOneSecondUs);
+    const Reason reason = bench->replica().availability().reason;
+    EXPECT_EQ(reason.code, ReasonCode::non_voter_is_ahead);
+    EXPECT_EQ(reason.node, NodeId(1));
+}
+
+TEST_F(NewDiskTest, RefusesToAcceptLossBecauseItCannotBeElected) {
+    record.confirmed = status.missing = {{Epoch(1), Index(9)}, 0};
+    bench->receive(2, status);
+    run(2 * kOneSecondUs);
+    bench->deliver(event::AcceptLoss{Token(1), true});
+    const std::vector<Response> responses = bench->take_responses();
+    ASSERT_EQ(responses.size(), 1u);
+    EXPECT_EQ(responses[0].detail->code, ReasonCode::non_voter_is_ahead);
+}
+
+// Returns a ledger of `nodes` voters and an arbiter, with a joint configuration that leads to `voters`.
+std::vector<EntryPtr> make_ledger_with_voter_change(uint32_t nodes, std::vector<Voter> voters) {
+    std::vector<EntryPtr> ledger = Bench::ledger_with_arbiter(nodes, 1);
+    auto joint = std::make_shared<Config>(*ledger[0]->config);
+    joint->outgoing = std::exchange(joint->voters, std::move(voters));
+    joint->outgoing_arbitration = joint->arbitration;
+    const auto entry = entry_at(4, 1, EntryKind::config);
+    entry->config = std::move(joint);
+    ledger.push_back(entry);
+    return ledger;
+}
+
+// Without the arbiter, the old voters have no quorum, and no master could verify its record.
+TEST_F(BootedNodeTest, VerifiesArbiterWhilePeerWithNewDiskBecomesVoter) {
+    bench.emplace(2, Bench::member_state(1),
+                  make_ledger_with_voter_change(2, {{NodeId(1), LedgerId(101), 1},
+                                                    {NodeId(2), LedgerId(1'102), 1}}));
+    bench->replace_disk(2);
+    bench->connect_all_nodes();
+    bench->deliver(event::ArbiterConnection{"a", ArbiterId(7)});
+    bool has_proved_quorum = false;
+    for (int round = 0; round < 20; ++round) {
+        bench->receive(2, make_peer_status(Epoch(1), bench->view().last));
+        bench->sleep(100'000);
+        for (const OutgoingArbiterRequest& request : bench->take_arbiter_requests()) {
+            has_proved_quorum |= request.requester.has_proved_quorum;
+            bench->deliver(event::ArbiterResponse{"a", request.id, false, {}, /*is_waiting=*/true});
+        }
+    }
+    EXPECT_TRUE(has_proved_quorum);
+}
+
+TEST_F(BootedNodeTest, RemovedVoterWithMostRecentLedgerMayAcceptLoss) {
+    std::vector<EntryPtr> ledger =
+        make_ledger_with_voter_change(2, {{NodeId(2), LedgerId(102), 1}});
+    auto config = std::make_shared<Config>(*ledger.back()->config);
+    config->outgoing.clear();
+    config->outgoing_arbitration = {};
+    config->arbitration = {};
+    const auto entry = entry_at(5, 1, EntryKind::config);
+    entry->config = std::move(config);
+    ledger.push_back(entry);
+    Options options = Bench::default_options();
+    options.startup_wait_us = kNever;
+    bench.emplace(2, Bench::member_state(1), ledger, options);
+    bench->connect_all_nodes();
+    Status status = make_peer_status(Epoch(1), {Epoch(1), Index(3)});
+    status.rolled_back = true;
+    status.missing = {{Epoch(1), Index(9)}, 0};
+    bench->receive(2, status);
+    bench->deliver(event::AcceptLoss{Token(1), false});
+    EXPECT_EQ(bench->take_responses().at(0).kind, ResponseKind::needs_force);
+}
+
+TEST_F(BootedNodeTest, RolledBackEmptyLedgerVotesOnceAllListedNodesHaveReported) {
+    NodeState state = Bench::member_state(1);
+    state.rolled_back = true;
+    bench.emplace(3, state);
+    bench->connect_all_nodes();
+    const Position last{Epoch(1), Index(9)};
+    bench->receive(2, make_peer_status(Epoch(1), last));
+    run(2 * kOneSecondUs);
+    EXPECT_FALSE(is_vote_granted(Epoch(2), last));
+    bench->receive(3, make_peer_status(Epoch(1), last));
+    EXPECT_FALSE(is_vote_granted(Epoch(3), {Epoch(1), Index(8)}));
+    EXPECT_TRUE(is_vote_granted(Epoch(4), last));
+}
+
 // Node 1 is the master of three voters, and has inherited the undecided write at index 2. Its
 // application rejects that write.
 struct InheritedWriteTest : testing::Test {
@@ -204,6 +319,45 @@ TEST(ForkedEpochTest, DeposedMasterFollowsOtherMasterOfSameEpoch) {
     ASSERT_EQ(bench.view().role, Role::follower);
     bench.receive(2, Heartbeat{epoch, 1, 0, {epoch, Index(9)}, {}, {}, {}});
     EXPECT_EQ(bench.view().master, NodeId(2));
+}
+
+// The master's outline appears to contain the confirmed write of this node.
+TEST(ForkedEpochTest, LedgerIsQuarantinedOnlyAfterMasterHasRecordedHiddenLoss) {
+    std::vector<EntryPtr> ledger = Bench::bootstrapped_ledger(3);
+    ledger.push_back(entry_at(2, 1, EntryKind::epoch));
+    const auto write = entry_at(3, 1);
+    write->digest = 31;
+    ledger.push_back(write);
+    NodeState state = Bench::member_state(1);
+    state.known_confirmed = {write->position(), 0};
+    auto successor = entry_at(4, 1);
+    successor->announced = {Index(3), Index(3)};
+    ledger.push_back(successor);
+    Bench bench(3, state, ledger);
+    bench.connect_all_nodes();
+
+    const Position epoch_entry{Epoch(2), Index(4), 42};
+    Status status = bench.peer_status();
+    status.ballot = status.master_epoch = Epoch(2);
+    status.master = NodeId(2);
+    status.last = epoch_entry;
+    status.epoch_digest = epoch_entry.digest;
+    status.outline = {epoch_entry, {{Epoch(1), Index(2)}, {Epoch(2), Index(4), 42}}, {}};
+    const auto report = [&] {
+        bench.receive(
+            2, Heartbeat{
+                   Epoch(2), 1, 0, epoch_entry, {Index(4), Index(4)}, {}, {}, true, epoch_entry});
+        bench.receive(2, Propose{Epoch(2), {Epoch(1), Index(3), 32}, {}, Index(4), {}});
+        for (const uint32_t node : {2, 3}) bench.receive(node, status);
+        bench.sleep(100'000);
+        bench.sync();
+    };
+    report();
+    report();
+    EXPECT_EQ(bench.fatal(), "");
+    status.outline.lost = {state.known_confirmed};
+    report();
+    EXPECT_NE(bench.fatal(), "");
 }
 
 // A ledger with the entries 2 to 5 of epoch 1, and 6 to 7 of epoch 3.

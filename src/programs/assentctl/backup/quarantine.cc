@@ -55,7 +55,7 @@ fs::path find_newest_quarantine(const CommandLine& options, TimePoint deadline) 
     std::vector<std::string> directories =
         read_status(options, options.group, deadline).value("quarantined", Json::array());
     std::erase_if(directories, [](const fs::path& directory) {
-        return directory.filename().string().starts_with("aside-damaged-");
+        return directory.filename().string().starts_with(kCutDirectoryPrefix);
     });
     const auto newest = std::find_if(directories.rbegin(), directories.rend(), has_ledger);
     if (newest != directories.rend()) return *newest;
