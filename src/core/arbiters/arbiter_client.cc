@@ -256,13 +256,10 @@ void ArbiterClient::retire_replaced_arbiters() {
     for (const std::string& address : retiring_) {
         // A pending request is repeated unchanged, so that its response still counts.
         const ArbiterSession* session = sessions_.find(address);
-        const bool is_pending =
-            session && session->last_request &&
-            std::holds_alternative<ArbiterRetirement>(session->last_request->request);
-        send_to(address,
-                is_pending ? ArbiterRequest(session->last_request->request)
-                           : ArbiterRetirement{losses_.confirmed()},
-                {});
+        const auto* pending = session && session->last_request
+                                  ? std::get_if<ArbiterRetirement>(&session->last_request->request)
+                                  : nullptr;
+        send_to(address, pending ? *pending : ArbiterRetirement{losses_.confirmed()}, {});
     }
 }
 

@@ -16,6 +16,7 @@
 #include "core/replication/proposer.h"
 #include "core/status/availability_monitor.h"
 #include "core/status/stale_flags.h"
+#include "core/storage/durability.h"
 #include "core/storage/hard_state.h"
 #include "core/storage/log.h"
 #include "core/update_builder.h"
@@ -23,10 +24,10 @@
 namespace assent::core {
 
 LossDetector::LossDetector(const Components& components)
-    : options_(components.options), log_(components.log), outcomes_(components.outcomes),
-      view_(components.view), peers_(components.peers), master_state_(components.master_state),
-      availability_(components.availability), context_(components.context),
-      update_(components.update), hard_state_(components.hard_state),
+    : options_(components.options), log_(components.log), durability_(components.durability),
+      outcomes_(components.outcomes), view_(components.view), peers_(components.peers),
+      master_state_(components.master_state), availability_(components.availability),
+      context_(components.context), update_(components.update), hard_state_(components.hard_state),
       election_(components.election), mastership_(components.mastership),
       proposer_(components.proposer), stale_(components.stale) {}
 
@@ -313,8 +314,11 @@ void LossDetector::record_losses() {
 // The ledger proves a confirmation only with the next batch, so the last write of an idle group
 // would look undecided after a restart.
 void LossDetector::save_confirmed_entry() {
-    constexpr int64_t kSampleIntervalUs = 500'000;
-    next_sample_us_ = context_.now_us() + kSampleIntervalUs;
+    // Saving takes two syncs, so it would delay the writes if a slow disk made the group look idle.
+    constexpr int64_t kMinSampleIntervalUs = 500'000;
+    constexpr int kSyncsPerSample = 5;
+    next_sample_us_ = context_.now_us() +
+                      std::max(kMinSampleIntervalUs, kSyncsPerSample * durability_.peak_sync_us());
     const EntryId current = confirmed();
     const bool is_idle = std::exchange(sampled_confirmed_, current) == current;
     if (is_idle && !is_behind() && current != hard_state_.state().known_confirmed)

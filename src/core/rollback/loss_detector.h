@@ -109,6 +109,7 @@ class LossDetector {
     // Components that this class reads but does not modify.
     const Options& options_;
     const Log& log_;
+    const Durability& durability_;
     const OutcomeTracker& outcomes_;
     const ClusterView& view_;
     const PeerTable& peers_;

@@ -169,13 +169,12 @@ RecordStore::RequestResult RecordStore::handle_request(ClusterRecord& cluster,
         (cluster.groups.size() >= limits_.max_groups_per_cluster ||
          group_count_ >= limits_.groups)) {
         const bool is_cluster_limit = cluster.groups.size() >= limits_.max_groups_per_cluster;
-        response = {
-            request.id,
-            false,
-            {},
+        response = wire::ArbiterResponseFrame();
+        response.id = request.id;
+        response.refused =
             is_cluster_limit
                 ? "this arbiter has reached its limit on the number of groups for this cluster"
-                : "this arbiter has reached its limit on the total number of groups"};
+                : "this arbiter has reached its limit on the total number of groups";
         return result;
     }
     GroupRecord& group = cluster.groups[request.cluster];

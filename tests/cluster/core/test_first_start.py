@@ -164,8 +164,9 @@ def test_failed_start_gives_clients_retryable_error():
         host.daemon.kill()
         # Slow down the start, so that requests arrive before it fails.
         shim.read_delay(0.2)
-        with open(f"{host.state_directory}/kv/segment-0000000001", "r+b") as segment:
-            segment.write(b"nonsense")
+        segment = f"{host.state_directory}/kv/segment-0000000001"
+        os.unlink(segment)
+        os.mkdir(segment)
         clients = [
             Process(
                 f"client {n}",

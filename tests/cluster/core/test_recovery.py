@@ -11,6 +11,8 @@ from assentcluster import Cluster, Load, wait_for
 from assentcluster.runbook import Operator
 from assentcluster.state_backup import back_up_state, restore_state
 
+SHORT_STARTUP_WAIT = "startup_wait_ms: 2000\n"
+
 
 def check_data_and_writes(hosts):
     """
@@ -120,7 +122,7 @@ def test_conflicting_backup_is_quarantined():
     between. Two nodes start first and confirm writes in an epoch that the third node's backup also
     contains. The third node must quarantine its data and report that.
     """
-    with Cluster() as cluster:
+    with Cluster(assent=SHORT_STARTUP_WAIT) as cluster:
         last = cluster.start()
         others = cluster.others(last.node)
         copy = {host.node: f"{cluster.directory}/copy{host.node}" for host in cluster}
@@ -137,6 +139,7 @@ def test_conflicting_backup_is_quarantined():
         for host in cluster:
             host.daemon.kill()
             restore_state(host, copy[host.node])
+            host.erase_watermarks()
 
         for host in others:
             host.daemon.start()
@@ -166,10 +169,10 @@ def test_conflicting_backup_is_quarantined():
 @pytest.mark.time_limit(150)
 def test_node_with_lost_writes_quarantines_its_data():
     """A node is restored from an older backup while the only node that could detect the rollback is
-    down. The manual forbids this, because confirmed writes are lost. When the node that still has
-    those writes returns, it must exit and quarantine its data.
+    down for longer than startup_wait_ms, so confirmed writes are lost. When the node that still has
+    those writes returns, it must exit and quarantine its data, and the loss must be reported.
     """
-    with Cluster() as cluster:
+    with Cluster(assent=SHORT_STARTUP_WAIT) as cluster:
         cluster.start()
         assert cluster[1].put("base", "0").rc == 0
         cluster.wait_converged()
@@ -184,6 +187,7 @@ def test_node_with_lost_writes_quarantines_its_data():
         for node in (1, 2):
             cluster[node].daemon.stop()
         restore_state(cluster[2], copy)
+        cluster[2].erase_watermarks()
         for node in (2, 3):
             cluster[node].daemon.start()
         cluster.wait_master([2, 3])
@@ -200,3 +204,4 @@ def test_node_with_lost_writes_quarantines_its_data():
             "nodes 1 and 2 to have the same keys",
         )
         assert len(cluster[1].status()["quarantined"]) == 1
+        assert cluster[2].status()["losses"]

@@ -11,9 +11,9 @@ from assentcluster.etcd import EVERYTHING, GROUP, Client, Pair, Server, text
 
 
 @contextmanager
-def start_three_nodes():
+def start_three_nodes(settings=""):
     """Yields a running cluster and its assent-etcd processes by node."""
-    with Cluster(3, assent=GROUP) as cluster:
+    with Cluster(3, assent=settings + GROUP) as cluster:
         servers = {host.node: Server(host) for host in cluster}
         try:
             for host in cluster:
@@ -49,7 +49,7 @@ def put(host, key, value=""):
 
 @pytest.mark.time_limit(240)
 def test_store_from_an_abandoned_history_answers_no_linearizable_read():
-    with start_three_nodes() as (cluster, servers):
+    with start_three_nodes("startup_wait_ms: 2000\n") as (cluster, servers):
         restored, returning = cluster.others(3), cluster[3]
 
         def stop_all_and_run(command):
@@ -70,6 +70,8 @@ def test_store_from_an_abandoned_history_answers_no_linearizable_read():
         for _ in range(100):
             put(returning, "owner", "abandoned")
         stop_all_and_run("rm -r lib/assent lib/db; mv backup/assent backup/db lib")
+        for host in restored:
+            host.erase_watermarks()
         start(restored)
         put(cluster[1], "owner", "current")
         start([returning])
