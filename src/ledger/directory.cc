@@ -4,6 +4,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <cerrno>
 #include <cstring>
 
@@ -38,9 +39,13 @@ Result<void> replace_file_durably(Env& env, const std::string& path, std::string
 }
 
 Result<void> remove_file_durably(Env& env, const std::string& path) {
-    if (env.is_missing(path)) return {};
+    const size_t slash = path.rfind('/');
+    const std::string directory = path.substr(0, slash);
+    const auto names = env.list(directory);
+    if (!names) return Error{names.error()};
+    if (std::ranges::count(*names, path.substr(slash + 1)) == 0) return {};
     if (Result<void> result = env.unlink(path); !result) return result;
-    return env.sync_dir(path.substr(0, path.rfind('/')));
+    return env.sync_dir(directory);
 }
 
 }  // namespace assent::ledger
