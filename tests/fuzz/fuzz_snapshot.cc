@@ -15,7 +15,6 @@
 namespace {
 
 using namespace assent;
-using namespace assent::ctl;
 
 constexpr size_t kFixedHeaderBytes = 56;
 constexpr size_t kHistoryBytes = 40;

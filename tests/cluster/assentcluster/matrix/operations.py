@@ -199,6 +199,22 @@ def roll_back_one_node(deployment, host):
         deployment.start(host)
 
 
+def accept_loss_if_remembered(deployment):
+    """Follows the runbook if an arbiter has saved a confirmed write that no node has."""
+    [accept_loss] = deployment.operator.steps("Lost writes", 1)
+
+    def is_waiting():
+        return all(host.status()["lacks_confirmed_writes"] for host in deployment.hosts)
+
+    deployment.wait(
+        lambda: is_waiting() or deployment.hosts[0].status()["can_write"],
+        "the group to resume or to report the loss",
+    )
+    if is_waiting():
+        assert deployment.arbiters, "no host can remember the lost writes"
+        accept_loss(max(deployment.hosts, key=lambda host: host.indexes()["last"]))
+
+
 def roll_back_all_nodes(deployment, host):
     [declare_history] = deployment.operator.steps("All disks were rolled back", 1)
     deployment.start_lease(host, TTL_S)
@@ -209,6 +225,7 @@ def roll_back_all_nodes(deployment, host):
     deployment.contents = saved_contents
     with deployment.watch_return(*deployment.hosts):
         deployment.start(*deployment.hosts)
+        accept_loss_if_remembered(deployment)
     declare_history(host)
     declare_minimum_if_needed(deployment, host)
 
