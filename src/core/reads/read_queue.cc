@@ -22,11 +22,13 @@ ReadQueue::ReadQueue(const Components& components)
 // A new master has all confirmed entries, but it does not know its predecessor's confirm index
 // until its own EPOCH entry is confirmed (rule R6; Raft paper, section 8). A rejected write can
 // delay that indefinitely. It is therefore also sufficient to prove that no earlier master
-// confirmed the first undecided entry.
+// confirmed the first undecided entry. A forgotten acceptance is not given up for this purpose,
+// because the applications may accept the entry again, so that it survives.
 bool ReadQueue::is_confirm_index_current() const {
     if (master_state_.is_epoch_entry_confirmed()) return true;
     return master_state_.is_epoch_entry_stored() &&
-           canceller_.is_provably_unconfirmed(next(outcomes_.confirm_index()));
+           canceller_.is_provably_unconfirmed(next(outcomes_.confirm_index()),
+                                              Canceller::LostAcceptances::possible);
 }
 
 void ReadQueue::handle_read(Token token) {

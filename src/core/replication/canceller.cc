@@ -90,7 +90,7 @@ bool Canceller::is_blocked_by_rejections(Index index) const {
                       [&](const Voter& voter) { return !is_rejected_by(voter, index); });
 }
 
-bool Canceller::is_provably_unconfirmed(Index index) const {
+bool Canceller::is_provably_unconfirmed(Index index, LostAcceptances lost) const {
     // No earlier master has seen an entry of the current epoch.
     if (log_.epoch_at(index) == hard_state_.ballot()) return true;
     // Another host has seen the entry confirmed, so the voters have forgotten their acceptance.
@@ -101,9 +101,9 @@ bool Canceller::is_provably_unconfirmed(Index index) const {
     // the entry. Each voter set of a joint configuration is checked separately, because an earlier
     // master may have moved on to either set alone (rule R9).
     const auto may_have_accepted = [&](const Voter& voter) {
-        return is_possible_acceptor(voter, index);
+        return is_possible_acceptor(voter, index, lost);
     };
-    const bool is_in_sync_quorum_possible = !can_rule_out_in_sync_confirmation(index);
+    const bool is_in_sync_quorum_possible = !can_rule_out_in_sync_confirmation(index, lost);
     const auto lacks_quorum = [&](const VoterSet& voter_set) {
         if (is_majority(voter_set, may_have_accepted)) return false;
         return !(is_in_sync_quorum_possible &&
@@ -119,9 +119,10 @@ bool Canceller::is_provably_unconfirmed(Index index) const {
 // accepted in this epoch did not accept it for an earlier master either, unless it has lost data.
 // If every voter's node reports the entry in that way, no intact copy of an acceptance is left, and
 // waiting would save nothing.
-bool Canceller::is_possible_acceptor(const Voter& voter, Index index) const {
+bool Canceller::is_possible_acceptor(const Voter& voter, Index index, LostAcceptances lost) const {
     if (!denies_acceptance(voter.node, index)) return true;
     if (!may_have_forgotten_acceptances(voter)) return false;
+    if (lost == LostAcceptances::possible) return true;
     return !std::ranges::all_of(log_.configs_since(index), [&](const EntryPtr& entry) {
         return holds_for_all_voters(*entry->config, [&](const Voter& other) {
             return denies_acceptance(other.node, index) ||
@@ -154,14 +155,14 @@ bool Canceller::may_have_forgotten_acceptances(const Voter& voter) const {
 // members that have accepted everything that may have been confirmed (rule R14). It is therefore
 // enough to examine one set, provided that a majority of the arbiters held no newer set when they
 // voted for this master.
-bool Canceller::can_rule_out_in_sync_confirmation(Index index) const {
+bool Canceller::can_rule_out_in_sync_confirmation(Index index, LostAcceptances lost) const {
     const std::map<ArbiterId, ArbiterRecord>& records = master_state_.arbiter_votes();
     return std::any_of(records.begin(), records.end(), [&](const auto& id_and_record) {
         const InSyncSet& set = id_and_record.second.in_sync;
         const bool predates_entry = set.epoch < *log_.epoch_at(index);
         const bool has_non_acceptor =
             std::any_of(set.members.begin(), set.members.end(), [&](const Member& member) {
-                return !is_possible_acceptor(Voter{member.node, member.ledger}, index);
+                return !is_possible_acceptor(Voter{member.node, member.ledger}, index, lost);
             });
         const auto has_no_newer_set = [&](ArbiterId id) {
             const auto record = records.find(id);

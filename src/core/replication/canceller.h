@@ -21,22 +21,25 @@ class Canceller {
 
     // Returns whether the application of `voter` is known to reject the entry at `index`.
     bool is_rejected_by(const Voter& voter, Index index) const;
+    // How to treat an acceptance that every voter may have forgotten (rule R23).
+    enum class LostAcceptances : uint8_t { given_up, possible };
     // Returns whether the master can prove that no earlier master confirmed the entry at `index`.
-    bool is_provably_unconfirmed(Index index) const;
+    bool is_provably_unconfirmed(Index index,
+                                 LostAcceptances lost = LostAcceptances::given_up) const;
 
     // Proposes a CANCEL for each rejected write that cannot reach a quorum and is safe to cancel.
     void cancel_rejected_writes();
 
   private:
     // Returns true unless `voter` is known never to have accepted the entry at `index`.
-    bool is_possible_acceptor(const Voter& voter, Index index) const;
+    bool is_possible_acceptor(const Voter& voter, Index index, LostAcceptances lost) const;
     // Returns whether `node` reports the entry at `index` as durable but not accepted.
     bool denies_acceptance(NodeId node, Index index) const;
     // Returns whether the disk of `voter` was replaced, or may have lost data.
     bool may_have_forgotten_acceptances(const Voter& voter) const;
     // Returns whether the arbiters' records prove that no in-sync set confirmed the entry at
     // `index`.
-    bool can_rule_out_in_sync_confirmation(Index index) const;
+    bool can_rule_out_in_sync_confirmation(Index index, LostAcceptances lost) const;
     // Returns whether so many voters reject the entry at `index` that the rest cannot form a
     // quorum.
     bool is_blocked_by_rejections(Index index) const;

@@ -87,7 +87,7 @@ class Daemon : private ports::Clients, private ports::Peers {
     // group is open or can be repaired.
     void open_initial_groups();
     void repair_group(const std::string& name, uint64_t attempt,
-                      std::shared_ptr<repair::DamagedLedger> ledger, Index applied,
+                      const std::shared_ptr<repair::DamagedLedger>& ledger, Index applied,
                       int64_t retry_us);
     LedgerRepairs::Hooks make_repair_hooks();
     // Stops a group at once, and closes its client sessions with `reason`. Its files are then

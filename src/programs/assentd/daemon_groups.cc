@@ -188,7 +188,7 @@ void Daemon::load_group(const std::string& name, uint64_t attempt) {
 
 // Asks the peers once for the missing entries, and then loads the group again.
 void Daemon::repair_group(const std::string& name, uint64_t attempt,
-                          std::shared_ptr<repair::DamagedLedger> ledger, Index applied,
+                          const std::shared_ptr<repair::DamagedLedger>& ledger, Index applied,
                           int64_t retry_us) {
     using Outcome = repair::DamagedLedger::Outcome;
     const std::string dir = options_.state_dir + "/" + name;
@@ -222,7 +222,7 @@ void Daemon::repair_group(const std::string& name, uint64_t attempt,
                              [=, this] { load_group(name, attempt); });
         });
     };
-    repairs_.add_damaged(name, ledger, [=, this](LedgerRepairs::Responses responses) {
+    repairs_.add_damaged(name, ledger, [=, this](const LedgerRepairs::Responses& responses) {
         group_thread_.submit(++last_group_job_, [=] { return repair(responses); });
     });
 }

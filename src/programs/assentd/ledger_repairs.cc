@@ -95,7 +95,7 @@ void LedgerRepairs::handle_step(const std::string& group, Served& served, bool e
             ends_pass ? kScrubPauseFactor * std::exchange(served.steps_in_pass, 0) : 1;
         return scrub_later(group, id, intervals * kScrubIntervalUs);
     }
-    start_round(group, served, request, [=, this](Responses responses) {
+    start_round(group, served, request, [=, this](const Responses& responses) {
         const Served& current = *find(group, id);
         hooks_.run([=, this, ledger = current.open, scrubber = current.scrubber] {
             if (auto repair = scrubber->plan_repair(responses); !repair.is_empty())

@@ -147,14 +147,19 @@ TEST_F(HostedGroupTest, StaysResponsiveWhileLedgerIsReadForPeer) {
     entry->index = Index(1);
     entry->epoch = Epoch(3);
     entry->kind = EntryKind::epoch;
-    receive(2, Propose{Epoch(3), Position(), {entry}, Index(1), {}});
+    // The ledger keeps its last block in memory, so only a longer ledger is read from the disk.
+    auto write = std::make_shared<Entry>(*entry);
+    write->index = Index(2);
+    write->kind = EntryKind::write;
+    write->data.assign(16 << 10, 'x');
+    receive(2, Propose{Epoch(3), Position(), {entry, write}, Index(2), {}});
     test::run_until(loop_, [this] {
         // Repeat the heartbeat, because without a corosync view the node forgets the master at
         // every tick.
         heartbeat(2, 3);
         return std::any_of(sent_.begin(), sent_.end(), [](const Message& m) {
             const auto* ack = std::get_if<Ack>(&m);
-            return ack && ack->durable >= Index(1);
+            return ack && ack->durable >= Index(2);
         });
     });
 

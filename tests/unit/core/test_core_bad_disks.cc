@@ -302,6 +302,17 @@ TEST_F(InheritedWriteTest, IsNeverCancelledIfBootedVoterAndAcceptorCouldBeQuorum
     EXPECT_TRUE(is_cancelled_within(kOneSecondUs, {{2, make_rejection(false)}, {3, acceptance}}));
 }
 
+// The write may have been confirmed before the disks were reverted, and can still be accepted.
+TEST_F(InheritedWriteTest, DelaysReadsIfAllVotersMayHaveForgottenAcceptances) {
+    Ack undecided{epoch, Index(3), Index(1), {}};
+    undecided.may_have_forgotten = true;
+    EXPECT_FALSE(is_cancelled_within(kOneSecondUs, {{2, undecided}, {3, undecided}}));
+    EXPECT_FALSE(bench->status().availability.can_read);
+    undecided.may_have_forgotten = false;
+    EXPECT_FALSE(is_cancelled_within(kOneSecondUs, {{2, undecided}, {3, undecided}}));
+    EXPECT_TRUE(bench->status().availability.can_read);
+}
+
 TEST_F(InheritedWriteTest, IsCancelledWithoutAbsentVoterOnlyAfterWait) {
     bench->receive(2, bench->peer_status());
     EXPECT_FALSE(is_cancelled_within(3 * kOneSecondUs, {{2, make_rejection(true)}}));
