@@ -17,8 +17,8 @@ Result<void> make_durable_directory(Env& env, const std::string& path, mode_t mo
 // either its old or its new contents.
 Result<void> replace_file_durably(Env& env, const std::string& path, std::string_view contents);
 
-// Removes the file `path` if it exists, and blocks until the removal is durable. `path` must include
-// its directory.
+// Removes the file `path` if it exists, and blocks until the removal is durable. `path` must
+// include its directory.
 Result<void> remove_file_durably(Env& env, const std::string& path);
 
 }  // namespace assent::ledger

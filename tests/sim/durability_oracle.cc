@@ -268,7 +268,7 @@ void DurabilityOracle::check_final_history(const Node& master) {
         const Digest digest = entry.position.digest;
         if (!links_.contains(digest) || is_in_history(digest, end) || is_recorded_as_lost(entry))
             continue;
-        // An outline cannot tell the two entries apart (see the limits of rule R24).
+        // An outline cannot distinguish the two entries (see the limits of rule R24).
         if (!was_compared && has_twin(entry, end)) continue;
         // A later fault may have erased the entry from the history that replaced the ledger.
         const auto lost = lost_writes_.find(digest);

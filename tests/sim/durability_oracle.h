@@ -129,8 +129,8 @@ class DurabilityOracle {
     // Returns whether a voter's intact disk has the entry, and its acceptance if that is required.
     bool has_intact_copy(Digest entry, bool needs_acceptance) const;
     bool is_recorded_as_lost(const EntryId& entry) const;
-    // Returns whether the history that ends with `end` has another entry at the same position, which
-    // the same master has appended before or after it was resumed from a snapshot of its memory.
+    // Returns whether the history that ends with `end` has another entry at the same position and
+    // from the same master. Only a master that was resumed with its memory can append both.
     bool has_twin(const EntryId& entry, Digest end) const;
     std::optional<Exception> find_excuse(Digest write, bool was_cancelled) const;
 

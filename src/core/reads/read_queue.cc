@@ -23,7 +23,7 @@ ReadQueue::ReadQueue(const Components& components)
 // until its own EPOCH entry is confirmed (rule R6; Raft paper, section 8). A rejected write can
 // delay that indefinitely. It is therefore also sufficient to prove that no earlier master
 // confirmed the first undecided entry. A forgotten acceptance is not given up for this purpose,
-// because the applications may accept the entry again, so that it survives.
+// because the applications may accept the entry again, and the write then survives.
 bool ReadQueue::is_confirm_index_current() const {
     if (master_state_.is_epoch_entry_confirmed()) return true;
     return master_state_.is_epoch_entry_stored() &&

@@ -189,8 +189,8 @@ bool LossDetector::is_missing(const Evidence& evidence) const {
     return !is_given_up(evidence) && !contains(evidence.entry);
 }
 
-// The peers learn only of this entry. An older one would not do, because a candidate that has it
-// could not find out why this node refuses to vote.
+// The peers learn only of this entry. An older entry is not sufficient, because a candidate that
+// has that entry could not determine why this node refuses to vote.
 const LossDetector::Evidence* LossDetector::find_missing() const {
     const Evidence* newest = nullptr;
     for (const Evidence& evidence : evidence_) {
@@ -314,7 +314,7 @@ void LossDetector::record_losses() {
 // The ledger proves a confirmation only with the next batch, so the last write of an idle group
 // would look undecided after a restart.
 void LossDetector::save_confirmed_entry() {
-    // Saving takes two syncs, so it would delay the writes if a slow disk made the group look idle.
+    // A save takes two syncs, so the time between writes on a slow disk must not count as idle.
     constexpr int64_t kMinSampleIntervalUs = 500'000;
     constexpr int kSyncsPerSample = 5;
     next_sample_us_ = context_.now_us() +

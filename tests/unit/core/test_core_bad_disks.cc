@@ -185,7 +185,8 @@ TEST_F(NewDiskTest, RefusesToAcceptLossBecauseItCannotBeElected) {
     EXPECT_EQ(responses[0].detail->code, ReasonCode::non_voter_is_ahead);
 }
 
-// Returns a ledger of `nodes` voters and an arbiter, with a joint configuration that leads to `voters`.
+// Returns a ledger of `nodes` voters and an arbiter, with a joint configuration that leads to
+// `voters`.
 std::vector<EntryPtr> make_ledger_with_voter_change(uint32_t nodes, std::vector<Voter> voters) {
     std::vector<EntryPtr> ledger = Bench::ledger_with_arbiter(nodes, 1);
     auto joint = std::make_shared<Config>(*ledger[0]->config);
