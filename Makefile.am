@@ -96,6 +96,7 @@ include src/machine/local.mk
 include src/calls/local.mk
 include src/http/local.mk
 include src/diagnosis/local.mk
+include src/admin/local.mk
 include src/programs/assentctl/local.mk
 include src/programs/arbiterctl/local.mk
 include src/programs/bench/local.mk

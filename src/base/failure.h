@@ -17,12 +17,15 @@ inline constexpr int kExitConfig = 78;
 // An error that normally terminates the program with exit_code().
 class Failure : public std::runtime_error {
   public:
-    explicit Failure(const std::string& message, int exit_code = 1)
-        : std::runtime_error(message), exit_code_(exit_code) {}
+    explicit Failure(const std::string& message, int exit_code = 1, unsigned cause = 0)
+        : std::runtime_error(message), exit_code_(exit_code), cause_(cause) {}
     int exit_code() const { return exit_code_; }
+    // Returns a value of assent_cause_t in <assent/causes.h>, or 0 if only the exit code is known.
+    unsigned cause() const { return cause_; }
 
   private:
     int exit_code_;
+    unsigned cause_;
 };
 
 // The error case of a Result.

@@ -24,6 +24,7 @@ base_sources = \
 	src/base/event_fd.cc src/base/event_fd.h \
 	src/base/failure.h \
 	src/base/fd.h \
+	src/base/files.h \
 	src/base/rocksdb_log.h \
 	src/base/rocksdb_pointer.h \
 	src/base/hex.h src/base/histogram.h src/base/lifetime.h \

@@ -1,0 +1,6 @@
+noinst_LIBRARIES += src/admin/libassent_admin.a
+src_admin_libassent_admin_a_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS)
+admin_sources = \
+	src/admin/plan.cc src/admin/plan.h
+nodist_src_admin_libassent_admin_a_SOURCES = src/admin/libassent_admin_a.parts.cc
+EXTRA_src_admin_libassent_admin_a_SOURCES = $(admin_sources)
