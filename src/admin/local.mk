@@ -1,6 +1,9 @@
 noinst_LIBRARIES += src/admin/libassent_admin.a
-src_admin_libassent_admin_a_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS)
+src_admin_libassent_admin_a_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS) $(ARCHIVE_CFLAGS)
 admin_sources = \
-	src/admin/plan.cc src/admin/plan.h
+	src/admin/archive.cc src/admin/archive.h \
+	src/admin/plan.cc src/admin/plan.h \
+	src/admin/session.cc src/admin/session.h \
+	src/admin/tar_file.cc src/admin/tar_file.h
 nodist_src_admin_libassent_admin_a_SOURCES = src/admin/libassent_admin_a.parts.cc
 EXTRA_src_admin_libassent_admin_a_SOURCES = $(admin_sources)

@@ -22,6 +22,7 @@ base_sources = \
 	src/base/descriptors.cc src/base/descriptors.h \
 	src/base/directory.h \
 	src/base/event_fd.cc src/base/event_fd.h \
+	src/base/exit_code.h \
 	src/base/failure.h \
 	src/base/fd.h \
 	src/base/files.h \
@@ -33,6 +34,7 @@ base_sources = \
 	src/base/snapshot_header.cc src/base/snapshot_header.h \
 	src/base/lease_clock.h \
 	src/base/lease_page.h \
+	src/base/process.h \
 	src/base/progress_page.h \
 	src/base/log.cc src/base/log.h \
 	src/base/loop.cc src/base/loop.h \

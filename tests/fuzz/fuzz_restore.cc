@@ -2,7 +2,7 @@
 #include "core/assert.h"
 #include "fuzz/input.h"
 #include "group/restore/assessment.h"
-#include "programs/assentctl/backup/archive.h"
+#include "admin/archive.h"
 
 namespace {
 
@@ -14,7 +14,7 @@ void check_manifest(const std::string& text) {
             ASSENT_ASSERT(member.starts_with("files/") && member.find("/../") == std::string::npos);
             return std::string();
         };
-        ASSENT_ASSERT(!ctl::backup::parse_manifest(text, read_member).applications.empty());
+        ASSENT_ASSERT(!admin::parse_manifest(text, read_member).applications.empty());
     } catch (const Failure& failure) {
         ASSENT_ASSERT(failure.exit_code() == 65);
     }

@@ -103,7 +103,7 @@ def prepare_operations_root(name="operations", *more_packages):
         name,
         *"""adduser corosync curl etcd-client man-db nftables openssl
         procps libfmt9 libjemalloc2 libmicrohttpd12 libnghttp2-14 libprotobuf32 libprotobuf-lite32
-        libpugixml1v5 librocksdb7.8 libsodium23""".split(),
+        libarchive13 libpugixml1v5 librocksdb7.8 libsodium23""".split(),
         *more_packages,
     )
 

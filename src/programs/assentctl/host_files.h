@@ -7,6 +7,8 @@
 #include <string>
 #include <vector>
 
+#include "admin/archive.h"
+
 namespace assent::ctl {
 
 inline constexpr char kCorosyncConfPath[] = "/etc/corosync/corosync.conf";
@@ -17,21 +19,9 @@ inline constexpr char kEtcdConfPath[] = "/etc/assent-etcd/assent-etcd.conf";
 inline constexpr char kAgentDirectory[] = "/etc/assent/agent/";
 // The suffix of the copy that is kept when a file or directory is replaced. A time follows it.
 inline constexpr char kReplacedSuffix[] = ".replaced-";
-// The maximum size of all host files together.
-inline constexpr size_t kMaxHostFilesBytes = 8u << 20;
 
-struct HostFile {
-    // An absolute path.
-    std::string path;
-    // The permission bits, at most 0777.
-    uint32_t mode = 0644;
-    // The names of the user and the Unix group, because their numbers differ between hosts.
-    std::string owner = "root";
-    std::string group = "root";
-    // The contents, which may be secret.
-    std::string contents;
-    bool operator==(const HostFile&) const = default;
-};
+using admin::HostFile;
+using admin::kMaxHostFilesBytes;
 
 // Returns corosync.conf, corosync's key, the files below /etc/assent and /etc/assent-etcd, and the
 // keys and certificates that the settings name elsewhere, sorted by path. Missing files are

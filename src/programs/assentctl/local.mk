@@ -1,8 +1,7 @@
 noinst_LIBRARIES += src/programs/assentctl/libassent_ctl.a
-src_programs_assentctl_libassent_ctl_a_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS)
+src_programs_assentctl_libassent_ctl_a_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS) \
+	$(PUGIXML_CFLAGS)
 ctl_sources = \
-	src/programs/assentctl/backup/archive.cc \
-	src/programs/assentctl/backup/archive.h \
 	src/programs/assentctl/backup/backup.cc \
 	src/programs/assentctl/backup/backup.h \
 	src/programs/assentctl/backup/quarantine.cc \
@@ -45,7 +44,6 @@ ctl_sources = \
 	src/programs/assentctl/commands/txn.h \
 	src/programs/assentctl/commands/watch.cc \
 	src/programs/assentctl/commands/watch.h \
-	src/programs/assentctl/exit_code.h \
 	src/programs/assentctl/host_files.cc \
 	src/programs/assentctl/host_files.h \
 	src/programs/assentctl/lock/claims.cc \
@@ -72,8 +70,7 @@ ctl_sources = \
 	src/programs/assentctl/output/table.cc \
 	src/programs/assentctl/output/table.h \
 	src/programs/assentctl/program.cc \
-	src/programs/assentctl/program.h \
-	src/programs/assentctl/spawn.h
+	src/programs/assentctl/program.h
 nodist_src_programs_assentctl_libassent_ctl_a_SOURCES = \
 	src/programs/assentctl/libassent_ctl_a.parts.cc
 EXTRA_src_programs_assentctl_libassent_ctl_a_SOURCES = $(ctl_sources)
@@ -100,7 +97,7 @@ EXTRA_src_programs_assentctl_libassent_setup_a_SOURCES = $(setup_sources)
 # Each of the two libraries calls the other.
 ctl_libs = src/programs/assentctl/libassent_ctl.a src/programs/assentctl/libassent_setup.a \
 	./src/programs/assentctl/libassent_ctl.a src/admin/libassent_admin.a \
-	src/diagnosis/libassent_diagnosis.a $(calls_libs)
+	src/diagnosis/libassent_diagnosis.a $(calls_libs) $(ARCHIVE_LIBS) $(PUGIXML_LIBS)
 
 # The option parsers of assentctl and assent-bench are compiled together, because CLI11 takes longer
 # to compile than the rest of both programs.

@@ -15,7 +15,7 @@
 #include "base/version.h"
 #include "libassent/watch_position.h"
 #include "programs/assentctl/completion.h"
-#include "programs/assentctl/exit_code.h"
+#include "base/exit_code.h"
 
 namespace assent::ctl {
 namespace {

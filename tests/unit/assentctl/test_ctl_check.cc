@@ -220,20 +220,18 @@ TEST(SplitFindings, ReportsOldTieBreakerThatSurvivedReload) {
 }
 
 TEST(SplitFindings, ReportsPacemakerThatFencesWithoutQuorum) {
-    const std::string ignore = R"(<nvpair id="a" value="Ignore" name="no-quorum-policy"/>)";
+    const std::string ignore = R"(<nvpair id="a" value='Ignore' name="no-quorum-policy"/>)";
+    const auto parse_properties = [](const std::string& pairs) {
+        return parse_pacemaker_policy("<cib><crm_config>" + pairs + "</crm_config></cib>");
+    };
     TestFacts observed = cluster_with(2, {kOwnDevice, kArbiter});
-    observed.pacemaker = parse_pacemaker_policy(ignore);
+    observed.pacemaker = parse_properties(ignore);
     EXPECT_EQ(finding_ids(observed), Ids{"fencing-ignores-quorum"});
-    observed.pacemaker =
-        parse_pacemaker_policy(ignore + R"(<nvpair id="b" name="stonith-enabled" value="false"/>)");
-    EXPECT_EQ(finding_ids(observed), Ids());
-    observed.pacemaker = parse_pacemaker_policy(
-        R"(<nvpair name="no-quorum-policy" value="stop"/><nvpair value="ignore"/>)");
-    EXPECT_EQ(finding_ids(observed), Ids());
-    for (size_t size = 0; size < ignore.size(); size++) {
-        EXPECT_FALSE(parse_pacemaker_policy(ignore.substr(0, size)).has_resources);
-        EXPECT_FALSE(parse_pacemaker_policy(ignore.substr(size + 1)).fences_without_quorum);
-    }
+    for (const std::string& pairs :
+         {ignore + R"(<nvpair id="b" name="stonith-enabled" value="false"/>)",
+          std::string(R"(<nvpair name="no-quorum-policy" value="stop"/><nvpair value="ignore"/>)"),
+          "<!--" + ignore + "-->", "</crm_config>" + ignore + "<crm_config>", ignore + "<"})
+        EXPECT_FALSE(parse_properties(pairs).fences_without_quorum) << pairs;
 }
 
 TEST(SplitFindings, AdvisesOwnDeviceOnlyIfPacemakerHasResources) {

@@ -15,7 +15,7 @@
 #include "base/clock.h"
 #include "base/directory.h"
 #include "libassent/addresses.h"
-#include "programs/assentctl/backup/archive.h"
+#include "admin/archive.h"
 #include "programs/assentctl/commands/daemon_access.h"
 
 namespace assent::ctl::backup {

@@ -6,8 +6,12 @@
 #include <vector>
 
 #include "programs/assentctl/commands/snapshot.h"
+#include "programs/assentctl/host_files.h"
 
 namespace assent::ctl::backup {
+
+using admin::Archive, admin::Manifest, admin::SavedGroup;
+using admin::make_snapshot_path, admin::open_archive;
 
 // Returns the status of `group` as a JSON object.
 Json read_status(const CommandLine& options, const std::string& group, TimePoint deadline);

@@ -14,7 +14,7 @@
 #include "ledger/state_file.h"
 #include "libassent/addresses.h"
 #include "programs/assentctl/backup/backup.h"
-#include "programs/assentctl/spawn.h"
+#include "base/process.h"
 
 namespace assent::ctl::backup {
 
@@ -85,8 +85,8 @@ void export_state(const fs::path& directory, const std::string& group,
     const std::string program = find_helper_program("export-store", libexec_directory);
     if (program.empty())
         throw Failure("the program export-store is missing or not executable. Reinstall assent");
-    if (wait_for_exit(spawn({program, directory, scratch.path(), group, file}, STDERR_FILENO,
-                            STDERR_FILENO)) != 0)
+    if (!wait_for_success(
+            spawn({program, directory, scratch.path(), group, file}, {.output = STDERR_FILENO})))
         throw Failure("nothing was saved, because the quarantined store could not be exported");
 }
 

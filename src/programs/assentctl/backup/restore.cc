@@ -12,7 +12,7 @@
 #include "base/hex.h"
 #include "corosync/conf_file.h"
 #include "net/key_file.h"
-#include "programs/assentctl/backup/archive.h"
+#include "admin/archive.h"
 #include "programs/assentctl/backup/backup.h"
 #include "programs/assentctl/commands/confirmation.h"
 #include "programs/assentctl/commands/daemon_access.h"

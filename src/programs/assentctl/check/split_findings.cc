@@ -6,6 +6,7 @@
 #include <cctype>
 #include <nlohmann/json.hpp>
 #include <optional>
+#include <pugixml.hpp>
 
 #include "programs/assentctl/check/section_values.h"
 #include "programs/assentctl/check/split_rules.h"
@@ -225,19 +226,6 @@ std::optional<Finding> find_vote_conflict(const ClusterSetup& setup,
     return finding;
 }
 
-// Returns the value of the first <nvpair> with this name, or an empty string.
-std::string_view find_cib_property(std::string_view cib, const std::string& name) {
-    constexpr std::string_view kValue = " value=\"";
-    const size_t at = cib.find(" name=\"" + name + "\"");
-    const size_t begin = at == std::string_view::npos ? at : cib.rfind('<', at);
-    if (begin == std::string_view::npos) return {};
-    std::string_view tag = cib.substr(begin, cib.find('>', at) - begin);
-    const size_t start = tag.find(kValue);
-    if (start == std::string_view::npos) return {};
-    tag.remove_prefix(start + kValue.size());
-    return tag.substr(0, tag.find('"'));
-}
-
 bool is_cib_value(std::string_view text, std::initializer_list<std::string_view> candidates) {
     return std::ranges::any_of(candidates, [text](std::string_view candidate) {
         return std::ranges::equal(text, candidate,
@@ -300,13 +288,19 @@ Finding make_votes_finding(const ClusterSetup& setup, const QuorumRules& rules,
 }  // namespace
 
 PacemakerPolicy parse_pacemaker_policy(std::string_view cib) {
-    const auto is_off = [cib](const char* name) {
-        return is_cib_value(find_cib_property(cib, name), {"false", "no", "n", "off", "0"});
+    pugi::xml_document document;
+    if (!document.load_buffer(cib.data(), cib.size())) return {};
+    // A resource or a node can have an attribute with the name of a cluster property.
+    const auto find_property = [&document](const char* name) -> std::string_view {
+        const std::string path = fmt::format("//crm_config//nvpair[@name='{}']/@value", name);
+        return document.select_node(path.c_str()).attribute().value();
     };
-    return {.has_resources = cib.find("<primitive ") != std::string_view::npos,
-            .fences_without_quorum =
-                is_cib_value(find_cib_property(cib, "no-quorum-policy"), {"ignore"}) &&
-                !is_off("stonith-enabled") && !is_off("fencing-enabled")};
+    const auto is_off = [&](const char* name) {
+        return is_cib_value(find_property(name), {"false", "no", "n", "off", "0"});
+    };
+    return {.has_resources = bool(document.select_node("//resources//primitive")),
+            .fences_without_quorum = is_cib_value(find_property("no-quorum-policy"), {"ignore"}) &&
+                                     !is_off("stonith-enabled") && !is_off("fencing-enabled")};
 }
 
 std::vector<Finding> find_quorum_conflicts(const ClusterSetup& setup,

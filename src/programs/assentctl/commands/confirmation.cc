@@ -8,7 +8,7 @@
 
 #include "base/failure.h"
 #include "base/fd.h"
-#include "programs/assentctl/exit_code.h"
+#include "base/exit_code.h"
 
 namespace assent::ctl {
 

@@ -3,22 +3,22 @@
 #include <fcntl.h>
 #include <fmt/format.h>
 #include <fmt/ranges.h>
-#include <sys/mman.h>
 #include <unistd.h>
 
 #include <algorithm>
 #include <cerrno>
 #include <cstring>
 #include <filesystem>
-#include <fstream>
+#include <future>
 #include <map>
 #include <nlohmann/json.hpp>
 #include <sstream>
 
+#include "admin/tar_file.h"
 #include "base/clock.h"
-#include "base/fd.h"
+#include "base/files.h"
 #include "programs/assentctl/output/status_text.h"
-#include "programs/assentctl/spawn.h"
+#include "base/process.h"
 #include "proto/host.pb.h"
 
 namespace assent::ctl {
@@ -27,13 +27,12 @@ namespace {
 namespace fs = std::filesystem;
 using Command = std::vector<std::string>;
 
+constexpr size_t kMaxReportFileBytes = 16u << 20;
+
 // Returns the contents of a file, or an error message if the file cannot be read.
-std::string read_file_or_error(const fs::path& path) {
-    const std::ifstream file(path);
-    if (!file) return fmt::format("cannot read {}: {}\n", path.string(), std::strerror(errno));
-    std::stringstream text;
-    text << file.rdbuf();
-    return text.str();
+std::string read_file_or_error(const std::string& path) {
+    const auto text = read_file(path, kMaxReportFileBytes);
+    return text ? text->value_or(path + " does not exist\n") : text.error() + "\n";
 }
 
 // Maps the name of each file in the report to its contents.
@@ -43,50 +42,41 @@ using ReportFiles = std::map<std::string, std::string>;
 // service that it queries may hang.
 class CommandCollector {
   public:
-    explicit CommandCollector(double limit_s) : limit_s_(limit_s) {}
+    explicit CommandCollector(double limit_s) : limit_(limit_s) {}
 
-    void start(std::string file, Command command) {
-        Fd out(::memfd_create("output", MFD_CLOEXEC));
-        command.insert(command.begin(),
-                       {"timeout", "--verbose", "--signal=KILL", fmt::format("{}", limit_s_)});
-        const pid_t pid = out ? spawn(command, out.get(), out.get()) : 0;
-        running_.push_back({std::move(file), std::move(out), pid});
+    void start(const std::string& file, const Command& command) {
+        outputs_[file] = std::async(std::launch::async, [command, limit = limit_] {
+            const auto program =
+                capture_program(command,
+                                {.timeout = limit, .max_output_bytes = kMaxReportFileBytes});
+            if (!program) return program.error() + "\n";
+            return program->output + (program->status ? "" : "(killed at the time limit)\n");
+        });
     }
     // Waits for all commands, and stores the combined standard output and error of each in `files`.
     void finish(ReportFiles& files) {
-        for (const RunningCommand& command : std::exchange(running_, {})) {
-            wait_for_exit(command.pid);
-            files[command.file] =
-                command.pid ? read_file_or_error(fmt::format("/proc/self/fd/{}", command.out.get()))
-                            : "cannot start the command\n";
-        }
+        for (auto& [file, output] : outputs_) files[file] = output.get();
     }
 
   private:
-    struct RunningCommand {
-        std::string file;
-        Fd out;
-        pid_t pid;
-    };
-    const double limit_s_;
-    std::vector<RunningCommand> running_;
+    const std::chrono::duration<double> limit_;
+    std::map<std::string, std::future<std::string>> outputs_;
 };
 
-// Writes `files` as a tar.gz archive to the file descriptor `archive`. The files are staged in a
-// private temporary directory. Returns false on failure.
-bool write_archive(const ReportFiles& files, int archive) {
-    constexpr const char* kArchiveDirectory = "assent-report";
-    std::error_code error;
-    std::string staging = (fs::temp_directory_path(error) / "assent-report.XXXXXX").string();
-    if (!::mkdtemp(staging.data())) return false;
-    const fs::path directory = fs::path(staging) / kArchiveDirectory;
-    bool ok = fs::create_directory(directory, error);
-    for (const auto& [name, text] : files)
-        ok = ok && std::ofstream(directory / name) << text << std::flush;
-    ok = ok && wait_for_exit(spawn({"tar", "-czf", "-", "-C", staging, kArchiveDirectory}, archive,
-                                   STDERR_FILENO)) == 0;
-    fs::remove_all(staging, error);
-    return ok;
+// Creates the tar.gz file `path`, and removes it again if it cannot be completed.
+void write_report(const ReportFiles& files, const std::string& path) {
+    const Fd file(::open(path.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600));
+    if (const int error = errno; !file)
+        throw Failure(fmt::format("cannot create {}: {}", path, std::strerror(error)),
+                      int(error == EEXIST ? ExitCode::compare_failed : ExitCode::error));
+    try {
+        admin::TarWriter tar(file.get(), path, /*uses_gzip=*/true);
+        for (const auto& [name, text] : files) tar.add("assent-report/" + name, text);
+        tar.finish();
+    } catch (const Failure&) {
+        ::unlink(path.c_str());
+        throw;
+    }
 }
 
 std::string concatenate_files(const ReportFiles& files) {
@@ -219,21 +209,7 @@ CommandOutput run_report(const CommandLine& options, CommandContext& context) {
     files["corosync-cmap.txt"] = redact_secrets(files["corosync-cmap.txt"]);
     if (options.file == "-") return {ExitCode::done, concatenate_files(files), ""};
 
-    const Fd archive(::open(options.file.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600));
-    if (!archive) {
-        const ExitCode code = errno == EEXIST ? ExitCode::compare_failed : ExitCode::error;
-        return format_failure(
-            code, fmt::format("cannot create {}: {}", options.file, std::strerror(errno)), options);
-    }
-    if (!write_archive(files, archive.get())) {
-        ::unlink(options.file.c_str());
-        return format_failure(
-            ExitCode::error,
-            fmt::format("cannot create the report {}. Check that tar and gzip are installed, and "
-                        "that $TMPDIR and the destination have free space",
-                        options.file),
-            options);
-    }
+    write_report(files, options.file);
     if (options.format == OutputFormat::json)
         return {ExitCode::done,
                 dump_json(Json{{"schema", 1}, {"file", options.file}, {"nodes", coverage.nodes}}) +

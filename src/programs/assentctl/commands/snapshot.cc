@@ -9,7 +9,7 @@
 #include <optional>
 
 #include "base/hex.h"
-#include "programs/assentctl/backup/archive.h"
+#include "admin/archive.h"
 #include "programs/assentctl/commands/daemon_access.h"
 
 namespace assent::ctl {
@@ -136,7 +136,7 @@ CommandOutput run_snapshot_save(const CommandLine& options, lib::Client& client,
 
 CommandOutput run_snapshot_restore(const CommandLine& options, lib::Client& client,
                                    TransferDeadline& time_limit) {
-    const backup::Archive archive = backup::open_archive(options.file);
+    const admin::Archive archive = admin::open_archive(options.file);
     // Verifying the file may have taken a long time, so count it as progress.
     time_limit.record_progress();
     if (const pb::Reply connected = client.connect(time_limit.end); connected.code() != pb::DONE)
@@ -168,7 +168,7 @@ CommandOutput run_snapshot_restore(const CommandLine& options, lib::Client& clie
 }
 
 CommandOutput run_snapshot_inspect(const CommandLine& options) {
-    const backup::Archive archive = backup::open_archive(options.file);
+    const admin::Archive archive = admin::open_archive(options.file);
     CommandOutput output;
     if (!archive.manifest.time.empty() && options.format == OutputFormat::text)
         output.out = fmt::format("{}, with {} files of settings\n", archive.describe(),

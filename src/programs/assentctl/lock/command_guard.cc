@@ -17,7 +17,7 @@
 #include "base/hex.h"
 #include "base/argv.h"
 #include "programs/assentctl/lock/process_tree.h"
-#include "programs/assentctl/spawn.h"
+#include "base/process.h"
 
 namespace assent::ctl {
 namespace {

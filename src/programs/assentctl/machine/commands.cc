@@ -13,7 +13,7 @@
 #include "calls/json.h"
 #include "machine/framing.h"
 #include "machine/protocol.h"
-#include "programs/assentctl/backup/archive.h"
+#include "admin/archive.h"
 #include "programs/assentctl/commands/call.h"
 #include "programs/assentctl/commands/daemon_access.h"
 #include "programs/assentctl/commands/snapshot.h"
@@ -45,7 +45,7 @@ std::string read_checkpoint_file(std::string path, const CommandLine& options) {
     std::string bytes(machine::kCheckpointMagic.size(), '\0');
     if (file.read(bytes.data(), std::ssize(bytes)) && bytes == machine::kCheckpointMagic)
         return bytes.append(std::istreambuf_iterator<char>(file), {});
-    const backup::Archive archive = backup::open_archive(path);
+    const admin::Archive archive = admin::open_archive(path);
     std::vector<std::string> candidates;
     for (const auto& [name, saved] : archive.groups)
         if (saved.application != "kv") candidates.push_back(name);
@@ -54,7 +54,7 @@ std::string read_checkpoint_file(std::string path, const CommandLine& options) {
                                   fmt::join(candidates, ", ")),
                       int(ExitCode::usage));
     }
-    const backup::SavedGroup& saved = archive.require_group(
+    const admin::SavedGroup& saved = archive.require_group(
         options.has_group || candidates.empty() ? options.group : candidates[0]);
     return read_saved_group(saved.reader, saved.header);
 }

@@ -7,7 +7,7 @@
 #include <utility>
 #include <vector>
 
-#include "programs/assentctl/exit_code.h"
+#include "base/exit_code.h"
 #include "programs/assentctl/options.h"
 #include "programs/assentctl/output/encoding.h"
 #include "proto/client.pb.h"

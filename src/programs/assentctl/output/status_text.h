@@ -5,7 +5,7 @@
 #include <string>
 #include <vector>
 
-#include "programs/assentctl/exit_code.h"
+#include "base/exit_code.h"
 #include "programs/assentctl/output/encoding.h"
 
 namespace assent::ctl {

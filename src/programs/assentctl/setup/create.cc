@@ -9,7 +9,7 @@
 #include "corosync/settings.h"
 #include "net/keys.h"
 #include "net/token_key.h"
-#include "programs/assentctl/backup/archive.h"
+#include "admin/archive.h"
 #include "programs/assentctl/commands/confirmation.h"
 #include "programs/assentctl/setup/commands.h"
 #include "programs/assentctl/setup/installation.h"
@@ -77,7 +77,7 @@ Installation plan_creation(const SetupOptions& options, bool is_new_cluster) {
         plan.put_file(kAssentConfPath, 0644, read_optional_file(kAssentConfPath).value_or(""));
     } else {
         print_progress("Verifying " + options.backup);
-        const std::vector<HostFile> files = backup::open_archive(options.backup).manifest.files;
+        const std::vector<HostFile> files = admin::open_archive(options.backup).manifest.files;
         if (files.empty())
             fail(options.backup + " contains no settings. Use a complete backup, or omit --from",
                  ExitCode::bad_data);

@@ -17,12 +17,9 @@
 
 #include "base/directory.h"
 #include "base/users.h"
-#include "programs/assentctl/spawn.h"
 
 namespace assent::ctl::setup {
 namespace {
-
-constexpr size_t kMaxProgramOutputBytes = 1u << 20;
 
 [[noreturn]] void fail_on_path(const char* action, const std::string& path) {
     fail(fmt::format("cannot {} {}: {}", action, path, std::strerror(errno)));
@@ -101,33 +98,6 @@ void wait_until(const std::string& goal, Seconds timeout,
         }
         std::this_thread::sleep_for(std::chrono::milliseconds(200));
     }
-}
-
-Result<std::string> run_program(const std::vector<std::string>& arguments, Seconds timeout) {
-    int ends[2];
-    if (::pipe2(ends, O_CLOEXEC) != 0) fail_on_path("run", arguments[0]);
-    const Fd reader(ends[0]);
-    Fd writer(ends[1]);
-    const pid_t pid = spawn(arguments, writer.get(), writer.get());
-    if (!pid) return Error{fmt::format("cannot run {}. Check that it is in PATH", arguments[0])};
-    writer.reset();
-
-    const Deadline deadline = deadline_after(timeout);
-    std::string output;
-    for (ssize_t size = 1; size > 0;) {
-        if (!wait_for_descriptor(reader.get(), POLLIN, deadline)) {
-            ::kill(pid, SIGKILL);
-            output = fmt::format("it did not finish within {:g} seconds", timeout.count());
-            break;
-        }
-        char buffer[4096];
-        size = ::read(reader.get(), buffer, sizeof buffer);
-        if (size > 0 && output.size() < kMaxProgramOutputBytes) output.append(buffer, size_t(size));
-    }
-    if (wait_for_exit(pid) == 0) return output;
-    output.erase(output.find_last_not_of(".\n") + 1);
-    std::ranges::replace(output, '\n', ' ');
-    return Error{fmt::format("'{}' failed: {}", fmt::join(arguments, " "), output)};
 }
 
 void write_file(const HostFile& file) {

@@ -8,8 +8,9 @@
 #include <vector>
 
 #include "base/failure.h"
+#include "base/process.h"
 #include "net/address.h"
-#include "programs/assentctl/exit_code.h"
+#include "base/exit_code.h"
 #include "programs/assentctl/host_files.h"
 
 namespace assent::ctl::setup {
@@ -31,10 +32,6 @@ void print_progress(const std::string& text);
 // then every five. `goal` completes the phrase "waiting for".
 void wait_until(const std::string& goal, Seconds timeout,
                 const std::function<std::string()>& find_obstacle);
-
-// Runs a program from PATH, and returns its standard output and standard error. Returns an Error
-// with that output if the program fails or exceeds the timeout.
-Result<std::string> run_program(const std::vector<std::string>& arguments, Seconds timeout);
 
 // Replaces a file atomically and durably, and creates missing directories.
 void write_file(const HostFile& file);

@@ -1,8 +1,8 @@
-// Defines the exit codes of assentctl. They equal the values of Code in proto/client.proto, which
-// reuses Pacemaker's exit codes where an equivalent exists.
+// Defines the exit codes of the commands. They equal the values of Code in proto/client.proto,
+// which reuses Pacemaker's exit codes where an equivalent exists.
 #pragma once
 
-namespace assent::ctl {
+namespace assent {
 
 enum class ExitCode : int {
     done = 0,
@@ -69,4 +69,4 @@ constexpr const char* describe_exit_code(ExitCode code) {
     return "failed";
 }
 
-}  // namespace assent::ctl
+}  // namespace assent

@@ -1,0 +1,43 @@
+// Writes and lists tar files with libarchive. All functions block, and throw Failure on errors.
+#pragma once
+
+#include <cstdint>
+#include <map>
+#include <memory>
+#include <string>
+#include <string_view>
+
+struct archive;
+
+namespace assent::admin {
+
+// Writes a GNU tar file whose members only their owner can read.
+class TarWriter {
+  public:
+    // The caller keeps `fd` open, and syncs it after finish(). `path` appears in errors.
+    TarWriter(int fd, std::string path, bool uses_gzip);
+
+    void add(const std::string& name, std::string_view contents);
+    // Adds the contents of the file `source`, without holding them in memory.
+    void add_file(const std::string& name, const std::string& source);
+    void finish();
+
+  private:
+    void begin_member(const std::string& name, uint64_t size);
+    void write_data(std::string_view data);
+    void require(bool has_succeeded) const;
+
+    const std::string path_;
+    const std::unique_ptr<archive, int (*)(archive*)> archive_;
+};
+
+// The position of a member's data in its tar file.
+struct TarMember {
+    uint64_t offset = 0;
+    uint64_t size = 0;
+};
+
+// Returns the regular members of an uncompressed tar file by name, without reading their data.
+std::map<std::string, TarMember> list_tar_members(int fd);
+
+}  // namespace assent::admin
