@@ -78,6 +78,7 @@ proto_libs = proto/libothers.la proto/libkv.la proto/libclient.la $(PROTOBUF_LIB
 
 # ---- Layers, lowest first
 include src/base/local.mk
+include src/status/local.mk
 include src/core/local.mk
 include src/transport/local.mk
 include src/wire/local.mk

@@ -50,6 +50,7 @@ nav:
       - reference/python-state-machine.md
       - reference/python-client.md
       - reference/status-json.md
+      - reference/error-causes.md
       - reference/glossary.md
       - reference/stability.md
       - reference/application-protocol.md

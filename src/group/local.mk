@@ -76,6 +76,7 @@ noinst_LIBRARIES += src/group/libassent_descriptions.a
 src_group_libassent_descriptions_a_SOURCES = \
 	src/group/status/describe_log_record.cc src/group/status/describe_reason.cc \
 	src/group/status/descriptions.h
+group_dependencies = src/group/libassent_descriptions.a $(status_library)
 
 nodist_src_group_libassent_group_a_SOURCES = src/group/libassent_group_a.parts.cc
 EXTRA_src_group_libassent_group_a_SOURCES = $(group_sources)

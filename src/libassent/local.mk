@@ -31,7 +31,8 @@ EXTRA_src_libassent_libassent_client_la_SOURCES = $(client_sources)
 # program calls dlclose().
 lib_LTLIBRARIES += src/libassent/libassent.la
 assentincludedir = $(includedir)/assent
-assentinclude_HEADERS = include/assent/assent.h include/assent/assent.hpp include/assent/machine.h
+assentinclude_HEADERS = include/assent/assent.h include/assent/assent.hpp \
+	include/assent/causes.h include/assent/machine.h
 src_libassent_libassent_la_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS) $(GNUTLS_CFLAGS)
 src_libassent_libassent_la_CXXFLAGS = $(hidden_cxxflags)
 src_libassent_libassent_la_LDFLAGS = $(AM_LDFLAGS) -version-info 5:0:4 \

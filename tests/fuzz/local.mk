@@ -63,7 +63,7 @@ tests_fuzz_fuzz_arbiter_LDADD = $(fuzz_libs)
 tests_fuzz_fuzz_attached_SOURCES = tests/fuzz/fuzz_attached.cc
 tests_fuzz_fuzz_attached_CPPFLAGS = $(fuzz_cppflags)
 tests_fuzz_fuzz_attached_LDFLAGS = $(fuzz_ldflags)
-tests_fuzz_fuzz_attached_LDADD = src/group/libassent_group.a src/group/libassent_descriptions.a \
+tests_fuzz_fuzz_attached_LDADD = src/group/libassent_group.a $(group_dependencies) \
 	src/transport/libassent_transport.a src/app/libassent_app.a $(fuzz_libs)
 
 tests_fuzz_fuzz_ballot_SOURCES = tests/fuzz/fuzz_ballot.cc src/programs/assentd/quarantine.cc
@@ -180,7 +180,7 @@ tests_fuzz_fuzz_records_LDADD = tests/support/libmemory_env.a src/ledger/libasse
 tests_fuzz_fuzz_requests_SOURCES = tests/fuzz/fuzz_requests.cc
 tests_fuzz_fuzz_requests_CPPFLAGS = $(fuzz_cppflags)
 tests_fuzz_fuzz_requests_LDFLAGS = $(fuzz_ldflags)
-tests_fuzz_fuzz_requests_LDADD = src/group/libassent_group.a src/group/libassent_descriptions.a \
+tests_fuzz_fuzz_requests_LDADD = src/group/libassent_group.a $(group_dependencies) \
 	src/transport/libassent_transport.a src/app/libassent_app.a $(fuzz_libs)
 
 tests_fuzz_fuzz_restore_SOURCES = tests/fuzz/fuzz_restore.cc src/group/restore/assessment.cc

@@ -330,8 +330,8 @@ class TestManual(unittest.TestCase):
         self.assertEqual(keys - items, set())
 
     def test_status_page_lists_every_json_field(self) -> None:
-        code = read("src/group/status/status.cc").partition("StatusKeys status_keys(")[0]
-        fields = set(re.findall(r'[\[{]"(\w+)"[\],]', code))
+        code = read("src/status/json.cc").partition("Sessions::Session&")[0]
+        fields = set(re.findall(r'\("(\w+)", value\.', code))
         documented = set(re.findall(r"[`.](\w+)(?=[`.\[])", read("doc/reference/status-json.md")))
         self.assertIn("tolerated_failures", fields)
         self.assertEqual(fields - documented, set())

@@ -130,7 +130,7 @@ EXTRA_tests_regress_test_regress_daemon_SOURCES = \
 	tests/unit/group/peer_snapshots_support.h \
 	tests/unit/group/requests_support.h
 tests_regress_test_regress_daemon_LDADD = \
-	src/group/libassent_group.a src/group/libassent_descriptions.a \
+	src/group/libassent_group.a $(group_dependencies) \
 	src/transport/libassent_transport.a src/app/libassent_app.a \
 	src/corosync/libassent_corosync.a src/corosync/libassent_cmap.a \
 	tests/support/libmemory_env.a src/ledger/libassent_ledger.a $(net_test_libs) $(CPG_LIBS) \

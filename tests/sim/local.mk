@@ -166,7 +166,7 @@ nodist_tests_sim_libsim_a_SOURCES = tests/sim/libsim_a.parts.cc
 EXTRA_tests_sim_libsim_a_SOURCES = $(sim_runner)
 tests_sim_sim_SOURCES = tests/sim/main.cc
 sim_libraries = tests/sim/libsim.a tests/sim/libworld.a planted/libgroup.a \
-	src/group/libassent_descriptions.a planted/libledger.a planted/libcore.a \
+	$(group_dependencies) planted/libledger.a planted/libcore.a \
 	tests/lincheck/liblincheck.a $(sim_world_libs)
 tests_sim_sim_LDADD = $(sim_libraries) $(MALLOC_LIBS)
 
@@ -184,7 +184,7 @@ tests_sim_test_disk_LDADD = tests/support/libmemory_env.a src/core/libassent_inv
 check_PROGRAMS += tests/scenario/scenario_test
 tests_scenario_scenario_test_SOURCES = tests/scenario/runner.cc
 tests_scenario_scenario_test_LDADD = tests/sim/libworld.a src/group/libassent_group.a \
-	src/group/libassent_descriptions.a src/transport/libassent_transport.a \
+	$(group_dependencies) src/transport/libassent_transport.a \
 	src/repair/libassent_repair.a \
 	src/core/libassent_invariants.a src/core/libassent_core.a src/ledger/libassent_ledger.a \
 	$(sim_world_libs)

@@ -12,6 +12,7 @@ include tests/unit/assentd/local.mk
 include tests/unit/arbiterd/local.mk
 include tests/unit/assentctl/local.mk
 include tests/unit/exporter/local.mk
+include tests/unit/status/local.mk
 include tests/unit/sim/local.mk
 include tests/unit/libassent/local.mk
 include tests/unit/machine/local.mk

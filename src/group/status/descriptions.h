@@ -2,6 +2,8 @@
 // messages.
 #pragma once
 
+#include <assent/causes.h>
+
 #include <memory>
 #include <string>
 #include <vector>
@@ -15,6 +17,12 @@ namespace assent {
 std::string describe(const Reason& reason);
 inline std::string describe(const std::shared_ptr<const Reason>& reason) {
     return reason ? describe(*reason) : "";
+}
+// Returns the cause that clients receive for the reason, or 0 if there is no reason. Clients replace
+// a number that <assent/causes.h> does not list with the generic cause of the error's code.
+inline assent_cause_t to_cause(const Reason& reason) {
+    constexpr int kOffset = ASSENT_CAUSE_NO_VIEW - int(ReasonCode::no_view);
+    return reason ? assent_cause_t(kOffset + int(reason.code)) : ASSENT_CAUSE_NONE;
 }
 // Returns the log message for the record.
 std::string describe(const LogRecord& record);

@@ -1,28 +1,25 @@
 #include "group/status/status.h"
 
 #include <algorithm>
-#include <array>
-#include <nlohmann/json.hpp>
 
 #include "base/hex.h"
 #include "core/text.h"
 #include "group/status/descriptions.h"
+#include "status/causes.h"
 
 namespace assent {
 
 namespace {
-
-using Json = nlohmann::ordered_json;
 
 // Formats the ring ID in the same way as corosync.
 std::string format_ring_id(const RingId& ring) {
     return fmt::format("{:x}.{:x}", ring.representative.value, ring.sequence);
 }
 
-Json node_list_json(const std::vector<NodeId>& nodes) {
-    Json list = Json::array();
-    for (NodeId n : nodes) list.push_back(n.value);
-    return list;
+status::Nodes to_numbers(const std::vector<NodeId>& nodes) {
+    status::Nodes numbers;
+    for (const NodeId node : nodes) numbers.push_back(node.value);
+    return numbers;
 }
 
 uint64_t lag_of(const ReplicaView& view, const Progress& progress) {
@@ -36,185 +33,139 @@ bool is_progress_known(const GroupStatus& status, const Progress& progress) {
     return status.view.role == Role::master || (progress.node == status.node && status.view.master);
 }
 
-Json percentiles_json(const Percentiles& percentiles) {
-    return percentiles ? Json{{"p50", percentiles.p50_us}, {"p99", percentiles.p99_us}} : Json();
+std::optional<status::Percentiles> report_percentiles(const Percentiles& percentiles) {
+    if (!percentiles) return std::nullopt;
+    return status::Percentiles{percentiles.p50_us, percentiles.p99_us};
 }
 
-Json latency_json(const LatencyStats& stats) {
-    return {{"last_minute_us", percentiles_json(stats.last_minute)},
-            {"count", stats.all.count},
-            {"sum_us", stats.all.sum_us},
-            {"buckets_us", stats.all.buckets}};
-}
-
-Json bottleneck_json(const Reports& reports) {
-    return reports.bottleneck
-               ? Json{{"node", reports.bottleneck.value}, {"reason", reports.bottleneck_reason}}
-               : Json();
+status::Latency report_latency(const LatencyStats& stats) {
+    return {{stats.all.count, stats.all.sum_us, stats.all.buckets},
+            report_percentiles(stats.last_minute)};
 }
 
 // An application that is part of a mismatch still accepts writes, but is not shown as healthy.
-std::string application_state(const GroupStatus& status, NodeId node, const std::string& state) {
-    const bool has_mismatch = status.mismatch && std::count(status.mismatch->nodes.begin(),
-                                                            status.mismatch->nodes.end(), node);
-    return has_mismatch && state == to_string(AppState::healthy) ? "inconsistent" : state;
+status::Health report_health(const GroupStatus& status, NodeId node, std::string_view name) {
+    const status::Health health = status::parse_health(name);
+    const bool has_mismatch = status.mismatch && std::ranges::count(status.mismatch->nodes, node);
+    return has_mismatch && health == status::Health::healthy ? status::Health::inconsistent
+                                                             : health;
 }
 
-Json mismatch_json(const std::optional<Mismatch>& mismatch) {
-    return mismatch ? Json{{"index", mismatch->index.value},
-                           {"nodes", node_list_json(mismatch->nodes)},
-                           {"reason", describe_mismatch(*mismatch)}}
-                    : Json();
-}
-
-Json member_json(const GroupStatus& status, const Progress& progress) {
-    const bool known = is_progress_known(status, progress);
-    Json json;
-    json["node"] = progress.node.value;
-    for (const Node& n : status.cluster.nodes) {
-        if (n.id != progress.node) continue;
-        if (!n.name.empty()) json["name"] = n.name;
-        if (!n.configured.empty()) json["address"] = n.configured.begin()->second;
+status::Member report_member(const GroupStatus& status, const Progress& progress) {
+    status::Member member;
+    member.node = progress.node.value;
+    for (const Node& node : status.cluster.nodes) {
+        if (node.id != progress.node) continue;
+        member.name = node.name;
+        if (!node.configured.empty()) member.address = node.configured.begin()->second;
     }
-    if (const auto reported = status.reports.versions.find(progress.node);
-        reported != status.reports.versions.end())
-        json["version"] = reported->second;
-    json["ledger_id"] = format_hex(progress.ledger.value);
-    json["votes"] = progress.votes;
-    json["present"] = progress.present;
-    json["durable"] = known ? Json(progress.durable.value) : Json();
-    json["accepted"] = known ? Json(progress.accepted.value) : Json();
-    json["lag"] = known ? Json(lag_of(status.view, progress)) : Json();
-    const auto rate = status.rates.find(progress.node);
-    json["per_second"] = rate == status.rates.end() ? Json() : Json(rate->second.per_second);
-    json["seconds_left"] = rate == status.rates.end() ? Json() : Json(rate->second.seconds_left);
-    json["loading"] = progress.loading == LoadProgress()
-                          ? Json()
-                          : Json{{"bytes", progress.loading.bytes},
-                                 {"estimated_bytes", progress.loading.estimated_total_bytes}};
-    json["bytes_per_second"] =
-        rate == status.rates.end() ? Json() : Json(rate->second.bytes_per_second);
-    json["application"] = application_state(status, progress.node, progress.application);
+    if (status.reports.versions.contains(progress.node))
+        member.version = status.reports.versions.at(progress.node);
+    member.ledger_id = format_hex(progress.ledger.value);
+    member.votes = progress.votes;
+    member.is_present = progress.present;
+    if (is_progress_known(status, progress)) {
+        member.durable = progress.durable.value;
+        member.accepted = progress.accepted.value;
+        member.lag = lag_of(status.view, progress);
+    }
+    if (const auto rate = status.rates.find(progress.node); rate != status.rates.end()) {
+        member.entries_per_second = rate->second.per_second;
+        member.seconds_left = rate->second.seconds_left;
+        member.bytes_per_second = rate->second.bytes_per_second;
+    }
+    if (progress.loading != LoadProgress())
+        member.loading = {progress.loading.bytes, progress.loading.estimated_total_bytes};
+    member.health = report_health(status, progress.node, progress.application);
     // The built-in application's version is a store format, which "application.format" reports.
-    if (progress.application_version && status.application_kind == std::string_view("attached"))
-        json["application_version"] = progress.application_version;
-    json["disk"] = !progress.has_space ? "nearly full" : progress.slow_disk ? "slow" : "";
-    json["sync_us"] = progress.sync_us ? Json(progress.sync_us) : Json();
-    if (progress.loss_percent) json["packet_loss_percent"] = progress.loss_percent;
-    const auto reported = status.reports.times.find(progress.node);
-    const NodeTimes times =
-        progress.present && reported != status.reports.times.end() ? reported->second : NodeTimes();
-    json["disk_us"] = percentiles_json(times.disk);
-    json["application_us"] = percentiles_json(times.application);
-    json["ack_us"] = percentiles_json(times.ack);
-    return json;
+    if (status::parse_application_kind(status.application_kind) ==
+        status::ApplicationKind::attached)
+        member.application_version = progress.application_version;
+    member.disk = !progress.has_space  ? status::DiskState::nearly_full
+                  : progress.slow_disk ? status::DiskState::slow
+                                       : status::DiskState::healthy;
+    member.sync_us = uint64_t(progress.sync_us);
+    member.packet_loss_percent = progress.loss_percent;
+    if (progress.present && status.reports.times.contains(progress.node)) {
+        const NodeTimes& times = status.reports.times.at(progress.node);
+        member.disk_latency = report_percentiles(times.disk);
+        member.application_latency = report_percentiles(times.application);
+        member.ack_latency = report_percentiles(times.ack);
+    }
+    return member;
 }
 
-Json member_list_json(const GroupStatus& status, bool voters) {
-    Json list = Json::array();
-    for (const Progress& progress : status.view.peers) {
-        if (progress.voter == voters && (voters || status.view.state.cluster))
-            list.push_back(member_json(status, progress));
+status::Arbiter report_arbiter(const GroupStatus& status, const ArbiterStatus& source) {
+    status::Arbiter arbiter;
+    arbiter.address = source.address;
+    if (source.id) arbiter.id = format_hex(source.id.value);
+    arbiter.is_reachable = source.reachable;
+    arbiter.can_store = source.reachable && source.problem.empty();
+    arbiter.problem = source.problem;
+    if (const auto found = status.arbiter_conflicts.find(source.address);
+        found != status.arbiter_conflicts.end()) {
+        arbiter.refuses_this_node_as_clone = found->second.is_refused_as_clone;
+        arbiter.refused_clones = found->second.refused_clones;
     }
-    return list;
+    arbiter.is_up_to_date = source.up_to_date && !arbiter.refuses_this_node_as_clone;
+    for (const ArbiterStatus& other : status.view.arbiters) {
+        const bool is_duplicate =
+            source.id && other.id == source.id && other.address != source.address;
+        if (is_duplicate && arbiter.duplicate_of.empty()) arbiter.duplicate_of = other.address;
+    }
+    return arbiter;
 }
 
-void add_report(const pb::ApplicationReport& report, Json& application) {
-    if (report.active_version()) {
-        application["active_version"] = report.active_version();
-        application["upgrade_held"] = report.is_upgrade_held();
-    }
-    for (const pb::ApplicationReport::Method& method : report.methods()) {
-        application["methods"].push_back({{"name", method.name()},
-                                          {"calls", method.calls()},
-                                          {"errors", method.errors()},
-                                          {"duration_us", method.duration_us()}});
-    }
-}
-
-Json voter_changes_json(const GroupStatus& status) {
-    Json list = Json::array();
-    for (const VoterChange& step : status.view.availability.voter_changes) {
-        list.push_back({{"node", step.node ? Json(step.node.value) : Json()},
-                        {"change", describe(step.description)},
-                        {"waits_for", describe(step.waits_for)}});
-    }
-    return list;
-}
-
-// Returns another address that leads to the same arbiter, or null if there is none.
-Json duplicate_address_json(const std::vector<ArbiterStatus>& all, const ArbiterStatus& arbiter) {
-    for (const ArbiterStatus& other : all) {
-        if (arbiter.id && other.id == arbiter.id && other.address != arbiter.address)
-            return other.address;
-    }
-    return {};
-}
-
-Json arbiters_json(const GroupStatus& status) {
-    Json list = Json::array();
-    for (const ArbiterStatus& arbiter : status.view.arbiters) {
-        const auto found = status.arbiter_conflicts.find(arbiter.address);
-        const auto conflict =
-            found == status.arbiter_conflicts.end() ? ports::ArbiterConflict() : found->second;
-        list.push_back({{"address", arbiter.address},
-                        {"id", arbiter.id ? Json(format_hex(arbiter.id.value)) : Json()},
-                        {"reachable", arbiter.reachable},
-                        {"can_store", arbiter.reachable && arbiter.problem.empty()},
-                        {"problem", arbiter.problem},
-                        {"up_to_date", arbiter.up_to_date && !conflict.is_refused_as_clone},
-                        {"refused_as_clone", conflict.is_refused_as_clone},
-                        {"refused_clones",
-                         conflict.refused_clones.empty() ? Json() : Json(conflict.refused_clones)},
-                        {"duplicate_of", duplicate_address_json(status.view.arbiters, arbiter)}});
-    }
-    return list;
-}
-
-// The buckets have the same bounds as those of latency_json().
-Json round_trip_json(const net::PeerTraffic& traffic) {
-    const auto& samples = traffic.round_trips_us;
-    Json buckets = Json::array();
+status::Link report_link(const net::PeerConnectionState& connection) {
+    const auto& samples = connection.traffic.round_trips_us;
+    status::Histogram round_trip{samples.count(), connection.traffic.round_trip_sum_us, {}};
+    // The buckets have the same bounds as those of the other latencies.
     uint64_t count = 0;
     for (size_t i = 0; i + 1 < samples.kBucketCount; ++i) {
         count += samples.count_in_bucket(i);
-        if (samples.upper_bound_of(i) >= 64) buckets.push_back({samples.upper_bound_of(i), count});
+        if (samples.upper_bound_of(i) >= 64)
+            round_trip.buckets.emplace_back(samples.upper_bound_of(i), count);
     }
-    return {{"count", samples.count()},
-            {"sum_us", traffic.round_trip_sum_us},
-            {"buckets_us", buckets}};
+    return {.node = connection.node.value,
+            .is_up = connection.up,
+            .has_small_packets = connection.small_segments,
+            .address = connection.address,
+            .reason = connection.error,
+            .key_source = status::parse_key_source(connection.keys),
+            .sent_bytes = connection.traffic.sent_bytes,
+            .received_bytes = connection.traffic.received_bytes,
+            .failures = connection.traffic.failures,
+            .round_trip = std::move(round_trip)};
 }
 
-Json connections_json(const GroupStatus& status) {
-    Json list = Json::array();
-    for (const net::PeerConnectionState& connection : status.connections)
-        list.push_back({{"node", connection.node.value},
-                        {"up", connection.up},
-                        {"address", connection.address},
-                        {"reason", connection.error},
-                        {"key_source", connection.keys},
-                        {"small_packets", connection.small_segments},
-                        {"sent_bytes", connection.traffic.sent_bytes},
-                        {"received_bytes", connection.traffic.received_bytes},
-                        {"failures", connection.traffic.failures},
-                        {"round_trip", round_trip_json(connection.traffic)}});
-    return list;
+status::Status::Replication report_replication(const ReplicationStatus& source) {
+    const auto& [too_large, silent, backlogged, follows_master] = source.fallbacks;
+    return {source.is_cpg_mode ? status::ReplicationMode::cpg : status::ReplicationMode::automatic,
+            {source.proposals.cpg, source.proposals.tcp},
+            {source.acks.cpg, source.acks.tcp},
+            {too_large, silent, backlogged, follows_master}};
 }
 
-Json replication_json(const ReplicationStatus& replication) {
-    return {{"mode", replication.is_cpg_mode ? "cpg" : "auto"},
-            {"proposals", {{"cpg", replication.proposals.cpg}, {"tcp", replication.proposals.tcp}}},
-            {"acks", {{"cpg", replication.acks.cpg}, {"tcp", replication.acks.tcp}}},
-            {"fallbacks",
-             {{"too_large", replication.fallbacks.too_large},
-              {"silent", replication.fallbacks.silent},
-              {"backlogged", replication.fallbacks.backlogged},
-              {"follows_master", replication.fallbacks.follows_master}}}};
-}
-
-// Names and reasons may contain arbitrary bytes, so invalid UTF-8 is replaced with U+FFFD.
-std::string serialize(const Json& json) {
-    return json.dump(-1, ' ', false, Json::error_handler_t::replace);
+status::Membership report_membership(const GroupStatus& status) {
+    const ReplicaStatus& view = status.view;
+    status::Membership out;
+    out.group = status.group;
+    out.cluster_id = format_cluster_id(view.state.cluster);
+    out.reason = describe(view.availability.reason);
+    for (const Progress& progress : view.peers) {
+        if (progress.voter || view.state.cluster)
+            (progress.voter ? out.voters : out.observers)
+                .push_back(report_member(status, progress));
+    }
+    out.in_sync = to_numbers(view.in_sync);
+    for (const ArbiterStatus& arbiter : view.arbiters)
+        out.arbiters.push_back(report_arbiter(status, arbiter));
+    for (const VoterChange& step : view.availability.voter_changes)
+        out.voter_changes.push_back(
+            {step.node.value, describe(step.description), describe(step.waits_for)});
+    if (status.reports.bottleneck)
+        out.bottleneck = {status.reports.bottleneck.value, status.reports.bottleneck_reason};
+    return out;
 }
 
 }  // namespace
@@ -270,11 +221,12 @@ void CatchUpMeter::sample(int64_t now_us, const ReplicaStatus& view) {
     }
 }
 
-std::string node_state_name(const ReplicaView& view) {
-    if (!view.state.cluster || view.members.empty()) return "waiting";
-    if (view.role == Role::master) return "master";
-    if (view.observer) return "observer";
-    return view.role == Role::candidate ? "candidate" : "follower";
+status::NodeState get_node_state(const ReplicaView& view) {
+    using enum status::NodeState;
+    if (!view.state.cluster || view.members.empty()) return waiting;
+    if (view.role == Role::master) return master;
+    if (view.observer) return observer;
+    return view.role == Role::candidate ? candidate : follower;
 }
 
 std::string format_cluster_id(const ClusterId& id) {
@@ -355,123 +307,98 @@ std::string describe_foreign_cluster(NodeId other) {
         other);
 }
 
+status::Application report_application(const GroupStatus& status) {
+    status::Application out;
+    out.kind = status::parse_application_kind(status.application_kind);
+    out.state = report_health(status, status.node, to_string(status.application.state));
+    out.reason = application_reason(status);
+    out.applied = status.view.applied.value;
+    out.durable = status.application.durable.value;
+    out.format = status.application_format;
+    out.is_checkpoint_overdue = status.application.is_checkpoint_overdue;
+    if (!status.application.report) return out;
+    const pb::ApplicationReport& report = *status.application.report;
+    if (report.active_version()) {
+        out.active_version = report.active_version();
+        out.is_upgrade_held = report.is_upgrade_held();
+    }
+    for (const pb::ApplicationReport::Method& method : report.methods())
+        out.methods.push_back(
+            {method.name(), method.calls(), method.errors(), method.duration_us()});
+    return out;
+}
+
 }  // namespace
 
-std::string status_json(const GroupStatus& status) {
+status::Status report_status(const GroupStatus& status) {
     const ReplicaStatus& view = status.view;
-    Json json;
-    json["schema"] = 1;
-    json["group"] = status.group;
-    json["cluster_id"] = format_cluster_id(view.state.cluster);
-    json["history_id"] = format_cluster_id(status.history);
-    json["fencing_number"] = status.fencing_number;
-    json["restoring"] = status.is_restoring;
-    json["last_backup_ms"] = status.last_backup_ms;
+    status::Status out;
+    static_cast<status::Membership&>(out) = report_membership(status);
+    out.history_id = format_cluster_id(status.history);
+    out.fencing_number = status.fencing_number;
+    out.is_restoring = status.is_restoring;
+    out.last_backup_ms = uint64_t(status.last_backup_ms);
     if (const Ancestor& old = view.config.ancestor; old.cluster)
-        json["ancestor"] = {{"cluster_id", format_cluster_id(old.cluster)},
-                            {"index", old.last_index.value}};
-    json["node"] = status.node.value;
-    if (const auto own = status.reports.versions.find(status.node);
-        own != status.reports.versions.end())
-        json["version"] = own->second;
-    json["state"] = node_state_name(view);
-    json["reason"] = describe(view.availability.reason);
-    json["quorate"] = view.quorate;
-    json["epoch"] = view.state.ballot.value;
-    json["master"] = view.master ? Json(view.master.value) : Json();
-    json["can_write"] = view.availability.can_write;
-    json["can_read"] = view.availability.can_read;
-    json["tolerated_failures"] = view.availability.tolerated_failures;
-    json["critical_nodes"] = node_list_json(view.availability.critical_nodes);
-    json["tolerance_reason"] = describe(view.availability.tolerance_reason);
-    json["in_sync"] = node_list_json(view.in_sync);
-    json["in_sync_for_all_groups"] =
-        status.nodes_serving_all_groups ? node_list_json(*status.nodes_serving_all_groups) : Json();
-    json["arbiters"] = arbiters_json(status);
-    json["view"] = {{"ring", format_ring_id(view.ring)},
-                    {"members", node_list_json(view.members)},
-                    {"changes", view.ring_changes}};
-    json["dead_paths"] = Json::array();
-    for (const auto& [arbiter, b] : view.broken_links)
-        json["dead_paths"].push_back(node_list_json({arbiter, b}));
-    json["index"] = {{"first", status.first.value},       {"last", view.last.index.value},
-                     {"durable", view.durable.value},     {"stored", view.stored.value},
-                     {"confirmed", view.confirmed.value}, {"applied", view.applied.value}};
-    json["foreign_node"] = view.foreign_node ? Json(view.foreign_node.value) : Json();
-    json["config_problem"] = !status.config_problem.empty() || !view.foreign_node
-                                 ? status.config_problem
-                                 : describe_foreign_cluster(view.foreign_node);
-    json["ledger_damage"] = status.ledger_damage;
-    json["lacks_confirmed_writes"] = view.lacks_confirmed_entries;
-    json["losses"] = Json::array();
-    for (const Loss& loss : view.losses) {
-        json["losses"].push_back({{"epoch", loss.last.position.epoch.value},
-                                  {"index", loss.last.position.index.value},
-                                  {"holder", loss.holder ? Json(loss.holder.value) : Json()},
-                                  {"time_ms", loss.time_ms}});
-    }
-    json["quarantined"] = status.ledger.quarantined;
-    json["replaced_data"] = status.ledger.replaced;
-    json["mismatch"] = mismatch_json(status.mismatch);
-    json["voters"] = member_list_json(status, true);
-    json["observers"] = member_list_json(status, false);
-    json["voter_changes"] = voter_changes_json(status);
-    json["bottleneck"] = bottleneck_json(status.reports);
-    json["links"] = connections_json(status);
-    json["replication"] = replication_json(status.replication);
-    json["application"] = {{"kind", status.application_kind},
-                           {"state", application_state(status, status.node,
-                                                       to_string(status.application.state))},
-                           {"reason", application_reason(status)},
-                           {"applied", view.applied.value},
-                           {"durable", status.application.durable.value}};
-    if (status.application_format) json["application"]["format"] = status.application_format;
-    if (status.application.is_checkpoint_overdue) json["application"]["checkpoint_overdue"] = true;
-    if (status.application.report) add_report(*status.application.report, json["application"]);
-    json["ledger"] = {{"bytes", status.ledger.kept_bytes},
-                      {"retain_bytes", status.ledger.retain_bytes},
-                      {"quota_bytes", status.ledger.quota_bytes},
-                      {"disk_free_bytes", status.ledger.free_bytes},
-                      {"retention_reason", describe_retention(status)}};
+        out.ancestor = {format_cluster_id(old.cluster), old.last_index.value};
+    out.node = status.node.value;
+    if (status.reports.versions.contains(status.node))
+        out.version = status.reports.versions.at(status.node);
+    out.state = get_node_state(view);
+    if (view.availability.reason)
+        out.cause = status::select_cause(view.master ? pb::NO_MAJORITY : pb::NO_MASTER,
+                                         to_cause(view.availability.reason));
+    out.is_quorate = view.quorate;
+    out.epoch = view.state.ballot.value;
+    out.master = view.master.value;
+    out.can_write = view.availability.can_write;
+    out.can_read = view.availability.can_read;
+    out.tolerated_failures = view.availability.tolerated_failures;
+    out.critical_nodes = to_numbers(view.availability.critical_nodes);
+    out.tolerance_reason = describe(view.availability.tolerance_reason);
+    if (status.nodes_serving_all_groups)
+        out.in_sync_for_all_groups = to_numbers(*status.nodes_serving_all_groups);
+    out.view = {format_ring_id(view.ring), to_numbers(view.members), view.ring_changes};
+    for (const auto& [from, to] : view.broken_links)
+        out.dead_paths.emplace_back(from.value, to.value);
+    out.index = {status.first.value, view.last.index.value, view.durable.value,
+                 view.stored.value,  view.confirmed.value,  view.applied.value};
+    out.foreign_node = view.foreign_node.value;
+    out.config_problem = !status.config_problem.empty() || !view.foreign_node
+                             ? status.config_problem
+                             : describe_foreign_cluster(view.foreign_node);
+    out.ledger_damage = status.ledger_damage;
+    out.lacks_confirmed_writes = view.lacks_confirmed_entries;
+    for (const Loss& loss : view.losses)
+        out.losses.push_back({loss.last.position.epoch.value, loss.last.position.index.value,
+                              loss.holder.value, uint64_t(loss.time_ms)});
+    out.quarantined = status.ledger.quarantined;
+    out.replaced_data = status.ledger.replaced;
+    if (const std::optional<Mismatch>& mismatch = status.mismatch)
+        out.mismatch = {mismatch->index.value, to_numbers(mismatch->nodes),
+                        describe_mismatch(*mismatch)};
+    for (const net::PeerConnectionState& connection : status.connections)
+        out.links.push_back(report_link(connection));
+    out.replication = report_replication(status.replication);
+    out.application = report_application(status);
+    out.ledger = {status.ledger.kept_bytes, status.ledger.retain_bytes, status.ledger.quota_bytes,
+                  status.ledger.free_bytes, describe_retention(status)};
     if (const std::optional<LeaseUsage>& usage = status.leases) {
-        json["leases"] = {{"count", usage->leases},
-                          {"keys", usage->keys},
-                          {"bytes", usage->lease_bytes},
-                          {"quota_bytes", usage->lease_quota_bytes}};
-        json["claims"] = {{"held", usage->claims_held},
-                          {"waiting", usage->claims_waiting},
-                          {"bytes", usage->claim_bytes},
-                          {"quota_bytes", usage->claim_quota_bytes}};
+        out.leases = {usage->leases, usage->keys, usage->lease_bytes, usage->lease_quota_bytes};
+        out.claims = {usage->claims_held, usage->claims_waiting, usage->claim_bytes,
+                      usage->claim_quota_bytes};
     }
-    json["writes"] = {{"confirmed", view.writes_confirmed},
-                      {"cancelled", view.writes_cancelled},
-                      {"unknown", status.requests.unknown}};
-    json["reads"] = {{"master", status.requests.reads_master},
-                     {"forwarded", status.requests.reads_forwarded},
-                     {"local", status.requests.reads_local}};
-    json["master_changes"] = status.master_changes;
-    json["sessions"] = status.sessions;
-    json["latency"] = {{"write", latency_json(status.latency.write)},
-                       {"read", latency_json(status.latency.read)},
-                       {"disk", latency_json(status.latency.disk)},
-                       {"application", latency_json(status.latency.application)}};
-    return serialize(json);
+    out.writes = {view.writes_confirmed, view.writes_cancelled, status.requests.unknown};
+    out.reads = {status.requests.reads_master, status.requests.reads_forwarded,
+                 status.requests.reads_local};
+    out.master_changes = status.master_changes;
+    out.sessions = status.sessions;
+    out.latency = {report_latency(status.latency.write), report_latency(status.latency.read),
+                   report_latency(status.latency.disk), report_latency(status.latency.application)};
+    return out;
 }
 
-std::string members_json(const GroupStatus& status) {
-    Json json;
-    json["schema"] = 1;
-    json["group"] = status.group;
-    json["cluster_id"] = format_cluster_id(status.view.state.cluster);
-    json["reason"] = describe(status.view.availability.reason);
-    json["voters"] = member_list_json(status, true);
-    json["observers"] = member_list_json(status, false);
-    json["in_sync"] = node_list_json(status.view.in_sync);
-    json["arbiters"] = arbiters_json(status);
-    json["voter_changes"] = voter_changes_json(status);
-    json["bottleneck"] = bottleneck_json(status.reports);
-    return serialize(json);
-}
+std::string status_json(const GroupStatus& status) { return to_json(report_status(status)); }
+std::string members_json(const GroupStatus& status) { return to_json(report_membership(status)); }
 
 StatusKeys status_keys(const GroupStatus& status) {
     const ReplicaStatus& view = status.view;
@@ -479,7 +406,7 @@ StatusKeys status_keys(const GroupStatus& status) {
     auto put = [&](const std::string& key, StatusValue value) {
         keys[status.group + "." + key] = std::move(value);
     };
-    put("state", node_state_name(view));
+    put("state", to_string(get_node_state(view)));
     put("reason", describe(view.availability.reason));
     put("master", view.master.value);
     put("epoch", view.state.ballot.value);
@@ -501,7 +428,7 @@ StatusKeys status_keys(const GroupStatus& status) {
     put("latency.write_p99_us", status.latency.write.last_minute.p99_us);
     put("latency.fsync_p99_us", status.ledger.fsync_p99_us);
     put("application.state",
-        application_state(status, status.node, to_string(status.application.state)));
+        to_string(report_health(status, status.node, to_string(status.application.state))));
     put("application.reason", application_reason(status));
     for (const Progress& progress : view.peers) {
         std::string voter = fmt::format("voter.{}.", progress.node);

@@ -15,6 +15,7 @@
 #include "group/snapshots/peer_snapshots.h"
 #include "group/status/reports.h"
 #include "net/peer_connection_state.h"
+#include "status/status.h"
 #include "transport/transport.h"
 
 namespace assent {
@@ -58,6 +59,7 @@ struct LatencyStats {
     LatencyHistogram all;
 };
 
+// The facts from which the status is derived.
 struct GroupStatus {
     std::string group;
     NodeId node;
@@ -106,12 +108,12 @@ struct GroupStatus {
     Reports reports;
 };
 
-// Returns the node's state: "master", "follower", "candidate", "observer" or "waiting".
-std::string node_state_name(const ReplicaView& view);
+status::NodeState get_node_state(const ReplicaView& view);
 // Formats the ID as 32 hexadecimal digits. Returns an empty string if there is no cluster yet.
 std::string format_cluster_id(const ClusterId& id);
 // Describes the mismatch and what to do about it.
 std::string describe_mismatch(const Mismatch& mismatch);
+status::Status report_status(const GroupStatus& status);
 std::string status_json(const GroupStatus& status);
 // Returns the part of the status that describes the membership.
 std::string members_json(const GroupStatus& status);

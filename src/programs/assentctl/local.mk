@@ -97,7 +97,7 @@ EXTRA_src_programs_assentctl_libassent_setup_a_SOURCES = $(setup_sources)
 # Each of the two libraries calls the other.
 ctl_libs = src/programs/assentctl/libassent_ctl.a src/programs/assentctl/libassent_setup.a \
 	./src/programs/assentctl/libassent_ctl.a src/admin/libassent_admin.a \
-	src/diagnosis/libassent_diagnosis.a $(calls_libs) $(ARCHIVE_LIBS) $(PUGIXML_LIBS)
+	src/diagnosis/libassent_diagnosis.a $(status_library) $(calls_libs) $(ARCHIVE_LIBS) $(PUGIXML_LIBS)
 
 # The option parsers of assentctl and assent-bench are compiled together, because CLI11 takes longer
 # to compile than the rest of both programs.

@@ -31,7 +31,7 @@ src_programs_assentd_assentd_CPPFLAGS = $(AM_CPPFLAGS) $(QB_CFLAGS) $(PROTOBUF_C
 src_programs_assentd_assentd_SOURCES = src/programs/assentd/main.cc
 src_programs_assentd_assentd_LDADD = \
 	src/programs/assentd/libassent_daemon.a \
-	src/group/libassent_group.a src/group/libassent_descriptions.a \
+	src/group/libassent_group.a $(group_dependencies) \
 	src/transport/libassent_transport.a \
 	src/app/libassent_app.a \
 	$(kv_library) \

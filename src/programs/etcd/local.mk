@@ -23,7 +23,7 @@ EXTRA_src_programs_etcd_assent_etcd_SOURCES = $(etcd_program_sources)
 src_programs_etcd_assent_etcd_LDADD = \
 	src/programs/etcd/libetcd_program.a \
 	src/etcd/api/libetcd_api.a \
-	src/etcd/replica/libetcd_replica.a \
+	src/etcd/replica/libetcd_replica.a $(status_library) \
 	src/etcd/http/libetcd_http.a \
 	src/etcd/disk/libetcd_disk.a \
 	src/etcd/store/libetcd_store.a \

@@ -25,7 +25,7 @@ nodist_src_programs_exporter_assent_exporter_SOURCES = src/programs/exporter/pag
 EXTRA_src_programs_exporter_assent_exporter_SOURCES = $(exporter_program_sources)
 src_programs_exporter_assent_exporter_LDADD = \
 	src/programs/exporter/libassent_exporter.a \
-	src/diagnosis/libassent_diagnosis.a \
+	src/diagnosis/libassent_diagnosis.a $(status_library) \
 	src/http/libassent_http.a \
 	src/libassent/libassent_client.la \
 	src/net/libassent_channel.la \

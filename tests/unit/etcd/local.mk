@@ -8,7 +8,7 @@ check_PROGRAMS += tests/unit/etcd/test_etcd_replica
 tests_unit_etcd_test_etcd_replica_CPPFLAGS = $(etcd_cppflags)
 tests_unit_etcd_test_etcd_replica_SOURCES = tests/unit/etcd/test_etcd_replica.cc
 tests_unit_etcd_test_etcd_replica_LDADD = \
-	src/etcd/replica/libetcd_replica.a \
+	src/etcd/replica/libetcd_replica.a $(status_library) \
 	src/etcd/disk/libetcd_disk.a \
 	src/etcd/store/libetcd_store.a \
 	$(etcd_base_libs) src/libassent/libassent.la $(GTEST_LIBS)

@@ -1,6 +1,6 @@
 # Unit tests of src/group. The code performs no I/O, so the tests use fakes (fake_environment.h).
 group_test_cppflags = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS) $(QB_CFLAGS)
-group_test_libs = src/group/libassent_group.a src/group/libassent_descriptions.a \
+group_test_libs = src/group/libassent_group.a $(group_dependencies) \
 	src/transport/libassent_transport.a src/app/libassent_app.a src/wire/libassent_wire.a \
 	src/core/libassent_core.a src/base/libassent_base.a $(proto_libs) $(QB_LIBS) $(GTEST_LIBS)
 

@@ -95,6 +95,7 @@ TEST(Status, JsonHasDocumentedFields) {
                                                     "bottleneck",
                                                     "can_read",
                                                     "can_write",
+                                                    "cause",
                                                     "cluster_id",
                                                     "config_problem",
                                                     "critical_nodes",
@@ -342,15 +343,15 @@ TEST(Status, MembersJsonHasOnlyMembership) {
 
 TEST(Status, NamesNodeStates) {
     ReplicaStatus v = sample().view;
-    EXPECT_EQ(node_state_name(v), "master");
+    EXPECT_EQ(get_node_state(v), status::NodeState::master);
     v.role = Role::follower;
-    EXPECT_EQ(node_state_name(v), "follower");
+    EXPECT_EQ(get_node_state(v), status::NodeState::follower);
     v.role = Role::candidate;
-    EXPECT_EQ(node_state_name(v), "candidate");
+    EXPECT_EQ(get_node_state(v), status::NodeState::candidate);
     v.observer = true;
-    EXPECT_EQ(node_state_name(v), "observer");
+    EXPECT_EQ(get_node_state(v), status::NodeState::observer);
     v.members.clear();
-    EXPECT_EQ(node_state_name(v), "waiting");
+    EXPECT_EQ(get_node_state(v), status::NodeState::waiting);
 }
 
 TEST(Status, CmapKeys) {
