@@ -2,8 +2,7 @@
 noinst_LIBRARIES += src/diagnosis/libassent_diagnosis.a
 diagnosis_sources = \
 	src/diagnosis/number_format.cc src/diagnosis/number_format.h \
-	src/diagnosis/rules.cc src/diagnosis/rules.h \
-	src/diagnosis/status_value.cc src/diagnosis/status_value.h
+	src/diagnosis/rules.cc src/diagnosis/rules.h
 nodist_src_diagnosis_libassent_diagnosis_a_SOURCES = src/diagnosis/libassent_diagnosis_a.parts.cc
 EXTRA_src_diagnosis_libassent_diagnosis_a_SOURCES = $(diagnosis_sources)
 

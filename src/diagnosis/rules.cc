@@ -9,70 +9,66 @@
 namespace assent::diagnosis {
 namespace {
 
+using status::Health;
+using status::Status;
+using Member = status::ListedMember;
 using Names = std::vector<std::string>;
 
 constexpr size_t kMaxListedItems = 5;
-// The number of ring changes per minute that indicates an unstable network. A normal cluster start
-// also causes a few changes.
-constexpr uint64_t kUnstableRingChanges = 6;
 constexpr const char* kNextFailureStopsWrites = "the next host failure may stop all writes";
 constexpr const char* kFewArbitersRemain = "if another arbiter fails, too few may remain";
 constexpr const char* kLedgerQuotaStopsWrites =
     "this node will refuse writes once its ledger reaches its quota";
 
-std::string name_node(const StatusValue& id) { return fmt::format("node {}", id.as_uint()); }
+std::string name_node(uint32_t id) { return fmt::format("node {}", id); }
 
-Names name_nodes(const StatusValue& ids) {
+Names name_nodes(const status::Nodes& ids) {
     Names names;
-    for (const StatusValue& id : ids.items()) names.push_back(name_node(id));
+    for (const uint32_t id : ids) names.push_back(name_node(id));
     return names;
 }
 
-// Some rows of the lists "voters" and "observers", which a rule has selected.
-struct Rows : std::vector<StatusValue> {
+// Some voters and observers, which a rule has selected.
+struct Rows : std::vector<status::Member> {
     std::string list_nodes() const {
         Names names;
-        for (const StatusValue& row : *this) names.push_back(name_node(row["node"]));
+        for (const status::Member& row : *this) names.push_back(name_node(row.node));
         return join_list(names);
     }
     // Returns a title such as "Node 2 (beta) is unreachable". It includes the node ID, because
     // messages from assentd identify nodes by ID.
     std::string make_title(const std::string& predicate) const {
         std::string title;
-        for (const StatusValue& row : *this) {
-            const std::string name = row["name"].as_string();
-            title +=
-                fmt::format("{} {}{} {}", title.empty() ? "Node" : "; node", row["node"].as_uint(),
-                            name.empty() ? "" : " (" + name + ")", predicate);
+        for (const status::Member& row : *this) {
+            title += fmt::format("{} {}{} {}", title.empty() ? "Node" : "; node", row.node,
+                                 row.name.empty() ? "" : " (" + row.name + ")", predicate);
         }
         return title;
     }
 };
 
-std::string describe_progress(const StatusValue& row) {
+std::string describe_progress(const status::Member& row) {
     std::string text = "the node is receiving the entries that it missed";
-    if (const StatusValue loading = row["loading"]) {
-        text = fmt::format("the node is receiving a snapshot: {}",
-                           format_size(loading["bytes"].as_uint()));
-        if (loading["estimated_bytes"].is_true())
-            text += fmt::format(" of about {}", format_size(loading["estimated_bytes"].as_uint()));
-    } else if (row["lag"].is_true()) {
-        text = fmt::format("the node is {} entries behind",
-                           format_count(double(row["lag"].as_uint())));
-        if (row["per_second"].is_true())
+    if (const auto& loading = row.loading) {
+        text = fmt::format("the node is receiving a snapshot: {}", format_size(loading->bytes));
+        if (loading->estimated_bytes)
+            text += fmt::format(" of about {}", format_size(loading->estimated_bytes));
+    } else if (row.lag > 0u) {
+        text = fmt::format("the node is {} entries behind", format_count(double(*row.lag)));
+        if (row.entries_per_second > 0u)
             text += fmt::format(" and is processing {} entries per second",
-                                format_count(double(row["per_second"].as_uint())));
+                                format_count(double(*row.entries_per_second)));
     }
-    if (row["seconds_left"].is_true())
-        text += fmt::format("; about {} s remaining", row["seconds_left"].as_uint());
+    if (row.seconds_left > 0u) text += fmt::format("; about {} s remaining", *row.seconds_left);
     return text;
 }
 
 // Runs the rules in a fixed order, because later rules omit problems that earlier ones explain.
 class RuleRunner {
   public:
-    RuleRunner(const StatusValue& status, const HostFacts& facts)
-        : status_(status), facts_(facts), arbiters_(status["arbiters"].items()) {}
+    RuleRunner(const Status& status, const HostFacts& facts)
+        : status_(status), facts_(facts), arbiters_(status.arbiters),
+          ctl_(name_assentctl(status.group)) {}
 
     std::vector<Problem> run() && {
         check_losses();
@@ -110,15 +106,14 @@ class RuleRunner {
     }
 
     size_t count_nodes() const {
-        return facts_.nodelist.empty() ? status_["voters"].items().size() : facts_.nodelist.size();
+        return facts_.nodelist.empty() ? status_.voters.size() : facts_.nodelist.size();
     }
 
     // Returns the voters and observers that are present and report the state `disk`.
-    Rows select_members_by_disk(std::string_view disk) const {
+    Rows select_members_by_disk(status::DiskState disk) const {
         Rows rows;
         for (const Member& member : list_members(status_)) {
-            if (!member.row["present"].is_false() && member.row["disk"].as_string() == disk)
-                rows.push_back(member.row);
+            if (member.is_present && member.disk == disk) rows.push_back(member);
         }
         return rows;
     }
@@ -126,8 +121,8 @@ class RuleRunner {
     // Returns the addresses of the selected arbiters.
     template <typename Predicate> Names select_arbiters(const Predicate& is_selected) const {
         Names addresses;
-        for (const StatusValue& arbiter : arbiters_) {
-            if (is_selected(arbiter)) addresses.push_back(arbiter["address"].as_string());
+        for (const status::Arbiter& arbiter : arbiters_) {
+            if (std::invoke(is_selected, arbiter)) addresses.push_back(arbiter.address);
         }
         return addresses;
     }
@@ -135,43 +130,41 @@ class RuleRunner {
     // ---- Data and settings
 
     void check_foreign_cluster() {
-        if (!status_["foreign_node"].is_true()) return;
+        if (!status_.foreign_node) return;
         add({"two-clusters", Severity::danger, "The nodes belong to different clusters",
              "two separate clusters are accepting writes, each from its own clients",
-             name_node(status_["foreign_node"]) + " belongs to a different cluster than this node",
-             "decide which cluster to keep (see cluster_id in 'assentctl -o json status'). If you "
-             "do not need the other cluster's data, stop assentd on its nodes, move the group's "
-             "directory in /var/lib/assent aside, and start assentd again"});
+             name_node(status_.foreign_node) + " belongs to a different cluster than this node",
+             fmt::format(
+                 "decide which cluster to keep (see cluster_id in '{0} -o json status'). If you do "
+                 "not need the other cluster's data, stop assentd on its nodes, move the group's "
+                 "directory in /var/lib/assent aside, and start assentd again",
+                 ctl_)});
     }
 
     void check_divergence() {
-        Rows diverged;
-        for (const Member& member : list_members(status_)) {
-            const bool is_local = member.node == status_["node"].as_uint();
-            if (member.row["application"].as_string() == "diverged" ||
-                (is_local && status_["application"]["state"].as_string() == "diverged"))
-                diverged.push_back(member.row);
-        }
+        const Rows diverged{find_diverged_members(status_)};
         if (!diverged.empty())
             add({"diverged", Severity::danger, diverged.make_title("has diverged"),
                  "a replica has incorrect data, so it does not count towards a majority",
                  "the store's digest differs from that of the majority on " + diverged.list_nodes(),
-                 "run 'assentctl snapshot save FILE' on a healthy node, and 'assentctl snapshot "
-                 "restore FILE' on each diverged node. See 'A replica has diverged' in the "
-                 "runbook"});
-        const StatusValue mismatch = status_["mismatch"];
-        if (!mismatch["nodes"]) return;
+                 fmt::format(
+                     "run '{0} backup FILE' on a healthy node, and '{0} repair replica FILE' on "
+                     "each diverged node. See 'A replica has diverged' in the runbook",
+                     ctl_)});
+        if (!status_.mismatch) return;
+        const Status::Mismatch& mismatch = *status_.mismatch;
         add({"replicas-differ", Severity::danger, "The replicas have diverged",
              "reads return different data depending on which node serves them",
              fmt::format("{} report different digests at index {}, and no digest has a majority",
-                         join_list(name_nodes(mismatch["nodes"])), mismatch["index"].as_uint()),
-             "if an application is attached, check that it is deterministic. Decide which node has "
-             "the correct data, run 'assentctl snapshot save FILE' there, and 'assentctl snapshot "
-             "restore FILE' on the other nodes"});
+                         join_list(name_nodes(mismatch.nodes)), mismatch.index),
+             fmt::format("if an application is attached, check that it is deterministic. Decide "
+                         "which node has the correct data, run '{0} backup FILE' there, and '{0} "
+                         "repair replica FILE' on the other nodes",
+                         ctl_)});
     }
 
     void check_rejected_settings() {
-        const std::string problem = status_["config_problem"].as_string();
+        const std::string& problem = status_.config_problem;
         if (problem.empty() || has_problem("stale-cmap-keys") || has_problem("conf-broken") ||
             has_problem("two-clusters") || has_problem("assent-conf-broken") ||
             has_problem("settings-lost"))
@@ -183,35 +176,36 @@ class RuleRunner {
     }
 
     void check_losses() {
-        if (status_["lacks_confirmed_writes"].is_true()) {
+        if (status_.lacks_confirmed_writes) {
             add({"confirmed-writes-missing", Severity::outage, "Confirmed writes are missing",
                  "the group does not elect a master, because that would discard those writes",
-                 status_["reason"].as_string(),
-                 "start every node that may still have the writes. If no copy is left, run "
-                 "'assentctl loss accept --yes'"});
+                 status_.reason,
+                 fmt::format("start every node that may still have the writes. If no copy is left, "
+                             "run '{0} repair accept-loss --yes'",
+                             ctl_)});
         }
         Names positions;
         Names holders;
-        for (const StatusValue& loss : status_["losses"].items()) {
-            positions.push_back(fmt::format("index {} of epoch {}", loss["index"].as_uint(),
-                                            loss["epoch"].as_uint()));
-            if (loss["holder"].is_true())
-                holders.push_back(fmt::format("node {}", loss["holder"].as_uint()));
+        for (const Status::Loss& loss : status_.losses) {
+            positions.push_back(fmt::format("index {} of epoch {}", loss.index, loss.epoch));
+            if (loss.holder) holders.push_back(name_node(loss.holder));
         }
         if (positions.empty()) return;
         add({"data-lost", Severity::danger, "Confirmed writes were lost",
              "clients were told that writes had succeeded which the group no longer contains",
-             "a disk was reverted or damaged, and the group continued without the confirmed "
-             "writes up to " +
+             "a disk was reverted or damaged, and the group continued without the confirmed writes "
+             "up to " +
                  join_list(positions),
              (holders.empty() ? ""
                               : "run 'assentctl check' on " + join_list(holders) +
                                     " to find the quarantined copy of those writes. ") +
-                 "When you have dealt with the loss, run 'assentctl loss accept --yes'"});
+                 fmt::format(
+                     "When you have dealt with the loss, run '{0} repair accept-loss --yes'",
+                     ctl_)});
     }
 
     void check_ledger_damage() {
-        const std::string damage = status_["ledger_damage"].as_string();
+        const std::string& damage = status_.ledger_damage;
         if (damage.empty()) return;
         add({"ledger-damaged", Severity::outage, "A ledger on this node is damaged",
              "the group stops on this node when it needs the damaged entries", damage,
@@ -219,9 +213,7 @@ class RuleRunner {
     }
 
     void check_quarantine() {
-        Names directories;
-        for (const StatusValue& directory : status_["quarantined"].items())
-            directories.push_back(directory.as_string());
+        const Names& directories = status_.quarantined;
         if (directories.empty()) return;
         add({"data-quarantined", Severity::advice, "Damaged or conflicting data was quarantined",
              "the quarantined directory may hold the only copy of confirmed writes, and it uses "
@@ -229,30 +221,32 @@ class RuleRunner {
              "this node found data that is damaged or conflicts with that of the other nodes, and "
              "quarantined it in " +
                  join_list(directories),
-             "read the file \"why\" in that directory. Unless only a store was damaged, turn the "
-             "data into a backup with 'assentctl quarantine save FILE'. Then remove the "
-             "directory"});
+             fmt::format("read the file \"why\" in that directory. Unless only a store was "
+                         "damaged, turn the data into a backup with '{0} backup --quarantined "
+                         "FILE'. Then remove the directory",
+                         ctl_)});
     }
 
     // ---- Disks and quotas
 
     void check_full_disks() {
-        const Rows full = select_members_by_disk("nearly full");
+        const Rows full = select_members_by_disk(status::DiskState::nearly_full);
         if (full.empty()) return;
         add({"disk-full", Severity::outage, full.make_title("is low on disk space"),
              "the affected nodes are not accepting new writes and are falling behind",
              "the disk that holds /var/lib/assent is nearly full, or the ledger has reached its "
              "quota, on " +
                  full.list_nodes(),
-             "free disk space or enlarge the file system. Run 'assentctl ledger status' on those "
-             "nodes to see the size of the ledger and why its entries are retained"});
+             fmt::format(
+                 "free disk space or enlarge the file system. Run '{0} debug ledger status' on "
+                 "those nodes to see the size of the ledger and why its entries are retained",
+                 ctl_)});
     }
 
-    // Adds a problem if at least 80% of the quota in status[object] is in use.
-    void check_quota(const char* id, const char* object, const char* consequence,
-                     const char* remedy) {
-        const uint64_t used_bytes = status_[object]["bytes"].as_uint();
-        const uint64_t quota = status_[object]["quota_bytes"].as_uint();
+    // Adds a problem if at least 80% of the quota for `object` is in use.
+    void check_quota(const char* id, const char* object, const auto& usage, const char* consequence,
+                     const std::string& remedy) {
+        const uint64_t used_bytes = usage.bytes, quota = usage.quota_bytes;
         if (!quota || used_bytes < quota / 5 * 4) return;
         add({id, Severity::outage, fmt::format("The quota for the {} is nearly used up", object),
              consequence,
@@ -262,16 +256,20 @@ class RuleRunner {
     }
 
     void check_quotas() {
-        check_quota("lease-quota", "leases",
-                    "new leases and leased keys will be refused once their quota is reached",
-                    "find unused leases with 'assentctl lease list', and end them with 'assentctl "
-                    "lease end'");
-        check_quota("claim-quota", "claims",
+        check_quota(
+            "lease-quota", "leases", status_.leases.value_or(Status::Leases()),
+            "new leases and leased keys will be refused once their quota is reached",
+            fmt::format(
+                "find unused leases with '{0} lease list', and end them with '{0} lease end'",
+                ctl_));
+        check_quota("claim-quota", "claims", status_.claims.value_or(Status::Claims()),
                     "new claims will be refused once their quota is reached",
-                    "find unused claims with 'assentctl claims', and end them with 'assentctl "
-                    "release'");
-        const StatusValue application = status_["application"], ledger = status_["ledger"];
-        if (application["checkpoint_overdue"].is_true())
+                    fmt::format("find unused claims with '{0} claim --list', and end them with "
+                                "'{0} claim --release'",
+                                ctl_));
+        const status::Application& application = status_.application;
+        const Status::Ledger& ledger = status_.ledger;
+        if (application.is_checkpoint_overdue)
             add({"checkpoint-overdue", Severity::outage, "A checkpoint is overdue",
                  kLedgerQuotaStopsWrites,
                  "the application has not delivered the checkpoint that assentd requested, so the "
@@ -279,21 +277,20 @@ class RuleRunner {
                  "check the application's log and the free space on its disk"});
         // Entries that are retained only for other nodes are dropped before the quota is reached.
         const bool can_drop_entries =
-            ledger["bytes"].as_uint() / 5 * 4 <= ledger["retain_bytes"].as_uint() &&
-            application["state"].as_string() == "healthy";
+            ledger.bytes / 5 * 4 <= ledger.retain_bytes && application.state == Health::healthy;
         if (has_problem("disk-full") || can_drop_entries) return;
-        check_quota("ledger-quota", "ledger", kLedgerQuotaStopsWrites,
-                    "run 'assentctl ledger status' to see why entries are kept, or raise "
-                    "assent.ledger_quota_bytes");
+        check_quota("ledger-quota", "ledger", ledger, kLedgerQuotaStopsWrites,
+                    fmt::format("run '{0} debug ledger status' to see why entries are kept, or "
+                                "raise assent.ledger_quota_bytes",
+                                ctl_));
     }
 
     void check_slow_disks() {
-        const Rows slow = select_members_by_disk("slow");
+        const Rows slow = select_members_by_disk(status::DiskState::slow);
         if (slow.empty()) return;
         Names names;
-        for (const StatusValue& row : slow)
-            names.push_back(
-                fmt::format("{} ({} ms)", name_node(row["node"]), row["sync_us"].as_uint() / 1000));
+        for (const status::Member& row : slow)
+            names.push_back(fmt::format("{} ({} ms)", name_node(row.node), row.sync_us / 1000));
         add({"disk-slow", Severity::advice, slow.make_title("has a slow disk"),
              "writes will be delayed by the slow disk whenever another node is offline",
              fmt::format("syncing the disk that holds /var/lib/assent is much slower on {} than on "
@@ -306,9 +303,9 @@ class RuleRunner {
 
     void check_path_mtu() {
         Names paths;
-        for (const StatusValue& link : status_["links"].items()) {
-            if (link["small_packets"].is_true())
-                paths.push_back(name_node(link["node"]) + " at " + link["address"].as_string());
+        for (const status::Link& link : status_.links) {
+            if (link.has_small_packets)
+                paths.push_back(name_node(link.node) + " at " + link.address);
         }
         if (paths.empty()) return;
         add({"path-mtu", Severity::advice, "A network path drops large packets",
@@ -325,12 +322,9 @@ class RuleRunner {
     // A node outside the view is reported as missing instead.
     void check_connections() {
         Names nodes, causes;
-        for (const StatusValue& link : status_["links"].items()) {
-            if (!link["up"].is_false() ||
-                !has_node(status_["view"]["members"], link["node"].as_uint()))
-                continue;
-            const std::string reason = link["reason"].as_string();
-            nodes.push_back(name_node(link["node"]));
+        for (const status::Link& link : find_broken_links(status_)) {
+            const std::string& reason = link.reason;
+            nodes.push_back(name_node(link.node));
             causes.push_back(nodes.back() + (reason.empty() ? "" : " (" + reason + ")"));
         }
         if (nodes.empty()) return;
@@ -343,24 +337,22 @@ class RuleRunner {
     }
 
     void check_network() {
-        for (const StatusValue& voter : status_["voters"].items()) {
-            const uint64_t percent = voter["packet_loss_percent"].as_uint();
+        for (const status::Member& voter : status_.voters) {
+            const uint64_t percent = voter.packet_loss_percent;
             if (!percent) continue;
-            add({"packet-loss", Severity::advice, "Packet loss on " + name_node(voter["node"]),
+            add({"packet-loss", Severity::advice, "Packet loss on " + name_node(voter.node),
                  "writes can be slow, and the node may leave the in-sync set",
                  fmt::format("{} % of its requests to the arbiters need a retransmission", percent),
                  "check that node's cable, switch port and error counters (ip -s link). If all "
                  "nodes lose packets, check the arbiter's instead"});
         }
-        for (const StatusValue& path : status_["dead_paths"].items()) {
-            const Names ends = name_nodes(path);
-            if (ends.size() != 2) continue;
+        for (const auto& [from, to] : status_.dead_paths) {
             add({"dead-path", Severity::symptom,
-                 fmt::format("No network path between {} and {}", ends[0], ends[1]), "",
+                 fmt::format("No network path between node {} and node {}", from, to), "",
                  "other nodes can reach both of them",
                  "check the network between these two nodes"});
         }
-        const uint64_t ring_changes = status_["view"]["changes"].as_uint();
+        const uint64_t ring_changes = status_.view.changes;
         if (ring_changes < kUnstableRingChanges) return;
         add({"ring-unstable", Severity::symptom, "The corosync membership is unstable", "",
              fmt::format("it changed {} times in the last minute", ring_changes),
@@ -370,8 +362,7 @@ class RuleRunner {
     // ---- Arbiters
 
     void check_arbiter_conflicts() {
-        const Names refusing = select_arbiters(
-            [](const StatusValue& arbiter) { return arbiter["refused_as_clone"].is_true(); });
+        const Names refusing = select_arbiters(&status::Arbiter::refuses_this_node_as_clone);
         if (!refusing.empty())
             add({"arbiter-refuses-clone", Severity::outage, "An arbiter rejects this node",
                  "an arbiter refuses this node as a clone of another cluster",
@@ -381,10 +372,10 @@ class RuleRunner {
                  "arbiters. If this cluster is the original, stop the clone and then restart "
                  "assentd on this node. See assent-arbiterd(8)"});
         Names clone_reports;
-        for (const StatusValue& arbiter : arbiters_) {
-            if (const std::string clones = arbiter["refused_clones"].as_string(); !clones.empty())
+        for (const status::Arbiter& arbiter : arbiters_) {
+            if (!arbiter.refused_clones.empty())
                 clone_reports.push_back(fmt::format("arbiter {} refuses a clone at {}",
-                                                    arbiter["address"].as_string(), clones));
+                                                    arbiter.address, arbiter.refused_clones));
         }
         if (!clone_reports.empty())
             add({"cluster-cloned", Severity::outage, "An arbiter rejects a clone of this cluster",
@@ -393,7 +384,7 @@ class RuleRunner {
                  join_list(clone_reports),
                  "stop the clone, or disconnect it from the arbiter. See assent-arbiterd(8)"});
         const Names duplicates = select_arbiters(
-            [](const StatusValue& arbiter) { return bool(arbiter["duplicate_of"]); });
+            [](const status::Arbiter& arbiter) { return !arbiter.duplicate_of.empty(); });
         if (!duplicates.empty())
             add({"arbiter-duplicate", Severity::outage, "One arbiter has several addresses",
                  "one arbiter is configured under several addresses, but it counts only once",
@@ -413,8 +404,8 @@ class RuleRunner {
 
     // An arbiter that refuses this node is reported as "arbiter-refuses-clone".
     void check_unreachable_arbiters() {
-        const Names unreachable = select_arbiters([](const StatusValue& arbiter) {
-            return arbiter["reachable"].is_false() && !arbiter["refused_as_clone"].is_true();
+        const Names unreachable = select_arbiters([](const status::Arbiter& arbiter) {
+            return !arbiter.is_reachable && !arbiter.refuses_this_node_as_clone;
         });
         if (unreachable.empty()) return;
         const bool has_majority = 2 * unreachable.size() < arbiters_.size();
@@ -431,10 +422,10 @@ class RuleRunner {
     void check_arbiter_disks() {
         Names failures;
         size_t working_count = 0;
-        for (const StatusValue& arbiter : arbiters_) {
-            if (arbiter["can_store"].is_true()) ++working_count;
-            if (const std::string problem = arbiter["problem"].as_string(); !problem.empty())
-                failures.push_back(fmt::format("{} ({})", arbiter["address"].as_string(), problem));
+        for (const status::Arbiter& arbiter : arbiters_) {
+            if (arbiter.can_store) ++working_count;
+            if (!arbiter.problem.empty())
+                failures.push_back(fmt::format("{} ({})", arbiter.address, arbiter.problem));
         }
         if (failures.empty() || has_problem("arbiter-on-node")) return;
         const bool has_majority = 2 * working_count > arbiters_.size();
@@ -451,18 +442,17 @@ class RuleRunner {
     // Reports nodes in the nodelist that are not voters, for example because they were offline for
     // longer than remove_voter_after_ms or have not caught up.
     void check_non_voters() {
-        const std::vector<StatusValue> voters = status_["voters"].items();
+        const std::vector<status::Member>& voters = status_.voters;
         if (voters.empty()) return;
-        const StatusValue members = status_["view"]["members"];
+        const status::Nodes& members = status_.view.members;
         Names non_voters;
         bool is_any_absent = false;
         for (const HostFacts::ListedNode& node : facts_.nodelist) {
-            const auto is_node = [&](const StatusValue& row) {
-                return row["node"].as_uint() == node.id;
-            };
-            if (std::ranges::any_of(voters, is_node) || !node.has_votes || !node.id) continue;
+            if (std::ranges::count(voters, node.id, &status::Member::node) || !node.has_votes ||
+                !node.id)
+                continue;
             non_voters.push_back(fmt::format("node {}", node.id));
-            is_any_absent |= !members.items().empty() && !has_node(members, node.id);
+            is_any_absent |= !members.empty() && !status::has_node(members, uint32_t(node.id));
         }
         if (non_voters.empty()) return;
         const bool is_half_or_more = 2 * non_voters.size() >= count_nodes();
@@ -472,14 +462,14 @@ class RuleRunner {
              "if those nodes fail permanently",
              fmt::format("of the {} nodes, the following are not currently voters: {}",
                          count_nodes(), join_list(non_voters)),
-             is_any_absent ? "start corosync and assentd on those nodes. They will then become "
-                             "voters automatically"
-                           : "run 'assentctl members' to see what they are waiting for"});
+             is_any_absent
+                 ? "start corosync and assentd on those nodes. They will then become voters "
+                   "automatically"
+                 : fmt::format("run '{0} node list' to see what they are waiting for", ctl_)});
     }
 
     void check_split_groups() {
-        const StatusValue nodes = status_["in_sync_for_all_groups"];
-        if (!nodes || !nodes.items().empty()) return;
+        if (status_.in_sync_for_all_groups != status::Nodes()) return;
         add({"groups-split", Severity::outage, "No node is in sync for all groups",
              "after a split or the loss of a node, some groups may be unable to write",
              "no node is in sync for all groups and runs their applications",
@@ -490,30 +480,31 @@ class RuleRunner {
     // Returns true if the voters that are present hold at most half of the votes.
     bool lacks_majority() const {
         uint64_t present_votes = 0, total_votes = 0;
-        for (const StatusValue& voter : status_["voters"].items()) {
-            total_votes += voter["votes"].as_uint();
-            if (voter["present"].is_true()) present_votes += voter["votes"].as_uint();
+        for (const status::Member& voter : status_.voters) {
+            total_votes += voter.votes;
+            if (voter.is_present) present_votes += voter.votes;
         }
         return total_votes > 0 && 2 * present_votes <= total_votes;
     }
 
-    const char* select_remedy_for_refused_writes() const {
-        const bool is_quorate = !status_["quorate"].is_false();
-        if (is_quorate && has_problem("disk-full"))
-            return "free space on those disks. If writes are still refused, run: assentctl status";
-        if (is_quorate)
-            return "run 'assentctl status' to see which nodes or applications are missing";
+    std::string select_remedy_for_refused_writes() const {
+        if (status_.is_quorate && has_problem("disk-full"))
+            return fmt::format(
+                "free space on those disks. If writes are still refused, run: {0} status", ctl_);
+        if (status_.is_quorate)
+            return fmt::format("run '{0} status' to see which nodes or applications are missing",
+                               ctl_);
         if (has_problem("arbiter-missing"))
             return "start the arbiters or the other nodes. If they are permanently lost, run: "
-                   "assentctl recover plan";
+                   "assentctl repair recover --dry-run";
         return "start corosync on the other nodes. If it is running, check that its UDP port "
                "(5405) is open and that /etc/corosync/authkey is the same on all nodes. If the "
-               "nodes are permanently lost, run: assentctl recover plan";
+               "nodes are permanently lost, run: assentctl repair recover --dry-run";
     }
 
     void check_refused_writes() {
-        if (!status_["can_write"].is_false()) return;
-        const std::string reason = status_["reason"].as_string();
+        if (status_.can_write) return;
+        const std::string& reason = status_.reason;
         add({"no-writes", Severity::outage,
              lacks_majority() ? "No majority: this node cannot write" : "This node cannot write",
              "writes are currently refused", reason.empty() ? "the reason is unknown" : reason,
@@ -525,11 +516,9 @@ class RuleRunner {
         Rows unreachable, absent;
         // A node whose disk was replaced is not missing, although its former ledger is.
         for (const Member& member : list_members(status_)) {
-            const StatusValue& row = member.row;
-            if (!member.is_voter || !row["present"].is_false()) continue;
-            const bool is_reachable =
-                facts_.is_reachable && facts_.is_reachable(row["node"].as_uint());
-            (is_reachable ? absent : unreachable).push_back(row);
+            if (!member.is_voter || member.is_present) continue;
+            const bool is_reachable = facts_.is_reachable && facts_.is_reachable(member.node);
+            (is_reachable ? absent : unreachable).push_back(member);
         }
         const Severity severity = has_problem("no-writes") ? Severity::symptom : Severity::outage;
         const char* const consequence = "one more failure may stop all writes";
@@ -549,13 +538,13 @@ class RuleRunner {
 
     void check_member(const Member& member) {
         using Kind = MemberCondition::Kind;
-        const Rows self{{member.row}};
+        const Rows self{{member}};
         const MemberCondition condition = classify_member(member);
-        const bool is_local = member.node == status_["node"].as_uint();
-        const std::string reason = is_local ? status_["application"]["reason"].as_string() : "";
+        const bool is_local = member.node == status_.node;
+        const std::string reason = is_local ? status_.application.reason : "";
         if (condition.kind == Kind::catching_up) {
             add({"catching-up", Severity::progress, self.make_title("is catching up"), "",
-                 describe_progress(member.row), ""});
+                 describe_progress(member), ""});
         } else if (condition.kind == Kind::unhealthy) {
             add({"member-unhealthy", Severity::symptom,
                  self.make_title("cannot accept writes: " + condition.label), "", reason,
@@ -564,17 +553,17 @@ class RuleRunner {
             add({"observer-missing", Severity::symptom, self.make_title("is unreachable"), "", "",
                  condition.remedy});
         }
-        if (status_["bottleneck"]["node"].as_uint() == member.node &&
+        if (status_.bottleneck && status_.bottleneck->node == member.node &&
             condition.kind != Kind::unreachable)
             add({"bottleneck", Severity::symptom, self.make_title("is delaying writes"), "",
-                 status_["bottleneck"]["reason"].as_string(), ""});
+                 status_.bottleneck->reason, ""});
     }
 
     // Reports that the cluster cannot survive another failure even though all voters are online.
     // The cause is an unhealthy application or connection, an unusable arbiter, or unequal votes.
     void check_fault_tolerance() {
-        const Names critical_nodes = name_nodes(status_["critical_nodes"]);
-        if (!status_["tolerated_failures"].is_false() || critical_nodes.empty() ||
+        const Names critical_nodes = name_nodes(status_.critical_nodes);
+        if (status_.tolerated_failures || critical_nodes.empty() ||
             count_nodes() < (arbiters_.empty() ? 3u : 2u))
             return;
         const auto is_arbiter_outage = [](const Problem& problem) {
@@ -583,27 +572,29 @@ class RuleRunner {
         if (has_problem("no-writes") || has_problem("disk-full") || has_problem("device-silent") ||
             has_problem("arbiter-on-node") || std::ranges::any_of(problems_, is_arbiter_outage))
             return;
-        const std::string reason = status_["tolerance_reason"].as_string();
+        const std::string& reason = status_.tolerance_reason;
         add({"no-fault-tolerance", Severity::outage, "The cluster has no redundancy",
              "one more failure will stop all writes",
              reason.empty() ? "no write can be confirmed without " + join_list(critical_nodes)
                             : reason,
              reason.empty()
-                 ? "check the voters in 'assentctl status' for an unhealthy application or "
-                   "connection, or for a node that has more votes than the others. The vote counts "
-                   "were taken from corosync when the cluster first started"
-                 : "check the arbiters in 'assentctl status' on each node"});
+                 ? fmt::format(
+                       "check the voters in '{0} status' for an unhealthy application or "
+                       "connection, or for a node that has more votes than the others. The vote "
+                       "counts were taken from corosync when the cluster first started",
+                       ctl_)
+                 : fmt::format("check the arbiters in '{0} status' on each node", ctl_)});
     }
 
     void check_changes_in_progress() {
-        for (const StatusValue& change : status_["voter_changes"].items())
+        for (const Status::VoterChange& change : status_.voter_changes)
             add({"voter-change", Severity::progress, "A voter change is in progress", "",
-                 fmt::format("{}{}; {}", change["node"] ? name_node(change["node"]) + ": " : "",
-                             change["change"].as_string(), change["waits_for"].as_string()),
+                 fmt::format("{}{}; {}", change.node ? name_node(change.node) + ": " : "",
+                             change.change, change.waits_for),
                  ""});
-        const auto is_behind = [](const StatusValue& arbiter) {
-            return arbiter["can_store"].is_true() && arbiter["up_to_date"].is_false() &&
-                   !arbiter["refused_as_clone"].is_true();
+        const auto is_behind = [](const status::Arbiter& arbiter) {
+            return arbiter.can_store && !arbiter.is_up_to_date &&
+                   !arbiter.refuses_this_node_as_clone;
         };
         for (const std::string& address : select_arbiters(is_behind))
             add({"arbiter-behind", Severity::progress,
@@ -611,41 +602,47 @@ class RuleRunner {
                  "", "its vote cannot be relied on until it has recorded the set", ""});
     }
 
-    const StatusValue& status_;
+    const Status& status_;
     const HostFacts& facts_;
-    const std::vector<StatusValue> arbiters_;
+    const std::vector<status::Arbiter>& arbiters_;
+    const std::string ctl_;
     std::vector<Problem> problems_;
 };
 
 }  // namespace
 
-std::vector<Problem> find_problems(const StatusValue& status, const HostFacts& facts) {
+std::vector<Problem> find_problems(const Status& status, const HostFacts& facts) {
     return RuleRunner(status, facts).run();
 }
 
-MemberCondition classify_member(const Member& member) {
+MemberCondition classify_member(const status::Member& member) {
     using Kind = MemberCondition::Kind;
-    const StatusValue& row = member.row;
-    const std::string state = row["application"].as_string();
-    if (!row["present"].is_true())
+    const Health health = member.health;
+    const std::string name = to_string(health);
+    if (!member.is_present)
         return {Kind::unreachable, "unreachable",
                 "check that its host is up and that corosync and assentd are running on it"};
-    const bool is_reducing_lag = state == "healthy" && row["seconds_left"].is_true();
-    if (row["loading"] || state == "behind" || state == "loading" || is_reducing_lag)
+    const bool is_reducing_lag = health == Health::healthy && member.seconds_left > 0u;
+    if (member.loading || health == Health::behind || health == Health::loading || is_reducing_lag)
         return {Kind::catching_up, "catching up"};
-    if (state == "healthy") return {Kind::healthy, state};
-    if (state == "absent")
+    if (health == Health::healthy) return {Kind::healthy, name};
+    if (health == Health::absent)
         return {Kind::unhealthy, "no application",
                 "start the application that attaches to this group"};
-    if (state == "no link")
+    if (health == Health::no_link)
         return {Kind::unhealthy, "no connection",
                 "check that the firewall allows TCP connections between that node and the master"};
-    if (state == "silent")
-        return {Kind::unhealthy, state,
+    if (health == Health::silent)
+        return {Kind::unhealthy, name,
                 "check why its assentd does not respond, although the node is a corosync member"};
-    const bool is_application_state = state == "hung" || state == "failed" || state == "diverged";
-    return {Kind::unhealthy, is_application_state ? "application " + state : state,
+    const bool is_application_state =
+        health == Health::hung || health == Health::failed || health == Health::diverged;
+    return {Kind::unhealthy, is_application_state ? "application " + name : name,
             "run 'assentctl status' on that node, and read its assentd log"};
+}
+
+std::string name_assentctl(const std::string& group) {
+    return group.empty() || group == "kv" ? "assentctl" : "assentctl -g " + group;
 }
 
 std::string join_list(const std::vector<std::string>& items) {

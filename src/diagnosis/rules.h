@@ -6,9 +6,13 @@
 #include <string>
 #include <vector>
 
-#include "diagnosis/status_value.h"
+#include "status/status.h"
 
 namespace assent::diagnosis {
+
+// The number of ring changes per minute that indicates an unstable network. A normal cluster start
+// also causes a few changes.
+constexpr uint64_t kUnstableRingChanges = 6;
 
 // The severity of a problem, from most to least severe.
 enum class Severity : uint8_t {
@@ -58,7 +62,7 @@ struct HostFacts {
 };
 
 // Returns the problems of one group, without those that another problem explains.
-std::vector<Problem> find_problems(const StatusValue& status, const HostFacts& facts = {});
+std::vector<Problem> find_problems(const status::Status& status, const HostFacts& facts = {});
 
 // The condition of one voter or observer.
 struct MemberCondition {
@@ -67,7 +71,10 @@ struct MemberCondition {
     std::string label;
     std::string remedy{};
 };
-MemberCondition classify_member(const Member& member);
+MemberCondition classify_member(const status::Member& member);
+
+// Returns the start of a command that concerns `group`, such as "assentctl -g jobs".
+std::string name_assentctl(const std::string& group);
 
 // Joins the first few items with commas, and states how many were omitted.
 std::string join_list(const std::vector<std::string>& items);

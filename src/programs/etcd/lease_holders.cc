@@ -3,10 +3,10 @@
 #include <fnmatch.h>
 
 #include <algorithm>
-#include <nlohmann/json.hpp>
 
 #include "base/log.h"
 #include "programs/etcd/host_checks.h"
+#include "status/status.h"
 
 namespace assent::etcd {
 namespace {
@@ -16,17 +16,11 @@ constexpr int64_t kPreferenceIntervalUs = 250'000;
 constexpr int64_t kMembershipIntervalUs = 500'000;
 
 std::optional<DaemonView> parse_daemon_view(const std::string& text) {
-    try {
-        const nlohmann::json status = nlohmann::json::parse(text);
-        DaemonView view;
-        if (!status.at("master").is_null()) status.at("master").get_to(view.master);
-        status.at("in_sync").get_to(view.in_sync);
-        status.at("view").at("members").get_to(view.members);
-        return view;
-    } catch (const nlohmann::json::exception& error) {
-        ASSENT_DEBUG("cannot parse the status of assentd: {}", error.what());
-        return std::nullopt;
-    }
+    const std::optional<status::Status> status = status::parse_status(text);
+    if (!status || !status->node) return std::nullopt;
+    return DaemonView{status->master,
+                      {status->in_sync.begin(), status->in_sync.end()},
+                      {status->view.members.begin(), status->view.members.end()}};
 }
 
 struct ExpiryJob {

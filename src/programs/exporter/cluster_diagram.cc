@@ -53,65 +53,61 @@ std::string truncate_text(const std::string& text, size_t max_bytes) {
 
 // Returns the CSS class of the line between two members, or an empty string if this node has no
 // information about that connection.
-std::string classify_connection(const StatusValue& status, const Member& a, const Member& b) {
-    const auto is_endpoint = [&](const StatusValue& node) {
-        return node.as_uint() == a.node || node.as_uint() == b.node;
+std::string classify_connection(const Status& status, const Member& a, const Member& b) {
+    const auto is_endpoint = [&](uint32_t node) { return node == a.node || node == b.node; };
+    const auto opposite_endpoint = [&](uint32_t node) -> const Member& {
+        return node == a.node ? b : a;
     };
-    const auto opposite_endpoint = [&](const StatusValue& node) -> const Member& {
-        return node.as_uint() == a.node ? b : a;
-    };
-    for (const StatusValue& path : status["dead_paths"].items()) {
-        if (has_node(path, a.node) && has_node(path, b.node)) return "down";
+    for (const auto& [from, to] : status.dead_paths) {
+        if (is_endpoint(from) && is_endpoint(to)) return "down";
     }
-    const bool involves_local_node = is_endpoint(status["node"]),
-               involves_master = is_endpoint(status["master"]);
+    const bool involves_local_node = is_endpoint(status.node),
+               involves_master = is_endpoint(status.master);
     if (!involves_local_node && !involves_master) return "";
-    if (!a.row["present"].is_true() || !b.row["present"].is_true()) return "down";
-    for (const StatusValue& link : status["links"].items()) {
-        if (involves_local_node &&
-            link["node"].as_uint() == opposite_endpoint(status["node"]).node &&
-            !link["up"].is_true())
+    if (!a.is_present || !b.is_present) return "down";
+    for (const status::Link& link : status.links) {
+        if (involves_local_node && link.node == opposite_endpoint(status.node).node && !link.is_up)
             return "down";
     }
     if (!involves_master) return "idle";
-    const Member& follower = opposite_endpoint(status["master"]);
+    const Member& follower = opposite_endpoint(status.master);
     if (diagnose_member(follower).severity == Severity::busy) return "behind";
-    const std::string state = follower.row["application"].as_string();
-    return state == "no link" || state == "silent" ? "down" : "replicating";
+    const status::Health health = follower.health;
+    return health == status::Health::no_link || health == status::Health::silent ? "down"
+                                                                                 : "replicating";
 }
 
-Html draw_line(const StatusValue& status, const MemberPosition& a, const MemberPosition& b,
+Html draw_line(const Status& status, const MemberPosition& a, const MemberPosition& b,
                bool show_latency) {
     const std::string kind = classify_connection(status, a.member, b.member);
     if (kind.empty()) return {};
     Html out = html(R"svg(<path class="line {}" d="M{:.0f} {:.0f}L{:.0f} {:.0f}"/>)svg", kind, a.x,
                     a.y, b.x, b.y);
-    const Member& follower = a.member.node == status["master"].as_uint() ? b.member : a.member;
-    const Number ack_us = follower.row["ack_us"]["p50"].as_number();
-    if (!show_latency || kind == "idle" || (kind == "replicating" && !ack_us)) return out;
+    const Member& follower = a.member.node == status.master ? b.member : a.member;
+    const auto& ack = follower.ack_latency;
+    if (!show_latency || kind == "idle" || (kind == "replicating" && !ack)) return out;
     out += html(R"svg(<g class="pill {}" transform="translate({:.0f} {:.0f})">)svg"
                 R"svg(<rect x="-33" y="-11" width="66" height="22" rx="11"/>)svg"
                 R"svg(<text y="4.5">{}</text></g>)svg",
                 kind, (a.x + b.x) / 2, (a.y + b.y) / 2,
-                kind == "replicating" ? diagnosis::format_duration(*ack_us) : kind);
+                kind == "replicating" ? diagnosis::format_duration(double(ack->p50_us)) : kind);
     return out;
 }
 
-Html draw_member(const StatusValue& status, const MemberPosition& position, double radius,
+Html draw_member(const Status& status, const MemberPosition& position, double radius,
                  bool show_name) {
     const Member& member = position.member;
     const Finding condition = diagnose_member(member);
-    const bool is_master = member.node == status["master"].as_uint();
+    const bool is_master = member.node == status.master;
     const std::string role = is_master          ? "master"
                              : !member.is_voter ? "observer"
-                             : status["master"] ? "follower"
+                             : status.master    ? "follower"
                                                 : "no master";
     Html out = html(R"svg(<g class="node {}{}" transform="translate({:.0f} {:.0f})">)svg"
                     "<title>{}: {}, {}</title>",
                     css_class(condition.severity), is_master ? " master" : "", position.x,
                     position.y, display_name(member), role, condition.summary);
-    if (member.node == status["node"].as_uint())
-        out += html(R"(<circle class="here" r="{:.0f}"/>)", radius + 6);
+    if (member.node == status.node) out += html(R"(<circle class="here" r="{:.0f}"/>)", radius + 6);
     out += html(R"(<circle class="disc" r="{:.0f}"/>)"
                 R"(<text class="id" y="{:.0f}" font-size="{:.0f}">{}</text>)",
                 radius, radius / 4, radius * (member.node < 1000 ? 0.7 : 0.3), member.node);
@@ -127,21 +123,21 @@ Html draw_member(const StatusValue& status, const MemberPosition& position, doub
     return out;
 }
 
-Html draw_arbiters(const std::vector<StatusValue>& arbiters, double y) {
+Html draw_arbiters(const std::vector<status::Arbiter>& arbiters, double y) {
     Html out;
     const double slot_width = kWidth / double(arbiters.size());
     for (size_t i = 0; i < arbiters.size(); ++i) {
-        const StatusValue& arbiter = arbiters[i];
-        const Severity severity = !arbiter["reachable"].is_true()   ? Severity::bad
-                                  : arbiter["up_to_date"].is_true() ? Severity::good
-                                                                    : Severity::busy;
+        const status::Arbiter& arbiter = arbiters[i];
+        const Severity severity = !arbiter.is_reachable   ? Severity::bad
+                                  : arbiter.is_up_to_date ? Severity::good
+                                                          : Severity::busy;
         out += html(
             R"svg(<g class="node arbiter {}" transform="translate({:.0f} {:.0f})">)svg"
             "<title>{}</title>"
             R"(<path class="disc" d="M0-14 14 0 0 14-14 0z"/><text class="name" y="32">{}</text>)"
             R"(<text class="role" y="48">{}</text></g>)",
-            css_class(severity), slot_width * (double(i) + 0.5), y, arbiter["address"].as_string(),
-            truncate_text(arbiter["address"].as_string(), size_t(slot_width / 7)),
+            css_class(severity), slot_width * (double(i) + 0.5), y, arbiter.address,
+            truncate_text(arbiter.address, size_t(slot_width / 7)),
             severity == Severity::bad ? "unreachable" : "arbiter");
     }
     return out;
@@ -149,7 +145,7 @@ Html draw_arbiters(const std::vector<StatusValue>& arbiters, double y) {
 
 }  // namespace
 
-Html render_cluster_diagram(const StatusValue& status) {
+Html render_cluster_diagram(const Status& status) {
     const std::vector<Member> members = list_members(status);
     const size_t count = members.size();
     if (count == 0) return html(R"(<p class="empty">No members yet.</p>)");
@@ -168,8 +164,8 @@ Html render_cluster_diagram(const StatusValue& status) {
         parts += draw_member(status, position, radius, count <= kMaxMembersWithNames);
         height = std::max(height, position.y + radius + kLabelHeight + 8);
     }
-    if (const std::vector<StatusValue> arbiters = status["arbiters"].items(); !arbiters.empty()) {
-        parts += draw_arbiters(arbiters, height + 28);
+    if (!status.arbiters.empty()) {
+        parts += draw_arbiters(status.arbiters, height + 28);
         height += 84;
     }
     return html(

@@ -10,6 +10,6 @@ namespace assent::exporter {
 // Returns the diagram as an SVG element, or a placeholder paragraph if the group has no members.
 // The diagram shows only connections whose state is known to this node: its own, the master's, and
 // those that are reported in `dead_paths`.
-Html render_cluster_diagram(const StatusValue& status);
+Html render_cluster_diagram(const Status& status);
 
 }  // namespace assent::exporter

@@ -23,10 +23,10 @@ std::string to_sentence(std::string clause) {
     return clause.ends_with('.') || clause.ends_with('?') ? clause : clause + ".";
 }
 
-std::string format_nodes(const StatusValue& nodes, const char* separator) {
+std::string format_nodes(const status::Nodes& nodes, const char* separator) {
     std::string text;
-    for (const StatusValue& node : nodes.items())
-        text += fmt::format("{}node {}", text.empty() ? "" : separator, node.as_uint());
+    for (const uint32_t node : nodes)
+        text += fmt::format("{}node {}", text.empty() ? "" : separator, node);
     return text;
 }
 
@@ -42,24 +42,24 @@ Finding make_finding(const diagnosis::Problem& problem) {
             problem.title, details};
 }
 
-std::string describe_fault_tolerance(const StatusValue& status) {
-    const uint64_t tolerated_failures = status["tolerated_failures"].as_uint();
+std::string describe_fault_tolerance(const Status& status) {
+    const uint64_t tolerated_failures = status.tolerated_failures;
     if (tolerated_failures == 1) return "The cluster can tolerate the failure of any one node.";
     if (tolerated_failures > 1)
         return fmt::format("The cluster can tolerate the failure of any {} nodes.",
                            tolerated_failures);
-    const std::string needed = format_nodes(status["critical_nodes"], " or ");
+    const std::string needed = format_nodes(status.critical_nodes, " or ");
     if (needed.empty()) return "The cluster cannot tolerate another failure.";
     return fmt::format("The cluster cannot tolerate another failure: writes will stop if {} fails.",
                        needed);
 }
 
-Finding make_headline(const StatusValue& status, const Findings& findings) {
-    if (findings.empty() && status["master"].as_uint() != status["node"].as_uint()) {
+Finding make_headline(const Status& status, const Findings& findings) {
+    if (findings.empty() && status.master != status.node) {
         return {Severity::good, "Healthy, as seen from this node",
                 fmt::format("Writes are being confirmed. Only the master (node {}) can report "
                             "whether other nodes are lagging.",
-                            status["master"].as_uint())};
+                            status.master)};
     }
     if (findings.empty())
         return {Severity::good, "Healthy",
@@ -78,8 +78,7 @@ const char* css_class(Severity severity) {
 }
 
 std::string display_name(const Member& member) {
-    const std::string name = member.row["name"].as_string();
-    return name.empty() ? fmt::format("node {}", member.node) : name;
+    return member.name.empty() ? fmt::format("node {}", member.node) : member.name;
 }
 
 Finding diagnose_member(const Member& member) {
@@ -96,7 +95,7 @@ Diagnosis diagnose(const GroupSample& group) {
     if (!group.status) return {{Severity::bad, "No status from assentd", to_sentence(group.error)}};
     Findings findings;
     std::optional<Finding> outage;
-    std::vector<diagnosis::Problem> problems = diagnosis::find_problems(group.status);
+    std::vector<diagnosis::Problem> problems = diagnosis::find_problems(*group.status);
     // Advice must not displace a current problem from the headline.
     std::stable_partition(problems.begin(), problems.end(), [](const diagnosis::Problem& problem) {
         return problem.severity != diagnosis::Severity::advice;
@@ -110,7 +109,7 @@ Diagnosis diagnose(const GroupSample& group) {
             findings.push_back(make_finding(problem));
     }
     std::ranges::stable_sort(findings, std::greater(), &Finding::severity);
-    return {outage ? *outage : make_headline(group.status, findings), findings};
+    return {outage ? *outage : make_headline(*group.status, findings), findings};
 }
 
 }  // namespace assent::exporter

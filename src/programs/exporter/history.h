@@ -39,9 +39,9 @@ class History {
         std::deque<ChartPoint> points;
         // The most recent statuses with their times in milliseconds, oldest first. All of them come
         // from the same incarnation of assentd, so that their counters are comparable.
-        std::deque<std::pair<int64_t, StatusValue>> recent_statuses;
+        std::deque<std::pair<int64_t, Status>> recent_statuses;
     };
-    static void add(Series& series, int64_t time_ms, const StatusValue& status);
+    static void add(Series& series, int64_t time_ms, const std::optional<Status>& status);
 
     std::vector<std::string> groups_;
     std::map<std::string, Series> series_;

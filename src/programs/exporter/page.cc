@@ -32,8 +32,8 @@ Html render_header(const std::vector<GroupSample>& groups, const GroupSample& di
                      css_class(headline.severity), group.name, headline.summary,
                      &group == &displayed ? "page" : "false", group.name);
     }
-    for (const Member& member : list_members(displayed.status)) {
-        if (member.node == displayed.status["node"].as_uint())
+    for (const Member& member : list_members(displayed.status.value_or(Status()))) {
+        if (member.node == displayed.status->node)
             local_node_text = html("seen from <b>{}</b> at ", display_name(member));
     }
     const std::time_t seconds = wall_ms / 1000;
@@ -76,14 +76,13 @@ Html render_diagnosis(const Diagnosis& diagnosis) {
                 diagnosis.findings.empty() ? Html() : html("<ul>{}</ul>", items));
 }
 
-Html render_cluster_section(const StatusValue& status) {
-    if (!status) return {};
+Html render_cluster_section(const Status& status) {
     return html(
         R"(<section class="card picture"><header><h2>Cluster</h2><p>epoch {}</p></header>{})"
         R"(<p class="legend"><span class="key replicating">replicating, with ack latency</span> )"
         R"(<span class="key idle">connected</span> )"
         R"(<span class="key here">this node</span></p></section>)",
-        status["epoch"].as_uint(), render_cluster_diagram(status));
+        status.epoch, render_cluster_diagram(status));
 }
 
 // Renders one table cell. On narrow screens the table header is hidden, and `label` is shown in the
@@ -94,56 +93,54 @@ Html render_cell(const char* label, const std::string& text, const std::string& 
                 css_class(severity), text, caption);
 }
 
-Html render_latency_cell(const char* label, const StatusValue& percentiles,
+Html render_latency_cell(const char* label, const std::optional<status::Percentiles>& percentiles,
                          const std::string& warning = "") {
     const Severity severity = warning.empty() ? Severity::good : Severity::warning;
     if (!percentiles) return render_cell(label, warning.empty() ? "–" : warning, "", severity);
     return render_cell(label,
-                       diagnosis::format_duration(double(percentiles["p50"].as_uint())) +
+                       diagnosis::format_duration(double(percentiles->p50_us)) +
                            (warning.empty() ? "" : ", " + warning),
-                       "p99 " + diagnosis::format_duration(double(percentiles["p99"].as_uint())),
-                       severity);
+                       "p99 " + diagnosis::format_duration(double(percentiles->p99_us)), severity);
 }
 
-Html render_connection_cell(const StatusValue& status, const Member& member) {
-    for (const StatusValue& link : status["links"].items()) {
-        if (link["node"].as_uint() != member.node) continue;
-        if (!link["up"].is_true()) return render_cell("Connection", "down", "", Severity::bad);
-        std::string text = link["key_source"].as_string() == "none" ? "up, not encrypted" : "up";
-        if (link["small_packets"].is_true()) text += ", drops large packets";
-        return render_cell("Connection", text, link["address"].as_string());
+Html render_connection_cell(const Status& status, const Member& member) {
+    for (const status::Link& link : status.links) {
+        if (link.node != member.node) continue;
+        if (!link.is_up) return render_cell("Connection", "down", "", Severity::bad);
+        std::string text = link.key_source == status::KeySource::none ? "up, not encrypted" : "up";
+        if (link.has_small_packets) text += ", drops large packets";
+        return render_cell("Connection", text, link.address);
     }
-    return render_cell("Connection", member.node == status["node"].as_uint() ? "this node" : "–");
+    return render_cell("Connection", member.node == status.node ? "this node" : "–");
 }
 
-Html render_member_row(const StatusValue& status, const Member& member) {
+Html render_member_row(const Status& status, const Member& member) {
     const Finding condition = diagnose_member(member);
-    const StatusValue lag = member.row["present"].is_true() ? member.row["lag"] : StatusValue();
-    const char* role = member.node == status["master"].as_uint() ? "master"
-                       : member.is_voter                         ? "voter"
-                                                                 : "observer";
-    const char* sync_state = status["in_sync"].items().empty()          ? ""
-                             : has_node(status["in_sync"], member.node) ? "in sync"
-                                                                        : "not in sync";
+    const std::optional<uint64_t> lag = member.is_present ? member.lag : std::nullopt;
+    const char* role = member.node == status.master ? "master"
+                       : member.is_voter            ? "voter"
+                                                    : "observer";
+    const char* sync_state = status.in_sync.empty()                          ? ""
+                             : status::has_node(status.in_sync, member.node) ? "in sync"
+                                                                             : "not in sync";
     Html row =
         html(R"(<tr><th scope="row"><span class="dot {}">{}</span><small>node {}, {}</small></th>)",
              css_class(condition.severity), display_name(member), member.node, role);
     row += render_cell("State", condition.summary, sync_state, condition.severity);
     row += render_connection_cell(status, member);
-    row += render_cell("Lag", lag ? diagnosis::format_count(double(lag.as_uint())) : "–",
-                       !lag.is_true()       ? ""
-                       : lag.as_uint() == 1 ? "entry"
-                                            : "entries");
-    row +=
-        render_latency_cell("Disk", member.row["disk_us"],
-                            member.row["present"].is_true() ? member.row["disk"].as_string() : "");
-    row += render_latency_cell("Application", member.row["application_us"]);
-    row += render_latency_cell("Ack", member.row["ack_us"]);
+    row += render_cell("Lag", lag ? diagnosis::format_count(double(*lag)) : "–",
+                       !lag.value_or(0) ? ""
+                       : lag == 1u      ? "entry"
+                                        : "entries");
+    row += render_latency_cell("Disk", member.disk_latency,
+                               member.is_present ? to_string(member.disk) : "");
+    row += render_latency_cell("Application", member.application_latency);
+    row += render_latency_cell("Ack", member.ack_latency);
     row += html("</tr>");
     return row;
 }
 
-Html render_members_table(const StatusValue& status) {
+Html render_members_table(const Status& status) {
     Html rows;
     for (const Member& member : list_members(status)) rows += render_member_row(status, member);
     if (rows.markup.empty()) return {};
@@ -152,38 +149,34 @@ Html render_members_table(const StatusValue& status) {
                 "<table><thead><tr><th>Node</th><th>State</th><th>Connection</th><th>Lag</th>"
                 "<th>Disk</th><th>Application</th><th>Ack</th></tr></thead>"
                 "<tbody>{}</tbody></table></section>",
-                status["state"].as_string() == "master"
+                status.state == status::NodeState::master
                     ? ""
                     : "; only the master reports the lag of other nodes",
                 rows);
 }
 
-Html render_statistics(const StatusValue& status) {
-    if (!status) return {};
+Html render_statistics(const Status& status) {
     const auto render_item = [](const char* name, const std::string& text,
                                 const std::string& caption) {
         return html("<div><dt>{}</dt><dd>{}<small>{}</small></dd></div>", name, text, caption);
     };
-    const auto format_value = [](const StatusValue& value) {
-        return diagnosis::format_count(double(value.as_uint()));
-    };
-    const StatusValue ledger = status["ledger"], index = status["index"];
-    Html items = render_item("Ledger size", diagnosis::format_size(ledger["bytes"].as_uint()),
-                             "quota: " + diagnosis::format_size(ledger["quota_bytes"].as_uint()));
-    items += render_item("Confirmed index", format_value(index["confirmed"]),
-                         "applied on this node: " + format_value(index["applied"]));
-    items += render_item("Master changes", format_value(status["master_changes"]),
-                         "since assentd started");
-    items += render_item("Sessions on this node", format_value(status["sessions"]),
+    const auto format_value = [](uint64_t value) { return diagnosis::format_count(double(value)); };
+    const Status::Ledger& ledger = status.ledger;
+    const Status::Indexes& index = status.index;
+    Html items = render_item("Ledger size", diagnosis::format_size(ledger.bytes),
+                             "quota: " + diagnosis::format_size(ledger.quota_bytes));
+    items += render_item("Confirmed index", format_value(index.confirmed),
+                         "applied on this node: " + format_value(index.applied));
+    items +=
+        render_item("Master changes", format_value(status.master_changes), "since assentd started");
+    items += render_item("Sessions on this node", format_value(status.sessions),
                          "clients and applications");
     return html(R"(<dl class="card facts">{}</dl>)", items);
 }
 
-Html render_footer(const StatusValue& status) {
+Html render_footer(const std::optional<Status>& status) {
     const Html version_text =
-        status ? html("assentd {} · cluster {} · ", status["version"].as_string(),
-                      status["cluster_id"].as_string())
-               : Html();
+        status ? html("assentd {} · cluster {} · ", status->version, status->cluster_id) : Html();
     return html(R"(<footer>{}<a href="metrics">metrics</a></footer>)", version_text);
 }
 
@@ -197,6 +190,9 @@ std::string render_page(const Sample& sample, const History& history,
     const GroupSample& displayed = found == groups.end() ? groups.front() : *found;
     Diagnosis diagnosis = diagnose(displayed);
     add_findings_of_other_groups(groups, displayed, diagnosis);
+    const auto render_section = [&displayed](Html (*render)(const Status&)) {
+        return displayed.status ? render(*displayed.status) : Html();
+    };
     return html(R"(<!DOCTYPE html>
 <html lang="en"><head><meta charset="utf-8">
 <meta name="viewport" content="width=device-width, initial-scale=1">
@@ -213,10 +209,9 @@ std::string render_page(const Sample& sample, const History& history,
 {}</main></body></html>
 )",
                 diagnosis.headline.summary, render_header(groups, displayed, sample.wall_ms),
-                render_diagnosis(diagnosis), render_cluster_section(displayed.status),
-                render_charts(history.points(displayed.name)),
-                render_members_table(displayed.status), render_statistics(displayed.status),
-                render_footer(displayed.status))
+                render_diagnosis(diagnosis), render_section(render_cluster_section),
+                render_charts(history.points(displayed.name)), render_section(render_members_table),
+                render_section(render_statistics), render_footer(displayed.status))
         .markup;
 }
 

@@ -15,7 +15,7 @@ constexpr const char* kPermissionDeniedMessage =
     "under PERMISSIONS in assent-exporter(8)";
 
 GroupSample parse_status_reply(const std::string& name, const pb::Reply& reply) {
-    if (const StatusValue status = StatusValue::parse(reply.json())) return {name, status};
+    if (auto status = status::parse_status(reply.json())) return {name, std::move(status)};
     if (reply.code() == pb::NOT_PERMITTED) return {name, {}, kPermissionDeniedMessage};
     if (!reply.reason().empty()) return {name, {}, reply.reason()};
     return {

@@ -2,20 +2,22 @@
 #pragma once
 
 #include <cstdint>
+#include <optional>
 #include <string>
 #include <vector>
 
-#include "diagnosis/status_value.h"
+#include "status/status.h"
 
 namespace assent::exporter {
 
-using diagnosis::Member;
-using diagnosis::Number;
-using diagnosis::StatusValue;
+using status::Status;
+using Member = status::ListedMember;
+// A value that may be unknown.
+using Number = std::optional<double>;
 
 struct GroupSample {
     std::string name;
-    StatusValue status;
+    std::optional<Status> status;
     // The reason why `status` is empty.
     std::string error{};
 };

@@ -1,8 +1,6 @@
 // Builds the facts of a healthy cluster for the tests of `assentctl check`.
 #pragma once
 
-#include <nlohmann/json.hpp>
-
 #include "ctl_support.h"
 #include "programs/assentctl/check/check.h"
 
@@ -35,16 +33,22 @@ inline pb::Host make_host(uint32_t node) {
 }
 
 // Returns the status of one arbiter.
-inline Json make_arbiter(const std::string& address, bool reachable = true) {
-    return {{"address", address}, {"reachable", reachable}, {"up_to_date", reachable}};
+inline status::Arbiter make_arbiter(const std::string& address, bool reachable = true) {
+    status::Arbiter arbiter;
+    arbiter.address = address;
+    arbiter.is_reachable = arbiter.can_store = arbiter.is_up_to_date = reachable;
+    return arbiter;
 }
 
 struct TestFacts : Facts {
-    Json status;
+    // The status of the selected group. It is not used if its node is 0.
+    status::Status status;
 };
 
 inline std::vector<Finding> find_problems(const TestFacts& seen) {
-    return find_problems(seen, seen.status);
+    Facts facts = seen;
+    if (seen.status.node) facts.groups.insert(facts.groups.begin(), seen.status);
+    return find_problems(facts);
 }
 
 // Returns the facts of a healthy cluster, as its first node sees them.
@@ -56,12 +60,15 @@ inline TestFacts healthy_cluster(uint32_t nodes = 3) {
     (*observed.running_conf)["runtime.config.totem.token"] = "1000";
     (*observed.running_conf)["runtime.config.totem.consensus"] = "1200";
     observed.votes = VoteCounts{nodes, nodes, nodes / 2 + 1};
-    observed.status = Json{{"can_write", true}, {"voters", Json::array()}};
+    observed.status.node = 1;
+    observed.status.can_write = observed.status.is_quorate = true;
     for (uint32_t i = 1; i <= nodes; i++) {
-        observed.status["voters"].push_back({{"node", i}, {"present", true}});
+        status::Member& voter = observed.status.voters.emplace_back();
+        voter.node = i;
+        voter.is_present = true;
         observed.hosts.push_back(make_host(i));
     }
-    if (nodes == 2) observed.status["arbiters"] = Json::array({make_arbiter("third")});
+    if (nodes == 2) observed.status.arbiters = {make_arbiter("third")};
     return observed;
 }
 

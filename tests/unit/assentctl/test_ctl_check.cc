@@ -32,9 +32,9 @@ TestFacts cluster_with(uint32_t nodes, const std::vector<Section>& settings) {
     for (const Section& section : settings) {
         for (const auto& [key, value] : section) set_key(observed, key, value);
     }
-    observed.status["arbiters"] = observed.file_conf->contains("assent.arbiter_1")
-                                      ? Json::array({make_arbiter("third")})
-                                      : Json::array();
+    observed.status.arbiters.clear();
+    if (observed.file_conf->contains("assent.arbiter_1"))
+        observed.status.arbiters = {make_arbiter("third")};
     return observed;
 }
 
@@ -48,8 +48,7 @@ TestFacts with_configuration(TestFacts observed, const std::string& configuratio
     }
     for (const auto& [key, value] : shown)
         set_key(observed, key, value == "ARBITER_HOST" ? "third" : value);
-    if (shown.contains("assent.arbiter_1"))
-        observed.status["arbiters"] = Json::array({make_arbiter("third")});
+    if (shown.contains("assent.arbiter_1")) observed.status.arbiters = {make_arbiter("third")};
     return observed;
 }
 
@@ -243,20 +242,20 @@ TEST(SplitFindings, AdvisesOwnDeviceOnlyIfPacemakerHasResources) {
 }
 
 // Returns the status of a group on node 1. `votes` has the votes of nodes 1, 2, and so on.
-Json group_status(const char* name, uint32_t master, const std::vector<uint32_t>& votes) {
-    Json status = {{"group", name},
-                   {"master", master},
-                   {"state", master == 1 ? "master" : "follower"}};
-    status["in_sync"] = master == 1 ? Json::array({1}) : Json::array();
-    for (size_t i = 0; i < votes.size(); i++)
-        status["voters"].push_back({{"node", i + 1}, {"votes", votes[i]}});
+status::Status group_status(const char* name, uint32_t master, const std::vector<uint32_t>& votes) {
+    status::Status status = healthy_cluster(uint32_t(votes.size())).status;
+    status.group = name;
+    status.state = master == 1 ? status::NodeState::master : status::NodeState::follower;
+    if (master == 1) status.in_sync = {1};
+    for (size_t i = 0; i < votes.size(); i++) status.voters[i].votes = votes[i];
     return status;
 }
 
-Ids group_ids(const TestFacts& observed, const std::vector<Json>& groups) {
+Ids group_ids(Facts observed, const std::vector<status::Status>& groups) {
+    observed.groups = groups;
     Ids all;
     // The findings of a single group are omitted, because these statuses are incomplete.
-    for (const Finding& finding : find_problems(observed, observed.status, groups))
+    for (const Finding& finding : find_problems(observed))
         if (finding.group.empty()) all.push_back(finding.id);
     return all;
 }
@@ -276,8 +275,8 @@ TEST(SplitFindings, ReportsGroupThatCountsOtherVotesThanCorosync) {
     EXPECT_EQ(group_ids(cluster_with(4, {}), {group_status("kv", 1, {1, 1, 1})}), Ids())
         << "any three of the four nodes include two of the three voters";
 
-    Json without_arbiters = group_status("etcd", 1, {1, 1});
-    without_arbiters["in_sync"] = Json::array();
+    status::Status without_arbiters = group_status("etcd", 1, {1, 1});
+    without_arbiters.in_sync.clear();
     EXPECT_EQ(group_ids(cluster_with(2, {kOwnDevice, kArbiter}),
                         {group_status("kv", 1, {1, 1}), without_arbiters}),
               Ids{"group-votes-differ"});
@@ -378,15 +377,16 @@ TEST_F(Check, ReportsGroupWithoutStatus) {
 }
 
 TEST(Findings, CoverEveryGroupAndListSharedProblemsOnce) {
-    const Json healthy{{"group", "kv"}, {"can_write", true}};
-    Json stopped{{"group", "jobs"}, {"can_write", false}, {"reason", "no master"}};
-    const Json first_stopped = stopped;
-    stopped["group"] = "pool";
-    const std::vector<Finding> findings =
-        find_problems(local_facts(), healthy, {first_stopped, stopped});
+    Facts observed = local_facts();
+    for (const char* name : {"kv", "jobs", "pool"}) {
+        observed.groups.push_back(group_status(name, 1, {1, 1, 1}));
+        observed.groups.back().can_write = observed.groups.size() == 1;
+    }
+    const std::vector<Finding> findings = find_problems(observed);
     ASSERT_EQ(findings.size(), 1u);
     EXPECT_EQ(findings[0].id, "no-writes");
     EXPECT_EQ(findings[0].group, "jobs");
+    EXPECT_TRUE(findings[0].remedy.starts_with("run 'assentctl -g jobs status'"));
 }
 
 }  // namespace

@@ -30,7 +30,7 @@ TEST(Findings, AcceptsGeneratedNodeIds) {
     EXPECT_EQ(finding_ids(observed), (Ids{"no-crypto", "not-reloaded"}))
         << "the ID changes from 3 at the next restart";
     (*observed.running_conf)["nodelist.node.2.nodeid"] = "167772163";
-    observed.status["voters"][2]["node"] = 167772163;
+    observed.status.voters[2].node = 167772163;
     EXPECT_EQ(finding_ids(observed), Ids{"no-crypto"});
     set_key(observed, "nodelist.node.2.ring0_addr", "larch");
     EXPECT_EQ(finding_ids(observed), Ids{"no-crypto"});
@@ -94,7 +94,7 @@ TEST(Findings, ReportsFileThatDiffersFromRunningConfiguration) {
     (*observed.running_conf)["assent.lease_msec"] = "1";
     EXPECT_EQ(finding_ids(observed), Ids{"stale-cmap-keys"});
     // assentd reports the same problem, which must not add a second finding.
-    observed.status["config_problem"] = "there is no key assent.lease_msec";
+    observed.status.config_problem = "there is no key assent.lease_msec";
     EXPECT_EQ(finding_ids(observed), Ids{"stale-cmap-keys"});
     observed = healthy_cluster();
     // assentd reads this key from corosync, which has not reloaded the file.
@@ -143,9 +143,9 @@ TEST(Findings, ReportsSettingsThatOtherToolsCannotParse) {
 
 TEST(Findings, ReportsSettingsThatDaemonCouldNotApply) {
     TestFacts observed = healthy_cluster();
-    observed.status["config_problem"] = "";
+    observed.status.config_problem = "";
     EXPECT_EQ(finding_ids(observed), Ids());
-    observed.status["config_problem"] = "there is no key \"assent.heartbeat\"";
+    observed.status.config_problem = "there is no key \"assent.heartbeat\"";
     EXPECT_EQ(finding_ids(observed), Ids{"settings-rejected"});
     EXPECT_NE(find_problems(observed)[0].cause.find("assent.heartbeat"), std::string::npos);
 }

@@ -267,16 +267,18 @@ const char* const kStatus =
 "writes":{"confirmed":5,"cancelled":0,"unknown":1},"reads":{"master":1,"forwarded":2,"local":3}})";
 
 // Returns the status line that starts with `title`, or an empty string if there is none.
-std::string status_line(const std::string& title, const Json& status) {
+std::string status_line(const std::string& title, const status::Status& status) {
     const std::string text = format_status(status, false);
     const size_t at = text.find(title);
     return at == std::string::npos ? "" : text.substr(at, text.find('\n', at) - at);
 }
 
 TEST(CtlStatus, FormatsSummaryBeforeDetails) {
-    Json status = Json::parse(kStatus);
+    status::Status status = status::parse_status(kStatus).value();
     std::string text = format_status(status, false);
-    EXPECT_EQ(text.rfind("can write:   yes\ncan read:    yes\nmaster:      node 2, epoch 7\n", 0),
+    EXPECT_EQ(text.rfind("can write:   yes\ncan read:    yes\nsurvives:    no further failure\n"
+                         "master:      node 2, epoch 7\n",
+                         0),
               0u)
         << text;
     for (const char* part : {"view:        nodes 1 2 3, ring 1.12", "confirmed 41", "ledger id",
@@ -284,55 +286,55 @@ TEST(CtlStatus, FormatsSummaryBeforeDetails) {
         EXPECT_NE(text.find(part), std::string::npos) << part;
     }
     EXPECT_EQ(text.find("observers"), std::string::npos);
-    status["tolerated_failures"] = 0u;
-    status["critical_nodes"] = Json::array();
+    status.tolerated_failures = 0u;
+    status.critical_nodes = {};
     EXPECT_EQ(status_line("survives:", status), "survives:    no further failure");
-    status["critical_nodes"] = {1, 3};
+    status.critical_nodes = {1, 3};
     EXPECT_NE(status_line("survives:", status)
                   .find("no further failure: writes stop without node 1 or node 3"),
               std::string::npos);
-    status["tolerated_failures"] = 1u;
+    status.tolerated_failures = 1u;
     EXPECT_EQ(status_line("survives:", status), "survives:    the loss of any one node");
     EXPECT_EQ(status_line("ATTENTION:", status), "");
-    status["voters"][1]["application"] = "rejecting";
+    status.voters[1].health = status::Health::rejecting;
     EXPECT_EQ(status_line("ATTENTION:", status),
               "ATTENTION:   the application on node 2 has rejected all recent writes. The reasons "
               "are reported to the clients that sent the writes");
-    status["dead_paths"] = {{2, 3}};
-    status["view"]["changes"] = 20u;
+    status.dead_paths = {{2, 3}};
+    status.view.changes = 20u;
     EXPECT_EQ(status_line("network:", status),
               "network:     no path between node 2 and node 3, although other nodes reach both; "
               "corosync formed a new ring 20 times in the last minute");
-    status["links"] = Json::parse(R"([{"node":2,"up":true},{"node":3,"up":false,"reason":"refused"},
-        {"node":4,"up":false,"reason":"not in the view"}])");
+    status.links = status::parse_status(R"({"links": [{"node": 2, "up": true},
+        {"node": 3, "reason": "refused"}, {"node": 4, "reason": "not in the view"}]})")
+                       ->links;
     EXPECT_EQ(status_line("connections:", status), "connections: no connection to node 3: refused");
-    status["voters"][1]["per_second"] = 700u;
-    status["voters"][1]["seconds_left"] = 3u;
-    status["voters"][1]["disk"] = "nearly full";
+    status.voters[1].entries_per_second = 700u;
+    status.voters[1].seconds_left = 3u;
+    status.voters[1].disk = status::DiskState::nearly_full;
     EXPECT_NE(format_status(status, false)
                   .find("master, disk nearly full, catching up: 700 entries/s, about 3 s left\n"),
               std::string::npos);
-    status["voters"][1]["loading"] = {{"bytes", 100u << 20}, {"estimated_bytes", 500u << 20}};
-    status["voters"][1]["bytes_per_second"] = 40u << 20;
+    status.voters[1].loading = {100u << 20, 500u << 20};
+    status.voters[1].bytes_per_second = 40u << 20;
     EXPECT_NE(format_status(status, false)
                   .find("receiving a snapshot: 100 of about 500 MiB, 40 MiB/s, about 3 s left\n"),
               std::string::npos);
-    status["can_write"] = false;
-    status["can_read"] = false;
+    status.can_write = false;
+    status.can_read = false;
     EXPECT_EQ(status_line("survives:", status), "");
-    status["reason"] = "corosync is not quorate";
-    status["quorate"] = false;
-    status["master"] = nullptr;
+    status.reason = "corosync is not quorate";
+    status.is_quorate = false;
+    status.master = 0;
     EXPECT_EQ(format_status(status, false).rfind("can write:   no (corosync is not quorate)\n", 0),
               0u);
     EXPECT_NE(format_status(status, true).find("\x1b[1;31mno\x1b[0m"), std::string::npos);
 }
 
 TEST(CtlStatus, ShowsMembershipChanges) {
-    Json members = Json::parse(kStatus);
-    members["reason"] = "the links are down";
-    members["voter_changes"] =
-        Json::parse(R"([{"node":4,"change":"becomes a voter","waits_for":"it is not there"}])");
+    status::Status members = status::parse_status(kStatus).value();
+    members.reason = "the links are down";
+    members.voter_changes = {{4, "becomes a voter", "it is not there"}};
     const std::string text = format_members(members);
     for (const char* part :
          {"becomes a voter", "it is not there", "this node cannot write: the links are down"})
@@ -340,11 +342,11 @@ TEST(CtlStatus, ShowsMembershipChanges) {
 }
 
 TEST(CtlStatus, ShowsLedgerSizeAndRetention) {
-    Json status = Json::parse(kStatus);
-    status["index"] = {{"first", 30u}, {"last", 50u}, {"confirmed", 47u}};
-    status["ledger"] = {{"bytes", 70u << 20},
-                        {"quota_bytes", 8192ull << 20},
-                        {"retention_reason", "nodes that may be away"}};
+    status::Status status = status::parse_status(kStatus).value();
+    status.index = {.first = 30, .last = 50, .confirmed = 47};
+    status.ledger = {.bytes = 70u << 20,
+                     .quota_bytes = 8192ull << 20,
+                     .retention_reason = "nodes that may be away"};
     EXPECT_EQ(format_ledger_status(status),
               "size:        70 MiB of at most 8192 MiB\n"
               "entries:     30 to 50, decided up to 47\n"
@@ -352,13 +354,13 @@ TEST(CtlStatus, ShowsLedgerSizeAndRetention) {
 }
 
 TEST(CtlStatus, ExitCodeShowsWhetherNodeCanWrite) {
-    Json status = Json::parse(kStatus);
+    status::Status status = status::parse_status(kStatus).value();
     EXPECT_EQ(status_to_exit_code(status), ExitCode::done);
-    status["can_write"] = false;
+    status.can_write = false;
     EXPECT_EQ(status_to_exit_code(status), ExitCode::no_majority);
-    status["master"] = nullptr;
+    status.master = 0;
     EXPECT_EQ(status_to_exit_code(status), ExitCode::no_master);
-    status["quorate"] = false;
+    status.is_quorate = false;
     EXPECT_EQ(status_to_exit_code(status), ExitCode::no_majority);
 }
 
@@ -366,9 +368,10 @@ TEST(CtlStatus, ToleratesUnexpectedJson) {
     for (const char* json :
          {"{}",
           R"({"voters":[1,{},null],"view":7,"index":[],"master":"x","reason":3,"epoch":{}})"}) {
-        EXPECT_NE(format_status(Json::parse(json), false).find("can write:   no\n"),
-                  std::string::npos);
-        format_members(Json::parse(json));
+        EXPECT_NE(
+            format_status(status::parse_status(json).value(), false).find("can write:   no\n"),
+            std::string::npos);
+        format_members(status::parse_status(json).value());
     }
     CommandLine options;
     for (const char* json : {"", "7", "[]", "{", "null"})
@@ -395,14 +398,12 @@ TEST(Report, HasNoSecrets) {
               "totem.key: (redacted)\ntotem.token (u32) = 1000\n");
 }
 
-TEST(SuggestedCommands, NameTheGroup) {
-    const std::string reason = "run 'assentctl snapshot save FILE' or 'assentctl -g pool skip 7'";
-    EXPECT_EQ(add_group_option(reason, "kv"), reason);
+TEST(SuggestedCommands, GroupIsNamedBesideTheUnchangedMessage) {
+    const std::string reason = "the value is run: assentctl backup /srv";
     const std::string error =
-        format_failure(ExitCode::error, reason, parsed({"-g", "pool", "status"})).err;
-    EXPECT_NE(error.find("'assentctl -g pool snapshot save FILE' or 'assentctl -g pool skip 7'"),
-              std::string::npos)
-        << error;
+        format_failure(ExitCode::no_master, reason, parsed({"-g", "pool", "status"})).err;
+    EXPECT_NE(error.find(reason), std::string::npos) << error;
+    EXPECT_NE(error.find("Add '-g pool'"), std::string::npos) << error;
 }
 
 }  // namespace

@@ -17,7 +17,8 @@ using Json = nlohmann::json;
 // Returns the status of node 1, the master of a healthy three-node cluster.
 Json healthy_status() {
     Json status = Json::parse(
-        R"({"node": 1, "master": 1, "state": "master", "can_write": true, "tolerated_failures": 1,
+        R"({"node": 1, "master": 1, "state": "master", "can_write": true, "quorate": true,
+        "tolerated_failures": 1,
         "sessions": 4, "version": "1.0", "cluster_id": "c1", "view": {"members": [1, 2, 3]},
         "writes": {"confirmed": 1000}, "links": [{"node": 2, "up": true}, {"node": 3, "up": true}],
         "latency": {"write": {"count": 10, "sum_us": 5000,
@@ -44,7 +45,7 @@ Json status_with(const char* changes) {
 }
 
 Sample make_sample(const Json& status, int64_t time_ms = 0) {
-    return {{{"kv", StatusValue::parse(status.dump())}}, "", time_ms};
+    return {{{"kv", status::parse_status(status.dump())}}, "", time_ms};
 }
 std::string render_open_metrics(const Json& status) {
     return render_metrics(make_sample(status), "1.0", Format::open_metrics);
@@ -182,7 +183,6 @@ TEST(ExporterEscaping, ToleratesStatusFieldsOfUnexpectedTypes) {
         EXPECT_HAS(render_page(make_sample(status), history, ""), "</html>");
         EXPECT_HAS(render_open_metrics(status), "\nassent_up 1\n");
     }
-    for (const char* text : {"", "{", "[]", "7"}) EXPECT_FALSE(StatusValue::parse(text)) << text;
 }
 
 TEST(ExporterDiagnosis, HeadlineShowsTheMostSevereFinding) {
@@ -262,7 +262,7 @@ TEST(ExporterPage, DrawsOnlyConnectionsWithAKnownState) {
 TEST(ExporterPage, HealthyGroupDoesNotHideProblemsOfAnotherGroup) {
     Sample sample = make_sample(healthy_status());
     sample.groups.push_back(
-        {"jobs", StatusValue::parse(status_with(R"({"/can_write": false})").dump())});
+        {"jobs", status::parse_status(status_with(R"({"/can_write": false})").dump())});
     EXPECT_LACKS(render_single_sample(sample), "<h1>Healthy");
     EXPECT_HAS(render_single_sample(sample), "Group jobs: This node cannot write");
     EXPECT_HAS(render_single_sample(sample, "jobs"), "<h1>This node cannot write");

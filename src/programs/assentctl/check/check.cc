@@ -150,8 +150,16 @@ void record_missing_status(const pb::Reply& reply, Facts& facts) {
         facts.status_errors.push_back(reply.reason());
 }
 
-void fetch_daemon_status(const CommandLine& options, CommandContext& context, Facts& facts,
-                         Json& status) {
+void record_status(const pb::Reply& reply, const std::string& group, Facts& facts) {
+    if (std::optional<status::Status> status = status::parse_status(reply.json())) {
+        facts.groups.push_back(std::move(*status));
+        facts.checked_sources.push_back("the status of group " + group);
+    } else {
+        facts.status_errors.push_back("cannot parse the status of group " + group);
+    }
+}
+
+void fetch_daemon_status(const CommandLine& options, CommandContext& context, Facts& facts) {
     pb::Request status_request, hosts_request;
     status_request.set_group(options.group);
     status_request.mutable_status();
@@ -160,8 +168,7 @@ void fetch_daemon_status(const CommandLine& options, CommandContext& context, Fa
     pb::Reply reply = context.send_request(std::move(status_request));
     if (!record_reply_error(reply, "the status of assentd", facts)) return;
     if (reply.code() == pb::DONE) {
-        status = parse_reply_json(reply.json());
-        facts.checked_sources.push_back(fmt::format("the status of group {}", options.group));
+        record_status(reply, options.group, facts);
     } else {
         record_missing_status(reply, facts);
     }
@@ -179,12 +186,10 @@ void fetch_daemon_status(const CommandLine& options, CommandContext& context, Fa
             fmt::format("versions and corosync.conf of nodes {}", nodes));
 }
 
-// Returns the status of every group other than the selected one. Groups that this user is not
+// Records the status of every group other than the selected one. Groups that this user is not
 // permitted to see are skipped.
-std::vector<Json> fetch_other_groups(const CommandLine& options, CommandContext& context,
-                                     Facts& facts) {
-    std::vector<Json> statuses;
-    if (facts.hosts.empty()) return statuses;
+void fetch_other_groups(const CommandLine& options, CommandContext& context, Facts& facts) {
+    if (facts.hosts.empty()) return;
     for (const pb::GroupReport& report : facts.hosts.front().groups()) {
         if (report.group() == options.group) continue;
         if (report.group().empty()) {
@@ -202,10 +207,8 @@ std::vector<Json> fetch_other_groups(const CommandLine& options, CommandContext&
             record_missing_status(reply, facts);
             continue;
         }
-        statuses.push_back(parse_reply_json(reply.json()));
-        facts.checked_sources.push_back(fmt::format("the status of group {}", report.group()));
+        record_status(reply, report.group(), facts);
     }
-    return statuses;
 }
 
 std::string join_sources(const std::vector<std::string>& sources) {
@@ -220,11 +223,10 @@ std::string terminate_sentence(const std::string& text) {
     return line.ends_with('?') || line.ends_with('.') ? line : line + ".";
 }
 
-std::string format_findings_text(const std::vector<Finding>& findings, const Facts& facts,
-                                 bool has_several_groups) {
+std::string format_findings_text(const std::vector<Finding>& findings, const Facts& facts) {
     std::string text;
     for (const Finding& finding : findings) {
-        const bool names_group = has_several_groups && !finding.group.empty();
+        const bool names_group = facts.groups.size() > 1 && !finding.group.empty();
         text += fmt::format("{}: {}: {}{}: {} To fix it: {}\n", severity_name(finding.severity),
                             finding.id, names_group ? "group " + finding.group + ": " : "",
                             finding.consequence, terminate_sentence(finding.cause), finding.remedy);
@@ -287,16 +289,15 @@ Facts make_remote_host_facts(const std::string& host) {
 }
 
 CommandOutput run_check(const CommandLine& options, CommandContext& context, Facts facts) {
-    Json status;
-    fetch_daemon_status(options, context, facts, status);
-    const std::vector<Json> other_groups = fetch_other_groups(options, context, facts);
-    const std::vector<Finding> findings = find_problems(facts, status, other_groups);
+    fetch_daemon_status(options, context, facts);
+    fetch_other_groups(options, context, facts);
+    const std::vector<Finding> findings = find_problems(facts);
     const bool has_serious_finding =
         !findings.empty() && findings.front().severity != Severity::advice;
     const bool wants_json = options.format == OutputFormat::json;
     return {has_serious_finding ? ExitCode::error : ExitCode::done,
             wants_json ? format_findings_json(findings, has_serious_finding, facts)
-                       : format_findings_text(findings, facts, !other_groups.empty()),
+                       : format_findings_text(findings, facts),
             ""};
 }
 

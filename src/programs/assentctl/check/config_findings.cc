@@ -4,7 +4,6 @@
 
 #include <algorithm>
 #include <cmath>
-#include <nlohmann/json.hpp>
 #include <numeric>
 #include <set>
 
@@ -17,7 +16,6 @@
 #include "programs/assentctl/check/problem_finder.h"
 #include "programs/assentctl/check/section_values.h"
 #include "programs/assentctl/check/split_findings.h"
-#include "programs/assentctl/output/status_text.h"
 
 namespace assent::ctl {
 

@@ -1,7 +1,7 @@
 // Checks that corosync and assentd are running, and applies the rules of src/diagnosis.
 #include <fmt/format.h>
 
-#include <nlohmann/json.hpp>
+#include <algorithm>
 
 #include "programs/assentctl/check/problem_finder.h"
 #include "programs/assentctl/check/section_values.h"
@@ -54,18 +54,25 @@ diagnosis::HostFacts ProblemFinder::describe_host() const {
     return host;
 }
 
-void ProblemFinder::check_group() {
-    if (!status_.is_object()) return;
-    const auto status = diagnosis::StatusValue::parse(dump_json(status_));
-    for (const diagnosis::Problem& problem : diagnosis::find_problems(status, describe_host())) {
-        if (problem.severity > Severity::advice) continue;
-        add(problem.id.c_str(), problem.severity, problem.consequence, escape_text(problem.cause),
-            problem.remedy);
-        Finding& finding = findings_.back();
-        finding.group = escape_text(status["group"].as_string());
-        if (problem.id != "no-arbiters") continue;
-        finding.remedy += ". Use this configuration on both nodes";
-        finding.configuration = make_safe_configuration(current_setup(), true);
+// A problem that several groups share is reported only for the first of them.
+void ProblemFinder::check_groups() {
+    const diagnosis::HostFacts host = describe_host();
+    for (const status::Status& group : facts_.groups) {
+        for (const diagnosis::Problem& problem : diagnosis::find_problems(group, host)) {
+            const std::string cause = escape_text(problem.cause);
+            const auto is_same = [&](const Finding& known) {
+                return known.id == problem.id && known.cause == cause;
+            };
+            if (problem.severity > Severity::advice || std::ranges::any_of(findings_, is_same))
+                continue;
+            add(problem.id.c_str(), problem.severity, problem.consequence, cause,
+                escape_text(problem.remedy));
+            Finding& finding = findings_.back();
+            finding.group = escape_text(group.group);
+            if (problem.id != "no-arbiters") continue;
+            finding.remedy += ". Use this configuration on both nodes";
+            finding.configuration = make_safe_configuration(current_setup(), true);
+        }
     }
 }
 

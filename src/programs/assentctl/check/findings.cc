@@ -2,10 +2,8 @@
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <nlohmann/json.hpp>
 #include <numeric>
 #include <set>
-#include <span>
 
 #include "base/failure.h"
 #include "corosync/addresses.h"
@@ -16,7 +14,6 @@
 #include "programs/assentctl/check/problem_finder.h"
 #include "programs/assentctl/check/section_values.h"
 #include "programs/assentctl/check/split_findings.h"
-#include "programs/assentctl/output/status_text.h"
 
 namespace assent::ctl {
 
@@ -44,11 +41,11 @@ Section effective_conf(const Facts& facts) {
     return conf;
 }
 
-std::vector<Finding> ProblemFinder::run(const std::vector<Json>& other_groups) {
+std::vector<Finding> ProblemFinder::run() {
     if (!conf_.empty()) {
         check_two_node();
         check_quorum_provider();
-        check_splits(other_groups);
+        check_splits();
         check_device_votes();
         check_device_conflicts();
         check_fixed_device_votes();
@@ -70,32 +67,14 @@ std::vector<Finding> ProblemFinder::run(const std::vector<Json>& other_groups) {
         check_unapplied_changes(*facts_.file_conf, *facts_.running_conf);
     check_host_differences();
     check_daemon();
-    check_group();
-    for (const Json& status : other_groups) check_other_group(status);
+    check_groups();
     std::stable_sort(findings_.begin(), findings_.end(),
                      [](const Finding& a, const Finding& b) { return a.severity < b.severity; });
     return std::move(findings_);
 }
 
-// Adds the findings of another group, except those that it shares with an earlier group.
-void ProblemFinder::check_other_group(const Json& status) {
-    ProblemFinder other(facts_, status);
-    other.findings_ = findings_;
-    std::erase_if(other.findings_, [](const Finding& finding) { return !finding.group.empty(); });
-    const size_t host_finding_count = other.findings_.size();
-    other.check_group();
-    for (Finding& finding : std::span(other.findings_).subspan(host_finding_count)) {
-        const auto is_same = [&finding](const Finding& known) {
-            return known.id == finding.id && known.cause == finding.cause;
-        };
-        if (std::ranges::none_of(findings_, is_same)) findings_.push_back(std::move(finding));
-    }
-}
-
 void ProblemFinder::add(const char* id, Severity severity, std::string consequence,
                         std::string cause, std::string remedy) {
-    if (const auto group = status_.find("group"); group != status_.end() && group->is_string())
-        remedy = add_group_option(std::move(remedy), group->get<std::string>());
     findings_.push_back(
         {id, severity, std::move(consequence), std::move(cause), std::move(remedy)});
 }
@@ -114,13 +93,6 @@ const char* severity_name(Severity severity) {
     }
 }
 
-std::vector<Finding> find_problems(const Facts& facts, const Json& status) {
-    return find_problems(facts, status, {});
-}
-
-std::vector<Finding> find_problems(const Facts& facts, const Json& status,
-                                   const std::vector<Json>& other_groups) {
-    return ProblemFinder(facts, status).run(other_groups);
-}
+std::vector<Finding> find_problems(const Facts& facts) { return ProblemFinder(facts).run(); }
 
 }  // namespace assent::ctl

@@ -14,6 +14,7 @@
 #include "programs/assentctl/check/cluster_tools.h"
 #include "programs/assentctl/output/encoding.h"
 #include "proto/host.pb.h"
+#include "status/status.h"
 
 namespace assent::ctl {
 
@@ -44,6 +45,8 @@ struct Facts {
     ClusterTools tools;
     // The error message if this host's assentd is unreachable or did not respond.
     std::string assentd_error;
+    // The status of each group that assentd has reported. The selected group is first.
+    std::vector<status::Status> groups;
     // Why assentd has refused the status of a group, unless the user lacks the permission.
     std::vector<std::string> status_errors;
     // The information that each assentd reports about its host. The local host is first.
@@ -83,12 +86,7 @@ struct Finding {
 
 const char* severity_name(Severity severity);
 
-// Returns all findings, the most severe first. `status` is the status of one group, or null if none
-// is available.
-std::vector<Finding> find_problems(const Facts& facts, const Json& status);
-// Like the overload above, but also checks the remaining groups, whose statuses are in
-// `other_groups`, and compares the groups with each other.
-std::vector<Finding> find_problems(const Facts& facts, const Json& status,
-                                   const std::vector<Json>& other_groups);
+// Returns all findings, the most severe first.
+std::vector<Finding> find_problems(const Facts& facts);
 
 }  // namespace assent::ctl

@@ -1,8 +1,6 @@
 // Declares the class that implements find_problems(). Only the *findings.cc files include it.
 #pragma once
 
-#include <nlohmann/json.hpp>
-
 #include "programs/assentctl/check/findings.h"
 #include "programs/assentctl/check/split_findings.h"
 
@@ -27,18 +25,16 @@ std::vector<Node> list_all_nodes(const Section& keys);
 Section effective_conf(const Facts& facts);
 
 // Runs the checks in a fixed order, because later checks omit findings that earlier ones explain.
-// `facts` and `status` must outlive the object. `status` is that of one group, or null.
+// `facts` must outlive the object.
 class ProblemFinder {
   public:
-    ProblemFinder(const Facts& facts, const Json& status)
-        : facts_(facts), status_(status), conf_(effective_conf(facts)),
-          nodes_(list_all_nodes(conf_)) {}
+    explicit ProblemFinder(const Facts& facts)
+        : facts_(facts), conf_(effective_conf(facts)), nodes_(list_all_nodes(conf_)) {}
 
     // Returns all findings, the most severe first. Call it only once.
-    std::vector<Finding> run(const std::vector<Json>& other_groups);
+    std::vector<Finding> run();
 
   private:
-    void check_other_group(const Json& status);
     void add(const char* id, Severity severity, std::string consequence, std::string cause,
              std::string remedy);
     bool has_finding(const std::string& id) const;
@@ -47,7 +43,7 @@ class ProblemFinder {
     void check_two_node();
     ClusterSetup current_setup() const;
     ClusterSetup pending_setup(const Section& file) const;
-    void check_splits(std::vector<Json> groups);
+    void check_splits();
     bool has_tie_breaker_conflict() const;
     void check_quorum_provider();
     void check_device_votes();
@@ -79,12 +75,11 @@ class ProblemFinder {
 
     // These functions are defined in daemon_findings.cc.
     void check_daemon();
-    void check_group();
+    void check_groups();
     bool is_member(uint64_t node) const;
     diagnosis::HostFacts describe_host() const;
 
     const Facts& facts_;
-    const Json& status_;
     // The configuration of the running corosync, or the contents of the file if corosync is
     // unavailable.
     const Section conf_;

@@ -2,7 +2,6 @@
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <nlohmann/json.hpp>
 #include <numeric>
 #include <set>
 
@@ -15,7 +14,6 @@
 #include "programs/assentctl/check/problem_finder.h"
 #include "programs/assentctl/check/section_values.h"
 #include "programs/assentctl/check/split_findings.h"
-#include "programs/assentctl/output/status_text.h"
 
 namespace assent::ctl {
 
@@ -44,13 +42,11 @@ ClusterSetup ProblemFinder::current_setup() const {
                        facts_.votes ? &*facts_.votes : nullptr,
                        uses_assent_conf(),
                        facts_.tools.has_crmsh};
-    if (!setup.assent.arbiters.empty() || !status_.is_object()) return setup;
+    if (!setup.assent.arbiters.empty() || facts_.groups.empty()) return setup;
     // An arbiter that was removed from the configuration still counts until the group has dropped
     // it.
-    for (const Json& arbiter : status_.value("arbiters", Json::array())) {
-        if (arbiter.is_object() && arbiter.value("address", Json()).is_string())
-            setup.assent.arbiters.push_back(arbiter["address"].get<std::string>());
-    }
+    for (const status::Arbiter& arbiter : facts_.groups.front().arbiters)
+        setup.assent.arbiters.push_back(arbiter.address);
     return setup;
 }
 
@@ -67,12 +63,11 @@ ClusterSetup ProblemFinder::pending_setup(const Section& file) const {
     return setup;
 }
 
-void ProblemFinder::check_splits(std::vector<Json> groups) {
+void ProblemFinder::check_splits() {
     const ClusterSetup setup = current_setup();
     for (Finding& finding : find_quorum_conflicts(setup, facts_.pacemaker))
         findings_.push_back(std::move(finding));
-    groups.insert(groups.begin(), status_);
-    for (Finding& finding : find_group_conflicts(setup, groups))
+    for (Finding& finding : find_group_conflicts(setup, facts_.groups))
         findings_.push_back(std::move(finding));
     if (!facts_.running_conf || !facts_.file_conf || has_tie_breaker_conflict()) return;
     for (Finding& finding :

@@ -4,7 +4,6 @@
 
 #include <algorithm>
 #include <cctype>
-#include <nlohmann/json.hpp>
 #include <optional>
 #include <pugixml.hpp>
 
@@ -239,24 +238,16 @@ struct GroupState {
     GroupRules rules;
 };
 
-NodeId read_node_id(const Json& node) {
-    return node.is_number_integer() ? NodeId(node.get<uint32_t>()) : NodeId();
-}
-
-std::optional<GroupState> read_group_state(const Json& status, const GroupRules& configured) {
-    if (!status.is_object() || !status.value("group", Json()).is_string()) return std::nullopt;
-    GroupState group{status["group"].get<std::string>(), configured};
+std::optional<GroupState> read_group_state(const status::Status& status,
+                                           const GroupRules& configured) {
+    if (status.group.empty() || status.voters.empty()) return std::nullopt;
+    GroupState group{status.group, configured};
     group.rules.voters.clear();
-    for (const Json& voter : status.value("voters", Json::array())) {
-        if (!voter.is_object() || !voter.value("votes", Json()).is_number_integer()) continue;
-        group.rules.voters[read_node_id(voter.value("node", Json()))] =
-            voter["votes"].get<uint32_t>();
-    }
-    if (group.rules.voters.empty()) return std::nullopt;
+    for (const status::Member& voter : status.voters)
+        group.rules.voters[NodeId(voter.node)] = voter.votes;
     // Only the master reports the in-sync set. The set is empty until the arbiters' votes take
     // effect.
-    if (status.value("state", Json()) == Json("master") &&
-        status.value("in_sync", Json()) == Json::array())
+    if (status.state == status::NodeState::master && status.in_sync.empty())
         group.rules.has_arbiters = false;
     return group;
 }
@@ -326,7 +317,7 @@ std::vector<Finding> find_quorum_conflicts(const ClusterSetup& setup,
 }
 
 std::vector<Finding> find_group_conflicts(const ClusterSetup& setup,
-                                          const std::vector<Json>& statuses) {
+                                          const std::vector<status::Status>& statuses) {
     std::vector<Finding> findings;
     if (setup.nodes.size() < 2) return findings;
     QuorumRules rules = read_quorum_rules(setup);
@@ -335,7 +326,7 @@ std::vector<Finding> find_group_conflicts(const ClusterSetup& setup,
         return findings;
 
     std::vector<GroupState> groups;
-    for (const Json& status : statuses) {
+    for (const status::Status& status : statuses) {
         if (auto group = read_group_state(status, rules.quorum_group))
             groups.push_back(std::move(*group));
     }

@@ -35,7 +35,7 @@ std::vector<Finding> find_quorum_conflicts(const ClusterSetup& setup,
 // Returns the findings that follow from the current voters and arbiters of the groups.
 // `statuses` holds the status of each group.
 std::vector<Finding> find_group_conflicts(const ClusterSetup& setup,
-                                          const std::vector<Json>& statuses);
+                                          const std::vector<status::Status>& statuses);
 
 // Returns 'quorum' and 'assent' sections that make quorum always follow assent's majority. They
 // include an arbiter if the votes can tie, if `setup` has one, or if `wants_arbiter` is set.

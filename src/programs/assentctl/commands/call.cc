@@ -44,8 +44,7 @@ std::string format_call_error(const Outcome& outcome, const CommandLine& options
     std::string text = "assentctl: ";
     text +=
         outcome.status == ASSENT_CALL_NO_RESULT ? "no result" : calls::name_status(outcome.status);
-    for (const std::string& part :
-         {outcome.error_name, add_group_option(outcome.message, options.group)}) {
+    for (const std::string& part : {outcome.error_name, outcome.message}) {
         if (!part.empty()) text += ": " + escape_text(part);
     }
     return text + "\n";
@@ -128,9 +127,8 @@ std::variant<calls::Description, Outcome> fetch_description(const CommandLine& o
     status_request.mutable_status();
     const pb::Reply status = context.send_request(std::move(status_request));
     if (status.code() != pb::DONE) return calls::make_not_done(status);
-    const Json status_json = parse_reply_json(status.json());
-    const Json::json_pointer kind("/application/kind");
-    if (status_json.contains(kind) && status_json[kind] == "kv") {
+    const auto parsed = status::parse_status(status.json());
+    if (parsed && parsed->application.kind == status::ApplicationKind::kv) {
         return calls::make_failure(
             ASSENT_CALL_INVALID,
             fmt::format("group '{}' runs the built-in key-value store, which has "

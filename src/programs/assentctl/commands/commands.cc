@@ -158,14 +158,14 @@ CommandOutput format_outcome_reply(pb::Reply reply, const CommandLine& options,
         return format_write_reply(reply, options);
     const pb::Reply status = request_status(context);
     if (status.code() != pb::DONE) return format_failure(status, options);
-    const Json status_json = parse_reply_json(status.json());
-    const Json::json_pointer kind("/application/kind");
-    if (!status_json.contains(kind))
+    const auto kind =
+        status::parse_status(status.json()).value_or(status::Status()).application.kind;
+    if (kind == status::ApplicationKind::unknown)
         return format_failure(ExitCode::error,
                               "cannot interpret the result of the write because assentd did not "
                               "report the type of its application",
                               options);
-    if (status_json[kind] == "kv" && is_result_discarded) {
+    if (kind == status::ApplicationKind::kv && is_result_discarded) {
         reply.set_code(pb::UNKNOWN);
         reply.set_reason(
             "the write is confirmed, but its result is no longer available. If the write was a "
@@ -175,7 +175,7 @@ CommandOutput format_outcome_reply(pb::Reply reply, const CommandLine& options,
             output.out = dump_json(write_reply_to_json(reply, options)) + "\n";
         return output;
     }
-    if (status_json[kind] == "kv") {
+    if (kind == status::ApplicationKind::kv) {
         const auto decoded = kv::decode_result(reply.result());
         if (!decoded) return format_failure(ExitCode::error, decoded.error(), options);
         if (!decoded->done) {
@@ -275,7 +275,7 @@ CommandOutput run_recover(const CommandLine& options, CommandContext& context) {
         const pb::Reply status = request_status(context);
         if (status.code() != pb::DONE) return format_failure(status, options);
         request.mutable_recover()->set_cluster_id(
-            parse_reply_json(status.json()).value("cluster_id", ""));
+            status::parse_status(status.json()).value_or(status::Status()).cluster_id);
     }
     const pb::Reply reply = context.send_request(std::move(request));
     if (reply.code() == pb::NEEDS_FORCE && !is_plan && options.format == OutputFormat::text)

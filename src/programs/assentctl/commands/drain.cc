@@ -126,9 +126,9 @@ CommandOutput format_drained_groups(const Drain& drain, const CommandLine& optio
     Json json{{"schema", 1}, {"outcome", "done"}};
     std::string text;
     for (const auto& [group, status] : drain.statuses()) {
-        json["masters"][group] = get_master_id(status);
-        text += fmt::format("group {}: the master is node {}\n", escape_text(group),
-                            get_master_id(status));
+        const Json master = status.value("master", Json());
+        json["masters"][group] = master;
+        text += fmt::format("group {}: the master is node {}\n", escape_text(group), master.dump());
     }
     text += "done: no group needs this node, so you can stop it now. Keep the others running\n";
     return {ExitCode::done, options.format == OutputFormat::json ? dump_json(json) + "\n" : text,

@@ -112,15 +112,15 @@ ReportCoverage add_statuses(CommandContext& context, ReportFiles& files) {
     ReportCoverage coverage;
     for (const pb::Host& host : hosts.hosts()) {
         for (const pb::GroupReport& report : host.groups()) {
-            const Json status = parse_reply_json(report.status());
-            if (status.is_null()) continue;
+            const auto status = status::parse_status(report.status());
+            if (!status) continue;
             const std::string name =
                 fmt::format("{}.status.node{}", sanitize_file_name(report.group()), host.node());
             files[name + ".json"] = report.status() + "\n";
             const int64_t age_s = (wall_now_ms() - int64_t(report.status_ms())) / 1000;
             files[name + ".txt"] =
                 fmt::format("status from {} s ago (assuming synchronized clocks)\n", age_s) +
-                format_status(status, false);
+                format_status(*status, false);
             if (&host == &hosts.hosts(0)) coverage.groups.push_back(report.group());
             if (coverage.nodes.empty() || coverage.nodes.back() != host.node())
                 coverage.nodes.push_back(host.node());

@@ -526,11 +526,10 @@ CommandOutput run_release(const CommandLine& options, CommandContext& context) {
     if (!options.force) {
         pb::Request request;
         request.mutable_status();
-        const Json status = parse_reply_json(context.send_request(std::move(request)).json());
+        const auto status = status::parse_status(context.send_request(std::move(request)).json());
         const bool is_host_claim =
             terms.ends_with() == pb::KV_HOST || terms.ends_with() == pb::KV_BOOT;
-        if (!is_host_claim || !status.is_object() ||
-            status.value("node", Json()) != terms.owner().node())
+        if (!is_host_claim || !status || status->node != terms.owner().node())
             return format_failure(
                 ExitCode::needs_force,
                 fmt::format("the claim is held by {}, which may still be using it. Make sure that "

@@ -11,6 +11,7 @@
 #include <nlohmann/json.hpp>
 
 #include "calls/json.h"
+#include "diagnosis/rules.h"
 #include "machine/framing.h"
 #include "machine/protocol.h"
 #include "admin/archive.h"
@@ -277,17 +278,17 @@ CommandOutput run_hold_or_upgrade(const CommandLine& options, ReplicaAccess& rep
                     "\n",
                 ""};
     }
+    const std::string ctl = diagnosis::name_assentctl(options.group);
     const std::string text =
-        holds
-            ? fmt::format("the group stays at version {} until you run 'assentctl machine upgrade'",
-                          version)
+        holds ? fmt::format("the group stays at version {} until you run '{} machine upgrade'",
+                            version, ctl)
         : version != previous
             ? fmt::format("the group has switched from version {} to version {}", previous, version)
             : fmt::format(
                   "the group is at version {}, and will switch when all voters run the same "
-                  "build of a newer version. 'assentctl members' shows the version of each",
-                  version);
-    return {ExitCode::done, fmt::format("done: {}\n", add_group_option(text, options.group)), ""};
+                  "build of a newer version. '{} node list' shows the version of each",
+                  version, ctl);
+    return {ExitCode::done, fmt::format("done: {}\n", text), ""};
 }
 
 // Returns the name of the write's control operation, or null.
@@ -366,12 +367,11 @@ CommandOutput run_log(const CommandLine& options, CommandContext& context, lib::
     request.mutable_status();
     const pb::Reply status = context.send_request(std::move(request));
     require_done(status, "cannot read the ledger");
-    const Json indexes = parse_reply_json(status.json()).value("index", Json::object());
-    const auto last = indexes.value<uint64_t>("confirmed", 0);
+    const status::Status::Indexes indexes = require_status(status).index;
+    const uint64_t last = indexes.confirmed;
     lib::WatchPosition position = lib::WatchPosition::parse(options.from).value();
     if (!position.from)
-        position.from =
-            std::max(indexes.value<uint64_t>("first", 1), last - std::min(last, kDefaultCount) + 1);
+        position.from = std::max(indexes.first, last - std::min(last, kDefaultCount) + 1);
     if (position.from > last && !options.follows) return {};
     LogPrinter printer{options, emit, options.follows ? UINT64_MAX : last};
     const auto callback = [](assent_handle_t, const assent_watched_t* event, void* self) {

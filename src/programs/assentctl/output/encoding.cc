@@ -109,16 +109,9 @@ std::optional<ClientIdParts> parse_client_id(std::string_view text) {
     return client;
 }
 
-std::string add_group_option(std::string message, std::string_view group) {
-    if (group.empty() || group == "kv") return message;
-    const std::string option = fmt::format("-g {} ", escape_text(group));
-    for (const std::string_view start : {"'assentctl ", "run: assentctl "}) {
-        for (size_t at = message.find(start); at != message.npos; at = message.find(start, at)) {
-            at += start.size();
-            if (message[at] != '-') message.insert(at, option);
-        }
-    }
-    return message;
+std::string format_group_hint(std::string_view group) {
+    if (group.empty() || group == "kv") return "";
+    return fmt::format("Add '-g {}' to the commands for this group", escape_text(group));
 }
 
 }  // namespace assent::ctl

@@ -38,8 +38,8 @@ std::string format_client_id(const ClientIdParts& client);
 // Parses the output of format_client_id(). Returns nothing if `text` is malformed.
 std::optional<ClientIdParts> parse_client_id(std::string_view text);
 
-// Adds "-g GROUP" to the assentctl commands that `message` suggests, because they would otherwise
-// act on the default group. A command that already starts with an option is left unchanged.
-std::string add_group_option(std::string message, std::string_view group);
+// Returns a sentence, without a final period, that accompanies a message from assentd which may
+// suggest commands. Returns an empty string if those commands act on `group` by default.
+std::string format_group_hint(std::string_view group);
 
 }  // namespace assent::ctl

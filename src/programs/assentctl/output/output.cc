@@ -4,6 +4,7 @@
 #include <fmt/format.h>
 #include <nlohmann/json.hpp>
 
+#include "base/failure.h"
 #include "programs/assentctl/output/status_text.h"
 
 namespace assent::ctl {
@@ -109,12 +110,12 @@ CommandOutput format_unknown_outcome(const pb::Reply& reply, const CommandLine& 
     return output;
 }
 
+constexpr char kCannotParseReply[] =
+    "cannot parse the response from assentd. Check that assentd and assentctl have the same "
+    "version";
+
 CommandOutput format_parse_failure(const CommandLine& options) {
-    return format_failure(
-        ExitCode::error,
-        "cannot parse the response from assentd. Check that assentd and assentctl "
-        "have the same version",
-        options);
+    return format_failure(ExitCode::error, kCannotParseReply, options);
 }
 
 }  // namespace
@@ -134,8 +135,7 @@ Json parse_reply_json(const std::string& json) {
 
 CommandOutput format_failure(ExitCode code, const std::string& reason, const CommandLine& options,
                              bool is_write) {
-    CommandOutput output{code, "",
-                         format_error_line(code, add_group_option(reason, options.group)) + "\n"};
+    CommandOutput output{code, "", format_error_line(code, reason) + "\n"};
     std::string next_step = is_write ? "Nothing was written" : "";
     std::string hint =
         code == ExitCode::not_permitted && !reason.empty() ? "" : advice_for_failure(code, options);
@@ -149,6 +149,11 @@ CommandOutput format_failure(ExitCode code, const std::string& reason, const Com
         hint = "Select a group with -g GROUP";
     if (!hint.empty()) next_step += (next_step.empty() ? "" : ". ") + hint;
     if (!next_step.empty()) output.err += "  " + next_step + "\n";
+    if (code == ExitCode::no_majority || code == ExitCode::no_master ||
+        code == ExitCode::needs_force) {
+        if (hint = format_group_hint(options.group); !hint.empty())
+            output.err += "  " + hint + "\n";
+    }
     return output;
 }
 
@@ -229,63 +234,66 @@ CommandOutput ScanFormatter::finish() && {
     return {ExitCode::done, std::move(out_), ""};
 }
 
+status::Status require_status(const pb::Reply& reply) {
+    if (auto status = status::parse_status(reply.json())) return std::move(*status);
+    if (reply.code() != pb::DONE) throw Failure(reply.reason(), reply.code(), reply.cause());
+    throw Failure(kCannotParseReply);
+}
+
+// The JSON output is the daemon's own document, so that it has the fields of later versions too.
 CommandOutput format_status_reply(const std::string& json, const CommandLine& options,
                                   bool use_color) {
-    Json status = parse_reply_json(json);
-    if (status.is_null()) return format_parse_failure(options);
-    std::string out = options.format == OutputFormat::json ? dump_json(status) + "\n"
-                                                           : format_status(status, use_color);
-    return {status_to_exit_code(status), out, ""};
+    const auto status = status::parse_status(json);
+    if (!status) return format_parse_failure(options);
+    return {status_to_exit_code(*status),
+            options.format == OutputFormat::json ? dump_json(parse_reply_json(json)) + "\n"
+                                                 : format_status(*status, use_color),
+            ""};
 }
 
 CommandOutput format_members_reply(const std::string& json, const CommandLine& options) {
-    Json members = parse_reply_json(json);
-    if (members.is_null()) return format_parse_failure(options);
+    const auto members = status::parse_status(json);
+    if (!members) return format_parse_failure(options);
     return {ExitCode::done,
-            options.format == OutputFormat::json ? dump_json(members) + "\n"
-                                                 : format_members(members),
+            options.format == OutputFormat::json ? dump_json(parse_reply_json(json)) + "\n"
+                                                 : format_members(*members),
             ""};
 }
 
 CommandOutput format_sessions_reply(const std::string& json, const CommandLine& options) {
-    const Json sessions = parse_reply_json(json);
-    if (sessions.is_null()) return format_parse_failure(options);
+    const auto sessions = status::parse_sessions(json);
+    if (!sessions) return format_parse_failure(options);
     return {ExitCode::done,
-            options.format == OutputFormat::json ? dump_json(sessions) + "\n"
-                                                 : format_sessions(sessions),
+            options.format == OutputFormat::json ? dump_json(parse_reply_json(json)) + "\n"
+                                                 : format_sessions(*sessions),
             ""};
 }
 
 CommandOutput format_ledger_reply(const std::string& status_json, const CommandLine& options) {
-    const Json status = parse_reply_json(status_json);
-    if (status.is_null()) return format_parse_failure(options);
+    const auto status = status::parse_status(status_json);
+    if (!status) return format_parse_failure(options);
     if (options.format == OutputFormat::text)
-        return {ExitCode::done, format_ledger_status(status), ""};
-    Json json{{"schema", 1}};
-    for (const char* field : {"group", "node", "index", "ledger"})
-        json[field] = status.value(field, Json());
+        return {ExitCode::done, format_ledger_status(*status), ""};
+    Json all = parse_reply_json(status_json), json{{"schema", 1}};
+    for (const char* field : {"group", "node", "index", "ledger"}) json[field] = all[field];
     return {ExitCode::done, dump_json(json) + "\n", ""};
 }
 
 CommandOutput format_master_reply(const std::string& status_json, const CommandLine& options) {
-    Json status = parse_reply_json(status_json);
-    if (status.is_null()) return format_parse_failure(options);
-    uint32_t master = get_master_id(status);
-    Json reason = status.value("reason", Json());
-    std::string detail = reason.is_string() ? reason.get<std::string>() : "";
+    const auto status = status::parse_status(status_json);
+    if (!status) return format_parse_failure(options);
     CommandOutput output;
-    if (master == 0) output = format_failure(ExitCode::no_master, detail, options);
+    if (!status->master) output = format_failure(ExitCode::no_master, status->reason, options);
     if (options.format == OutputFormat::json) {
-        Json json{{"schema", 1},
-                  {"group", status.value("group", Json())},
-                  {"master", number_or_null(master)}};
-        json["epoch"] = status.value("epoch", Json());
-        json["node"] = status.value("node", Json());
-        json["reason"] = detail;
-        output.out = dump_json(json) + "\n";
-    } else if (master != 0) {
-        output.out =
-            fmt::format("node {}, epoch {}\n", master, status.value("epoch", Json()).dump());
+        output.out = dump_json({{"schema", 1},
+                                {"group", status->group},
+                                {"master", number_or_null(status->master)},
+                                {"epoch", status->epoch},
+                                {"node", status->node},
+                                {"reason", status->reason}}) +
+                     "\n";
+    } else if (status->master) {
+        output.out = fmt::format("node {}, epoch {}\n", status->master, status->epoch);
     }
     return output;
 }

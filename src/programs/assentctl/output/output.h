@@ -11,6 +11,7 @@
 #include "programs/assentctl/options.h"
 #include "programs/assentctl/output/encoding.h"
 #include "proto/client.pb.h"
+#include "status/status.h"
 
 namespace assent::ctl {
 
@@ -59,6 +60,9 @@ class ScanFormatter {
 // Parses the JSON in a reply from assentd. Returns null if it is not an object, or if it is nested
 // so deeply that serializing it again could overflow the stack.
 Json parse_reply_json(const std::string& json);
+
+// Returns the status in a reply. Throws Failure if the reply contains none.
+status::Status require_status(const pb::Reply& reply);
 
 // These functions format the JSON of a reply. They report an error if it cannot be parsed.
 CommandOutput format_status_reply(const std::string& json, const CommandLine& options,
