@@ -27,6 +27,7 @@
 #ifndef ASSENT_ASSENT_H
 #define ASSENT_ASSENT_H
 
+#include <assent/causes.h>
 #include <corosync/corotypes.h>
 #include <stddef.h>
 #include <stdint.h>
@@ -96,6 +97,8 @@ typedef struct {
     size_t length;
     /** A human-readable explanation; never NULL. */
     const char* reason;
+    /** The cause of the error, on which a program can branch, or ASSENT_CAUSE_NONE. */
+    assent_cause_t cause;
 } assent_reply_t;
 
 /** Receives the reply to a request. The reply is valid until the callback returns. */
@@ -658,6 +661,17 @@ cs_error_t assent_state_get(assent_handle_t handle, assent_state_t* state);
  *   library. It is never NULL.
  */
 const char* assent_error_detail(void);
+
+/**
+ * @brief Get the name of an error's cause.
+ *
+ * Returns the stable name that the cause has in JSON and Python, such as "no_majority".
+ *
+ * @param cause The cause in a reply or a result.
+ * @return A static string. It is empty for ASSENT_CAUSE_NONE, and "other_error" for a number that
+ *   the library does not know.
+ */
+const char* assent_cause_name(assent_cause_t cause);
 
 /**
  * @brief Get the version of the library.

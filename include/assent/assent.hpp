@@ -42,13 +42,14 @@ struct Answer {
     assent_write_id_t id{};
     std::string data;
     std::string reason;
+    assent_cause_t cause = ASSENT_CAUSE_NONE;
 
     Answer() = default;
     explicit Answer(const assent_reply_t& reply)
         : outcome(reply.outcome), error(reply.error), code(reply.code), index(reply.index),
           epoch(reply.epoch), id(reply.id),
           data(static_cast<const char*>(reply.data ? reply.data : ""), reply.length),
-          reason(reply.reason) {}
+          reason(reply.reason), cause(reply.cause) {}
     explicit operator bool() const { return error == CS_OK; }
 };
 
@@ -109,7 +110,7 @@ class Claim {
         if (valid_for_ms() == 0)
             throw LibraryError(CS_ERR_FAILED_OPERATION,
                                "the claim is lost: it was released, or not renewed in time", 109,
-                               ASSENT_CALL_FENCED);
+                               ASSENT_CALL_FENCED, ASSENT_CAUSE_LEASE_ENDED);
     }
     // Calls `work` while a background thread renews the claim. Throws like require_held() if the
     // claim is not held before or after the call. `work` is not interrupted if the claim is lost,
@@ -331,7 +332,9 @@ class Handle {
         assent_reply_t* raw = nullptr;
         const cs_error_t error = assent_claims_wait(handle_, prefix.c_str(), timeout_ms, &raw);
         const Reply reply(raw, assent_reply_free);
-        if (reply && error != CS_OK) throw LibraryError(error, reply->reason, reply->code);
+        if (reply && error != CS_OK)
+            throw LibraryError(error, reply->reason, reply->code, ASSENT_CALL_NOT_DONE,
+                               reply->cause);
         check(error);
         check(assent_claims_each(raw, add, &claimants));
         return claimants;

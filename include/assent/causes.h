@@ -47,19 +47,16 @@
     X(ASSENT_CAUSE_APPLICATION_BEHIND, 215, "application_behind") \
     X(ASSENT_CAUSE_QUERY_REFUSED, 216, "query_refused") \
     X(ASSENT_CAUSE_QUERY_INTERRUPTED, 217, "query_interrupted") \
-    X(ASSENT_CAUSE_ALREADY_ATTACHED, 218, "already_attached") \
-    X(ASSENT_CAUSE_INVALID_STORE, 219, "invalid_store") \
-    X(ASSENT_CAUSE_RESTORE_IN_PROGRESS, 220, "restore_in_progress") \
-    X(ASSENT_CAUSE_HISTORY_UNAVAILABLE, 221, "history_unavailable") \
-    X(ASSENT_CAUSE_CLAIM_HELD, 222, "claim_held") \
-    X(ASSENT_CAUSE_LEASE_ENDED, 223, "lease_ended") \
-    X(ASSENT_CAUSE_QUOTA_EXCEEDED, 224, "quota_exceeded") \
-    X(ASSENT_CAUSE_DAEMON_UNRESPONSIVE, 225, "daemon_unresponsive") \
-    X(ASSENT_CAUSE_KEY_NOT_ACCEPTED, 226, "key_not_accepted") \
-    X(ASSENT_CAUSE_SETTINGS_NOT_CURRENT, 227, "settings_not_current") \
-    X(ASSENT_CAUSE_INVALID_SETTINGS, 228, "invalid_settings") \
-    X(ASSENT_CAUSE_CHECK_FAILED, 229, "check_failed") \
-    X(ASSENT_CAUSE_NOT_CONFIRMED, 230, "not_confirmed") \
+    X(ASSENT_CAUSE_INVALID_STORE, 218, "invalid_store") \
+    X(ASSENT_CAUSE_RESTORE_IN_PROGRESS, 219, "restore_in_progress") \
+    X(ASSENT_CAUSE_CLAIM_HELD, 220, "claim_held") \
+    X(ASSENT_CAUSE_LEASE_ENDED, 221, "lease_ended") \
+    X(ASSENT_CAUSE_DAEMON_UNRESPONSIVE, 222, "daemon_unresponsive") \
+    X(ASSENT_CAUSE_KEY_NOT_ACCEPTED, 223, "key_not_accepted") \
+    X(ASSENT_CAUSE_SETTINGS_NOT_CURRENT, 224, "settings_not_current") \
+    X(ASSENT_CAUSE_INVALID_SETTINGS, 225, "invalid_settings") \
+    X(ASSENT_CAUSE_CHECK_FAILED, 226, "check_failed") \
+    X(ASSENT_CAUSE_NOT_CONFIRMED, 227, "not_confirmed") \
     /* The causes that concern the state of the group. */ \
     X(ASSENT_CAUSE_NO_VIEW, 1001, "no_view") \
     X(ASSENT_CAUSE_NOT_QUORATE, 1002, "not_quorate") \

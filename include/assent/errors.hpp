@@ -16,17 +16,22 @@ inline namespace errors {
 // The base class of all errors of handles, calls and replicas.
 class Error : public std::runtime_error {
   public:
-    Error(assent_call_status_t status, int exit_code, const std::string& message)
-        : std::runtime_error(message), status_(status), exit_code_(exit_code) {}
+    Error(assent_call_status_t status, int exit_code, const std::string& message,
+          assent_cause_t cause = ASSENT_CAUSE_NONE)
+        : std::runtime_error(message), status_(status), exit_code_(exit_code), cause_(cause) {}
 
     assent_call_status_t status() const { return status_; }
     // Returns the exit code that a program should use for this error, as listed in assentctl(8).
     // It is never 0.
     int exit_code() const { return exit_code_; }
+    // Returns the cause, on which a program can branch. Unless a specific cause is known, this is
+    // the generic cause of the exit code.
+    assent_cause_t cause() const { return cause_ ? cause_ : assent_cause_t(exit_code_); }
 
   private:
     assent_call_status_t status_;
     int exit_code_;
+    assent_cause_t cause_;
 };
 
 // A function of <assent/assent.h> has failed, or a claim of <assent/assent.hpp> has been lost. The
@@ -35,8 +40,9 @@ class Error : public std::runtime_error {
 class LibraryError : public Error {
   public:
     LibraryError(cs_error_t error, const std::string& message, int exit_code = 1,
-                 assent_call_status_t status = ASSENT_CALL_NOT_DONE)
-        : Error(status, exit_code, message), error_(error) {}
+                 assent_call_status_t status = ASSENT_CALL_NOT_DONE,
+                 assent_cause_t cause = ASSENT_CAUSE_NONE)
+        : Error(status, exit_code, message, cause), error_(error) {}
 
     cs_error_t error() const { return error_; }
 
@@ -60,8 +66,9 @@ class Refused : public Error {
 
 // The base class of the errors that have nothing but a status and a default exit code.
 template <assent_call_status_t kStatus, int kExitCode> struct ErrorWithStatus : Error {
-    explicit ErrorWithStatus(const std::string& message, int exit_code = kExitCode)
-        : Error(kStatus, exit_code, message) {}
+    explicit ErrorWithStatus(const std::string& message, int exit_code = kExitCode,
+                             assent_cause_t cause = ASSENT_CAUSE_NONE)
+        : Error(kStatus, exit_code, message, cause) {}
 };
 
 // The validation function of the command threw an exception, so the command did not run.

@@ -58,7 +58,7 @@ typedef enum {
     ASSENT_CALL_NO_RESULT = 6,
     /** The client's membership or fencing number has ended, so nothing ran. Exit code 108. */
     ASSENT_CALL_FENCED = 7,
-    /** The call did not reach the replicas and had no effect. The exit code gives the cause. */
+    /** The call did not reach the replicas and had no effect. The result gives the cause. */
     ASSENT_CALL_NOT_DONE = 8,
     /** The command timed out, and may or may not take effect. Exit code 112. */
     ASSENT_CALL_UNKNOWN = 9,
@@ -98,6 +98,8 @@ typedef struct {
     uint64_t watch;
     /** A combination of the values of assent_result_flag. */
     uint32_t flags;
+    /** The cause of the error, on which a program can branch, or ASSENT_CAUSE_NONE. */
+    assent_cause_t cause;
 } assent_result_t;
 
 /** Receives the result of a call. The result is valid until the callback returns. */

@@ -39,22 +39,29 @@ Outcome decode_command_failure(const pb::Reply& reply) {
                             "the command is confirmed, but its result is no longer known, or the "
                             "replica stopped while running it. Use a query to check its effect");
     }
-    if (reply.code() == pb::UNKNOWN) return make_failure(ASSENT_CALL_UNKNOWN, reply.reason());
-    if (reply.code() == pb::CANCELLED) {
-        if (const auto rejection = machine::parse_rejection(reply.reason()))
+    if (reply.cause() == ASSENT_CAUSE_WRITE_REJECTED) {
+        if (const auto rejection = machine::parse_rejection(reply.result()))
             return make_failure(rejection->status, rejection->message);
     }
-    return make_not_done(reply);
+    Outcome outcome = make_not_done(reply);
+    if (reply.code() == pb::UNKNOWN) outcome.status = ASSENT_CALL_UNKNOWN;
+    return outcome;
 }
 
 }  // namespace
 
 Outcome make_failure(assent_call_status_t status, std::string message) {
-    return {status, machine::exit_code_of(status), std::move(message)};
+    return {.status = status,
+            .code = machine::exit_code_of(status),
+            .message = std::move(message),
+            .cause = machine::cause_of(status)};
 }
 
 Outcome make_not_done(const pb::Reply& reply) {
-    return {ASSENT_CALL_NOT_DONE, reply.code(), reply.reason()};
+    return {.status = ASSENT_CALL_NOT_DONE,
+            .code = reply.code(),
+            .message = reply.reason(),
+            .cause = reply.cause()};
 }
 
 const char* name_status(assent_call_status_t status) {

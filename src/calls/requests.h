@@ -25,6 +25,8 @@ struct Outcome {
     // With ASSENT_CALL_OK, the result as JSON text.
     std::string result = "null";
     uint64_t index = 0;
+    // The specific cause of the error, or 0. See status::select_cause().
+    uint32_t cause = 0;
 };
 
 Outcome make_failure(assent_call_status_t status, std::string message);

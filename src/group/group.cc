@@ -81,7 +81,8 @@ Group::Group(const GroupOptions& options, std::unique_ptr<Replica> replica,
     peer_snapshots_.set_host(*host_);
     requests_ = std::make_unique<Requests>(
         RequestOptions{options_.node, options_.incarnation, name(), options_.request_timeout_us,
-                       [this](const pb::Reply& reply) { on_daemon_request_reply(reply); }},
+                       [this](const pb::Reply& reply) { on_daemon_request_reply(reply); },
+                       options_.max_write_bytes},
         core, *host_, ports_);
 }
 
@@ -497,6 +498,7 @@ bool Group::try_reply_immediately(uint64_t session, const pb::Request& request) 
         reply.set_json(status_json(request.has_members()));
         if (const WriteAvailability& now = availability(); !now.can_write) {
             reply.set_write_availability(master() || now.blocked ? pb::NO_MAJORITY : pb::NO_MASTER);
+            reply.set_cause(to_cause(now.reason));
             reply.set_reason(describe(now.reason));
         }
     } else if (request.has_identity()) {
@@ -505,6 +507,7 @@ bool Group::try_reply_immediately(uint64_t session, const pb::Request& request) 
         reply.mutable_client()->set_random(id.random);
     } else if (participant_.is_retiring()) {
         reply.set_code(pb::BUSY);
+        reply.set_cause(ASSENT_CAUSE_RESTORE_IN_PROGRESS);
         reply.set_reason("a restore is setting this node's data aside");
     } else if (request.has_restore()) {
         reply.set_code(pb::BAD_REQUEST);

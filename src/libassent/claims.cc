@@ -9,6 +9,7 @@
 
 #include "base/boot_id.h"
 #include "base/failure.h"
+#include "status/causes.h"
 
 namespace assent::lib {
 
@@ -63,6 +64,7 @@ void set_error_from_txn_result(pb::Reply& reply) {
     // Exceeding a limit must not be reported as a failed comparison, because callers retry failed
     // comparisons.
     reply.set_code(result.status() == pb::KV_TOO_LARGE ? pb::BAD_REQUEST : pb::COMPARE_FAILED);
+    if (result.status() == pb::KV_LEASE_ENDED) reply.set_cause(ASSENT_CAUSE_LEASE_ENDED);
     if (result.status() == pb::KV_COMPARE_FAILED)
         reply.set_reason(
             fmt::format("the comparison in operation {} failed", result.failed_operation()));

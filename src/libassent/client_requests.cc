@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "status/causes.h"
 #include "wire/request_kinds.h"
 
 namespace assent::lib {
@@ -261,7 +262,7 @@ bool ClientRequests::on_up(const pb::HelloReply& hello, Time now) {
     const bool knows_cluster = cluster_.high || cluster_.low;
     const bool reports_cluster = cluster.high || cluster.low;
     if (hello.client().random() == 0 && !session_.group().empty()) {
-        session_.fail(pb::NO_MAJORITY,
+        session_.fail(pb::NO_MAJORITY, hello.cause(),
                       "the daemon has not joined its cluster yet: " + hello.reason());
         return false;
     }
@@ -329,6 +330,7 @@ void ClientRequests::on_down(bool is_permanent) {
         // Prefer an earlier reply from the daemon, because it is more specific than a lost session.
         if (pending.code == pb::DONE || is_permanent) {
             pending.code = session_.code();
+            pending.cause = session_.cause();
             pending.reason = session_.reason();
         }
         const bool must_not_repeat =
@@ -370,6 +372,7 @@ void ClientRequests::on_reply(pb::Reply&& reply, Time now) {
         discard_write_id(pending);
     if (should_retry(pending, reply, now)) {
         pending.code = reply.code();
+        pending.cause = reply.cause();
         pending.reason = reply.reason();
         if (pending.request.ordered()) next_ordered_id_ = std::min(next_ordered_id_, it->first);
         // Resend immediately, because the daemon holds the write until there is a master again.
@@ -479,28 +482,32 @@ void ClientRequests::expire(Table::iterator it) {
     if (pending.is_in_flight && pending.wait_notice)
         return finish(it, pb::Reply(*pending.wait_notice));
     pb::Reply reply;
-    const auto set_reply = [&reply](pb::Code code, const std::string& reason) {
+    const auto set_reply = [&reply](pb::Code code, uint32_t cause, const std::string& reason) {
         reply.set_code(code);
+        reply.set_cause(cause);
         reply.set_reason(reason);
     };
     // An ordered write that was held back reports the error of the first pending write.
-    const Pending& cause =
+    const Pending& source =
         pending.request.ordered() && !pending.is_in_flight && pending.code == pb::DONE
             ? *ordered_writes_.begin()->second
             : pending;
-    if (pending.code != pb::DONE || is_transient(cause.code))
-        set_reply(cause.code, cause.reason);
+    if (pending.code != pb::DONE || is_transient(source.code))
+        set_reply(source.code, source.cause, source.reason);
     else if (pending.is_in_flight)
-        set_reply(pb::TIMED_OUT, "the daemon did not respond in time");
+        set_reply(pb::TIMED_OUT, ASSENT_CAUSE_DAEMON_UNRESPONSIVE,
+                  "the daemon did not respond in time");
     else if (session_.up())
-        set_reply(pb::BUSY, "the daemon is not accepting requests");
+        set_reply(pb::BUSY, ASSENT_CAUSE_DAEMON_UNRESPONSIVE,
+                  "the daemon is not accepting requests");
     else
-        set_reply(session_.code(), session_.reason());
+        set_reply(session_.code(), session_.cause(), session_.reason());
     const bool already_unknown = reply.code() == pb::UNKNOWN && !reply.reason().empty();
     const bool is_undecided = pending.may_have_taken_effect ||
                               (pending.is_in_flight && can_change_group(pending.request));
     if (is_undecided && !already_unknown)
-        set_reply(pb::UNKNOWN, describe_unknown_outcome(pending.request, reply.reason()));
+        set_reply(pb::UNKNOWN, reply.cause(),
+                  describe_unknown_outcome(pending.request, reply.reason()));
     finish(it, std::move(reply));
 }
 

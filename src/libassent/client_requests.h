@@ -148,6 +148,7 @@ class ClientRequests {
         std::chrono::milliseconds backoff{10};
         // The result of the last attempt, or DONE if there has been none.
         pb::Code code = pb::DONE;
+        uint32_t cause = 0;
         std::string reason;
         // The daemon's latest wait notice for the current attempt, or null.
         std::unique_ptr<pb::Reply> wait_notice;

@@ -12,6 +12,7 @@
 #include "libassent/addresses.h"
 #include "net/tcp.h"
 #include "net/tls.h"
+#include "status/causes.h"
 #include "wire/scan.h"
 
 namespace assent::lib {
@@ -228,7 +229,8 @@ void DaemonSession::start_handshake() {
 bool DaemonSession::begin_tls() {
     const Result<std::vector<net::TlsKey>> keys = net::read_keys(key_path_);
     if (!keys) {
-        fail(pb::NOT_PERMITTED, fmt::format("no key for {}: {}", current_endpoint(), keys.error()));
+        fail(pb::NOT_PERMITTED, ASSENT_CAUSE_KEY_NOT_ACCEPTED,
+             fmt::format("no key for {}: {}", current_endpoint(), keys.error()));
         return false;
     }
     if (untried_keys_ == 0 || untried_keys_ > keys->size()) untried_keys_ = keys->size();
@@ -321,10 +323,17 @@ void DaemonSession::fail(pb::Code code, const std::string& reason, milliseconds 
     if (failed_ || state_ == State::idle) return;
     failed_ = true;
     code_ = code;
+    cause_ = 0;
     reason_ = reason;
     pause_ = pause;
     next_tick_ = Time::min();
     reactor_.wake_at(Clock::now());
+}
+
+void DaemonSession::fail(pb::Code code, uint32_t cause, const std::string& reason) {
+    if (failed_ || state_ == State::idle) return;
+    fail(code, reason);
+    cause_ = cause;
 }
 
 void DaemonSession::ready(uint32_t events) {
@@ -381,7 +390,7 @@ void DaemonSession::process_input(net::FrameReader::ReadResult input) {
 void DaemonSession::handle_frame(pb::ServerFrame&& frame, size_t bytes) {
     if (frame.has_hello() && state_ == State::handshaking) {
         if (frame.hello().code() != pb::DONE) {
-            return fail(frame.hello().code(),
+            return fail(frame.hello().code(), frame.hello().cause(),
                         frame.hello().reason().empty()
                             ? "the daemon refused the session without giving a reason"
                             : frame.hello().reason());
@@ -392,7 +401,7 @@ void DaemonSession::handle_frame(pb::ServerFrame&& frame, size_t bytes) {
         hooks_.up(frame.hello());
     } else if (frame.has_reply() && frame.reply().id() == 0) {
         fail(frame.reply().code() == pb::DONE ? pb::OTHER_ERROR : frame.reply().code(),
-             "the daemon closed the session: " + frame.reply().reason());
+             frame.reply().cause(), "the daemon closed the session: " + frame.reply().reason());
     } else if (frame.has_reply() && Keepalive::is_ping_reply(frame.reply())) {
         return;  // ready() has already reset the keepalive timer.
     } else if (state_ == State::up && frame.what_case() != pb::ServerFrame::WHAT_NOT_SET &&

@@ -64,6 +64,8 @@ class DaemonSession final : public Reactor::Source {
     // it lists the error for each address.
     const std::string& reason() const { return reason_; }
     pb::Code code() const { return code_; }
+    // Returns a value of assent_cause_t, or 0 if only code() is known.
+    uint32_t cause() const { return cause_; }
     // Returns whether the current round has tried every address. Valid in the `down` hook.
     bool has_tried_all_addresses() const { return has_tried_all_addresses_; }
 
@@ -77,6 +79,7 @@ class DaemonSession final : public Reactor::Source {
     // `pause`, whichever is longer.
     void fail(pb::Code code, const std::string& reason,
               std::chrono::milliseconds pause = std::chrono::milliseconds(0));
+    void fail(pb::Code code, uint32_t cause, const std::string& reason);
     // See net::Channel. The session must be up.
     void expect_descriptors() { channel_->expect_descriptors(); }
     std::vector<Fd> take_descriptors() { return channel_->take_descriptors(); }
@@ -165,6 +168,7 @@ class DaemonSession final : public Reactor::Source {
     // See use_small_segments() in net/tcp.h.
     bool uses_small_segments_ = false;
     pb::Code code_ = pb::TIMED_OUT;
+    uint32_t cause_ = 0;
     std::string reason_ = "the daemon did not respond in time; it may be hung or still starting";
 };
 

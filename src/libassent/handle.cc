@@ -8,6 +8,7 @@
 #include <stdexcept>
 
 #include "libassent/addresses.h"
+#include "status/causes.h"
 
 namespace assent::lib {
 
@@ -465,7 +466,11 @@ assent_reply_t view_of(const pb::Reply& reply, pb::Request::WhatCase request_typ
     view.data = data.empty() ? nullptr : data.data();
     view.length = data.size();
     view.reason = reply.reason().c_str();
-    if (reply.no_result()) view.error = CS_ERR_NOT_EXIST;
+    view.cause = status::select_cause(view.code, reply.cause());
+    if (reply.no_result()) {
+        view.error = CS_ERR_NOT_EXIST;
+        view.cause = ASSENT_CAUSE_RESULT_UNAVAILABLE;
+    }
     if (!is_write && !is_outcome_request)
         view.outcome = reply.code() == pb::DONE ? ASSENT_ANSWERED : ASSENT_NOT_DONE;
     else if (reply.code() == pb::DONE || reply.code() == pb::COMPARE_FAILED || reply.no_result())

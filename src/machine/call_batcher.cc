@@ -228,23 +228,24 @@ void CallBatcher::handle_methods(Lane& lane) {
 }
 
 void CallBatcher::handle_failure(Lane& lane, const assent_reply_t& reply) {
-    if (reply.outcome == ASSENT_UNKNOWN) return fail_batch(lane, ASSENT_CALL_UNKNOWN, reply.reason);
+    if (reply.outcome == ASSENT_UNKNOWN)
+        return fail_batch(lane, ASSENT_CALL_UNKNOWN, reply.reason, reply.code, reply.cause);
     // A cancelled write never takes effect, so its other commands can safely be sent again.
     const std::optional<CallRejection> rejection =
-        reply.outcome == ASSENT_CANCELLED ? parse_rejection(reply.reason) : std::nullopt;
+        reply.cause == ASSENT_CAUSE_WRITE_REJECTED
+            ? parse_rejection({static_cast<const char*>(reply.data), reply.length})
+            : std::nullopt;
     if (rejection && rejection->call < lane.sent.size()) {
         const auto rejected = lane.sent.begin() + std::ptrdiff_t(rejection->call);
         fail_call(std::move(*rejected), rejection->status, rejection->message);
         lane.sent.erase(rejected);
         return requeue_batch(lane);
     }
-    const bool may_be_too_large = lane.type == kCommands && !lane.confirmed_index &&
-                                  reply.error == CS_ERR_INVALID_PARAM && lane.sent.size() > 1;
-    if (may_be_too_large) {
+    if (reply.cause == ASSENT_CAUSE_WRITE_TOO_LARGE && lane.sent.size() > 1) {
         max_batch_bytes_ /= 2;
         return requeue_batch(lane);
     }
-    fail_batch(lane, ASSENT_CALL_NOT_DONE, reply.reason, reply.code);
+    fail_batch(lane, ASSENT_CALL_NOT_DONE, reply.reason, reply.code, reply.cause);
 }
 
 void CallBatcher::requeue_batch(Lane& lane) {
@@ -255,23 +256,24 @@ void CallBatcher::requeue_batch(Lane& lane) {
 
 // The commands of a confirmed write have run, whatever has failed since.
 void CallBatcher::fail_batch(Lane& lane, assent_call_status_t status, const std::string& message,
-                             int daemon_code) {
+                             int daemon_code, assent_cause_t cause) {
     for (CallPtr& call : std::exchange(lane.sent, {})) {
         call->index = lane.confirmed_index;
         if (lane.confirmed_index) {
             fail_call(std::move(call), ASSENT_CALL_NO_RESULT,
                       "the command was confirmed, but its result is not available: " + message);
         } else {
-            fail_call(std::move(call), status, message, daemon_code);
+            fail_call(std::move(call), status, message, daemon_code, cause);
         }
     }
     lane.confirmed_index = lane.received_count = 0;
 }
 
 void CallBatcher::fail_call(CallPtr call, assent_call_status_t status, const std::string& message,
-                            int daemon_code) {
+                            int daemon_code, assent_cause_t cause) {
     set_failure(call->result, status, message);
     call->daemon_code = daemon_code;
+    call->daemon_cause = cause;
     on_finished_(std::move(call));
 }
 

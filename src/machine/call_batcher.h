@@ -39,8 +39,9 @@ struct PendingCall {
     bool is_finished = false;
     pb::MachineResult result;
     uint64_t index = 0;
-    // The daemon's code for a request that failed, or 0.
+    // The daemon's code and cause for a request that failed, or 0.
     int daemon_code = 0;
+    assent_cause_t daemon_cause = ASSENT_CAUSE_NONE;
 
     size_t size() const {
         return call.method().size() + call.arguments().size() + call.idempotency_key().size() +
@@ -113,9 +114,9 @@ class CallBatcher {
     // Returns the calls in `lane.sent` to the front of the queue.
     void requeue_batch(Lane& lane);
     void fail_batch(Lane& lane, assent_call_status_t status, const std::string& message,
-                    int daemon_code = 0);
+                    int daemon_code = 0, assent_cause_t cause = {});
     void fail_call(CallPtr call, assent_call_status_t status, const std::string& message,
-                   int daemon_code = 0);
+                   int daemon_code = 0, assent_cause_t cause = {});
 
     const Options options_;
     std::mutex& mutex_;

@@ -92,7 +92,7 @@ void ClientWatches::on_reply(assent_handle_t, const assent_reply_t* reply, void*
     if (reply->error == CS_OK) {
         self.handle_result(watch, *reply);
     } else if (!is_temporary_failure(reply->code)) {
-        self.fail(watch, reply->reason, reply->code);
+        self.fail(watch, reply->reason, reply->code, reply->cause);
     }
     self.request_change(watch.id);
 }
@@ -112,8 +112,8 @@ void ClientWatches::handle_result(Watch& watch, const assent_reply_t& reply) {
     store_change(watch, std::move(change));
 }
 
-void ClientWatches::fail(Watch& watch, const std::string& message, int daemon_code) {
-    Change change{watch.id, {}, 0, ASSENT_RESULT_FINAL, daemon_code};
+void ClientWatches::fail(Watch& watch, const std::string& message, int code, assent_cause_t cause) {
+    Change change{watch.id, {}, 0, ASSENT_RESULT_FINAL, code, cause};
     set_failure(change.result, ASSENT_CALL_NOT_DONE, "the watch has ended: " + message);
     store_change(watch, std::move(change));
 }

@@ -26,8 +26,9 @@ class ClientWatches {
         uint64_t index = 0;
         // A combination of the values of assent_result_flag.
         uint32_t flags = 0;
-        // The daemon's code for a read that failed, or 0.
+        // The daemon's code and cause for a read that failed, or 0.
         int daemon_code = 0;
+        assent_cause_t daemon_cause = ASSENT_CAUSE_NONE;
         assent_result_fn_t callback = nullptr;
         void* user = nullptr;
     };
@@ -77,7 +78,8 @@ class ClientWatches {
     static void on_reply(assent_handle_t, const assent_reply_t* reply, void* watch);
     void handle_result(Watch& watch, const assent_reply_t& reply);
     void store_change(Watch& watch, Change change);
-    void fail(Watch& watch, const std::string& message, int daemon_code);
+    void fail(Watch& watch, const std::string& message, int code,
+              assent_cause_t cause = ASSENT_CAUSE_OTHER_ERROR);
     void end(Watch& watch);
 
     const assent_handle_t handle_;

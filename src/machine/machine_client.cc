@@ -3,6 +3,7 @@
 #include <poll.h>
 
 #include "machine/protocol.h"
+#include "status/causes.h"
 
 namespace assent::machine {
 
@@ -15,12 +16,15 @@ constexpr uint32_t kDefaultCallTimeoutMs = 5'000;
 void deliver_result(const PendingCall& call, assent_result_fn_t done, void* user) {
     assent_result_t result = view_result(call.result, call.index);
     if (call.daemon_code) result.exit_code = call.daemon_code;
+    if (call.daemon_code) result.cause = status::select_cause(call.daemon_code, call.daemon_cause);
     done(&result, user);
 }
 
 void deliver_change(const ClientWatches::Change& change, assent_result_fn_t done, void* user) {
     assent_result_t result = view_result(change.result, change.index);
     if (change.daemon_code) result.exit_code = change.daemon_code;
+    if (change.daemon_code)
+        result.cause = status::select_cause(change.daemon_code, change.daemon_cause);
     result.watch = change.watch;
     result.flags = change.flags;
     done(&result, user);

@@ -4,6 +4,7 @@
 
 #include "machine/fatal_error.h"
 #include "machine/protocol.h"
+#include "status/causes.h"
 
 namespace assent::machine {
 
@@ -40,6 +41,7 @@ assent_result_t view_result(const pb::MachineResult& result, uint64_t index) {
     view.size = sizeof view;
     view.status = assent_call_status_t(result.status());
     view.exit_code = exit_code_of(view.status);
+    view.cause = status::select_cause(view.exit_code, cause_of(view.status));
     view.index = index;
     view.data = result.value().data();
     view.length = result.value().size();

@@ -40,6 +40,13 @@ constexpr uint32_t kDefaultMemberTimeoutMs = 3'000;
 constexpr std::string_view kUpgradeHint =
     "If the method is new, finish the upgrade of the application on all nodes";
 
+// Returns the specific cause of a status, or 0 if it has only the generic cause of its exit code.
+constexpr assent_cause_t cause_of(assent_call_status_t status) {
+    return status == ASSENT_CALL_REJECTED    ? ASSENT_CAUSE_WRITE_REJECTED
+           : status == ASSENT_CALL_NO_RESULT ? ASSENT_CAUSE_RESULT_UNAVAILABLE
+                                             : ASSENT_CAUSE_NONE;
+}
+
 // Returns assentctl's exit code for a status. For ASSENT_CALL_NOT_DONE, the daemon's code is more
 // specific and should be preferred.
 constexpr int exit_code_of(assent_call_status_t status) {
@@ -88,8 +95,8 @@ inline std::string format_rejection(const CallRejection& rejection) {
                        rejection.message);
 }
 
-// Extracts the output of format_rejection() from the reason of a cancelled write. Returns nothing
-// if the write was cancelled for another reason.
+// Extracts the output of format_rejection() from the data of the reply to a rejected write, in which
+// it follows the node. Returns nothing if the write was cancelled for another reason.
 inline std::optional<CallRejection> parse_rejection(std::string_view reason) {
     constexpr std::string_view kPrefix = "call ";
     const size_t start = reason.find(kPrefix);

@@ -12,6 +12,7 @@
 #include "base/log.h"
 #include "net/client_session.h"
 #include "net/tcp.h"
+#include "status/causes.h"
 
 namespace assent::net {
 
@@ -215,7 +216,7 @@ void ClientServer::accept(Fd socket, const std::optional<Address>& from) {
     session->user = &quotas_.add_session(session->info.user);
     if (uses_tls) unauthenticated_sessions_.insert(id);
     Session& new_session = *(sessions_[id] = std::move(session));
-    if (!refusal.empty()) refuse(new_session, pb::BUSY, refusal);
+    if (!refusal.empty()) refuse(new_session, pb::BUSY, refusal, ASSENT_CAUSE_OVERLOADED);
 }
 
 // Closes stalled handshakes while all handshake slots are in use. Slots become scarce when a node
@@ -297,7 +298,8 @@ void ClientServer::handle_hello(Session& session, const pb::Hello& hello) {
     if (!session.info.local && keys_)
         session.key_generation = keys_->generation_of(session.info.identity);
     if (!session.info.local && keys_ && !session.key_generation)
-        return refuse(session, pb::NOT_PERMITTED, "this port requires a key");
+        return refuse(session, pb::NOT_PERMITTED, "this port requires a key",
+                      ASSENT_CAUSE_KEY_NOT_ACCEPTED);
     if (!session.info.identity.empty()) {
         session.info.address = std::exchange(session.info.peer_description,
                                              fmt::format("{} at {}", session.info.identity,
@@ -309,7 +311,8 @@ void ClientServer::handle_hello(Session& session, const pb::Hello& hello) {
     pb::HelloReply reply;
     reply.set_protocol(hello.protocol());
     handlers_.on_hello(session.info, hello, reply);
-    if (reply.code() != pb::DONE) return refuse(session, reply.code(), reply.reason());
+    if (reply.code() != pb::DONE)
+        return refuse(session, reply.code(), reply.reason(), reply.cause());
     session.is_established = true;
     if (unauthenticated_sessions_.erase(session.info.id)) schedule_admission();
     session.stream->push_message(pb::ServerFrame::kHelloFieldNumber, reply);
@@ -339,7 +342,8 @@ void ClientServer::close_if(const std::function<bool(const SessionInfo&)>& predi
     for (const SessionId id : ids) close(id, code, reason);
 }
 
-void ClientServer::refuse(Session& session, pb::Code code, const std::string& reason) {
+void ClientServer::refuse(Session& session, pb::Code code, const std::string& reason,
+                          uint32_t cause) {
     // Log only at debug level, because the client receives the reason and could otherwise flood the
     // log.
     ASSENT_DEBUG("closing the session with {} ({}): {}", session.info.program,
@@ -352,11 +356,13 @@ void ClientServer::refuse(Session& session, pb::Code code, const std::string& re
     } else if (session.is_established) {
         pb::Reply reply;
         reply.set_code(code);
+        reply.set_cause(cause);
         reply.set_reason(reason);
         session.stream->push_message(pb::ServerFrame::kReplyFieldNumber, reply);
     } else {
         pb::HelloReply reply;
         reply.set_code(code);
+        reply.set_cause(cause);
         reply.set_reason(reason);
         session.stream->push_message(pb::ServerFrame::kHelloFieldNumber, reply);
     }

@@ -203,7 +203,7 @@ class ClientServer {
     void flush(SessionId id);
     void flush_watch_events();
     void handle_client_frame(Session& session, const pb::ClientFrame& frame);
-    void refuse(Session& session, pb::Code code, const std::string& reason);
+    void refuse(Session& session, pb::Code code, const std::string& reason, uint32_t cause = 0);
     void close_gracefully(Session& session);
     void abort_session(SessionId id, const std::string& reason);
     std::unique_ptr<Session> remove_session(SessionId id);

@@ -24,6 +24,7 @@ static void requests(void) {
     FIELD(assent_reply_t, data);
     FIELD(assent_reply_t, length);
     FIELD(assent_reply_t, reason);
+    FIELD(assent_reply_t, cause);
     SIZE(assent_watched_t);
     FIELD(assent_watched_t, event);
     FIELD(assent_watched_t, index);
@@ -148,6 +149,7 @@ static void machines(void) {
     FIELD(assent_result_t, message);
     FIELD(assent_result_t, watch);
     FIELD(assent_result_t, flags);
+    FIELD(assent_result_t, cause);
     SIZE(assent_method_t);
     FIELD(assent_method_t, kind);
     FIELD(assent_method_t, since);

@@ -145,6 +145,12 @@ class Error(Exception):
     """
 
     exit_code = 1
+    _cause = ""
+
+    @property
+    def cause(self) -> str:
+        """The stable name of the error's cause, such as "no_majority"."""
+        return self._cause or _name_cause(self.exit_code)
 
 
 class LibraryError(Error):
@@ -152,10 +158,11 @@ class LibraryError(Error):
     unless libassent has reported a more specific code.
     """
 
-    def __init__(self, error: int, detail: str, exit_code: int = 0) -> None:
+    def __init__(self, error: int, detail: str, exit_code: int = 0, cause: str = "") -> None:
         super().__init__(detail)
         self.error = _to_error(error)
         self.exit_code = exit_code or 1
+        self._cause = cause
 
 
 class Refusal(Exception):
@@ -189,6 +196,7 @@ class Reply:
     id: WriteId
     data: bytes
     reason: str
+    cause: str = ""
 
     @property
     def ok(self) -> bool:
@@ -285,6 +293,7 @@ class _Reply(ctypes.Structure):
         ("data", c_void_p),
         ("length", c_size_t),
         ("reason", c_char_p),
+        ("cause", c_int),
     ]
 
 
@@ -456,7 +465,7 @@ def _load() -> ctypes.CDLL:
         function = getattr(lib, "assent_" + name)
         function.argtypes = arguments
         function.restype = c_int
-    lib.assent_error_detail.restype = c_char_p
+    lib.assent_error_detail.restype = lib.assent_cause_name.restype = c_char_p
     return lib
 
 
@@ -468,6 +477,10 @@ def _library() -> ctypes.CDLL:
     if _lib is None:
         _lib = _load()
     return _lib
+
+
+def _name_cause(cause: int) -> str:
+    return _text(_library().assent_cause_name(cause))
 
 
 def _check(error: int) -> None:
@@ -700,6 +713,7 @@ class Client(_Handle):
                     _id(r.id),
                     _bytes(r.data, r.length),
                     _text(r.reason),
+                    _name_cause(r.cause),
                 )
             )
 
@@ -747,7 +761,7 @@ class Client(_Handle):
             lambda n: int(_library().assent_identity(self._handle, timeout_ms, self._done, n))
         )
         if not reply.ok:
-            raise LibraryError(reply.error, reply.reason, reply.code)
+            raise LibraryError(reply.error, reply.reason, reply.code, reply.cause)
         return reply.id
 
     async def write_as(
@@ -789,7 +803,7 @@ class Client(_Handle):
             lambda n: int(_library().assent_status(self._handle, timeout_ms, self._done, n))
         )
         if not reply.ok:
-            raise LibraryError(reply.error, reply.reason, reply.code)
+            raise LibraryError(reply.error, reply.reason, reply.code, reply.cause)
         return Status(reply.code == 0, reply.code, reply.reason, json.loads(reply.data))
 
     async def outcome(self, write: WriteId, timeout_ms: int = 0) -> Reply:

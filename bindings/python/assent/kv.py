@@ -235,8 +235,9 @@ class Claim:
         while (state := self._state()).stage != _Stage.HELD:
             reason = _text(state.reason)
             if state.stage == _Stage.ENDED:
-                kind = ClaimTaken if state.error == ErrorCode.EXIST else LibraryError
-                raise kind(state.error, reason, state.code)
+                if state.error == ErrorCode.EXIST:
+                    raise ClaimTaken(state.error, reason, state.code, "claim_held")
+                raise LibraryError(state.error, reason, state.code)
             if (remaining_s := deadline - time.monotonic()) <= 0:
                 reason = reason or "timed out waiting for the claim"
                 raise LibraryError(ErrorCode.TIMEOUT, reason, state.code)
@@ -414,7 +415,7 @@ async def claims(client: Client, prefix: str = "", timeout_ms: int = 0) -> list[
         )
     )
     if not reply.ok:
-        raise LibraryError(reply.error, reply.reason, reply.code)
+        raise LibraryError(reply.error, reply.reason, reply.code, reply.cause)
     return _each(
         _library().assent_claims_each,
         reply,
@@ -501,7 +502,7 @@ async def txn(client: Client, ops: Sequence[Op], timeout_ms: int = 0) -> TxnResu
         )
     )
     if reply.outcome != Outcome.CONFIRMED or reply.error not in (ErrorCode.OK, ErrorCode.EXIST):
-        raise LibraryError(reply.error, reply.reason, reply.code)
+        raise LibraryError(reply.error, reply.reason, reply.code, reply.cause)
     found = _each(
         _library().assent_txn_each,
         reply,

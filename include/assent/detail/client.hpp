@@ -22,6 +22,7 @@ inline std::exception_ptr make_error(const assent_result_t& result,
                                      const Description* description) {
     const std::string message = result.message;
     const int code = result.exit_code;
+    const assent_cause_t cause = result.cause;
     switch (result.status) {
         case ASSENT_CALL_REFUSED: {
             const Refused refused(result.error_name, message);
@@ -30,15 +31,17 @@ inline std::exception_ptr make_error(const assent_result_t& result,
                     if (refusal.name == refused.name()) return refusal.make(refused);
             return std::make_exception_ptr(refused);
         }
-        case ASSENT_CALL_REJECTED: return std::make_exception_ptr(Rejected(message, code));
-        case ASSENT_CALL_INVALID: return std::make_exception_ptr(Invalid(message, code));
-        case ASSENT_CALL_UNSUPPORTED: return std::make_exception_ptr(Unsupported(message, code));
-        case ASSENT_CALL_FAILED: return std::make_exception_ptr(Failed(message, code));
-        case ASSENT_CALL_NO_RESULT: return std::make_exception_ptr(NoResult(message, code));
-        case ASSENT_CALL_FENCED: return std::make_exception_ptr(Fenced(message, code));
-        case ASSENT_CALL_NOT_DONE: return std::make_exception_ptr(NotDone(message, code));
-        case ASSENT_CALL_UNKNOWN: return std::make_exception_ptr(OutcomeUnknown(message, code));
-        default: return std::make_exception_ptr(Error(result.status, code, message));
+        case ASSENT_CALL_REJECTED: return std::make_exception_ptr(Rejected(message, code, cause));
+        case ASSENT_CALL_INVALID: return std::make_exception_ptr(Invalid(message, code, cause));
+        case ASSENT_CALL_UNSUPPORTED:
+            return std::make_exception_ptr(Unsupported(message, code, cause));
+        case ASSENT_CALL_FAILED: return std::make_exception_ptr(Failed(message, code, cause));
+        case ASSENT_CALL_NO_RESULT: return std::make_exception_ptr(NoResult(message, code, cause));
+        case ASSENT_CALL_FENCED: return std::make_exception_ptr(Fenced(message, code, cause));
+        case ASSENT_CALL_NOT_DONE: return std::make_exception_ptr(NotDone(message, code, cause));
+        case ASSENT_CALL_UNKNOWN:
+            return std::make_exception_ptr(OutcomeUnknown(message, code, cause));
+        default: return std::make_exception_ptr(Error(result.status, code, message, cause));
     }
 }
 

@@ -62,8 +62,7 @@ struct ParsedEntry {
 };
 
 bool is_refused_for_size(const assent_reply_t& reply) {
-    return reply.outcome == ASSENT_NOT_DONE &&
-           (reply.error == CS_ERR_TOO_BIG || std::strstr(reply.reason, "max_write_bytes"));
+    return reply.outcome == ASSENT_NOT_DONE && reply.cause == ASSENT_CAUSE_WRITE_TOO_LARGE;
 }
 
 // Returns ok if the write was confirmed.

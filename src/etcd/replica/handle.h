@@ -69,6 +69,8 @@ class DispatchedHandle {
         assent_reply_t reply{};
         reply.outcome = ASSENT_NOT_DONE;
         reply.error = error;
+        reply.cause =
+            error == CS_ERR_TOO_BIG ? ASSENT_CAUSE_WRITE_TOO_LARGE : ASSENT_CAUSE_OTHER_ERROR;
         reply.reason = reason.c_str();
         done(reply);
     }

@@ -20,7 +20,7 @@ constexpr size_t kMaxQueuedBytesForNotice = 1 << 20;
 Requests::Explanation Requests::explain_timeout(const PendingRequest& pending,
                                                 bool has_no_effect) const {
     if (!pending.request.has_read() && pending.index)
-        return {pb::UNKNOWN,
+        return {pb::UNKNOWN, ASSENT_CAUSE_RESULT_UNAVAILABLE,
                 fmt::format("the write is confirmed at index {}, but the application of node {} "
                             "has not returned its result: query it with 'outcome'",
                             pending.index, options_.self),
@@ -37,17 +37,17 @@ Requests::Explanation Requests::explain_wait_for_application(const PendingReques
                                               !core_.is_application_healthy() &&
                                               host_.is_running_query(pending.token());
     if (pending.is_nearest && may_have_stopped_application)
-        return {pb::OTHER_ERROR,
+        return {pb::OTHER_ERROR, ASSENT_CAUSE_QUERY_INTERRUPTED,
                 "an application exited or hung while it was running this query, and has not "
                 "recovered. The query was not sent to another node, because it may be the cause. "
                 "Check the application's log before you retry"};
     if (host_.status().state == AppState::absent)
-        return {pb::TIMED_OUT,
+        return {pb::TIMED_OUT, ASSENT_CAUSE_NO_APPLICATION,
                 fmt::format("the read timed out, because no application is attached on node {}. "
                             "Start the application, or read from another node",
                             options_.self)};
     return {
-        pb::TIMED_OUT,
+        pb::TIMED_OUT, ASSENT_CAUSE_APPLICATION_BEHIND,
         fmt::format("the read timed out: the application of node {} has applied up to index {}{}",
                     options_.self, core_.applied(),
                     pending.stage == Stage::awaiting_index
@@ -62,29 +62,31 @@ Requests::Explanation Requests::explain_wait_for_group(const PendingRequest& pen
     const std::string reason = availability.reason
                                    ? describe(availability.reason)
                                    : "no majority of the applications responded in time";
+    const assent_cause_t cause = to_cause(availability.reason);
     if (is_operator_request(request) && !has_no_effect) {
         if (pending.stage == Stage::unrouted && !may_have_changed_group(pending))
-            return {pb::UNKNOWN, "the operation may or may not take effect later: " + reason};
-        return {pb::UNKNOWN,
+            return {pb::UNKNOWN, cause,
+                    "the operation may or may not take effect later: " + reason};
+        return {pb::UNKNOWN, cause,
                 "the operation has started but has not finished: check 'assentctl status' before "
                 "you try anything else"};
     }
     if (request.has_write() && !has_no_effect)
-        return {pb::UNKNOWN, "the write may or may not be confirmed later: " + reason};
+        return {pb::UNKNOWN, cause, "the write may or may not be confirmed later: " + reason};
     if (request.has_outcome() && !availability.reason)
-        return {pb::UNKNOWN,
+        return {pb::UNKNOWN, cause,
                 "the outcome is not known: the write is older than the retained outcomes, or has "
                 "not been decided yet"};
     if (!core_.master())
-        return {availability.blocked ? pb::NO_MAJORITY : pb::NO_MASTER,
+        return {availability.blocked ? pb::NO_MAJORITY : pb::NO_MASTER, cause,
                 refusal_prefix(request) + reason};
     // Use the same code that the master would use to refuse the write, so that the client's error
     // does not depend on timing.
     if (request.has_write() && (availability.reason.code == ReasonCode::disks_full ||
                                 availability.reason.code == ReasonCode::master_disk_full))
-        return {pb::BUSY, reason + "; try again"};
-    if (availability.reason) return {pb::NO_MAJORITY, refusal_prefix(request) + reason};
-    return {pb::TIMED_OUT,
+        return {pb::BUSY, cause, reason + "; try again"};
+    if (availability.reason) return {pb::NO_MAJORITY, cause, refusal_prefix(request) + reason};
+    return {pb::TIMED_OUT, cause,
             refusal_prefix(request) + "timed out before the master accepted the request"};
 }
 
@@ -102,6 +104,7 @@ void Requests::send_wait_notice(PendingRequest& pending) {
     pb::Reply& notice = *frame.mutable_wait_notice();
     notice.set_id(pending.request.id());
     notice.set_code(explanation.code);
+    notice.set_cause(explanation.cause);
     notice.set_reason(explanation.reason);
     notice.set_index(explanation.confirmed_index.value);
     notice.set_no_result(bool(explanation.confirmed_index));
@@ -121,7 +124,7 @@ void Requests::relay_wait_notice(PendingRequest& pending, const pb::Forwarded& f
         return;
     if (!is_valid_wait_notice(notice, pending.request)) return;
     pending.peer_explanation = std::make_unique<Explanation>(
-        Explanation{notice.code(), notice.reason(), Index(notice.index())});
+        Explanation{notice.code(), notice.cause(), notice.reason(), Index(notice.index())});
     send_wait_notice(pending);
 }
 

@@ -44,10 +44,12 @@ bool is_read_for_other_node(const pb::Request& request) {
     return request.read().level() == pb::LEVEL_LOCAL && request.read().node();
 }
 
-pb::Reply make_reply(const pb::Request& request, pb::Code code, const std::string& reason) {
+pb::Reply make_reply(const pb::Request& request, pb::Code code, const std::string& reason,
+                     uint32_t cause = 0) {
     pb::Reply message;
     message.set_id(request.id());
     message.set_code(code);
+    message.set_cause(cause);
     if (!reason.empty()) message.set_reason(reason);
     if (request.has_write()) {
         *message.mutable_client() = request.client();
@@ -118,10 +120,16 @@ Result<WriteTraits> Requests::validate(const pb::Request& request) const {
 
 void Requests::submit(const Origin& origin, pb::Request&& request) {
     const Result<WriteTraits> traits = validate(request);
-    if (!traits) return deliver(origin, make_reply(request, pb::BAD_REQUEST, traits.error()));
+    if (!traits) {
+        const bool is_too_large = request.write().data().size() > options_.max_write_bytes;
+        return deliver(origin,
+                       make_reply(request, pb::BAD_REQUEST, traits.error(),
+                                  is_too_large ? ASSENT_CAUSE_WRITE_TOO_LARGE : ASSENT_CAUSE_NONE));
+    }
     if (pending_requests_.size() >= kMaxPendingRequests || pending_bytes_ >= kMaxPendingBytes) {
         const std::string reason = "too many requests are waiting on this node";
-        return deliver(origin, make_reply(request, pb::BUSY, refusal_prefix(request) + reason));
+        return deliver(origin, make_reply(request, pb::BUSY, refusal_prefix(request) + reason,
+                                          ASSENT_CAUSE_OVERLOADED));
     }
     const int64_t now_us = ports_.clock.raw_us();
     PendingRequest& pending = pending_requests_[++last_key_];
@@ -219,13 +227,15 @@ void Requests::run_local_read(PendingRequest& pending, Index after) {
     const std::string reason = host_.explain_invalid_state();
     if (pending.is_nearest && (!reason.empty() || !ledger_contains(core_, *pending.barrier_point)))
         return leave_read_to_master(pending);
-    if (!reason.empty()) return finish(pending, pb::BUSY, "local read refused: " + reason);
+    if (!reason.empty())
+        return fail(pending, pb::BUSY, ASSENT_CAUSE_REPLICA_NOT_CURRENT,
+                    "local read refused: " + reason);
     if (pending.barrier_point && !pending.is_nearest) {
         // After a restore from backup, this node can have the same index in another history.
         if (!ledger_contains(core_, *pending.barrier_point))
-            return finish(pending, pb::BUSY,
-                          "read refused: this node's ledger has a different history than the "
-                          "master's. Read from another node, and see 'assentctl status'");
+            return fail(pending, pb::BUSY, ASSENT_CAUSE_REPLICA_NOT_CURRENT,
+                        "read refused: this node's ledger has a different history than the "
+                        "master's. Read from another node, and see 'assentctl status'");
         pending.index = after;
         return finish(pending, pb::DONE, "");
     }
@@ -256,15 +266,15 @@ void Requests::route(PendingRequest& pending) {
     if (core_.availability().refuses_requests && !may_have_changed_group(pending))
         return refuse(pending);
     if (pending.request.fail_fast() && !master && !may_have_changed_group(pending))
-        return finish(pending, pb::NO_MASTER,
-                      refusal_prefix(pending.request) + "no master is currently known");
+        return fail(pending, pb::NO_MASTER, to_cause(core_.availability().reason),
+                    refusal_prefix(pending.request) + "no master is currently known");
     // Fail early, because corosync takes seconds to restart, and the other nodes may be healthy in
     // the meantime. A client that knows their addresses can then fail over.
     const WriteAvailability& availability = core_.availability();
     if (availability.reason.code == ReasonCode::no_view && !may_have_changed_group(pending) &&
         ports_.clock.raw_us() - pending.arrival_us >= kViewWaitUs)
-        return finish(pending, pb::NO_MASTER,
-                      refusal_prefix(pending.request) + describe(availability.reason));
+        return fail(pending, pb::NO_MASTER, ASSENT_CAUSE_NO_VIEW,
+                    refusal_prefix(pending.request) + describe(availability.reason));
     park(pending);
 }
 
@@ -321,15 +331,15 @@ void Requests::handle_lost_reply(PendingRequest& pending) {
     // A request to move mastership without a target node is not retried, because a second move
     // could return mastership to the original node.
     if (pending.request.has_move_master() && !pending.request.move_master().node())
-        return finish(
-            pending, pb::UNKNOWN,
-            "mastership may have moved: run 'assentctl status' to see the current master");
+        return fail(pending, pb::UNKNOWN, ASSENT_CAUSE_MASTER_LOST,
+                    "mastership may have moved: run 'assentctl status' to see the current master");
     if (pending.request.has_new_history())
-        return finish(pending, pb::UNKNOWN, "the master was lost before it replied; try again");
+        return fail(pending, pb::UNKNOWN, ASSENT_CAUSE_MASTER_LOST,
+                    "the master was lost before it replied; try again");
     if (is_read_for_other_node(pending.request))
-        return finish(pending, pb::OTHER_ERROR,
-                      fmt::format("node {} is not reachable. Run 'assentctl status'",
-                                  pending.request.read().node()));
+        return fail(pending, pb::OTHER_ERROR, ASSENT_CAUSE_NO_PEER_CONNECTION,
+                    fmt::format("node {} is not reachable. Run 'assentctl status'",
+                                pending.request.read().node()));
     if (pending.is_nearest && pending.barrier_point) return leave_read_to_master(pending);
     if (!pending.request.has_write()) return park(pending);
     if (pending.origin.kind == Origin::Kind::peer) return reply_not_master(pending, true);
@@ -338,13 +348,14 @@ void Requests::handle_lost_reply(PendingRequest& pending) {
         pending.origin,
         make_reply(
             pending.request, pb::UNKNOWN,
-            "the write may or may not be confirmed later: the master was lost before it replied"));
+            "the write may or may not be confirmed later: the master was lost before it replied",
+            ASSENT_CAUSE_MASTER_LOST));
 }
 
 // Fails a request that no node can serve now or in the near future.
 void Requests::refuse(PendingRequest& pending) {
-    finish(pending, pb::NO_MAJORITY,
-           refusal_prefix(pending.request) + describe(core_.availability().reason));
+    fail(pending, pb::NO_MAJORITY, to_cause(core_.availability().reason),
+         refusal_prefix(pending.request) + describe(core_.availability().reason));
 }
 
 // The prefix for an outcome request must not say that nothing was done, because the write in
@@ -560,21 +571,21 @@ void Requests::on_core_response(const Response& response) {
             return;
         case ResponseKind::client_expired: fail_expired_client_id(pending); return;
         case ResponseKind::sequence_reused:
-            finish(pending, pb::BAD_REQUEST,
-                   fmt::format("nothing was done: sequence number {} was already used for another "
-                               "write. Either two programs share one client ID, or the client was "
-                               "restored from a backup. Request a new client ID",
-                               pending.request.sequence()));
+            fail(pending, pb::BAD_REQUEST, ASSENT_CAUSE_SEQUENCE_REUSED,
+                 fmt::format("nothing was done: sequence number {} was already used for another "
+                             "write. Either two programs share one client ID, or the client was "
+                             "restored from a backup. Request a new client ID",
+                             pending.request.sequence()));
             return;
         case ResponseKind::cancelled:
             pending.index = response.index;
             pending.epoch = response.epoch;
-            finish(pending, pb::CANCELLED,
-                   response.reason.empty()
-                       ? "the write will never take effect"
-                       : "the write cannot be accepted by a majority of the applications: " +
-                             response.reason);
-            return;
+            if (response.reason.empty())
+                return finish(pending, pb::CANCELLED, "the write will never take effect");
+            return finish(pending, pb::CANCELLED,
+                          "the write cannot be accepted by a majority of the applications: " +
+                              response.reason,
+                          response.reason, ASSENT_CAUSE_WRITE_REJECTED);
         case ResponseKind::read_ready:
             if (pending.request.has_history_end()) {
                 // A new master may serve reads before it has decided all entries of earlier epochs.
@@ -589,32 +600,33 @@ void Requests::on_core_response(const Response& response) {
             return;
         case ResponseKind::done: finish(pending, pb::DONE, describe(response.detail)); return;
         case ResponseKind::needs_force:
-            finish(pending, pb::NEEDS_FORCE, describe(response.detail));
+            fail(pending, pb::NEEDS_FORCE, to_cause(response.detail), describe(response.detail));
             return;
         case ResponseKind::refused:
             if (response.detail)
-                return finish(pending, pb::OTHER_ERROR,
-                              "nothing was done: " + describe(response.detail));
-            finish(pending, pb::OTHER_ERROR,
-                   "that node cannot take over mastership: it is not a voter, is offline or not "
-                   "responding, did not catch up in time, or lost the election; see 'assentctl "
-                   "status'");
+                return fail(pending, pb::OTHER_ERROR, to_cause(response.detail),
+                            "nothing was done: " + describe(response.detail));
+            fail(pending, pb::OTHER_ERROR, ASSENT_CAUSE_HANDOVER_FAILED,
+                 "that node cannot take over mastership: it is not a voter, is offline or not "
+                 "responding, did not catch up in time, or lost the election; see 'assentctl "
+                 "status'");
             return;
         case ResponseKind::busy:
-            finish(pending, pb::BUSY,
-                   refusal_prefix(pending.request) +
-                       (response.detail ? describe(response.detail)
-                                        : "too many writes are undecided") +
-                       "; try again");
+            fail(pending, pb::BUSY,
+                 response.detail ? to_cause(response.detail) : ASSENT_CAUSE_OVERLOADED,
+                 refusal_prefix(pending.request) +
+                     (response.detail ? describe(response.detail)
+                                      : "too many writes are undecided") +
+                     "; try again");
             return;
         case ResponseKind::out_of_order:
-            finish(pending, pb::BUSY,
-                   "an earlier write from this client has not reached the master yet; try again");
+            fail(pending, pb::BUSY, ASSENT_CAUSE_WRITE_OUT_OF_ORDER,
+                 "an earlier write from this client has not reached the master yet; try again");
             return;
         case ResponseKind::no_connections:
-            finish(pending, pb::NO_MAJORITY,
-                   "the write is too large for one corosync message, and the master is not "
-                   "connected to a majority; see 'links' in 'assentctl -o json status'");
+            fail(pending, pb::NO_MAJORITY, ASSENT_CAUSE_NO_PEER_CONNECTION,
+                 "the write is too large for one corosync message, and the master is not "
+                 "connected to a majority; see 'links' in 'assentctl -o json status'");
             return;
         case ResponseKind::no_majority:
             pending.is_expired ? fail_expired(pending, true) : refuse(pending);
@@ -670,10 +682,10 @@ void Requests::request_result_from_next_node(PendingRequest& pending) {
     pending.is_result_unknown = true;
     if (pending.request.has_outcome())
         return finish(pending, pb::DONE, "confirmed; the result is no longer available");
-    finish(pending, pb::UNKNOWN,
-           fmt::format(
-               "the write was already confirmed at index {}, but its result is no longer available",
-               pending.index));
+    fail(pending, pb::UNKNOWN, ASSENT_CAUSE_RESULT_UNAVAILABLE,
+         fmt::format(
+             "the write was already confirmed at index {}, but its result is no longer available",
+             pending.index));
 }
 
 // Returns the current node's share of the remaining time, so that a slow node cannot use up the
@@ -693,12 +705,12 @@ int64_t Requests::allocate_result_timeout(PendingRequest& pending, int64_t remai
 void Requests::fail_expired_client_id(PendingRequest& pending) {
     pending.client_id_expired = true;
     if (pending.request.has_outcome()) {
-        finish(pending, pb::UNKNOWN,
-               "the outcome is not known: the write is older than the retained outcomes");
+        fail(pending, pb::UNKNOWN, ASSENT_CAUSE_CLIENT_ID_EXPIRED,
+             "the outcome is not known: the write is older than the retained outcomes");
     } else {
-        finish(pending, pb::BUSY,
-               "the client ID has expired because it was unused for too long; retry with a new "
-               "client ID");
+        fail(pending, pb::BUSY, ASSENT_CAUSE_CLIENT_ID_EXPIRED,
+             "the client ID has expired because it was unused for too long; retry with a new "
+             "client ID");
     }
 }
 
@@ -734,9 +746,10 @@ void Requests::on_application_response(uint64_t key, const Result<std::string>& 
     if (pending.request.has_read()) {
         pending.index = applied;
         response ? finish(pending, pb::DONE, "", *response)
-                 : finish(pending, pb::BAD_REQUEST, response.error());
+                 : fail(pending, pb::BAD_REQUEST, ASSENT_CAUSE_QUERY_REFUSED, response.error());
     } else if (is_skipped(core_, {pending.index})) {
-        finish(pending, pb::CANCELLED, "the write was confirmed, but an operator has skipped it");
+        fail(pending, pb::CANCELLED, ASSENT_CAUSE_WRITE_SKIPPED,
+             "the write was confirmed, but an operator has skipped it");
     } else if (response) {
         finish(pending, pb::DONE, "", *response);
         admit_throttled();
@@ -749,11 +762,12 @@ void Requests::on_query_interrupted(uint64_t key) {
     const auto found = pending_requests_.find(key);
     if (found == pending_requests_.end()) return;
     // libassent does not retry a read with either code. A watch continues after a timeout.
-    finish(found->second, found->second.is_nearest ? pb::OTHER_ERROR : pb::TIMED_OUT,
-           fmt::format("the application on node {} exited while it was running this query. The "
-                       "query was not sent to another node, because it may have caused the exit. "
-                       "Check the application's log before you retry",
-                       options_.self));
+    fail(found->second, found->second.is_nearest ? pb::OTHER_ERROR : pb::TIMED_OUT,
+         ASSENT_CAUSE_QUERY_INTERRUPTED,
+         fmt::format("the application on node {} exited while it was running this query. The "
+                     "query was not sent to another node, because it may have caused the exit. "
+                     "Check the application's log before you retry",
+                     options_.self));
 }
 
 // ---- Replies
@@ -782,6 +796,7 @@ void Requests::deliver(const Origin& to, const pb::Reply& reply) {
         short_reply.set_no_result(true);
     } else {
         short_reply.set_code(pb::BUSY);
+        short_reply.set_cause(ASSENT_CAUSE_OVERLOADED);
         short_reply.set_reason("the send queue to the forwarding node is full; try again");
     }
     short_reply.SerializeToString(forwarded.mutable_reply());
@@ -803,9 +818,9 @@ void Requests::update_statistics(const PendingRequest& pending, pb::Code code) {
 }
 
 void Requests::finish(PendingRequest& pending, pb::Code code, const std::string& reason,
-                      const std::string& result) {
+                      const std::string& result, uint32_t cause) {
     const auto dropped = drop(pending);
-    pb::Reply message = make_reply(pending.request, code, reason);
+    pb::Reply message = make_reply(pending.request, code, reason, cause);
     message.set_index(pending.index.value);
     message.set_epoch(pending.epoch.value);
     if (!result.empty()) message.set_result(result);
@@ -843,7 +858,7 @@ void Requests::fail_expired(PendingRequest& pending, bool has_no_effect) {
         pending.index = explanation.confirmed_index;
         pending.is_result_unknown = true;
     }
-    finish(pending, explanation.code, explanation.reason);
+    fail(pending, explanation.code, explanation.cause, explanation.reason);
 }
 
 // Calls `fn` for the requests in arrival order, which is also the core's order. Each key is looked
@@ -935,10 +950,10 @@ void Requests::record_master_attempt(PendingRequest& pending, NodeId master) {
 }
 
 void Requests::fail_exhausted_read(PendingRequest& pending) {
-    finish(pending, pb::TIMED_OUT,
-           fmt::format("the read was sent to {} masters, and each lost mastership before replying: "
-                       "the read may be causing the application to crash or hang",
-                       kMaxMastersPerRead));
+    fail(pending, pb::TIMED_OUT, ASSENT_CAUSE_MASTER_LOST,
+         fmt::format("the read was sent to {} masters, and each lost mastership before replying: "
+                     "the read may be causing the application to crash or hang",
+                     kMaxMastersPerRead));
 }
 
 // Returns whether to stop waiting for the node that is currently handling the request.

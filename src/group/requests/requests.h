@@ -22,6 +22,7 @@
 #include "group/requests/operator_requests.h"
 #include "group/status/latencies.h"
 #include "proto/peer.pb.h"
+#include "status/causes.h"
 
 namespace assent {
 
@@ -59,6 +60,8 @@ struct RequestOptions {
     int64_t timeout_us = 5'000'000;
     // Receives the replies to the daemon's own requests.
     std::function<void(const pb::Reply&)> on_daemon_reply = {};
+    // The limit that the host enforces. It serves only to report the cause of a refusal.
+    uint64_t max_write_bytes = UINT64_MAX;
 };
 
 class Requests {
@@ -113,6 +116,7 @@ class Requests {
     // The error of a request that times out.
     struct Explanation {
         pb::Code code = pb::TIMED_OUT;
+        uint32_t cause = 0;
         std::string reason;
         // The index of a confirmed write whose result is missing, or 0.
         Index confirmed_index{};
@@ -221,7 +225,10 @@ class Requests {
     RequestTable::node_type drop(PendingRequest& pending);
     void update_statistics(const PendingRequest& pending, pb::Code code);
     void finish(PendingRequest& pending, pb::Code code, const std::string& reason,
-                const std::string& result = std::string());
+                const std::string& result = std::string(), uint32_t cause = 0);
+    void fail(PendingRequest& pending, pb::Code code, uint32_t cause, const std::string& reason) {
+        finish(pending, code, reason, "", cause);
+    }
     static int64_t expiry_us_of(const PendingRequest& pending);
     void expire(PendingRequest& pending);
     void fail_expired(PendingRequest& pending, bool has_no_effect);

@@ -24,6 +24,9 @@ inline assent_cause_t to_cause(const Reason& reason) {
     constexpr int kOffset = ASSENT_CAUSE_NO_VIEW - int(ReasonCode::no_view);
     return reason ? assent_cause_t(kOffset + int(reason.code)) : ASSENT_CAUSE_NONE;
 }
+inline assent_cause_t to_cause(const std::shared_ptr<const Reason>& reason) {
+    return reason ? to_cause(*reason) : ASSENT_CAUSE_NONE;
+}
 // Returns the log message for the record.
 std::string describe(const LogRecord& record);
 // Describes a list of nodes, for example "nodes 1, 3".

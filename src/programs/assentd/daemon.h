@@ -168,7 +168,7 @@ class Daemon : private ports::Clients, private ports::Peers {
     }
 
     void reject_request(net::SessionId session, const pb::Request& request, pb::Code code,
-                        const std::string& reason);
+                        const std::string& reason, uint32_t cause = 0);
     void exchange_keys();
     void set_peers();
     net::NodeAddresses own_addresses() const;

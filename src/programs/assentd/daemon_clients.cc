@@ -10,6 +10,7 @@
 #include "programs/assentd/memfd_progress_page.h"
 #include "programs/assentd/processes.h"
 #include "programs/assentd/sessions.h"
+#include "status/causes.h"
 
 namespace assent {
 
@@ -85,6 +86,7 @@ void Daemon::on_hello(const net::SessionInfo& session, const pb::Hello& hello,
     reply.set_version(software_version());
     // Accept the session anyway. Each of its requests is then rejected with this reason.
     if (const std::string delay = explain_closed_group(hello.group()); !delay.empty()) {
+        reply.set_cause(ASSENT_CAUSE_GROUP_NOT_OPEN);
         reply.set_reason(delay);
         return;
     }
@@ -107,6 +109,7 @@ void Daemon::on_hello(const net::SessionInfo& session, const pb::Hello& hello,
     HostedGroup* hosted = find_group(hello.group());
     if (!hosted) {
         reply.set_code(pb::BAD_REQUEST);
+        reply.set_cause(ASSENT_CAUSE_UNKNOWN_GROUP);
         reply.set_reason(describe_unknown_group(hello.group()));
         return;
     }
@@ -120,8 +123,8 @@ void Daemon::on_hello(const net::SessionInfo& session, const pb::Hello& hello,
 
 void Daemon::on_request(const net::SessionInfo& session, pb::Request&& request) {
     if (const std::string delay = explain_closed_group(request.group()); !delay.empty())
-        return reject_request(session.id, request, groups_open_ ? pb::BUSY : pb::NO_MAJORITY,
-                              delay);
+        return reject_request(session.id, request, groups_open_ ? pb::BUSY : pb::NO_MAJORITY, delay,
+                              ASSENT_CAUSE_GROUP_NOT_OPEN);
     if (request.has_members() && request.group().empty()) {
         if (permissions_.highest_permission_of(session) >= Permission::status)
             return handle_hosts_request(session, request);
@@ -134,7 +137,7 @@ void Daemon::on_request(const net::SessionInfo& session, pb::Request&& request) 
     HostedGroup* hosted = find_group(request.group());
     if (!hosted) {
         reject_request(session.id, request, pb::BAD_REQUEST,
-                       describe_unknown_group(request.group()));
+                       describe_unknown_group(request.group()), ASSENT_CAUSE_UNKNOWN_GROUP);
     } else if (const Permission needed = select_permission(session, *hosted, request);
                permissions_.permission_of(session, request.group()) < needed) {
         reject_request(session.id, request, pb::NOT_PERMITTED,
@@ -165,7 +168,8 @@ void Daemon::handle_arbiter_key_request(const net::SessionInfo& session,
         return reject_request(session.id, request, pb::NOT_PERMITTED,
                               describe_missing_permission(session, Permission::admin, group));
     if (!find_group(group))
-        return reject_request(session.id, request, pb::BUSY, explain_closed_group(group));
+        return reject_request(session.id, request, pb::BUSY, explain_closed_group(group),
+                              ASSENT_CAUSE_GROUP_NOT_OPEN);
     pb::Reply reply;
     reply.set_id(request.id());
     reply.set_result(arbiter_key_line((*find_group(group))->arbiter_key()));
@@ -221,12 +225,14 @@ void Daemon::on_attach(const net::SessionInfo& session, const pb::Attach& attach
                        pb::AttachReply& reply) {
     if (const std::string delay = explain_closed_group(attach.group()); !delay.empty()) {
         reply.set_code(pb::BUSY);
+        reply.set_cause(ASSENT_CAUSE_GROUP_NOT_OPEN);
         reply.set_reason(delay);
         return;
     }
     HostedGroup* hosted = find_group(attach.group());
     if (!hosted) {
         reply.set_code(pb::BAD_CONFIGURATION);
+        reply.set_cause(ASSENT_CAUSE_UNKNOWN_GROUP);
         reply.set_reason(describe_unknown_group(attach.group()));
         return;
     }
@@ -234,6 +240,7 @@ void Daemon::on_attach(const net::SessionInfo& session, const pb::Attach& attach
                            session.program + ", " + session.peer_description,
                            hosted->describe_attach_denial(session.uid)},
                           attach, reply);
+    if (reply.code() == pb::BAD_CONFIGURATION) reply.set_cause(ASSENT_CAUSE_INVALID_STORE);
     if (reply.code() != pb::DONE) return;
     applications_[session.id] = hosted;
     hosted->sessions().insert(session.id);
@@ -277,11 +284,15 @@ void Daemon::on_closed(net::SessionId session) {
 }
 
 void Daemon::reject_request(net::SessionId session, const pb::Request& request, pb::Code code,
-                            const std::string& reason) {
+                            const std::string& reason, uint32_t cause) {
     pb::Reply reply;
     reply.set_id(request.id());
     reply.set_code(code);
+    reply.set_cause(cause);
     reply.set_reason(reason);
+    if (cause == ASSENT_CAUSE_UNKNOWN_GROUP) {
+        for (const GroupConfig& group : config_->groups) reply.add_available_groups(group.name);
+    }
     server_->reply(session, reply);
 }
 

@@ -151,10 +151,11 @@ class TypeDescriber {
             "type": "object", "required": ["bytes_b64"],
             "properties": {"bytes_b64": {"type": "string", "format": "byte"}}},
         "assent.Error": {
-            "type": "object", "required": ["status", "error_name", "message"],
+            "type": "object", "required": ["status", "cause", "error_name", "message"],
             "properties": {
                 "status": {"type": "string", "enum": ["refused", "rejected", "invalid",
                     "unsupported", "failed", "no_result", "not_done", "unknown"]},
+                "cause": {"type": "string"},
                 "error_name": {"type": "string", "nullable": true},
                 "message": {"type": "string"}}}})");
 };

@@ -4,6 +4,7 @@
 
 #include "calls/json.h"
 #include "machine/protocol.h"
+#include "status/causes.h"
 
 namespace assent::gateway {
 namespace {
@@ -27,8 +28,9 @@ unsigned select_status_code(const calls::Outcome& outcome) {
 }
 
 std::string format_error(const calls::Outcome& outcome) {
-    return fmt::format(R"({{"status":"{}","error_name":{},"message":{}}})",
+    return fmt::format(R"({{"status":"{}","cause":"{}","error_name":{},"message":{}}})",
                        calls::name_status(outcome.status),
+                       status::cause_name(outcome.code, outcome.cause),
                        outcome.error_name.empty() ? "null" : calls::quote_text(outcome.error_name),
                        calls::quote_text(outcome.message));
 }
@@ -55,7 +57,9 @@ http::Response make_refusal(unsigned status, const std::string& message) {
     const assent_call_status_t kind = status == 500                    ? ASSENT_CALL_UNKNOWN
                                       : status == 401 || status == 503 ? ASSENT_CALL_NOT_DONE
                                                                        : ASSENT_CALL_INVALID;
-    return make_json_response(status, calls::make_failure(kind, message));
+    calls::Outcome outcome = calls::make_failure(kind, message);
+    if (status == 401) outcome.cause = ASSENT_CAUSE_KEY_NOT_ACCEPTED;
+    return make_json_response(status, outcome);
 }
 
 // A failure is not called "error", because EventSource uses that event for connection errors.

@@ -124,7 +124,13 @@ TEST_F(CtlCall, MapsWriteRepliesToExitCodes) {
         {pb::UNKNOWN, "", 5, 1, "the command is confirmed"}};
     for (const auto& [reply_code, reason, index, exit_code, text] : cases) {
         queue_methods();
-        daemon.queue_reply(reply_code, reason, index);
+        pb::Reply reply;
+        reply.set_code(reply_code);
+        reply.set_index(index);
+        const bool is_rejection = reason.starts_with("node 2");
+        *(is_rejection ? reply.mutable_result() : reply.mutable_reason()) = reason;
+        if (is_rejection) reply.set_cause(ASSENT_CAUSE_WRITE_REJECTED);
+        daemon.handlers.push_back([reply](const pb::Request&) { return reply; });
         expect_failure({"release"}, exit_code, text);
     }
 }

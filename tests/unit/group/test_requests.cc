@@ -136,6 +136,7 @@ TEST_F(RequestsTest, ExpiredWriteReportsMissingMajority) {
     answer(last_event<event::AbandonRequest>().token, ResponseKind::not_master);
     EXPECT_EQ(only_reply().code(), pb::NO_MAJORITY);
     EXPECT_TRUE(reason_contains(only_reply(), "handed over"));
+    EXPECT_EQ(only_reply().cause(), ASSENT_CAUSE_HANDOVER_IN_PROGRESS);
 }
 
 TEST_F(RequestsTest, WriteThatExpiresAfterProposalIsUnknown) {
@@ -215,6 +216,7 @@ TEST_F(RequestsTest, ReportsNoMajorityInView) {
     wait(kLimitUs);
     EXPECT_EQ(only_reply().code(), pb::NO_MAJORITY);
     EXPECT_TRUE(reason_contains(only_reply(), "corosync is not quorate"));
+    EXPECT_EQ(only_reply().cause(), ASSENT_CAUSE_NOT_QUORATE);
 }
 
 TEST_F(RequestsTest, RefusesImmediatelyAfterProlongedLossOfMajority) {

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Iterator
 
-from assent import Error, ErrorCode
+from assent import Error, ErrorCode, _name_cause
 
 from ._native import Reply, Status
 
@@ -64,7 +64,7 @@ class Fenced(CallError):
 
 
 class NotDone(CallError):
-    """The call did not reach the replicas and had no effect. `exit_code` gives the cause."""
+    """The call did not reach the replicas and had no effect. `cause` gives the reason."""
 
 
 class OutcomeUnknown(CallError):
@@ -117,4 +117,5 @@ def make_error(reply: Reply, module: str | None) -> CallError:
     else:
         error = _CLASSES.get(reply.status, CallError)(reply.message)
         error.exit_code = reply.exit_code
+        error._cause = _name_cause(reply.cause)
     return error

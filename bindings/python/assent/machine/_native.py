@@ -63,6 +63,7 @@ class Result(ctypes.Structure):
         ("message", c_char_p),
         ("watch", c_uint64),
         ("flags", c_uint32),
+        ("cause", c_int),
     ]
 
 
@@ -268,12 +269,22 @@ class Reply(NamedTuple):
     message: str
     write_index: int
     flags: int
+    cause: int
 
 
 def copy_result(result: Result) -> Reply:
     name, message = assent._text(result.error_name), assent._text(result.message)
     data = result.data[: result.length]
-    return Reply(result.status, result.exit_code, data, name, message, result.index, result.flags)
+    return Reply(
+        result.status,
+        result.exit_code,
+        data,
+        name,
+        message,
+        result.index,
+        result.flags,
+        result.cause,
+    )
 
 
 _tokens = itertools.count(1)
