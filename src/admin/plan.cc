@@ -1,5 +1,6 @@
 #include "admin/plan.h"
 
+#include <assent/causes.h>
 #include <fcntl.h>
 #include <fmt/format.h>
 #include <fmt/ranges.h>
@@ -10,13 +11,11 @@
 #include <cstdio>
 #include <cstdlib>
 
+#include "base/exit_code.h"
 #include "base/fd.h"
 
 namespace assent::admin {
 namespace {
-
-constexpr int kExitUsageError = 64;
-constexpr int kExitDeclined = 109;
 
 std::string describe_refusals(const std::vector<Refusal>& refusals) {
     std::string text = "nothing was changed, because ";
@@ -42,12 +41,13 @@ void ask_for_confirmation() {
         throw Failure(
             "nothing was changed, because there is no terminal on which to ask for "
             "confirmation. Repeat the command with --yes",
-            kExitUsageError);
+            int(ExitCode::usage), ASSENT_CAUSE_NOT_CONFIRMED);
     std::fputs("Type 'yes' to continue: ", stderr);
     char answer[256];
     const ssize_t size = ::read(terminal.get(), answer, sizeof answer);
     if (size <= 0 || std::string_view(answer, size_t(size)) != "yes\n")
-        throw Failure("nothing was changed, because the answer was not 'yes'", kExitDeclined);
+        throw Failure("nothing was changed, because the answer was not 'yes'",
+                      int(ExitCode::cancelled), ASSENT_CAUSE_NOT_CONFIRMED);
 }
 
 }  // namespace

@@ -4,7 +4,7 @@
 #include <nlohmann/json.hpp>
 
 #include "core/assert.h"
-#include "programs/assentctl/commands/commands.h"
+#include "programs/assentctl/program.h"
 #include "programs/assentctl/commands/txn.h"
 #include "fuzz/input.h"
 
@@ -13,22 +13,26 @@ namespace {
 using namespace assent;
 using namespace assent::ctl;
 
-CommandLine options_from(fuzz::Input& input) {
-    CommandLine options;
-    options.subcommand = Subcommand(input.byte() % 12);
-    const uint8_t flags = input.byte();
-    options.format = flags & 1 ? OutputFormat::json : OutputFormat::text;
-    options.raw = flags & 2;
-    options.keys_only = flags & 4;
-    options.create = flags & 8;
-    options.remove = flags & 16;
-    options.read_local = flags & 32;
-    options.limit = flags & 64 ? 3 : 0;
-    options.key = input.piece();
-    options.value = input.piece();
-    options.client = input.piece();
-    options.sequence = 1;
-    return options;
+// make_seeds.cc relies on the order of the commands.
+std::vector<std::string> make_words(uint8_t command, uint8_t flags, const std::string& key,
+                                    const std::string& value, const std::string& client) {
+    std::vector<std::string> words{"-o", flags & 1 ? "json" : "text"};
+    const std::vector<std::string> commands[] = {
+        {"status"},
+        {"put", "--", key, value},
+        {"get", flags & 2 ? "--raw" : "--level=local", "--", key},
+        {"del", "--", key},
+        {"scan", flags & 4 ? "--keys-only" : "--level=local", flags & 64 ? "--limit=3" : "-t5",
+         "--", key},
+        {"cas", flags & 8 ? "--create" : "--delete", "--", key, value},
+        {"debug", "write"},
+        {"debug", "read"},
+        {"call", "pool", "--", key, value},
+        {"debug", "outcome", "--", client, "1"},
+        {"master"},
+        {"node", "list"}};
+    words.insert(words.end(), commands[command].begin(), commands[command].end());
+    return words;
 }
 
 void check_harmless(const std::string& text) {
@@ -46,8 +50,9 @@ void check_client_text(const std::string& text) {
 
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
     fuzz::Input input(data, size);
-    const CommandLine options = options_from(input);
-    check_client_text(options.client);
+    const uint8_t command = input.byte() % 12, flags = input.byte();
+    const std::string key(input.piece()), value(input.piece()), client(input.piece());
+    check_client_text(client);
     const std::string standard_input(input.piece());
     if (const auto txn = parse_txn(standard_input)) ASSENT_ASSERT(txn->ops_size() <= 128);
     bool in_doubt = false;
@@ -59,14 +64,15 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
         in_doubt = in_doubt || (request.has_write() && reply.code() == pb::UNKNOWN);
         return reply;
     };
-    CommandContext context{ask, false, [&] { return standard_input; }};
-    const CommandOutput printed = run_subcommand(options, context);
+    Context context;
+    context.session.fake_daemon = ask;
+    context.read_input = [&] { return standard_input; };
+    const std::vector<std::string> words = make_words(command, flags, key, value, client);
+    const Printout printed = run_command_line(words, context);
     check_harmless(printed.err);
-    const bool verbatim = options.raw || options.subcommand == Subcommand::write ||
-                          options.subcommand == Subcommand::read ||
-                          options.subcommand == Subcommand::get;
-    if (options.format == OutputFormat::json && !options.raw &&
-        options.subcommand != Subcommand::read)
+    const bool is_raw = words.back() == "read" || (words[2] == "get" && (flags & 2));
+    const bool verbatim = is_raw || words.back() == "write" || words[2] == "get";
+    if (context.is_json() && !is_raw)
         ASSENT_ASSERT(printed.out.empty() ||
                       !Json::parse(printed.out, nullptr, false).is_discarded());
     else if (!verbatim)

@@ -9,7 +9,6 @@
 #include "kv/requests.h"
 #include "base/crc32c.h"
 #include "core/message.h"
-#include "programs/assentctl/options.h"
 #include "base/snapshot_file.h"
 #include "fuzz/input.h"
 #include "ledger/format.h"
@@ -239,9 +238,8 @@ void ctl_seeds(Seeds& seeds) {
     failed.set_current("other");
     const std::string results[] = {answer.SerializeAsString(), failed.SerializeAsString(), ""};
     for (char verb = 0; verb < 12; ++verb) {
-        const bool status_input = verb == char(ctl::Subcommand::status) ||
-                                  verb == char(ctl::Subcommand::master) ||
-                                  verb == char(ctl::Subcommand::members);
+        // These are the commands status, master and node list of fuzz_ctl.cc.
+        const bool status_input = verb == 0 || verb >= 10;
         for (const char flags : {'\0', '\1', '\111'}) {
             std::string input{verb, flags};
             input += pieces({"key", "value", "12-89abcdef01234567", "in"});

@@ -1,108 +1,76 @@
-// Generates the completion scripts for bash and zsh from the CLI11 parser.
-#include "programs/assentctl/completion.h"
+// Implements `assentctl completion`. The scripts are derived from the table of commands, so that
+// they always contain every command and option.
+#include <fmt/format.h>
 
-#include <CLI/CLI.hpp>
 #include <algorithm>
-#include <set>
+#include <sstream>
+
+#include "programs/assentctl/output/output.h"
+#include "programs/assentctl/table.h"
 
 namespace assent::ctl {
 namespace {
 
-// A subcommand and its path, such as "/master" or "/master/move". assentctl itself has an empty
-// path.
-struct CommandNode {
-    std::string path;
-    const CLI::App* app;
+// The words that can follow a command, with their descriptions.
+struct Candidates {
+    std::map<std::string, std::string> words;
+    bool accepts_files = false;
 };
 
-void collect_commands(const CLI::App& app, const std::string& path,
-                      std::vector<CommandNode>& commands) {
-    commands.push_back({path, &app});
-    for (const CLI::App* subcommand : app.get_subcommands({}))
-        collect_commands(*subcommand, path + "/" + subcommand->get_name(), commands);
-}
+struct Vocabulary {
+    // The candidates by the command's path, such as "/master/move". That of assentctl is empty.
+    std::map<std::string, Candidates> commands;
+    // The placeholder of each option that takes a value, by the option's name. Options with the
+    // same name take the same kind of value in every command.
+    std::map<std::string, std::string> placeholders;
+    // A shell pattern that matches the path of any command.
+    std::string path_pattern;
 
-std::vector<CommandNode> list_commands(const CLI::App& app) {
-    std::vector<CommandNode> commands;
-    collect_commands(app, "", commands);
-    return commands;
-}
-
-std::vector<std::string> list_option_names(const CLI::Option& option) {
-    std::vector<std::string> names;
-    for (const std::string& name : option.get_snames()) names.push_back("-" + name);
-    for (const std::string& name : option.get_lnames()) names.push_back("--" + name);
-    return names;
-}
-
-std::string join_words(const std::vector<std::string>& words, const char* separator) {
-    std::string text;
-    for (const std::string& word : words) text += (text.empty() ? "" : separator) + word;
-    return text;
-}
-
-// Describes the value that an option takes. Options with the same name take the same kind of value
-// in every subcommand.
-struct OptionValue {
-    enum class Kind { anything, file, choice };
-    // The names of the option as a shell pattern, such as "-o | --output".
-    std::string options;
-    Kind kind;
-    // The permitted values, separated by spaces, if `kind` is `choice`.
-    std::string choices;
-};
-
-std::vector<OptionValue> list_option_values(const std::vector<CommandNode>& commands) {
-    std::vector<OptionValue> values;
-    std::set<std::string> seen;
-    for (const CommandNode& command : commands) {
-        for (const CLI::Option* option : command.app->get_options()) {
-            const std::string names = join_words(list_option_names(*option), " | ");
-            if (names.empty() || option->get_type_size() == 0 || !seen.insert(names).second)
-                continue;
-            std::string type = option->get_type_name();
-            const bool is_file = type == "FILE" || type == "DIRECTORY" || type == "SOCKET";
-            const bool is_choice = type.find('|') != std::string::npos;
-            std::replace(type.begin(), type.end(), '|', ' ');
-            values.push_back({names,
-                              is_file     ? OptionValue::Kind::file
-                              : is_choice ? OptionValue::Kind::choice
-                                          : OptionValue::Kind::anything,
-                              is_choice ? type : ""});
-        }
-    }
-    return values;
-}
-
-bool has_file_argument(const CLI::App& app) {
-    const auto options = app.get_options();
-    return std::any_of(options.begin(), options.end(),
-                       [](const CLI::Option* option) { return option->get_name(true) == "FILE"; });
-}
-
-// Returns a shell pattern that matches the path of any subcommand.
-std::string make_path_pattern(const std::vector<CommandNode>& commands) {
-    std::vector<std::string> paths;
-    for (const CommandNode& command : commands) {
-        if (!command.path.empty()) paths.push_back(command.path);
-    }
-    return join_words(paths, " | ");
-}
-
-// Calls `visit` with the name and description of each completion candidate for `command`: first its
-// subcommands, then its options, and then the global options.
-template <typename Visitor>
-void for_each_candidate(const CommandNode& command, const CLI::App& root, Visitor visit) {
-    for (const CLI::App* subcommand : command.app->get_subcommands({}))
-        visit(subcommand->get_name(), subcommand->get_description());
-    std::set<std::string> seen;
-    for (const CLI::App* app : {command.app, &root}) {
-        for (const CLI::Option* option : app->get_options()) {
-            for (const std::string& name : list_option_names(*option)) {
-                if (seen.insert(name).second) visit(name, option->get_description());
+    void add(const std::string& path, const Arguments& arguments) {
+        for (const Parameter& parameter : arguments.parameters()) {
+            if (is_file(parameter.names)) commands[path].accepts_files = true;
+            std::istringstream names(parameter.is_option() ? parameter.names : "");
+            for (std::string name; std::getline(names, name, ',');) {
+                commands[path].words[name] = parameter.help;
+                if (!parameter.placeholder.empty()) placeholders[name] = parameter.placeholder;
             }
         }
     }
+    static bool is_file(const std::string& name) {
+        return name == "FILE" || name == "DIRECTORY" || name == "PATH" || name == "SOCKET";
+    }
+};
+
+Vocabulary collect_vocabulary() {
+    Context context;
+    Arguments global_options;
+    context.declare(global_options);
+    Vocabulary vocabulary;
+    vocabulary.commands[""].words["--help"] = "print the usage";
+    vocabulary.add("", global_options);
+    const Candidates global_candidates = vocabulary.commands[""];
+    vocabulary.commands[""].words["--version"] = "print the version";
+    for (const CommandSection& section : get_command_table().sections) {
+        for (const auto& [words, help, create] : section.entries) {
+            std::string path = std::string("/") + words;
+            std::ranges::replace(path, ' ', '/');
+            const size_t slash = path.rfind('/');
+            vocabulary.commands[path.substr(0, slash)].words[path.substr(slash + 1)] = help;
+            vocabulary.commands[path] = global_candidates;
+            vocabulary.path_pattern += (vocabulary.path_pattern.empty() ? "" : " | ") + path;
+            Arguments arguments;
+            if (create) create()->declare(arguments);
+            vocabulary.add(path, arguments);
+        }
+    }
+    return vocabulary;
+}
+
+// Returns the values that a placeholder such as "text|json" lists, or an empty string.
+std::string list_choices(std::string placeholder) {
+    if (placeholder.find('|') == placeholder.npos) return "";
+    std::ranges::replace(placeholder, '|', ' ');
+    return placeholder;
 }
 
 std::string shell_quote(const std::string& text) {
@@ -111,37 +79,32 @@ std::string shell_quote(const std::string& text) {
     return out + "'";
 }
 
-}  // namespace
-
-std::string generate_bash_completion(const CLI::App& app) {
-    const std::vector<CommandNode> commands = list_commands(app);
+std::string generate_bash_completion(const Vocabulary& vocabulary) {
     std::string text = R"(# Generated by 'assentctl completion bash'.
 _assentctl() {
     local word=${COMP_WORDS[COMP_CWORD]} verb='' words='' i
     COMPREPLY=()
     for ((i = 1; i < COMP_CWORD; ++i)); do
         case $verb/${COMP_WORDS[i]} in
-            )" + make_path_pattern(commands) +
+            )" + vocabulary.path_pattern +
                        R"() verb+=/${COMP_WORDS[i]} ;;
         esac
     done
     case ${COMP_WORDS[COMP_CWORD - 1]} in
 )";
-    for (const OptionValue& value : list_option_values(commands)) {
-        text += "        " + value.options + ") ";
-        if (value.kind == OptionValue::Kind::choice) text += "words='" + value.choices + "' ;;\n";
-        if (value.kind == OptionValue::Kind::file) text += "compopt -o default && return ;;\n";
-        if (value.kind == OptionValue::Kind::anything) text += "return ;;\n";
+    for (const auto& [name, placeholder] : vocabulary.placeholders) {
+        const std::string choices = list_choices(placeholder);
+        text += fmt::format("        {}) {} ;;\n", name,
+                            Vocabulary::is_file(placeholder) ? "compopt -o default && return"
+                            : choices.empty()                ? "return"
+                                                             : "words='" + choices + "'");
     }
     text += "        *)\n            case $verb in\n";
-    for (const CommandNode& command : commands) {
+    for (const auto& [path, candidates] : vocabulary.commands) {
         std::string words;
-        for_each_candidate(command, app, [&](const std::string& name, const std::string&) {
-            words += " " + name;
-        });
-        text +=
-            "                " + shell_quote(command.path) + ") words='" + words.substr(1) + "'";
-        text += has_file_argument(*command.app) ? " && compopt -o default ;;\n" : " ;;\n";
+        for (const auto& [word, help] : candidates.words) words += " " + word;
+        text += fmt::format("                '{}') words='{}'{} ;;\n", path, words.substr(1),
+                            candidates.accepts_files ? " && compopt -o default" : "");
     }
     return text + R"(            esac
             ;;
@@ -152,40 +115,51 @@ complete -F _assentctl assentctl
 )";
 }
 
-std::string generate_zsh_completion(const CLI::App& app) {
-    const std::vector<CommandNode> commands = list_commands(app);
+std::string generate_zsh_completion(const Vocabulary& vocabulary) {
     std::string text = R"(#compdef assentctl
 # Generated by 'assentctl completion zsh'.
 local verb='' i
 local -a offered
 for ((i = 2; i < CURRENT; ++i)); do
     case $verb/$words[i] in
-        ()" + make_path_pattern(commands) +
+        ()" + vocabulary.path_pattern +
                        R"() verb+=/$words[i] ;;
     esac
 done
 case $words[CURRENT-1] in
 )";
-    for (const OptionValue& value : list_option_values(commands)) {
-        text += "    (" + value.options + ") ";
-        if (value.kind == OptionValue::Kind::choice)
-            text += "offered=(" + value.choices + "); compadd -a offered; return ;;\n";
-        if (value.kind == OptionValue::Kind::file) text += "_files; return ;;\n";
-        if (value.kind == OptionValue::Kind::anything) text += "return ;;\n";
+    for (const auto& [name, placeholder] : vocabulary.placeholders) {
+        const std::string choices = list_choices(placeholder);
+        text += fmt::format("    ({}) {}return ;;\n", name,
+                            Vocabulary::is_file(placeholder) ? "_files; "
+                            : choices.empty()                ? ""
+                                              : "offered=(" + choices + "); compadd -a offered; ");
     }
     text += "esac\ncase $verb in\n";
-    for (const CommandNode& command : commands) {
-        text += "    (" + shell_quote(command.path) + ")\n";
-        if (has_file_argument(*command.app)) text += "        _files\n";
-        text += "        offered=(\n";
-        for_each_candidate(command, app,
-                           [&](const std::string& name, const std::string& description) {
-                               text +=
-                                   "            " + shell_quote(name + ":" + description) + "\n";
-                           });
+    for (const auto& [path, candidates] : vocabulary.commands) {
+        text += fmt::format("    ('{}')\n{}        offered=(\n", path,
+                            candidates.accepts_files ? "        _files\n" : "");
+        for (const auto& [word, help] : candidates.words)
+            text += "            " + shell_quote(word + ":" + help) + "\n";
         text += "        ) ;;\n";
     }
     return text + "esac\n_describe 'subcommand or option' offered\n";
 }
+
+struct Completion : Command {
+    std::string shell;
+
+    void declare(Arguments& arguments) override {
+        arguments.add_choice("SHELL", shell, "bash or zsh", {"bash", "zsh"});
+    }
+    Output run(Context&) override {
+        return {shell == "zsh" ? generate_zsh_completion(collect_vocabulary())
+                               : generate_bash_completion(collect_vocabulary())};
+    }
+};
+
+}  // namespace
+
+std::unique_ptr<Command> make_completion() { return std::make_unique<Completion>(); }
 
 }  // namespace assent::ctl

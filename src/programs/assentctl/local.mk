@@ -7,7 +7,6 @@ ctl_sources = \
 	src/programs/assentctl/backup/quarantine.cc \
 	src/programs/assentctl/backup/quarantine.h \
 	src/programs/assentctl/backup/restore.cc \
-	src/programs/assentctl/backup/restore.h \
 	src/programs/assentctl/check/check.cc \
 	src/programs/assentctl/check/check.h \
 	src/programs/assentctl/check/cluster_tools.cc \
@@ -23,27 +22,30 @@ ctl_sources = \
 	src/programs/assentctl/check/split_findings.h \
 	src/programs/assentctl/check/split_rules.cc \
 	src/programs/assentctl/check/split_rules.h \
+	src/programs/assentctl/command.cc \
+	src/programs/assentctl/command.h \
 	src/programs/assentctl/commands/call.cc \
 	src/programs/assentctl/commands/call.h \
-	src/programs/assentctl/commands/commands.cc \
-	src/programs/assentctl/commands/commands.h \
 	src/programs/assentctl/commands/confirmation.cc \
 	src/programs/assentctl/commands/confirmation.h \
-	src/programs/assentctl/commands/daemon_access.cc \
-	src/programs/assentctl/commands/daemon_access.h \
+	src/programs/assentctl/commands/debug.cc \
 	src/programs/assentctl/commands/drain.cc \
-	src/programs/assentctl/commands/drain.h \
-	src/programs/assentctl/commands/input.cc \
+	src/programs/assentctl/commands/kv.cc \
 	src/programs/assentctl/commands/ledger.cc \
-	src/programs/assentctl/commands/ledger.h \
+	src/programs/assentctl/commands/repair.cc \
 	src/programs/assentctl/commands/report.cc \
 	src/programs/assentctl/commands/report.h \
 	src/programs/assentctl/commands/snapshot.cc \
 	src/programs/assentctl/commands/snapshot.h \
+	src/programs/assentctl/commands/status.cc \
+	src/programs/assentctl/commands/try.cc \
 	src/programs/assentctl/commands/txn.cc \
 	src/programs/assentctl/commands/txn.h \
 	src/programs/assentctl/commands/watch.cc \
 	src/programs/assentctl/commands/watch.h \
+	src/programs/assentctl/completion.cc \
+	src/programs/assentctl/context.cc \
+	src/programs/assentctl/context.h \
 	src/programs/assentctl/host_files.cc \
 	src/programs/assentctl/host_files.h \
 	src/programs/assentctl/lock/claims.cc \
@@ -70,7 +72,9 @@ ctl_sources = \
 	src/programs/assentctl/output/table.cc \
 	src/programs/assentctl/output/table.h \
 	src/programs/assentctl/program.cc \
-	src/programs/assentctl/program.h
+	src/programs/assentctl/program.h \
+	src/programs/assentctl/table.cc \
+	src/programs/assentctl/table.h
 nodist_src_programs_assentctl_libassent_ctl_a_SOURCES = \
 	src/programs/assentctl/libassent_ctl_a.parts.cc
 EXTRA_src_programs_assentctl_libassent_ctl_a_SOURCES = $(ctl_sources)
@@ -97,16 +101,15 @@ EXTRA_src_programs_assentctl_libassent_setup_a_SOURCES = $(setup_sources)
 # Each of the two libraries calls the other.
 ctl_libs = src/programs/assentctl/libassent_ctl.a src/programs/assentctl/libassent_setup.a \
 	./src/programs/assentctl/libassent_ctl.a src/admin/libassent_admin.a \
-	src/diagnosis/libassent_diagnosis.a $(status_library) $(calls_libs) $(ARCHIVE_LIBS) $(PUGIXML_LIBS)
+	src/diagnosis/libassent_diagnosis.a $(status_library) $(calls_libs) \
+	$(ARCHIVE_LIBS) $(PUGIXML_LIBS)
 
 # The option parsers of assentctl and assent-bench are compiled together, because CLI11 takes longer
 # to compile than the rest of both programs.
 noinst_LIBRARIES += src/programs/assentctl/libassent_options.a
 options_sources = \
 	src/programs/bench/options.cc src/programs/bench/options.h \
-	src/programs/assentctl/completion.cc src/programs/assentctl/completion.h \
-	src/programs/assentctl/options.cc src/programs/assentctl/options.h \
-	src/programs/assentctl/setup_options.cc src/programs/assentctl/setup_options.h
+	src/programs/assentctl/parser.cc
 nodist_src_programs_assentctl_libassent_options_a_SOURCES = \
 	src/programs/assentctl/libassent_options_a.parts.cc
 EXTRA_src_programs_assentctl_libassent_options_a_SOURCES = $(options_sources)

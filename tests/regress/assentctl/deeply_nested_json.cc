@@ -5,7 +5,7 @@
 
 #include <string>
 
-#include "programs/assentctl/output/output.h"
+#include "programs/assentctl/program.h"
 
 namespace assent::ctl {
 namespace {
@@ -14,10 +14,14 @@ std::string nested_json(size_t depth) {
     return R"({"schema":1,"more":)" + std::string(depth, '[') + std::string(depth, ']') + "}";
 }
 
-CommandOutput format_as_json(const std::string& json) {
-    CommandLine options;
-    options.format = OutputFormat::json;
-    return format_members_reply(json, options);
+Printout format_as_json(const std::string& json) {
+    Context context;
+    context.session.fake_daemon = [&json](const pb::Request&) {
+        pb::Reply reply;
+        reply.set_json(json);
+        return reply;
+    };
+    return run_command_line({"-o", "json", "node", "list"}, context);
 }
 
 TEST(JsonNesting, SixtyLevelsArePrinted) {

@@ -8,7 +8,7 @@
 #include <string>
 #include <vector>
 
-#include "programs/assentctl/commands/commands.h"
+#include "programs/assentctl/program.h"
 
 namespace assent::ctl {
 
@@ -27,11 +27,29 @@ struct FakeDaemon {
             return reply;
         });
     }
-    CommandContext make_context(std::function<std::variant<std::string, InputError>()> input = {}) {
-        return {[this](const pb::Request& request) { return handle_request(request); }, false,
-                std::move(input)};
+    void queue_json(const std::string& json) {
+        handlers.push_back([json](const pb::Request&) {
+            pb::Reply reply;
+            reply.set_json(json);
+            return reply;
+        });
+    }
+    Context make_context() {
+        Context context;
+        context.session.fake_daemon = [this](const auto& request) {
+            return handle_request(request);
+        };
+        context.read_input = [this] { return input; };
+        context.emit = [this](const std::string& text) { return emitted += text, true; };
+        return context;
+    }
+    Printout run(std::vector<std::string> words) {
+        Context context = make_context();
+        return run_command_line(std::move(words), context);
     }
 
+    // The command's standard input, and what it has printed before it returned.
+    std::string input, emitted;
     std::deque<ReplyHandler> handlers;
     bool repeat_last = false;
     std::vector<pb::Request> requests;

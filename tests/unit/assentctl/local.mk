@@ -2,7 +2,7 @@ check_PROGRAMS += tests/unit/assentctl/test_ctl
 tests_unit_assentctl_test_ctl_CPPFLAGS = $(AM_CPPFLAGS) -I$(top_srcdir)/tests $(PROTOBUF_CFLAGS)
 nodist_tests_unit_assentctl_test_ctl_SOURCES = tests/unit/assentctl/test_ctl.parts.cc
 EXTRA_tests_unit_assentctl_test_ctl_SOURCES = tests/unit/assentctl/test_ctl_call.cc \
-	tests/unit/assentctl/test_ctl_check.cc \
+	tests/unit/assentctl/test_ctl_arguments.cc tests/unit/assentctl/test_ctl_check.cc \
 	tests/unit/assentctl/test_ctl_commands.cc tests/unit/assentctl/test_ctl_format.cc \
 	tests/unit/assentctl/test_ctl_ledger.cc tests/unit/assentctl/test_ctl_snapshot.cc \
 	tests/unit/assentctl/ctl_support.h \

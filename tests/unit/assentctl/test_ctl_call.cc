@@ -10,20 +10,13 @@ namespace {
 struct CtlCall : ::testing::Test {
     FakeDaemon daemon;
 
-    CommandOutput run(std::vector<std::string> arguments) {
+    Printout run(std::vector<std::string> arguments) {
         arguments.insert(arguments.begin(), {"call", "pool"});
-        const ParseResult parsed = parse_options(std::move(arguments));
-        EXPECT_TRUE(parsed.should_run) << parsed.text;
-        CommandContext context =
-            daemon.make_context([] { return std::variant<std::string, InputError>("[7]\n"); });
-        return run_subcommand(parsed.options, context);
+        daemon.input = "[7]\n";
+        return daemon.run(std::move(arguments));
     }
     void queue_status(const std::string& kind) {
-        daemon.handlers.push_back([kind](const pb::Request&) {
-            pb::Reply reply;
-            reply.set_json(R"({"application": {"kind": ")" + kind + "\"}}");
-            return reply;
-        });
+        daemon.queue_json(R"({"application": {"kind": ")" + kind + "\"}}");
     }
     // Two of the methods have the names of subcommands.
     void queue_methods() {
@@ -57,7 +50,7 @@ struct CtlCall : ::testing::Test {
         daemon.queue_reply(pb::DONE, "", 12, reply.SerializeAsString());
     }
     void expect_failure(std::vector<std::string> arguments, int code, const std::string& text) {
-        const CommandOutput output = run(std::move(arguments));
+        const Printout output = run(std::move(arguments));
         EXPECT_EQ(static_cast<int>(output.code), code) << output.err;
         EXPECT_NE(output.err.find(text), std::string::npos) << output.err;
         EXPECT_EQ(output.out, "");
@@ -71,7 +64,7 @@ TEST_F(CtlCall, SendsCommandAsStampedWrite) {
                                                          {"-", "\x91\x07"}};
     for (const auto& [json, bytes] : cases) {
         queue_result(ASSENT_CALL_OK, "\xc0");
-        const CommandOutput output = run({"release", json});
+        const Printout output = run({"release", json});
         EXPECT_EQ(output.code, ExitCode::done);
         EXPECT_EQ(output.out + output.err, "");
         EXPECT_TRUE(daemon.requests.back().stamp());
@@ -105,11 +98,13 @@ TEST_F(CtlCall, ListsMethods) {
 
 TEST_F(CtlCall, ReportsRefusalWithItsName) {
     queue_result(ASSENT_CALL_REFUSED, "", "NoLease", "no such owner");
-    const CommandOutput output = run({"release", "-o", "json"});
+    const Printout output = run({"release", "-o", "json"});
     EXPECT_EQ(static_cast<int>(output.code), 108);
     EXPECT_EQ(output.err, "assentctl: refused: NoLease: no such owner\n");
     EXPECT_EQ(output.out, R"({"schema":1,"status":"refused","result":null,"error_name":"NoLease",)"
-                          R"("message":"no such owner","index":12})"
+                          R"("message":"no such owner","index":12,"error":{"code":108,)"
+                          R"("cause":"compare_failed","message":"refused: NoLease: no such owner",)"
+                          R"("advice":"","checks":[]}})"
                           "\n");
 }
 

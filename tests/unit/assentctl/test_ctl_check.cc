@@ -4,6 +4,7 @@
 #include "corosync/conf_file.h"
 #include "programs/assentctl/check/check.h"
 #include "programs/assentctl/check/split_findings.h"
+#include "programs/assentctl/table.h"
 #include "ctl_check_support.h"
 
 namespace assent::ctl {
@@ -284,11 +285,12 @@ TEST(SplitFindings, ReportsGroupThatCountsOtherVotesThanCorosync) {
 
 struct Check : ::testing::Test {
     FakeDaemon daemon;
-    CommandOutput run(std::vector<std::string> arguments, Facts facts) {
-        ParseResult parsed = parse_options(std::move(arguments));
-        EXPECT_TRUE(parsed.should_run) << parsed.text;
-        CommandContext context = daemon.make_context();
-        return run_check(parsed.options, context, std::move(facts));
+    Printout run(std::vector<std::string> arguments, Facts facts) {
+        Context context = daemon.make_context();
+        Arguments options;
+        context.declare(options);
+        EXPECT_EQ(parse_command_line(get_command_table(), options, arguments).error, "");
+        return render(run_check(context.session, std::move(facts)), context);
     }
     void queue_healthy_replies() {
         daemon.handlers.push_back([](const pb::Request& request) {
@@ -317,7 +319,7 @@ Facts local_facts() {
 
 TEST_F(Check, ListsCheckedSources) {
     queue_healthy_replies();
-    const CommandOutput output = run({"check"}, local_facts());
+    const Printout output = run({"check"}, local_facts());
     EXPECT_EQ(output.code, ExitCode::done);
     EXPECT_EQ(output.out,
               "no problems found\n"
@@ -328,7 +330,7 @@ TEST_F(Check, SortsBySeverityAndIgnoresAdviceInExitCode) {
     queue_healthy_replies();
     Facts observed = local_facts();
     (*observed.running_conf)["runtime.config.totem.consensus"] = "9000";
-    CommandOutput output = run({"-o", "json", "check"}, observed);
+    Printout output = run({"-o", "json", "check"}, observed);
     // Advice alone does not change the exit code.
     EXPECT_EQ(output.code, ExitCode::done);
     queue_healthy_replies();
@@ -346,7 +348,7 @@ TEST_F(Check, PrintsSafeConfigurationBelowFinding) {
     Facts observed = cluster_with(2, {kTwoNode, kArbiter});
     observed.hosts.clear();
     queue_healthy_replies();
-    const CommandOutput output = run({"check"}, observed);
+    const Printout output = run({"check"}, observed);
     EXPECT_EQ(output.code, ExitCode::error);
     EXPECT_TRUE(output.out.starts_with("outage: two-tie-breakers: ")) << output.out;
     EXPECT_NE(output.out.find("\n    quorum {\n        provider: corosync_votequorum\n"),
@@ -356,7 +358,7 @@ TEST_F(Check, PrintsSafeConfigurationBelowFinding) {
 
 TEST_F(Check, ReportsUnresponsiveDaemonButNotDeniedPermission) {
     daemon.queue_reply(pb::NOT_PERMITTED, "you are not in the group assent");
-    CommandOutput output = run({"check"}, local_facts());
+    Printout output = run({"check"}, local_facts());
     EXPECT_EQ(output.code, ExitCode::done);
     EXPECT_NE(output.out.find("not checked: the status of assentd: you are not"), std::string::npos)
         << output.out;
@@ -371,7 +373,7 @@ TEST_F(Check, ReportsUnresponsiveDaemonButNotDeniedPermission) {
 TEST_F(Check, ReportsGroupWithoutStatus) {
     daemon.queue_reply(pb::BAD_REQUEST, "unknown group 'kv'");
     daemon.queue_reply(pb::DONE, "");
-    const CommandOutput output = run({"check"}, local_facts());
+    const Printout output = run({"check"}, local_facts());
     EXPECT_EQ(output.code, ExitCode::error);
     EXPECT_TRUE(output.out.starts_with("outage: no-status: ")) << output.out;
 }

@@ -5,7 +5,6 @@
 
 #include "kv/requests.h"
 #include "base/fd.h"
-#include "programs/assentctl/commands/commands.h"
 #include "programs/assentctl/lock/once_per.h"
 #include "programs/assentctl/commands/watch.h"
 #include "ctl_support.h"
@@ -16,15 +15,9 @@ namespace {
 
 struct CtlCommands : ::testing::Test {
     FakeDaemon daemon;
-    std::string input;
+    std::string& input = daemon.input;
 
-    CommandOutput run(std::vector<std::string> arguments) {
-        ParseResult parsed = parse_options(std::move(arguments));
-        EXPECT_TRUE(parsed.should_run) << parsed.text;
-        CommandContext context =
-            daemon.make_context([this] { return std::variant<std::string, InputError>(input); });
-        return ctl::run_subcommand(parsed.options, context);
-    }
+    Printout run(std::vector<std::string> words) { return daemon.run(std::move(words)); }
     pb::KvWrite last_write() {
         pb::KvWrite write;
         EXPECT_TRUE(write.ParseFromString(daemon.requests.back().write().data()));
@@ -37,19 +30,46 @@ struct CtlCommands : ::testing::Test {
 
 TEST_F(CtlCommands, PutSendsKeyAndValue) {
     daemon.queue_reply(pb::DONE, "", 12);
-    CommandOutput output = run({"put", "k", "v"});
+    Printout output = run({"put", "k", "v"});
     EXPECT_EQ(output.out, "done: index 12, epoch 3\n");
     EXPECT_EQ(last_write().put().key(), "k");
     EXPECT_EQ(last_write().put().value(), "v");
 }
 
-TEST_F(CtlCommands, PutKeepsBracketsInKeyAndValue) {
-    for (const char* text : {"[[]]", "[[11]]", "[a,b]", "[]"}) {
-        daemon.queue_reply(pb::DONE, "", 12);
+TEST_F(CtlCommands, PutKeepsKeyAndValueVerbatim) {
+    daemon.queue_reply(pb::DONE, "", 12);
+    daemon.repeat_last = true;
+    for (const char* text : {"[[]]", "[[11]]", "[a,b]", "[]", "get", "status", "members", "", "{}",
+                             "a,b", "a b", "x=y", "\"q\"", "'a'", "%%"}) {
         EXPECT_EQ(run({"put", text, text}).code, ExitCode::done);
         EXPECT_EQ(last_write().put().key(), text);
         EXPECT_EQ(last_write().put().value(), text);
     }
+    EXPECT_EQ(run({"put", "--", "-k", "--value"}).code, ExitCode::done);
+    EXPECT_EQ(last_write().put().key(), "-k");
+    EXPECT_EQ(last_write().put().value(), "--value");
+}
+
+TEST_F(CtlCommands, SkipNamesItsCheckAndAcceptsBareForce) {
+    daemon.queue_reply(pb::NEEDS_FORCE, "no application has stopped there");
+    const Printout output = run({"-o", "json", "repair", "skip", "812.1"});
+    EXPECT_EQ(output.code, ExitCode::needs_force);
+    EXPECT_EQ(Json::parse(output.out)["error"]["checks"][0]["name"], "not-stopped-there");
+    EXPECT_FALSE(daemon.requests.back().skip().force());
+    daemon.queue_reply(pb::DONE, "skipped");
+    EXPECT_EQ(run({"repair", "skip", "--force", "812.1"}).out, "done: skipped\n");
+    EXPECT_TRUE(daemon.requests.back().skip().force());
+    EXPECT_EQ(daemon.requests.back().skip().index(), 812u);
+    EXPECT_EQ(daemon.requests.back().skip().step(), 1u);
+}
+
+TEST_F(CtlCommands, DryRunDoesNotAcceptLoss) {
+    daemon.queue_reply(pb::NEEDS_FORCE, "index 7 is lost");
+    const Printout output = run({"repair", "accept-loss", "--dry-run", "--yes"});
+    EXPECT_EQ(output.code, ExitCode::done);
+    EXPECT_EQ(output.out, "This is a dry run, so nothing was changed.\nindex 7 is lost\n");
+    ASSERT_EQ(daemon.requests.size(), 1u);
+    EXPECT_FALSE(daemon.requests[0].accept_loss().is_confirmed());
 }
 
 // The request names the old cluster, so that a delayed duplicate cannot replace the new cluster.
@@ -60,17 +80,16 @@ TEST_F(CtlCommands, RecoverNamesClusterToReplace) {
         reply.set_json(R"({"cluster_id": "12ab"})");
         return reply;
     });
-    daemon.queue_reply(pb::DONE, "the cluster goes on");
-    EXPECT_EQ(run({"recover", "apply", "--force"}).code, ExitCode::done);
+    daemon.queue_reply(pb::NEEDS_FORCE, "the plan");
+    daemon.queue_reply(pb::DONE, "the cluster continues");
+    EXPECT_EQ(run({"repair", "recover", "--yes"}).code, ExitCode::done);
     EXPECT_EQ(daemon.requests.back().recover().cluster_id(), "12ab");
     EXPECT_TRUE(daemon.requests.back().recover().force());
 }
 
 TEST_F(CtlCommands, OncePerSelectsOneCallerForEachInterval) {
-    const CommandLine options = parse_options({"lock", "--once-per", "60", "job", "true"}).options;
     std::optional<std::string> stored;
-    CommandContext context;
-    context.send_request = [&stored](pb::Request request) {
+    const auto send = [&stored](pb::Request request) {
         pb::KvWrite write;
         EXPECT_TRUE(write.ParseFromString(request.write().data()));
         pb::KvResult result;
@@ -86,9 +105,10 @@ TEST_F(CtlCommands, OncePerSelectsOneCallerForEachInterval) {
         return reply;
     };
     const auto outcome = [&](int64_t now_s, uint64_t token) -> std::string {
-        const std::optional<CommandOutput> printed =
-            try_acquire_interval(options, context, now_s, token);
-        return printed ? std::to_string(int(printed->code)) + printed->out + printed->err : "runs";
+        const std::optional<Output> output = try_acquire_interval("job", 60, send, now_s, token);
+        if (!output) return "runs";
+        const Printout printed = render(*output, Context());
+        return std::to_string(int(printed.code)) + printed.out + printed.err;
     };
     EXPECT_EQ(outcome(6001, 1), "runs");
     EXPECT_EQ(outcome(6001, 1), "runs") << "a retry after an unknown outcome";
@@ -115,13 +135,19 @@ TEST_F(CtlCommands, GetPrintsValueOrReportsMissingKey) {
     queue_answer(answer);
     EXPECT_EQ(run({"get", "k"}).out, "v\n");
     EXPECT_EQ(daemon.requests.back().read().level(), pb::LEVEL_MASTER);
+    answer.set_value("\xff");
+    queue_answer(answer);
+    EXPECT_EQ(run({"get", "--raw", "k"}).out, "\xff");
+    queue_answer(answer);
+    EXPECT_EQ(run({"get", "-o", "json", "k"}).out,
+              "{\"schema\":1,\"key\":\"k\",\"value_b64\":\"/w==\",\"index\":7}\n");
     answer.Clear();
     answer.set_status(pb::KV_NOT_FOUND);
     queue_answer(answer);
-    CommandOutput output = run({"-o", "json", "get", "k", "--level", "local"});
+    Printout output = run({"-o", "json", "get", "k", "--level", "local"});
     EXPECT_EQ(daemon.requests.back().read().level(), pb::LEVEL_LOCAL);
     EXPECT_EQ(static_cast<int>(output.code), 105);
-    EXPECT_EQ(output.out, "");
+    EXPECT_EQ(Json::parse(output.out)["error"]["cause"], "not_found");
     EXPECT_EQ(output.err, "assentctl: no such key: \"k\"\n");
 }
 
@@ -160,12 +186,22 @@ TEST_F(CtlScan, RequestsSuccessivePages) {
     EXPECT_EQ(scan_request(1).scan(), 99u);
 }
 
+TEST_F(CtlScan, EscapesKeys) {
+    queue_page("a\n", 0, false);
+    EXPECT_EQ(run({"scan"}).out, "a\\n\t\n");
+    queue_page("\xff", 0, false);
+    EXPECT_EQ(run({"scan", "-o", "json", "--keys-only"}).out,
+              "{\"schema\":1,\"index\":7,\"entries\":[{\"key_b64\":\"/w==\"}]}\n");
+    queue_answer({});
+    EXPECT_EQ(run({"scan", "-o", "json"}).out, "{\"schema\":1,\"index\":0,\"entries\":[]}\n");
+}
+
 TEST_F(CtlScan, RestartsWhenScanIsDiscarded) {
     queue_page("a", 99, true);
     queue_discarded_scan();
     queue_page("b", 100, true);
     queue_page("c", 0, false);
-    CommandOutput output = run({"scan"});
+    Printout output = run({"scan"});
     EXPECT_EQ(output.code, ExitCode::done);
     EXPECT_EQ(output.out, "b\t\nc\t\n");
     EXPECT_FALSE(scan_request(2).has_start_after());
@@ -175,7 +211,7 @@ TEST_F(CtlScan, RestartsWhenScanIsDiscarded) {
 TEST_F(CtlScan, PrintsNothingIfIncomplete) {
     queue_page("a", 99, true);
     daemon.queue_reply(pb::NO_MAJORITY, "who knows");
-    CommandOutput output = run({"scan"});
+    Printout output = run({"scan"});
     EXPECT_EQ(output.code, ExitCode::no_majority);
     EXPECT_EQ(output.out, "");
     queue_discarded_scan();
@@ -187,7 +223,7 @@ TEST_F(CtlScan, PrintsNothingIfIncomplete) {
 
 TEST_F(CtlScan, RejectsDaemonWithoutConsistentScans) {
     queue_page("a", 0, true);
-    CommandOutput output = run({"scan"});
+    Printout output = run({"scan"});
     EXPECT_EQ(output.code, ExitCode::error);
     EXPECT_EQ(output.out, "");
 }
@@ -201,7 +237,7 @@ TEST_F(CtlCommands, CasReportsSuccessAndFailedComparison) {
     failed.set_status(pb::KV_COMPARE_FAILED);
     failed.set_current("3");
     daemon.queue_reply(pb::DONE, "", 13, failed.SerializeAsString());
-    CommandOutput output = run({"-o", "json", "cas", "--create", "k", "2"});
+    Printout output = run({"-o", "json", "cas", "--create", "k", "2"});
     EXPECT_FALSE(last_write().cas().has_old_value());
     EXPECT_EQ(static_cast<int>(output.code), 108);
     Json json = Json::parse(output.out);
@@ -218,12 +254,12 @@ TEST_F(CtlCommands, CasReportsSuccessAndFailedComparison) {
 
 TEST_F(CtlCommands, OutcomeMapsRepliesToExitCodes) {
     daemon.queue_reply(pb::DONE, "", 12);
-    CommandOutput output = run({"outcome", "12-89abcdef01234567", "4"});
+    Printout output = run({"debug", "outcome", "12-89abcdef01234567", "4"});
     EXPECT_EQ(output.out, "confirmed: index 12, epoch 3\n");
     EXPECT_EQ(daemon.requests.back().outcome().client().random(), 0x89abcdef01234567u);
     EXPECT_EQ(daemon.requests.back().outcome().sequence(), 4u);
     daemon.queue_reply(pb::CANCELLED, "its place was filled");
-    EXPECT_EQ(static_cast<int>(run({"outcome", "12-89abcdef01234567", "4"}).code), 109);
+    EXPECT_EQ(static_cast<int>(run({"debug", "outcome", "12-89abcdef01234567", "4"}).code), 109);
     daemon.handlers.push_back([](const pb::Request& request) {
         // The reply identifies the write.
         pb::Reply reply;
@@ -232,10 +268,10 @@ TEST_F(CtlCommands, OutcomeMapsRepliesToExitCodes) {
         reply.set_sequence(request.outcome().sequence());
         return reply;
     });
-    output = run({"-o", "json", "outcome", "12-89abcdef01234567", "4"});
+    output = run({"-o", "json", "debug", "outcome", "12-89abcdef01234567", "4"});
     EXPECT_EQ(static_cast<int>(output.code), 112);
     EXPECT_EQ(Json::parse(output.out)["sequence"], 4);
-    EXPECT_EQ(static_cast<int>(run({"outcome", "nonsense", "4"}).code), 64);
+    EXPECT_EQ(static_cast<int>(run({"debug", "outcome", "nonsense", "4"}).code), 64);
 }
 
 // A failed request reveals nothing about the write. A caller that assumed that the write had failed
@@ -243,7 +279,7 @@ TEST_F(CtlCommands, OutcomeMapsRepliesToExitCodes) {
 TEST_F(CtlCommands, FailedOutcomeRequestReportsUnknown) {
     for (const pb::Code code : {pb::NO_MAJORITY, pb::NO_MASTER, pb::TIMED_OUT}) {
         daemon.queue_reply(code, "the outcome could not be asked for");
-        const CommandOutput output = run({"-o", "json", "outcome", "12-89abcdef01234567", "4"});
+        const Printout output = run({"-o", "json", "debug", "outcome", "12-89abcdef01234567", "4"});
         EXPECT_EQ(static_cast<int>(output.code), code);
         EXPECT_EQ(Json::parse(output.out)["outcome"], "unknown");
     }
@@ -261,7 +297,7 @@ TEST_F(CtlCommands, ConfirmedWriteWithDiscardedResultReportsUnknown) {
         reply.set_json(R"({"application":{"kind":"kv"}})");
         return reply;
     });
-    const CommandOutput output = run({"outcome", "12-89abcdef01234567", "4"});
+    const Printout output = run({"debug", "outcome", "12-89abcdef01234567", "4"});
     EXPECT_EQ(static_cast<int>(output.code), 112);
     EXPECT_EQ(output.out, "");
 }
@@ -277,10 +313,10 @@ TEST_F(CtlCommands, MoveMaster) {
 TEST_F(CtlCommands, OpaqueWriteAndRead) {
     input = "any bytes";
     daemon.queue_reply(pb::DONE, "", 12, "its result");
-    EXPECT_EQ(run({"write"}).out, "its result");
+    EXPECT_EQ(run({"debug", "write"}).out, "its result");
     EXPECT_EQ(daemon.requests.back().write().data(), input);
     daemon.queue_reply(pb::DONE, "", 12, "its answer");
-    EXPECT_EQ(run({"read"}).out, "its answer");
+    EXPECT_EQ(run({"debug", "read"}).out, "its answer");
     EXPECT_EQ(daemon.requests.back().read().query(), input);
 }
 
@@ -291,18 +327,15 @@ TEST_F(CtlCommands, RejectsResponseOfOtherApplication) {
     EXPECT_EQ(run({"cas", "k", "1", "2"}).code, ExitCode::unknown);
 }
 
-std::string format_watched(const std::string& data, std::vector<std::string> arguments) {
-    arguments.insert(arguments.begin(), "watch");
-    const ParseResult parsed = parse_options(std::move(arguments));
-    EXPECT_TRUE(parsed.should_run) << parsed.text;
-    return format_watched_write({12, ""}, data, parsed.options);
+std::string format_watched(const std::string& data, const WatchFormat& format) {
+    return format_watched_write({12, ""}, data, format);
 }
 
 TEST(CtlWatch, OneLineForEachWrite) {
     EXPECT_EQ(format_watched(kv::encode_put("app/a", "1\t2"), {}), "12\tput\tapp/a\t1\\t2\n");
     EXPECT_EQ(format_watched(kv::encode_del("a"), {}), "12\tdel\ta\n");
     EXPECT_EQ(format_watched(kv::encode_cas("a", "1", "2"), {}), "12\tcas\ta\t1\t2\n");
-    EXPECT_EQ(format_watched(kv::encode_cas("a", "1", {}), {"-o", "json"}),
+    EXPECT_EQ(format_watched(kv::encode_cas("a", "1", {}), {.is_json = true}),
               "{\"schema\":1,\"index\":12,\"write\":\"cas\",\"key\":\"a\",\"old\":\"1\",\"value\":"
               "null}\n");
 }
@@ -313,23 +346,8 @@ TEST(CtlWatch, FiltersByPrefixAndPrintsOtherWritesRaw) {
     EXPECT_NE(format_watched(kv::encode_put("app/b", "1"), {"app/b"}), "");
     EXPECT_EQ(format_watched("insert", {"a"}), "");
     EXPECT_EQ(format_watched("insert", {}), "12\tinsert\n");
-    EXPECT_EQ(format_watched("\xff", {"--raw", "-o", "json"}),
+    EXPECT_EQ(format_watched("\xff", {.is_raw = true, .is_json = true}),
               "{\"schema\":1,\"index\":12,\"data_b64\":\"/w==\"}\n");
-}
-
-TEST(CtlWatch, CommandLine) {
-    ParseResult parsed = parse_options({"-t", "3", "watch", "--from", "7", "--limit", "2", "app/"});
-    ASSERT_TRUE(parsed.should_run) << parsed.text;
-    EXPECT_EQ(parsed.options.subcommand, Subcommand::watch);
-    EXPECT_TRUE(parsed.options.has_timeout);
-    EXPECT_EQ(parsed.options.from, "7");
-    EXPECT_EQ(parsed.options.limit, 2u);
-    EXPECT_FALSE(parse_options({"watch"}).options.has_timeout);
-    EXPECT_EQ(parse_options({"watch", "--from", "0"}).exit_code, 64);
-    EXPECT_TRUE(parse_options({"watch", "--from", "8-3-0-7-2-ab-cd-efz"}).should_run);
-    for (const char* invalid : {"", "7x", "8-3-0-7-2-ab-cd-e", "8-3-0-7-2-abz",
-                                "0-3-0-7-2-ab-cd-efz", "99999999999999999999"})
-        EXPECT_EQ(parse_options({"watch", "--from", invalid}).exit_code, 64) << invalid;
 }
 
 TEST(CtlInput, ReadsToEndWithinSizeAndTimeLimits) {
@@ -337,14 +355,19 @@ TEST(CtlInput, ReadsToEndWithinSizeAndTimeLimits) {
     ASSERT_EQ(::pipe2(ends, O_CLOEXEC), 0);
     Fd in(ends[0]), out(ends[1]);
     ASSERT_EQ(::write(out.get(), "abc", 3), 3);
-    auto late = read_all(in.get(), Clock::now(), 100);
-    EXPECT_EQ(std::get<InputError>(late).code, ExitCode::timed_out);
-    auto large = read_all(in.get(), Clock::now() + std::chrono::seconds(10), 2);
-    EXPECT_EQ(std::get<InputError>(large).code, ExitCode::bad_data);
+    const auto code_of = [&in](TimePoint deadline, size_t max_bytes) {
+        try {
+            read_all(in.get(), deadline, max_bytes);
+            return ExitCode::done;
+        } catch (const Failure& failure) {
+            return ExitCode(failure.exit_code());
+        }
+    };
+    EXPECT_EQ(code_of(Clock::now(), 100), ExitCode::timed_out);
+    EXPECT_EQ(code_of(Clock::now() + std::chrono::seconds(10), 2), ExitCode::bad_data);
     ASSERT_EQ(::write(out.get(), "abc", 3), 3);
     out.reset();
-    EXPECT_EQ(std::get<std::string>(read_all(in.get(), Clock::now() + std::chrono::seconds(10), 3)),
-              "abc");
+    EXPECT_EQ(read_all(in.get(), Clock::now() + std::chrono::seconds(10), 3), "abc");
 }
 
 }  // namespace

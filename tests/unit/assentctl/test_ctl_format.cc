@@ -1,9 +1,9 @@
-// Tests the option parser of assentctl, its encoding of bytes, and its output formats.
+// Tests the encoding of bytes in assentctl, and its output formats.
 #include <gtest/gtest.h>
 #include <nlohmann/json.hpp>
 
 #include "programs/assentctl/output/encoding.h"
-#include "programs/assentctl/options.h"
+#include "ctl_support.h"
 #include "programs/assentctl/output/output.h"
 #include "programs/assentctl/commands/report.h"
 #include "programs/assentctl/output/status_text.h"
@@ -12,120 +12,6 @@ namespace assent::ctl {
 namespace {
 
 using namespace std::string_literals;
-
-CommandLine parsed(std::vector<std::string> arguments) {
-    ParseResult result = parse_options(std::move(arguments));
-    EXPECT_TRUE(result.should_run) << result.text;
-    return result.options;
-}
-
-TEST(CtlOptions, Defaults) {
-    CommandLine options = parsed({"status"});
-    EXPECT_EQ(options.subcommand, Subcommand::status);
-    EXPECT_EQ(options.socket, "/run/assent/assentd.sock");
-    EXPECT_EQ(options.group, "kv");
-    EXPECT_EQ(options.format, OutputFormat::text);
-    EXPECT_EQ(options.timeout_s, 5);
-}
-
-TEST(CtlOptions, AcceptsOptionsBeforeAndAfterSubcommand) {
-    CommandLine options =
-        parsed({"-t", "0.5", "get", "-o", "json", "k", "--level", "local", "-g", "jobs", "--raw"});
-    EXPECT_EQ(options.subcommand, Subcommand::get);
-    EXPECT_EQ(options.timeout_s, 0.5);
-    EXPECT_EQ(options.format, OutputFormat::json);
-    EXPECT_EQ(options.key, "k");
-    EXPECT_TRUE(options.read_local);
-    EXPECT_EQ(options.group, "jobs");
-    EXPECT_TRUE(options.raw);
-}
-
-TEST(CtlOptions, PreservesKeysAndValuesVerbatim) {
-    for (const char* word :
-         {"get", "status", "", "[a,b]", "{}", "a,b", "a b", "-", "x=y", "\"q\"", "'a'", "%%"}) {
-        CommandLine options = parsed({"put", word, word});
-        EXPECT_EQ(options.key, word);
-        EXPECT_EQ(options.value, word);
-    }
-    CommandLine options = parsed({"put", "--", "-k", "--value"});
-    EXPECT_EQ(options.key, "-k");
-    EXPECT_EQ(options.value, "--value");
-}
-
-TEST(CtlOptions, Cas) {
-    CommandLine options = parsed({"cas", "k", "old", "[new,1]"});
-    EXPECT_EQ(options.old_value, "old");
-    EXPECT_EQ(options.value, "[new,1]");
-    options = parsed({"cas", "k", "--create", "new"});
-    EXPECT_TRUE(options.create);
-    EXPECT_EQ(options.value, "new");
-    options = parsed({"cas", "k", "--delete", "old"});
-    EXPECT_TRUE(options.remove);
-    EXPECT_EQ(options.old_value, "old");
-}
-
-TEST(CtlOptions, Master) {
-    EXPECT_EQ(parsed({"master"}).subcommand, Subcommand::master);
-    EXPECT_EQ(parsed({"master", "move"}).subcommand, Subcommand::move_master);
-    EXPECT_EQ(parsed({"master", "move"}).node, 0u);
-    EXPECT_EQ(parsed({"master", "move", "3"}).node, 3u);
-}
-
-TEST(CtlOptions, UsageErrorExitsWith64) {
-    std::vector<std::vector<std::string>> invalid_arguments{{},
-                                                            {"bogus"},
-                                                            {"put", "k"},
-                                                            {"put", "a", "b", "c"},
-                                                            {"get"},
-                                                            {"get", "k", "--level", "x"},
-                                                            {"-t", "0", "status"},
-                                                            {"-t", "x", "status"},
-                                                            {"-o", "xml", "status"},
-                                                            {"cas", "k", "a"},
-                                                            {"cas", "k", "-", "-"},
-                                                            {"cas", "--create", "k", "a", "b"},
-                                                            {"master", "move", "0"},
-                                                            {"outcome", "1-2"},
-                                                            {"outcome", "1-2", "x"}};
-    for (const auto& arguments : invalid_arguments) {
-        ParseResult result = parse_options(arguments);
-        EXPECT_FALSE(result.should_run);
-        EXPECT_EQ(result.exit_code, 64);
-        EXPECT_EQ(result.text.rfind("assentctl: ", 0), 0u) << result.text;
-    }
-}
-
-TEST(CtlOptions, OptionsEndAtTheCommand) {
-    using ArgumentList = std::vector<std::string>;
-    const ArgumentList command{"echo", "sync",  "-t", "5",      "--help",
-                               "--",   "[a,b]", "",   "status", "++"};
-    for (ArgumentList command_line : {ArgumentList{"lock", "w"}, ArgumentList{"lock", "w", "--"},
-                                      ArgumentList{"lock", "--", "w"},
-                                      ArgumentList{"-g", "lock", "lock", "--holder", "try",
-                                                   "--no-wait", "w", "--ttl=3", "-ojson"}}) {
-        command_line.insert(command_line.end(), command.begin(), command.end());
-        const CommandLine options = parsed(command_line);
-        EXPECT_EQ(options.key, "w");
-        EXPECT_EQ(options.command, command);
-        EXPECT_FALSE(options.has_timeout);
-    }
-    EXPECT_EQ(parsed({"lock", "w", "-t", "7", "true"}).timeout_s, 7);
-    EXPECT_EQ(parsed({"try", "--nodes", "2", "app", "--nodes", "5"}).command,
-              (ArgumentList{"app", "--nodes", "5"}));
-    EXPECT_TRUE(parsed({"try"}).command.empty());
-    EXPECT_EQ(parse_options({"lock", "w"}).exit_code, 64);
-    EXPECT_EQ(parse_options({"lock", "w", "--unknown", "true"}).exit_code, 64);
-}
-
-TEST(CtlOptions, HelpAndVersion) {
-    ParseResult help = parse_options({"--help"});
-    EXPECT_EQ(help.exit_code, 0);
-    for (const char* word : {"put", "outcome", "Exit codes", "112", "--timeout"}) {
-        EXPECT_NE(help.text.find(word), std::string::npos) << word;
-    }
-    EXPECT_NE(parse_options({"cas", "--help"}).text.find("assentctl cas"), std::string::npos);
-    EXPECT_EQ(parse_options({"--version"}).text.rfind("assentctl ", 0), 0u);
-}
 
 TEST(CtlEncoding, Utf8) {
     for (const auto& good : {""s, "a"s, "\0"s, "ä€😀"s, "\xef\xbf\xbf"s, "\xf4\x8f\xbf\xbf"s})
@@ -176,81 +62,80 @@ pb::Reply reply(pb::Code code, const std::string& reason, uint64_t index, uint64
     return r;
 }
 
+// Returns what the command prints if `response` is the reply to its request.
+Printout print_reply(const pb::Reply& response, std::vector<std::string> words) {
+    FakeDaemon daemon;
+    daemon.handlers.push_back([&response](const pb::Request&) { return response; });
+    return daemon.run(std::move(words));
+}
+
+Printout print_json_reply(const std::string& json, std::vector<std::string> words) {
+    pb::Reply response;
+    response.set_json(json);
+    return print_reply(response, std::move(words));
+}
+
 TEST(CtlOutput, Write) {
-    CommandLine text, json;
-    text.subcommand = json.subcommand = Subcommand::put;
-    json.format = OutputFormat::json;
+    const std::vector<std::string> text{"del", "k"}, json{"-o", "json", "del", "k"};
     const pb::Reply done = reply(pb::DONE, "", 12, 0x89abcdef01234567);
-    CommandOutput result = format_write_reply(done, text);
+    Printout result = print_reply(done, text);
     EXPECT_EQ(result.out, "done: index 12, epoch 3\n");
     EXPECT_EQ(result.err, "");
     EXPECT_EQ(result.code, ExitCode::done);
-    result = format_write_reply(done, json);
-    EXPECT_EQ(result.out,
-              "{\"schema\":1,\"outcome\":\"confirmed\",\"index\":12,\"epoch\":3,\"client\":\"12-"
-              "89abcdef01234567\","
-              "\"sequence\":1,\"reason\":\"\"}\n");
+    EXPECT_EQ(print_reply(done, json).out,
+              R"({"schema":1,"outcome":"confirmed","index":12,"epoch":3,)"
+              R"("client":"12-89abcdef01234567","sequence":1,"reason":""})"
+              "\n");
 
     const pb::Reply unknown =
         reply(pb::UNKNOWN, "it may or may not be confirmed", 0, 0x89abcdef01234567);
-    text.socket = "/tmp/a socket";
-    text.group = "jobs";
-    result = format_write_reply(unknown, text);
+    result = print_reply(unknown, {"-s", "/tmp/a socket", "-g", "jobs", "del", "k"});
     EXPECT_EQ(result.code, ExitCode::unknown);
     EXPECT_EQ(result.out, "");
-    EXPECT_EQ(
-        result.err,
-        "assentctl: outcome unknown: it may or may not be confirmed\n"
-        "  To find out, run: assentctl -s '/tmp/a socket' -g jobs outcome 12-89abcdef01234567 1\n");
-    EXPECT_EQ(Json::parse(format_write_reply(unknown, json).out)["outcome"], "unknown");
-
-    const pb::Reply refused = reply(pb::NO_MAJORITY, "corosync is not quorate", 0, 0);
-    result = format_write_reply(refused, json);
-    EXPECT_EQ(result.out,
-              "{\"schema\":1,\"outcome\":\"refused\",\"index\":null,\"epoch\":null,\"client\":null,"
-              "\"sequence\":null,"
-              "\"reason\":\"corosync is not quorate\"}\n");
     EXPECT_EQ(result.err,
-              "assentctl: no majority: corosync is not quorate\n  Nothing was written. Run "
+              "assentctl: outcome unknown: it may or may not be confirmed\n  To find out, run: "
+              "assentctl -s '/tmp/a socket' -g jobs debug outcome 12-89abcdef01234567 1\n");
+    EXPECT_EQ(Json::parse(print_reply(unknown, json).out)["outcome"], "unknown");
+
+    pb::Reply refused = reply(pb::NO_MAJORITY, "no quorum", 0, 0);
+    refused.set_cause(ASSENT_CAUSE_NOT_QUORATE);
+    result = print_reply(refused, json);
+    EXPECT_EQ(result.out,
+              R"({"schema":1,"outcome":"refused","index":null,"epoch":null,"client":null,)"
+              R"("sequence":null,"reason":"no quorum","error":{"code":106,"cause":"not_quorate",)"
+              R"("message":"no quorum","advice":"Run 'assentctl status' to see which nodes are )"
+              R"(missing","checks":[]}})"
+              "\n");
+    EXPECT_EQ(result.err,
+              "assentctl: no majority: no quorum\n  Nothing was written. Run "
               "'assentctl status' to see which nodes are missing\n");
     EXPECT_EQ(static_cast<int>(result.code), 106);
 
     const pb::Reply cancelled = reply(pb::CANCELLED, "no space", 14, 1);
-    EXPECT_EQ(Json::parse(format_write_reply(cancelled, json).out)["outcome"], "cancelled");
-    EXPECT_EQ(static_cast<int>(format_write_reply(cancelled, text).code), 109);
+    EXPECT_EQ(Json::parse(print_reply(cancelled, json).out)["outcome"], "cancelled");
+    EXPECT_EQ(static_cast<int>(print_reply(cancelled, text).code), 109);
 }
 
-TEST(CtlOutput, Get) {
-    CommandLine options;
-    options.key = "k";
-    EXPECT_EQ(format_get_result("v\xff", 7, options).out, "v\xff\n");
-    options.raw = true;
-    EXPECT_EQ(format_get_result("v", 7, options).out, "v");
-    options.raw = false;
-    options.format = OutputFormat::json;
-    EXPECT_EQ(format_get_result("v\"", 7, options).out,
-              "{\"schema\":1,\"key\":\"k\",\"value\":\"v\\\"\",\"index\":7}\n");
-    EXPECT_EQ(format_get_result("\xff", 7, options).out,
-              "{\"schema\":1,\"key\":\"k\",\"value_b64\":\"/w==\",\"index\":7}\n");
+TEST(CtlOutput, RefusalListsItsChecks) {
+    const admin::Refused refused({{{"only-copy"}, "it has the data"}, {{"self", 64}, "it\x1b is"}});
+    const Printout printout = render(make_error(refused), Context());
+    EXPECT_EQ(printout.code, ExitCode::usage);
+    EXPECT_EQ(printout.err,
+              "assentctl: nothing was changed, because several checks have failed:\n"
+              "  only-copy: it has the data.\n  self: it\\x1b is.\n");
+    EXPECT_EQ(make_error(refused).error->cause, ASSENT_CAUSE_CHECK_FAILED);
 }
 
-TEST(CtlOutput, Scan) {
-    CommandLine options;
-    const auto printed =
-        [&options](const std::vector<std::pair<std::string, std::string>>& entries) {
-            ScanFormatter text(9, options);
-            text.add(entries);
-            text.add({});
-            return std::move(text).finish().out;
-        };
-    EXPECT_EQ(printed({{"a\n", "1"}, {"b", "\xff"}}), "a\\n\t1\nb\t\\xff\n");
-    options.format = OutputFormat::json;
-    EXPECT_EQ(printed({{"a\n", "1"}, {"b", "\xff"}}),
-              "{\"schema\":1,\"index\":9,\"entries\":[{\"key\":\"a\\n\",\"value\":\"1\"},{\"key\":"
-              "\"b\",\"value_b64\":"
-              "\"/w==\"}]}"
-              "\n");
-    EXPECT_EQ(printed({}), "{\"schema\":1,\"index\":9,\"entries\":[]}\n");
+TEST(CtlOutput, DryRunShowsThePlan) {
+    admin::Outcome outcome{
+        {{{{"only-copy"}, "it has the data"}}, {"Stop", "Go"}, {"Data is lost."}}};
+    EXPECT_EQ(format_outcome(outcome).text,
+              "This is a dry run, so nothing was changed.\nOverriding only-copy: it has the data.\n"
+              "The command would take these steps:\n  1. Stop\n  2. Go\nData is lost.\n");
+    EXPECT_EQ(format_outcome(outcome).json["outcome"], "plan");
+    outcome.is_executed = true;
+    outcome.summary = "It is done.";
+    EXPECT_EQ(format_outcome(outcome).text, "It is done.\n");
 }
 
 const char* const kStatus =
@@ -373,21 +258,18 @@ TEST(CtlStatus, ToleratesUnexpectedJson) {
             std::string::npos);
         format_members(status::parse_status(json).value());
     }
-    CommandLine options;
     for (const char* json : {"", "7", "[]", "{", "null"})
-        EXPECT_EQ(format_status_reply(json, options, false).code, ExitCode::error);
+        EXPECT_EQ(print_json_reply(json, {"status"}).code, ExitCode::error);
 }
 
 TEST(CtlStatus, PassesDaemonJsonThrough) {
-    CommandLine options;
-    options.format = OutputFormat::json;
-    EXPECT_EQ(format_status_reply(kStatus, options, false).out, Json::parse(kStatus).dump() + "\n");
+    EXPECT_EQ(print_json_reply(kStatus, {"-o", "json", "status"}).out,
+              Json::parse(kStatus).dump() + "\n");
     EXPECT_EQ(
-        format_master_reply(kStatus, options).out,
+        print_json_reply(kStatus, {"-o", "json", "master"}).out,
         "{\"schema\":1,\"group\":\"kv\",\"master\":2,\"epoch\":7,\"node\":1,\"reason\":\"\"}\n");
-    options.format = OutputFormat::text;
-    EXPECT_EQ(format_master_reply(kStatus, options).out, "node 2, epoch 7\n");
-    EXPECT_EQ(format_master_reply("{\"master\":null}", options).code, ExitCode::no_master);
+    EXPECT_EQ(print_json_reply(kStatus, {"master"}).out, "node 2, epoch 7\n");
+    EXPECT_EQ(print_json_reply("{\"master\":null}", {"master"}).code, ExitCode::no_master);
 }
 
 TEST(Report, HasNoSecrets) {
@@ -401,7 +283,7 @@ TEST(Report, HasNoSecrets) {
 TEST(SuggestedCommands, GroupIsNamedBesideTheUnchangedMessage) {
     const std::string reason = "the value is run: assentctl backup /srv";
     const std::string error =
-        format_failure(ExitCode::no_master, reason, parsed({"-g", "pool", "status"})).err;
+        print_reply(reply(pb::NO_MASTER, reason, 0, 0), {"-g", "pool", "status"}).err;
     EXPECT_NE(error.find(reason), std::string::npos) << error;
     EXPECT_NE(error.find("Add '-g pool'"), std::string::npos) << error;
 }

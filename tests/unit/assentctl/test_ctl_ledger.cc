@@ -1,4 +1,4 @@
-// Tests `assentctl ledger verify` and `ledger dump` on the files of a real ledger.
+// Tests `debug ledger verify` and `debug ledger dump` on the files of a real ledger.
 #include <gtest/gtest.h>
 #include <stdlib.h>
 
@@ -6,7 +6,7 @@
 #include <filesystem>
 #include <fstream>
 
-#include "programs/assentctl/commands/ledger.h"
+#include "ctl_support.h"
 #include "ledger/offline_ledger.h"
 #include "ledger/store.h"
 
@@ -17,7 +17,6 @@ class LedgerFiles : public testing::Test {
   protected:
     void SetUp() override {
         ASSERT_NE(::mkdtemp(directory_.data()), nullptr);
-        options_.file = directory_;
         ledger::LedgerOptions options;
         options.dir = directory_;
         options.segment_bytes = ledger::kMinSegmentBytes;
@@ -46,36 +45,32 @@ class LedgerFiles : public testing::Test {
         e->data = data;
         return e;
     }
-    CommandOutput run(Subcommand verb) {
-        options_.subcommand = verb;
-        lines_.clear();
-        return run_ledger(options_, [this](const std::string& line) {
-            lines_ += line;
-            return true;
-        });
+    Printout run(const std::string& verb, const std::string& format = "text") {
+        FakeDaemon daemon;
+        Printout output = daemon.run({"-o", format, "debug", "ledger", verb, "--dir", directory_});
+        lines_ = daemon.emitted;
+        return output;
     }
 
     std::string directory_ = "/tmp/assent-test-XXXXXX";
-    CommandLine options_;
     std::string lines_;
 };
 
 TEST_F(LedgerFiles, VerifyAcceptsIntactLedger) {
-    const CommandOutput output = run(Subcommand::ledger_verify);
+    const Printout output = run("verify");
     EXPECT_EQ(output.code, ExitCode::done) << output.err;
     EXPECT_EQ(output.out.find("intact: entries 1 to 2, last epoch 2, "), 0u) << output.out;
     EXPECT_EQ(lines_, "");
 }
 
 TEST_F(LedgerFiles, DumpPrintsEntriesAndTruncations) {
-    EXPECT_EQ(run(Subcommand::ledger_dump).code, ExitCode::done);
+    EXPECT_EQ(run("dump").code, ExitCode::done);
     EXPECT_EQ(lines_,
               "1\t1\twrite\t4 bytes from client 1-00000000000000ab, sequence 5\n"
               "2\t1\twrite\t3 bytes from client 1-00000000000000ab, sequence 5\n"
               "2\t0\ttruncated from here\n"
               "2\t2\twrite\t4 bytes from client 1-00000000000000ab, sequence 5\n");
-    options_.format = OutputFormat::json;
-    run(Subcommand::ledger_dump);
+    run("dump", "json");
     EXPECT_NE(lines_.find(R"("data":"kept")"), std::string::npos) << lines_;
 }
 
@@ -98,7 +93,7 @@ TEST_F(LedgerFiles, VerifyDetectsCorruption) {
     for (const uint32_t page : {ledger::kShadowOffset, ledger::kFirstRecordOffset})
         file.seekp(page + 20).put('\x5a');
     file.close();
-    const CommandOutput output = run(Subcommand::ledger_verify);
+    const Printout output = run("verify");
     EXPECT_EQ(output.code, ExitCode::bad_data);
     EXPECT_NE(output.err.find("is damaged at offset "), std::string::npos) << output.err;
 }
@@ -106,22 +101,24 @@ TEST_F(LedgerFiles, VerifyDetectsCorruption) {
 TEST_F(LedgerFiles, LockedLedgerIsReportedAsBusy) {
     const auto lock = ledger::posix_env().lock(directory_);
     ASSERT_TRUE(lock);
-    EXPECT_EQ(run(Subcommand::ledger_verify).code, ExitCode::busy);
+    EXPECT_EQ(run("verify").code, ExitCode::busy);
 }
 
 TEST_F(LedgerFiles, DumpReportsOutputError) {
-    options_.subcommand = Subcommand::ledger_dump;
-    const CommandOutput output = run_ledger(options_, [](const std::string&) {
+    Context context;
+    context.emit = [](const std::string&) {
         errno = ENOSPC;
         return false;
-    });
+    };
+    const Printout output =
+        run_command_line({"debug", "ledger", "dump", "--dir", directory_}, context);
     EXPECT_EQ(output.code, ExitCode::error);
     EXPECT_NE(output.err.find("complete dump: No space left"), std::string::npos) << output.err;
 }
 
 TEST_F(LedgerFiles, VerifyFailsForMissingDirectory) {
-    options_.file = directory_ + "/nothing";
-    EXPECT_NE(run(Subcommand::ledger_verify).code, ExitCode::done);
+    EXPECT_NE(FakeDaemon().run({"debug", "ledger", "verify", "--dir", directory_ + "/none"}).code,
+              ExitCode::done);
 }
 
 }  // namespace

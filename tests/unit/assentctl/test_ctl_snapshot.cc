@@ -6,7 +6,6 @@
 #include <filesystem>
 #include <fstream>
 
-#include "programs/assentctl/options.h"
 #include "base/snapshot_file.h"
 
 namespace assent::ctl {
@@ -102,7 +101,7 @@ TEST_F(SnapshotFile, OnlyOwnerCanReadFile) {
     EXPECT_EQ(status.st_mode & 0777, 0600u);
 }
 
-// Regression test: "snapshot save /dev/stdout" used to replace that symbolic link with a file.
+// Regression test: saving to /dev/stdout used to replace that symbolic link with a file.
 TEST_F(SnapshotFile, DoesNotReplaceNonRegularFile) {
     ASSERT_EQ(::symlink("/dev/null", path_.c_str()), 0);
     SnapshotWriter writer(path_, "jobs");
@@ -113,16 +112,6 @@ TEST_F(SnapshotFile, DoesNotReplaceNonRegularFile) {
 TEST_F(SnapshotFile, ReportsMissingDirectory) {
     SnapshotWriter writer(directory_ + "/none/file", "jobs");
     EXPECT_NE(writer.open().error().find("none"), std::string::npos);
-}
-
-TEST(SnapshotOptions, ParsesSubcommands) {
-    const ParseResult parsed = parse_options({"snapshot", "save", "/tmp/x", "-g", "jobs"});
-    ASSERT_TRUE(parsed.should_run) << parsed.text;
-    EXPECT_EQ(parsed.options.subcommand, Subcommand::snapshot_save);
-    EXPECT_EQ(parsed.options.file, "/tmp/x");
-    EXPECT_EQ(parsed.options.group, "jobs");
-    EXPECT_EQ(parse_options({"snapshot"}).exit_code, 64);
-    EXPECT_EQ(parse_options({"snapshot", "restore"}).exit_code, 64);
 }
 
 }  // namespace

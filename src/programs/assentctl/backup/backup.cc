@@ -16,7 +16,8 @@
 #include "base/directory.h"
 #include "libassent/addresses.h"
 #include "admin/archive.h"
-#include "programs/assentctl/commands/daemon_access.h"
+#include "programs/assentctl/backup/quarantine.h"
+#include "programs/assentctl/table.h"
 
 namespace assent::ctl::backup {
 
@@ -56,9 +57,9 @@ class StagingDirectory {
     Fd lock_;
 };
 
-void add_settings(const CommandLine& options, TimePoint deadline, Manifest& manifest) {
+void add_settings(const Options& options, TimePoint deadline, Manifest& manifest) {
     try {
-        if (!is_path(options.socket))
+        if (!is_path(options.address))
             throw Failure("the settings of another host are not accessible");
         manifest.files = collect_host_files();
     } catch (const Failure& failure) {
@@ -67,7 +68,7 @@ void add_settings(const CommandLine& options, TimePoint deadline, Manifest& mani
     }
     pb::Request request;
     request.mutable_arbiter_key();
-    manifest.arbiter_key = send_once(options, "", request, deadline).result();
+    manifest.arbiter_key = options.send_once("", request, deadline).result();
 }
 
 // Returns whether `name` consists of `stem` and a time, as save_backup() formats it.
@@ -90,10 +91,10 @@ void remove_old_backups(const fs::path& newest, const std::string& stem, uint32_
 }
 
 // Saves one group in `file`. Returns whether a master has confirmed that the data is current.
-bool save_group(const CommandLine& options, const std::string& group, const fs::path& file,
+bool save_group(const Options& options, const std::string& group, const fs::path& file,
                 TransferDeadline& time_limit) {
     lib::Reactor reactor;
-    lib::Client client(reactor, make_client_options(options, group));
+    lib::Client client(reactor, options.make_client_options(group));
     // The check must leave time for the other groups, and with --stale for the transfer.
     TransferDeadline check_limit = time_limit;
     check_limit.end -= (time_limit.end - Clock::now()) / 2;
@@ -106,9 +107,9 @@ bool save_group(const CommandLine& options, const std::string& group, const fs::
 
 }  // namespace
 
-Json read_status(const CommandLine& options, const std::string& group, TimePoint deadline) {
+Json read_status(const Options& options, const std::string& group, TimePoint deadline) {
     lib::Reactor reactor;
-    lib::Client client(reactor, make_client_options(options, ""));
+    lib::Client client(reactor, options.make_client_options(""));
     pb::Request request;
     request.set_group(group);
     request.mutable_status();
@@ -120,7 +121,7 @@ Json read_status(const CommandLine& options, const std::string& group, TimePoint
     return status;
 }
 
-SavedBackup save_backup(const CommandLine& options, const std::vector<std::string>& groups,
+SavedBackup save_backup(const Options& options, const std::vector<std::string>& groups,
                         const std::string& prefix, TransferDeadline& time_limit) try {
     utsname system{};
     ::uname(&system);
@@ -167,9 +168,9 @@ SavedBackup save_backup(const CommandLine& options, const std::vector<std::strin
         fmt::format("cannot save a backup in {}: {}", options.directory, error.code().message()));
 }
 
-CommandOutput run_backup(const CommandLine& options, TimePoint deadline) {
+static Output run_backup(const Options& options, TimePoint deadline) {
     TransferDeadline time_limit{deadline, options.has_timeout};
-    const std::vector<std::string> groups = select_groups(options, deadline);
+    const std::vector<std::string> groups = options.select_groups(deadline);
     const SavedBackup backup =
         save_backup(options, groups, options.has_group ? "assent." + options.group : "assent",
                     time_limit);
@@ -178,29 +179,76 @@ CommandOutput run_backup(const CommandLine& options, TimePoint deadline) {
                                   backup.path, backup.missing_groups.begin()->first,
                                   backup.missing_groups.begin()->second));
     }
-    CommandOutput output;
+    Output output;
     if (backup.is_stale) {
-        output.err =
+        output.notes =
             "assentctl: warning: the backup may lack recent writes, because no master has "
             "confirmed this node's data. No older backup was deleted\n";
     } else {
         pb::Request request;
         request.mutable_record_backup();
         for (const std::string& group : groups) {
-            require_done(send_once(options, group, request, time_limit.end),
+            require_done(options.send_once(group, request, time_limit.end),
                          backup.path + " is complete, but assentd has not recorded its time");
         }
     }
-    output.out =
-        options.format == OutputFormat::json
-            ? dump_json({{"schema", 1},
-                         {"file", backup.path},
-                         {"groups", groups},
-                         {"stale", backup.is_stale}}) +
-                  "\n"
-            : fmt::format("saved and verified: {} ({}{})\n", backup.path, fmt::join(groups, ", "),
-                          options.omits_settings ? "" : " and the settings");
+    output.text =
+        fmt::format("saved and verified: {} ({}{})\n", backup.path, fmt::join(groups, ", "),
+                    options.omits_settings ? "" : " and the settings");
+    output.json = {{"file", backup.path}, {"groups", groups}, {"stale", backup.is_stale}};
     return output;
 }
 
+namespace {
+
+struct BackupCommand : Command {
+    Options options;
+    bool verifies = false, saves_quarantine = false;
+
+    void declare(Arguments& arguments) override {
+        arguments.add_text("PATH", options.file,
+                           "the directory for the new backup, or the file of --verify or "
+                           "--quarantined");
+        arguments.add_number("--keep N", options.keep,
+                             "delete this host's backups except for the newest N");
+        arguments.add_flag("--stale", options.allows_stale,
+                           "save this node's data even if it may lack confirmed writes");
+        arguments.add_flag("--no-settings", options.omits_settings,
+                           "omit this host's configuration files and keys");
+        arguments.add_flag("--verify", verifies, "verify a backup, and show what it contains");
+        arguments
+            .add_flag("--quarantined", saves_quarantine,
+                      "save this node's quarantined data in a file that 'restore' accepts")
+            .excludes("--verify");
+        arguments
+            .add_text("--dir DIRECTORY", options.directory,
+                      "the quarantine directory (default: the newest one of the group)")
+            .needs("--quarantined");
+    }
+
+    Output run(Context& context) override {
+        static_cast<admin::Session&>(options) = context.session;
+        if (saves_quarantine)
+            return run_quarantine_save(options, options.deadline(), context.libexec_directory);
+        if (!verifies) {
+            options.directory = options.file;
+            return run_backup(options, options.deadline());
+        }
+        const Archive archive = open_archive(options.file);
+        Output output;
+        if (!archive.manifest.time.empty() && !context.is_json())
+            output.text = fmt::format("{}, with {} files of settings\n", archive.describe(),
+                                      archive.manifest.files.size());
+        for (const auto& [name, group] : archive.groups)
+            output.text +=
+                render(format_snapshot_header(group.header, "intact", options.file), context).out;
+        return output;
+    }
+};
+
+}  // namespace
 }  // namespace assent::ctl::backup
+
+std::unique_ptr<assent::ctl::Command> assent::ctl::make_backup() {
+    return std::make_unique<backup::BackupCommand>();
+}

@@ -48,8 +48,8 @@ bool has_ledger(const fs::path& directory) {
 }
 
 // Prefers a whole ledger to a store alone. The part that was cut off a ledger is never usable.
-fs::path find_newest_quarantine(const CommandLine& options, TimePoint deadline) {
-    if (!is_path(options.socket))
+fs::path find_newest_quarantine(const Options& options, TimePoint deadline) {
+    if (!is_path(options.address))
         throw Failure("the files of another host are not accessible. Run the command on that node",
                       int(ExitCode::usage));
     std::vector<std::string> directories =
@@ -118,8 +118,8 @@ SnapshotHeader verify_file(const std::string& path) {
 
 }  // namespace
 
-CommandOutput run_quarantine_save(const CommandLine& options, TimePoint deadline,
-                                  const std::string& libexec_directory) try {
+Output run_quarantine_save(const Options& options, TimePoint deadline,
+                           const std::string& libexec_directory) try {
     const bool has_directory = !options.directory.empty();
     const fs::path directory = fs::canonical(
         has_directory ? fs::path(options.directory) : find_newest_quarantine(options, deadline));
@@ -148,19 +148,17 @@ CommandOutput run_quarantine_save(const CommandLine& options, TimePoint deadline
     if (!sync_directory(target.parent_path()))
         throw fs::filesystem_error("", target, std::error_code(errno, std::generic_category()));
 
-    CommandOutput output;
+    Output output;
     if (!gap.empty())
-        output.err = fmt::format("assentctl: warning: confirmed writes may be missing: {}\n", gap);
-    output.out = options.format == OutputFormat::json
-                     ? dump_json({{"schema", 1},
-                                  {"file", target.string()},
-                                  {"directory", directory.string()},
-                                  {"group", header.group},
-                                  {"index", header.index},
-                                  {"stale", !gap.empty()}}) +
-                           "\n"
-                     : fmt::format("saved and verified: {} (group {}, index {}, from {})\n",
-                                   target.string(), header.group, header.index, directory.string());
+        output.notes =
+            fmt::format("assentctl: warning: confirmed writes may be missing: {}\n", gap);
+    output.text = fmt::format("saved and verified: {} (group {}, index {}, from {})\n",
+                              target.string(), header.group, header.index, directory.string());
+    output.json = {{"file", target.string()},
+                   {"directory", directory.string()},
+                   {"group", header.group},
+                   {"index", header.index},
+                   {"stale", !gap.empty()}};
     return output;
 } catch (const fs::filesystem_error& error) {
     throw Failure(fmt::format("cannot save the quarantined data: {}: {}", error.path1().string(),

@@ -1,5 +1,6 @@
-#include "programs/assentctl/backup/restore.h"
-
+// Implements `assentctl restore`. assentd is responsible for its safety (rule R22 in
+// doc/internals/protocol.md). This side checks the preconditions of all groups, asks the operator,
+// saves the data that will be replaced, and sends the snapshots.
 #include <fmt/ranges.h>
 #include <unistd.h>
 
@@ -15,7 +16,7 @@
 #include "admin/archive.h"
 #include "programs/assentctl/backup/backup.h"
 #include "programs/assentctl/commands/confirmation.h"
-#include "programs/assentctl/commands/daemon_access.h"
+#include "programs/assentctl/table.h"
 #include "programs/assentctl/lock/claims.h"
 #include "programs/assentctl/setup/group_commands.h"
 
@@ -120,10 +121,10 @@ std::set<std::string> list_recent_copies(const std::string& directory) {
 
 class Restore {
   public:
-    Restore(const CommandLine& options, const Archive& archive, TimePoint deadline)
+    Restore(const Options& options, const Archive& archive, TimePoint deadline)
         : options_(options), archive_(archive), time_limit_{deadline, options.has_timeout} {}
 
-    CommandOutput run();
+    Output run();
 
   private:
     void select_targets();
@@ -136,9 +137,9 @@ class Restore {
     void load(Target& target);
     void wait_for_other_nodes(Target& target);
     void print_progress(const Target& target, const std::string& text);
-    CommandOutput summarize();
+    Output summarize();
 
-    const CommandLine& options_;
+    const Options& options_;
     const Archive& archive_;
     TransferDeadline time_limit_;
     std::vector<Target> targets_;
@@ -150,7 +151,7 @@ class Restore {
     TimePoint next_notice_ = Clock::now() + kNoticeInterval;
 };
 
-CommandOutput Restore::run() {
+Output Restore::run() {
     time_limit_.record_progress();
     select_targets();
     send_requests(/*is_dry_run=*/true);
@@ -163,11 +164,10 @@ CommandOutput Restore::run() {
     }
     const std::string risks = describe_risks();
     if (!risks.empty() && !options_.force) {
-        CommandOutput output = format_failure(ExitCode::needs_force,
-                                              "nothing was changed. Follow the instructions above, "
-                                              "and then repeat the command with --force",
-                                              options_);
-        output.err.insert(0, risks);
+        Output output = make_error(ExitCode::needs_force,
+                                   "nothing was changed. Follow the instructions above, "
+                                   "and then repeat the command with --force");
+        output.notes.insert(0, risks);
         return output;
     }
     require_confirmation(risks + describe_consequences(), options_.yes);
@@ -187,7 +187,7 @@ CommandOutput Restore::run() {
 
 void Restore::select_targets() {
     if (options_.has_group) archive_.require_group(options_.group);
-    const std::vector<std::string> groups = list_groups(options_, time_limit_.end);
+    const std::vector<std::string> groups = options_.list_groups(time_limit_.end);
     const std::string arbiter_key = decode_arbiter_key(archive_.manifest);
     for (const auto& [name, saved] : archive_.groups) {
         if (options_.has_group && name != options_.group) continue;
@@ -195,7 +195,7 @@ void Restore::select_targets() {
         target.exists = std::find(groups.begin(), groups.end(), name) != groups.end();
         // An attached application must be running before its group can be restored.
         const bool can_be_added = saved.application == "kv" && !archive_.manifest.files.empty() &&
-                                  options_.socket == CommandLine().socket &&
+                                  options_.address == admin::kDefaultAddress &&
                                   ::access(kAgentDirectory, W_OK) == 0;
         if (!target.exists && !can_be_added) {
             throw Failure(fmt::format("nothing was changed, because this cluster has no group {}. "
@@ -257,13 +257,16 @@ std::string Restore::describe_risks() const {
             text += fmt::format("  - {}.\n", escape_text(risk));
         // Only the store knows the names of the claims.
         if (target.reply.reason().find("the claim with") == std::string::npos) continue;
-        CommandLine list_options;
-        CommandContext context;
-        context.send_request = [&](pb::Request request) {
+        Context context;
+        context.session.fake_daemon = [&](pb::Request request) {
             request.mutable_read()->set_level(pb::LEVEL_LOCAL);
-            return send_once(options_, target.name, request, Clock::now() + kNoticeInterval);
+            return options_.send_once(target.name, request, Clock::now() + kNoticeInterval);
         };
-        text += run_claims(list_options, context).out;
+        try {
+            text += list_claims("", context).text;
+        } catch (const Failure&) {
+            // The risk names the claim's holder in any case.
+        }
     }
     return text;
 }
@@ -287,7 +290,7 @@ void Restore::save_current_state() {
     for (const Target& target : targets_) {
         if (target.has_state) groups.push_back(target.name);
     }
-    CommandLine save_options = options_;
+    Options save_options = options_;
     save_options.allows_stale = save_options.omits_settings = true;
     if (options_.directory.empty())
         save_options.directory = std::filesystem::absolute(options_.file).parent_path();
@@ -329,7 +332,7 @@ void Restore::send_requests(bool is_dry_run) {
     time_limit_.record_progress();
     do {
         std::erase_if(pending, [&](Target* target) {
-            target->reply = send_once(options_, target->name, target->request, time_limit_.end);
+            target->reply = options_.send_once(target->name, target->request, time_limit_.end);
             // The session ends when this node sets its data aside.
             const pb::Code code = target->reply.code();
             if (code != pb::BUSY && code != pb::NOT_REACHABLE && code != pb::NO_MAJORITY)
@@ -347,7 +350,7 @@ void Restore::load(Target& target) {
     if (target.reply.code() != pb::DONE) return;
     fmt::print(stderr, "assentctl: group {}: loading the backup\n", target.name);
     lib::Reactor reactor;
-    lib::Client client(reactor, make_client_options(options_, target.name));
+    lib::Client client(reactor, options_.make_client_options(target.name));
     time_limit_.record_progress();
     target.reply = client.connect(time_limit_.end);
     if (target.reply.code() == pb::DONE)
@@ -383,8 +386,8 @@ void Restore::print_progress(const Target& target, const std::string& text) {
     fmt::print(stderr, "assentctl: group {}: {}\n", target.name, escape_text(text));
 }
 
-CommandOutput Restore::summarize() {
-    CommandOutput output{ExitCode::done, "", warnings_};
+Output Restore::summarize() {
+    Output output{.notes = warnings_};
     Json groups;
     for (Target& target : targets_) {
         const pb::Reply& reply = target.reply;
@@ -393,14 +396,14 @@ CommandOutput Restore::summarize() {
                                {"reason", reply.reason()}};
         target.risks.clear();
         if (reply.code() == pb::DONE) {
-            output.out += fmt::format("restored: group {}, index {}\n", target.name,
-                                      target.saved.header.index);
+            output.text += fmt::format("restored: group {}, index {}\n", target.name,
+                                       target.saved.header.index);
             continue;
         }
         const bool needs_force = reply.code() == pb::NEEDS_FORCE;
         if (needs_force) add_risks(target);
         output.code = to_exit_code(reply.code());
-        output.err += fmt::format(
+        output.notes += fmt::format(
             "assentctl: group {0} is not restored, and may be stopped: {1}.\n"
             "  Remove the cause, and repeat the command with -g {0}{2}\n",
             target.name,
@@ -408,9 +411,9 @@ CommandOutput Restore::summarize() {
                         : escape_text(reply.reason()),
             needs_force ? " --force" : "");
     }
-    output.err.insert(0, describe_risks());
+    output.notes.insert(0, describe_risks());
     if (!earlier_saved_paths_.empty()) {
-        output.out += fmt::format(
+        output.text += fmt::format(
             "This backup has been restored before. Each run has saved the data that it replaced.\n"
             "To undo this run, pass its file to 'assentctl restore'. If the previous run was\n"
             "interrupted, pass the file of its first attempt instead:\n"
@@ -418,27 +421,40 @@ CommandOutput Restore::summarize() {
             fmt::join(earlier_saved_paths_, "\n  "),
             saved_path_.empty() ? "" : "  " + saved_path_ + " (this attempt)\n");
     } else if (!saved_path_.empty()) {
-        output.out += fmt::format("To return to the replaced data, run 'assentctl restore {}'\n",
-                                  saved_path_);
+        output.text += fmt::format("To return to the replaced data, run 'assentctl restore {}'\n",
+                                   saved_path_);
     }
-    if (options_.format == OutputFormat::json) {
-        output.out =
-            dump_json({{"schema", 1},
-                       {"groups", groups},
-                       {"replaced_data", saved_path_.empty() ? Json() : Json(saved_path_)}}) +
-            "\n";
-    }
+    output.json = {{"groups", groups},
+                   {"replaced_data", saved_path_.empty() ? Json() : Json(saved_path_)}};
     return output;
 }
 
+struct RestoreCommand : Command {
+    Options options;
+
+    void declare(Arguments& arguments) override {
+        arguments.add_text("FILE", options.file, "a backup or a snapshot");
+        arguments.add_flag("-y,--yes", options.yes, "do not ask for confirmation");
+        arguments.add_flag(
+            "--force", options.force,
+            "confirm that the hosts and programs that the command names are stopped");
+        arguments.add_text("--save-to DIRECTORY", options.directory,
+                           "where to save the data that is replaced (default: next to FILE)");
+        add_min_fencing_option(arguments, options.min_fencing_number);
+    }
+    Output run(Context& context) override {
+        static_cast<admin::Session&>(options) = context.session;
+        if (options.address.find_first_of(", ") != std::string::npos)
+            throw Failure("a restore must run through one node. Give -s a single address",
+                          int(ExitCode::usage));
+        fmt::print(stderr, "assentctl: verifying {}\n", options.file);
+        return Restore(options, open_archive(options.file), options.deadline()).run();
+    }
+};
+
 }  // namespace
-
-CommandOutput run_restore(const CommandLine& options, TimePoint deadline) {
-    if (options.socket.find_first_of(", ") != std::string::npos)
-        throw Failure("a restore must run through one node. Give -s a single address",
-                      int(ExitCode::usage));
-    fmt::print(stderr, "assentctl: verifying {}\n", options.file);
-    return Restore(options, open_archive(options.file), deadline).run();
-}
-
 }  // namespace assent::ctl::backup
+
+std::unique_ptr<assent::ctl::Command> assent::ctl::make_restore() {
+    return std::make_unique<backup::RestoreCommand>();
+}

@@ -18,8 +18,10 @@
 #include "corosync/addresses.h"
 #include "corosync/conf_file.h"
 #include "corosync/settings.h"
+#include "libassent/addresses.h"
 #include "programs/assentctl/check/split_findings.h"
 #include "programs/assentctl/setup/system.h"
+#include "programs/assentctl/table.h"
 
 namespace assent::ctl {
 namespace {
@@ -159,20 +161,24 @@ void record_status(const pb::Reply& reply, const std::string& group, Facts& fact
     }
 }
 
-void fetch_daemon_status(const CommandLine& options, CommandContext& context, Facts& facts) {
+void fetch_daemon_status(admin::Session& session, Facts& facts) {
     pb::Request status_request, hosts_request;
-    status_request.set_group(options.group);
     status_request.mutable_status();
     // A `members` request that names no group returns the host reports.
     hosts_request.mutable_members();
-    pb::Reply reply = context.send_request(std::move(status_request));
+    pb::Reply reply = session.call(session.group, status_request, session.deadline());
+    // If the cluster lacks the default group, any other group can take its place.
+    if (reply.code() == pb::BAD_REQUEST && !session.has_group) {
+        session.group = session.list_groups(session.deadline()).front();
+        reply = session.call(session.group, status_request, session.deadline());
+    }
     if (!record_reply_error(reply, "the status of assentd", facts)) return;
     if (reply.code() == pb::DONE) {
-        record_status(reply, options.group, facts);
+        record_status(reply, session.group, facts);
     } else {
         record_missing_status(reply, facts);
     }
-    reply = context.send_request(std::move(hosts_request));
+    reply = session.call("", hosts_request, session.deadline());
     pb::Hosts reported;
     if (!record_reply_error(reply, "the versions and configuration files of other nodes", facts) ||
         !reported.ParseFromString(reply.result()))
@@ -188,19 +194,18 @@ void fetch_daemon_status(const CommandLine& options, CommandContext& context, Fa
 
 // Records the status of every group other than the selected one. Groups that this user is not
 // permitted to see are skipped.
-void fetch_other_groups(const CommandLine& options, CommandContext& context, Facts& facts) {
+void fetch_other_groups(const admin::Session& session, Facts& facts) {
     if (facts.hosts.empty()) return;
     for (const pb::GroupReport& report : facts.hosts.front().groups()) {
-        if (report.group() == options.group) continue;
+        if (report.group() == session.group) continue;
         if (report.group().empty()) {
             facts.unchecked_sources.emplace_back(
                 "a group for which you do not have the 'status' permission");
             continue;
         }
         pb::Request request;
-        request.set_group(report.group());
         request.mutable_status();
-        const pb::Reply reply = context.send_request(std::move(request));
+        const pb::Reply reply = session.call(report.group(), request, session.deadline());
         if (reply.code() != pb::DONE) {
             facts.unchecked_sources.push_back(
                 fmt::format("the status of group {}: {}", report.group(), reply.reason()));
@@ -244,11 +249,9 @@ std::string format_findings_text(const std::vector<Finding>& findings, const Fac
     return text;
 }
 
-std::string format_findings_json(const std::vector<Finding>& findings, bool has_serious_finding,
-                                 const Facts& facts) {
-    Json json{{"schema", 1},
-              {"has_serious_findings", has_serious_finding},
-              {"findings", Json::array()}};
+Json format_findings_json(const std::vector<Finding>& findings, bool has_serious_finding,
+                          const Facts& facts) {
+    Json json{{"has_serious_findings", has_serious_finding}, {"findings", Json::array()}};
     for (const Finding& finding : findings) {
         json["findings"].push_back({{"id", finding.id},
                                     {"severity", severity_name(finding.severity)},
@@ -261,8 +264,22 @@ std::string format_findings_json(const std::vector<Finding>& findings, bool has_
     }
     json["checked"] = facts.checked_sources;
     json["unchecked"] = facts.unchecked_sources;
-    return dump_json(json) + "\n";
+    return json;
 }
+
+struct RunCheck : Command {
+    ConfOptions conf;
+
+    void declare(Arguments& arguments) override { conf.declare(arguments); }
+    Output run(Context& context) override {
+        const admin::Session& session = context.session;
+        if (!is_path(session.address))
+            return run_check(session, make_remote_host_facts(session.address));
+        // Allow corosync only half of the time limit, so that assentd can still be queried.
+        const TimePoint half = session.start_time + (session.deadline() - session.start_time) / 2;
+        return run_check(session, collect_host_facts(conf.corosync, conf.assent, half));
+    }
+};
 
 }  // namespace
 
@@ -271,7 +288,7 @@ Facts collect_host_facts(const std::string& corosync_conf, const std::string& as
     Facts facts;
     read_corosync_conf(corosync_conf, facts);
     // The local Pacemaker configuration is irrelevant if --conf selects another cluster's file.
-    if (corosync_conf == CommandLine().corosync_conf) read_pacemaker_policy(facts);
+    if (corosync_conf == kCorosyncConfPath) read_pacemaker_policy(facts);
     read_settings(assent_conf, facts);
     read_corosync(deadline, facts);
     resolve_addresses(deadline, facts);
@@ -288,17 +305,17 @@ Facts make_remote_host_facts(const std::string& host) {
     return facts;
 }
 
-CommandOutput run_check(const CommandLine& options, CommandContext& context, Facts facts) {
-    fetch_daemon_status(options, context, facts);
-    fetch_other_groups(options, context, facts);
+Output run_check(admin::Session session, Facts facts) {
+    fetch_daemon_status(session, facts);
+    fetch_other_groups(session, facts);
     const std::vector<Finding> findings = find_problems(facts);
     const bool has_serious_finding =
         !findings.empty() && findings.front().severity != Severity::advice;
-    const bool wants_json = options.format == OutputFormat::json;
-    return {has_serious_finding ? ExitCode::error : ExitCode::done,
-            wants_json ? format_findings_json(findings, has_serious_finding, facts)
-                       : format_findings_text(findings, facts),
-            ""};
+    return {format_findings_text(findings, facts),
+            format_findings_json(findings, has_serious_finding, facts),
+            has_serious_finding ? ExitCode::error : ExitCode::done};
 }
+
+std::unique_ptr<Command> make_check() { return std::make_unique<RunCheck>(); }
 
 }  // namespace assent::ctl

@@ -3,9 +3,21 @@
 #pragma once
 
 #include "programs/assentctl/check/findings.h"
-#include "programs/assentctl/commands/commands.h"
+#include "programs/assentctl/host_files.h"
+#include "programs/assentctl/output/output.h"
 
 namespace assent::ctl {
+
+// The options --conf and --assent-conf.
+struct ConfOptions {
+    std::string corosync = kCorosyncConfPath;
+    std::string assent = "/etc/assent/assent.conf";
+
+    void declare(Arguments& arguments) {
+        arguments.add_text("--conf FILE", corosync, "the path of this host's corosync.conf");
+        arguments.add_text("--assent-conf FILE", assent, "the path of this host's assent.conf");
+    }
+};
 
 // Collects the facts that are available on this host without assentd. `corosync_conf` and
 // `assent_conf` are file paths. Calls to corosync have no timeout of their own, so corosync is
@@ -19,6 +31,6 @@ Facts make_remote_host_facts(const std::string& host);
 
 // Adds the status that assentd reports to `facts`, and formats the findings. The exit code is 1 if
 // any finding is more severe than advice.
-CommandOutput run_check(const CommandLine& options, CommandContext& context, Facts facts);
+Output run_check(admin::Session session, Facts facts);
 
 }  // namespace assent::ctl

@@ -1,26 +1,22 @@
+// Implements `assentctl call`, which lists, calls or watches the methods of a state machine.
 #include "programs/assentctl/commands/call.h"
 
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <cerrno>
-#include <cstring>
-#include <nlohmann/json.hpp>
 
 #include "calls/json.h"
 #include "machine/protocol.h"
+#include "programs/assentctl/output/output.h"
 #include "programs/assentctl/output/table.h"
+#include "programs/assentctl/table.h"
 
 namespace assent::ctl {
 namespace {
 
 using calls::Outcome;
 
-pb::ReadLevel select_query_level(const CommandLine& options) {
-    return options.read_local ? pb::LEVEL_LOCAL : pb::LEVEL_MASTER;
-}
-
-CommandOutput format_methods(const calls::Description& description, const CommandLine& options) {
+Output format_methods(const calls::Description& description) {
     std::vector<TableRow> rows{{"method", "kind", "version", "signature"}};
     Json methods = Json::array();
     for (const calls::Method& method : description.methods) {
@@ -34,169 +30,168 @@ CommandOutput format_methods(const calls::Description& description, const Comman
                            {"version", version},
                            {"signature", properties.signature()}});
     }
-    if (options.format == OutputFormat::text) return {ExitCode::done, format_table(rows), ""};
-    return {ExitCode::done, dump_json({{"schema", 1}, {"methods", methods}}) + "\n", ""};
+    return {format_table(rows), {{"methods", methods}}};
 }
 
-std::string format_call_error(const Outcome& outcome, const CommandLine& options) {
-    if (outcome.status == ASSENT_CALL_NOT_DONE)
-        return format_failure(to_exit_code(outcome.code), outcome.message, options).err;
-    std::string text = "assentctl: ";
-    text +=
+Output format_call_error(const Outcome& outcome) {
+    std::string text =
         outcome.status == ASSENT_CALL_NO_RESULT ? "no result" : calls::name_status(outcome.status);
-    for (const std::string& part : {outcome.error_name, outcome.message}) {
-        if (!part.empty()) text += ": " + escape_text(part);
-    }
-    return text + "\n";
-}
-
-// `more_members` is inserted into the JSON object.
-CommandOutput format_call_outcome(const Outcome& outcome, const CommandLine& options,
-                                  std::string_view more_members = "") {
-    CommandOutput output{to_exit_code(outcome.code), "", ""};
-    if (outcome.status != ASSENT_CALL_OK) output.err = format_call_error(outcome, options);
-    if (options.format == OutputFormat::json) {
-        output.out = fmt::format(
-            R"({{"schema":1,"status":"{}","result":{},"error_name":{},"message":{},"index":{}{}}})"
-            "\n",
-            calls::name_status(outcome.status), outcome.result,
-            outcome.error_name.empty() ? "null" : calls::quote_text(outcome.error_name),
-            calls::quote_text(outcome.message),
-            outcome.index ? std::to_string(outcome.index) : "null", more_members);
-    } else if (outcome.status == ASSENT_CALL_OK && (options.follows || outcome.result != "null")) {
-        output.out = outcome.result + "\n";
-    }
+    for (const std::string& part : {outcome.error_name, outcome.message})
+        if (!part.empty()) text += ": " + part;
+    Output output = outcome.status == ASSENT_CALL_NOT_DONE
+                        ? make_error(to_exit_code(outcome.code), outcome.message)
+                        : make_plain_error(to_exit_code(outcome.code), text);
+    output.json = {{"status", calls::name_status(outcome.status)},
+                   {"result", nullptr},
+                   {"error_name", outcome.error_name.empty() ? Json() : Json(outcome.error_name)},
+                   {"message", outcome.message},
+                   {"index", number_or_null(outcome.index)}};
     return output;
 }
 
-struct PreparedCall {
-    pb::MachineCall call;
-    calls::Method method;
+struct Call : Command {
+    std::string group, method_name, arguments_json = "[]", idempotency_key;
+    bool has_method = false, watches = false;
+    uint64_t limit = 0;
+    LevelOption level;
+
+    void declare(Arguments& arguments) override {
+        arguments.add_text("GROUP", group, "the group that runs the state machine");
+        arguments.add_text("[METHOD]", method_name, "a command or a query (default: list them)")
+            .record(has_method);
+        arguments.add_text(
+            "[JSON]", arguments_json,
+            "an array or an object of arguments, a single argument, or \"-\" for standard input");
+        level.declare(arguments);
+        arguments.add_flag("--watch", watches, "print the query's result whenever it changes")
+            .needs("METHOD")
+            .excludes("--level");
+        arguments.add_number("--limit N", limit, "with --watch, exit after N results")
+            .needs("--watch");
+        arguments.add("--idempotency-key KEY",
+                      "run the command only once for KEY, and print the same result again",
+                      [this](const std::string& text) {
+                          if ((idempotency_key = text).empty()) throw Failure("the key is empty");
+                      });
+    }
+    const char* advise(ExitCode code) const override {
+        if (code != ExitCode::usage) return code == ExitCode::bad_data ? "" : nullptr;
+        return "Write the method's arguments as one JSON array, such as '[\"name\", 60]'. Run "
+               "'assentctl call --help' for usage";
+    }
+
+    Output run(Context& context) override {
+        context.select_group(group);
+        context.session.has_group = true;
+        const std::string text = arguments_json == "-" ? context.read_input() : arguments_json;
+        const auto fetched = fetch_description(context, level.value());
+        if (const auto* failure = std::get_if<Outcome>(&fetched))
+            return format_call_error(*failure);
+        const auto& description = std::get<calls::Description>(fetched);
+        if (!has_method) return format_methods(description);
+        const calls::Method* method = description.find_method(method_name);
+        if (!method)
+            return format_call_error(description.explain_unknown_method(group, method_name));
+        if (watches && !method->is_query())
+            return reject(fmt::format("cannot watch '{}', because it is not a query", method_name));
+        const Result<std::string> encoded = calls::encode_arguments(text, *method->types);
+        if (!encoded)
+            return reject(
+                fmt::format("cannot parse the arguments: {}. Write them as one JSON array, such as "
+                            "'[\"name\", 60]'",
+                            encoded.error()));
+        pb::MachineCall call;
+        call.set_method(method_name);
+        call.set_arguments(*encoded);
+        call.set_idempotency_key(idempotency_key);
+        return watches ? watch(calls::WatchCursor(call, *method), context)
+                       : send(call, *method, context);
+    }
+
+    static Output reject(const std::string& message) {
+        return format_call_error(calls::make_failure(ASSENT_CALL_INVALID, message));
+    }
+
+    Output send(const pb::MachineCall& call, const calls::Method& method, Context& context) const {
+        const pb::Reply reply = context.send(calls::make_call_request(call, method, level.value()));
+        const Outcome outcome = calls::decode_call_reply(reply, method);
+        Output output = format_result(outcome, context);
+        output.is_write = !method.is_query();
+        if (output.error && reply.code() != pb::DONE) output.error->cause = reply.cause();
+        // The message for a write includes the command that finds out whether it was confirmed.
+        if (output.is_write && reply.code() != pb::DONE &&
+            (outcome.status == ASSENT_CALL_UNKNOWN || outcome.status == ASSENT_CALL_NOT_DONE))
+            output.error = format_write_reply(reply, context).error;
+        return output;
+    }
+
+    // The result is not parsed, because that could change its numbers. `more_fields` is inserted
+    // into the JSON object.
+    Output format_result(const Outcome& outcome, const Context& context,
+                         const std::string& more_fields = "") const {
+        if (outcome.status != ASSENT_CALL_OK) return format_call_error(outcome);
+        if (!context.is_json())
+            return {watches || outcome.result != "null" ? outcome.result + "\n" : ""};
+        return {fmt::format(
+            R"({{"schema":1,"status":"ok","result":{},"error_name":null,"message":{},"index":{}{}}})"
+            "\n",
+            outcome.result, calls::quote_text(outcome.message),
+            number_or_null(outcome.index).dump(), more_fields)};
+    }
+
+    Output watch(calls::WatchCursor cursor, Context& context) const {
+        constexpr std::chrono::milliseconds kRetryDelay(100),
+            kReadTimeout(machine::kWatchReadTimeoutMs);
+        lib::Client& client = context.client();
+        const TimePoint deadline =
+            context.session.has_timeout ? context.session.deadline() : TimePoint::max();
+        for (uint64_t count = 0; !limit || count < limit;) {
+            // The read has a deadline of its own, because its expiry reveals a hung daemon.
+            const auto reply = std::make_shared<std::optional<pb::Reply>>();
+            client.requests.submit(cursor.make_request(), Clock::now() + kReadTimeout,
+                                   [reply](pb::Reply&& received) { *reply = std::move(received); });
+            if (!client.run(deadline, [&reply] { return reply->has_value(); }) ||
+                Clock::now() >= deadline)
+                break;
+            const auto change = cursor.consume_reply(**reply);
+            if (!change) {
+                if ((*reply)->code() != pb::DONE)
+                    client.run(Clock::now() + kRetryDelay, [] { return false; });
+                continue;
+            }
+            Output output = format_result(change->outcome, context,
+                                          fmt::format(R"(,"restored":{})", change->is_restored));
+            if (change->is_final) return output;
+            if (output.error) output.json["restored"] = change->is_restored;
+            if (change->is_restored)
+                output.notes =
+                    "assentctl: the group was restored, so the next result may be older\n";
+            const Printout printout = render(std::move(output), context);
+            std::fputs(printout.err.c_str(), stderr);
+            if (!context.emit(printout.out)) return make_print_error();
+            ++count;
+        }
+        return {};
+    }
 };
-
-std::variant<PreparedCall, Outcome> prepare_call(const CommandLine& options,
-                                                 CommandContext& context) {
-    std::string text = options.arguments;
-    if (text == "-") {
-        auto input = context.read_input();
-        if (const auto* error = std::get_if<InputError>(&input))
-            return Outcome{ASSENT_CALL_NOT_DONE, int(error->code), error->reason};
-        text = std::move(std::get<std::string>(input));
-    }
-    const auto fetched = fetch_description(options, context);
-    if (const auto* failure = std::get_if<Outcome>(&fetched)) return *failure;
-    const auto& description = std::get<calls::Description>(fetched);
-    const calls::Method* method = description.find_method(*options.method);
-    if (!method) return description.explain_unknown_method(options.group, *options.method);
-    if (options.follows && !method->is_query()) {
-        return calls::make_failure(ASSENT_CALL_INVALID,
-                                   fmt::format("cannot watch '{}', because it is not a query",
-                                               *options.method));
-    }
-    Result<std::string> arguments = calls::encode_arguments(text, *method->types);
-    if (!arguments) {
-        return calls::make_failure(
-            ASSENT_CALL_INVALID,
-            fmt::format("cannot parse the arguments: {}. Write them as one JSON "
-                        "array, such as '[\"name\", 60]'",
-                        arguments.error()));
-    }
-    PreparedCall prepared{{}, *method};
-    prepared.call.set_method(*options.method);
-    prepared.call.set_arguments(std::move(*arguments));
-    prepared.call.set_idempotency_key(options.idempotency_key);
-    return prepared;
-}
-
-// Returns the output for standard output. Notices and errors go to standard error at once.
-std::string report_change(const calls::WatchCursor::Change& change, const CommandLine& options) {
-    const CommandOutput output =
-        format_call_outcome(change.outcome, options,
-                            fmt::format(R"(,"restored":{})", change.is_restored));
-    if (change.is_restored)
-        std::fputs("assentctl: the group was restored, so the next result may be older\n", stderr);
-    std::fputs(output.err.c_str(), stderr);
-    return output.out;
-}
 
 }  // namespace
 
-std::variant<calls::Description, Outcome> fetch_description(const CommandLine& options,
-                                                            CommandContext& context) {
-    pb::Request status_request;
-    status_request.mutable_status();
-    const pb::Reply status = context.send_request(std::move(status_request));
-    if (status.code() != pb::DONE) return calls::make_not_done(status);
-    const auto parsed = status::parse_status(status.json());
-    if (parsed && parsed->application.kind == status::ApplicationKind::kv) {
+std::variant<calls::Description, Outcome> fetch_description(Context& context, pb::ReadLevel level) {
+    const std::string& group = context.session.group;
+    const pb::Reply reply = context.request_status();
+    if (reply.code() != pb::DONE) return calls::make_not_done(reply);
+    const auto status = status::parse_status(reply.json());
+    if (status && status->application.kind == status::ApplicationKind::kv) {
         return calls::make_failure(
             ASSENT_CALL_INVALID,
             fmt::format("group '{}' runs the built-in key-value store, which has "
                         "no methods. Use 'assentctl get' and 'assentctl put'",
-                        options.group));
+                        group));
     }
-    return calls::decode_description(context.send_request(
-                                         calls::make_describe_request(select_query_level(options))),
-                                     options.group);
+    return calls::decode_description(context.send(calls::make_describe_request(level)), group);
 }
 
-CommandOutput run_call(const CommandLine& options, CommandContext& context) {
-    if (!options.method) {
-        const auto fetched = fetch_description(options, context);
-        const auto* failure = std::get_if<Outcome>(&fetched);
-        return failure ? format_call_outcome(*failure, options)
-                       : format_methods(std::get<calls::Description>(fetched), options);
-    }
-    const auto prepared = prepare_call(options, context);
-    if (const auto* failure = std::get_if<Outcome>(&prepared))
-        return format_call_outcome(*failure, options);
-    const auto& [call, method] = std::get<PreparedCall>(prepared);
-    const pb::Reply reply =
-        context.send_request(calls::make_call_request(call, method, select_query_level(options)));
-    const Outcome outcome = calls::decode_call_reply(reply, method);
-    CommandOutput output = format_call_outcome(outcome, options);
-    output.is_write = !method.is_query();
-    // The message for a write includes the command that finds out whether it was confirmed.
-    if (output.is_write && reply.code() != pb::DONE &&
-        (outcome.status == ASSENT_CALL_UNKNOWN || outcome.status == ASSENT_CALL_NOT_DONE))
-        output.err = format_write_reply(reply, options).err;
-    return output;
-}
-
-CommandOutput run_call_watch(const CommandLine& options, CommandContext& context,
-                             lib::Client& client, TimePoint deadline,
-                             const std::function<bool(const std::string&)>& emit) {
-    constexpr std::chrono::milliseconds kRetryDelay(100),
-        kReadTimeout(machine::kWatchReadTimeoutMs);
-    const auto prepared = prepare_call(options, context);
-    if (const auto* failure = std::get_if<Outcome>(&prepared))
-        return format_call_outcome(*failure, options);
-    calls::WatchCursor cursor(std::get<PreparedCall>(prepared).call,
-                              std::get<PreparedCall>(prepared).method);
-    for (uint64_t count = 0; !options.limit || count < options.limit;) {
-        // The read has a deadline of its own, because its expiry tells the daemon that it has hung.
-        const auto reply = std::make_shared<std::optional<pb::Reply>>();
-        client.requests.submit(cursor.make_request(), Clock::now() + kReadTimeout,
-                               [reply](pb::Reply&& received) { *reply = std::move(received); });
-        if (!client.run(deadline, [&reply] { return reply->has_value(); }) ||
-            Clock::now() >= deadline)
-            break;
-        const auto change = cursor.consume_reply(**reply);
-        if (!change) {
-            if ((*reply)->code() != pb::DONE)
-                client.run(Clock::now() + kRetryDelay, [] { return false; });
-            continue;
-        }
-        if (change->is_final) return format_call_outcome(change->outcome, options);
-        if (!emit(report_change(*change, options))) {
-            return format_failure(ExitCode::error,
-                                  fmt::format("cannot write to standard output: {}",
-                                              std::strerror(errno)),
-                                  options);
-        }
-        ++count;
-    }
-    return {};
-}
+std::unique_ptr<Command> make_call() { return std::make_unique<Call>(); }
 
 }  // namespace assent::ctl

@@ -1,23 +1,14 @@
-// Implements `assentctl call`, which lists, calls or watches the methods of a state machine.
+// Asks a state machine for its methods.
 #pragma once
 
 #include "calls/requests.h"
-#include "programs/assentctl/commands/commands.h"
+#include "programs/assentctl/context.h"
 
 namespace assent::ctl {
 
-// Returns the description of the group's state machine, or the reason why there is none. These
-// functions throw Failure if no random client ID can be generated.
-std::variant<calls::Description, calls::Outcome> fetch_description(const CommandLine& options,
-                                                                   CommandContext& context);
-
-// Calls `options.method`, or lists the methods if it is not set.
-CommandOutput run_call(const CommandLine& options, CommandContext& context);
-
-// Prints each result of the query `options.method` through `emit`, until `deadline` passes,
-// CommandLine::limit is reached, or `emit` returns false.
-CommandOutput run_call_watch(const CommandLine& options, CommandContext& context,
-                             lib::Client& client, TimePoint deadline,
-                             const std::function<bool(const std::string&)>& emit);
+// Returns the description of the group's state machine, or the reason why there is none. Throws
+// Failure if no random client ID can be generated.
+std::variant<calls::Description, calls::Outcome> fetch_description(Context& context,
+                                                                   pb::ReadLevel level);
 
 }  // namespace assent::ctl

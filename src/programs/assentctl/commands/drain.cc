@@ -1,5 +1,4 @@
-#include "programs/assentctl/commands/drain.h"
-
+// Implements `assentctl node drain`, which prepares this node for being stopped.
 #include <fmt/format.h>
 #include <fmt/ranges.h>
 
@@ -8,8 +7,9 @@
 #include <map>
 #include <thread>
 
-#include "programs/assentctl/commands/daemon_access.h"
+#include "programs/assentctl/output/output.h"
 #include "programs/assentctl/output/status_text.h"
+#include "programs/assentctl/table.h"
 
 namespace assent::ctl {
 namespace {
@@ -64,7 +64,8 @@ class Drain {
         std::string reason{};
     };
 
-    Drain(CommandContext& context, const std::vector<std::string>& groups) : context_(context) {
+    Drain(const admin::Session& session, const std::vector<std::string>& groups)
+        : session_(session) {
         for (const std::string& group : groups) statuses_[group] = Json();
     }
 
@@ -88,9 +89,8 @@ class Drain {
     Outcome read_statuses() {
         for (auto& [group, status] : statuses_) {
             pb::Request request;
-            request.set_group(group);
             request.mutable_status();
-            const pb::Reply reply = context_.send_request(std::move(request));
+            const pb::Reply reply = session_.call(group, request, session_.deadline());
             if (reply.code() != pb::DONE) return {to_exit_code(reply.code()), reply.reason()};
             status = parse_reply_json(reply.json());
             if (!status.is_object()) return {ExitCode::error, "assentd sent an invalid status"};
@@ -103,9 +103,8 @@ class Drain {
         for (const auto& [group, status] : statuses_) {
             if (read_status_text(status, "state") != "master") continue;
             pb::Request request;
-            request.set_group(group);
             request.mutable_move_master();
-            const pb::Reply reply = context_.send_request(std::move(request));
+            const pb::Reply reply = session_.call(group, request, session_.deadline());
             if (reply.code() == pb::NOT_PERMITTED) return {ExitCode::not_permitted, reply.reason()};
             has_requested_handover_ = true;
             // Only the next status shows whether the successor has been elected.
@@ -117,13 +116,13 @@ class Drain {
         return outcome;
     }
 
-    CommandContext& context_;
+    const admin::Session& session_;
     std::map<std::string, Json> statuses_;
     bool has_requested_handover_ = false;
 };
 
-CommandOutput format_drained_groups(const Drain& drain, const CommandLine& options) {
-    Json json{{"schema", 1}, {"outcome", "done"}};
+Output format_drained_groups(const Drain& drain) {
+    Json json{{"outcome", "done"}};
     std::string text;
     for (const auto& [group, status] : drain.statuses()) {
         const Json master = status.value("master", Json());
@@ -131,30 +130,35 @@ CommandOutput format_drained_groups(const Drain& drain, const CommandLine& optio
         text += fmt::format("group {}: the master is node {}\n", escape_text(group), master.dump());
     }
     text += "done: no group needs this node, so you can stop it now. Keep the others running\n";
-    return {ExitCode::done, options.format == OutputFormat::json ? dump_json(json) + "\n" : text,
-            ""};
+    return {text, json};
 }
 
-}  // namespace
+struct NodeDrain : Command {
+    const char* advise(ExitCode code) const override {
+        return code == ExitCode::no_majority ? "Fix the cause, or wait longer with -t SECONDS"
+                                             : nullptr;
+    }
+    Output run(Context& context) override;
+};
 
-CommandOutput run_drain(const CommandLine& options, CommandContext& context, TimePoint deadline) {
+Output NodeDrain::run(Context& context) {
+    const TimePoint deadline = context.session.deadline();
     using namespace std::chrono_literals;
     const TimePoint quiet_until = Clock::now() + 2s;
     std::string shown_reason;
-    Drain drain(context, list_groups(options, deadline));
+    Drain drain(context.session, context.session.list_groups(deadline));
     for (;;) {
         const auto [code, reason] = drain.attempt();
-        if (code == ExitCode::done) return format_drained_groups(drain, options);
+        if (code == ExitCode::done) return format_drained_groups(drain);
         if (code != ExitCode::busy && code != ExitCode::no_majority)
-            return format_failure(code, reason, options);
+            return make_error(code, reason);
         // Leave time for the requests, so that the error names the obstacle instead of a timeout.
         if (Clock::now() + 500ms >= deadline) {
             const char* effect = drain.has_requested_handover() ? "Some masters may have moved"
                                                                 : "Nothing was changed";
-            return format_failure(code,
-                                  fmt::format("cannot drain this node, so keep it running: {}. {}",
-                                              reason, effect),
-                                  options);
+            return make_error(code,
+                              fmt::format("cannot drain this node, so keep it running: {}. {}",
+                                          reason, effect));
         }
         if (Clock::now() >= quiet_until && std::exchange(shown_reason, reason) != reason)
             std::fputs(fmt::format("assentctl: waiting: {}\n", escape_text(reason)).c_str(),
@@ -162,5 +166,9 @@ CommandOutput run_drain(const CommandLine& options, CommandContext& context, Tim
         std::this_thread::sleep_for(100ms);
     }
 }
+
+}  // namespace
+
+std::unique_ptr<Command> make_node_drain() { return std::make_unique<NodeDrain>(); }
 
 }  // namespace assent::ctl

@@ -1,15 +1,15 @@
-#include "programs/assentctl/commands/ledger.h"
-
+// Implements `debug ledger verify` and `debug ledger dump`. Both read the ledger files directly, so
+// assentd must be stopped. Neither command modifies the files.
 #include <fmt/format.h>
 
 #include <cerrno>
 #include <cstring>
 #include <filesystem>
-#include <nlohmann/json.hpp>
 
-#include "base/failure.h"
 #include "base/hex.h"
 #include "ledger/replay.h"
+#include "programs/assentctl/output/output.h"
+#include "programs/assentctl/table.h"
 #include "wire/entry_codec.h"
 
 namespace assent::ctl {
@@ -78,8 +78,8 @@ std::string format_entry_details(const Entry& entry) {
     return text;
 }
 
-std::string format_entry(const Entry& entry, const CommandLine& options) {
-    if (options.format == OutputFormat::text)
+std::string format_entry(const Entry& entry, bool is_json) {
+    if (!is_json)
         return fmt::format("{}\t{}\t{}{}\n", entry.index.value, entry.epoch.value,
                            entry_kind_name(entry.kind), format_entry_details(entry));
     Json json{{"index", entry.index.value},
@@ -109,36 +109,28 @@ std::string format_entry(const Entry& entry, const CommandLine& options) {
 
 // Formats a `truncate` or `begin` record, which invalidates entries that precede it in the files.
 // The same index can therefore appear again later in the dump.
-std::string format_truncation(const ledger::RecordHeader& header, const CommandLine& options) {
+std::string format_truncation(const ledger::RecordHeader& header, bool is_json) {
     const char* description =
         header.kind == RecordKind::truncate ? "truncated from here" : "restarts after this index";
-    if (options.format == OutputFormat::text)
-        return fmt::format("{}\t{}\t{}\n", header.index, header.epoch, description);
+    if (!is_json) return fmt::format("{}\t{}\t{}\n", header.index, header.epoch, description);
     return dump_json(Json{{"index", header.index},
                           {"epoch", header.epoch},
                           {"kind", ledger::name_of(header.kind)}}) +
            "\n";
 }
 
-CommandOutput format_verify_result(const ledger::Outline& outline, uint64_t bytes,
-                                   const CommandLine& options) {
-    if (options.format == OutputFormat::json) {
-        const Json json{{"schema", 1},
-                        {"outcome", "whole"},
-                        {"first", outline.first.value},
-                        {"last", outline.last.index.value},
-                        {"epoch", outline.last.epoch.value},
-                        {"bytes", bytes}};
-        return {ExitCode::done, dump_json(json) + "\n", ""};
-    }
-    return {ExitCode::done,
-            fmt::format("intact: entries {} to {}, last epoch {}, {} bytes of records\n",
+Output format_verify_result(const ledger::Outline& outline, uint64_t bytes) {
+    return {fmt::format("intact: entries {} to {}, last epoch {}, {} bytes of records\n",
                         outline.first.value, outline.last.index.value, outline.last.epoch.value,
                         bytes),
-            ""};
+            {{"outcome", "whole"},
+             {"first", outline.first.value},
+             {"last", outline.last.index.value},
+             {"epoch", outline.last.epoch.value},
+             {"bytes", bytes}}};
 }
 
-std::string find_ledger_directory(const CommandLine& options) {
+std::string find_ledger_directory(const admin::Session& session) {
     const std::filesystem::path state_directory = "/var/lib/assent";
     std::vector<std::string> directories;
     std::error_code error;
@@ -149,55 +141,72 @@ std::string find_ledger_directory(const CommandLine& options) {
             std::filesystem::exists(entry->path() / "state-a", error))
             directories.push_back(entry->path());
     }
-    if (!options.has_group && directories.size() == 1) return directories.front();
-    return state_directory / options.group;
+    if (!session.has_group && directories.size() == 1) return directories.front();
+    return state_directory / session.group;
 }
 
-}  // namespace
+struct ReadLedger : Command {
+    explicit ReadLedger(bool dumps) : is_dump(dumps) {}
+    const bool is_dump;
+    std::string directory;
 
-CommandOutput run_ledger(const CommandLine& options,
-                         const std::function<bool(const std::string&)>& emit,
-                         const std::function<void(uint64_t bytes)>& progress) {
+    void declare(Arguments& arguments) override {
+        arguments.add_text("--dir DIRECTORY", directory,
+                           "the ledger's directory (default: /var/lib/assent/GROUP)");
+    }
+    const char* advise(ExitCode code) const override {
+        return code == ExitCode::busy ? "Stop assentd on this host first" : nullptr;
+    }
+
+    Output run(Context& context) override try {
+        if (directory.empty()) directory = find_ledger_directory(context.session);
+        const bool shows_progress = ::isatty(STDERR_FILENO);
+        TimePoint last_notice = Clock::now();
+        uint64_t bytes = 0;
+        const auto visit = [&](const ledger::Segment&, uint32_t, const ledger::RecordHeader& header,
+                               std::string_view payload) {
+            bytes += ledger::record_bytes(header.payload_size);
+            if (shows_progress && Clock::now() - last_notice >= std::chrono::seconds(2)) {
+                last_notice = Clock::now();
+                fmt::print(stderr, "assentctl: {} MiB read\n", bytes >> 20);
+            }
+            const std::string line = format_record(header, payload, context.is_json());
+            if (!line.empty() && !context.emit(line)) throw PrintError{errno};
+        };
+        const ledger::ReplayResult replayed =
+            ledger::inspect_ledger(ledger::posix_env(), directory, visit);
+        return is_dump ? Output() : format_verify_result(replayed.outline, bytes);
+    } catch (const PrintError& failure) {
+        return make_error(ExitCode::error, fmt::format("cannot print the complete dump: {}",
+                                                       std::strerror(failure.error)));
+    } catch (const Failure& failure) {
+        const bool is_locked = failure.exit_code() == int(ExitCode::busy);
+        return make_error(is_locked ? ExitCode::busy : ExitCode::bad_data, failure.what());
+    }
+
     struct PrintError {
         int error;
     };
-    const bool is_dump = options.subcommand == Subcommand::ledger_dump;
-    const std::string directory =
-        options.file.empty() ? find_ledger_directory(options) : options.file;
-    uint64_t bytes = 0;
-    const auto visit = [&](const ledger::Segment&, uint32_t, const ledger::RecordHeader& header,
-                           std::string_view payload) {
-        bytes += ledger::record_bytes(header.payload_size);
-        if (progress) progress(bytes);
-        std::string line;
-        if (header.kind == RecordKind::entry) {
-            // The record's checksum is valid, so an entry that cannot be decoded was written
-            // incorrectly.
-            const auto entry = wire::decode_entry(payload);
-            if (!entry)
-                throw Failure(fmt::format("cannot decode entry {} in {}: {}", header.index,
-                                          directory, entry.error()));
-            if (is_dump) line = format_entry(**entry, options);
-        } else if (is_dump &&
-                   (header.kind == RecordKind::truncate || header.kind == RecordKind::begin)) {
-            line = format_truncation(header, options);
-        }
-        if (!line.empty() && !emit(line)) throw PrintError{errno};
-    };
-    try {
-        const ledger::ReplayResult replayed =
-            ledger::inspect_ledger(ledger::posix_env(), directory, visit);
-        return is_dump ? CommandOutput() : format_verify_result(replayed.outline, bytes, options);
-    } catch (const PrintError& print_error) {
-        return format_failure(ExitCode::error,
-                              fmt::format("cannot print the complete dump: {}",
-                                          std::strerror(print_error.error)),
-                              options);
-    } catch (const Failure& failure) {
-        const bool is_locked = failure.exit_code() == int(ExitCode::busy);
-        return format_failure(is_locked ? ExitCode::busy : ExitCode::bad_data, failure.what(),
-                              options);
+
+    // Returns the record's line in the dump, or an empty string.
+    std::string format_record(const ledger::RecordHeader& header, std::string_view payload,
+                              bool is_json) const {
+        if (is_dump && (header.kind == RecordKind::truncate || header.kind == RecordKind::begin))
+            return format_truncation(header, is_json);
+        if (header.kind != RecordKind::entry) return "";
+        // The record's checksum is valid, so an entry that cannot be decoded was written
+        // incorrectly.
+        const auto entry = wire::decode_entry(payload);
+        if (!entry)
+            throw Failure(fmt::format("cannot decode entry {} in {}: {}", header.index, directory,
+                                      entry.error()));
+        return is_dump ? format_entry(**entry, is_json) : "";
     }
-}
+};
+
+}  // namespace
+
+std::unique_ptr<Command> make_ledger_verify() { return std::make_unique<ReadLedger>(false); }
+std::unique_ptr<Command> make_ledger_dump() { return std::make_unique<ReadLedger>(true); }
 
 }  // namespace assent::ctl

@@ -17,7 +17,9 @@
 #include "admin/tar_file.h"
 #include "base/clock.h"
 #include "base/files.h"
+#include "programs/assentctl/check/check.h"
 #include "programs/assentctl/output/status_text.h"
+#include "programs/assentctl/table.h"
 #include "base/process.h"
 #include "proto/host.pb.h"
 
@@ -25,7 +27,7 @@ namespace assent::ctl {
 namespace {
 
 namespace fs = std::filesystem;
-using Command = std::vector<std::string>;
+using Words = std::vector<std::string>;
 
 constexpr size_t kMaxReportFileBytes = 16u << 20;
 
@@ -44,7 +46,7 @@ class CommandCollector {
   public:
     explicit CommandCollector(double limit_s) : limit_(limit_s) {}
 
-    void start(const std::string& file, const Command& command) {
+    void start(const std::string& file, const Words& command) {
         outputs_[file] = std::async(std::launch::async, [command, limit = limit_] {
             const auto program =
                 capture_program(command,
@@ -102,11 +104,11 @@ struct ReportCoverage {
 };
 
 // Adds the status that each node last sent to this node, which can be several seconds old.
-ReportCoverage add_statuses(CommandContext& context, ReportFiles& files) {
+ReportCoverage add_statuses(const admin::Session& session, ReportFiles& files) {
     pb::Request request;
     // A `members` request that names no group returns the host reports.
     request.mutable_members();
-    const pb::Reply reply = context.send_request(std::move(request));
+    const pb::Reply reply = session.call("", request, session.deadline());
     pb::Hosts hosts;
     if (reply.code() != pb::DONE || !hosts.ParseFromString(reply.result())) return {};
     ReportCoverage coverage;
@@ -131,27 +133,27 @@ ReportCoverage add_statuses(CommandContext& context, ReportFiles& files) {
 }
 
 // Starts the assentctl subcommands that describe this node.
-void start_node_queries(const CommandLine& options, const std::vector<std::string>& groups,
-                        CommandCollector& collector) {
+void start_node_queries(const admin::Session& session, const ConfOptions& conf,
+                        const std::vector<std::string>& groups, CommandCollector& collector) {
     std::error_code ignored;
-    Command assentctl{fs::read_symlink("/proc/self/exe", ignored).string(), "-t",
-                      fmt::format("{}", options.timeout_s / 2), "-s", options.socket};
-    if (!options.key_file.empty())
-        assentctl.insert(assentctl.end(), {"--key-file", options.key_file});
-    const auto start_query = [&](const std::string& name, const Command& arguments) {
-        Command command = assentctl;
+    Words assentctl{fs::read_symlink("/proc/self/exe", ignored).string(), "-t",
+                    fmt::format("{}", session.timeout_s / 2), "-s", session.address};
+    if (!session.key_file.empty())
+        assentctl.insert(assentctl.end(), {"--key-file", session.key_file});
+    const auto start_query = [&](const std::string& name, const Words& arguments) {
+        Words command = assentctl;
         command.insert(command.end(), arguments.begin(), arguments.end());
         collector.start(name + ".txt", std::move(command));
     };
     start_query("version", {"--version"});
-    start_query("sessions", {"sessions"});
+    start_query("sessions", {"debug", "sessions"});
     for (const std::string& group : groups) {
         const std::string name = sanitize_file_name(group);
         start_query(name + ".status", {"-g", group, "status"});
-        start_query(name + ".members", {"-g", group, "members"});
-        start_query(name + ".ledger", {"-g", group, "ledger", "status"});
-        start_query(name + ".check", {"-g", group, "check", "--conf", options.corosync_conf,
-                                      "--assent-conf", options.assent_conf});
+        start_query(name + ".members", {"-g", group, "node", "list"});
+        start_query(name + ".ledger", {"-g", group, "debug", "ledger", "status"});
+        start_query(name + ".check",
+                    {"-g", group, "check", "--conf", conf.corosync, "--assent-conf", conf.assent});
     }
 }
 
@@ -173,6 +175,50 @@ void start_host_queries(CommandCollector& collector) {
                                    "/var/log/syslog /var/log/messages | tail -n 20000"});
 }
 
+// Works even if assentd or corosync is not running, in which case the affected files contain the
+// error messages.
+struct Report : Command {
+    std::string path;
+    ConfOptions conf;
+
+    void declare(Arguments& arguments) override {
+        arguments.add_text("FILE", path,
+                           "the .tar.gz file to create, or \"-\" to print the report as text");
+        conf.declare(arguments);
+    }
+
+    Output run(Context& context) override {
+        const admin::Session& session = context.session;
+        if (::isatty(STDERR_FILENO))
+            fmt::print(
+                stderr,
+                "assentctl: collecting information from assentd, corosync and the journal\n");
+        ReportFiles files;
+        CommandCollector collector(session.timeout_s);
+        start_host_queries(collector);
+        const ReportCoverage coverage = add_statuses(session, files);
+        start_node_queries(session, conf,
+                           coverage.groups.empty() ? std::vector{session.group} : coverage.groups,
+                           collector);
+        collector.finish(files);
+        files["corosync.conf"] = redact_secrets(read_file_or_error(conf.corosync));
+        files["assent.conf"] = redact_secrets(read_file_or_error(conf.assent));
+        files["last-settings.conf"] =
+            redact_secrets(read_file_or_error("/var/lib/assent/last-settings.conf"));
+        files["corosync-cmap.txt"] = redact_secrets(files["corosync-cmap.txt"]);
+        if (path == "-") return {concatenate_files(files)};
+        write_report(files, path);
+        const std::string statuses =
+            coverage.nodes.empty()
+                ? "no status, because assentd did not respond"
+                : fmt::format("the status of nodes {}", fmt::join(coverage.nodes, ", "));
+        return {fmt::format("done: {} contains the logs and configuration of this host and {}. It "
+                            "includes names and addresses, but no keys or application data\n",
+                            path, statuses),
+                {{"file", path}, {"nodes", coverage.nodes}}};
+    }
+};
+
 }  // namespace
 
 std::string redact_secrets(const std::string& text) {
@@ -190,40 +236,6 @@ std::string redact_secrets(const std::string& text) {
     return out;
 }
 
-CommandOutput run_report(const CommandLine& options, CommandContext& context) {
-    if (::isatty(STDERR_FILENO))
-        fmt::print(stderr,
-                   "assentctl: collecting information from assentd, corosync and the journal\n");
-    ReportFiles files;
-    CommandCollector collector(options.timeout_s);
-    start_host_queries(collector);
-    const ReportCoverage coverage = add_statuses(context, files);
-    start_node_queries(options,
-                       coverage.groups.empty() ? std::vector{options.group} : coverage.groups,
-                       collector);
-    collector.finish(files);
-    files["corosync.conf"] = redact_secrets(read_file_or_error(options.corosync_conf));
-    files["assent.conf"] = redact_secrets(read_file_or_error(options.assent_conf));
-    files["last-settings.conf"] =
-        redact_secrets(read_file_or_error("/var/lib/assent/last-settings.conf"));
-    files["corosync-cmap.txt"] = redact_secrets(files["corosync-cmap.txt"]);
-    if (options.file == "-") return {ExitCode::done, concatenate_files(files), ""};
-
-    write_report(files, options.file);
-    if (options.format == OutputFormat::json)
-        return {ExitCode::done,
-                dump_json(Json{{"schema", 1}, {"file", options.file}, {"nodes", coverage.nodes}}) +
-                    "\n",
-                ""};
-    const std::string statuses =
-        coverage.nodes.empty()
-            ? "no status, because assentd did not respond"
-            : fmt::format("the status of nodes {}", fmt::join(coverage.nodes, ", "));
-    return {ExitCode::done,
-            fmt::format("done: {} contains the logs and configuration of this host and {}. It "
-                        "includes names and addresses, but no keys or application data\n",
-                        options.file, statuses),
-            ""};
-}
+std::unique_ptr<Command> make_report() { return std::make_unique<Report>(); }
 
 }  // namespace assent::ctl

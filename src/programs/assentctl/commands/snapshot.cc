@@ -1,4 +1,3 @@
-// Transfers snapshots between a file and assentd.
 #include "programs/assentctl/commands/snapshot.h"
 
 #include <fmt/format.h>
@@ -10,7 +9,7 @@
 
 #include "base/hex.h"
 #include "admin/archive.h"
-#include "programs/assentctl/commands/daemon_access.h"
+#include "programs/assentctl/table.h"
 
 namespace assent::ctl {
 namespace {
@@ -66,26 +65,6 @@ pb::Reply run_transfer(lib::Client& client, pb::Request request, TransferDeadlin
     return std::move(*final_reply);
 }
 
-std::string format_snapshot_cluster_id(const SnapshotHeader& header) {
-    return format_hex(header.cluster_high) + format_hex(header.cluster_low);
-}
-
-CommandOutput format_snapshot_header(const SnapshotHeader& header, const char* label,
-                                     const CommandLine& options) {
-    if (options.format == OutputFormat::json) {
-        const Json json{
-            {"schema", 1},           {"file", options.file},
-            {"group", header.group}, {"cluster_id", format_snapshot_cluster_id(header)},
-            {"index", header.index}, {"fencing_number", header.history.fencing_number},
-            {"bytes", header.bytes}, {"checksum", fmt::format("{:08x}", header.checksum)}};
-        return {ExitCode::done, dump_json(json) + "\n", ""};
-    }
-    return {ExitCode::done,
-            fmt::format("{}: group {}, index {}, {} bytes, cluster {}\n", label, header.group,
-                        header.index, header.bytes, format_snapshot_cluster_id(header)),
-            ""};
-}
-
 // Sends chunks from the offset `sent` up to `end_offset`, and advances `sent`.
 Result<void> send_chunks(lib::DaemonSession& session, const SnapshotReader& reader, uint64_t id,
                          uint64_t& sent, uint64_t end_offset) {
@@ -124,59 +103,41 @@ pb::Reply send_snapshot(lib::Client& client, TransferDeadline& time_limit,
     return reply;
 }
 
-CommandOutput run_snapshot_save(const CommandLine& options, lib::Client& client,
-                                TransferDeadline& time_limit) {
-    if (const pb::Reply connected = client.connect(time_limit.end); connected.code() != pb::DONE)
-        return format_failure(connected, options);
-    if (!options.allows_stale)
-        require_done(wait_until_current(client, time_limit), "nothing was saved");
-    return format_snapshot_header(save_snapshot(client, time_limit, options.file), "saved",
-                                  options);
-}
+struct RepairReplica : Command {
+    std::string file;
 
-CommandOutput run_snapshot_restore(const CommandLine& options, lib::Client& client,
-                                   TransferDeadline& time_limit) {
-    const admin::Archive archive = admin::open_archive(options.file);
-    // Verifying the file may have taken a long time, so count it as progress.
-    time_limit.record_progress();
-    if (const pb::Reply connected = client.connect(time_limit.end); connected.code() != pb::DONE)
-        return format_failure(connected, options);
-    const auto& [reader, header, application] = archive.require_group(options.group);
-    if (const assent_cluster_id_t cluster = client.requests.cluster();
-        !cluster.high && !cluster.low) {
-        return format_failure(ExitCode::no_majority,
+    void declare(Arguments& arguments) override {
+        arguments.add_text("FILE", file, "a backup or a snapshot; no write is undone");
+    }
+    Output run(Context& context) override {
+        TransferDeadline time_limit{context.session.deadline(), context.session.has_timeout};
+        const admin::Archive archive = admin::open_archive(file);
+        // Verifying the file may have taken a long time, so count it as progress.
+        time_limit.record_progress();
+        lib::Client& client = context.client();
+        require_done(client.connect(time_limit.end));
+        const auto& [reader, header, application] = archive.require_group(context.session.group);
+        if (const assent_cluster_id_t id = client.requests.cluster(); !id.high && !id.low)
+            return make_error(ExitCode::no_majority,
                               "this node is not part of a cluster. To return all nodes to the "
-                              "snapshot, run 'assentctl restore'",
-                              options);
+                              "snapshot, run 'assentctl restore'");
+        require_done(load_snapshot(client, time_limit, reader, header));
+        Output output = format_snapshot_header(header, "restored", file);
+        if (header.history == SnapshotHistory()) {
+            output.notes =
+                "assentctl: warning: the file does not record its history. If the cluster was "
+                "restored from a backup older than this file, this node's data is now incorrect. "
+                "In "
+                "that case, make a new backup on another node and repeat the command with it\n";
+        }
+        output.text += fmt::format(
+            "The writes after index {} in this cluster's ledger were applied again, so none of "
+            "them "
+            "was undone\n",
+            header.index);
+        return output;
     }
-    if (const pb::Reply reply = load_snapshot(client, time_limit, reader, header);
-        reply.code() != pb::DONE)
-        return format_failure(reply, options);
-    CommandOutput output = format_snapshot_header(header, "restored", options);
-    if (header.history == SnapshotHistory()) {
-        output.err =
-            "assentctl: warning: the file does not record its history. If the cluster was restored "
-            "from a backup older than this file, this node's data is now incorrect. In that case, "
-            "save a new snapshot on another node and restore it on this one\n";
-    }
-    if (options.format == OutputFormat::json) return output;
-    output.out += fmt::format(
-        "The writes after index {} in this cluster's ledger were applied "
-        "again, so none of them was undone\n",
-        header.index);
-    return output;
-}
-
-CommandOutput run_snapshot_inspect(const CommandLine& options) {
-    const admin::Archive archive = admin::open_archive(options.file);
-    CommandOutput output;
-    if (!archive.manifest.time.empty() && options.format == OutputFormat::text)
-        output.out = fmt::format("{}, with {} files of settings\n", archive.describe(),
-                                 archive.manifest.files.size());
-    for (const auto& [name, group] : archive.groups)
-        output.out += format_snapshot_header(group.header, "intact", options).out;
-    return output;
-}
+};
 
 }  // namespace
 
@@ -267,13 +228,20 @@ pb::Reply load_snapshot(lib::Client& client, TransferDeadline& time_limit,
     }
 }
 
-CommandOutput run_snapshot(const CommandLine& options, lib::Client& client, TimePoint deadline) {
-    TransferDeadline time_limit{deadline, options.has_timeout};
-    if (options.subcommand == Subcommand::snapshot_save)
-        return run_snapshot_save(options, client, time_limit);
-    if (options.subcommand == Subcommand::snapshot_restore)
-        return run_snapshot_restore(options, client, time_limit);
-    return run_snapshot_inspect(options);
+Output format_snapshot_header(const SnapshotHeader& header, const char* label,
+                              const std::string& file) {
+    const std::string cluster = format_hex(header.cluster_high) + format_hex(header.cluster_low);
+    return {fmt::format("{}: group {}, index {}, {} bytes, cluster {}\n", label, header.group,
+                        header.index, header.bytes, cluster),
+            {{"file", file},
+             {"group", header.group},
+             {"cluster_id", cluster},
+             {"index", header.index},
+             {"fencing_number", header.history.fencing_number},
+             {"bytes", header.bytes},
+             {"checksum", fmt::format("{:08x}", header.checksum)}}};
 }
+
+std::unique_ptr<Command> make_repair_replica() { return std::make_unique<RepairReplica>(); }
 
 }  // namespace assent::ctl

@@ -1,7 +1,7 @@
-// Implements `assentctl snapshot save`, `restore` and `inspect`.
+// Transfers snapshots between a file and assentd.
 #pragma once
 
-#include "programs/assentctl/commands/commands.h"
+#include "programs/assentctl/output/output.h"
 #include "base/snapshot_file.h"
 
 namespace assent::ctl {
@@ -44,8 +44,8 @@ pb::SnapshotRestoreRequest describe_snapshot(const SnapshotHeader& header);
 pb::Reply load_snapshot(lib::Client& client, TransferDeadline& time_limit,
                         const SnapshotReader& reader, const SnapshotHeader& header);
 
-// Runs the selected snapshot subcommand. Unless --timeout was given, `deadline` applies only to
-// connecting, and a transfer fails only after a minute without progress. Throws Failure.
-CommandOutput run_snapshot(const CommandLine& options, lib::Client& client, TimePoint deadline);
+// Describes the snapshot of one group in `file`. The text starts with `label`.
+Output format_snapshot_header(const SnapshotHeader& header, const char* label,
+                              const std::string& file);
 
 }  // namespace assent::ctl

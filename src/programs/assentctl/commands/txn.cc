@@ -3,29 +3,23 @@
 #include <fcntl.h>
 #include <fmt/format.h>
 
-#include <charconv>
 #include <cstring>
-#include <nlohmann/json.hpp>
 
 #include "base/hex.h"
 #include "kv/write.h"
+#include "programs/assentctl/table.h"
 
 namespace assent::ctl {
 namespace {
 
 using Words = std::vector<std::string>;
 
-template <typename Number>
-bool parse_integer(std::string_view text, Number& number, int base = 10) {
-    const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), number, base);
-    return error == std::errc() && end == text.data() + text.size();
-}
-
 // Decodes the escape sequence at the start of `rest`, which follows a backslash. Appends the byte
 // to `word` and removes the sequence from `rest`. Returns false if the sequence is invalid.
 bool consume_escape(std::string_view& rest, std::string& word) {
     uint8_t byte = 0;
-    if (rest.size() >= 3 && rest[0] == 'x' && parse_integer(rest.substr(1, 2), byte, 16)) {
+    if (rest.size() >= 3 && rest[0] == 'x' &&
+        Arguments::parse_number(rest.substr(1, 2), byte, 16)) {
         word += char(byte);
         rest.remove_prefix(3);
         return true;
@@ -100,7 +94,7 @@ Result<pb::KvOp> parse_op(Words words) {
     uint64_t number = 0;
     const bool takes_number = std::strcmp(syntax->argument, " NUMBER") == 0;
     if (words.size() != (*syntax->argument ? 3u : 2u) ||
-        (takes_number && !parse_integer(words[2], number)))
+        (takes_number && !Arguments::parse_number(words[2], number)))
         return Error{
             fmt::format("invalid arguments: expected '{} KEY{}'. Enclose arguments that contain "
                         "spaces in double quotes",
@@ -111,40 +105,51 @@ Result<pb::KvOp> parse_op(Words words) {
     return op;
 }
 
-// Sends the transaction, and formats its outcome and the values that it read.
-CommandOutput submit_txn(const pb::KvWrite& txn, const CommandLine& options,
-                         CommandContext& context) {
-    pb::Reply reply = context.send_request(lib::make_write_request(txn.SerializeAsString()));
-    lib::set_error_from_txn_result(reply);
-    pb::KvResult result;
-    result.ParseFromString(reply.result());
-    CommandOutput output = format_write_reply(reply, options);
-    Json read_items = Json::array();
-    int next_item = 0;
-    for (const pb::KvOp& op : txn.txn().ops()) {
-        const bool has_version = op.kind() == pb::KvOp::GET_VERSION;
-        if ((!has_version && op.kind() != pb::KvOp::GET) || next_item == result.items_size())
-            continue;
-        const pb::KvItem& item = result.items(next_item++);
-        Json& item_json = read_items.emplace_back(Json::object());
-        add_bytes(item_json, "key", item.key());
-        item.has_value() ? add_bytes(item_json, "value", item.value())
-                         : void(item_json["value"] = nullptr);
-        if (has_version) item_json["version"] = item.version();
-        output.out += escape_text(item.key()) +
-                      (has_version ? fmt::format("\t{}", item.version()) : "") +
-                      (item.has_value() ? "\t" + escape_text(item.value()) : "") + "\n";
+struct Txn : Command {
+    std::string path;
+
+    void declare(Arguments& arguments) override {
+        arguments.add_text("FILE", path,
+                           "a file with one operation per line (see assent_claims(7)), or \"-\" "
+                           "for standard input");
     }
-    if (options.format == OutputFormat::text) return output;
-    Json json = write_reply_to_json(reply, options);
-    if (options.subcommand == Subcommand::txn) {
-        json["failed_operation"] =
-            result.failed_operation() ? Json(result.failed_operation()) : Json();
-        json["found"] = read_items;
+    bool is_write() const override { return true; }
+
+    Output run(Context& context) override {
+        const Fd file(path == "-" ? -1 : ::open(path.c_str(), O_RDONLY | O_CLOEXEC));
+        if (path != "-" && !file)
+            throw Failure(fmt::format("cannot open {}: {}", path, std::strerror(errno)));
+        const Result<pb::KvTxn> txn = parse_txn(
+            file ? read_all(file.get(), context.session.deadline()) : context.read_input());
+        if (!txn) throw Failure(txn.error(), int(ExitCode::bad_data));
+        pb::KvWrite write;
+        *write.mutable_txn() = *txn;
+        pb::Reply reply = context.send_write(write.SerializeAsString());
+        lib::set_error_from_txn_result(reply);
+        pb::KvResult result;
+        result.ParseFromString(reply.result());
+        Output output = format_write_reply(reply, context);
+        output.json["failed_operation"] = number_or_null(result.failed_operation());
+        output.json["found"] = Json::array();
+        int next_item = 0;
+        for (const pb::KvOp& op : txn->ops()) {
+            const bool has_version = op.kind() == pb::KvOp::GET_VERSION;
+            if ((has_version || op.kind() == pb::KvOp::GET) && next_item < result.items_size())
+                add_item(result.items(next_item++), has_version, output);
+        }
+        return output;
     }
-    output.out = dump_json(json) + "\n";
-    return output;
-}
+
+    static void add_item(const pb::KvItem& item, bool has_version, Output& output) {
+        Json& json = output.json["found"].emplace_back();
+        add_bytes(json, "key", item.key());
+        add_bytes(json, "value", item.has_value() ? std::optional(item.value()) : std::nullopt);
+        if (has_version) json["version"] = item.version();
+        output.text += escape_text(item.key()) +
+                       (has_version ? fmt::format("\t{}", item.version()) : "") +
+                       (item.has_value() ? "\t" + escape_text(item.value()) : "") + "\n";
+    }
+};
 
 }  // namespace
 
@@ -159,7 +164,7 @@ std::string format_lease(uint64_t secret) { return format_hex(secret); }
 
 uint64_t parse_lease(std::string_view text) {
     uint64_t secret = 0;
-    return text.size() == 16 && parse_integer(text, secret, 16) ? secret : 0;
+    return text.size() == 16 && Arguments::parse_number(text, secret, 16) ? secret : 0;
 }
 
 Result<pb::KvTxn> parse_txn(std::string_view text) {
@@ -180,43 +185,6 @@ Result<pb::KvTxn> parse_txn(std::string_view text) {
     return txn;
 }
 
-CommandOutput run_txn(const CommandLine& options, CommandContext& context) {
-    const Fd file(options.file == "-" ? -1 : ::open(options.file.c_str(), O_RDONLY | O_CLOEXEC));
-    if (options.file != "-" && !file)
-        return format_failure(ExitCode::error,
-                              fmt::format("cannot open {}: {}", options.file, std::strerror(errno)),
-                              options, true);
-    const auto deadline =
-        Clock::now() + std::chrono::milliseconds(int64_t(options.timeout_s * 1000));
-    const auto text = file ? read_all(file.get(), deadline, 2u << 20) : context.read_input();
-    if (const auto* error = std::get_if<InputError>(&text))
-        return format_failure(error->code, error->reason, options, true);
-    Result<pb::KvTxn> txn = parse_txn(std::get<std::string>(text));
-    if (!txn) return format_failure(ExitCode::bad_data, txn.error(), options, true);
-    pb::KvWrite write;
-    *write.mutable_txn() = std::move(*txn);
-    return submit_txn(write, options, context);
-}
-
-CommandOutput run_leased_put(const CommandLine& options, CommandContext& context) {
-    pb::KvWrite write;
-    pb::KvOp& put = *write.mutable_txn()->add_ops();
-    put.set_kind(pb::KvOp::PUT);
-    put.set_key(options.key);
-    put.set_value(options.value);
-    put.set_lease(parse_lease(options.lease));
-    if (!put.lease()) {
-        uint32_t ttl_s = 0;
-        if (!parse_integer(options.lease, ttl_s) || ttl_s < 1 || ttl_s > 604'800)
-            return format_failure(ExitCode::usage,
-                                  "invalid value for --lease: expected a number of seconds from 1 "
-                                  "to 604800, or a lease ID of 16 hexadecimal digits",
-                                  options, true);
-        put.set_lease(lib::generate_lease_secret());
-        write.mutable_txn()->mutable_open()->set_secret(put.lease());
-        write.mutable_txn()->mutable_open()->set_ttl_ms(ttl_s * 1000);
-    }
-    return submit_txn(write, options, context);
-}
+std::unique_ptr<Command> make_txn() { return std::make_unique<Txn>(); }
 
 }  // namespace assent::ctl

@@ -1,8 +1,7 @@
-// Implements `assentctl txn` and `assentctl put --lease`, both of which send a transaction.
+// The syntax of transactions and leases.
 #pragma once
 
-#include "base/failure.h"
-#include "programs/assentctl/commands/commands.h"
+#include "programs/assentctl/output/output.h"
 #include "proto/kv.pb.h"
 
 namespace assent::ctl {
@@ -16,8 +15,5 @@ const char* op_name(pb::KvOp::Kind kind);
 std::string format_lease(uint64_t secret);
 // Parses the output of format_lease(). Returns 0 if `text` is malformed.
 uint64_t parse_lease(std::string_view text);
-
-CommandOutput run_txn(const CommandLine& options, CommandContext& context);
-CommandOutput run_leased_put(const CommandLine& options, CommandContext& context);
 
 }  // namespace assent::ctl

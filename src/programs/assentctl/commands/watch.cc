@@ -3,12 +3,10 @@
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <cerrno>
-#include <cstring>
-#include <nlohmann/json.hpp>
 
 #include "kv/write.h"
 #include "programs/assentctl/commands/txn.h"
+#include "programs/assentctl/table.h"
 
 namespace assent::ctl {
 namespace {
@@ -17,15 +15,6 @@ constexpr std::chrono::seconds kConnectTimeout(5);
 
 const char* write_kind_name(kv::WriteKind kind) {
     return kind == kv::WriteKind::put ? "put" : kind == kv::WriteKind::del ? "del" : "cas";
-}
-
-void add_bytes_or_null(Json& json, const std::string& name,
-                       const std::optional<std::string_view>& bytes) {
-    if (bytes) {
-        add_bytes(json, name, *bytes);
-    } else {
-        json[name] = nullptr;
-    }
 }
 
 // Returns one line of text. It starts with the position, if there is one, and the index.
@@ -43,13 +32,13 @@ std::string format_json_line(const WatchedEntry& entry, const Json& members) {
 }
 
 std::string format_kv_write(const WatchedEntry& entry, const kv::Write& write,
-                            const CommandLine& options) {
+                            const WatchFormat& format) {
     const bool is_cas = write.kind == kv::WriteKind::cas;
-    if (options.format == OutputFormat::json) {
+    if (format.is_json) {
         Json json{{"write", write_kind_name(write.kind)}};
         add_bytes(json, "key", write.key);
-        if (is_cas) add_bytes_or_null(json, "old", write.old_value);
-        if (write.kind != kv::WriteKind::del) add_bytes_or_null(json, "value", write.value);
+        if (is_cas) add_bytes(json, "old", write.old_value);
+        if (write.kind != kv::WriteKind::del) add_bytes(json, "value", write.value);
         return format_json_line(entry, json);
     }
     std::string line = std::string(write_kind_name(write.kind)) + "\t" + escape_text(write.key);
@@ -63,9 +52,9 @@ std::string format_kv_write(const WatchedEntry& entry, const kv::Write& write,
 // transaction changes a key with the watched prefix. A lease is shown as a hash, because watchers
 // do not receive its secret.
 std::string format_txn_write(const WatchedEntry& entry, const pb::KvTxn& txn,
-                             const CommandLine& options) {
-    const auto changes_watched_key = [&options](const pb::KvOp& op) {
-        return op.kind() >= pb::KvOp::PUT && op.key().starts_with(options.key);
+                             const WatchFormat& format) {
+    const auto changes_watched_key = [&format](const pb::KvOp& op) {
+        return op.kind() >= pb::KvOp::PUT && op.key().starts_with(format.prefix);
     };
     if (std::none_of(txn.ops().begin(), txn.ops().end(), changes_watched_key)) return {};
     std::string text;
@@ -86,13 +75,13 @@ std::string format_txn_write(const WatchedEntry& entry, const pb::KvTxn& txn,
                                         (has_number ? "\t" + std::to_string(op.number()) : "") +
                                         (op.lease() ? "\t" + format_lease(op.lease()) : ""));
     }
-    if (options.format == OutputFormat::text) return text;
+    if (!format.is_json) return text;
     return format_json_line(entry, {{"write", "txn"}, {"ops", ops}});
 }
 
 std::string format_raw_write(const WatchedEntry& entry, std::string_view data,
-                             const CommandLine& options) {
-    if (options.format == OutputFormat::text) return format_text_line(entry, escape_text(data));
+                             const WatchFormat& format) {
+    if (!format.is_json) return format_text_line(entry, escape_text(data));
     Json json;
     add_bytes(json, "data", data);
     return format_json_line(entry, json);
@@ -101,103 +90,110 @@ std::string format_raw_write(const WatchedEntry& entry, std::string_view data,
 // Returns the line for a key that was deleted because its lease ended, or an empty string if the
 // key does not match the prefix.
 std::string format_deleted_key(const WatchedEntry& entry, std::string_view key,
-                               const CommandLine& options) {
-    if (!key.starts_with(options.key)) return {};
-    if (options.format == OutputFormat::text)
-        return format_text_line(entry, "del\t" + escape_text(key));
+                               const WatchFormat& format) {
+    if (!key.starts_with(format.prefix)) return {};
+    if (!format.is_json) return format_text_line(entry, "del\t" + escape_text(key));
     Json json{{"write", "del"}};
     add_bytes(json, "key", key);
     json["cause"] = "lease";
     return format_json_line(entry, json);
 }
 
-std::string format_unknown_deletions(const WatchedEntry& entry, const CommandLine& options) {
+std::string format_unknown_deletions(const WatchedEntry& entry, const WatchFormat& format) {
     const std::string reason =
         "one or more leases ended, but this node cannot determine which keys, if any, were deleted "
         "with them. "
         "Read the keys again";
-    if (options.format == OutputFormat::text) return format_text_line(entry, "unknown\t" + reason);
+    if (!format.is_json) return format_text_line(entry, "unknown\t" + reason);
     return format_json_line(entry, {{"write", "unknown"}, {"cause", "lease"}, {"reason", reason}});
 }
 
-// Subscribes to confirmed writes and prints the events.
-class WatchPrinter {
-  public:
-    WatchPrinter(const CommandLine& options, const std::function<bool(const std::string&)>& emit)
-        : options_(options), emit_(emit) {}
+// Prints confirmed writes as they occur, and continues across restarts of assentd.
+struct Watch : Command {
+    WatchFormat format;
+    lib::WatchPosition start;
+    bool prints_positions = false;
+    uint64_t limit = 0;
 
-    CommandOutput run(lib::Client& client, TimePoint deadline) {
-        const pb::Reply connected =
-            client.connect(std::min<TimePoint>(deadline, Clock::now() + kConnectTimeout));
-        if (connected.code() != pb::DONE) return format_failure(connected, options_);
+    void declare(Arguments& arguments) override {
+        arguments.add_text("[PREFIX]", format.prefix, "print only the keys that start with PREFIX");
+        arguments.add("--from START", "start at this index, or after this position (default: now)",
+                      [this](const std::string& text) {
+                          start = lib::WatchPosition::parse(text).value_or(lib::WatchPosition());
+                          if (!start.from)
+                              Arguments::reject_value(
+                                  text, "a positive integer or a position printed by --positions");
+                      });
+        arguments.add_flag("--positions", prints_positions,
+                           "include a position in each line, for use with --from");
+        arguments.add_number("--limit N", limit, "exit after N writes");
+        arguments.add_flag("--raw", format.is_raw,
+                           "print writes without decoding them; works with any application");
+    }
+
+    Output run(Context& context) override {
+        const TimePoint deadline =
+            context.session.has_timeout ? context.session.deadline() : TimePoint::max();
+        lib::Client& client = context.client();
+        require_done(client.connect(std::min<TimePoint>(deadline, Clock::now() + kConnectTimeout)));
+        format.is_json = context.is_json();
+        emit_ = context.emit;
         const auto callback = [](assent_handle_t, const assent_watched_t* event, void* self) {
-            static_cast<WatchPrinter*>(self)->handle_event(*event);
+            static_cast<Watch*>(self)->handle_event(*event);
         };
-        client.watches.add({.position = lib::WatchPosition::parse(options_.from).value(),
-                            .reports_positions = options_.print_positions,
-                            .reports_deleted_keys = !options_.raw},
+        client.watches.add({.position = start,
+                            .reports_positions = prints_positions,
+                            .reports_deleted_keys = !format.is_raw},
                            callback, this);
-        client.run(deadline, [this] { return is_finished_; });
-        return std::move(output_);
+        client.run(deadline, [this] { return output_.has_value(); });
+        return output_.value_or(Output());
     }
 
   private:
-    WatchedEntry to_watched_entry(const assent_watched_t& event) const {
-        return {event.index, options_.print_positions ? event.position : ""};
-    }
-
     void handle_event(const assent_watched_t& event) {
-        if (is_finished_) return;
+        if (output_) return;
+        const auto to_entry = [&] {
+            return WatchedEntry{event.index, prints_positions ? event.position : ""};
+        };
         if (event.event == ASSENT_WATCH_ENDED) {
-            is_finished_ = true;
-            output_ = format_failure(to_exit_code(event.code), event.reason, options_);
+            output_ = make_error(to_exit_code(event.code), event.reason);
         } else if (event.event == ASSENT_WATCH_DELETED_UNKNOWN) {
-            pending_text_ += format_unknown_deletions(to_watched_entry(event), options_);
+            pending_text_ += format_unknown_deletions(to_entry(), format);
         } else if (event.event == ASSENT_WATCH_WRITE || event.event == ASSENT_WATCH_DELETED) {
             const std::string_view data(static_cast<const char*>(event.data), event.length);
-            const std::string line =
-                event.event == ASSENT_WATCH_WRITE
-                    ? format_watched_write(to_watched_entry(event), data, options_)
-                    : format_deleted_key(to_watched_entry(event), data, options_);
+            const std::string line = event.event == ASSENT_WATCH_WRITE
+                                         ? format_watched_write(to_entry(), data, format)
+                                         : format_deleted_key(to_entry(), data, format);
             pending_text_ += line;
-            is_finished_ = !line.empty() && ++printed_count_ == options_.limit;
+            if (!line.empty() && ++printed_count_ == limit) output_.emplace();
         }
         // Buffer the output until the end of a batch of events, so that each batch needs only one
         // write.
-        if ((is_finished_ || event.event == ASSENT_WATCH_PROGRESS) && !pending_text_.empty() &&
-            !emit_(std::exchange(pending_text_, {}))) {
-            is_finished_ = true;
-            output_ = format_failure(ExitCode::error,
-                                     fmt::format("cannot write to standard output: {}",
-                                                 std::strerror(errno)),
-                                     options_);
-        }
+        if ((output_ || event.event == ASSENT_WATCH_PROGRESS) && !pending_text_.empty() &&
+            !emit_(std::exchange(pending_text_, {})))
+            output_ = make_print_error();
     }
 
-    const CommandLine& options_;
-    const std::function<bool(const std::string&)>& emit_;
+    std::function<bool(const std::string&)> emit_;
     std::string pending_text_;
     uint64_t printed_count_ = 0;
-    bool is_finished_ = false;
-    CommandOutput output_;
+    // It is set once the watch has ended.
+    std::optional<Output> output_;
 };
 
 }  // namespace
 
 std::string format_watched_write(const WatchedEntry& entry, std::string_view data,
-                                 const CommandLine& options) {
-    if (options.raw) return format_raw_write(entry, data, options);
+                                 const WatchFormat& format) {
+    if (format.is_raw) return format_raw_write(entry, data, format);
     const auto decoded = kv::decode_write(data);
     if (!decoded)
-        return options.key.empty() ? format_raw_write(entry, data, options) : std::string();
-    if (decoded->parsed) return format_txn_write(entry, decoded->parsed->txn(), options);
-    if (decoded->key.substr(0, options.key.size()) != options.key) return {};
-    return format_kv_write(entry, *decoded, options);
+        return format.prefix.empty() ? format_raw_write(entry, data, format) : std::string();
+    if (decoded->parsed) return format_txn_write(entry, decoded->parsed->txn(), format);
+    if (decoded->key.substr(0, format.prefix.size()) != format.prefix) return {};
+    return format_kv_write(entry, *decoded, format);
 }
 
-CommandOutput run_watch(const CommandLine& options, lib::Client& client, TimePoint deadline,
-                        const std::function<bool(const std::string&)>& emit) {
-    return WatchPrinter(options, emit).run(client, deadline);
-}
+std::unique_ptr<Command> make_watch() { return std::make_unique<Watch>(); }
 
 }  // namespace assent::ctl

@@ -1,14 +1,18 @@
-// Implements `assentctl watch`, which prints confirmed writes as they occur and continues across
-// restarts of assentd.
+// Formats the lines of `assentctl watch`.
 #pragma once
 
-#include <functional>
+#include <cstdint>
 #include <string>
 #include <string_view>
 
-#include "programs/assentctl/commands/commands.h"
-
 namespace assent::ctl {
+
+struct WatchFormat {
+    // Only the keys with this prefix are printed.
+    std::string prefix{};
+    bool is_raw = false;
+    bool is_json = false;
+};
 
 // Identifies the ledger entry that a line of output describes.
 struct WatchedEntry {
@@ -17,14 +21,8 @@ struct WatchedEntry {
     std::string_view position;
 };
 
-// Returns the output for the write in `data`, or an empty string if the write does not match the
-// key prefix.
+// Returns the output for the write in `data`, or an empty string if it does not match the prefix.
 std::string format_watched_write(const WatchedEntry& entry, std::string_view data,
-                                 const CommandLine& options);
-
-// Prints writes through `emit` until `deadline` passes, CommandLine::limit is reached, or `emit`
-// returns false. Pass TimePoint::max() for no deadline.
-CommandOutput run_watch(const CommandLine& options, lib::Client& client, TimePoint deadline,
-                        const std::function<bool(const std::string&)>& emit);
+                                 const WatchFormat& format);
 
 }  // namespace assent::ctl

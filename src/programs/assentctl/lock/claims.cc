@@ -10,13 +10,13 @@
 
 #include <csignal>
 #include <cstring>
-#include <nlohmann/json.hpp>
 
 #include "programs/assentctl/commands/txn.h"
 #include "programs/assentctl/lock/command_guard.h"
 #include "programs/assentctl/lock/job_control.h"
 #include "programs/assentctl/lock/once_per.h"
 #include "programs/assentctl/output/table.h"
+#include "programs/assentctl/table.h"
 
 namespace assent::ctl {
 namespace {
@@ -50,22 +50,22 @@ class SignalReceiver : lib::Reactor::Source {
     ~SignalReceiver() { reactor_.remove(fd_.get()); }
     // Returns the first signal received other than SIGCHLD, or 0.
     int first_signal() const { return first_signal_; }
-    CommandOutput interrupted_output() const { return {ExitCode(128 + first_signal_), "", ""}; }
+    Output interrupted_output() const { return {.code = ExitCode(128 + first_signal_)}; }
     // Returns `result_output`, unless it reports a SIGINT that this process received. In that case,
     // the process kills itself with SIGINT, because a shell that sees a normal exit assumes that
     // Ctrl-C was handled and continues its script. A session leader always returns, because it does
     // not share its terminal with a shell.
-    CommandOutput exit_with(CommandOutput result_output) const {
+    Output exit_with(Output result_output) const {
         if (!is_interrupted_ || result_output.code != ExitCode(128 + SIGINT) ||
             ::getsid(0) == ::getpid())
             return result_output;
-        std::fputs(result_output.err.c_str(), stderr);
+        std::fputs(result_output.notes.c_str(), stderr);
         sigset_t interrupt;
         sigemptyset(&interrupt);
         sigaddset(&interrupt, SIGINT);
         ::sigprocmask(SIG_UNBLOCK, &interrupt, nullptr);
         ::raise(SIGINT);
-        return {result_output.code, "", ""};
+        return {.code = result_output.code};
     }
     std::function<void(int signal)> on_signal;
 
@@ -139,8 +139,8 @@ void print_unless_blocked(const char* text) {
 
 // Waits until a session with assentd is established, in case the daemon has not started yet.
 // Returns nullopt on success.
-std::optional<CommandOutput> wait_for_daemon(const CommandLine& options, lib::Client& client,
-                                             TimePoint deadline, const SignalReceiver& signals) {
+std::optional<Output> wait_for_daemon(lib::Client& client, TimePoint deadline,
+                                      const SignalReceiver& signals) {
     // Just after startup, assentd briefly denies access to users whose permissions it has not
     // loaded yet.
     constexpr std::chrono::seconds kStartupDenialPeriod{3};
@@ -162,38 +162,63 @@ std::optional<CommandOutput> wait_for_daemon(const CommandLine& options, lib::Cl
     }
     if (signals.first_signal()) return signals.interrupted_output();
     if (session.up()) return {};
-    return format_failure(to_exit_code(session.code()), session.reason(), options);
+    return make_error(to_exit_code(session.code()), session.reason());
+}
+
+// The arguments that `claim`, `lock` and `lease grant` share.
+struct ClaimTerms {
+    // It is empty for a lease without a claim.
+    std::string name;
+    std::string holder;
+    double ttl_s = 10;
+    bool no_wait = false;
+
+    void declare_lease(Arguments& arguments) {
+        arguments.add_seconds("--ttl SECONDS", ttl_s,
+                              "the time from the last renewal until expiry; the holder must stop "
+                              "if it cannot renew within half that time",
+                              1, 604800);
+        arguments.add_text("--holder TEXT", holder,
+                           "a human-readable name for the holder (default: program, PID and host)");
+    }
+    void declare_claim(Arguments& arguments) {
+        declare_lease(arguments);
+        arguments.add_flag("--no-wait", no_wait, "exit with code 108 if the claim is already held");
+    }
+};
+
+void add_scope_option(Arguments& arguments, std::string& scope, const char* help) {
+    arguments.add_choice("--ends-with", scope, help,
+                         {std::begin(kLeaseScopeNames), std::end(kLeaseScopeNames)});
 }
 
 // Returns nullopt if this process has won the right to run the command in the current interval.
-std::optional<CommandOutput> compete_for_interval(const CommandLine& options, lib::Client& client,
-                                                  TimePoint deadline,
-                                                  const SignalReceiver& signals) {
+std::optional<Output> compete_for_interval(const ClaimTerms& terms, uint32_t interval_s,
+                                           Context& context, const SignalReceiver& signals) {
+    lib::Client& client = context.client();
+    TimePoint deadline = context.session.deadline();
     constexpr std::chrono::seconds kAttemptTimeout{5};
     constexpr std::chrono::milliseconds kRetryDelay{200};
     const int64_t now_s = wall_now_ms() / 1000;
     const uint64_t token = lib::generate_lease_secret();
     // Wait only until the end of the interval. Otherwise, callers from successive intervals would
     // pile up during an outage.
-    const std::chrono::seconds interval_left(options.once_per_interval_s -
-                                             now_s % options.once_per_interval_s);
-    if (!options.no_wait && !options.has_timeout)
+    const std::chrono::seconds interval_left(interval_s - now_s % interval_s);
+    if (!terms.no_wait && !context.session.has_timeout)
         deadline = std::max(deadline, Clock::now() + interval_left);
-    if (!options.no_wait) {
-        if (auto failure = wait_for_daemon(options, client, deadline, signals)) return failure;
+    if (!terms.no_wait) {
+        if (auto failure = wait_for_daemon(client, deadline, signals)) return failure;
     }
-    CommandContext context{[&](pb::Request request) {
-                               return client.call(std::move(request),
-                                                  std::min(deadline,
-                                                           Clock::now() + kAttemptTimeout));
-                           },
-                           false, nullptr};
+    const auto send = [&](pb::Request request) {
+        return client.call(std::move(request), std::min(deadline, Clock::now() + kAttemptTimeout));
+    };
     for (;;) {
-        std::optional<CommandOutput> result = try_acquire_interval(options, context, now_s, token);
+        std::optional<Output> result =
+            try_acquire_interval(terms.name, interval_s, send, now_s, token);
         const std::set<ExitCode> transient{ExitCode::unreachable, ExitCode::busy,
                                            ExitCode::no_majority, ExitCode::unknown,
                                            ExitCode::no_master,   ExitCode::timed_out};
-        if (!result || !transient.contains(result->code) || options.no_wait ||
+        if (!result || !transient.contains(result->code) || terms.no_wait ||
             Clock::now() + kRetryDelay >= deadline)
             return result;
         if (client.run(Clock::now() + kRetryDelay, [&] { return signals.first_signal() != 0; }))
@@ -204,21 +229,22 @@ std::optional<CommandOutput> compete_for_interval(const CommandLine& options, li
 // Manages the claim or client lease of this command, from the request until the release.
 class ClaimHandle {
   public:
-    ClaimHandle(const CommandLine& options, lib::Client& client, pb::KvEndsWith lease_scope,
+    ClaimHandle(const ClaimTerms& terms, Context& context, pb::KvEndsWith lease_scope,
                 const LeaseOwner* owner = nullptr)
-        : options_(options), client_(client), owner_(owner),
-          is_nested_(is_inside_lock(options.group, options.key)) {
-        open_request_.set_claim(options.key);
-        open_request_.set_holder(options.holder);
-        open_request_.set_ttl_ms(uint32_t(options.ttl_s * 1000));
+        : terms_(terms), session_(context.session), client_(context.client()), owner_(owner),
+          is_nested_(is_inside_lock(session_.group, terms.name)) {
+        open_request_.set_claim(terms.name);
+        open_request_.set_holder(terms.holder);
+        open_request_.set_ttl_ms(uint32_t(terms.ttl_s * 1000));
         open_request_.set_ends_with(lease_scope);
-        open_request_.set_no_wait(options.no_wait || is_nested_);
+        open_request_.set_no_wait(terms.no_wait || is_nested_);
         open_request_.mutable_owner()->set_pid(owner ? uint32_t(owner->pid()) : 0);
     }
 
     // Requests the claim and waits for it. Returns nullopt once the claim is held, or the error
     // output if it cannot be acquired.
-    std::optional<CommandOutput> wait(TimePoint deadline, const SignalReceiver& signals) {
+    std::optional<Output> wait(const SignalReceiver& signals) {
+        const TimePoint deadline = session_.deadline();
         if (auto failure = connect(deadline, signals)) return failure;
         claim_ = client_.claims.acquire(open_request_);
         // If less than a fifth of the ttl is left, wait for the next renewal.
@@ -228,7 +254,7 @@ class ClaimHandle {
                                                             int64_t(open_request_.ttl_ms()) * 200;
             return signals.first_signal() || is_usable || state().stage == Stage::ended;
         };
-        if (options_.no_wait || options_.has_timeout || options_.key.empty()) {
+        if (terms_.no_wait || session_.has_timeout || terms_.name.empty()) {
             client_.run(deadline, is_finished);
         } else if (!client_.run(Clock::now() + kWaitNoticeDelay, is_finished)) {
             if (::isatty(STDERR_FILENO))
@@ -238,24 +264,24 @@ class ClaimHandle {
         const lib::ClaimState current = state();
         if (is_usable && !signals.first_signal()) return {};
         if (current.stage == Stage::ended && current.code == pb::COMPARE_FAILED && is_nested_)
-            return {
-                {ExitCode::compare_failed, "",
-                 fmt::format(
-                     "assentctl: cannot take the claim {}: an enclosing 'assentctl lock' holds it "
-                     "until this process exits. Remove the nested lock, or use a different name\n",
-                     escape_text(options_.key))}};
+            return make_plain_error(
+                ExitCode::compare_failed,
+                fmt::format(
+                    "cannot take the claim {}: an enclosing 'assentctl lock' holds it until "
+                    "this process exits. Remove the nested lock, or use a different name",
+                    terms_.name));
         if (current.stage == Stage::ended)
-            return format_failure(to_exit_code(current.code), current.reason, options_);
+            return make_error(to_exit_code(current.code), current.reason);
         const std::string reason = describe_obstacle();
         const std::string release_error = release(std::chrono::seconds(1));
         const bool no_majority = current.code != pb::DONE && current.code != pb::UNKNOWN;
-        CommandOutput failure =
+        Output failure =
             signals.first_signal()
                 ? signals.interrupted_output()
-                : format_failure(no_majority ? to_exit_code(current.code) : ExitCode::timed_out,
-                                 reason, options_);
-        if (outlives_ttl() && (current.number || options_.key.empty()))
-            failure.err += release_error;
+                : make_error(no_majority ? to_exit_code(current.code) : ExitCode::timed_out,
+                             reason);
+        if (outlives_ttl() && (current.number || terms_.name.empty()))
+            failure.notes = release_error;
         return failure;
     }
     lib::ClaimState state() const {
@@ -280,25 +306,22 @@ class ClaimHandle {
         return fmt::format("assentctl: cannot release the claim: {}. {}\n",
                            escape_text(reply.reason()), consequence);
     }
-    CommandOutput format_loss() const {
+    Output format_loss() const {
         const lib::ClaimState current = state();
         const std::string reason = current.stage == Stage::ended
                                        ? current.reason
                                        : "no renewal was confirmed in time" +
                                              (current.reason.empty() ? "" : ": " + current.reason);
-        return {ExitCode::cancelled, "",
-                fmt::format("assentctl: lost the claim {}: {}\n", escape_text(options_.key),
-                            escape_text(reason))};
+        return make_plain_error(ExitCode::cancelled,
+                                fmt::format("lost the claim {}: {}", terms_.name, reason));
     }
 
   private:
-    std::optional<CommandOutput> connect(TimePoint deadline, const SignalReceiver& signals) {
-        if (!options_.no_wait && options_.subcommand != Subcommand::lease_grant)
-            return wait_for_daemon(options_, client_, options_.has_timeout ? deadline : lib::kNever,
-                                   signals);
+    std::optional<Output> connect(TimePoint deadline, const SignalReceiver& signals) {
+        if (!terms_.no_wait && !terms_.name.empty())
+            return wait_for_daemon(client_, session_.has_timeout ? deadline : lib::kNever, signals);
         const pb::Reply reply = client_.connect(deadline);
-        return reply.code() == pb::DONE ? std::nullopt
-                                        : std::optional(format_failure(reply, options_));
+        return reply.code() == pb::DONE ? std::nullopt : std::optional(make_error(reply));
     }
     bool outlives_ttl() const {
         return open_request_.ends_with() == pb::KV_HOST || open_request_.ends_with() == pb::KV_BOOT;
@@ -310,7 +333,8 @@ class ClaimHandle {
                    : reason;
     }
 
-    const CommandLine& options_;
+    const ClaimTerms& terms_;
+    const admin::Session& session_;
     lib::Client& client_;
     const LeaseOwner* const owner_;
     const bool is_nested_;
@@ -319,43 +343,37 @@ class ClaimHandle {
 };
 
 // Formats the fencing number, the lease, or both, as `claim` and `lease grant` print them.
-std::string format_granted_claim(const CommandLine& options, const lib::ClaimState& state,
-                                 bool with_lease) {
-    const bool is_claim = options.subcommand == Subcommand::claim;
-    if (options.format == OutputFormat::text)
-        return (is_claim ? std::to_string(state.number) : "") +
-               (is_claim && with_lease ? " " : "") +
-               (with_lease ? format_lease(state.secret) : "") + "\n";
-    Json json{{"schema", 1}};
-    if (is_claim) add_bytes(json, "name", options.key);
-    if (is_claim) json["fencing_number"] = state.number;
-    if (with_lease) json["lease"] = format_lease(state.secret);
-    return dump_json(json) + "\n";
+Output format_granted_claim(const std::string& name, const lib::ClaimState& state,
+                            bool with_lease) {
+    Output output;
+    if (!name.empty()) {
+        output.text = std::to_string(state.number) + (with_lease ? " " : "");
+        add_bytes(output.json, "name", name);
+        output.json["fencing_number"] = state.number;
+    }
+    if (with_lease) output.json["lease"] = format_lease(state.secret);
+    output.text += (with_lease ? format_lease(state.secret) : "") + "\n";
+    return output;
 }
 
-// Fetches, page by page, the leases of all claims whose names start with `options.key`. If
-// `with_secrets` is set, the result includes the lease secrets. If a request fails, returns the
-// error output instead.
-std::variant<pb::KvAnswer, CommandOutput> fetch_leases(const CommandLine& options,
-                                                       CommandContext& context, bool with_secrets) {
+// Fetches, page by page, the leases of all claims whose names start with `prefix`. If
+// `with_secrets` is set, the result includes the lease secrets. Throws Failure.
+pb::KvAnswer fetch_leases(const std::string& prefix, Context& context, bool with_secrets,
+                          bool needs_all_pages = true) {
     pb::KvAnswer listing;
     pb::KvQuery query;
     pb::KvClaims& filter = with_secrets ? *query.mutable_secrets() : *query.mutable_claims();
-    filter.set_prefix(options.key);
+    filter.set_prefix(prefix);
     for (;;) {
-        pb::Request request;
-        request.mutable_read()->set_query(query.SerializeAsString());
-        const pb::Reply reply = context.send_request(std::move(request));
-        if (reply.code() != pb::DONE) return format_failure(reply, options);
+        const pb::Reply reply = context.send_read(query.SerializeAsString());
+        require_done(reply);
         pb::KvAnswer page;
         if (!page.ParseFromString(reply.result()))
-            return format_failure(ExitCode::error,
-                                  "cannot parse the response. The group might not be running the "
-                                  "key-value application",
-                                  options);
+            throw Failure(
+                "cannot parse the response. The group might not be running the key-value "
+                "application");
         listing.MergeFrom(page);
-        if (options.subcommand == Subcommand::release || !page.more() || page.leases().empty())
-            return listing;
+        if (!needs_all_pages || !page.more() || page.leases().empty()) return listing;
         filter.set_after_claim(page.leases().rbegin()->terms().claim());
         filter.set_after_id(page.leases().rbegin()->id());
     }
@@ -377,7 +395,7 @@ Json claims_to_json(const pb::KvAnswer& listing) {
         if (lease.fencing_number()) add_bytes(item, "name", lease.terms().claim());
         if (lease.fencing_number()) item["fencing_number"] = lease.fencing_number();
         add_bytes(item, "holder", lease.terms().holder());
-        item["node"] = lease.terms().owner().node() ? Json(lease.terms().owner().node()) : Json();
+        item["node"] = number_or_null(lease.terms().owner().node());
         item["age_s"] = lease_age_s(lease);
         if (lease.fencing_number()) {
             item["ends_with"] = lease_scope_name(lease);
@@ -388,65 +406,142 @@ Json claims_to_json(const pb::KvAnswer& listing) {
             claims.back()["waiting"].push_back(item);
         }
     }
-    return {{"schema", 1}, {"index", listing.index()}, {"claims", claims}};
+    return {{"index", listing.index()}, {"claims", claims}};
 }
 
-}  // namespace
+Output end_lease(uint64_t secret, Context& context) {
+    return format_write_reply(context.send_write(
+                                  lib::Holder::make_release_write(secret, uint64_t(wall_now_ms()))),
+                              context);
+}
 
-CommandOutput run_claim(const CommandLine& options, lib::Reactor& reactor, lib::Client& client,
-                        TimePoint deadline, const std::function<bool(const std::string&)>& emit) {
-    const bool is_claim = options.subcommand == Subcommand::claim;
-    const std::string lease_scope = !options.lease_scope.empty() ? options.lease_scope
-                                    : is_claim                   ? "process"
-                                                                 : "session";
-    if (is_claim && options.key.empty())
-        return format_failure(ExitCode::usage, kEmptyNameError, options);
-    const bool ends_with_process = lease_scope == "process";
-    const SignalReceiver signals(reactor, {SIGTERM, SIGINT, SIGHUP});
+// Acquires a claim or a lease, prints it, and holds it for as long as `scope` or `renews` requires.
+// This function may fork, so call it before the client opens a session or starts a thread.
+Output hold_lease(const ClaimTerms& terms, const std::string& scope, bool renews,
+                  Context& context) {
+    const bool ends_with_process = scope == "process";
+    const SignalReceiver signals(context.reactor(), {SIGTERM, SIGINT, SIGHUP});
     std::optional<LeaseOwner> owner;
-    if (is_claim && ends_with_process) owner.emplace(int(options.ttl_s * 500));
-    ClaimHandle claim_handle(options, client,
-                             pb::KvEndsWith(std::find(std::begin(kLeaseScopeNames),
-                                                      std::end(kLeaseScopeNames), lease_scope) -
+    if (!terms.name.empty() && ends_with_process) owner.emplace(int(terms.ttl_s * 500));
+    ClaimHandle claim_handle(terms, context,
+                             pb::KvEndsWith(std::ranges::find(kLeaseScopeNames, scope) -
                                             kLeaseScopeNames),
                              owner ? &*owner : nullptr);
-    if (std::optional<CommandOutput> failure = claim_handle.wait(deadline, signals))
-        return *failure;
-    if (!emit(format_granted_claim(options, claim_handle.state(), !ends_with_process || !is_claim)))
-        return {ExitCode::error, "",
-                "assentctl: cannot print the result, so the claim is being released\n" +
-                    claim_handle.release()};
-    if (!ends_with_process && !options.renew) return {};
-    client.run(lib::kNever,
-               [&] { return signals.first_signal() || claim_handle.state().stage != Stage::held; });
-    if (signals.first_signal())
-        return {ExitCode::done, "", options.renew ? "" : claim_handle.release()};
+    if (std::optional<Output> failure = claim_handle.wait(signals)) return *failure;
+    if (!context.emit(
+            render(format_granted_claim(terms.name, claim_handle.state(), !owner), context).out)) {
+        Output output = make_plain_error(ExitCode::error,
+                                         "cannot print the result, so the claim is being released");
+        output.notes = claim_handle.release();
+        return output;
+    }
+    if (!ends_with_process && !renews) return {};
+    context.client().run(lib::kNever, [&] {
+        return signals.first_signal() || claim_handle.state().stage != Stage::held;
+    });
+    if (signals.first_signal()) return {.notes = renews ? "" : claim_handle.release()};
     if (owner && claim_handle.state().stage != Stage::ended) owner->linger();
     return claim_handle.format_loss();
 }
 
+struct Claim : Command {
+    static constexpr admin::Check kOtherHolder{"other-holder"};
+    ClaimTerms terms;
+    std::string scope = "process";
+    bool renews = false, lists = false, releases = false;
+    admin::Consent consent;
+
+    void declare(Arguments& arguments) override {
+        arguments.add_text("[NAME]", terms.name, "the name of the claim; with --list, a prefix");
+        terms.declare_claim(arguments);
+        add_scope_option(arguments, scope,
+                         "with 'process', keep running to hold the claim; with any other value, "
+                         "also print the lease ID and exit without releasing the claim");
+        arguments.add_flag("--renew", renews,
+                           "with --ends-with session: keep renewing, but do not release on exit");
+        arguments.add_flag("--list", lists, "list the claims with their holders and waiters");
+        arguments
+            .add_flag("--release", releases,
+                      "release a claim that this host acquired with --ends-with host or boot")
+            .excludes("--list");
+        arguments.add_force(consent, {kOtherHolder}).needs("--release").help +=
+            ", although the holder may not notice the release immediately";
+    }
+
+    Output run(Context& context) override {
+        if (lists) return list_claims(terms.name, context);
+        if (terms.name.empty()) return make_error(ExitCode::usage, kEmptyNameError);
+        if (releases) return release(context);
+        if (renews && scope == "process")
+            return make_error(ExitCode::usage,
+                              "--renew requires --ends-with session, host or boot");
+        return hold_lease(terms, scope, renews, context);
+    }
+
+    Output release(Context& context) const {
+        const pb::KvAnswer listing =
+            fetch_leases(terms.name, context, /*with_secrets=*/true, /*needs_all_pages=*/false);
+        if (listing.leases().empty() || listing.leases(0).terms().claim() != terms.name)
+            return make_plain_error(ExitCode::no_such_key,
+                                    fmt::format("the claim {} is not held", terms.name));
+        const pb::KvOpen& held = listing.leases(0).terms();
+        if (consent.overrides(kOtherHolder)) return end_lease(held.secret(), context);
+        const auto status = status::parse_status(context.request_status().json());
+        const bool is_host_claim =
+            held.ends_with() == pb::KV_HOST || held.ends_with() == pb::KV_BOOT;
+        if (is_host_claim && status && status->node == held.owner().node())
+            return end_lease(held.secret(), context);
+        throw admin::Refused(
+            {{kOtherHolder, fmt::format("the claim is held by {}, which may still be using it. "
+                                        "Make sure that the holder has stopped",
+                                        held.holder())}});
+    }
+};
+
 // The claim uses a session lease, because it must stay held after this process dies, until the
 // guard has stopped the command.
-CommandOutput run_lock(const CommandLine& options, lib::Reactor& reactor, lib::Client& client,
-                       TimePoint deadline, const std::string& guard_directory) {
-    if (options.key.empty()) return format_failure(ExitCode::usage, kEmptyNameError, options);
-    std::vector<std::string> release_arguments{"lease",        "end",     "--socket",
-                                               options.socket, "--group", options.group};
-    if (!options.key_file.empty())
-        release_arguments.insert(release_arguments.end(), {"--key-file", options.key_file});
-    CommandGuard guard({options.command, options.group, options.key,
-                        int64_t(options.ttl_s * 100'000), release_arguments, guard_directory});
-    SignalReceiver signals(reactor, {SIGTERM, SIGINT, SIGHUP, SIGQUIT, SIGUSR1, SIGUSR2});
-    if (options.once_per_interval_s) {
-        if (std::optional<CommandOutput> early_output =
-                compete_for_interval(options, client, deadline, signals))
-            return signals.exit_with(*early_output);
+struct Lock : Command {
+    ClaimTerms terms;
+    std::vector<std::string> command;
+    uint32_t interval_s = 0;
+
+    void declare(Arguments& arguments) override {
+        arguments.add_text("NAME", terms.name, "the name of the claim");
+        arguments.add_list(
+            "COMMAND", command,
+            "the command and its arguments; $ASSENT_FENCING_NUMBER contains the fencing number",
+            Parameter::Kind::command);
+        terms.declare_claim(arguments);
+        arguments.add_number("--once-per SECONDS", interval_s,
+                             "run the command only once per interval across the cluster; all other "
+                             "callers exit with code 0");
     }
-    ClaimHandle claim_handle(options, client, pb::KV_SESSION);
-    if (std::optional<CommandOutput> failure = claim_handle.wait(deadline, signals))
+    Output run(Context& context) override;
+    Output report_exit(CommandGuard::Outcome outcome, ClaimHandle& claim_handle) const;
+};
+
+// This function forks, so it must run before the client opens a session or starts a thread.
+Output Lock::run(Context& context) {
+    if (terms.name.empty()) return make_error(ExitCode::usage, kEmptyNameError);
+    const admin::Session& session = context.session;
+    lib::Reactor& reactor = context.reactor();
+    lib::Client& client = context.client();
+    std::vector<std::string> release_arguments{"lease",         "end",     "--socket",
+                                               session.address, "--group", session.group};
+    if (!session.key_file.empty())
+        release_arguments.insert(release_arguments.end(), {"--key-file", session.key_file});
+    CommandGuard guard({command, session.group, terms.name, int64_t(terms.ttl_s * 100'000),
+                        release_arguments, context.libexec_directory});
+    SignalReceiver signals(reactor, {SIGTERM, SIGINT, SIGHUP, SIGQUIT, SIGUSR1, SIGUSR2});
+    if (interval_s) {
+        if (std::optional<Output> early = compete_for_interval(terms, interval_s, context, signals))
+            return signals.exit_with(*early);
+    }
+    ClaimHandle claim_handle(terms, context, pb::KV_SESSION);
+    if (std::optional<Output> failure = claim_handle.wait(signals))
         return signals.exit_with(*failure);
     signals.on_signal = [&guard](int signal) { guard.forward_signal(signal); };
-    JobControl job_control(options, guard);
+    JobControl job_control(session, terms.ttl_s, guard);
     SignalReceiver stop_signals(reactor, {SIGTSTP, SIGTTIN, SIGTTOU});
     stop_signals.on_signal = [&job_control](int signal) { job_control.suspend(signal); };
     bool should_notify = ::isatty(STDERR_FILENO);
@@ -469,39 +564,121 @@ CommandOutput run_lock(const CommandLine& options, lib::Reactor& reactor, lib::C
         const std::chrono::microseconds remaining(guard.revoke() - boot_now_us());
         client.run(Clock::now() + remaining, [&guard] { return guard.poll(); });
     }
-    const auto [exit_reason, exit_code] = guard.finish();
-    if (exit_reason == CommandGuard::ExitReason::completed)
-        return signals.exit_with({ExitCode(exit_code), "", claim_handle.release()});
+    const CommandGuard::Outcome outcome = guard.finish();
+    Output output = report_exit(outcome, claim_handle);
+    return output.error ? output : signals.exit_with(std::move(output));
+}
+
+Output Lock::report_exit(CommandGuard::Outcome outcome, ClaimHandle& claim_handle) const {
+    using ExitReason = CommandGuard::ExitReason;
+    const auto [exit_reason, exit_code] = outcome;
+    if (exit_reason == ExitReason::completed)
+        return {.code = ExitCode(exit_code), .notes = claim_handle.release()};
     // The interrupted command may be just a placeholder for work that runs elsewhere, as in
     // ctdb-lock. Let the claim expire instead of releasing it, so that the work has the rest of the
     // ttl to stop.
-    if (exit_reason == CommandGuard::ExitReason::guard_died)
-        return {ExitCode(exit_code), "",
-                fmt::format("assentctl: killed the command because {} was killed. The claim will "
-                            "expire after its TTL\n",
-                            kGuardProgram)};
-    if (exit_reason == CommandGuard::ExitReason::unsupervised)
-        return {
-            ExitCode::cancelled, "",
-            fmt::format(
-                "assentctl: lost the claim {}: it was not renewed while {} was stopped or the host "
-                "was suspended\n  The command has exited, but it may have run without the claim\n",
-                escape_text(options.key), kGuardProgram)};
-    CommandOutput result_output = claim_handle.format_loss();
-    result_output.err +=
-        exit_reason == CommandGuard::ExitReason::killed
-            ? "  The command's processes did not exit in time and were killed with SIGKILL\n"
-            : "  The command's processes were stopped with SIGTERM\n";
-    return result_output;
+    if (exit_reason == ExitReason::guard_died)
+        return make_plain_error(ExitCode(exit_code),
+                                fmt::format("killed the command because {} was killed. The claim "
+                                            "will expire after its TTL",
+                                            kGuardProgram));
+    if (exit_reason == ExitReason::unsupervised)
+        return make_plain_error(ExitCode::cancelled,
+                                fmt::format("lost the claim {}: it was not renewed while {} was "
+                                            "stopped or the host was suspended",
+                                            terms.name, kGuardProgram),
+                                "The command has exited, but it may have run without the claim");
+    Output output = claim_handle.format_loss();
+    output.error->effect =
+        exit_reason == ExitReason::killed
+            ? "The command's processes did not exit in time and were killed with SIGKILL"
+            : "The command's processes were stopped with SIGTERM";
+    return output;
 }
 
-CommandOutput run_claims(const CommandLine& options, CommandContext& context) {
-    const auto fetch_result = fetch_leases(options, context, false);
-    if (const auto* failure = std::get_if<CommandOutput>(&fetch_result)) return *failure;
-    const pb::KvAnswer& listing = std::get<pb::KvAnswer>(fetch_result);
-    if (options.format == OutputFormat::json)
-        return {ExitCode::done, dump_json(claims_to_json(listing)) + "\n", ""};
-    if (listing.leases().empty()) return {ExitCode::done, "no claims are held\n", ""};
+struct GrantLease : Command {
+    ClaimTerms terms;
+    std::string scope = "session";
+
+    void declare(Arguments& arguments) override {
+        terms.declare_lease(arguments);
+        add_scope_option(arguments, scope, "the scope; a 'session' lease needs periodic renewal");
+    }
+    Output run(Context& context) override { return hold_lease(terms, scope, false, context); }
+};
+
+struct ListLeases : Command {
+    Output run(Context& context) override {
+        const pb::KvAnswer listing = fetch_leases("", context, /*with_secrets=*/true);
+        std::vector<TableRow> rows{{"LEASE", "CLAIM", "HOLDER", "NODE", "TTL", "ENDS WITH"}};
+        Json leases = Json::array();
+        for (const pb::KvLease& lease : listing.leases()) {
+            const pb::KvOpen& terms = lease.terms();
+            const uint32_t node = terms.owner().node();
+            rows.push_back({format_lease(terms.secret()), escape_text(terms.claim()),
+                            escape_text(terms.holder()), node ? std::to_string(node) : "-",
+                            fmt::format("{} s", terms.ttl_ms() / 1000), lease_scope_name(lease)});
+            Json& item = leases.emplace_back(Json{{"lease", format_lease(terms.secret())},
+                                                  {"node", number_or_null(node)},
+                                                  {"ttl_ms", terms.ttl_ms()},
+                                                  {"ends_with", lease_scope_name(lease)}});
+            add_bytes(item, "claim", terms.claim());
+            add_bytes(item, "holder", terms.holder());
+        }
+        return {leases.empty() ? "no leases exist\n" : format_table(rows), {{"leases", leases}}};
+    }
+};
+
+// The base of the commands that write to an existing lease.
+struct LeaseWrite : Command {
+    std::string lease;
+
+    void declare(Arguments& arguments) override {
+        arguments.add_text("[LEASE]", lease, "the lease ID (default: $ASSENT_LEASE)");
+    }
+    bool is_write() const override { return true; }
+    uint64_t require_secret() const {
+        const char* inherited = lease.empty() ? std::getenv("ASSENT_LEASE") : nullptr;
+        if (const uint64_t secret = parse_lease(inherited ? inherited : lease)) return secret;
+        throw Failure("invalid lease: expected 16 hexadecimal digits", int(ExitCode::usage));
+    }
+};
+
+struct EndLease : LeaseWrite {
+    Output run(Context& context) override { return end_lease(require_secret(), context); }
+};
+
+struct RenewLease : LeaseWrite {
+    Output run(Context& context) override {
+        pb::KvWrite write;
+        write.mutable_renew()->set_secret(require_secret());
+        const int64_t sent_us = boot_now_us();
+        const pb::Reply reply = context.send_write(write.SerializeAsString());
+        Output output = format_write_reply(reply, context);
+        if (output.error) return output;
+        pb::KvResult result;
+        if (!result.ParseFromString(reply.result()) || !result.id()) {
+            output =
+                make_plain_error(ExitCode::cancelled,
+                                 "the lease has ended. Its keys have been deleted, and another "
+                                 "client may now hold its claim");
+            output.error->cause = ASSENT_CAUSE_LEASE_ENDED;
+            return output;
+        }
+        const int64_t valid_ms =
+            std::max<int64_t>(result.ttl_ms() / 2 - (boot_now_us() - sent_us) / 1000 - 1, 0);
+        output.text =
+            fmt::format("renewed: valid for {}.{} s\n", valid_ms / 1000, valid_ms / 100 % 10);
+        output.json["fencing_number"] = number_or_null(result.fencing_number());
+        output.json["valid_for_ms"] = valid_ms;
+        return output;
+    }
+};
+
+}  // namespace
+
+Output list_claims(const std::string& prefix, Context& context) {
+    const pb::KvAnswer listing = fetch_leases(prefix, context, /*with_secrets=*/false);
     std::vector<TableRow> rows{{"CLAIM", "NUMBER", "HOLDER", "NODE", "AGE", "ENDS WITH"}};
     for (const pb::KvLease& lease : listing.leases()) {
         const uint32_t node = lease.terms().owner().node();
@@ -511,93 +688,15 @@ CommandOutput run_claims(const CommandLine& options, CommandContext& context) {
                         fmt::format("{} s", lease_age_s(lease)),
                         lease.fencing_number() ? lease_scope_name(lease) : ""});
     }
-    return {ExitCode::done, format_table(rows), ""};
+    return {listing.leases().empty() ? "no claims are held\n" : format_table(rows),
+            claims_to_json(listing)};
 }
 
-CommandOutput run_release(const CommandLine& options, CommandContext& context) {
-    const auto fetch_result = fetch_leases(options, context, true);
-    if (const auto* failure = std::get_if<CommandOutput>(&fetch_result)) return *failure;
-    const pb::KvAnswer& listing = std::get<pb::KvAnswer>(fetch_result);
-    if (options.key.empty() || listing.leases().empty() ||
-        listing.leases(0).terms().claim() != options.key)
-        return {ExitCode::no_such_key, "",
-                fmt::format("assentctl: the claim {} is not held\n", escape_text(options.key))};
-    const pb::KvOpen& terms = listing.leases(0).terms();
-    if (!options.force) {
-        pb::Request request;
-        request.mutable_status();
-        const auto status = status::parse_status(context.send_request(std::move(request)).json());
-        const bool is_host_claim =
-            terms.ends_with() == pb::KV_HOST || terms.ends_with() == pb::KV_BOOT;
-        if (!is_host_claim || !status || status->node != terms.owner().node())
-            return format_failure(
-                ExitCode::needs_force,
-                fmt::format("the claim is held by {}, which may still be using it. Make sure that "
-                            "the holder has stopped, then add --force",
-                            terms.holder()),
-                options, true);
-    }
-    return format_write_reply(context.send_request(lib::make_write_request(
-                                  lib::Holder::make_release_write(terms.secret(),
-                                                                  uint64_t(wall_now_ms())))),
-                              options);
-}
-
-CommandOutput run_lease_list(const CommandLine& options, CommandContext& context) {
-    const auto fetch_result = fetch_leases(options, context, true);
-    if (const auto* failure = std::get_if<CommandOutput>(&fetch_result)) return *failure;
-    std::vector<TableRow> rows{{"LEASE", "CLAIM", "HOLDER", "NODE", "TTL", "ENDS WITH"}};
-    Json leases = Json::array();
-    for (const pb::KvLease& lease : std::get<pb::KvAnswer>(fetch_result).leases()) {
-        const pb::KvOpen& terms = lease.terms();
-        const uint32_t node = terms.owner().node();
-        rows.push_back({format_lease(terms.secret()), escape_text(terms.claim()),
-                        escape_text(terms.holder()), node ? std::to_string(node) : "-",
-                        fmt::format("{} s", terms.ttl_ms() / 1000), lease_scope_name(lease)});
-        Json& item = leases.emplace_back(Json{{"lease", format_lease(terms.secret())},
-                                              {"node", node ? Json(node) : Json()},
-                                              {"ttl_ms", terms.ttl_ms()},
-                                              {"ends_with", lease_scope_name(lease)}});
-        add_bytes(item, "claim", terms.claim());
-        add_bytes(item, "holder", terms.holder());
-    }
-    if (options.format == OutputFormat::json)
-        return {ExitCode::done, dump_json({{"schema", 1}, {"leases", leases}}) + "\n", ""};
-    return {ExitCode::done, leases.empty() ? "no leases exist\n" : format_table(rows), ""};
-}
-
-CommandOutput run_lease_renew_or_end(const CommandLine& options, CommandContext& context) {
-    const char* inherited = options.lease.empty() ? std::getenv("ASSENT_LEASE") : nullptr;
-    const uint64_t secret = parse_lease(inherited ? inherited : options.lease);
-    if (!secret)
-        return format_failure(ExitCode::usage, "invalid lease: expected 16 hexadecimal digits",
-                              options, true);
-    if (options.subcommand == Subcommand::lease_end)
-        return format_write_reply(context.send_request(lib::make_write_request(
-                                      lib::Holder::make_release_write(secret,
-                                                                      uint64_t(wall_now_ms())))),
-                                  options);
-    pb::KvWrite write;
-    write.mutable_renew()->set_secret(secret);
-    const int64_t sent_us = boot_now_us();
-    const pb::Reply reply =
-        context.send_request(lib::make_write_request(write.SerializeAsString()));
-    pb::KvResult result;
-    if (reply.code() != pb::DONE) return format_write_reply(reply, options);
-    if (!result.ParseFromString(reply.result()) || !result.id())
-        return {ExitCode::cancelled, "",
-                "assentctl: the lease has ended. Its keys have been deleted, and another client "
-                "may now hold its claim\n"};
-    const int64_t valid_ms =
-        std::max<int64_t>(result.ttl_ms() / 2 - (boot_now_us() - sent_us) / 1000 - 1, 0);
-    if (options.format == OutputFormat::text)
-        return {ExitCode::done,
-                fmt::format("renewed: valid for {}.{} s\n", valid_ms / 1000, valid_ms / 100 % 10),
-                ""};
-    Json json = write_reply_to_json(reply, options);
-    json["fencing_number"] = result.fencing_number() ? Json(result.fencing_number()) : Json();
-    json["valid_for_ms"] = valid_ms;
-    return {ExitCode::done, dump_json(json) + "\n", ""};
-}
+std::unique_ptr<Command> make_claim() { return std::make_unique<Claim>(); }
+std::unique_ptr<Command> make_lock() { return std::make_unique<Lock>(); }
+std::unique_ptr<Command> make_lease_grant() { return std::make_unique<GrantLease>(); }
+std::unique_ptr<Command> make_lease_renew() { return std::make_unique<RenewLease>(); }
+std::unique_ptr<Command> make_lease_end() { return std::make_unique<EndLease>(); }
+std::unique_ptr<Command> make_lease_list() { return std::make_unique<ListLeases>(); }
 
 }  // namespace assent::ctl

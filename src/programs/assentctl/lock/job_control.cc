@@ -33,18 +33,18 @@ void JobControl::suspend(int signal) {
 }
 
 bool JobControl::update_renewer(int64_t good_until_us) {
-    if (std::max(good_until_us, boot_now_us()) >= resumed_at_us_ + ttl_us() / 2) stop_renewer();
+    if (std::max(good_until_us, boot_now_us()) >= resumed_at_us_ + ttl_us_ / 2) stop_renewer();
     return renewer_pid_ > 0;
 }
 
 // Runs in the child process and renews the claim until the lease ends. It uses a new session and
 // client ID, because the parent will continue to use its own after resuming.
 void JobControl::renew_until_ended() {
-    const std::chrono::microseconds period(ttl_us() / 10);
+    const std::chrono::microseconds period(ttl_us_ / 10);
     const auto attempt_timeout = std::max(period * 3 / 2, std::chrono::microseconds(400'000));
     lib::Reactor reactor;
     lib::Client client(
-        reactor, {options_.socket, options_.group, "assentctl", {}, key_file(options_.key_file)});
+        reactor, {session_.address, session_.group, "assentctl", {}, key_file(session_.key_file)});
     client.session.limit_reconnect_time(
         std::chrono::duration_cast<std::chrono::milliseconds>(attempt_timeout / 2));
     GuardPermit permit = guard_.permit();
@@ -58,7 +58,7 @@ void JobControl::renew_until_ended() {
         if (pb::KvResult result; reply.code() == pb::DONE && !reply.no_result()) {
             if (!result.ParseFromString(reply.result()) || result.fencing_number() != permit.number)
                 return;
-            permit.good_until_us = sent_us + ttl_us() / 2;
+            permit.good_until_us = sent_us + ttl_us_ / 2;
             guard_.send_permit(permit);
         } else if (client.session.up() && client.session.server_count() > 1) {
             client.session.fail_over(reply.code(), reply.reason());

@@ -5,16 +5,16 @@
 // another process group therefore renews the claim until assentctl has resumed and taken over.
 #pragma once
 
+#include "admin/session.h"
 #include "programs/assentctl/lock/command_guard.h"
-#include "programs/assentctl/options.h"
 
 namespace assent::ctl {
 
 // Suspends assentctl and manages the child process that renews the claim in the meantime.
 class JobControl {
   public:
-    JobControl(const CommandLine& options, CommandGuard& guard)
-        : options_(options), guard_(guard) {}
+    JobControl(const admin::Session& session, double ttl_s, CommandGuard& guard)
+        : session_(session), ttl_us_(int64_t(ttl_s * 1000) * 1000), guard_(guard) {}
     JobControl(const JobControl&) = delete;
     ~JobControl() { stop_renewer(); }
 
@@ -27,10 +27,10 @@ class JobControl {
     void stop_renewer();
 
   private:
-    int64_t ttl_us() const { return int64_t(options_.ttl_s * 1000) * 1000; }
     void renew_until_ended();
 
-    const CommandLine& options_;
+    const admin::Session& session_;
+    const int64_t ttl_us_;
     CommandGuard& guard_;
     pid_t renewer_pid_ = 0;
     int64_t resumed_at_us_ = 0;

@@ -14,48 +14,45 @@ constexpr int64_t kMaxClockSkewS = 300;
 
 // Checks the stored record on behalf of a caller whose interval starts at `start_s`. Returns
 // nullopt if the caller may replace the record, and otherwise the caller's final output.
-std::optional<CommandOutput> check_last_run_time(const std::string& key, const std::string& record,
-                                                 int64_t start_s, int64_t now_s,
-                                                 const CommandLine& options) {
+std::optional<Output> check_last_run_time(const std::string& key, const std::string& record,
+                                          int64_t start_s, int64_t now_s) {
     int64_t recorded_s = 0;
     if (std::from_chars(record.data(), record.data() + record.size(), recorded_s).ec != std::errc())
-        return format_failure(ExitCode::bad_data,
-                              fmt::format("the command was not run because the value of the key {} "
-                                          "does not begin with a timestamp. "
-                                          "Delete the key",
-                                          escape_text(key)),
-                              options);
+        return make_error(ExitCode::bad_data,
+                          fmt::format("the command was not run because the value of the key {} "
+                                      "does not begin with a timestamp. "
+                                      "Delete the key",
+                                      escape_text(key)));
     if (recorded_s > now_s + kMaxClockSkewS)
-        return format_failure(
+        return make_error(
             ExitCode::error,
             fmt::format("the command was not run because its last run has a timestamp {} s in the "
                         "future. Check the clocks of all hosts, then delete the key {}",
-                        recorded_s - now_s, escape_text(key)),
-            options);
-    return recorded_s >= start_s ? std::optional(CommandOutput{}) : std::nullopt;
+                        recorded_s - now_s, escape_text(key)));
+    return recorded_s >= start_s ? std::optional(Output{}) : std::nullopt;
 }
 
 }  // namespace
 
-std::optional<CommandOutput> try_acquire_interval(const CommandLine& options,
-                                                  CommandContext& context, int64_t now_s,
-                                                  uint64_t token) {
-    const std::string key = "assentctl/once-per/" + options.key;
-    const int64_t start_s = now_s - now_s % options.once_per_interval_s;
+std::optional<Output> try_acquire_interval(const std::string& name, uint32_t interval_s,
+                                           const std::function<pb::Reply(pb::Request)>& send,
+                                           int64_t now_s, uint64_t token) {
+    const std::string key = "assentctl/once-per/" + name;
+    const int64_t start_s = now_s - now_s % interval_s;
     const std::string own_record = fmt::format("{} {:016x}", start_s, token);
     // The first attempt assumes that the key does not exist. If it does, the failed comparison
     // returns its value.
     for (std::optional<std::string> expected;;) {
-        const pb::Reply reply = context.send_request(
-            lib::make_write_request(kv::encode_cas(key, expected, own_record)));
-        if (reply.code() != pb::DONE) return format_failure(reply, options);
+        const pb::Reply reply =
+            send(lib::make_write_request(kv::encode_cas(key, expected, own_record)));
+        if (reply.code() != pb::DONE) return make_error(reply);
         if (reply.no_result()) continue;
         const auto result = kv::decode_result(reply.result());
-        if (!result) return format_failure(ExitCode::error, result.error(), options);
+        if (!result) return make_error(ExitCode::error, result.error());
         if (result->done || result->current == own_record) return {};
         expected = result->current;
         if (!expected) continue;
-        if (auto final_output = check_last_run_time(key, *expected, start_s, now_s, options))
+        if (auto final_output = check_last_run_time(key, *expected, start_s, now_s))
             return final_output;
     }
 }

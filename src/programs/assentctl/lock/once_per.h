@@ -2,7 +2,7 @@
 // wall-clock interval.
 #pragma once
 
-#include "programs/assentctl/commands/commands.h"
+#include "programs/assentctl/output/output.h"
 
 namespace assent::ctl {
 
@@ -12,8 +12,8 @@ namespace assent::ctl {
 //
 // Returns nullopt if the caller won. Otherwise returns the output: exit code 0 and no text if
 // another caller won, or an error.
-std::optional<CommandOutput> try_acquire_interval(const CommandLine& options,
-                                                  CommandContext& context, int64_t now_s,
-                                                  uint64_t token);
+std::optional<Output> try_acquire_interval(const std::string& name, uint32_t interval_s,
+                                           const std::function<pb::Reply(pb::Request)>& send,
+                                           int64_t now_s, uint64_t token);
 
 }  // namespace assent::ctl

@@ -4,11 +4,9 @@
 #include <fmt/ranges.h>
 
 #include <cerrno>
-#include <charconv>
 #include <cstring>
 #include <filesystem>
 #include <fstream>
-#include <nlohmann/json.hpp>
 
 #include "calls/json.h"
 #include "diagnosis/rules.h"
@@ -16,9 +14,9 @@
 #include "machine/protocol.h"
 #include "admin/archive.h"
 #include "programs/assentctl/commands/call.h"
-#include "programs/assentctl/commands/daemon_access.h"
 #include "programs/assentctl/commands/snapshot.h"
 #include "programs/assentctl/machine/document.h"
+#include "programs/assentctl/table.h"
 
 namespace assent::ctl::inspection {
 namespace {
@@ -39,7 +37,7 @@ std::string read_saved_group(const SnapshotReader& reader, const SnapshotHeader&
 }
 
 // `path` is a replica's directory, a checkpoint, a snapshot file or a backup.
-std::string read_checkpoint_file(std::string path, const CommandLine& options) {
+std::string read_checkpoint_file(std::string path, const admin::Session& session) {
     if (std::error_code error; std::filesystem::is_directory(path, error)) path += "/checkpoint";
     std::ifstream file(path, std::ios::binary);
     if (!file) throw Failure(fmt::format("cannot open {}: {}", path, std::strerror(errno)));
@@ -50,13 +48,13 @@ std::string read_checkpoint_file(std::string path, const CommandLine& options) {
     std::vector<std::string> candidates;
     for (const auto& [name, saved] : archive.groups)
         if (saved.application != "kv") candidates.push_back(name);
-    if (!options.has_group && candidates.size() > 1) {
+    if (!session.has_group && candidates.size() > 1) {
         throw Failure(fmt::format("{} contains the groups {}. Select one with -g", path,
                                   fmt::join(candidates, ", ")),
                       int(ExitCode::usage));
     }
     const admin::SavedGroup& saved = archive.require_group(
-        options.has_group || candidates.empty() ? options.group : candidates[0]);
+        session.has_group || candidates.empty() ? session.group : candidates[0]);
     return read_saved_group(saved.reader, saved.header);
 }
 
@@ -73,13 +71,12 @@ void require_permitted(pb::Reply reply, const std::string& failed_action) {
 // given.
 class ReplicaAccess {
   public:
-    ReplicaAccess(const CommandLine& options, CommandContext& context, lib::Client& client,
-                  TimePoint deadline)
-        : options_(options), context_(context),
-          client_(client), time_limit_{deadline, options.has_timeout} {}
+    explicit ReplicaAccess(Context& context)
+        : context_(context), client_(context.client()), time_limit_{context.session.deadline(),
+                                                                    context.session.has_timeout} {}
 
     pb::MachineReplicaInfo describe() {
-        const auto fetched = fetch_description(options_, context_);
+        const auto fetched = fetch_description(context_, pb::LEVEL_MASTER);
         if (const auto* failure = std::get_if<calls::Outcome>(&fetched))
             throw Failure(failure->message, failure->code);
         return std::get<calls::Description>(fetched).replica;
@@ -166,8 +163,7 @@ class ReplicaAccess {
         client_.run(Clock::now() + kPollInterval, [] { return false; });
     }
 
-    const CommandLine& options_;
-    CommandContext& context_;
+    Context& context_;
     lib::Client& client_;
     TransferDeadline time_limit_;
     TimePoint next_notice_ = Clock::now() + std::chrono::seconds(2);
@@ -177,19 +173,18 @@ class ReplicaAccess {
 // Returns 0 unless `source` is the ID of a node.
 uint32_t parse_source_node(std::string_view source) {
     uint32_t node = 0;
-    const char* const end = source.data() + source.size();
-    return std::from_chars(source.data(), end, node).ptr == end ? node : 0;
+    return Arguments::parse_number(source, node) ? node : 0;
 }
 
 std::string name_source(const std::string& source) {
     return source.empty() ? "this node" : parse_source_node(source) ? "node " + source : source;
 }
 
-std::string fetch_checkpoint(const std::string& source, const CommandLine& options,
+std::string fetch_checkpoint(const std::string& source, const admin::Session& session,
                              ReplicaAccess& replicas) {
     if (source.empty()) return replicas.save_own_state();
     const uint32_t node = parse_source_node(source);
-    return node ? replicas.capture_state(node) : read_checkpoint_file(source, options);
+    return node ? replicas.capture_state(node) : read_checkpoint_file(source, session);
 }
 
 std::string decode_checkpoint(std::string_view checkpoint, const std::string& source) {
@@ -199,17 +194,27 @@ std::string decode_checkpoint(std::string_view checkpoint, const std::string& so
 
 // ---- The subcommands
 
-CommandOutput run_dump(const CommandLine& options, ReplicaAccess& replicas) {
-    std::string checkpoint = fetch_checkpoint(options.sources[0], options, replicas);
-    const std::string document = decode_checkpoint(checkpoint, options.sources[0]);
-    if (options.raw) return {ExitCode::done, std::move(checkpoint), ""};
-    return {ExitCode::done,
-            require_value(calls::format_value(document, nullptr,
-                                              options.format == OutputFormat::text),
-                          "cannot print the state") +
-                "\n",
-            ""};
-}
+constexpr const char* kSourceHelp =
+    "a node ID, a backup, a snapshot, or a replica's directory or checkpoint";
+
+struct Dump : Command {
+    std::string source;
+    bool is_raw = false;
+
+    void declare(Arguments& arguments) override {
+        arguments.add_text("[SOURCE]", source, kSourceHelp);
+        arguments.add_flag("--raw", is_raw, "print the undecoded checkpoint");
+    }
+    Output run(Context& context) override {
+        ReplicaAccess replicas(context);
+        std::string checkpoint = fetch_checkpoint(source, context.session, replicas);
+        const std::string document = decode_checkpoint(checkpoint, source);
+        if (is_raw) return {std::move(checkpoint)};
+        return {require_value(calls::format_value(document, nullptr, !context.is_json()),
+                              "cannot print the state") +
+                "\n"};
+    }
+};
 
 std::string shorten_value(const std::string& json) {
     constexpr size_t kMaxBytes = 200;
@@ -217,79 +222,86 @@ std::string shorten_value(const std::string& json) {
     return json.size() <= kMaxBytes ? json : escape_text(json.substr(0, kMaxBytes)) + "...";
 }
 
-CommandOutput run_diff(const CommandLine& options, ReplicaAccess& replicas) {
-    const auto& [first, second] = options.sources;
-    const size_t limit = options.limit ? size_t(options.limit) : 100;
-    const std::string first_document =
-        decode_checkpoint(fetch_checkpoint(first, options, replicas), first);
-    const std::string second_document =
-        decode_checkpoint(fetch_checkpoint(second, options, replicas), second);
-    std::vector<Difference> differences =
-        require_value(compare_documents(first_document, second_document, limit + 1),
-                      "cannot compare the states");
-    CommandOutput output{differences.empty() ? ExitCode::done : ExitCode::error, "", ""};
-    if (differences.size() > limit) {
-        differences.pop_back();
-        output.err = fmt::format(
-            "assentctl: there are more than {} differences. Raise --limit to see them\n", limit);
-    }
-    for (const auto& [path, first_value, second_value] : differences) {
-        const auto format_member = [](const char* name, const std::string& json) {
-            return json.empty() ? "" : fmt::format(R"(,"{}":{})", name, json);
-        };
-        output.out +=
-            options.format == OutputFormat::json
-                ? fmt::format("{{\"schema\":1,\"path\":{}{}{}}}\n", calls::quote_text(path),
-                              format_member("first", first_value),
-                              format_member("second", second_value))
-                : fmt::format("{}\n  {}: {}\n  {}: {}\n", path, name_source(first),
-                              shorten_value(first_value), name_source(second),
-                              shorten_value(second_value));
-    }
-    if (differences.empty() && options.format == OutputFormat::text)
-        output.out = fmt::format("the states of {} and {} are equal\n", name_source(first),
-                                 name_source(second));
-    return output;
-}
+struct Diff : Command {
+    std::string first, second;
+    uint32_t limit = 100;
 
-CommandOutput run_checkpoint(const CommandLine& options, ReplicaAccess& replicas) {
-    const uint64_t index = replicas.write_checkpoint();
-    if (options.format == OutputFormat::json)
-        return {ExitCode::done,
-                dump_json({{"schema", 1}, {"outcome", "done"}, {"index", index}}) + "\n", ""};
-    return {ExitCode::done, fmt::format("done: this node's checkpoint includes index {}\n", index),
-            ""};
-}
-
-CommandOutput run_hold_or_upgrade(const CommandLine& options, ReplicaAccess& replicas) {
-    const bool holds = options.subcommand == Subcommand::machine_hold;
-    const uint32_t previous = replicas.describe().group_version();
-    pb::MachineWrite write;
-    write.set_hold_upgrade(holds);
-    replicas.write(std::move(write),
-                   holds ? "cannot hold the upgrade" : "cannot permit the upgrade");
-    const uint32_t version = replicas.describe().group_version();
-    if (options.format == OutputFormat::json) {
-        return {ExitCode::done,
-                dump_json({{"schema", 1},
-                           {"outcome", "done"},
-                           {"version", version},
-                           {"upgrade_held", holds}}) +
-                    "\n",
-                ""};
+    void declare(Arguments& arguments) override {
+        arguments.add_text("FIRST", first, kSourceHelp);
+        arguments.add_text("SECOND", second, "another such source");
+        arguments.add_number("--limit N", limit, "print at most N differences");
     }
-    const std::string ctl = diagnosis::name_assentctl(options.group);
-    const std::string text =
-        holds ? fmt::format("the group stays at version {} until you run '{} machine upgrade'",
-                            version, ctl)
-        : version != previous
-            ? fmt::format("the group has switched from version {} to version {}", previous, version)
-            : fmt::format(
-                  "the group is at version {}, and will switch when all voters run the same "
-                  "build of a newer version. '{} node list' shows the version of each",
-                  version, ctl);
-    return {ExitCode::done, fmt::format("done: {}\n", text), ""};
-}
+    Output run(Context& context) override {
+        ReplicaAccess replicas(context);
+        const std::string first_document =
+            decode_checkpoint(fetch_checkpoint(first, context.session, replicas), first);
+        const std::string second_document =
+            decode_checkpoint(fetch_checkpoint(second, context.session, replicas), second);
+        std::vector<Difference> differences =
+            require_value(compare_documents(first_document, second_document, size_t(limit) + 1),
+                          "cannot compare the states");
+        Output output{.code = differences.empty() ? ExitCode::done : ExitCode::error};
+        if (differences.size() > limit) {
+            differences.pop_back();
+            output.notes = fmt::format(
+                "assentctl: there are more than {} differences. Raise --limit to see them\n",
+                limit);
+        }
+        for (const auto& [path, first_value, second_value] : differences) {
+            const auto format_member = [](const char* name, const std::string& json) {
+                return json.empty() ? "" : fmt::format(R"(,"{}":{})", name, json);
+            };
+            output.text +=
+                context.is_json()
+                    ? fmt::format("{{\"schema\":1,\"path\":{}{}{}}}\n", calls::quote_text(path),
+                                  format_member("first", first_value),
+                                  format_member("second", second_value))
+                    : fmt::format("{}\n  {}: {}\n  {}: {}\n", path, name_source(first),
+                                  shorten_value(first_value), name_source(second),
+                                  shorten_value(second_value));
+        }
+        if (differences.empty() && !context.is_json())
+            output.text = fmt::format("the states of {} and {} are equal\n", name_source(first),
+                                      name_source(second));
+        return output;
+    }
+};
+
+struct Checkpoint : Command {
+    Output run(Context& context) override {
+        const uint64_t index = ReplicaAccess(context).write_checkpoint();
+        return {fmt::format("done: this node's checkpoint includes index {}\n", index),
+                {{"outcome", "done"}, {"index", index}}};
+    }
+};
+
+struct SetHold : Command {
+    explicit SetHold(bool should_hold) : holds(should_hold) {}
+    const bool holds;
+
+    Output run(Context& context) override {
+        ReplicaAccess replicas(context);
+        const uint32_t previous = replicas.describe().group_version();
+        pb::MachineWrite write;
+        write.set_hold_upgrade(holds);
+        replicas.write(std::move(write),
+                       holds ? "cannot hold the upgrade" : "cannot permit the upgrade");
+        const uint32_t version = replicas.describe().group_version();
+        const std::string ctl = diagnosis::name_assentctl(context.session.group);
+        const std::string text =
+            holds ? fmt::format("the group stays at version {} until you run '{} machine upgrade'",
+                                version, ctl)
+            : version != previous
+                ? fmt::format("the group has switched from version {} to version {}", previous,
+                              version)
+                : fmt::format(
+                      "the group is at version {}, and will switch when all voters run the same "
+                      "build of a newer version. '{} node list' shows the version of each",
+                      version, ctl);
+        return {fmt::format("done: {}\n", text),
+                {{"outcome", "done"}, {"version", version}, {"upgrade_held", holds}}};
+    }
+};
 
 // Returns the name of the write's control operation, or null.
 const char* name_operation(const pb::MachineWrite& write) {
@@ -307,22 +319,21 @@ const char* name_operation(const pb::MachineWrite& write) {
 }
 
 std::string format_operation(uint64_t index, const char* name, const pb::MachineWrite& write,
-                             const CommandLine& options) {
+                             bool is_json) {
     Json json{{"schema", 1}, {"index", index}, {"event", name}, {"client", write.client()}};
     std::string text = fmt::format("{}\t({}", index, name);
     if (write.has_program()) {
         json["version"] = write.program().version();
         text += fmt::format(" with version {}", write.program().version());
     }
-    return options.format == OutputFormat::json ? dump_json(json) + "\n" : text + ")\n";
+    return is_json ? dump_json(json) + "\n" : text + ")\n";
 }
 
 std::string format_command(uint64_t index, uint64_t client, const pb::MachineCall& call,
-                           const CommandLine& options) {
+                           bool is_json) {
     const Result<std::string> decoded = calls::format_value(call.arguments());
     const std::string arguments = decoded ? *decoded : "null";
-    if (options.format == OutputFormat::text)
-        return fmt::format("{}\t{}\t{}\n", index, escape_text(call.method()), arguments);
+    if (!is_json) return fmt::format("{}\t{}\t{}\n", index, escape_text(call.method()), arguments);
     Json json{{"schema", 1}, {"index", index}, {"method", call.method()}, {"client", client}};
     if (!call.idempotency_key().empty()) add_bytes(json, "idempotency_key", call.idempotency_key());
     if (!call.on_behalf_of().empty()) json["on_behalf_of"] = call.on_behalf_of();
@@ -331,92 +342,96 @@ std::string format_command(uint64_t index, uint64_t client, const pb::MachineCal
     return fmt::format("{},\"arguments\":{}}}\n", text, arguments);
 }
 
-// Prints the confirmed writes up to `last`.
-struct LogPrinter {
-    const CommandLine& options;
-    const std::function<bool(const std::string&)>& emit;
-    uint64_t last;
-    uint64_t printed_count = 0;
-    std::optional<CommandOutput> output{};
+struct Log : Command {
+    uint64_t from = 0, limit = 0;
+    bool follows = false;
 
-    void handle_event(const assent_watched_t& event) {
-        if (output) return;
-        if (event.event == ASSENT_WATCH_ENDED)
-            output = format_failure(to_exit_code(event.code), event.reason, options);
-        if (event.event == ASSENT_WATCH_WRITE && event.index <= last) {
-            const std::string text =
-                format_machine_write(event.index,
-                                     {static_cast<const char*>(event.data), event.length}, options);
-            if (!emit(text)) {
-                output = format_failure(ExitCode::error,
-                                        fmt::format("cannot write to standard output: {}",
-                                                    std::strerror(errno)),
-                                        options);
-            } else if (!text.empty() && ++printed_count == options.limit) {
-                output.emplace();
-            }
+    void declare(Arguments& arguments) override {
+        arguments.add_number("--from INDEX", from, "start at this index (default: the last 100)");
+        arguments.add_number("--limit N", limit, "exit after N writes");
+        arguments.add_flag("--follow", follows, "keep printing new commands");
+    }
+
+    Output run(Context& context) override {
+        constexpr uint64_t kDefaultCount = 100;
+        const pb::Reply reply = context.request_status();
+        require_done(reply, "cannot read the ledger");
+        const auto index = require_status(reply).index;
+        lib::WatchPosition position;
+        position.from = from ? from
+                             : std::max(index.first, std::max(index.confirmed, kDefaultCount) -
+                                                         kDefaultCount + 1);
+        context_ = &context;
+        last_ = follows ? UINT64_MAX : index.confirmed;
+        if (position.from > last_) return {};
+        const auto callback = [](assent_handle_t, const assent_watched_t* event, void* self) {
+            static_cast<Log*>(self)->handle_event(*event);
+        };
+        context.client().watches.add({.position = position}, callback, this);
+        // Without --timeout, only a lack of progress ends the command.
+        const bool has_timeout = context.session.has_timeout;
+        for (uint64_t count = UINT64_MAX; !output_ && (follows || count != printed_count_);) {
+            count = printed_count_;
+            context.client().run(has_timeout ? context.session.deadline()
+                                             : Clock::now() + TransferDeadline::kStallTimeout,
+                                 [this] { return output_.has_value(); });
+            if (has_timeout) break;
         }
-        if (!output && event.index >= last) output.emplace();
+        if (output_ || follows) return output_.value_or(Output());
+        return make_error(ExitCode::timed_out, "the log is incomplete. Check 'assentctl status'");
     }
-};
 
-CommandOutput run_log(const CommandLine& options, CommandContext& context, lib::Client& client,
-                      TimePoint deadline, const std::function<bool(const std::string&)>& emit) {
-    constexpr uint64_t kDefaultCount = 100;
-    pb::Request request;
-    request.mutable_status();
-    const pb::Reply status = context.send_request(std::move(request));
-    require_done(status, "cannot read the ledger");
-    const status::Status::Indexes indexes = require_status(status).index;
-    const uint64_t last = indexes.confirmed;
-    lib::WatchPosition position = lib::WatchPosition::parse(options.from).value();
-    if (!position.from)
-        position.from = std::max(indexes.first, last - std::min(last, kDefaultCount) + 1);
-    if (position.from > last && !options.follows) return {};
-    LogPrinter printer{options, emit, options.follows ? UINT64_MAX : last};
-    const auto callback = [](assent_handle_t, const assent_watched_t* event, void* self) {
-        static_cast<LogPrinter*>(self)->handle_event(*event);
-    };
-    client.watches.add({.position = position}, callback, &printer);
-    // Without --timeout, only a lack of progress ends the command.
-    for (uint64_t count = UINT64_MAX;
-         !printer.output && (options.follows || count != printer.printed_count);) {
-        count = printer.printed_count;
-        client.run(options.has_timeout ? deadline : Clock::now() + TransferDeadline::kStallTimeout,
-                   [&printer] { return printer.output.has_value(); });
-        if (options.has_timeout) break;
+  private:
+    void handle_event(const assent_watched_t& event) {
+        if (output_) return;
+        if (event.event == ASSENT_WATCH_ENDED)
+            output_ = make_error(to_exit_code(event.code), event.reason);
+        if (event.event == ASSENT_WATCH_WRITE && event.index <= last_) {
+            const std::string_view data(static_cast<const char*>(event.data), event.length);
+            const std::string text = format_machine_write(event.index, data, context_->is_json());
+            if (!context_->emit(text))
+                output_ = make_print_error();
+            else if (!text.empty() && ++printed_count_ == limit)
+                output_.emplace();
+        }
+        if (!output_ && event.index >= last_) output_.emplace();
     }
-    if (printer.output || options.follows) return printer.output.value_or(CommandOutput());
-    return format_failure(ExitCode::timed_out, "the log is incomplete. Check 'assentctl status'",
-                          options);
-}
+
+    Context* context_ = nullptr;
+    // The index of the last write to print.
+    uint64_t last_ = 0;
+    uint64_t printed_count_ = 0;
+    // It is set once the log has ended.
+    std::optional<Output> output_;
+};
 
 }  // namespace
 
-std::string format_machine_write(uint64_t index, std::string_view data,
-                                 const CommandLine& options) {
+std::string format_machine_write(uint64_t index, std::string_view data, bool is_json) {
     pb::MachineWrite write;
     if (!write.ParseFromArray(data.data(), int(data.size())) || write.format() != machine::kFormat)
-        return format_operation(index, "not a request to a state machine", {}, options);
+        return format_operation(index, "not a request to a state machine", {}, is_json);
     if (const char* name = name_operation(write))
-        return format_operation(index, name, write, options);
+        return format_operation(index, name, write, is_json);
     std::string text;
     for (const pb::MachineCall& call : write.calls())
-        text += format_command(index, write.client(), call, options);
+        text += format_command(index, write.client(), call, is_json);
     return text;
 }
 
-CommandOutput run_machine_command(const CommandLine& options, CommandContext& context,
-                                  lib::Client& client, TimePoint deadline,
-                                  const std::function<bool(const std::string&)>& emit) {
-    ReplicaAccess replicas(options, context, client, deadline);
-    switch (options.subcommand) {
-        case Subcommand::machine_log: return run_log(options, context, client, deadline, emit);
-        case Subcommand::machine_dump: return run_dump(options, replicas);
-        case Subcommand::machine_diff: return run_diff(options, replicas);
-        case Subcommand::machine_checkpoint: return run_checkpoint(options, replicas);
-        default: return run_hold_or_upgrade(options, replicas);
-    }
+}  // namespace assent::ctl::inspection
+
+namespace assent::ctl {
+
+std::unique_ptr<Command> make_machine_log() { return std::make_unique<inspection::Log>(); }
+std::unique_ptr<Command> make_machine_dump() { return std::make_unique<inspection::Dump>(); }
+std::unique_ptr<Command> make_machine_diff() { return std::make_unique<inspection::Diff>(); }
+std::unique_ptr<Command> make_machine_checkpoint() {
+    return std::make_unique<inspection::Checkpoint>();
+}
+std::unique_ptr<Command> make_machine_hold() { return std::make_unique<inspection::SetHold>(true); }
+std::unique_ptr<Command> make_machine_upgrade() {
+    return std::make_unique<inspection::SetHold>(false);
 }
 
-}  // namespace assent::ctl::inspection
+}  // namespace assent::ctl

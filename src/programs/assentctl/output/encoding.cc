@@ -56,12 +56,11 @@ bool is_utf8(std::string_view bytes) {
     return true;
 }
 
-void add_bytes(Json& object, const std::string& name, std::string_view bytes) {
-    if (is_utf8(bytes)) {
-        object[name] = bytes;
-    } else {
-        object[name + "_b64"] = encode_base64(bytes);
-    }
+void add_bytes(Json& object, const std::string& name, std::optional<std::string_view> bytes) {
+    if (!bytes || is_utf8(*bytes))
+        object[name] = bytes ? Json(*bytes) : Json();
+    else
+        object[name + "_b64"] = encode_base64(*bytes);
 }
 
 std::string escape_text(std::string_view bytes) {

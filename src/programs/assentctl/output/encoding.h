@@ -17,8 +17,8 @@ using Json = nlohmann::ordered_json;
 // and no code points above U+10FFFF.
 bool is_utf8(std::string_view bytes);
 // Stores `bytes` in `object[name]` if they are valid UTF-8, and otherwise stores their base64
-// encoding in `object[name + "_b64"]`.
-void add_bytes(Json& object, const std::string& name, std::string_view bytes);
+// encoding in `object[name + "_b64"]`. A missing value is stored as null.
+void add_bytes(Json& object, const std::string& name, std::optional<std::string_view> bytes);
 // Returns `bytes` as a single line that is safe to print on a terminal. Control characters,
 // backslashes and invalid UTF-8 are escaped as \n, \t, \\ or \xHH.
 std::string escape_text(std::string_view bytes);

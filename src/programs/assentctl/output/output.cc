@@ -1,26 +1,15 @@
-// Formats replies and errors as text or JSON.
 #include "programs/assentctl/output/output.h"
 
 #include <fmt/format.h>
-#include <nlohmann/json.hpp>
 
-#include "base/failure.h"
-#include "programs/assentctl/output/status_text.h"
+#include <cerrno>
+#include <cstring>
+#include <sstream>
+
+#include "status/causes.h"
 
 namespace assent::ctl {
 namespace {
-
-// Returns the value of the "outcome" key in the JSON output. "refused" guarantees that nothing was
-// written. A failed `outcome` request reveals nothing about the original write, so it yields
-// "unknown".
-const char* outcome_name(ExitCode code, Subcommand subcommand) {
-    if (code == ExitCode::done) return "confirmed";
-    if (code == ExitCode::cancelled) return "cancelled";
-    if (code == ExitCode::unknown ||
-        (subcommand == Subcommand::outcome && code != ExitCode::compare_failed))
-        return "unknown";
-    return "refused";
-}
 
 // Returns `word` in single quotes if it contains characters that are special to a shell, and
 // unchanged otherwise.
@@ -40,85 +29,189 @@ std::string quote_if_needed(const std::string& word) {
 }
 
 // Returns "assentctl" followed by the options that select the same daemon and group.
-std::string make_command_prefix(const CommandLine& options) {
-    static const CommandLine defaults;
+std::string make_command_prefix(const admin::Session& session) {
     std::string text = "assentctl";
-    if (options.socket != defaults.socket) text += " -s " + quote_if_needed(options.socket);
-    if (options.group != defaults.group) text += " -g " + quote_if_needed(options.group);
+    if (session.address != admin::kDefaultAddress)
+        text += " -s " + quote_if_needed(session.address);
+    if (session.group != admin::kDefaultGroup) text += " -g " + quote_if_needed(session.group);
     return text;
 }
 
-// Returns advice on what to do after a failure with `code`, or an empty string.
-std::string advice_for_failure(ExitCode code, const CommandLine& options) {
+// Returns the usual advice for an error, or an empty string.
+std::string select_advice(ExitCode code, const CommandError& error, const admin::Session& session) {
     switch (code) {
         case ExitCode::unreachable:
             return "Run 'systemctl status assentd', or select another daemon with -s SOCKET or -s "
                    "HOST:PORT";
-        case ExitCode::busy:
-            if (options.subcommand == Subcommand::ledger_dump ||
-                options.subcommand == Subcommand::ledger_verify)
-                return "Stop assentd on this host first";
-            return "Try again in a moment";
+        case ExitCode::busy: return "Try again in a moment";
         case ExitCode::not_permitted:
+            if (!error.message.empty()) return "";
             return "Run the command as root or as a member of the Unix group 'assent'";
         case ExitCode::no_majority:
         case ExitCode::no_master:
-            if (options.subcommand == Subcommand::status) return "";
-            if (options.subcommand == Subcommand::node_drain)
-                return "Fix the cause, or wait longer with -t SECONDS";
             return fmt::format("Run '{} status' to see which nodes are missing",
-                               make_command_prefix(options));
+                               make_command_prefix(session));
         case ExitCode::timed_out:
-            if (options.subcommand == Subcommand::status)
-                return "assentd may be hung. Run 'systemctl status assentd'";
+            // More time would not help, and the message already explains what to do.
+            if (error.cause == ASSENT_CAUSE_NO_APPLICATION) return "";
             return fmt::format("Allow more time with -t SECONDS, or run '{} status'",
-                               make_command_prefix(options));
+                               make_command_prefix(session));
         case ExitCode::usage: return "Run 'assentctl --help' for usage";
         default: return "";
     }
 }
 
-std::string strip_final_period(const std::string& text) {
-    std::string line = escape_text(text);
-    while (!line.empty() && (line.back() == '.' || line.back() == ' ')) line.pop_back();
-    return line;
+// Escapes each line of `text`, and ends it with a newline.
+std::string escape_lines(const std::string& text) {
+    std::istringstream lines(text);
+    std::string escaped;
+    for (std::string line; std::getline(lines, line);) escaped += escape_text(line) + "\n";
+    return escaped;
 }
 
-std::string format_error_line(ExitCode code, const std::string& reason) {
-    std::string detail = strip_final_period(reason);
-    if (detail.empty()) return fmt::format("assentctl: {}", describe_exit_code(code));
+std::string format_error_text(ExitCode code, const CommandError& error) {
+    if (!error.refusals.empty()) return "assentctl: " + escape_lines(error.message);
+    std::string text = escape_text(error.message);
+    text.erase(text.find_last_not_of(". ") + 1);
     // The reason from the client library already states that assentd is unreachable.
-    if (code == ExitCode::unreachable) return fmt::format("assentctl: {}", detail);
-    return fmt::format("assentctl: {}: {}", describe_exit_code(code), detail);
+    if (text.empty() || (error.has_heading && code != ExitCode::unreachable))
+        text = describe_exit_code(code) + (text.empty() ? "" : ": " + text);
+    const char* separator = error.effect.empty() || error.advice->empty() ? "" : ". ";
+    const std::string next_step = error.effect + separator + *error.advice;
+    return fmt::format("assentctl: {}\n{}", text, next_step.empty() ? "" : "  " + next_step + "\n");
 }
 
-Json number_or_null(uint64_t number) { return number ? Json(number) : Json(nullptr); }
-
-// Returns the formatted client ID in `reply`, or nothing if the write was never sent.
-std::optional<std::string> find_client_id(const pb::Reply& reply) {
-    if (reply.client().random() == 0) return std::nullopt;
-    return format_client_id(
-        ClientIdParts{reply.client().creation_index(), reply.client().random()});
-}
-
-CommandOutput format_unknown_outcome(const pb::Reply& reply, const CommandLine& options) {
-    CommandOutput output{ExitCode::unknown, "",
-                         format_error_line(ExitCode::unknown, reply.reason()) + "\n"};
-    if (const auto client = find_client_id(reply))
-        output.err += fmt::format("  To find out, run: {} outcome {} {}\n",
-                                  make_command_prefix(options), *client, reply.sequence());
-    return output;
-}
-
-constexpr char kCannotParseReply[] =
-    "cannot parse the response from assentd. Check that assentd and assentctl have the same "
-    "version";
-
-CommandOutput format_parse_failure(const CommandLine& options) {
-    return format_failure(ExitCode::error, kCannotParseReply, options);
+Json refusals_to_json(const std::vector<admin::Refusal>& refusals) {
+    Json list = Json::array();
+    for (const auto& [check, message] : refusals)
+        list.push_back(
+            {{"name", check.name}, {"message", message}, {"can_be_forced", check.can_be_forced()}});
+    return list;
 }
 
 }  // namespace
+
+Output make_error(ExitCode code, std::string message, unsigned cause) {
+    return {.code = code, .error = CommandError{std::move(message), cause}};
+}
+
+Output make_plain_error(ExitCode code, std::string message, std::string advice) {
+    return {.code = code,
+            .error = CommandError{std::move(message), 0, false, "", std::move(advice)}};
+}
+
+Output make_error(const pb::Reply& reply) {
+    return make_error(to_exit_code(reply.code()), reply.reason(), reply.cause());
+}
+
+Output make_error(const Failure& failure) {
+    Output output = make_error(to_exit_code(failure.exit_code()), failure.what(), failure.cause());
+    if (const auto* refused = dynamic_cast<const admin::Refused*>(&failure)) {
+        output.error->refusals = refused->refusals();
+        output.error->cause = ASSENT_CAUSE_CHECK_FAILED;
+    }
+    // These messages are complete.
+    if (!output.error->refusals.empty() || failure.cause() == ASSENT_CAUSE_NOT_CONFIRMED) {
+        output.error->has_heading = false;
+        output.error->advice = "";
+    }
+    return output;
+}
+
+Output make_print_error() {
+    return make_error(ExitCode::error,
+                      fmt::format("cannot write to standard output: {}", std::strerror(errno)));
+}
+
+Output format_outcome(const admin::Outcome& outcome) {
+    const admin::Plan& plan = outcome.plan;
+    std::string text;
+    if (!outcome.is_executed) {
+        text = "This is a dry run, so nothing was changed.\n";
+        for (const auto& [check, message] : plan.refusals)
+            text += fmt::format("Overriding {}: {}.\n", check.name, message);
+        if (!plan.steps.empty()) text += "The command would take these steps:\n";
+        for (size_t i = 0; i < plan.steps.size(); ++i)
+            text += fmt::format("  {}. {}\n", i + 1, plan.steps[i]);
+        for (const std::string& consequence : plan.consequences) text += consequence + "\n";
+    }
+    return {escape_lines(text + outcome.summary),
+            {{"outcome", outcome.is_executed ? "done" : "plan"},
+             {"summary", outcome.summary},
+             {"steps", plan.steps},
+             {"consequences", plan.consequences},
+             {"overridden_checks", refusals_to_json(plan.refusals)}}};
+}
+
+Output format_write_reply(const pb::Reply& reply, const Context& context) {
+    const ExitCode code = to_exit_code(reply.code());
+    // The client ID is missing if the write was never sent.
+    const std::string client =
+        reply.client().random()
+            ? format_client_id({reply.client().creation_index(), reply.client().random()})
+            : "";
+    Output output = make_error(reply);
+    // "refused" guarantees that nothing was written.
+    const char* outcome = "refused";
+    if (code == ExitCode::done) {
+        outcome = "confirmed";
+        output = {fmt::format("done: index {}, epoch {}\n", reply.index(), reply.epoch())};
+    } else if (code == ExitCode::unknown) {
+        outcome = "unknown";
+        if (!client.empty())
+            output.error->advice =
+                fmt::format("To find out, run: {} debug outcome {} {}",
+                            make_command_prefix(context.session), client, reply.sequence());
+    } else if (code == ExitCode::cancelled) {
+        outcome = "cancelled";
+        output.error->effect = "The write has not taken effect and never will";
+    } else {
+        output.error->effect = "Nothing was written";
+    }
+    const bool lacks_reason = output.error && reply.reason().empty();
+    output.json = {{"outcome", outcome},
+                   {"index", number_or_null(reply.index())},
+                   {"epoch", number_or_null(reply.epoch())},
+                   {"client", client.empty() ? Json() : Json(client)},
+                   {"sequence", number_or_null(reply.sequence())},
+                   {"reason", lacks_reason ? describe_exit_code(code) : reply.reason()}};
+    output.is_write = true;
+    return output;
+}
+
+Printout render(Output output, const Context& context) {
+    Printout printout{output.code, std::move(output.text), output.notes, output.is_write};
+    if (output.error) {
+        CommandError& error = *output.error;
+        if (!error.advice) error.advice = select_advice(output.code, error, context.session);
+        printout.err += format_error_text(output.code, error);
+        const std::set group_codes{ExitCode::no_majority, ExitCode::no_master,
+                                   ExitCode::needs_force};
+        if (const std::string hint = format_group_hint(context.session.group);
+            !hint.empty() && group_codes.contains(output.code))
+            printout.err += "  " + hint + "\n";
+        output.json["error"] = {{"code", int(output.code)},
+                                {"cause", status::cause_name(int(output.code), error.cause)},
+                                {"message", error.message.empty() ? describe_exit_code(output.code)
+                                                                  : error.message},
+                                {"advice", *error.advice},
+                                {"checks", refusals_to_json(error.refusals)}};
+    }
+    if (context.is_json() && !output.json.is_null()) {
+        Json document{{"schema", 1}};
+        document.update(output.json);
+        printout.out = dump_json(document) + "\n";
+    }
+    return printout;
+}
+
+status::Status require_status(const pb::Reply& reply) {
+    if (auto status = status::parse_status(reply.json())) return std::move(*status);
+    require_done(reply);
+    throw Failure(
+        "cannot parse the response from assentd. Check that assentd and assentctl have the same "
+        "version");
+}
 
 Json parse_reply_json(const std::string& json) {
     constexpr int kMaxDepth = 64;
@@ -131,171 +224,6 @@ Json parse_reply_json(const std::string& json) {
         },
         false);
     return parsed.is_object() && !too_deep ? parsed : Json();
-}
-
-CommandOutput format_failure(ExitCode code, const std::string& reason, const CommandLine& options,
-                             bool is_write) {
-    CommandOutput output{code, "", format_error_line(code, reason) + "\n"};
-    std::string next_step = is_write ? "Nothing was written" : "";
-    std::string hint =
-        code == ExitCode::not_permitted && !reason.empty() ? "" : advice_for_failure(code, options);
-    // More time would not help, and the reason already says what to do.
-    if (code == ExitCode::timed_out &&
-        reason.find("no application is attached") != std::string::npos)
-        hint.clear();
-    // The subcommand "call" takes the group as an argument instead.
-    if (reason.find("unknown group '") != std::string::npos &&
-        options.subcommand != Subcommand::call)
-        hint = "Select a group with -g GROUP";
-    if (!hint.empty()) next_step += (next_step.empty() ? "" : ". ") + hint;
-    if (!next_step.empty()) output.err += "  " + next_step + "\n";
-    if (code == ExitCode::no_majority || code == ExitCode::no_master ||
-        code == ExitCode::needs_force) {
-        if (hint = format_group_hint(options.group); !hint.empty())
-            output.err += "  " + hint + "\n";
-    }
-    return output;
-}
-
-Json write_reply_to_json(const pb::Reply& reply, const CommandLine& options) {
-    const ExitCode code = to_exit_code(reply.code());
-    const auto client = find_client_id(reply);
-    Json json{{"schema", 1}, {"outcome", outcome_name(code, options.subcommand)}};
-    json["index"] = number_or_null(reply.index());
-    json["epoch"] = number_or_null(reply.epoch());
-    json["client"] = client ? Json(*client) : Json(nullptr);
-    json["sequence"] = number_or_null(reply.sequence());
-    json["reason"] = reply.reason().empty() && code != ExitCode::done ? describe_exit_code(code)
-                                                                      : reply.reason();
-    return json;
-}
-
-CommandOutput format_write_reply(const pb::Reply& reply, const CommandLine& options) {
-    const ExitCode code = to_exit_code(reply.code());
-    CommandOutput output;
-    switch (code) {
-        case ExitCode::done:
-            output.out =
-                fmt::format("{}: index {}, epoch {}\n",
-                            options.subcommand == Subcommand::outcome ? "confirmed" : "done",
-                            reply.index(), reply.epoch());
-            break;
-        case ExitCode::unknown: output = format_unknown_outcome(reply, options); break;
-        case ExitCode::cancelled:
-            output = {code, "",
-                      format_error_line(code, reply.reason()) +
-                          "\n  The write has not taken effect and never will\n"};
-            break;
-        default:
-            output = format_failure(code, reply.reason(), options,
-                                    options.subcommand != Subcommand::outcome);
-    }
-    output.code = code;
-    if (options.format == OutputFormat::json)
-        output.out = dump_json(write_reply_to_json(reply, options)) + "\n";
-    return output;
-}
-
-CommandOutput format_get_result(const std::string& value, uint64_t index,
-                                const CommandLine& options) {
-    if (options.raw) return {ExitCode::done, value, ""};
-    if (options.format == OutputFormat::text) return {ExitCode::done, value + "\n", ""};
-    Json json{{"schema", 1}};
-    add_bytes(json, "key", options.key);
-    add_bytes(json, "value", value);
-    json["index"] = index;
-    return {ExitCode::done, dump_json(json) + "\n", ""};
-}
-
-ScanFormatter::ScanFormatter(uint64_t index, const CommandLine& options) : options_(options) {
-    if (options.format == OutputFormat::json)
-        out_ = fmt::format(R"({{"schema":1,"index":{},"entries":[)", index);
-}
-
-void ScanFormatter::add(const std::vector<std::pair<std::string, std::string>>& entries) {
-    for (const auto& [key, value] : entries) {
-        const bool is_first = entry_count_++ == 0;
-        if (options_.format == OutputFormat::text) {
-            out_ += escape_text(key);
-            if (!options_.keys_only) out_ += "\t" + escape_text(value);
-            out_ += "\n";
-            continue;
-        }
-        Json entry = Json::object();
-        add_bytes(entry, "key", key);
-        if (!options_.keys_only) add_bytes(entry, "value", value);
-        if (!is_first) out_ += ",";
-        out_ += dump_json(entry);
-    }
-}
-
-CommandOutput ScanFormatter::finish() && {
-    if (options_.format == OutputFormat::json) out_ += "]}\n";
-    return {ExitCode::done, std::move(out_), ""};
-}
-
-status::Status require_status(const pb::Reply& reply) {
-    if (auto status = status::parse_status(reply.json())) return std::move(*status);
-    if (reply.code() != pb::DONE) throw Failure(reply.reason(), reply.code(), reply.cause());
-    throw Failure(kCannotParseReply);
-}
-
-// The JSON output is the daemon's own document, so that it has the fields of later versions too.
-CommandOutput format_status_reply(const std::string& json, const CommandLine& options,
-                                  bool use_color) {
-    const auto status = status::parse_status(json);
-    if (!status) return format_parse_failure(options);
-    return {status_to_exit_code(*status),
-            options.format == OutputFormat::json ? dump_json(parse_reply_json(json)) + "\n"
-                                                 : format_status(*status, use_color),
-            ""};
-}
-
-CommandOutput format_members_reply(const std::string& json, const CommandLine& options) {
-    const auto members = status::parse_status(json);
-    if (!members) return format_parse_failure(options);
-    return {ExitCode::done,
-            options.format == OutputFormat::json ? dump_json(parse_reply_json(json)) + "\n"
-                                                 : format_members(*members),
-            ""};
-}
-
-CommandOutput format_sessions_reply(const std::string& json, const CommandLine& options) {
-    const auto sessions = status::parse_sessions(json);
-    if (!sessions) return format_parse_failure(options);
-    return {ExitCode::done,
-            options.format == OutputFormat::json ? dump_json(parse_reply_json(json)) + "\n"
-                                                 : format_sessions(*sessions),
-            ""};
-}
-
-CommandOutput format_ledger_reply(const std::string& status_json, const CommandLine& options) {
-    const auto status = status::parse_status(status_json);
-    if (!status) return format_parse_failure(options);
-    if (options.format == OutputFormat::text)
-        return {ExitCode::done, format_ledger_status(*status), ""};
-    Json all = parse_reply_json(status_json), json{{"schema", 1}};
-    for (const char* field : {"group", "node", "index", "ledger"}) json[field] = all[field];
-    return {ExitCode::done, dump_json(json) + "\n", ""};
-}
-
-CommandOutput format_master_reply(const std::string& status_json, const CommandLine& options) {
-    const auto status = status::parse_status(status_json);
-    if (!status) return format_parse_failure(options);
-    CommandOutput output;
-    if (!status->master) output = format_failure(ExitCode::no_master, status->reason, options);
-    if (options.format == OutputFormat::json) {
-        output.out = dump_json({{"schema", 1},
-                                {"group", status->group},
-                                {"master", number_or_null(status->master)},
-                                {"epoch", status->epoch},
-                                {"node", status->node},
-                                {"reason", status->reason}}) +
-                     "\n";
-    } else if (status->master) {
-        output.out = fmt::format("node {}, epoch {}\n", status->master, status->epoch);
-    }
-    return output;
 }
 
 }  // namespace assent::ctl

@@ -1,61 +1,72 @@
-// Formats the replies of assentd for output. Results, in text or JSON, go to standard output.
-// Errors go to standard error, with advice on what to do next. The functions print nothing
-// themselves.
+// The results and errors of commands, and the printer that renders them as text or JSON.
 #pragma once
 
+#include <nlohmann/json.hpp>
+#include <optional>
 #include <string>
-#include <utility>
 #include <vector>
 
-#include "base/exit_code.h"
-#include "programs/assentctl/options.h"
+#include "programs/assentctl/context.h"
 #include "programs/assentctl/output/encoding.h"
-#include "proto/client.pb.h"
 #include "status/status.h"
 
 namespace assent::ctl {
 
-// The exit code of a subcommand, and the text for standard output and standard error.
-struct CommandOutput {
+struct CommandError {
+    std::string message;
+    // A value of assent_cause_t, or 0 if only the exit code is known.
+    unsigned cause = 0;
+    // If set, the text starts with the description of the exit code.
+    bool has_heading = true;
+    // The state that the command has left behind, such as "Nothing was written".
+    std::string effect{};
+    // What to do next. If it is not set, the printer gives the usual advice for the exit code.
+    std::optional<std::string> advice{};
+    std::vector<admin::Refusal> refusals{};
+};
+
+// What a command returns.
+struct Output {
+    std::string text{};
+    // The fields that replace `text` with "-o json". If it is null, `text` is printed instead.
+    Json json{};
+    // A result can have a code other than `done`, as that of `status` does.
     ExitCode code = ExitCode::done;
-    std::string out;
-    std::string err;
-    // Set by `call` if the method is a command.
+    // Complete lines for standard error, such as warnings.
+    std::string notes{};
+    std::optional<CommandError> error{};
+    // If set, the exit code shows whether a write took effect, even if printing fails.
     bool is_write = false;
 };
 
-// Returns the output of a failed command. If `is_write` is set, the message also states that
-// nothing was written.
-CommandOutput format_failure(ExitCode code, const std::string& reason, const CommandLine& options,
-                             bool is_write = false);
-inline CommandOutput format_failure(const pb::Reply& reply, const CommandLine& options) {
-    return format_failure(to_exit_code(reply.code()), reply.reason(), options);
-}
+Output make_error(ExitCode code, std::string message, unsigned cause = 0);
+// Returns an error without a heading, and with only the given advice.
+Output make_plain_error(ExitCode code, std::string message, std::string advice = "");
+Output make_error(const pb::Reply& reply);
+// Includes the failed checks if `failure` is admin::Refused.
+Output make_error(const Failure& failure);
+// Returns the error for a failure of Context::emit.
+Output make_print_error();
 
-// Returns the output for the reply to put, del, cas, write or outcome.
-CommandOutput format_write_reply(const pb::Reply& reply, const CommandLine& options);
+// Returns the summary of an administrative command, or its plan after a dry run.
+Output format_outcome(const admin::Outcome& outcome);
+// Returns the output for the reply to a write. In JSON, numbers that the reply lacks are null.
+Output format_write_reply(const pb::Reply& reply, const Context& context);
 
-// Returns the JSON object {"schema":1,"outcome":...} for the reply to a write. Numbers that the
-// reply does not contain are null.
-Json write_reply_to_json(const pb::Reply& reply, const CommandLine& options);
+// Returns lines that state whether each group other than the session's can write. They are empty if
+// there is no other group, or if the format is JSON.
+std::string describe_other_groups(Context& context);
 
-CommandOutput format_get_result(const std::string& value, uint64_t index,
-                                const CommandLine& options);
-
-// Builds the output of `scan` page by page, so that only one copy of the data is held in memory.
-// `options` must outlive the formatter.
-class ScanFormatter {
-  public:
-    ScanFormatter(uint64_t index, const CommandLine& options);
-    void add(const std::vector<std::pair<std::string, std::string>>& entries);
-    uint64_t entry_count() const { return entry_count_; }
-    CommandOutput finish() &&;
-
-  private:
-    const CommandLine& options_;
-    std::string out_;
-    uint64_t entry_count_ = 0;
+// The exit code and the contents of the standard streams.
+struct Printout {
+    ExitCode code = ExitCode::done;
+    std::string out{}, err{};
+    bool is_write = false;
 };
+
+// Renders `output` in the format of `context`. An error is always described on standard error, and
+// with "-o json" also in the field "error".
+Printout render(Output output, const Context& context);
 
 // Parses the JSON in a reply from assentd. Returns null if it is not an object, or if it is nested
 // so deeply that serializing it again could overflow the stack.
@@ -64,12 +75,6 @@ Json parse_reply_json(const std::string& json);
 // Returns the status in a reply. Throws Failure if the reply contains none.
 status::Status require_status(const pb::Reply& reply);
 
-// These functions format the JSON of a reply. They report an error if it cannot be parsed.
-CommandOutput format_status_reply(const std::string& json, const CommandLine& options,
-                                  bool use_color);
-CommandOutput format_members_reply(const std::string& json, const CommandLine& options);
-CommandOutput format_sessions_reply(const std::string& json, const CommandLine& options);
-CommandOutput format_ledger_reply(const std::string& status_json, const CommandLine& options);
-CommandOutput format_master_reply(const std::string& status_json, const CommandLine& options);
+inline Json number_or_null(uint64_t number) { return number ? Json(number) : Json(); }
 
 }  // namespace assent::ctl

@@ -4,14 +4,36 @@
 
 #include <string>
 
-#include "programs/assentctl/options.h"
 #include "programs/assentctl/output/output.h"
 #include "programs/assentctl/setup/connection.h"
 
 namespace assent::ctl::setup {
 
-// Runs the subcommand that `options.setup.action` selects. Prints progress to standard error.
-CommandOutput run_setup(const CommandLine& options);
+struct SetupOptions {
+    // The name of the cluster or the group, or the address of the arbiter.
+    std::string name;
+    // The nodes to remove, or the settings of a new group as KEY=VALUE.
+    std::vector<std::string> arguments;
+    // This node's name and its address on each link. They are empty unless they were given.
+    std::string node_name;
+    std::vector<std::string> addresses;
+    // A token, or "-" for standard input.
+    std::string token;
+    double token_ttl_s = 3600;
+    bool with_etcd = false;
+    bool replaces_node = false;
+    std::string replaced_arbiter;
+    // The file of `cluster create --from`.
+    std::string backup;
+    // The local files that the cluster's files do not replace.
+    std::vector<std::string> kept_files;
+};
+
+struct CommandLine {
+    admin::Session session;
+    bool force = false, yes = false;
+    SetupOptions setup;
+};
 
 // Returns the time limit for each step of a command.
 Seconds step_timeout(const CommandLine& options);

@@ -6,7 +6,7 @@
 #include <vector>
 
 #include "programs/assentctl/host_files.h"
-#include "programs/assentctl/options.h"
+#include "programs/assentctl/setup/commands.h"
 
 namespace assent::ctl::setup {
 

@@ -11,7 +11,6 @@
 #include <thread>
 
 #include "base/fd.h"
-#include "programs/assentctl/commands/daemon_access.h"
 #include "programs/assentctl/output/output.h"
 #include "programs/assentctl/setup/system.h"
 #include "proto/host.pb.h"
@@ -24,7 +23,7 @@ constexpr std::chrono::seconds kDaemonTimeout(3);
 
 pb::Reply call_daemon(const std::string& group, pb::Request request) {
     pb::Reply reply =
-        send_once(CommandLine(), group, std::move(request), lib::Clock::now() + kDaemonTimeout);
+        admin::Session().send_once(group, std::move(request), lib::Clock::now() + kDaemonTimeout);
     if (reply.code() != pb::DONE && reply.reason().empty())
         reply.set_reason(describe_exit_code(to_exit_code(reply.code())));
     return reply;
@@ -102,7 +101,7 @@ GroupState query_group_state(const std::string& group) {
 
 std::vector<std::string> list_open_groups() {
     try {
-        return list_groups(CommandLine(), lib::Clock::now() + kDaemonTimeout);
+        return admin::Session().list_groups(lib::Clock::now() + kDaemonTimeout);
     } catch (const Failure&) {
         return {};
     }

@@ -1,0 +1,163 @@
+// Implements the subcommands of `repair` that consist of requests to assentd.
+#include <fmt/format.h>
+
+#include "programs/assentctl/output/output.h"
+#include "programs/assentctl/table.h"
+
+namespace assent::ctl {
+namespace {
+
+// Throws Refused for `check` if assentd demands --force, and Failure for any other error.
+void require_unforced(const pb::Reply& reply, const admin::Check& check,
+                      const std::string& failed_action = "") {
+    if (reply.code() != pb::NEEDS_FORCE) return require_done(reply, failed_action);
+    throw admin::Refused(
+        {{check, (failed_action.empty() ? "" : failed_action + ": ") + reply.reason()}});
+}
+
+// Sends `request` once the operator has accepted `consequence`.
+Output send_if_approved(const pb::Request& request, const std::string& consequence,
+                        const admin::Consent& consent, Context& context) {
+    admin::Outcome outcome;
+    outcome.plan.consequences.push_back(consequence);
+    if ((outcome.is_executed = admin::approve_plan(outcome.plan, consent))) {
+        // The time that the operator takes to answer does not count.
+        context.session.start_time = Clock::now();
+        const pb::Reply reply = context.send(request);
+        require_done(reply);
+        outcome.summary = "done: " + reply.reason();
+    }
+    return format_outcome(outcome);
+}
+
+struct Bootstrap : Command {
+    static constexpr admin::Check kNodesMissing{"nodes-missing"};
+    admin::Consent consent;
+
+    void declare(Arguments& arguments) override {
+        arguments.add_force(consent, {kNodesMissing}).help +=
+            ", and bootstrap with the nodes that are online; run this on only one node";
+    }
+    Output run(Context& context) override {
+        Output output{"", {{"outcome", "done"}}};
+        for (const std::string& group : context.session.select_groups(context.session.deadline())) {
+            const pb::Reply reply = bootstrap(context.session, group);
+            require_unforced(reply, kNodesMissing, "cannot bootstrap group " + group);
+            output.text += fmt::format("done: group {}: {}\n", group, reply.reason());
+            output.json["groups"][group] = reply.reason();
+        }
+        return output;
+    }
+
+    // The request is repeated, because the nodes may have only just started, and because another
+    // node may be the one that performs the bootstrap.
+    pb::Reply bootstrap(const admin::Session& session, const std::string& group) const {
+        pb::Request request;
+        request.mutable_bootstrap()->set_force(consent.overrides(kNodesMissing));
+        pb::Reply reply = session.send_once(group, request, session.deadline());
+        const std::set temporary{pb::NEEDS_FORCE, pb::OTHER_ERROR, pb::BUSY, pb::NO_MAJORITY};
+        while (temporary.contains(reply.code()) && admin::pause_before_retry(session.deadline())) {
+            reply = session.send_once(group, request, session.deadline());
+            if (reply.code() == pb::DONE && !reply.index())
+                reply.set_reason("the group now exists");
+        }
+        return reply;
+    }
+};
+
+struct Recover : Command {
+    admin::Consent consent;
+    uint64_t min_fencing_number = 0;
+
+    void declare(Arguments& arguments) override {
+        arguments.add_consent(consent);
+        add_min_fencing_option(arguments, min_fencing_number);
+    }
+    Output run(Context& context) override {
+        const std::string cluster_id = require_status(context.request_status()).cluster_id;
+        pb::Request request;
+        request.mutable_recover()->set_min_fencing_number(min_fencing_number);
+        const pb::Reply plan = context.send(request);
+        if (plan.code() != pb::NEEDS_FORCE) require_done(plan);
+        request.mutable_recover()->set_force(true);
+        request.mutable_recover()->set_cluster_id(cluster_id);
+        Output output = send_if_approved(request, plan.reason(), consent, context);
+        if (!consent.is_dry_run) output.text += describe_other_groups(context);
+        return output;
+    }
+};
+
+struct NewHistory : Command {
+    admin::Consent consent;
+    uint64_t min_fencing_number = 0;
+
+    void declare(Arguments& arguments) override {
+        arguments.add_consent(consent);
+        add_min_fencing_option(arguments, min_fencing_number);
+    }
+    Output run(Context& context) override {
+        require_done(context.request_status());
+        pb::Request request;
+        request.mutable_new_history()->set_min_fencing_number(min_fencing_number);
+        return send_if_approved(request,
+                                "A new history keeps all data, but permanently raises the fencing "
+                                "numbers, restarts the master task of a state machine, and makes "
+                                "the clients of assent-etcd read their keys again.",
+                                consent, context);
+    }
+};
+
+struct AcceptLoss : Command {
+    admin::Consent consent;
+
+    void declare(Arguments& arguments) override { arguments.add_consent(consent); }
+    Output run(Context& context) override {
+        pb::Request request;
+        request.mutable_accept_loss();
+        const pb::Reply loss = context.send(request);
+        if (loss.code() == pb::DONE) return format_outcome({{}, true, "done: " + loss.reason()});
+        if (loss.code() != pb::NEEDS_FORCE) return make_error(loss);
+        request.mutable_accept_loss()->set_is_confirmed(true);
+        return send_if_approved(request, loss.reason(), consent, context);
+    }
+};
+
+struct Skip : Command {
+    static constexpr admin::Check kNotStopped{"not-stopped-there"};
+    uint64_t index = 0;
+    // The step 0 selects the whole write.
+    uint32_t step = 0;
+    admin::Consent consent;
+
+    void declare(Arguments& arguments) override {
+        const auto store = [this](const std::string& text) {
+            const size_t dot = text.find('.');
+            if (!Arguments::parse_number(text.substr(0, dot), index) || !index ||
+                (dot != text.npos &&
+                 !(Arguments::parse_number(text.substr(dot + 1), step) && step)))
+                Arguments::reject_value(text, "INDEX or INDEX.STEP, such as 812.1");
+        };
+        arguments.add("POSITION", "INDEX or INDEX.STEP, as 'assentctl status' names it", store);
+        arguments.add_force(consent, {kNotStopped}).help +=
+            ", and discard the state of every replica that has applied the write";
+    }
+    Output run(Context& context) override {
+        pb::Request request;
+        request.mutable_skip()->set_index(index);
+        request.mutable_skip()->set_step(step);
+        request.mutable_skip()->set_force(consent.overrides(kNotStopped));
+        const pb::Reply reply = context.send(std::move(request));
+        require_unforced(reply, kNotStopped);
+        return format_outcome({{}, true, "done: " + reply.reason()});
+    }
+};
+
+}  // namespace
+
+std::unique_ptr<Command> make_repair_bootstrap() { return std::make_unique<Bootstrap>(); }
+std::unique_ptr<Command> make_repair_recover() { return std::make_unique<Recover>(); }
+std::unique_ptr<Command> make_repair_new_history() { return std::make_unique<NewHistory>(); }
+std::unique_ptr<Command> make_repair_accept_loss() { return std::make_unique<AcceptLoss>(); }
+std::unique_ptr<Command> make_repair_skip() { return std::make_unique<Skip>(); }
+
+}  // namespace assent::ctl
