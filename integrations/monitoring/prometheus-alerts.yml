@@ -109,7 +109,7 @@ groups:
           summary: "Group {{ $labels.group }}: the disk of node {{ $labels.node }} is nearly full"
           description: >-
             The disk is nearly full, or the ledger has reached its quota. Free disk space, and run
-            'assentctl ledger status' on that node to see why entries are retained.
+            'assentctl debug ledger status' on that node to see why entries are retained.
       - alert: AssentLedgerNearQuota
         expr: assent_ledger_size_bytes / (assent_ledger_quota_bytes > 0) > 0.8
         for: 10m
@@ -118,7 +118,8 @@ groups:
           summary: >-
             {{ $labels.instance }}: the ledger of group {{ $labels.group }} uses more than 80 % of
             its quota
-          description: "Run 'assentctl ledger status' on that node to see why entries are retained."
+          description: >-
+            Run 'assentctl debug ledger status' on that node to see why entries are retained.
       - alert: AssentBackupTooOld
         expr: time() - max without (instance) (assent_last_backup_timestamp_seconds) > 26 * 3600
         for: 1h

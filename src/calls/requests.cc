@@ -165,11 +165,12 @@ std::variant<Description, Outcome> decode_description(const pb::Reply& reply,
     }
     return description;
 } catch (const schema::EncodingError& error) {
-    return make_failure(ASSENT_CALL_INVALID,
-                        fmt::format("the application of group '{}' is not a state machine, because "
-                                    "{}. Use 'assentctl write' and 'assentctl read' to send raw "
-                                    "requests",
-                                    group, error.what()));
+    return make_failure(
+        ASSENT_CALL_INVALID,
+        fmt::format("the application of group '{}' is not a state machine, because "
+                    "{}. Use 'assentctl debug write' and 'assentctl debug read' to send raw "
+                    "requests",
+                    group, error.what()));
 }
 
 Outcome decode_call_reply(const pb::Reply& reply, const Method& method) {

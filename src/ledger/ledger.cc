@@ -240,11 +240,12 @@ class ThreadedLedger : public Ledger {
             status = {store_->is_segment_nearly_full() ? DiskSpace::exhausted : DiskSpace::low,
                       shortage};
         } else if (kept_bytes + segment_bytes_ >= quota_bytes_) {
-            status = {kept_bytes >= quota_bytes_ ? DiskSpace::exhausted : DiskSpace::low,
-                      fmt::format("the ledger in {} is using {} MiB of its {} MiB quota "
-                                  "(assent.ledger_quota_bytes); run 'assentctl ledger status' to "
-                                  "see why old entries are being retained",
-                                  dir_, kept_bytes >> 20, quota_bytes_ >> 20)};
+            status = {
+                kept_bytes >= quota_bytes_ ? DiskSpace::exhausted : DiskSpace::low,
+                fmt::format("the ledger in {} is using {} MiB of its {} MiB quota "
+                            "(assent.ledger_quota_bytes); run 'assentctl debug ledger status' to "
+                            "see why old entries are being retained",
+                            dir_, kept_bytes >> 20, quota_bytes_ >> 20)};
         } else if (space.free < space.reserve() + (shortage_reported_ ? space.reserve() / 4 : 0)) {
             status = {DiskSpace::low,
                       fmt::format("the file system of {} has {} MiB left", dir_, space.free >> 20)};

@@ -354,7 +354,7 @@ bool StateMachine::run_step(std::string_view kind, const char* name, pb::Machine
         throw FatalError(
             fmt::format("{} at index {} stopped the replica: {}. Restart the replica. If every "
                         "replica stops here, repair the program, or skip this step with "
-                        "'assentctl -g GROUP skip {}.{}'",
+                        "'assentctl -g GROUP repair skip {}.{}'",
                         describe_step(), applied_index_, error.what(), applied_index_, step_count_),
             error.error());
     }

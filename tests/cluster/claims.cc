@@ -82,7 +82,7 @@ void test_blocking_work_keeps_claim(assent::Handle& handle, assent::Handle& othe
     cs_error_t error = CS_OK;
     try {
         claim->run([&] {
-            MUST(std::system("assentctl release cc --force") == 0);
+            MUST(std::system("assentctl claim --release cc --force") == 0);
             while (claim->valid_for_ms()) std::this_thread::sleep_for(std::chrono::milliseconds(1));
         });
     } catch (const assent::LibraryError& lost) {

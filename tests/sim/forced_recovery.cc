@@ -142,9 +142,10 @@ void ForcedRecovery::handle_reply(const pb::Reply& reply) {
     if (reply.code() != pb::NEEDS_FORCE) return;
     has_plan_ = true;
     if (reply.reason().find("warning:") != std::string::npos)
-        world_.fail(FailureKind::safety,
-                    "'recover plan' printed a warning although the node has all entries: " +
-                        reply.reason());
+        world_.fail(
+            FailureKind::safety,
+            "'repair recover --dry-run' printed a warning although the node has all entries: " +
+                reply.reason());
 }
 
 }  // namespace assent::sim

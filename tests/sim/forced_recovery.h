@@ -1,5 +1,5 @@
 // Simulates a forced recovery (R9): all nodes except one are permanently lost, and an administrator
-// creates a new cluster from the survivor, as `assentctl recover` does.
+// creates a new cluster from the survivor, as `assentctl repair recover` does.
 #pragma once
 
 #include "sessions.h"

@@ -220,7 +220,7 @@ AttachedHost::Refusal AttachedHost::check_attach(const AttachingProcess& process
     if (applied && !divergence_.empty() && !(snapshots_.pending_restore() && attach.snapshots())) {
         return {pb::BAD_CONFIGURATION,
                 fmt::format("the application's store has diverged: {}. Restore a snapshot with "
-                            "'assentctl snapshot restore', or {}",
+                            "'assentctl repair replica', or {}",
                             divergence_, kEmptyStoreHint)};
     }
     return check_store(options_.node, applied, store_cluster, attach.snapshots());

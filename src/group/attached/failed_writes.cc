@@ -71,8 +71,8 @@ void AttachedHost::record_stop(const ports::ApplicationStep& step) {
     crash_tracker_.record_crash(entry, ports_.clock.raw_us());
     last_crash_description_ = fmt::format(
         "{} while processing {}. If every replica stops there again after a restart, repair the "
-        "program or run 'assentctl -g {} skip {}'. Otherwise, see 'A command stops every replica' "
-        "in the runbook",
+        "program or run 'assentctl -g {} repair skip {}'. Otherwise, see 'A command stops every "
+        "replica' in the runbook",
         describe_crash_count(crash_tracker_.crash_count(entry)), describe_step(step), group_,
         to_string(last_stop_));
 }

@@ -36,8 +36,8 @@ std::string explain_possible_application(const WriteProgressByNode& replicas) {
     using Progress = pb::WriteProgress;
     if (const std::string nodes = list_replicas(replicas, Progress::APPLIED); !nodes.empty()) {
         return fmt::format(
-            "the write has been applied on {}. Keep the write by running 'assentctl snapshot save "
-            "--stale' there, and 'assentctl snapshot restore' on each node whose application has "
+            "the write has been applied on {}. Keep the write by running 'assentctl backup --stale "
+            "DIRECTORY' there, and 'assentctl repair replica' on each node whose application has "
             "stopped",
             nodes);
     }

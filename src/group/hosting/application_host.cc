@@ -146,7 +146,7 @@ ApplicationHost::Refusal ApplicationHost::check_snapshot_history(
     if (!has_same_skips(core_, restore.point)) {
         return {pb::BAD_CONFIGURATION,
                 "the snapshot and this node's ledger differ in the writes that were skipped with "
-                "'assentctl skip'. Save a new snapshot on another node"};
+                "'assentctl repair skip'. Save a new snapshot on another node"};
     }
     // The entry need not be decided yet, because deciding it may require the restored application.
     if (ledger_contains(core_, restore.point)) return {};

@@ -182,8 +182,8 @@ void BuiltInHost::set_diverged(const std::string& reason) {
 std::string BuiltInHost::describe_divergence() const {
     if (divergence_reason_.empty()) return {};
     return "this node's store has diverged: " + divergence_reason_ +
-           ". Run 'assentctl snapshot save FILE' on a healthy node, and then 'assentctl snapshot "
-           "restore FILE' on this node";
+           ". Run 'assentctl backup DIRECTORY' on a healthy node, and then 'assentctl repair "
+           "replica FILE' on this node";
 }
 
 // ---- Snapshots

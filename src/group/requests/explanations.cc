@@ -22,7 +22,7 @@ Requests::Explanation Requests::explain_timeout(const PendingRequest& pending,
     if (!pending.request.has_read() && pending.index)
         return {pb::UNKNOWN, ASSENT_CAUSE_RESULT_UNAVAILABLE,
                 fmt::format("the write is confirmed at index {}, but the application of node {} "
-                            "has not returned its result: query it with 'outcome'",
+                            "has not returned its result: query it with 'assentctl debug outcome'",
                             pending.index, options_.self),
                 pending.index};
     if (pending.stage == Stage::applying || pending.stage == Stage::application ||

@@ -10,7 +10,7 @@ namespace assent {
 namespace {
 
 constexpr const char* kRecoverHint =
-    "; if these nodes are permanently lost, run 'assentctl recover plan'";
+    "; if these nodes are permanently lost, run 'assentctl repair recover --dry-run'";
 constexpr const char* kWritesResumeHint = "writes will resume as soon as space is available";
 constexpr const char* kFixNodelistHint =
     "corosync is not quorate: remove the lost nodes from the nodelist in corosync.conf, remove any "
@@ -29,10 +29,10 @@ std::string describe_startup_wait(const Reason& reason) {
         "no master: this node has booted, and cannot rule out that its disk has lost writes. It "
         "waits for node {} {}{}",
         join_node_ids(reason.nodes, ", node "), limit,
-        reason.number
-            ? ""
-            : ". If those nodes are permanently lost, run 'assentctl recover plan'. To trust this "
-              "disk instead, set startup_wait_ms to a number and restart assentd");
+        reason.number ? ""
+                      : ". If those nodes are permanently lost, run 'assentctl repair recover "
+                        "--dry-run'. To trust this disk instead, set startup_wait_ms to a number "
+                        "and restart assentd");
 }
 
 std::string describe_missing_entries(const Reason& reason) {
@@ -44,11 +44,11 @@ std::string describe_missing_entries(const Reason& reason) {
     const std::string remedy =
         reason.node ? fmt::format(
                           "Node {} has those writes, but cannot be elected because this ledger has "
-                          "other writes. Run 'assentctl recover plan' there to keep its history, "
-                          "or 'assentctl loss accept --yes' here to give it up",
+                          "other writes. Run 'assentctl repair recover --dry-run' there to keep "
+                          "its history, or 'assentctl repair accept-loss --yes' here to give it up",
                           reason.node)
                     : "Start the nodes that have those writes. If no copy is left, run 'assentctl "
-                      "loss accept --yes' to continue without them. That command explains "
+                      "repair accept-loss --yes' to continue without them. That command explains "
                       "what to do if no quorum is left";
     return fmt::format(
         "no master: a disk was reverted or damaged. The group has confirmed writes{}. {}",
@@ -60,7 +60,7 @@ std::string describe_recorded_losses(const Reason& reason) {
     for (const Position& position : reason.positions) positions.push_back(to_string(position));
     return fmt::format(
         "the group has lost the confirmed writes up to {}. 'assentctl check' shows where a copy "
-        "may be. Add --yes to acknowledge the loss",
+        "may be. Accepting the loss clears that finding",
         fmt::join(positions, " and "));
 }
 
@@ -112,7 +112,7 @@ std::string describe_cluster_reason(const Reason& reason) {
         case ReasonCode::not_bootstrapped:
             return "this node has no data for the group. If the group has existed before, check "
                    "that the data volumes are mounted, or run 'assentctl restore FILE'. To create "
-                   "a new, empty group, run 'assentctl bootstrap'" +
+                   "a new, empty group, run 'assentctl repair bootstrap'" +
                    describe_details(reason, "; ");
         case ReasonCode::awaiting_restore:
             return "a restore has set this node's data aside. If 'assentctl restore' is no longer "
@@ -120,7 +120,8 @@ std::string describe_cluster_reason(const Reason& reason) {
         case ReasonCode::data_quarantined:
             return "this node's data was quarantined in favor of the other nodes' data. Start "
                    "assentd on those nodes so that this node can join them. Run 'assentctl "
-                   "bootstrap' to create a new cluster only if those nodes are permanently lost";
+                   "repair bootstrap' to create a new cluster only if those nodes are permanently "
+                   "lost";
         case ReasonCode::awaiting_bootstrap:
             return fmt::format(
                 "the first start requires assentd to be running on all {} nodes of corosync's "
@@ -146,8 +147,8 @@ std::string describe_cluster_reason(const Reason& reason) {
                    "without the arbiters";
         case ReasonCode::in_sync_nodes_missing:
             return describe_missing_in_sync_nodes(reason) +
-                   "; if you are sure that this data is permanently lost, run 'assentctl recover "
-                   "plan'";
+                   "; if you are sure that this data is permanently lost, run 'assentctl repair "
+                   "recover --dry-run'";
         case ReasonCode::no_majority:
             return fmt::format("no majority of the voters is present: {}{}{}",
                                describe_problems(reason), describe_details(reason), kRecoverHint);
@@ -177,8 +178,8 @@ std::string describe_cluster_reason(const Reason& reason) {
         case ReasonCode::histories_diverged:
             return fmt::format(
                 "no master: after a disk was restored, there are two histories, and each has "
-                "confirmed writes that are missing from the other: {}. Run 'assentctl recover "
-                "plan' to compare them",
+                "confirmed writes that are missing from the other: {}. Run 'assentctl repair "
+                "recover --dry-run' to compare them",
                 describe_problems(reason));
         case ReasonCode::rollback_needs_all_nodes: {
             const std::string missing = reason.nodes.empty()
@@ -195,8 +196,9 @@ std::string describe_cluster_reason(const Reason& reason) {
         case ReasonCode::ledger_empty:
             return "this node belongs to a cluster but has no ledger entries yet, and is waiting "
                    "for a node that has them. The first start may have been interrupted, so run "
-                   "'assentctl ledger status' on every node in corosync's nodelist. If no node has "
-                   "any entries, move the empty state directories aside and restart all nodes";
+                   "'assentctl debug ledger status' on every node in corosync's nodelist. If no "
+                   "node has any entries, move the empty state directories aside and restart all "
+                   "nodes";
         case ReasonCode::majority_unresponsive:
             return "no master, and no majority of the voters is responding: " +
                    describe_problems(reason);
@@ -208,7 +210,8 @@ std::string describe_cluster_reason(const Reason& reason) {
         case ReasonCode::non_voter_is_ahead:
             return fmt::format(
                 "no master: node {} has the most recent ledger but is not a voter. This can happen "
-                "after a restore from backup. Run 'assentctl recover plan' on that node",
+                "after a restore from backup. Run 'assentctl repair recover --dry-run' on that "
+                "node",
                 reason.node.value);
         case ReasonCode::awaiting_voters_after_boot: return describe_startup_wait(reason);
         case ReasonCode::voters_booting:
@@ -312,7 +315,7 @@ std::string describe_voter_count(uint64_t count) {
     return fmt::format("{} {}", count, count == 1 ? "voter" : "voters");
 }
 
-// Returns the output of 'assentctl recover plan', with one labelled item per line.
+// Returns the output of 'assentctl repair recover --dry-run', with one labelled item per line.
 std::string describe_recovery_plan(const Reason& reason) {
     std::string warnings, alternative, undecided;
     bool has_arbiters = false, is_quorate = true;

@@ -237,7 +237,8 @@ std::string describe_mismatch(const Mismatch& mismatch) {
     return fmt::format(
         "the replicas have diverged: nodes {} report different digests of their contents at index "
         "{}, and no digest has a majority. Decide which node has the correct data, run 'assentctl "
-        "snapshot save' there, and restore that file on the other nodes",
+        "backup DIRECTORY' there, and pass that file to 'assentctl repair replica' on the other "
+        "nodes",
         join_node_ids(mismatch.nodes, ", "), mismatch.index);
 }
 

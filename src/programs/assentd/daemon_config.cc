@@ -307,7 +307,7 @@ void Daemon::on_cluster(const Cluster& cluster) {
     } else if (!is_listed) {
         problems.push_back(fmt::format(
             "this host (node {}) was removed from the nodelist in corosync.conf; assentd will keep "
-            "using the previous nodelist. Wait until 'assentctl members' on the other nodes no "
+            "using the previous nodelist. Wait until 'assentctl node list' on the other nodes no "
             "longer shows this node, then stop assentd and corosync on this host. If you have "
             "since added the node back, run 'corosync-cfgtool -R' on this host instead",
             local_id.value));

@@ -205,7 +205,7 @@ void Daemon::repair_group(const std::string& name, uint64_t attempt,
                 quarantine_store(
                     env_, dir, dir + "/kv",
                     "the store is ahead of the ledger, so it may be the only copy of confirmed "
-                    "writes. Save it with 'assentctl quarantine save --stale FILE'");
+                    "writes. Save it with 'assentctl backup --quarantined --stale FILE'");
             if (outcome == Outcome::cut)
                 ASSENT_WARNING(
                     "group {}: continuing with the intact part of the ledger. The rest "

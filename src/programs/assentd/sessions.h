@@ -1,4 +1,4 @@
-// Builds the JSON output of `assentctl sessions`.
+// Builds the JSON output of `assentctl debug sessions`.
 #pragma once
 
 #include <map>

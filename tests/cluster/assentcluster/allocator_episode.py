@@ -330,7 +330,7 @@ class AllocatorEpisode(Episode):
 
         def read_state(host):
             path = os.path.join(host.directory, f"final-{time.monotonic_ns()}.snapshot")
-            result = host.ctl("snapshot", "save", path, timeout=20)
+            result = host.save_snapshot(path)
             assert result.rc == 0, str(result)
             with open(path, "rb") as file:
                 data = file.read()

@@ -53,7 +53,9 @@ async def check_loss_raises(client):
     for body in (blocks, waits):
         with contextlib.suppress(ClaimLost):
             async with Claim(client, "py-lost") as claim:
-                subprocess.run(["assentctl", "release", "py-lost", "--force"], check=True)
+                subprocess.run(
+                    ["assentctl", "claim", "--release", "py-lost", "--force"], check=True
+                )
                 await body(claim)
             raise AssertionError(f"ClaimLost was not raised for the body {body.__name__}()")
 
@@ -110,7 +112,9 @@ async def main():
         stale_write = await txn(client, [if_claim(first), get(b"py/k"), put(b"py/late", b"1")])
         assert not stale_write.succeeded and stale_write.found[0].value is None, stale_write
 
-        release = await asyncio.create_subprocess_exec("assentctl", "release", "py", "--force")
+        release = await asyncio.create_subprocess_exec(
+            "assentctl", "claim", "--release", "py", "--force"
+        )
         assert await release.wait() == 0
         await second.lost()
         assert second.valid_for_ms == 0 and await second.release()

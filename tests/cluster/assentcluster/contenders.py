@@ -227,7 +227,7 @@ class Contenders:
             if waiting:
                 raise LookupError(
                     f"still waiting: {sorted(waiting)}; claims: "
-                    f"{self.cluster[1].ctl('claims').out if is_near_deadline() else '…'}"
+                    f"{self.cluster[1].ctl('claim', '--list').out if is_near_deadline() else '…'}"
                 )
             return True
 
@@ -248,7 +248,7 @@ class Contenders:
             "all contenders to exit",
         )
         wait_for(
-            lambda: self.cluster[1].ctl("claims").json["claims"] == [],
+            lambda: self.cluster[1].ctl("claim", "--list").json["claims"] == [],
             deadline,
             "all claims to be released",
             interval=0.2,

@@ -5,7 +5,9 @@ import os
 import pathlib
 import resource
 import signal
+import shutil
 import subprocess
+import tarfile
 import time
 from dataclasses import dataclass
 
@@ -173,6 +175,17 @@ class Host:
         assert result.rc == 0, str(result)
         return result.json["file"]
 
+    def save_snapshot(self, file, *options):
+        """Backs up the only group, and extracts its snapshot to `file`. Returns a CtlResult."""
+        arguments = ("backup", "--no-settings", *options, f"{self.directory}/snapshots")
+        result = self.ctl(*arguments, timeout=60)
+        if result.rc == 0:
+            [group] = result.json["groups"]
+            with tarfile.open(result.json["file"]) as archive, open(file, "wb") as snapshot:
+                shutil.copyfileobj(archive.extractfile(f"groups/{group}.snapshot"), snapshot)
+            os.unlink(result.json["file"])
+        return result
+
     def try_restore(self, file, *options, **keywords):
         """Runs `assentctl restore --yes` and returns a CtlResult."""
         arguments = ("restore", "--yes", "--save-to", f"{self.directory}/backups", *options, file)
@@ -188,7 +201,7 @@ class Host:
         """Returns the parsed output of `assentctl status`, or None if no status is available."""
         # Callers poll this method, so the generous limit keeps a busy machine from failing a test.
         result = self.ctl("status", timeout=timeout, limit=30)
-        return result.json if result.out.startswith("{") else None
+        return result.json if result.out.startswith("{") and "error" not in result.json else None
 
     def indexes(self):
         """Returns the indexes from the status. Raises LookupError if no status is available."""

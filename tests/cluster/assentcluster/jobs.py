@@ -105,7 +105,7 @@ def sessions_by_key(hosts):
     """Returns a dictionary that maps each key to its total number of sessions on `hosts`."""
     counts = {}
     for host in hosts:
-        for key in host.ctl("sessions").json["keys"]:
+        for key in host.ctl("debug", "sessions").json["keys"]:
             counts[key["key"]] = counts.get(key["key"], 0) + key["sessions"]
     return counts
 

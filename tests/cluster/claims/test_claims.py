@@ -42,7 +42,7 @@ def test_claim_passes_to_waiters_in_order():
             )
             wait_holders(master, "job", names)
         numbers = [wait_fencing_number(waiting[0])]
-        assert "number 3" in ctl_output(master, "claims") and not output_lines(waiting[1])
+        assert "number 3" in ctl_output(master, "claim", "--list") and not output_lines(waiting[1])
         refused = master.ctl("claim", "job", "--no-wait")
         assert refused.rc == 108 and "number 0" in refused.err, str(refused)
         assert master.ctl("claim", "job", timeout=1, limit=20).rc == 124
@@ -62,9 +62,11 @@ def test_claim_passes_to_waiters_in_order():
         numbers.append(wait_fencing_number(waiting[3]))
         assert numbers == sorted(set(numbers)), numbers
 
-        assert master.ctl("release", "job").rc == 107
-        assert master.ctl("release", "job", "--force").rc == 0
-        assert list_holders(master, "job") == [] and master.ctl("release", "job").rc == 105
+        assert master.ctl("claim", "--release", "job").rc == 107
+        assert master.ctl("claim", "--release", "job", "--force").rc == 0
+        assert (
+            list_holders(master, "job") == [] and master.ctl("claim", "--release", "job").rc == 105
+        )
 
 
 @pytest.mark.time_limit(120)
@@ -197,7 +199,7 @@ def test_lock_handles_process_groups_terminals_and_pipes():
             "trap 'echo TERM; exit' TERM; echo 1; sleep 600 & wait",
         )
         wait_fencing_number(forced)
-        ctl_output(host, "release", "x", "--force")
+        ctl_output(host, "claim", "--release", "x", "--force")
         assert forced.wait_exit(30) == 109 and "TERM" in output_lines(forced), output_lines(forced)
 
         without_proc = processes.start(
@@ -240,7 +242,7 @@ def test_claim_through_forwarder_ends_with_session():
             processes.python(host, FORWARDER, "/run/forwarded", "/run/assent/assentd.sock")
         )
         wait_fencing_number(processes.ctl(host, "-s", "/run/forwarded", "claim", "x", *LONG_TTL))
-        assert host.ctl("claims").json["claims"][0]["ends_with"] == "session"
+        assert host.ctl("claim", "--list").json["claims"][0]["ends_with"] == "session"
         lease = ctl_output(host, "lease", "grant", "--ends-with", "boot").strip()
         assert [
             (item["lease"] == lease, item["claim"])
@@ -269,7 +271,7 @@ def test_claims_end_with_host_or_boot():
             ctl_output(
                 host, "claim", ends_with, "--ends-with", ends_with, "--ttl", "1", "--holder", "it"
             )
-        assert master.ctl("release", "host").rc == 107
+        assert master.ctl("claim", "--release", "host").rc == 107
 
         def wait_for_ttl_to_pass():
             ctl_output(
@@ -295,7 +297,7 @@ def test_claims_end_with_host_or_boot():
         ], "the claim ended although the host did not reboot"
 
         ctl_output(host, "claim", "host", "--ends-with", "host", *LONG_TTL)
-        ctl_output(host, "release", "host")
+        ctl_output(host, "claim", "--release", "host")
         ctl_output(host, "claim", "host", "--ends-with", "host", *LONG_TTL)
         host.daemon.kill()
         host.run(
@@ -349,7 +351,13 @@ def test_transactions_and_leased_keys_work_on_follower():
         )
         assert lease not in shown and len(shown.split("\t")[-1]) == 16, shown
         stolen = host.run(
-            *NOBODY, host.build.program("assentctl"), "release", "job", "--force", check=False
+            *NOBODY,
+            host.build.program("assentctl"),
+            "claim",
+            "--release",
+            "job",
+            "--force",
+            check=False,
         )
         assert stolen.returncode == 77, stolen
 

@@ -19,7 +19,7 @@ def take_number(host):
 
 
 def declare_history(host, minimum):
-    return host.ctl("history", "new", "--force", "--min-fencing-number", minimum).rc
+    return host.ctl("repair", "new-history", "--yes", "--min-fencing-number", minimum).rc
 
 
 def restore_cluster(cluster, backup, *options):
@@ -37,9 +37,9 @@ def test_numbers_exceed_the_snapshot_and_the_minimum_although_the_clock_is_behin
     with Cluster(1) as cluster:
         host = cluster.start()
         history = host.status()["history_id"]
-        assert host.ctl("history", "new").rc == 107
+        assert host.ctl("repair", "new-history").rc == 64
         assert declare_history(host, 2**53) == 65
-        assert host.ctl("skip", 1, "--force").rc == 65
+        assert host.ctl("repair", "skip", 1, "--force").rc == 65
         assert host.status()["history_id"] == history
         (declare,) = runbook.Operator(cluster).steps("All disks were rolled back", 1)
         declare(host)
@@ -47,7 +47,7 @@ def test_numbers_exceed_the_snapshot_and_the_minimum_although_the_clock_is_behin
 
         assert declare_history(host, AHEAD) == 0
         backup = os.path.join(cluster.directory, "backup")
-        assert host.ctl("snapshot", "save", backup).rc == 0
+        assert host.save_snapshot(backup).rc == 0
         lost = take_number(host)
         assert lost > AHEAD
 
@@ -72,8 +72,8 @@ def test_recovery_accepts_a_minimum():
         cluster.write_conf([1])
         cluster.start_corosync([1])
         host.daemon.start()
-        wait_for(lambda: host.ctl("recover", "plan").rc == 0, 20, "the plan")
-        assert host.ctl("recover", "apply", "--force", "--min-fencing-number", AHEAD).rc == 0
+        wait_for(lambda: host.ctl("repair", "recover", "--dry-run").rc == 0, 20, "the plan")
+        assert host.ctl("repair", "recover", "--yes", "--min-fencing-number", AHEAD).rc == 0
         cluster.wait_master()
         assert take_number(host) > AHEAD
 

@@ -125,7 +125,7 @@ def test_lock_waits_for_descendants_of_command():
 
         stubborn = processes.ctl(host, "lock", "x", "sh", "-c", "trap '' TERM; sleep 600 & echo $!")
         work = wait_fencing_number(stubborn)
-        assert host.ctl("release", "x", "--force").rc == 0
+        assert host.ctl("claim", "--release", "x", "--force").rc == 0
         assert stubborn.wait_exit(30) == 109 and not os.path.exists(f"/proc/{work}")
         assert (
             "lost the claim" in output_lines(stubborn)[1] and "SIGKILL" in output_lines(stubborn)[2]

@@ -62,7 +62,9 @@ def test_nothing_is_confirmed_while_majority_of_applications_hangs():
             "a majority of applications to accept writes again",
         )
         outcomes = [
-            master.ctl("outcome", receipt.json["client"], receipt.json["sequence"]).json["outcome"]
+            master.ctl("debug", "outcome", receipt.json["client"], receipt.json["sequence"]).json[
+                "outcome"
+            ]
             for receipt in results
         ]
         applications[hung[1]].resume()
@@ -316,7 +318,7 @@ def test_attached_cluster_is_bootstrapped_from_snapshot():
         assert write_entry(cluster[1], "before").rc == 0
         applications.check_same()
         file = f"{cluster[2].directory}/backup"
-        saved = cluster[2].ctl("snapshot", "save", file, timeout=20)
+        saved = cluster[2].save_snapshot(file)
         assert saved.rc == 0, str(saved)
         old = cluster[1].status()["cluster_id"]
         for host in cluster:
@@ -352,7 +354,7 @@ def test_recovery_keeps_store_of_last_application():
         last.corosync.start()
         last.daemon.start()
         wait_for(
-            lambda: last.ctl("recover", "apply", "--force").rc == 0,
+            lambda: last.ctl("repair", "recover", "--yes").rc == 0,
             30,
             "the cluster to be recovered",
         )
@@ -383,20 +385,20 @@ def test_results_and_query_replies_reach_clients_on_all_nodes():
     with attached_cluster() as cluster, Applications(cluster, max_pending=1) as applications:
         cluster.start()
         for number, host in enumerate(cluster, 1):
-            result = host.ctl("write", input=f"write {number}", as_json=False)
+            result = host.ctl("debug", "write", input=f"write {number}", as_json=False)
             assert result.rc == 0 and f"line {number}" in result.out, str(result)
         for host in cluster:
-            result = host.ctl("read", input="count", as_json=False)
+            result = host.ctl("debug", "read", input="count", as_json=False)
             assert result.rc == 0 and result.out.startswith("3"), str(result)
         assert [text for _, text in applications.check_same()] == ["write 1", "write 2", "write 3"]
 
         # A restarted application has lost its results, so another node must supply the result.
-        receipt = host.ctl("write", input="write 4").json
+        receipt = host.ctl("debug", "write", input="write 4").json
         applications[host.node].kill()
         applications[host.node].start()
         applications.wait_state(host.node, "healthy")
         assert (
-            host.ctl("outcome", receipt["client"], receipt["sequence"]).json["result"]
+            host.ctl("debug", "outcome", receipt["client"], receipt["sequence"]).json["result"]
             == receipt["result"]
             == "line 4"
         )
@@ -445,9 +447,9 @@ def test_write_that_crashes_applications_is_cancelled():
                 if not applications[node].alive and applications.state(node) == "absent":
                     applications[node].start()
             return (
-                healthy_host.ctl("outcome", receipt["client"], receipt["sequence"], timeout=1).json[
-                    "outcome"
-                ]
+                healthy_host.ctl(
+                    "debug", "outcome", receipt["client"], receipt["sequence"], timeout=1
+                ).json["outcome"]
                 == "cancelled"
             )
 
@@ -579,7 +581,7 @@ def test_snapshot_repairs_diverged_application():
         file = os.path.join(cluster.directory, "kv.snapshot")
         write_batch(master, 0)
         cluster.wait_converged()
-        saved = healthy.ctl("snapshot", "save", file, timeout=20)
+        saved = healthy.save_snapshot(file)
         assert saved.rc == 0, str(saved)
         assert write_entry(master, f"lie@{divergent.node} at home").rc == 0
         wait_for(
@@ -593,7 +595,7 @@ def test_snapshot_repairs_diverged_application():
         restore = Process(
             "restore",
             divergent.namespaces,
-            [divergent.build.program("assentctl"), "-t", "60", "snapshot", "restore", file],
+            [divergent.build.program("assentctl"), "-t", "60", "repair", "replica", file],
             os.path.join(divergent.directory, "log/restore.log"),
         )
         restore.start()
@@ -632,11 +634,12 @@ def test_snapshot_is_saved_and_restored_despite_crashes():
         source, target = cluster.others(master.node)
         file = os.path.join(cluster.directory, "kv.snapshot")
         cluster.wait_converged()
-        saved = source.ctl("snapshot", "save", file, timeout=20)
-        assert saved.rc == 0 and saved.json["group"] == "kv" and saved.json["bytes"] > 0, str(saved)
-        assert source.ctl("snapshot", "inspect", file).json == dict(saved.json, file=file)
+        saved = source.save_snapshot(file)
+        assert saved.rc == 0, str(saved)
+        header = source.ctl("backup", "--verify", file).json
+        assert header["group"] == "kv" and header["bytes"] > 0, header
         written = write_batch(master, written)
-        restored = target.ctl("snapshot", "restore", file, timeout=20)
+        restored = target.ctl("repair", "replica", file, timeout=20)
         assert restored.rc == 0, str(restored)
         assert any("loaded a snapshot" in line for line in applications[target.node].log_tail())
         texts = [text for _, text in applications.check_same()]
@@ -644,9 +647,9 @@ def test_snapshot_is_saved_and_restored_despite_crashes():
 
         arm_snapshot_crash(applications, source.node)
         broken = os.path.join(cluster.directory, "broken.snapshot")
-        result = source.ctl("snapshot", "save", broken, timeout=20)
+        result = source.save_snapshot(broken)
         assert result.rc == 1 and "disconnected during" in result.err, str(result)
-        assert [name for name in os.listdir(cluster.directory) if name.startswith("broken")] == []
+        assert all(name.endswith(".lock") for name in os.listdir(f"{source.directory}/snapshots"))
         applications[source.node].wait_exit(10)
         applications[source.node].start()
 
@@ -654,7 +657,7 @@ def test_snapshot_is_saved_and_restored_despite_crashes():
         restore = Process(
             "restore",
             target.namespaces,
-            [target.build.program("assentctl"), "-t", "60", "snapshot", "restore", file],
+            [target.build.program("assentctl"), "-t", "60", "repair", "replica", file],
             os.path.join(target.directory, "log/restore.log"),
         )
         restore.start()
@@ -685,8 +688,8 @@ def check_invalid_snapshots_are_refused(host, file: str) -> None:
         invalid_path = f"{file}.{suffix}"
         with open(invalid_path, "wb") as out:
             out.write(content)
-        assert host.ctl("snapshot", "inspect", invalid_path).rc == 65
-        result = host.ctl("snapshot", "restore", invalid_path)
+        assert host.ctl("backup", "--verify", invalid_path).rc == 65
+        result = host.ctl("repair", "replica", invalid_path)
         assert result.rc == 65, str(result)
 
 

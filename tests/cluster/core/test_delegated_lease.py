@@ -49,7 +49,7 @@ def now_us() -> int:
 
 def write(host) -> int:
     """Writes and returns the index."""
-    result = host.ctl("write", timeout=8, input="x")
+    result = host.ctl("debug", "write", timeout=8, input="x")
     assert result.rc == 0, result
     return result.json["index"]
 

@@ -84,20 +84,22 @@ def test_empty_disks_are_bootstrapped_only_on_request():
         assert cluster[2].ctl("lock", "x", "true").rc == 0 and cluster[2].get("k") == "v"
         for host in cluster:
             assert host.daemon.stop() == 0
-            assert host.ctl("ledger", "verify").rc == 0
+            assert host.ctl("debug", "ledger", "verify").rc == 0
             shutil.rmtree(f"{host.state_directory}/jobs")
         for host in cluster:
             host.daemon.start()
         for host in cluster:
             wait_for(
-                lambda host=host: host.status()["reason"].endswith("run 'assentctl bootstrap'"),
+                lambda host=host: host.status()["reason"].endswith(
+                    "run 'assentctl repair bootstrap'"
+                ),
                 20,
                 "both nodes to be ready for a bootstrap",
             )
         assert cluster[1].put("k", "v", timeout=1).rc == 106
-        assert cluster[2].ctl("bootstrap", timeout=20).rc == 0
+        assert cluster[2].ctl("repair", "bootstrap", timeout=20).rc == 0
         assert cluster.wait_master().get("k") is None
-        assert "nothing was changed" in cluster[1].ctl("bootstrap").out
+        assert "nothing was changed" in cluster[1].ctl("repair", "bootstrap").out
 
 
 @pytest.mark.time_limit(90)
@@ -111,18 +113,18 @@ def test_forced_bootstrap_works_without_one_host():
             host.corosync.start()
             host.daemon.start()
         wait_for(
-            lambda: ": node 3 (offline)" in cluster[2].ctl("bootstrap", timeout=1).err,
+            lambda: ": node 3 (offline)" in cluster[2].ctl("repair", "bootstrap", timeout=1).err,
             20,
             "bootstrap to report that only node 3 is missing",
         )
-        assert cluster[2].ctl("bootstrap", timeout=1).rc == 107
+        assert cluster[2].ctl("repair", "bootstrap", timeout=1).rc == 107
         wait_for(
-            lambda: "2 voters" in cluster[2].ctl("bootstrap", "--force").out,
+            lambda: "2 voters" in cluster[2].ctl("repair", "bootstrap", "--force").out,
             20,
             "node 2 to bootstrap the cluster",
         )
         wait_for(lambda: cluster[1].put("k", "v").rc == 0, 10, "a write with two of three nodes")
-        repeated = cluster[1].ctl("bootstrap", "--force")
+        repeated = cluster[1].ctl("repair", "bootstrap", "--force")
         assert repeated.rc == 0 and "already" in repeated.out, repeated
         cluster[3].corosync.start()
         cluster[3].daemon.start()

@@ -33,7 +33,7 @@ def check_settled(cluster, running, result):
     if receipt.get("client"):
         outcome = wait_for(
             lambda: definite_outcome(
-                running.ctl("outcome", receipt["client"], receipt["sequence"])
+                running.ctl("debug", "outcome", receipt["client"], receipt["sequence"])
             ),
             10,
             f"a definite outcome of {receipt['client']} {receipt['sequence']}",

@@ -91,7 +91,7 @@ def test_group_without_intact_copy_waits_for_operator_while_others_run():
         backup = str(pathlib.Path(cluster[1].state_directory).with_name("jobs.snapshot"))
         directory = str(find_segment(cluster[1]).parent)
         result = cluster[1].ctl(
-            "quarantine", "save", "--stale", "--dir", directory, backup, group="jobs", limit=60
+            "backup", "--quarantined", "--stale", "--dir", directory, backup, group="jobs", limit=60
         )
         assert result.rc == 0, str(result)
         permissions = [find_segment(host).with_name("cut-damaged.once") for host in cluster]

@@ -99,7 +99,9 @@ def test_power_cut_loses_writes_without_syncs(cell):
 
         # A host may remember the lost writes, in which case the group waits for the operator.
         def has_resumed():
-            return any(host.ctl("loss", "accept", "--yes").rc == 0 for host in deployment.hosts)
+            return any(
+                host.ctl("repair", "accept-loss", "--yes").rc == 0 for host in deployment.hosts
+            )
 
         deployment.wait(has_resumed, "the group to resume")
         with pytest.raises(WrongContents, match="lacks [1-9]"):

@@ -37,17 +37,18 @@ def test_one_node_recovers_after_majority_is_lost():
             wait_for(lambda: cluster[1].indexes()["last"] > 200, 30, "10 MB to be written")
         cluster.wait_converged()
         old = cluster[1].status()["cluster_id"]
-        refused = cluster[1].ctl("recover", "apply", "--force")
+        refused = cluster[1].ctl("repair", "recover", "--yes")
         assert refused.rc == 1 and "there is nothing to recover" in refused.err, str(refused)
         for node in (2, 3):
             cluster[node].daemon.kill()
             cluster[node].corosync.kill()
         wait_for(
-            lambda: "corosync is not quorate" in cluster[1].ctl("recover", "plan").out,
+            lambda: "corosync is not quorate"
+            in cluster[1].ctl("repair", "recover", "--dry-run").out,
             20,
             "the recovery plan to report the missing quorum",
         )
-        refused = cluster[1].ctl("recover", "apply", "--force")
+        refused = cluster[1].ctl("repair", "recover", "--yes")
         assert refused.rc == 1 and "corosync is not quorate" in refused.err, str(refused)
         operator = Operator(cluster)
         show_plan, recover = operator.steps("The majority is lost", 2)
@@ -93,10 +94,10 @@ def test_restore_in_running_cluster_undoes_no_write():
         host = cluster[3]
         file = f"{host.directory}/backup"
         assert host.put("before", "1").rc == 0
-        assert host.ctl("snapshot", "save", file, timeout=20).rc == 0
+        assert host.save_snapshot(file).rc == 0
         assert host.ctl("del", "before").rc == 0 and host.put("after", "2").rc == 0
         cluster.wait_converged()
-        restored = host.ctl("snapshot", "restore", file, timeout=20, as_json=False)
+        restored = host.ctl("repair", "replica", file, timeout=20, as_json=False)
         assert restored.rc == 0 and "none of them was undone" in restored.out, str(restored)
         cluster.wait_converged()
         assert [entry["key"] for entry in cluster.check_same_contents()] == ["after"]
@@ -106,7 +107,7 @@ def test_restore_in_running_cluster_undoes_no_write():
             other.permit_bootstrap()
             other.daemon.start()
         cluster.wait_master()
-        refused = host.ctl("snapshot", "restore", file, timeout=20)
+        refused = host.ctl("repair", "replica", file, timeout=20)
         assert refused.rc == 78 and "assentctl restore" in refused.err, str(refused)
 
 

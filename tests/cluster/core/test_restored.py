@@ -73,12 +73,12 @@ def test_newer_snapshot_is_refused():
         host = cluster[1]
         older, newer = f"{host.directory}/older", f"{host.directory}/newer"
         put_keys(host, "base", 1)
-        assert host.ctl("snapshot", "save", older, timeout=20).rc == 0
+        assert host.save_snapshot(older).rc == 0
         put_keys(host, "kept", 1)
         back_up_all(cluster)
         put_keys(host, "lost", 5)
         cluster.wait_converged()
-        assert host.ctl("snapshot", "save", newer, timeout=20).rc == 0
+        assert host.save_snapshot(newer).rc == 0
         lost_epoch = host.status()["epoch"]
         restore_all(cluster)
         # The backup can cause elections. A node cannot tell a snapshot from a later epoch apart
@@ -88,9 +88,9 @@ def test_newer_snapshot_is_refused():
             assert successor.ctl("master", "move", successor.node, timeout=20).rc == 0
         for count in (1, 8):
             put_keys(host, "new", count)
-            refused = host.ctl("snapshot", "restore", newer, timeout=20)
+            refused = host.ctl("repair", "replica", newer, timeout=20)
             assert refused.rc == 78 and "another history" in refused.err, str(refused)
-        assert host.ctl("snapshot", "restore", older, timeout=20).rc == 0
+        assert host.ctl("repair", "replica", older, timeout=20).rc == 0
         cluster.wait_converged()
         assert len(cluster.check_same_contents()) == 10
 
@@ -107,8 +107,8 @@ def test_second_origin_is_refused():
 
         def save(name: str) -> int:
             cluster.wait_converged()
-            assert host.ctl("snapshot", "save", f"{host.directory}/{name}", timeout=20).rc == 0
-            return host.ctl("snapshot", "inspect", f"{host.directory}/{name}").json["index"]
+            assert host.save_snapshot(f"{host.directory}/{name}").rc == 0
+            return host.ctl("backup", "--verify", f"{host.directory}/{name}").json["index"]
 
         put_keys(host, "lost", 8)
         index = save("lost")
@@ -121,9 +121,9 @@ def test_second_origin_is_refused():
         cluster.bootstrap_from_snapshot(
             f"{host.directory}/new", lambda node: cluster[node].daemon.start()
         )
-        refused = host.ctl("snapshot", "restore", f"{host.directory}/lost", timeout=20)
+        refused = host.ctl("repair", "replica", f"{host.directory}/lost", timeout=20)
         assert refused.rc == 78 and "another history" in refused.err, str(refused)
-        assert host.ctl("snapshot", "restore", f"{host.directory}/new", timeout=20).rc == 0
+        assert host.ctl("repair", "replica", f"{host.directory}/new", timeout=20).rc == 0
         cluster.wait_converged()
         assert [entry["key"] for entry in cluster.check_same_contents()] == ["new0"]
 
@@ -164,8 +164,8 @@ def test_divergent_store_is_detected_and_repaired():
         put_keys(healthy, "later", 1)
         cluster.wait_converged([2, 3])
         file = f"{cluster.directory}/repair"
-        assert healthy.ctl("snapshot", "save", file, timeout=20).rc == 0
-        assert divergent.ctl("snapshot", "restore", file, timeout=20).rc == 0
+        assert healthy.save_snapshot(file).rc == 0
+        assert divergent.ctl("repair", "replica", file, timeout=20).rc == 0
         wait_for(
             lambda: not {"diverged", "replicas-differ"} & set(findings(healthy)),
             30,

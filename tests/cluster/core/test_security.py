@@ -105,7 +105,7 @@ def test_client_key_is_rotated_under_load():
             [session] = wait_for(
                 lambda: [
                     entry
-                    for entry in cluster[1].ctl("sessions").json["sessions"]
+                    for entry in cluster[1].ctl("debug", "sessions").json["sessions"]
                     if entry["key"] and entry["age_s"]
                 ],
                 10,
@@ -117,7 +117,7 @@ def test_client_key_is_rotated_under_load():
                 session["from"].startswith(client.address)
                 and session["age_s"] <= time.monotonic() - began
             ), session
-            refused = client.ctl("-s", f"{cluster[1].address}:5408", "sessions")
+            refused = client.ctl("-s", f"{cluster[1].address}:5408", "debug", "sessions")
             assert refused.rc == 77 and "'admin'" in refused.out + refused.err, str(refused)
             jobs.rotate_client_key(operator, cluster, client, sessions=2)
             load.wait_confirmed(time.monotonic())
@@ -385,7 +385,13 @@ def test_secrets_appear_in_no_output():
         files = [arbiter.daemon.log]
         for host in cluster:
             outputs.append(host.run("corosync-cmapctl").stdout.encode())
-            for command in ("status", "members", "check", "ledger status", "recover plan"):
+            for command in (
+                "status",
+                "node list",
+                "check",
+                "debug ledger status",
+                "repair recover --dry-run",
+            ):
                 result = host.ctl(*command.split())
                 outputs.append((result.out + result.err).encode())
             files += [

@@ -74,7 +74,7 @@ def test_stamps_are_equal_on_all_nodes_and_checkpoints_free_the_ledger():
             applications.by_node[node].argv[-1] = "2"
             if node == 3:
                 cluster[3].daemon.stop()
-                dump = cluster[3].ctl("ledger", "dump", as_json=False).out
+                dump = cluster[3].ctl("debug", "ledger", "dump", as_json=False).out
                 assert "from node 2, application version 1" in dump, dump
                 assert write(cluster, cluster[1]).ok
                 cluster[3].daemon.start()

@@ -189,8 +189,8 @@ def test_watch_reports_keys_deleted_with_their_lease():
 
         # A node that installs a snapshot has not applied the writes in it.
         file = f"{host.directory}/snapshot"
-        for action in ("save", "restore"):
-            assert host.ctl("snapshot", action, file, timeout=20).rc == 0
+        assert host.save_snapshot(file).rc == 0
+        assert host.ctl("repair", "replica", file, timeout=20).rc == 0
         for restart in (False, True):
             if restart:
                 host.daemon.stop()

@@ -160,10 +160,8 @@ def make_faults(pair):
         pair.servers[host.node].start()
 
     def restore(host):
-        for verb in ("save", "restore"):
-            result = host.ctl("snapshot", verb, f"/run/snapshot{host.node}", timeout=30)
-            assert result.rc == 0, str(result)
-        host.run("rm", f"/run/snapshot{host.node}")
+        result = host.ctl("repair", "replica", host.back_up("--keep", 1), timeout=30)
+        assert result.rc == 0, str(result)
 
     return [
         lambda host: restart(host.daemon),

@@ -86,7 +86,7 @@ def test_old_store_and_old_peer_are_refused():
         cluster.start()
         wait_for(lambda: Client(host).put("k", "kept"), 30, "the first write")
         for command in ("write", "read"):
-            result = host.ctl(command, input=OLD_ENTRY, timeout=20)
+            result = host.ctl("debug", command, input=OLD_ENTRY, timeout=20)
             assert result.rc != 0 and "no longer supported" in str(result), str(result)
         assert Client(host).get("k") == "kept"
 
@@ -96,7 +96,7 @@ def test_old_ledger_entry_is_never_skipped():
         with stamp_recorders(cluster) as applications:
             host = cluster.start()
             applications.wait_healthy()
-            result = host.ctl("write", input=OLD_ENTRY, timeout=20)
+            result = host.ctl("debug", "write", input=OLD_ENTRY, timeout=20)
             assert result.rc == 0, str(result)
         for attempt in (1, 2):
             server.start()

@@ -138,7 +138,7 @@ def check_restore(pair):
     cluster = pair.cluster
     file = f"{cluster.directory}/backup"
     expected = read_everything(Client(cluster[2]))
-    saved = cluster[2].ctl("snapshot", "save", file, timeout=30)
+    saved = cluster[2].save_snapshot(file)
     assert saved.rc == 0, str(saved)
     seen = max(Client(cluster[2]).put("lost") for _ in range(5))
     cluster[2].restore(file, "--force")

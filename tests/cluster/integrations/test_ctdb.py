@@ -29,7 +29,9 @@ def test_helper_follows_ctdb_protocol():
         host = cluster.start()
 
         def wait_free():
-            wait_for(lambda: host.ctl("claims").json["claims"] == [], 30, "the claim to be free")
+            wait_for(
+                lambda: host.ctl("claim", "--list").json["claims"] == [], 30, "the claim to be free"
+            )
 
         for number in (signal.SIGTERM, signal.SIGKILL):
             holder = start_piped(host, HELPER, "--ttl", "600")

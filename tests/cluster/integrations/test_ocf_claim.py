@@ -26,7 +26,7 @@ def wait_group_running(pacemakers, above):
     """
 
     def find_holder():
-        [claim] = pacemakers[0].host.ctl("claims").json["claims"]
+        [claim] = pacemakers[0].host.ctl("claim", "--list").json["claims"]
         [holder] = [pacemaker for pacemaker in pacemakers if pacemaker.host.node == claim["node"]]
         attribute = holder.host.run(
             "attrd_updater", "-n", "assent-claim-mine", "-Q", check=False
@@ -60,7 +60,7 @@ def test_group_follows_the_claim():
             cluster[2], claimed=True
         ) as pacemaker2:
             wait_for(
-                lambda: cluster[1].ctl("claims").json["claims"][0]["waiting"],
+                lambda: cluster[1].ctl("claim", "--list").json["claims"][0]["waiting"],
                 60,
                 "Pacemaker to wait for the claim",
                 interval=0.2,
@@ -103,7 +103,7 @@ def test_group_follows_the_claim():
                 "Stopped",
             )
             wait_for(
-                lambda: new.host.ctl("claims").json["claims"] == [],
+                lambda: new.host.ctl("claim", "--list").json["claims"] == [],
                 60,
                 "the claim to be released",
                 interval=0.2,

@@ -244,7 +244,7 @@ def check_bad_input(service):
     ):
         with pytest.raises(error, match=text):
             service.call(host, *call)
-    raw_write = host.ctl("write", input="not a call")
+    raw_write = host.ctl("debug", "write", input="not a call")
     assert raw_write.rc == 109 and "assentctl call" in raw_write.out, str(raw_write)
     assert service.read_equal() == before + ["produce x", "before the exception"]
 
@@ -535,10 +535,10 @@ def check_snapshot_repairs_diverged_replica(service):
     master = service.wait_settled()
     diverging, healthy = service.cluster.others(master.node)
     file = os.path.join(service.cluster.directory, "kv.snapshot")
-    saved = healthy.ctl("snapshot", "save", file, timeout=DEADLINE_S)
+    saved = healthy.save_snapshot(file)
     assert saved.rc == 0, str(saved)
     service.call(master, "append", "after the snapshot")
-    restored = master.ctl("snapshot", "restore", file, timeout=DEADLINE_S)
+    restored = master.ctl("repair", "replica", file, timeout=DEADLINE_S)
     assert restored.rc == 0, str(restored)
     assert "after the snapshot" in service.read_equal()
 

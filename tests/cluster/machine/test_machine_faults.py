@@ -172,8 +172,8 @@ def test_new_replica_does_not_settle_a_mismatch_in_place_of_the_operator():
         wait_for(lambda: "an operator must choose" in logged(new.daemon), 30, "the refusal")
 
         backup = os.path.join(cluster.directory, "backup")
-        assert correct.ctl("snapshot", "save", backup, timeout=20).rc == 0
-        assert wrong.ctl("snapshot", "restore", backup, timeout=20).rc == 0
+        assert correct.save_snapshot(backup).rc == 0
+        assert wrong.ctl("repair", "replica", backup, timeout=20).rc == 0
         service.replicas.wait_healthy()
         assert service.clients[new.node].call_local("get_count") == 1
 

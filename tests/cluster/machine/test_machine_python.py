@@ -233,7 +233,7 @@ os._exit(0)"""
 
         asyncio.run(start_commands())
         (target,) = re.findall(r"'check_json'.* skip (\d+\.2)'", read_log(service.by_node[1]))
-        skipped = cluster[1].ctl("skip", target)
+        skipped = cluster[1].ctl("repair", "skip", target)
         assert skipped.rc == 0, str(skipped)
         for node in service.by_node:
             service.restart(node)

@@ -1,4 +1,4 @@
-"""Tests `assentctl skip`, the way out of a confirmed command that stops every replica."""
+"""Tests `assentctl repair skip`, the way out of a confirmed command that stops every replica."""
 
 import asyncio
 import os
@@ -42,12 +42,12 @@ def wait_for_reason(host, pattern):
 
 
 def find_target(host, method="exit_in_command"):
-    """Returns the argument for `assentctl skip` that the status suggests."""
-    return wait_for_reason(host, rf"\({method}\).*'assentctl -g kv skip ([\d.]+)'")[1]
+    """Returns the argument for `assentctl repair skip` that the status suggests."""
+    return wait_for_reason(host, rf"\({method}\).*'assentctl -g kv repair skip ([\d.]+)'")[1]
 
 
 def skip(host, *arguments, code=0, reason=""):
-    result = host.ctl("skip", *arguments, as_json=False, timeout=10)
+    result = host.ctl("repair", "skip", *arguments, as_json=False, timeout=10)
     assert result.rc == code and reason in result.err, str(result)
 
 
@@ -80,7 +80,7 @@ def test_skip_omits_only_the_named_command_and_later_replicas_agree():
         for mistake in (index, f"{index}.1"):
             skip(follower, mistake, code=NEEDS_FORCE, reason=f"has stopped at {target}")
         skip(follower, index + 1000, "--force", code=1, reason="no confirmed write")
-        assert follower.ctl("skip", f"{index - 1}.1").rc in (1, NEEDS_FORCE)
+        assert follower.ctl("repair", "skip", f"{index - 1}.1").rc in (1, NEEDS_FORCE)
 
         skip(follower, target)
         for host in cluster:
@@ -110,24 +110,23 @@ def test_skip_is_refused_if_a_replica_has_applied_the_command(remedy):
         (target,) = {find_target(host, "add_or_exit") for host in stopped}
         skip(stopped[0], target, code=NEEDS_FORCE, reason=f"applied on node {survivor.node}")
         backup = os.path.join(cluster.directory, "backup")
-        assert survivor.ctl("snapshot", "save", backup, timeout=20).rc == 0
+        assert survivor.save_snapshot(backup).rc == 0
         for host in stopped:
             replicas[host.node].wait_exit(20)
 
         if remedy == "force":
             skip(stopped[0], target, "--force")
             restart_and_expect(service, 0)
-            restored = survivor.ctl("snapshot", "restore", backup)
+            restored = survivor.ctl("repair", "replica", backup)
             assert restored.rc == 78 and "skipped" in restored.err, str(restored)
             return
-        unanswered = stopped[0].ctl("snapshot", "restore", backup, timeout=3)
+        unanswered = stopped[0].ctl("repair", "replica", backup, timeout=3)
         assert unanswered.rc != 0 and "start it now" in unanswered.err, str(unanswered)
         for host in stopped:
             with ThreadPoolExecutor() as pool:
-                restore = pool.submit(host.ctl, "snapshot", "restore", backup, timeout=30)
+                restore = pool.submit(host.ctl, "repair", "replica", backup, timeout=30)
                 wait_for(
-                    lambda h=host: "another snapshot"
-                    in h.ctl("snapshot", "save", "--stale", backup).err,
+                    lambda h=host: "another snapshot" in h.save_snapshot(backup, "--stale").err,
                     20,
                     "the restore to wait for the application",
                 )

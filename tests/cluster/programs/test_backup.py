@@ -118,7 +118,7 @@ def test_restore_waits_for_claim_holders():
         assert host.ctl("claim", "disk", "--ends-with", "boot", "--holder", "mounter").rc == 0
         refused = host.try_restore(backup)
         assert refused.rc == 107 and "mounter" in refused.err, str(refused)
-        assert host.ctl("release", "disk").rc == 0
+        assert host.ctl("claim", "--release", "disk").rc == 0
 
         expiry = time.monotonic() + 8
         argv = [host.build.program("assentctl"), "claim", "job", "--ttl", "8"]
@@ -173,10 +173,8 @@ def test_cut_off_node_needs_options_to_back_up_and_to_restore():
         cluster.switch.cut(1)
         put(cluster[2], "newer")
         wait_alone(host)
-        for command in (("snapshot", "save", "/run/snapshot"), ("backup", "/run/backups")):
-            refused = host.ctl(*command, timeout=2)
-            assert refused.rc != 0 and "--stale" in refused.err, str(refused)
-        assert host.ctl("snapshot", "save", "--stale", "/run/snapshot").rc == 0
+        refused = host.ctl("backup", "/run/backups", timeout=2)
+        assert refused.rc != 0 and "--stale" in refused.err, str(refused)
         last_backup_ms = host.status()["last_backup_ms"]
         assert host.back_up("--stale", "--keep", 1).endswith(".stale.tar")
         assert os.path.exists(backup) and host.status()["last_backup_ms"] == last_backup_ms

@@ -62,7 +62,7 @@ def test_commands_return_documented_exit_codes():
         for host in cluster:
             check_commands(host)
             assert str(master.node) in host.ctl("master", as_json=False).out
-            members = host.ctl("members")
+            members = host.ctl("node", "list")
             assert members.rc == 0, str(members)
         assert master.ctl("status").json["state"] == "master"
         for host in cluster.others(master.node):
@@ -77,14 +77,14 @@ def check_commands(host):
     failed = host.ctl("cas", "k", "0", "2")
     assert failed.rc == 108
     assert (
-        host.ctl("outcome", failed.json["client"], failed.json["sequence"]).rc == 108
+        host.ctl("debug", "outcome", failed.json["client"], failed.json["sequence"]).rc == 108
     ), "the outcome of a failed cas must also have exit code 108"
     assert host.ctl("cas", "k", "1", "2").rc == 0
     assert host.get("k") == "2"
     assert host.ctl("put", "k", "-", input="from standard input").rc == 0
     assert host.get("k") == "from standard input"
     written = host.put("k", "3").json
-    outcome = host.ctl("outcome", written["client"], written["sequence"])
+    outcome = host.ctl("debug", "outcome", written["client"], written["sequence"])
     assert outcome.rc == 0 and outcome.json["outcome"] == "confirmed", str(outcome)
     assert host.ctl("del", "k").rc == 0
     assert host.get("k") is None

@@ -1,4 +1,4 @@
-"""Tests `assentctl quarantine save`. The test matrix covers a real loss for every application."""
+"""Tests `assentctl backup --quarantined`. The test matrix covers a real loss."""
 
 import os
 import pathlib
@@ -28,7 +28,7 @@ def read_files(directory):
 
 
 def save(host, name, *options):
-    return host.ctl("quarantine", "save", f"{host.directory}/{name}", *options, timeout=60)
+    return host.ctl("backup", "--quarantined", f"{host.directory}/{name}", *options, timeout=60)
 
 
 @pytest.mark.time_limit(180)

@@ -168,11 +168,13 @@ def find_voter(status, host):
 
 
 def wait_reported_slow(hosts, slow, cause):
-    """Waits until `status` and `members` on all `hosts` report that `slow` delays writes."""
+    """Waits until `status` and `node list` on all `hosts` report that `slow` delays writes."""
 
     def reported_reason():
         reports = [
-            host.ctl(verb).json["bottleneck"] for host in hosts for verb in ("status", "members")
+            host.ctl(*verb.split()).json["bottleneck"]
+            for host in hosts
+            for verb in ("status", "node list")
         ]
         if not all(
             report and report["node"] == slow.node and cause in report["reason"]
@@ -232,7 +234,9 @@ def test_slow_disk_is_reported_when_it_delays_writes():
 
             def are_latencies_shown():
                 reports = [
-                    host.ctl(verb).json for host in cluster for verb in ("status", "members")
+                    host.ctl(*verb.split()).json
+                    for host in cluster
+                    for verb in ("status", "node list")
                 ]
                 assert not any(report["bottleneck"] for report in reports), reports
                 return all(

@@ -44,13 +44,15 @@ def test_status_explains_why_writes_are_refused():
                 "the status to report that no application is attached",
             )
             result = wait_for(
-                lambda host=host: refused_immediately(host, "write", group="jobs", input="x"),
+                lambda host=host: refused_immediately(
+                    host, "debug", "write", group="jobs", input="x"
+                ),
                 20,
                 "a write without applications to be refused immediately",
             )
             assert result.json["outcome"] == "refused", str(result)
         last = master.ctl("status", group="jobs").json["index"]["last"]
-        assert refused_immediately(follower1, "write", group="jobs", input="x")
+        assert refused_immediately(follower1, "debug", "write", group="jobs", input="x")
         assert (
             master.ctl("status", group="jobs").json["index"]["last"] == last
         ), "a refused write was appended to the ledger"

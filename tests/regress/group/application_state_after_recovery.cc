@@ -1,5 +1,5 @@
-// Bug: 'assentctl recover apply' ran on the last surviving node before its attached application had
-// started. The application had applied the last write, which the ledger alone did not show as
+// Bug: 'assentctl repair recover' ran on the last surviving node before its attached application
+// had started. The application had applied the last write, which the ledger alone did not show as
 // confirmed. It was therefore rejected as belonging to another cluster and told to discard its
 // store, the only copy of the state.
 // Fix: the application on the node that ran the recovery keeps its state.

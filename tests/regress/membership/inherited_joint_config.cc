@@ -1,6 +1,6 @@
 // Bug: a new master that inherited a joint CONFIG reverted to the old voters if the new voters did
 // not respond yet. The previous master might already have completed the change, so two disjoint
-// sets of voters could make decisions. With a single old voter, as after 'recover apply', this
+// sets of voters could make decisions. With a single old voter, as after 'repair recover', this
 // happened at every election.
 // Fix: only the master that created a joint CONFIG may revert it.
 #include <gtest/gtest.h>

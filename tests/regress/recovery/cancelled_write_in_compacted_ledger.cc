@@ -1,7 +1,7 @@
 // Bug: after a restart, a node with a compacted ledger forgot the stored index of its compaction
-// point, because it read the index from a moved-from object. 'assentctl recover' then wrote too low
-// a stored index into the new CONFIG entry. Nodes that joined later treated a cancelled write as
-// confirmed and reached a different state.
+// point, because it read the index from a moved-from object. 'assentctl repair recover' then wrote
+// too low a stored index into the new CONFIG entry. Nodes that joined later treated a cancelled
+// write as confirmed and reached a different state.
 // Fix: the stored index of the compaction point is restored at startup.
 #include <gtest/gtest.h>
 

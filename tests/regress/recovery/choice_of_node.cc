@@ -1,6 +1,6 @@
-// Bug: 'assentctl recover' directed the administrator to nodes without application state, allowed a
-// second recovery next to an already recovered cluster, and told a node that had been removed from
-// the voters to wait for an election.
+// Bug: 'assentctl repair recover' directed the administrator to nodes without application state,
+// allowed a second recovery next to an already recovered cluster, and told a node that had been
+// removed from the voters to wait for an election.
 // Fix: before it counts voters, it checks which nodes lack the application state, belong to another
 // cluster or have a more recent ledger.
 #include <gtest/gtest.h>
@@ -88,8 +88,8 @@ TEST(RecoveryPlan, DoesNotCountPeerOfAnotherClusterTowardsMajority) {
         << reason_of(plan);
 }
 
-// With remove_voter_after, this node was removed from the voters while it was down, and does not know
-// that. Node 2 knows, and the only other voter is lost. The recovery must run on node 2.
+// With remove_voter_after, this node was removed from the voters while it was down, and does not
+// know that. Node 2 knows, and the only other voter is lost. The recovery must run on node 2.
 TEST(RecoveryPlan, DirectsRemovedVoterToPeerWithNewerLedger) {
     Bench bench(3, Bench::member_state(1), ledger_with_writes(3, 6));
     set_quorate_view(bench, {NodeId(1), NodeId(2)});

@@ -1,4 +1,4 @@
-// Bug: after 'recover apply --force', other nodes could join only if the whole ledger arrived in
+// Bug: after 'repair recover --yes', other nodes could join only if the whole ledger arrived in
 // one message. The first message contains the CONFIG entry of the old cluster, and the joining node
 // adopted that cluster ID.
 // Fix: a node adopts the cluster ID of a CONFIG entry only if it created that cluster itself, or

@@ -1,4 +1,4 @@
-// Bug: 'assentctl recover apply --force' was accepted while the other hosts were still in the
+// Bug: 'assentctl repair recover --yes' was accepted while the other hosts were still in the
 // corosync ring and only their assentd was stopped. After a restart they continued as the old
 // cluster, and both clusters confirmed writes.
 // Fix: a node whose corosync is running does not count as lost.

@@ -1,5 +1,5 @@
 // Bug: the other node was lost for good, and the survivor could not start an election, because its
-// disk came from a backup or its application was waiting for a snapshot. 'assentctl recover'
+// disk came from a backup or its application was waiting for a snapshot. 'assentctl repair recover'
 // nevertheless assumed that the arbiters would elect it, and refused to run.
 #include <gtest/gtest.h>
 
@@ -31,8 +31,9 @@ TEST_F(UnelectableSurvivorTest, RolledBackNodeCanBeRecovered) {
     make_sole_survivor(bench);
     bench.run_with_arbiters(5'000'000, record);
     ASSERT_FALSE(bench.replica().is_master());
-    EXPECT_NE(describe(bench.status().availability.reason).find("assentctl recover plan"),
-              std::string::npos)
+    EXPECT_NE(
+        describe(bench.status().availability.reason).find("assentctl repair recover --dry-run"),
+        std::string::npos)
         << describe(bench.status().availability.reason);
     const Response plan = recover(bench, false);
     EXPECT_EQ(plan.kind, ResponseKind::needs_force) << reason_of(plan);

@@ -125,7 +125,7 @@ TEST_F(BootedNodeTest, RefusesToAcceptLossIfNoElectionCouldFollow) {
     bench->deliver(event::AcceptLoss{Token(1), true});
     const Response response = bench->take_responses().at(0);
     EXPECT_EQ(response.kind, ResponseKind::refused);
-    EXPECT_NE(reason_of(response).find("assentctl recover plan"), std::string::npos);
+    EXPECT_NE(reason_of(response).find("assentctl repair recover --dry-run"), std::string::npos);
 }
 
 TEST_F(BootedNodeTest, ForcedRecoveryIgnoresNewerLedgerThatLacksConfirmedWrite) {

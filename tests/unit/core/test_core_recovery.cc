@@ -146,7 +146,7 @@ TEST(Recovery, EmptyNodeBootstrapsOnlyOnRequest) {
     bench.sleep(5'000'000);
     bench.sync();
     EXPECT_FALSE(bench.cluster());
-    EXPECT_NE(describe(bench.status().availability.reason).find("assentctl bootstrap"),
+    EXPECT_NE(describe(bench.status().availability.reason).find("assentctl repair bootstrap"),
               std::string::npos)
         << describe(bench.status().availability.reason);
     bench.deliver(event::Bootstrap{Token(1)});

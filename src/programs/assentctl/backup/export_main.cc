@@ -1,6 +1,6 @@
 // export-store: writes a snapshot file of a quarantined kv store, to which it adds the writes of
-// the quarantined ledger. `assentctl quarantine save` runs this program, which is separate because
-// loading RocksDB would slow down every start of assentctl.
+// the quarantined ledger. `assentctl backup --quarantined` runs this program, which is separate
+// because loading RocksDB would slow down every start of assentctl.
 //
 //   export-store QUARANTINE_DIRECTORY SCRATCH_DIRECTORY GROUP FILE
 //

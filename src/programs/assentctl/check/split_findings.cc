@@ -272,7 +272,7 @@ Finding make_votes_finding(const ClusterSetup& setup, const QuorumRules& rules,
                                  describe_quorate_side(setup, rules, risk)),
             .remedy = fmt::format(
                 "start assentd and the group's application on all nodes. On the group's master, "
-                "'assentctl -g {} members' shows what the voter change is waiting for",
+                "'assentctl -g {} node list' shows what the voter change is waiting for",
                 name)};
 }
 

@@ -328,9 +328,9 @@ class ClaimHandle {
     }
     std::string describe_obstacle() const {
         const std::string reason = state().reason;
-        return reason.empty()
-                   ? "another client holds the claim. Run 'assentctl claims' to see the holder"
-                   : reason;
+        return reason.empty() ? "another client holds the claim. Run 'assentctl claim --list' to "
+                                "see the holder"
+                              : reason;
     }
 
     const ClaimTerms& terms_;

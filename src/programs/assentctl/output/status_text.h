@@ -14,7 +14,7 @@ std::string format_status(const status::Status& status, bool use_color);
 // Returns `done` if this node can write, and otherwise `no_majority`, `no_master` or `error`.
 ExitCode status_to_exit_code(const status::Status& status);
 
-// Formats the output of `members`: one line for each voter, then one for each observer.
+// Formats the output of `node list`: one line for each voter, then one for each observer.
 std::string format_members(const status::Status& members);
 // Formats the reply to a SessionsRequest.
 std::string format_sessions(const status::Sessions& sessions);

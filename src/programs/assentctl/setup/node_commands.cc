@@ -371,7 +371,7 @@ std::vector<pb::NodeChange> select_leaving_nodes(const std::vector<std::string>&
         };
         if (node == nodes.end() && std::any_of(known.begin(), known.end(), is_removal)) continue;
         if (node == nodes.end())
-            fail(fmt::format("there is no node {}. 'assentctl members' lists the nodes", name),
+            fail(fmt::format("there is no node {}. 'assentctl node list' lists the nodes", name),
                  ExitCode::usage);
         if (is_local_node(*node))
             fail("a node cannot remove itself. Run the command on a node that stays",

@@ -80,7 +80,10 @@ class Deployment:
 
     def bootstrap(self):
         self.start(*self.hosts)
-        self.wait(lambda: self.hosts[0].ctl("bootstrap", limit=DEADLINE_S).rc == 0, "the bootstrap")
+        self.wait(
+            lambda: self.hosts[0].ctl("repair", "bootstrap", limit=DEADLINE_S).rc == 0,
+            "the bootstrap",
+        )
         self.install_arbiter_key()
         self.wait_healthy()
         self._initial_keys = {self.add_key(host) for host in self.hosts}

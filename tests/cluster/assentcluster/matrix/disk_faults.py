@@ -195,7 +195,7 @@ def lose_writes_after_wait(deployment, host):
     deployment.wait(
         lambda: holder.status()["application"]["state"] == "healthy", "the holder to resynchronize"
     )
-    assert "assentctl quarantine save" in holder.ctl("check", as_json=False, timeout=20).out
+    assert "assentctl backup --quarantined" in holder.ctl("check", as_json=False, timeout=20).out
     backup = pathlib.Path(deployment.operator.backups(), "quarantined.snapshot")
     save_quarantine(holder)
     assert "data-lost" in deployment.list_problems(host)

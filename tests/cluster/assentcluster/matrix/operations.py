@@ -167,7 +167,7 @@ def declare_minimum_if_needed(deployment, host):
     """Gives the highest fencing number, as the runbook requires if a clock was ever far ahead."""
     if deployment.was_clock_ahead:
         option = f"--min-fencing-number {deployment.fencing_number}"
-        deployment.operator.run(host, f"assentctl history new --force {option}\n")
+        deployment.operator.run(host, f"assentctl repair new-history --yes {option}\n")
 
 
 def copy_disks(deployment, *hosts):
