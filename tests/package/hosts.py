@@ -236,7 +236,10 @@ class Host:
 
     def ctl(self, arguments):
         """Runs assentctl and returns its parsed JSON output. Raises ValueError if there is none."""
-        return json.loads(self.run(f"assentctl -o json {arguments}", check=False).stdout)
+        document = json.loads(self.run(f"assentctl -o json {arguments}", check=False).stdout)
+        if list(document) == ["schema", "error"]:
+            raise ValueError(document["error"]["message"])
+        return document
 
     def log_journal(self):
         if self.init_pid and self._container.alive:

@@ -43,6 +43,7 @@ class CtlResult:
 
     @property
     def json(self):
+        """The parsed output. A failed command prints an object with the key "error"."""
         return json.loads(self.out)
 
     def __str__(self):

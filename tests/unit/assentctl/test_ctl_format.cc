@@ -128,7 +128,7 @@ TEST(CtlOutput, RefusalListsItsChecks) {
 
 TEST(CtlOutput, DryRunShowsThePlan) {
     admin::Outcome outcome{
-        {{{{"only-copy"}, "it has the data"}}, {"Stop", "Go"}, {"Data is lost."}}};
+        {{{{"only-copy"}, "it has the data"}}, {"Stop", "Go"}, {"Data is lost."}}, false, ""};
     EXPECT_EQ(format_outcome(outcome).text,
               "This is a dry run, so nothing was changed.\nOverriding only-copy: it has the data.\n"
               "The command would take these steps:\n  1. Stop\n  2. Go\nData is lost.\n");

@@ -168,8 +168,8 @@ void fetch_daemon_status(admin::Session& session, Facts& facts) {
     hosts_request.mutable_members();
     pb::Reply reply = session.call(session.group, status_request, session.deadline());
     // If the cluster lacks the default group, any other group can take its place.
-    if (reply.code() == pb::BAD_REQUEST && !session.has_group) {
-        session.group = session.list_groups(session.deadline()).front();
+    if (!reply.available_groups().empty() && !session.has_group) {
+        session.group = reply.available_groups(0);
         reply = session.call(session.group, status_request, session.deadline());
     }
     if (!record_reply_error(reply, "the status of assentd", facts)) return;
