@@ -55,10 +55,12 @@ Group::Group(const GroupOptions& options, std::unique_ptr<Replica> replica,
                                 [this] { request_history_end(kWatchCheckRequestId); },
                             .request_apply = [this](Index upto) { host_->request_apply(upto); }},
                cache_, ports_, *this),
-      digests_(0, options.name, options.node, peers_, *this),
-      result_digests_(options.digest_every, options.name, options.node, peers_, *this),
+      comparisons_(options.name, options.node, options.digest_every, *host_, ports_, *this),
       leases_(options.name, options.node, ports_, lease_hooks()),
-      last_ballot_(replica_->view().state.ballot) {
+      role_{{}, replica_->view().state.ballot} {
+    status_.group = name();
+    status_.node = options.node;
+    status_.last_backup_ms = options.last_backup_ms;
     Core& core = *this;
     if (built_in_ && !options_.divergence.empty()) {
         const bool is_store_empty = !host_->durable_applied();
@@ -170,7 +172,7 @@ void Group::execute_update(Update&& update) {
     if (update.fatal) throw Failure(describe(*update.fatal));
     timings_.after_step(update, last_step_time_us_);
     const Epoch ballot =
-        update.persist && update.persist->state ? update.persist->state->ballot : last_ballot_;
+        update.persist && update.persist->state ? update.persist->state->ballot : role_.ballot;
     const bool resets_ledger = update.persist && update.persist->resets_ledger;
     if (attached_) {
         invalidate_outdated_store(update);
@@ -244,16 +246,12 @@ void Group::deliver_decided_entries(std::vector<DecidedEntry>&& entries) {
 // The application is also notified if the same node becomes master again in a higher epoch, because
 // that starts a new term.
 void Group::track_master_change(Epoch ballot) {
-    const NodeId master = replica_->master();
-    const bool is_local_master = replica_->is_master();
-    if (master == last_master_ && is_local_master == was_master_ && ballot == last_ballot_) return;
-    if (master && master != last_master_) ++master_change_count_;
-    if (was_master_ && !is_local_master) timings_.clear_acks();
-    last_master_ = master;
-    was_master_ = is_local_master;
-    last_ballot_ = ballot;
-    if (is_local_master) participant_.record_mastership(ballot);
-    if (attached_) attached_->set_role(is_local_master, ballot);
+    const Role previous = std::exchange(role_, {master(), ballot, is_master()});
+    if (role_ == previous) return;
+    if (role_.master && role_.master != previous.master) ++status_.master_changes;
+    if (previous.is_master && !role_.is_master) timings_.clear_acks();
+    if (role_.is_master) participant_.record_mastership(ballot);
+    if (attached_) attached_->set_role(role_.is_master, ballot);
     requests_->retry_unrouted();
 }
 
@@ -293,16 +291,16 @@ void Group::release_ledger_entries(int64_t now_us) {
     // this node.
     for (NodeId node : peer_snapshots_.receivers()) ledger_holds_.renew(node, Index(), now_us);
     Index releasable_index = std::max(host_->status().durable, peer_snapshots_.releasable_index());
-    ledger_hold_node_ = NodeId();
+    status_.ledger_held_for = NodeId();
     if (ledger_holds_.expire(now_us)) {
         const auto hold = ledger_holds_.oldest(ports_.ledger.stats(), now_us);
         if (hold && hold->after < releasable_index) {
             releasable_index = hold->after;
-            ledger_hold_node_ = hold->node;
+            status_.ledger_held_for = hold->node;
         }
     }
     ports_.ledger.release(releasable_index);
-    host_->maybe_request_checkpoint(bool(ledger_hold_node_), now_us);
+    host_->maybe_request_checkpoint(bool(status_.ledger_held_for), now_us);
 }
 
 // ---- Batches and timers
@@ -362,14 +360,14 @@ void Group::on_timer() {
         if (next_periodic_tick_us_) timings_.record_timer_delay(next_periodic_tick_us_, now_us);
         next_periodic_tick_us_ = now_us + Host::kTickUs;
         host_->tick(now_us);
-        start_comparison_if_due(now_us);
+        if (is_master()) comparisons_.start_if_due(connections_, replica_->last().index, now_us);
         check_store_ahead_of_ledger();
         peer_snapshots_.tick(now_us);
         release_ledger_entries(now_us);
         if (catch_up_meter_.is_due(now_us)) {
             report_snapshot_progress();
             catch_up_meter_.sample(now_us, replica_->status());
-            log_mismatch();
+            comparisons_.log_mismatch();
         }
         watches_.tick();
         leases_.tick();
@@ -383,25 +381,20 @@ void Group::on_timer() {
 // ---- Inputs from the cluster
 
 void Group::on_nodelist(const Cluster& cluster, bool is_removed) {
-    cluster_ = cluster;
-    event::NodeList list{{}, cluster_.uncast_device_votes, is_removed};
-    for (const Node& n : cluster_.nodes) list.nodes.push_back({n.id, n.votes});
+    status_.cluster = cluster;
+    event::NodeList list{{}, cluster.uncast_device_votes, is_removed};
+    for (const Node& n : cluster.nodes) list.nodes.push_back({n.id, n.votes});
     run(std::move(list));
 }
 
 void Group::on_connections(const std::vector<NodeId>& connected) {
     std::vector<NodeId> disconnected;
-    std::set_difference(connections_.begin(), connections_.end(), connected.begin(),
-                        connected.end(), std::back_inserter(disconnected));
-    // A newly connected node may have restarted with a different store.
-    if (!std::includes(connections_.begin(), connections_.end(), connected.begin(),
-                       connected.end()))
-        comparison_schedule_.request();
+    std::ranges::set_difference(connections_, connected, std::back_inserter(disconnected));
+    if (!std::ranges::includes(connections_, connected)) comparisons_.request();
     connections_ = connected;
     peer_snapshots_.on_connections(connected);
     run(event::Connections{connected});
-    digests_.on_connections(connected);
-    if (attached_) result_digests_.on_connections(connected);
+    comparisons_.handle_connections(connected);
     for (NodeId n : disconnected) requests_->retry_forwarded_to(n);
     requests_->retry_unrouted();
 }
@@ -431,24 +424,12 @@ void Group::on_forwarded(NodeId from, const pb::Forwarded& forwarded) {
     needs_flush_ = true;
     if (forwarded.bootstrap()) return run(event::Bootstrap{});
     if (!forwarded.to_server().empty() || !forwarded.to_client().empty()) {
-        peer_snapshots_.set_mismatched_nodes(digests_.mismatch().value_or(Mismatch()).nodes);
+        peer_snapshots_.set_mismatched_nodes(comparisons_.mismatch().value_or(Mismatch()).nodes);
         return peer_snapshots_.on_forwarded(from, forwarded);
     }
     if (skip_poll_ && (forwarded.write_progress_at() || forwarded.has_write_progress()))
         return skip_poll_->handle_forwarded(from, forwarded);
-    if (forwarded.compare_at()) {
-        if (from == master())
-            join_comparison(Index(forwarded.compare_at()), forwarded.comparison_id());
-        return;
-    }
-    const bool is_digest_message =
-        forwarded.digests_size() || forwarded.result_digests_size() || forwarded.store_replaced();
-    if (!is_digest_message) return requests_->on_forwarded(from, forwarded);
-    if (forwarded.store_replaced()) comparison_schedule_.request();
-    record_divergence(digests_.add_remote(from, forwarded));
-    if (!attached_) return;
-    if (const std::string reason = result_digests_.add_remote(from, forwarded); !reason.empty())
-        attached_->set_result_mismatch(reason);
+    if (!comparisons_.handle_forwarded(from, forwarded)) requests_->on_forwarded(from, forwarded);
 }
 
 // ---- Inputs from client sessions
@@ -517,7 +498,7 @@ bool Group::try_reply_immediately(uint64_t session, const pb::Request& request) 
             reply = restore_coordinator_.handle_request(request.restore(), connections_);
         reply.set_id(request.id());
     } else if (request.has_record_backup()) {
-        ports_.ledger.record_backup(last_backup_ms_ = ports_.clock.wall_ms());
+        ports_.ledger.record_backup(status_.last_backup_ms = ports_.clock.wall_ms());
     } else {
         return false;
     }
@@ -571,8 +552,7 @@ void Group::on_attach(const attached::AttachingProcess& process, const pb::Attac
                       pb::AttachReply& reply) {
     if (attached_) {
         attached_->attach(process, attach, reply);
-        // The recorded result digests came from the previous process.
-        if (reply.code() == pb::DONE) result_digests_.clear_local();
+        if (reply.code() == pb::DONE) comparisons_.handle_attach();
         return;
     }
     reply.set_code(pb::BAD_CONFIGURATION);
@@ -596,68 +576,6 @@ void Group::on_query_response(Token token, const Result<std::string>& response, 
 void Group::on_query_interrupted(Token token) {
     requests_->on_query_interrupted(token.value);
     needs_flush_ = true;
-}
-
-void Group::on_digest(Index index, uint64_t digest) {
-    const uint32_t version = attached_ ? attached_->application_version() : 0;
-    const bool is_common = attached_ && attached_->has_common_digests();
-    record_divergence(digests_.add_local(index, digest, version, is_common));
-}
-
-void Group::on_results_digest(Index index, uint64_t digest) {
-    attached_->set_result_mismatch(result_digests_.add_local(index, digest));
-}
-
-void Group::on_store_replaced() {
-    comparison_schedule_.request();
-    digests_.announce_store_replaced();
-    digests_.clear_local();
-    result_digests_.clear_local();
-    ports_.ledger.record_divergence("");
-    ports_.ledger.record_invalid_from(Index());
-}
-
-void Group::record_divergence(const std::string& reason) {
-    if (reason.empty()) return;
-    ports_.ledger.record_divergence(reason);
-    host_->set_diverged(reason);
-    needs_flush_ = true;
-}
-
-// The stores are compared at the last index of the master's ledger, because no node has applied a
-// later entry yet.
-void Group::start_comparison_if_due(int64_t now_us) {
-    if (!is_master() || connections_.empty() || host_->is_computing_digest()) return;
-    const Index last = replica_->last().index;
-    if (!comparison_schedule_.is_due(now_us, last)) return;
-    pb::Forwarded forwarded;
-    forwarded.set_group(name());
-    forwarded.set_compare_at(last.value);
-    forwarded.set_comparison_id(uint64_t(now_us));
-    for (NodeId node : connections_) peers_.forward(node, forwarded.SerializeAsString());
-    join_comparison(last, forwarded.comparison_id());
-}
-
-void Group::join_comparison(Index index, uint64_t id) {
-    if (!comparison_schedule_.is_enabled()) return;
-    comparison_schedule_.record_start(ports_.clock.raw_us(), index);
-    digests_.begin_comparison(index, id);
-    host_->compare_at(index);
-}
-
-void Group::on_digest_duration(int64_t duration_us) {
-    comparison_schedule_.record_duration(ports_.clock.raw_us(), duration_us);
-}
-
-// Logs a mismatch when it appears and when it disappears.
-void Group::log_mismatch() {
-    const std::optional<Mismatch> mismatch = digests_.mismatch();
-    if (std::exchange(has_logged_mismatch_, mismatch.has_value()) == mismatch.has_value()) return;
-    if (mismatch) {
-        ASSENT_ERROR("group {}: {}", name(), describe_mismatch(*mismatch));
-    } else {
-        ASSENT_NOTICE("group {}: the connected replicas no longer report a mismatch", name());
-    }
 }
 
 // ---- Leases
@@ -751,9 +669,7 @@ void Group::maybe_finish_leaving() {
 }
 
 GroupStatus Group::status() const {
-    GroupStatus snapshot;
-    snapshot.group = name();
-    snapshot.node = options_.node;
+    GroupStatus snapshot = status_;
     snapshot.application_kind = host_->kind();
     snapshot.application = host_->status();
     if (catch_up_index_ && master() && snapshot.application.state == AppState::healthy) {
@@ -762,11 +678,10 @@ GroupStatus Group::status() const {
     }
     snapshot.application_format = host_->format();
     snapshot.leases = host_->lease_usage();
-    snapshot.mismatch = digests_.mismatch();
+    snapshot.mismatch = comparisons_.mismatch();
     snapshot.view = replica_->status();
     snapshot.requests = requests_->counters();
     snapshot.replication = transport_.replication();
-    snapshot.cluster = cluster_;
     snapshot.connections = ports_.peers.connections();
     for (const ArbiterStatus& arbiter : snapshot.view.arbiters) {
         if (ports_.arbiters)
@@ -774,14 +689,7 @@ GroupStatus Group::status() const {
                 ports_.arbiters->conflict(arbiter.address);
     }
     snapshot.rates = catch_up_meter_.rates();
-    snapshot.config_problem = config_problem_;
-    snapshot.ledger_damage = ledger_damage_;
-    snapshot.reports = reports_;
-    snapshot.sessions = session_count_;
     snapshot.is_restoring = participant_.record().is_pending();
-    snapshot.last_backup_ms = last_backup_ms_;
-    snapshot.nodes_serving_all_groups = nodes_serving_all_groups_;
-    snapshot.master_changes = master_change_count_;
     const auto stats_of = [now_us = ports_.clock.raw_us()](const Latencies& l) {
         return LatencyStats{l.recent_percentiles(now_us), l.histogram()};
     };
@@ -792,7 +700,6 @@ GroupStatus Group::status() const {
     snapshot.history = find_current_history_id(*this);
     snapshot.fencing_number = last_fencing_number();
     snapshot.ledger = ports_.ledger.stats();
-    snapshot.ledger_held_for = ledger_hold_node_;
     snapshot.loading = peer_snapshots_.progress();
     snapshot.load_elapsed_us =
         snapshot.loading.from ? ports_.clock.raw_us() - snapshot.loading.since_us : 0;
@@ -822,7 +729,8 @@ pb::GroupReport Group::report(bool with_status) {
     group_report.set_has_writers(
         bool(requests_->write_latencies().recent_percentiles(now_us, Timings::kRecentWindowUs)));
     if (is_master()) identify_bottleneck(application, now_us, group_report);
-    log_bottleneck(NodeId(group_report.bottleneck()), group_report.bottleneck_reason());
+    bottleneck_log_.record(name(), NodeId(group_report.bottleneck()),
+                           group_report.bottleneck_reason());
     if (with_status) group_report.set_status(status_json(false));
     return group_report;
 }
@@ -830,30 +738,16 @@ pb::GroupReport Group::report(bool with_status) {
 void Group::identify_bottleneck(const Latencies& application, int64_t now_us,
                                 pb::GroupReport& report) {
     if (const NodeId node =
-            find_starved_node(reports_, options_.node, availability().critical_nodes)) {
+            find_starved_node(status_.reports, options_.node, availability().critical_nodes)) {
         report.set_bottleneck(node.value);
-        report.set_bottleneck_reason(describe_starvation(reports_.times[node]));
+        report.set_bottleneck_reason(describe_starvation(status_.reports.times[node]));
     } else if (const auto slow =
                    timings_.bottleneck(options_.node, config(), requests_->write_latencies(),
                                        application, now_us)) {
         if (has_stopped_application(replica_->status().peers, slow->node)) return;
         report.set_bottleneck(slow->node.value);
-        report.set_bottleneck_reason(describe_bottleneck(*slow, reports_.times[slow->node]));
+        report.set_bottleneck_reason(describe_bottleneck(*slow, status_.reports.times[slow->node]));
     }
-}
-
-void Group::log_bottleneck(NodeId node, const std::string& reason) {
-    // The number of consecutive reports after which a bottleneck is logged.
-    constexpr unsigned kMinReportsToLog = 10;
-    if (node != bottleneck_) {
-        if (bottleneck_report_count_ >= kMinReportsToLog)
-            ASSENT_NOTICE("group {}: node {} is no longer delaying writes", name(),
-                          bottleneck_.value);
-        bottleneck_ = node;
-        bottleneck_report_count_ = 0;
-    }
-    if (node && ++bottleneck_report_count_ == kMinReportsToLog)
-        ASSENT_WARNING("group {}: node {} is delaying writes: {}", name(), node.value, reason);
 }
 
 }  // namespace assent

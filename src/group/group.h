@@ -13,22 +13,18 @@
 
 #include "app/application_thread.h"
 #include "corosync/cluster.h"
-#include "group/attached/attached.h"
 #include "group/attached/persist_hold.h"
 #include "group/attached/skip_poll.h"
 #include "group/cluster_peers.h"
 #include "group/core.h"
 #include "group/hosting/built_in.h"
-#include "group/hosting/comparison_schedule.h"
-#include "group/hosting/decided_entry_cache.h"
-#include "group/hosting/digests.h"
+#include "group/hosting/comparisons.h"
 #include "group/hosting/lease_keeper.h"
 #include "group/ports.h"
 #include "group/requests/requests.h"
 #include "group/restore/coordinator.h"
 #include "group/snapshots/ledger_holds.h"
 #include "group/snapshots/peer_snapshots.h"
-#include "group/status/status.h"
 #include "group/watches/watches.h"
 #include "transport/transport.h"
 #include "wire/message_codec.h"
@@ -142,14 +138,16 @@ class Group : private Core, private HostListener {
     // `done` when that has succeeded or failed. The callback must not destroy the group.
     void leave(std::function<void()> done);
     // Sets the configuration problem that the status shows. An empty string clears it.
-    void set_config_problem(const std::string& problem) { config_problem_ = problem; }
+    void set_config_problem(const std::string& problem) { status_.config_problem = problem; }
     // Sets the description of damaged ledgers that the status shows. An empty string clears it.
-    void set_ledger_damage(const std::string& description) { ledger_damage_ = description; }
-    void set_hosts(const pb::Hosts& hosts) { reports_ = extract_reports(hosts, name(), master()); }
-    void set_session_count(size_t sessions) { session_count_ = sessions; }
+    void set_ledger_damage(const std::string& description) { status_.ledger_damage = description; }
+    void set_hosts(const pb::Hosts& hosts) {
+        status_.reports = extract_reports(hosts, name(), master());
+    }
+    void set_session_count(size_t sessions) { status_.sessions = sessions; }
     // Sets GroupStatus::nodes_serving_all_groups.
     void set_nodes_serving_all_groups(std::optional<std::vector<NodeId>> nodes) {
-        nodes_serving_all_groups_ = std::move(nodes);
+        status_.nodes_serving_all_groups = std::move(nodes);
     }
     StatusKeys keys() const { return status_keys(status()); }
     // Returns this group's report for the other hosts. Should be called once per second.
@@ -202,11 +200,15 @@ class Group : private Core, private HostListener {
     void on_query_response(Token token, const Result<std::string>& response,
                            Index applied) override;
     void on_query_interrupted(Token token) override;
-    void on_digest(Index index, uint64_t digest) override;
-    void on_digest_duration(int64_t duration_us) override;
-    void on_results_digest(Index index, uint64_t digest) override;
+    void on_digest(Index index, uint64_t digest) override {
+        if (comparisons_.add_state_digest(index, digest)) needs_flush_ = true;
+    }
+    void on_digest_duration(int64_t us) override { comparisons_.record_duration(us); }
+    void on_results_digest(Index index, uint64_t digest) override {
+        comparisons_.add_results_digest(index, digest);
+    }
     void on_lease_changes(Index upto, const std::vector<LeaseChange>& changes) override;
-    void on_store_replaced() override;
+    void on_store_replaced() override { comparisons_.handle_store_replaced(); }
 
     std::unique_ptr<ApplicationHost> make_host(ApplicationThread* built_in_thread);
     event::ClientRequests& select_request_batch();
@@ -226,12 +228,7 @@ class Group : private Core, private HostListener {
     void release_ledger_entries(int64_t now_us);
     void track_master_change(Epoch ballot);
     void track_catch_up();
-    void record_divergence(const std::string& reason);
-    void log_mismatch();
-    void start_comparison_if_due(int64_t now_us);
-    void join_comparison(Index index, uint64_t id);
     void identify_bottleneck(const Latencies& application, int64_t now_us, pb::GroupReport& report);
-    void log_bottleneck(NodeId node, const std::string& reason);
     void arm_timer();
     void report_snapshot_progress();
     void maybe_finish_leaving();
@@ -257,8 +254,6 @@ class Group : private Core, private HostListener {
     DecidedEntryCache cache_;
     PeerSnapshots peer_snapshots_;
     LedgerHolds ledger_holds_;
-    // The node whose hold currently limits compaction, or 0 if there is none.
-    NodeId ledger_hold_node_;
     const std::unique_ptr<ApplicationHost> host_;
     // Exactly one of these two pointers is set, and refers to the same object as host_.
     BuiltInHost* const built_in_ = dynamic_cast<BuiltInHost*>(host_.get());
@@ -270,11 +265,7 @@ class Group : private Core, private HostListener {
     std::optional<attached::SkipPoll> skip_poll_;
     std::unique_ptr<Requests> requests_;
     Watches watches_;
-    Digests digests_;
-    // The digests of an attached application's write results.
-    Digests result_digests_;
-    ComparisonSchedule comparison_schedule_{options_.digest_every};
-    bool has_logged_mismatch_ = false;
+    Comparisons comparisons_;
     // Set while a ledger that was not a voter at startup catches up. The value is the lowest last
     // index that a master has reported, or kUnknownCatchUpIndex.
     std::optional<Index> catch_up_index_;
@@ -303,25 +294,20 @@ class Group : private Core, private HostListener {
     // The wake-up time that was last passed to the clock.
     int64_t scheduled_wakeup_us_ = kNever;
 
-    NodeId last_master_;
-    Epoch last_ballot_;
-    bool was_master_ = false;
+    struct Role {
+        NodeId master;
+        Epoch ballot;
+        bool is_master = false;
+        bool operator==(const Role&) const = default;
+    } role_;
     std::vector<NodeId> connections_;
     std::function<void()> leave_callback_;
 
-    Cluster cluster_;
-    std::string config_problem_;
-    std::string ledger_damage_;
-    Reports reports_;
-    size_t session_count_ = 0;
-    int64_t last_backup_ms_ = options_.last_backup_ms;
-    std::optional<std::vector<NodeId>> nodes_serving_all_groups_;
-    uint64_t master_change_count_ = 0;
+    // The fields of the status that no other member provides.
+    GroupStatus status_;
     Timings timings_;
     CpuWaitProbe cpu_wait_probe_;
-    NodeId bottleneck_;
-    // The number of consecutive reports that have identified bottleneck_ as the bottleneck.
-    unsigned bottleneck_report_count_ = 0;
+    BottleneckLog bottleneck_log_;
     CatchUpMeter catch_up_meter_;
     // The snapshot progress that was last reported to the core.
     LoadProgress reported_progress_;

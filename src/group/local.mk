@@ -4,16 +4,22 @@ src_group_libassent_group_a_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS)
 group_sources = \
 	src/group/attached/attached.cc \
 	src/group/attached/attached.h \
+	src/group/attached/attachment.h \
 	src/group/attached/checkpoint_schedule.h \
+	src/group/attached/crash_tracker.cc \
 	src/group/attached/crash_tracker.h \
-	src/group/attached/failed_writes.cc \
 	src/group/attached/lease_publisher.h \
 	src/group/attached/persist_hold.cc \
 	src/group/attached/persist_hold.h \
+	src/group/attached/query_table.h \
 	src/group/attached/skip_poll.cc \
 	src/group/attached/skip_poll.h \
 	src/group/attached/socket_session.cc \
 	src/group/attached/socket_session.h \
+	src/group/attached/store_validity.cc \
+	src/group/attached/store_validity.h \
+	src/group/attached/write_results.cc \
+	src/group/attached/write_results.h \
 	src/group/cluster_peers.h \
 	src/group/core.h \
 	src/group/group.cc \
@@ -26,6 +32,7 @@ group_sources = \
 	src/group/hosting/built_in.cc \
 	src/group/hosting/built_in.h \
 	src/group/hosting/comparison_schedule.h \
+	src/group/hosting/comparisons.h \
 	src/group/hosting/decided_entry_cache.h \
 	src/group/hosting/decided_entry_loader.cc \
 	src/group/hosting/decided_entry_loader.h \

@@ -34,8 +34,6 @@ class Keepalive {
     }
     Time next() const { return timer_start_ + (ping_sent_ ? kTimeout : kIdleTime); }
 
-    // Builds a ping. A daemon that does not support Ping replies with an error, which also proves
-    // that it is alive.
     pb::ClientFrame make_ping(const std::string& group) {
         pb::ClientFrame frame;
         frame.mutable_request()->set_id(kPingIdBit | ++ping_count_);

@@ -27,7 +27,7 @@
 namespace assent::net {
 
 // The lowest and highest values of Hello.protocol that the daemon accepts.
-constexpr uint32_t kMinClientProtocol = 1;
+constexpr uint32_t kMinClientProtocol = 5;
 constexpr uint32_t kClientProtocol = 5;
 
 // Identifies a session. IDs are never reused, and 0 is not a valid ID.

@@ -203,9 +203,8 @@ void Transport::update_backlog_deadline(int64_t now_us) {
 // arrive before the response. A master that was rolled back must detect the rollback before the
 // response allows it to serve a read.
 bool Transport::prefers_cpg_for_ack(NodeId master) const {
-    if (is_handling_heartbeat_) return false;
-    return options_.ack_by_cpg ||
-           (options_.replicate_by_cpg && ack_fallback(master) == CpgFallback::none);
+    return options_.replicate_by_cpg && !is_handling_heartbeat_ &&
+           ack_fallback(master) == CpgFallback::none;
 }
 
 // If the master sends its proposals over TCP, the acks use TCP as well. CPG would deliver each ack

@@ -19,7 +19,6 @@ namespace assent {
 struct TransportOptions {
     NodeId node;
     Incarnation incarnation;
-    bool ack_by_cpg = false;        // ack_transport: cpg
     bool replicate_by_cpg = false;  // replication: cpg
     // The maximum size of the entries in one message on a peer connection.
     uint64_t max_tcp_batch_bytes = 1 << 20;

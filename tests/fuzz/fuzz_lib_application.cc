@@ -252,7 +252,7 @@ class Library {
         if (!daemon_.accept()) return;
         session_model_ = SessionModel();
         pb::ServerFrame frame;
-        frame.mutable_hello()->set_protocol(1);
+        frame.mutable_hello()->set_protocol(5);
         send_from_daemon(fuzz::framed(frame.SerializeAsString()));
         if (!attached) return;
         frame.mutable_attach()->set_next(attached_.applied_index() + 1);

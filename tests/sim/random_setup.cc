@@ -12,7 +12,8 @@ template <typename T> T choose(Random& random, std::initializer_list<T> choices)
 // Chooses limits that are often small, so that rarely used branches are exercised.
 void choose_options(Options& options, TransportOptions& transport, Random& random) {
     options.read_lease_us = choose<int64_t>(random, {300'000, 300'000, 100'000, 0});
-    transport.ack_by_cpg = random.one_in(8);
+    // This number is unused, but drawing it keeps the recorded seeds valid.
+    random.one_in(8);
     transport.cpg_batch_bytes = choose<uint64_t>(random, {48 << 10, 1'000, 300});
     transport.max_cpg_messages_in_flight = options.max_proposals_in_flight =
         choose<uint32_t>(random, {4, 1, 16});

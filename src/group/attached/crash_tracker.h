@@ -4,30 +4,30 @@
 // required for a majority while another node is offline.
 #pragma once
 
-#include <algorithm>
-#include <map>
-#include <utility>
-
-#include "core/types.h"
+#include "group/attached/socket_session.h"
 
 namespace assent::attached {
 
-// The indexes from `first` to `last`. The range is empty if both are 0.
-struct IndexRange {
-    Index first;
-    Index last;
-
-    bool is_empty() const { return !first; }
-    bool contains(Index index) const { return first <= index && index <= last; }
-    bool overlaps(const IndexRange& other) const {
-        return first <= other.last && other.first <= last;
-    }
-};
+// Returns a phrase such as "the confirmed write at index 7, step 2".
+std::string describe_step(const ports::ApplicationStep& step);
 
 class CrashTracker {
   public:
     static constexpr unsigned kMaxCrashes = 3;
 
+    // Records a crash of the application of `session`, which has named `step` as its current one.
+    // Returns false if it was processing no write.
+    bool attribute_crash(const SocketSession& session,
+                         const std::optional<ports::ApplicationStep>& step, const Core& core,
+                         const std::string& group, int64_t now_us);
+    // Returns the write or step in which the application last exited, or index 0 if it is unknown.
+    WriteStep last_stop() const { return last_stop_; }
+    void forget_stop(Index upto) {
+        if (upto >= last_stop_.index) last_stop_ = {};
+    }
+    // Describes the last crash. Returns an empty string if there is nothing to report.
+    const std::string& description() const { return description_; }
+    void clear_description() { description_.clear(); }
     // Records a crash while `entry` was being processed.
     void record_crash(const Position& entry, int64_t now_us) {
         CrashRecord& record = crashes_[entry];
@@ -63,6 +63,7 @@ class CrashTracker {
     void forget(Index upto) {
         std::erase_if(crashes_, [upto](const auto& record) { return record.first.index <= upto; });
         if (suspected_writes_.last <= upto) suspected_writes_ = isolated_writes_ = {};
+        forget_stop(upto);
     }
 
   private:
@@ -77,7 +78,12 @@ class CrashTracker {
                         int64_t(600'000'000));
     }
 
+    void record_stop(const ports::ApplicationStep& step, const Core& core, const std::string& group,
+                     int64_t now_us);
+
     std::map<Position, CrashRecord> crashes_;
+    WriteStep last_stop_;
+    std::string description_;
     Index last_isolated_index_;
     // The confirmed writes that were in progress at the last crash.
     IndexRange suspected_writes_;

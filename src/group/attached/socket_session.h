@@ -10,7 +10,6 @@
 
 #include "app/application.h"
 #include "base/sequence_map.h"
-#include "group/attached/crash_tracker.h"
 #include "group/core.h"
 #include "group/hosting/application_session.h"
 #include "group/ports.h"
@@ -19,6 +18,18 @@ namespace assent::attached {
 
 // See AttachReply.max_preceding_accepts.
 constexpr uint32_t kMaxPrecedingAccepts = 1024;
+
+// The indexes from `first` to `last`. The range is empty if both are 0.
+struct IndexRange {
+    Index first;
+    Index last;
+
+    bool is_empty() const { return !first; }
+    bool contains(Index index) const { return first <= index && index <= last; }
+    bool overlaps(const IndexRange& other) const {
+        return first <= other.last && other.first <= last;
+    }
+};
 
 struct SessionLimits {
     // The maximum number and total size of confirmed writes that are delivered but not yet applied.

@@ -19,6 +19,12 @@ namespace assent {
 
 class ApplicationHost : public Host {
   public:
+    // The result of a precondition check. The code DONE means that the operation may proceed.
+    struct Refusal {
+        pb::Code code = pb::DONE;
+        std::string reason;
+    };
+
     void save_snapshot(const Snapshots::Client& client) final;
     void restore_snapshot(const Snapshots::Client& client, const Snapshots::Restore& restore) final;
     Snapshots& snapshots() final { return snapshots_; }
@@ -46,12 +52,6 @@ class ApplicationHost : public Host {
     HostStatus status() const final { return status(ports_.clock.raw_us()); }
 
   protected:
-    // The result of a precondition check. The code DONE means that the operation may proceed.
-    struct Refusal {
-        pb::Code code = pb::DONE;
-        std::string reason;
-    };
-
     // Samples a latency by timing one entry at a time. start() does nothing while an entry is being
     // timed.
     struct Stopwatch {

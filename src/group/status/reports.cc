@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "base/log.h"
 #include "core/text.h"
 
 namespace assent {
@@ -84,6 +85,20 @@ std::string describe_bottleneck(const Bottleneck& bottleneck, const NodeTimes& t
     return fmt::format("it takes {} per write, while the fastest node takes {}: {}",
                        format_milliseconds(bottleneck.node_us),
                        format_milliseconds(bottleneck.fastest_us), cause);
+}
+
+void BottleneckLog::record(const std::string& group, NodeId node, const std::string& reason) {
+    // The number of consecutive reports after which a bottleneck is logged.
+    constexpr unsigned kMinReportsToLog = 10;
+    if (node != bottleneck_) {
+        if (report_count_ >= kMinReportsToLog)
+            ASSENT_NOTICE("group {}: node {} is no longer delaying writes", group,
+                          bottleneck_.value);
+        bottleneck_ = node;
+        report_count_ = 0;
+    }
+    if (node && ++report_count_ == kMinReportsToLog)
+        ASSENT_WARNING("group {}: node {} is delaying writes: {}", group, node.value, reason);
 }
 
 }  // namespace assent

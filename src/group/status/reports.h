@@ -36,4 +36,14 @@ bool has_stopped_application(const std::vector<Progress>& peers, NodeId node);
 // Describes the bottleneck and its likely cause. `times` holds the latencies of the slow node.
 std::string describe_bottleneck(const Bottleneck& bottleneck, const NodeTimes& times);
 
+// Logs a node that consecutive reports have identified as the bottleneck.
+class BottleneckLog {
+  public:
+    void record(const std::string& group, NodeId node, const std::string& reason);
+
+  private:
+    NodeId bottleneck_;
+    unsigned report_count_ = 0;
+};
+
 }  // namespace assent

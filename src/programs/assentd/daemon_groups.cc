@@ -34,7 +34,6 @@ HostedGroupOptions Daemon::make_group_options(const GroupConfig& group) {
     options.core.remove_voter_after_us = config_->remove_voter_after_ms * 1000;
     options.core.startup_wait_us =
         config_->startup_wait_ms ? *config_->startup_wait_ms * 1000 : kNever;
-    options.ack_by_cpg = config_->ack_transport == AckTransport::cpg;
     options.replicate_by_cpg = config_->replication == ReplicationMode::cpg;
     options.attached = group.application == ApplicationKind::attached;
     options.user = group.user;

@@ -237,7 +237,6 @@ HostedGroup::HostedGroup(Loop& loop, ledger::Env& env, const HostedGroupOptions&
         application_ = std::make_unique<ApplicationRunner>(std::move(built_in), RunnerOptions());
     transport_options_ = {.node = core.node,
                           .incarnation = core.incarnation,
-                          .ack_by_cpg = options_.ack_by_cpg,
                           .replicate_by_cpg = options_.replicate_by_cpg,
                           .max_tcp_batch_bytes = core.fetch_bytes};
     replica_ = std::make_unique<Replica>(core, std::move(recovered));

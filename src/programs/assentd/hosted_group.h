@@ -28,7 +28,6 @@ struct HostedGroupOptions {
     std::string watermark_file;
     // True if the application is a separate process.
     bool attached = false;
-    bool ack_by_cpg = false;
     bool replicate_by_cpg = false;
     // The user that the attached application runs as. If empty, it is the daemon's user.
     std::string user;

@@ -12,10 +12,9 @@ class TransportTest : public testing::Test {
     using Nodes = std::vector<NodeId>;
     static constexpr NodeId kOne{1}, kTwo{2}, kThree{3};
 
-    explicit TransportTest(bool replicate_by_cpg = false, bool ack_by_cpg = false)
+    explicit TransportTest(bool replicate_by_cpg = false)
         : options_{.node = kOne,
                    .incarnation = Incarnation(7),
-                   .ack_by_cpg = ack_by_cpg,
                    .replicate_by_cpg = replicate_by_cpg} {
         for (NodeId n : {kOne, kTwo, kThree}) config_.voters.push_back({n, LedgerId(n.value)});
         transport_.observe(event::View{{}, {kOne, kTwo, kThree}}, now_us_);
@@ -164,7 +163,7 @@ TEST_F(TransportTest, AutoModeCountsPathsButNoFallbacks) {
 
 class CpgModeTest : public TransportTest {
   protected:
-    explicit CpgModeTest(bool ack_by_cpg = false) : TransportTest(true, ack_by_cpg) {}
+    CpgModeTest() : TransportTest(true) {}
 
     bool uses_only_cpg(Message message, NodeId to = {}) {
         const Route route = send(std::move(message), to);
@@ -272,24 +271,6 @@ TEST_F(CpgModeTest, AcksUseTcpIfCpgDoesNotReachTheMaster) {
     EXPECT_TRUE(uses_only_tcp(Ack{}, kTwo));
     transport_.observe(event::CpgLost{}, now_us_);
     EXPECT_TRUE(uses_only_tcp(Ack{}, kThree));
-}
-
-class CpgModeWithAckPathTest : public CpgModeTest {
-  protected:
-    CpgModeWithAckPathTest() : CpgModeTest(true) {}
-};
-
-TEST_F(CpgModeWithAckPathTest, HeartbeatAnswerCannotOvertakeItsAck) {
-    receive(kTwo, Heartbeat{});
-    EXPECT_TRUE(uses_only_tcp(Ack{}, kTwo));
-    EXPECT_TRUE(uses_only_tcp(HeartbeatResponse{}, kTwo));
-}
-
-TEST_F(CpgModeWithAckPathTest, AcksStayOnCpgWhileProposalsFallBack) {
-    deliver_one_message_late();
-    receive(kTwo, proposal_of(10), false);
-    EXPECT_TRUE(uses_only_tcp(proposal_of(10)));
-    EXPECT_TRUE(uses_only_cpg(Ack{}, kTwo));
 }
 
 }  // namespace

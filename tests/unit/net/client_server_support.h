@@ -42,7 +42,7 @@ inline std::string framed(const google::protobuf::MessageLite& message) {
     return frame_length(payload.size()) + payload;
 }
 
-inline std::string hello_frame(uint32_t protocol = 1) {
+inline std::string hello_frame(uint32_t protocol = net::kClientProtocol) {
     pb::ClientFrame frame;
     frame.mutable_hello()->set_protocol(protocol);
     frame.mutable_hello()->set_program("test");
