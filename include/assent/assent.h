@@ -348,6 +348,13 @@ typedef struct {
      * sends no query to an invalid state.
      */
     void (*validity)(assent_handle_t handle, int valid, const char* reason, void* context);
+    /**
+     * Asks whether snapshot_load would succeed with the contents of 'fd'. The application keeps its
+     * state, and responds with assent_snapshot_loaded(). If this is NULL, an operator must override
+     * a check in order to restore a backup.
+     */
+    void (*snapshot_test)(assent_handle_t handle, uint64_t snapshot, int fd, uint64_t length,
+                          void* context);
 } assent_model_v1_data_t;
 
 /* ---- Handles ---- */
@@ -2135,6 +2142,11 @@ cs_error_t assent_snapshot_saved(assent_handle_t handle, uint64_t snapshot, uint
  * The replacement must be atomic, because an application that crashes during a load reattaches with
  * whatever its store contains. The restore then starts again, unless it has timed out.
  *
+ * `assentctl restore` first passes its backup to the `snapshot_test` callback, and stops the group
+ * only if the test succeeds. Check everything that could make the load fail, leave the state
+ * unchanged, and report the result with this function. The library continues to deliver entries and
+ * queries during the test, so run a long test in another thread.
+ *
  * @retval CS_OK Success.
  * @retval CS_ERR_NOT_EXIST No load with this token is in progress. No action is needed.
  * @retval CS_ERR_NO_MEMORY Out of memory. Nothing was sent, so call the function again.
@@ -2205,6 +2217,9 @@ cs_error_t assent_prefer_master(assent_handle_t handle, uint32_t weight);
  * `assentctl restore` waits for this time before the restored state is served, because that state
  * does not contain the leases that were granted after the backup. If the time exceeds two minutes,
  * the command instead requires the operator to stop the clients.
+ *
+ * The restored state can contain leases that have ended since the backup. Record the `high` half of
+ * the entry's `history` with each lease, and refuse a renewal in an entry with another value.
  *
  * Call the function before assent_application_attach(3) for the stored state, and before
  * assent_applied(3) or assent_snapshot_loaded(3) whenever the time grows. A call that does not

@@ -200,6 +200,8 @@ class Application {
     virtual Result<void> load_snapshot_chunk([[maybe_unused]] std::string_view bytes) {
         return Error{"this application does not support loading snapshots"};
     }
+    // Returns the error with which install_snapshot() would reject the loaded snapshot.
+    virtual Result<void> check_snapshot(Index, const ClusterId&) const { return {}; }
     // Atomically and durably replaces the state with the loaded snapshot. Returns an error and
     // changes nothing if the snapshot is incomplete or is not the state of `cluster` at `index`.
     virtual Result<void> install_snapshot([[maybe_unused]] Index index,

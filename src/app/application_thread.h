@@ -31,14 +31,14 @@ struct AppDigest {
 // One step of saving or loading a snapshot. See Application::save_snapshot_chunk() and the methods
 // that follow it.
 struct SnapshotStep {
-    enum class Kind : uint8_t { save, end_save, load, install, end_load } kind = Kind::save;
+    enum class Kind : uint8_t { save, end_save, load, check, install, end_load } kind = Kind::save;
     // Chosen by the caller and echoed in the SnapshotStepResult.
     uint64_t id = 0;
     // For `save`: the requested chunk size in bytes.
     size_t size = 0;
     // For `load`: the data of the chunk.
     std::string bytes{};
-    // For `install`: the index and the cluster that the snapshot must belong to.
+    // For `check` and `install`: the index and the cluster that the snapshot must belong to.
     Index index{};
     ClusterId cluster{};
 };
@@ -67,6 +67,8 @@ inline std::optional<SnapshotStepResult> run_snapshot_step(const SnapshotStep& s
                                       application.save_snapshot_chunk(step.size)};
         case SnapshotStep::Kind::load:
             return make_result(application.load_snapshot_chunk(step.bytes));
+        case SnapshotStep::Kind::check:
+            return make_result(application.check_snapshot(step.index, step.cluster));
         case SnapshotStep::Kind::install:
             return make_result(application.install_snapshot(step.index, step.cluster));
         case SnapshotStep::Kind::end_save: application.end_save(); break;

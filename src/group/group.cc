@@ -84,7 +84,8 @@ Group::Group(const GroupOptions& options, std::unique_ptr<Replica> replica,
     requests_ = std::make_unique<Requests>(
         RequestOptions{options_.node, options_.incarnation, name(), options_.request_timeout_us,
                        [this](const pb::Reply& reply) { on_daemon_request_reply(reply); },
-                       options_.max_write_bytes},
+                       options_.max_write_bytes,
+                       [this] { return participant_.explain_stopped_writes(); }},
         core, *host_, ports_);
 }
 
@@ -174,6 +175,7 @@ void Group::execute_update(Update&& update) {
     const Epoch ballot =
         update.persist && update.persist->state ? update.persist->state->ballot : role_.ballot;
     const bool resets_ledger = update.persist && update.persist->resets_ledger;
+    if (update.persist) track_writes(*update.persist);
     if (attached_) {
         invalidate_outdated_store(update);
         persist_hold_.finish_step(std::move(update.persist), replica_->confirmed(),
@@ -203,6 +205,15 @@ void Group::execute_update(Update&& update) {
     deadline_us_ = update.deadline_us;
     track_master_change(ballot);
     if (catch_up_index_) track_catch_up();
+}
+
+void Group::track_writes(const Persist& request) {
+    if (request.resets_ledger) participant_.record_write(request.compaction_point->position.index);
+    const auto last =
+        std::find_if(request.append.rbegin(), request.append.rend(), [this](const EntryPtr& entry) {
+            return entry->kind == EntryKind::write && !host_->is_renewal(entry->data);
+        });
+    if (last != request.append.rend()) participant_.record_write((*last)->index);
 }
 
 // Notifies the attached application's host of the entries whose effect this update changes.
@@ -477,7 +488,9 @@ bool Group::try_reply_immediately(uint64_t session, const pb::Request& request) 
     reply.set_id(request.id());
     if (request.has_status() || request.has_members()) {
         reply.set_json(status_json(request.has_members()));
-        if (const WriteAvailability& now = availability(); !now.can_write) {
+        WriteAvailability now = availability();
+        apply_stopped_writes(now);
+        if (!now.can_write) {
             reply.set_write_availability(master() || now.blocked ? pb::NO_MAJORITY : pb::NO_MASTER);
             reply.set_cause(to_cause(now.reason));
             reply.set_reason(describe(now.reason));
@@ -520,7 +533,8 @@ void Group::on_snapshot_request(uint64_t session, const pb::Request& request) {
                                          restore.bytes(),
                                          {restore.cluster_high(), restore.cluster_low()},
                                          false,
-                                         restore.point()});
+                                         restore.point(),
+                                         restore.is_trial()});
     }
 }
 
@@ -636,17 +650,21 @@ void Group::on_restore_message(NodeId from, const std::string& bytes) {
                          : participant_.handle_message(from, message);
 }
 
+void Group::apply_stopped_writes(WriteAvailability& availability) const {
+    if (!availability.can_write || !participant_.are_writes_stopped()) return;
+    availability.can_write = false;
+    availability.reason = participant_.explain_stopped_writes();
+}
+
 std::optional<pb::LeaseHolders> Group::list_holders() const {
     if (!applied() || host_->status().state == AppState::absent ||
         !host_->explain_invalid_state().empty())
         return std::nullopt;
     if (!attached_) return leases_.list_holders();
-    const uint64_t duration_ms = std::min(attached_->longest_lease_ms(), UINT64_MAX / 1000);
+    pb::LastingLease longest;
+    longest.set_ttl_us(std::min(attached_->longest_lease_ms(), UINT64_MAX / 1000) * 1000);
     pb::LeaseHolders holders;
-    restore::add_holder(holders, duration_ms * 1000,
-                        fmt::format("all clients that hold a lease or a lock of the application, "
-                                    "because one of its leases lasts {} s",
-                                    duration_ms / 1000));
+    restore::add_holder(holders, longest);
     return holders;
 }
 
@@ -680,6 +698,7 @@ GroupStatus Group::status() const {
     snapshot.leases = host_->lease_usage();
     snapshot.mismatch = comparisons_.mismatch();
     snapshot.view = replica_->status();
+    apply_stopped_writes(snapshot.view.availability);
     snapshot.requests = requests_->counters();
     snapshot.replication = transport_.replication();
     snapshot.connections = ports_.peers.connections();

@@ -170,7 +170,9 @@ class Group : private Core, private HostListener {
     bool is_master() const override { return replica_->is_master(); }
     NodeId master() const override { return replica_->master(); }
     const WriteAvailability& availability() const override { return replica_->availability(); }
-    bool can_accept_renewals() const override { return replica_->can_accept_renewals(); }
+    bool can_accept_renewals() const override {
+        return replica_->can_accept_renewals() && !participant_.are_writes_stopped();
+    }
     bool is_application_healthy() const override { return replica_->is_application_healthy(); }
     Index highest_known_confirmed() const override { return replica_->highest_known_confirmed(); }
     bool has_healthy_peer_application() const override {
@@ -219,6 +221,8 @@ class Group : private Core, private HostListener {
     void process_queued_events();
     void step(Event&& event);
     void execute_update(Update&& update);
+    void track_writes(const Persist& request);
+    void apply_stopped_writes(WriteAvailability& availability) const;
     void invalidate_outdated_store(const Update& update);
     void submit_client_request(uint64_t session, pb::Request&& request);
     void submit_to_ledger(Persist&& request);

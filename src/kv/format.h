@@ -20,6 +20,8 @@ constexpr std::string_view kDiscardedResultsKey = "m:forgotten";
 constexpr std::string_view kDefaultVersionKey = "m:versions";
 // Exists only in snapshots whose header has no fencing number, and in stores restored from them.
 constexpr std::string_view kFencingBaseKey = "m:numbers";
+// The last index of the backup that was last restored. Earlier leases cannot be renewed.
+constexpr std::string_view kRestoredKey = "m:restored";
 // The format of the store, which is also the application version that the node reports.
 constexpr uint64_t kFormat = 3;
 // The oldest format of a snapshot that can be restored. Its records are also valid in kFormat.

@@ -65,6 +65,9 @@ class Kv : public KvApplicationBase {
     Result<void> load_snapshot_chunk(std::string_view bytes) override {
         return machine_.load_snapshot_chunk(bytes);
     }
+    Result<void> check_snapshot(Index index, const ClusterId& cluster) const override {
+        return machine_.check_snapshot(index, cluster);
+    }
     Result<void> install_snapshot(Index index, const ClusterId& cluster) override {
         return machine_.install_snapshot(index, cluster);
     }

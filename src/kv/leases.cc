@@ -43,9 +43,12 @@ void Leases::load() {
     queue_.clear();
     keys_.clear();
     lease_bytes_ = claim_bytes_ = leases_with_claim_ = claims_held_ = 0;
-    std::string encoded_base;
-    const uint64_t saved_base =
-        store_.get(kFencingBaseKey, encoded_base) ? read_number(encoded_base).value_or(0) : 0;
+    const auto load_number = [this](std::string_view key) {
+        std::string encoded;
+        return store_.get(key, encoded) ? read_number(encoded).value_or(0) : 0;
+    };
+    restored_index_ = load_number(kRestoredKey);
+    const uint64_t saved_base = load_number(kFencingBaseKey);
     restored_fencing_base_ = saved_base ? (saved_base >> 1) + kGapForLostEntries : 0;
     const std::string leases(kLeasePrefix), keys(kLeasedKeyPrefix);
     store_.scan(leases, prefix_end(leases), [this](std::string_view, std::string_view value) {
@@ -65,6 +68,10 @@ void Leases::load() {
         lease_bytes_ += charge_for(key);
         return true;
     });
+}
+
+void Leases::record_restore(Index index) {
+    store_.put(kRestoredKey, encode_number(restored_index_ = index.value));
 }
 
 Leases::LeaseState& Leases::add(pb::KvLease&& lease) {
@@ -177,6 +184,7 @@ void Leases::report_change(const pb::KvLease& lease) {
 }
 
 pb::KvResult Leases::open(const pb::KvOpen& terms, Index index, Opener opener) {
+    if (is_restored(terms.secret())) return make_result(pb::KV_LEASE_ENDED);
     if (const auto existing = leases_by_secret_.find(terms.secret());
         existing != leases_by_secret_.end()) {
         existing->second.lease.set_renewal_index(index.value);
@@ -205,7 +213,8 @@ pb::KvResult Leases::open(const pb::KvOpen& terms, Index index, Opener opener) {
 
 pb::KvResult Leases::renew(const pb::KvRenew& renewal, Index index) {
     const auto found = leases_by_secret_.find(renewal.secret());
-    if (found == leases_by_secret_.end()) return make_result(pb::KV_LEASE_ENDED);
+    if (found == leases_by_secret_.end() || found->second.lease.id() <= restored_index_)
+        return make_result(pb::KV_LEASE_ENDED);
     pb::KvLease& lease = found->second.lease;
     // The client's lease no longer exists if the ID or the fencing number differs. A different ID
     // means that a delayed write has opened the lease again. A different fencing number means that

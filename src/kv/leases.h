@@ -40,6 +40,13 @@ class Leases {
     uint64_t fencing_number() const { return fencing_number_; }
 
     bool contains_secret(uint64_t secret) const { return leases_by_secret_.contains(secret); }
+    // Records that the state up to `index` comes from a backup. Its leases can then only expire,
+    // because they may have ended after the backup was made.
+    void record_restore(Index index);
+    bool is_restored(uint64_t secret) const {
+        const auto found = leases_by_secret_.find(secret);
+        return found != leases_by_secret_.end() && found->second.lease.id() <= restored_index_;
+    }
     // Returns whether the leases and keys would still fit into the quota after the txn.
     bool has_room_for(const pb::KvTxn& txn) const;
     LeaseUsage usage() const;
@@ -96,6 +103,7 @@ class Leases {
     uint64_t fencing_number_ = 0;
     // The value of kFencingBaseKey plus a gap for lost entries, or 0 if that key does not exist.
     uint64_t restored_fencing_base_ = 0;
+    uint64_t restored_index_ = 0;
     std::vector<LeaseChange> changes_;
 };
 

@@ -166,8 +166,7 @@ size_t Machine::apply(const std::vector<EntryPtr>& entries, std::vector<AppliedR
         const EntryPtr& entry = entries[applied_count++];
         bytes += accounted_bytes(*entry);
         current_index_ = entry->index;
-        if (entry->kind == EntryKind::config && entry->config)
-            apply_config(*entry->config, entry->index);
+        if (entry->kind == EntryKind::config && entry->config) apply_config(*entry);
         if (entry->kind != EntryKind::write) continue;
         leases_.begin_write(*entry);
         std::string result = apply_write(writes_[next_write++]);
@@ -278,12 +277,15 @@ std::optional<std::string_view> Machine::read_value(std::string_view key) {
     return value_;
 }
 
-void Machine::apply_config(const Config& config, Index index) {
+void Machine::apply_config(const Entry& entry) {
+    const Config& config = *entry.config;
     const ClusterId& cluster = config.cluster;
     if (cluster == cluster_ || !cluster) return;
     if (cluster_ && cluster_ != config.ancestor.cluster)
         store_.throw_damaged(
-            fmt::format("it belongs to a different cluster than ledger entry {}", index));
+            fmt::format("it belongs to a different cluster than ledger entry {}", entry.index));
+    // A restore creates its cluster in epoch 0, unlike a forced recovery.
+    if (config.ancestor.cluster && !entry.epoch) leases_.record_restore(prior(entry.index));
     cluster_ = cluster;
     store_.put(kClusterKey, encode_number(cluster.high) + encode_number(cluster.low));
 }
@@ -318,9 +320,13 @@ Result<void> Machine::load_snapshot_chunk(std::string_view bytes) {
     return loader_->add_chunk(bytes);
 }
 
-Result<void> Machine::install_snapshot(Index index, const ClusterId& cluster) {
+Result<void> Machine::check_snapshot(Index index, const ClusterId& cluster) const {
     if (!loader_) return Error{"cannot install the snapshot: no data was loaded"};
-    if (auto status = loader_->check_complete(index, cluster); !status) return status;
+    return loader_->check_complete(index, cluster);
+}
+
+Result<void> Machine::install_snapshot(Index index, const ClusterId& cluster) {
+    if (auto status = check_snapshot(index, cluster); !status) return status;
     serializer_.reset();
     scans_.clear();
     if (auto status = store_.install(index); !status) return status;

@@ -56,6 +56,7 @@ class Machine {
     Result<SnapshotChunk> save_snapshot_chunk(size_t bytes);
     void end_save() { serializer_.reset(); }
     Result<void> load_snapshot_chunk(std::string_view bytes);
+    Result<void> check_snapshot(Index index, const ClusterId& cluster) const;
     Result<void> install_snapshot(Index index, const ClusterId& cluster);
     void end_load();
 
@@ -85,7 +86,7 @@ class Machine {
     void set(std::string_view key, std::optional<std::string_view> value);
     void store_value(std::string_view key, std::optional<std::string_view> value);
     std::optional<std::string_view> read_value(std::string_view key);
-    void apply_config(const Config& config, Index index);
+    void apply_config(const Entry& entry);
     void store_result(Index index, const std::string& result);
     Scans::Scan find_or_start_scan(const pb::KvScan& scan, Index applied);
     std::string read_page(const pb::KvScan& scan, const Scans::Scan& cursor);

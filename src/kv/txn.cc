@@ -54,7 +54,8 @@ void Machine::check_txn(const pb::KvTxn& txn, pb::KvResult& result) {
     for (int i = 0; i < txn.ops_size(); ++i) {
         const pb::KvOp& op = txn.ops(i);
         const bool lease_ended =
-            op.lease() && op.lease() != txn.open().secret() && !leases_.contains_secret(op.lease());
+            op.lease() && (leases_.contains_secret(op.lease()) ? leases_.is_restored(op.lease())
+                                                               : op.lease() != txn.open().secret());
         if (!lease_ended && is_condition_met(op)) continue;
         result.set_status(lease_ended ? pb::KV_LEASE_ENDED : pb::KV_COMPARE_FAILED);
         result.set_failed_operation(uint32_t(i + 1));

@@ -117,6 +117,7 @@ void ApplicationRole::on_up() {
     attach.set_delivered(delivered_index_);
     attach.set_max_pending(model_.max_pending);
     attach.set_snapshots(model_.snapshot_save && model_.snapshot_load);
+    attach.set_tests_snapshots(model_.snapshot_test != nullptr);
     attach.set_keeps_prepares(true);
     attach.set_digests(model_.digest != nullptr);
     attach.set_version(model_.version);
@@ -535,14 +536,17 @@ void ApplicationRole::on_snapshot(pb::ToApplication&& message) {
     } else if (message.has_snapshot_abort()) {
         snapshots_.abort_save(message.snapshot_abort().id());
     } else if (ApplicationSnapshots::Load* load = snapshots_.handle_end(message.snapshot_end())) {
-        queue_session_event([this,
-                             token =
-                                 load->token] { return snapshots_.deliver_load(token) != nullptr; },
-                            [this, token = load->token, fd = load->file.get(), bytes = load->bytes,
-                             index = load->index, cluster = load->cluster] {
-                                model_.snapshot_load(events_.owner.handle, token, fd, bytes, index,
-                                                     &cluster, events_.owner.context);
-                            });
+        queue_session_event(
+            [this, token = load->token] { return snapshots_.deliver_load(token) != nullptr; },
+            [this, token = load->token, fd = load->file.get(), bytes = load->bytes,
+             index = load->index, cluster = load->cluster, is_trial = load->is_trial] {
+                const auto& owner = events_.owner;
+                if (!is_trial)
+                    model_.snapshot_load(owner.handle, token, fd, bytes, index, &cluster,
+                                         owner.context);
+                else if (model_.snapshot_test)
+                    model_.snapshot_test(owner.handle, token, fd, bytes, owner.context);
+            });
     }
 }
 
@@ -689,7 +693,7 @@ cs_error_t ApplicationRole::snapshot_saved(uint64_t snapshot, uint64_t index, co
 cs_error_t ApplicationRole::snapshot_loaded(uint64_t snapshot, const char* error, Time now) {
     const auto load = snapshots_.finish_load(snapshot, error);
     if (!load) return CS_ERR_NOT_EXIST;
-    if (!error) {
+    if (!error && !load->is_trial) {
         applied_index_ = durable_index_ = delivered_index_ = load->index;
         cluster_ = load->cluster;
         forget_prepares(0, load->index);

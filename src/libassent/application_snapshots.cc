@@ -159,6 +159,7 @@ void ApplicationSnapshots::begin_load(uint64_t token, const pb::ToApplication::S
     load_->token = token;
     load_->index = load.index();
     load_->is_open_ended = load.open_ended();
+    load_->is_trial = load.is_trial();
     load_->bytes = load.open_ended() ? UINT64_MAX : load.bytes();
     load_->window = load.window_bytes();
     load_->cluster = {load.cluster_high(), load.cluster_low()};

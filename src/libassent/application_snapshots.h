@@ -51,6 +51,7 @@ class ApplicationSnapshots {
         Fd file;
         // True if the index and the size are not known until SnapshotEnd arrives.
         bool is_open_ended = false;
+        bool is_trial = false;
         // True once SnapshotEnd has been received.
         bool is_complete = false;
         // True once the file has been passed to the application.

@@ -12,6 +12,7 @@ constexpr std::chrono::milliseconds kJobPollInterval{20};
 constexpr std::chrono::seconds kCheckpointRetryDelay{5};
 // A state of this size takes long enough to load that the log should show the progress.
 constexpr uint64_t kLargeStateBytes = 64 << 20;
+constexpr char kDamagedSnapshot[] = "the snapshot is damaged or is not from a state machine: ";
 
 double to_mebibytes(uint64_t bytes) { return double(bytes) / (1 << 20); }
 
@@ -115,13 +116,17 @@ void Checkpointer::tick(lib::Time now) {
         if (error) logger_.write(LOG_ERR, "cannot save a snapshot: {}", error);
         (void)assent_snapshot_saved(handle_, snapshot_token_, snapshot_job_.index, error);
     }
+    if (const auto outcome = trial_job_.take_outcome()) {
+        (void)assent_snapshot_loaded(handle_, trial_job_.index,
+                                     outcome->error.empty() ? nullptr : outcome->error.c_str());
+    }
     if (const auto outcome = digest_job_.take_outcome()) finish_digest(*outcome, now);
     tick_capture(now);
 
     if (is_checkpoint_due() && now >= retry_time_) start_checkpoint(now);
     if (is_digest_due() && now >= digest_pause_end_) start_digest_job(0);
     if (checkpoint_job_.process || snapshot_job_.process || digest_job_.process ||
-        capture_job_.process) {
+        capture_job_.process || trial_job_.process) {
         next_tick_ = now + kJobPollInterval;
     } else {
         next_tick_ = std::min({is_checkpoint_due() ? retry_time_ : lib::kNever,
@@ -133,6 +138,7 @@ void Checkpointer::cancel_jobs() {
     checkpoint_job_.process.reset();
     digest_job_.process.reset();
     capture_job_.process.reset();
+    trial_job_.process.reset();
     directory_.discard_staged();
     cancel_snapshot("the replica is stopping or replacing its state");
 }
@@ -328,6 +334,16 @@ void Checkpointer::start_snapshot(uint64_t token, int fd) {
     });
 }
 
+// The child replaces only its own copy of the state.
+void Checkpointer::start_trial(uint64_t token, int fd) {
+    start_job(trial_job_, token, fd, [this, fd] {
+        const MappedCheckpoint snapshot(fd);
+        if (!snapshot.damage().empty()) throw FatalError(kDamagedSnapshot + snapshot.damage());
+        machine_.load(snapshot.body(), snapshot.header().index());
+        return ForkedJob::Summary{};
+    });
+}
+
 void Checkpointer::cancel_snapshot(const char* reason) {
     if (!snapshot_job_.process) return;
     snapshot_job_.process.reset();
@@ -350,9 +366,7 @@ void Checkpointer::load_snapshot(uint64_t token, int fd, uint64_t index,
 Result<void> Checkpointer::install_snapshot(int fd, uint64_t index,
                                             const assent_cluster_id_t& cluster) {
     const MappedCheckpoint snapshot(fd);
-    if (!snapshot.damage().empty())
-        return Error{"the snapshot is damaged or is not from a state machine: " +
-                     snapshot.damage()};
+    if (!snapshot.damage().empty()) return Error{kDamagedSnapshot + snapshot.damage()};
     const pb::MachineState tables = StateMachine::read_tables(snapshot.body());
     if (std::string problem = machine_.versions().explain_missing_fields(tables); !problem.empty())
         return Error{problem};

@@ -63,6 +63,7 @@ class Checkpointer {
     void request_checkpoint(uint64_t index);
     void start_digest(uint64_t index);
     void start_snapshot(uint64_t token, int fd);
+    void start_trial(uint64_t token, int fd);
     void load_snapshot(uint64_t token, int fd, uint64_t index, const assent_cluster_id_t& cluster);
 
   private:
@@ -130,6 +131,8 @@ class Checkpointer {
     CheckpointPacer pacer_;
     Job checkpoint_job_;
     Job snapshot_job_;
+    // Loads a snapshot as a test. The index of this job is the snapshot's token.
+    Job trial_job_;
     // The index of this job is 0 if the daemon has not requested the digest.
     Job digest_job_;
     ReplayCheck::Mark digest_mark_;

@@ -144,7 +144,8 @@ void Coordinator::on_reply(assent_handle_t, const assent_reply_t* reply, void* u
 
 void Coordinator::handle_failure(RequestSlot& slot, const assent_reply_t& reply) {
     // A missing master or majority is temporary, and the daemon already reports it.
-    const bool is_temporary = reply.error == CS_ERR_TIMEOUT || reply.error == CS_ERR_NOT_EXIST;
+    const bool is_temporary = reply.error == CS_ERR_TIMEOUT || reply.error == CS_ERR_NOT_EXIST ||
+                              reply.cause == ASSENT_CAUSE_RESTORE_IN_PROGRESS;
     if (&slot != &keepalive_) {
         slot.not_before =
             lib::Clock::now() + (is_temporary ? kRequestRetryDelay : kCancelledRetryDelay);
@@ -218,8 +219,8 @@ microseconds Coordinator::read_lease_clock() const {
     return microseconds(time_us);
 }
 
-bool Coordinator::handle_keepalive(uint64_t client) {
-    if (!machine_.members().contains(client)) return false;
+bool Coordinator::handle_keepalive(uint64_t client, uint64_t cluster) {
+    if (!machine_.is_current_member(client, cluster)) return false;
     last_heard_[client] = read_lease_clock();
     return true;
 }

@@ -35,7 +35,7 @@ class Coordinator {
     // Call it whenever the state has been loaded.
     void report_longest_timeout();
     // Records that `client` is alive. Returns whether it is a member.
-    bool handle_keepalive(uint64_t client);
+    bool handle_keepalive(uint64_t client, uint64_t cluster);
 
     // Submits the requests that are due, and returns when it must be called again at the latest.
     lib::Time tick(lib::Time now);

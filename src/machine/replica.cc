@@ -40,7 +40,8 @@ WriteStamp read_stamp(const assent_entry_t& entry) {
             entry.elapsed_us,
             entry.fencing_number,
             {entry.skipped_steps, entry.skipped_steps + entry.skipped_step_count},
-            {entry.caller.principal, entry.caller.is_privileged != 0}};
+            {entry.caller.principal, entry.caller.is_privileged != 0},
+            entry.history.high};
 }
 
 uint64_t hash_history(const assent_cluster_id_t& history) {
@@ -147,6 +148,9 @@ assent_model_v1_data_t Replica::make_model(const assent_replica_options_t& optio
     model.snapshot_load = [](assent_handle_t, uint64_t token, int fd, uint64_t, uint64_t index,
                              const assent_cluster_id_t* cluster, void* self) {
         invoke<&Replica::load_snapshot>(self, token, fd, index, *cluster);
+    };
+    model.snapshot_test = [](assent_handle_t, uint64_t token, int fd, uint64_t, void* self) {
+        invoke_checkpointer<&Checkpointer::start_trial>(self, token, fd);
     };
     return model;
 }
@@ -369,7 +373,8 @@ const char* Replica::run_control_query(const Sender& sender) {
         return kNeedsAdminPermission;
     if (query_.has_cancel_watch()) watches_.cancel(query_.client(), query_.cancel_watch());
     if (query_.has_keepalive())
-        reply_.set_is_member(coordinator_.handle_keepalive(query_.client()));
+        reply_.set_is_member(
+            coordinator_.handle_keepalive(query_.client(), checkpointer_.cluster().high));
     if (query_.has_results())
         result_cache_.copy_results(query_.results().index(), query_.results().first(), reply_);
     if (query_.has_captured()) checkpointer_.read_capture(query_.captured(), reply_);

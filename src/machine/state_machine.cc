@@ -290,7 +290,7 @@ void StateMachine::apply(const pb::MachineWrite& write, const WriteStamp& stamp,
     apply_control(write, stamp, reply);
 
     constexpr size_t kMaxBytesOfAllResults = 32 << 20;
-    const char* const fence = check_fence(write, stamp.epoch);
+    const char* const fence = check_fence(write, stamp);
     size_t result_bytes = 0;
     for (const pb::MachineCall& call : write.calls()) {
         pb::MachineResult& result = *reply.add_results();
@@ -307,7 +307,7 @@ void StateMachine::apply(const pb::MachineWrite& write, const WriteStamp& stamp,
 
 void StateMachine::apply_control(const pb::MachineWrite& write, const WriteStamp& stamp,
                                  pb::MachineReply& reply) {
-    if (write.has_join()) add_member(write, stamp.node, *reply.add_results());
+    if (write.has_join()) add_member(write, stamp, *reply.add_results());
     if (write.has_leave()) handle_leave(write, stamp);
     // The daemon forwards a write to whichever node is master by then. The epoch therefore shows
     // whether the sender's node was still master when the write entered the ledger.
@@ -325,11 +325,13 @@ void StateMachine::record_result(const pb::MachineResult& result) {
                    history_.result_hash + result.status());
 }
 
-const char* StateMachine::check_fence(const pb::MachineWrite& write, uint64_t epoch) const {
-    if (write.as_member() && !members_.contains(write.client()))
+const char* StateMachine::check_fence(const pb::MachineWrite& write,
+                                      const WriteStamp& stamp) const {
+    if (write.as_member() && !is_current_member(write.client(), stamp.cluster))
         return "the client is no longer a member, because the master did not hear from it in time. "
                "Join again";
-    const bool is_current = write.fencing_number() == fencing_number_ && epoch == fencing_epoch_;
+    const bool is_current =
+        write.fencing_number() == fencing_number_ && stamp.epoch == fencing_epoch_;
     if (write.fencing_number() && !is_current)
         return "the client's fencing number is no longer current, because mastership has changed";
     return nullptr;
@@ -510,14 +512,17 @@ void StateMachine::run_due_timers() {
 
 // ---- Members
 
-void StateMachine::add_member(const pb::MachineWrite& write, uint32_t node,
+void StateMachine::add_member(const pb::MachineWrite& write, const WriteStamp& stamp,
                               pb::MachineResult& result) {
+    const uint32_t node = stamp.node;
     const bool is_replica = write.join().replica();
     const uint32_t timeout_ms =
         std::clamp(write.join().timeout_ms(), kMinMemberTimeoutMs, kMaxMemberTimeoutMs);
     if (const auto existing = members_.find(write.client()); existing != members_.end()) {
         // The member's keepalives follow the new timeout from now on.
-        return existing->second.set_timeout_ms(timeout_ms);
+        if (is_current_member(write.client(), stamp.cluster))
+            return existing->second.set_timeout_ms(timeout_ms);
+        remove_member(existing);
     }
     if (is_replica) {
         // A node has one replica, so an earlier one has exited or has been replaced.
@@ -536,6 +541,7 @@ void StateMachine::add_member(const pb::MachineWrite& write, uint32_t node,
     member.set_replica(is_replica);
     member.set_timeout_ms(timeout_ms);
     member.set_join_index(applied_index_);
+    member.set_cluster(stamp.cluster);
     report_event(is_replica ? ASSENT_NODE_JOINED : ASSENT_CLIENT_JOINED, write.client(), node);
 }
 

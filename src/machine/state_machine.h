@@ -45,6 +45,8 @@ struct WriteStamp {
     uint64_t fencing_number = 0;
     std::vector<uint32_t> skipped_steps{};
     Sender sender{};
+    // The upper half of the cluster ID, which changes with each restore and forced recovery.
+    uint64_t cluster = 0;
 };
 
 class StateMachine;
@@ -144,6 +146,13 @@ class StateMachine {
     const pb::MachineClock& clock() const { return clock_; }
     uint64_t fencing_number() const { return fencing_number_; }
     const Members& members() const { return members_; }
+    // Returns whether `client` is a member that may renew its membership in `cluster`. A client from
+    // an earlier cluster may not, because it may have left after the backup was made.
+    bool is_current_member(uint64_t client, uint64_t cluster) const {
+        const auto found = members_.find(client);
+        return found != members_.end() &&
+               (found->second.replica() || found->second.cluster() == cluster);
+    }
     const Timer* first_timer() const { return timers_.first(); }
     const std::string& method_name(size_t method) const { return methods_[method].name(); }
 
@@ -159,7 +168,7 @@ class StateMachine {
     void blame_version(const pb::MachineCall& call, uint32_t version,
                        pb::MachineResult& result) const;
     // Returns why the calls of `write` must not run, or null.
-    const char* check_fence(const pb::MachineWrite& write, uint64_t epoch) const;
+    const char* check_fence(const pb::MachineWrite& write, const WriteStamp& stamp) const;
 
     CallContext make_context(uint64_t client, uint32_t node) const;
     // Starts the next step of the current write, and returns its context.
@@ -184,7 +193,8 @@ class StateMachine {
     void advance_clocks(const WriteStamp& stamp);
     void run_due_timers();
 
-    void add_member(const pb::MachineWrite& write, uint32_t node, pb::MachineResult& result);
+    void add_member(const pb::MachineWrite& write, const WriteStamp& stamp,
+                    pb::MachineResult& result);
     void handle_leave(const pb::MachineWrite& write, const WriteStamp& stamp);
     void remove_member(Members::iterator member);
     void report_event(assent_event_t event, uint64_t client, uint32_t node);

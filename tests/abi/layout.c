@@ -91,6 +91,7 @@ static void model(void) {
     FIELD(assent_model_v1_data_t, checkpoint);
     FIELD(assent_model_v1_data_t, version);
     FIELD(assent_model_v1_data_t, validity);
+    FIELD(assent_model_v1_data_t, snapshot_test);
     NUMBER(ASSENT_FAIL_FAST);
     NUMBER(ASSENT_LATE_DIGESTS);
     NUMBER(ASSENT_STAMP_WRITES);

@@ -30,7 +30,7 @@ void check_reports(fuzz::Input input) {
     ASSENT_ASSERT(assessment.wait_us >= 0 &&
                   uint64_t(assessment.wait_us) < 2 * restore::kMaxHolderWaitUs);
     ASSENT_ASSERT(restore::contains(assessment.clusters, survey.snapshot_cluster));
-    ASSENT_ASSERT(!assessment.live_clusters.empty() || !assessment.risks.empty());
+    ASSENT_ASSERT(!assessment.live_clusters.empty() || assessment.summary.risks());
 }
 
 }  // namespace

@@ -2,6 +2,7 @@
 
 #include "core/text.h"
 #include "kv/requests.h"
+#include "proto/restore.pb.h"
 
 namespace assent::sim {
 
@@ -16,6 +17,7 @@ constexpr char kRestoredKey[] = "k0";
 std::string BackupRestores::run() {
     if (!world_.master() || !world_.master()->app().applied()) return {};
     save_backup();
+    accepts_unsaved_writes_ = world_.random().one_in(2);
     world_.begin_backup_restore();
     world_.on_application_refused = [this](NodeId node) {
         world_.fail_divergence(fmt::format("R22: the application of node {} is refused", node));
@@ -67,6 +69,7 @@ std::string BackupRestores::run_last_restore() {
     for (Command& command : commands_) end_command(command);
     claimants_.stop();
     is_writing_ = false;
+    accepts_unsaved_writes_ = true;
     run_for(15'000'000);
     Command& command = commands_[0];
     start_command(command, true);
@@ -131,6 +134,10 @@ bool BackupRestores::run_for(int64_t duration_us, const std::function<bool()>& i
 }
 
 void BackupRestores::check_earlier_clusters() {
+    for (const auto& [cluster, index] : acknowledged_) {
+        if (!accepts_unsaved_writes_ && cluster != newest_cluster_ && index > saved_[cluster])
+            world_.fail_divergence(fmt::format("R22: the write at {} was not saved", index));
+    }
     for (uint32_t id = 1; id <= world_.size(); ++id) {
         const Node& node = world_.node(NodeId(id));
         if (!node.is_running() || !node.replica().cluster()) continue;
@@ -168,10 +175,11 @@ bool BackupRestores::have_all_nodes_joined() {
 
 void BackupRestores::start_command(Command& command, bool is_forced) {
     end_command(command);
-    command.stage = Command::Stage::retiring;
+    command.stage = Command::Stage::stopping;
     command.node = world_.any_node();
     command.request.set_new_cluster_high(world_.random().next() | 1);
-    command.request.set_force(is_forced);
+    command.request.set_phase(pb::RestoreRequest::STOP_WRITES);
+    command.request.set_accepted_risks(is_forced ? ~0u : uint32_t(pb::RISK_UNSAVED_WRITES));
     *command.request.mutable_snapshot() = snapshot_;
     world_.log(fmt::format("an operator starts a restore on node {}", command.node));
 }
@@ -195,7 +203,7 @@ void BackupRestores::advance_command(Command& command) {
         pb::Request request;
         request.set_id(command.request_id = ++request_count_);
         request.set_deadline_ms(kRestoreDeadlineUs / 1000);
-        if (command.stage == Command::Stage::retiring) {
+        if (command.stage != Command::Stage::loading) {
             *request.mutable_restore() = command.request;
         } else {
             *request.mutable_snapshot_restore() = snapshot_;
@@ -218,12 +226,34 @@ void BackupRestores::handle_reply(Command& command, const pb::Reply& reply) {
                                reply.reason()));
     if (reply.code() == pb::BUSY) return;
     using enum Command::Stage;
+    if (reply.code() == pb::DONE && command.stage == stopping) return save_current_data(command);
     command.stage = reply.code() != pb::DONE ? ended : command.stage == retiring ? loading : done;
+}
+
+// Only the position of the copy matters, because the copy is never restored.
+void BackupRestores::save_current_data(Command& command) {
+    const Node& node = world_.node(command.node);
+    if (!node.is_running()) return;
+    const ClusterId cluster = node.replica().cluster();
+    const uint64_t index = node.replica().applied().value;
+    saved_[cluster] = std::max(saved_[cluster], index);
+    command.request.mutable_saved()->set_cluster_high(cluster.high);
+    command.request.mutable_saved()->set_cluster_low(cluster.low);
+    command.request.mutable_saved()->set_index(index);
+    if (!accepts_unsaved_writes_) command.request.set_accepted_risks(0);
+    command.request.set_phase(pb::RestoreRequest::SWITCH);
+    command.stage = Command::Stage::retiring;
 }
 
 void BackupRestores::send_write() {
     const NodeId node = world_.any_node();
-    const uint64_t session = sessions_.open(node, {[](const pb::Reply&) {}, {}, [] {}});
+    const ClusterId cluster =
+        world_.node(node).is_running() ? world_.node(node).replica().cluster() : ClusterId();
+    const auto on_reply = [this, cluster](const pb::Reply& reply) {
+        if (reply.code() == pb::DONE && cluster)
+            acknowledged_[cluster] = std::max(acknowledged_[cluster], reply.index());
+    };
+    const uint64_t session = sessions_.open(node, {on_reply, {}, [] {}});
     if (!session) return;
     pb::Request request;
     request.set_id(++request_count_);

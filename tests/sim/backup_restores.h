@@ -3,6 +3,8 @@
 // - Once a restore has created a cluster, no earlier cluster holds a read lease or confirms a new
 //   entry.
 // - No two processes rely on a claim at once (I10).
+// - Unless the operators accept that risk, every acknowledged write of a replaced cluster is in a
+//   copy that one of them has saved.
 // - After the last restore, all nodes and applications have the backup's state without further
 //   help.
 //
@@ -30,7 +32,7 @@ class BackupRestores {
   private:
     // One run of `assentctl restore`.
     struct Command {
-        enum class Stage { ended, retiring, loading, done } stage = Stage::ended;
+        enum class Stage { ended, stopping, retiring, loading, done } stage = Stage::ended;
         NodeId node;
         pb::RestoreRequest request;
         uint64_t session = 0;
@@ -38,7 +40,7 @@ class BackupRestores {
         uint64_t request_id = 0;
         std::string last_reason;
 
-        bool is_running() const { return stage == Stage::retiring || stage == Stage::loading; }
+        bool is_running() const { return stage != Stage::ended && stage != Stage::done; }
     };
 
     void save_backup();
@@ -55,6 +57,7 @@ class BackupRestores {
     void end_command(Command& command);
     void advance_command(Command& command);
     void handle_reply(Command& command, const pb::Reply& reply);
+    void save_current_data(Command& command);
     void send_write();
 
     World& world_;
@@ -66,6 +69,9 @@ class BackupRestores {
     std::array<Command, 2> commands_;
     // For each cluster, the highest index that any node had before the next cluster was created.
     std::map<ClusterId, Index> clusters_;
+    // For each cluster, the highest index of an acknowledged write and of a saved copy.
+    std::map<ClusterId, uint64_t> acknowledged_, saved_;
+    bool accepts_unsaved_writes_ = false;
     ClusterId newest_cluster_;
     uint64_t request_count_ = 0;
     bool is_writing_ = true;

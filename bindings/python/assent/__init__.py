@@ -380,6 +380,7 @@ _QueryFn = CFUNCTYPE(None, c_uint64, c_uint64, c_void_p, c_size_t, c_void_p)
 _RoleFn = CFUNCTYPE(None, c_uint64, c_int, c_uint64, c_void_p)
 _StateFn = CFUNCTYPE(None, c_uint64, POINTER(_State), c_void_p)
 _SaveFn = CFUNCTYPE(None, c_uint64, c_uint64, c_int, c_void_p)
+_TestFn = CFUNCTYPE(None, c_uint64, c_uint64, c_int, c_uint64, c_void_p)
 _LoadFn = CFUNCTYPE(
     None, c_uint64, c_uint64, c_int, c_uint64, c_uint64, POINTER(_Cluster), c_void_p
 )
@@ -416,6 +417,7 @@ class _Model(ctypes.Structure):
         ("version", c_uint32),
         ("reserved", c_uint32),
         ("validity", _ValidityFn),
+        ("snapshot_test", _TestFn),
     ]
 
 
@@ -950,6 +952,8 @@ class Application(_Handle):
         if type(self).snapshot_save is not Application.snapshot_save:
             m.snapshot_save = _SaveFn(guarded(self._save))
             m.snapshot_load = _LoadFn(guarded(self._restore))
+        if type(self).snapshot_test is not Application.snapshot_test:
+            m.snapshot_test = _TestFn(guarded(self._test_snapshot))
         if type(self).digest is not Application.digest:
             m.digest = _IndexFn(guarded(self._digest))
         if type(self).checkpoint_requested is not Application.checkpoint_requested:
@@ -1016,6 +1020,10 @@ class Application(_Handle):
 
     def snapshot_load(self, fd: int, length: int, index: int, cluster: ClusterId) -> Later[None]:
         """Durably replaces the state with the snapshot in `fd`, whose applied index is `index`."""
+        raise NotImplementedError
+
+    def snapshot_test(self, fd: int, length: int) -> Later[None]:
+        """Raises the exception that snapshot_load would raise, but leaves the state unchanged."""
         raise NotImplementedError
 
     def digest(self, index: int) -> int:
@@ -1205,6 +1213,17 @@ class Application(_Handle):
                 _library().assent_snapshot_saved(self._handle, snapshot, 0, _reason(cause))
             else:
                 _library().assent_snapshot_saved(self._handle, snapshot, index, None)
+
+        self._enqueue_call(steps())
+
+    def _test_snapshot(self, _handle: int, snapshot: int, fd: int, length: int, _c: int) -> None:
+        def steps() -> _Steps:
+            error = None
+            try:
+                yield self.snapshot_test(fd, length)
+            except Exception as cause:
+                error = _reason(cause)
+            _library().assent_snapshot_loaded(self._handle, snapshot, error)
 
         self._enqueue_call(steps())
 

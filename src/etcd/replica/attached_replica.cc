@@ -316,6 +316,14 @@ assent_model_v1_data_t LedgerReplica::make_application_model() const {
         invoke<&LedgerReplica::load_snapshot>(self, snapshot, fd, length,
                                               Position{index, cluster->high, cluster->low});
     };
+    model.snapshot_test = [](assent_handle_t handle, uint64_t snapshot, int fd, uint64_t length,
+                             void* self) {
+        static_cast<LedgerReplica*>(self)->storage_.test_snapshot(
+            fd, length, [=](const std::string& error) {
+                (void)assent_snapshot_loaded(handle, snapshot,
+                                             error.empty() ? nullptr : error.c_str());
+            });
+    };
     return model;
 }
 

@@ -144,6 +144,19 @@ void Storage::load_snapshot(int fd, uint64_t length, const Position& position, L
         });
 }
 
+void Storage::test_snapshot(int fd, uint64_t length, DoneFn done) {
+    const auto error = std::make_shared<std::string>();
+    ++loads_in_progress_;
+    database_worker_->submit(
+        [this, fd, length, error] {
+            *error = capture_error([&] { StateMachine(database_.stage_snapshot(fd, length), {}); });
+        },
+        [this, error, done = std::move(done)] {
+            --loads_in_progress_;
+            done(*error);
+        });
+}
+
 void Storage::discard_machine(std::unique_ptr<StateMachine> machine) {
     snapshot_worker_.submit([owner = std::shared_ptr<StateMachine>(
                                  std::move(machine))]() mutable { owner.reset(); },

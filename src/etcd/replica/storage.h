@@ -52,6 +52,8 @@ class Storage {
     void save_snapshot(FrozenStore store, int fd, DoneFn done);
     // Replaces the database with a snapshot.
     void load_snapshot(int fd, uint64_t length, const Position& position, LoadedFn done);
+    // Does everything that load_snapshot() does before it replaces the database.
+    void test_snapshot(int fd, uint64_t length, DoneFn done);
     // Destroys a machine in the background.
     void discard_machine(std::unique_ptr<StateMachine> machine);
 

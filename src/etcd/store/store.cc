@@ -250,7 +250,7 @@ class Store::State {
     Status renew_lease(int64_t id, const pb::Caller& caller, uint64_t index,
                        pb::CommandResult* result) {
         const LeaseState* state = data.leases().find(id);
-        if (!state) {
+        if (!state || !state->lease.renewal_index()) {
             report_lease(id, 0, result);
             return {};
         }
@@ -357,6 +357,15 @@ Status Store::apply(const pb::Command& command, const EntryContext& context, Wor
 void Store::set_version(uint32_t version) { state_->data.metadata().set_version(version); }
 
 void Store::set_cluster(uint64_t high, uint64_t low) {
+    // After a restore or a forced recovery, a lease may have ended in the lost history. The renewal
+    // index 0 marks a lease that can only expire.
+    const uint64_t previous = metadata().cluster_high();
+    for (const auto& [id, state] : leases()) {
+        if (!previous || previous == high) break;
+        pb::Lease lease = state.lease;
+        lease.set_renewal_index(0);
+        state_->data.leases().put(std::move(lease));
+    }
     state_->data.metadata().set_cluster_high(high);
     state_->data.metadata().set_cluster_low(low);
 }

@@ -113,6 +113,9 @@ class AttachedHost final : public ApplicationHost {
     ApplicationSession* session() override { return attachment_ ? &socket() : nullptr; }
     const ApplicationSession* session() const override { return attachment_ ? &socket() : nullptr; }
     Refusal check_save() const override;
+    bool can_test_snapshots() const override {
+        return is_announced() && attachment_->request.tests_snapshots();
+    }
     Refusal check_restore(Snapshots::Restore& restore) const override;
     void on_loaded(Index index) override;
     void on_load_failed() override;

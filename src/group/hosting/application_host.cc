@@ -108,6 +108,14 @@ void ApplicationHost::save_snapshot(const Snapshots::Client& client) {
 void ApplicationHost::restore_snapshot(const Snapshots::Client& client,
                                        const Snapshots::Restore& restore) {
     if (!snapshots_.ensure_idle(client)) return;
+    if (restore.is_trial) {
+        if (!can_test_snapshots())
+            return snapshots_.refuse(client, pb::NEEDS_FORCE,
+                                     session() ? "the application cannot test a snapshot"
+                                               : "no application is attached on this node");
+        snapshots_.restore(client, restore);
+        return snapshots_.begin_load(ports_.ledger, Index());
+    }
     Snapshots::Restore adjusted_restore = restore;
     Refusal refusal = check_restore(adjusted_restore);
     // There is no point in waiting for the snapshot's index if the history is known to differ.
@@ -197,11 +205,17 @@ std::string ApplicationHost::handle_snapshot_end(pb::SnapshotEnd end) {
 
 std::string ApplicationHost::handle_snapshot_loaded(
     const pb::FromApplication::SnapshotLoaded& message) {
-    switch (snapshots_.handle_load_result(message)) {
-        case Snapshots::LoadResult::stale: break;
-        case Snapshots::LoadResult::protocol_error:
+    using enum Snapshots::LoadResult;
+    const Snapshots::LoadResult result = snapshots_.handle_load_result(message);
+    if (snapshots_.current_restore().is_trial && (result == done || result == failed)) {
+        snapshots_.finish_restore(result == done ? pb::DONE : pb::BAD_REQUEST, message.reason());
+        return {};
+    }
+    switch (result) {
+        case stale: break;
+        case protocol_error:
             return "the application reported loading a snapshot that was not completely sent";
-        case Snapshots::LoadResult::done: {
+        case done: {
             const Index index = snapshots_.current_restore().index;
             ASSENT_NOTICE(
                 "group {}: the application has loaded a snapshot and is resuming from index {}",
@@ -212,7 +226,7 @@ std::string ApplicationHost::handle_snapshot_loaded(
             snapshots_.finish_restore(pb::DONE, "");
             break;
         }
-        case Snapshots::LoadResult::failed:
+        case failed:
             snapshots_.finish_restore(pb::OTHER_ERROR,
                                       "the application could not load the snapshot: " +
                                           message.reason());

@@ -75,6 +75,7 @@ class ApplicationHost : public Host {
     virtual void deliver_batched_entries() {}
     // Checks whether the application can save a snapshot now.
     virtual Refusal check_save() const = 0;
+    virtual bool can_test_snapshots() const { return true; }
     // Checks whether the snapshot may be restored. May change `restore.cluster` to the cluster ID
     // that the application must record.
     virtual Refusal check_restore(Snapshots::Restore& restore) const = 0;

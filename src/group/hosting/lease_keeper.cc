@@ -77,14 +77,12 @@ pb::LeaseHolders LeaseKeeper::list_holders() const {
         const bool needs_renewals =
             lease.scope == LeaseScope::session || lease.scope == LeaseScope::process;
         // A lease without a claim counts too, because its keys can serve as locks.
-        restore::add_holder(
-            holders, needs_renewals ? uint64_t(lease.ttl_us) : UINT64_MAX,
-            fmt::format("the holder of the {} {} on node {}, which {}",
-                        lease.fencing_number ? "claim with the number" : "lease with the index",
-                        lease.fencing_number ? lease.fencing_number : lease.id.value,
-                        lease.node.value,
-                        needs_renewals ? fmt::format("has a TTL of {} s", lease.ttl_us / 1'000'000)
-                                       : "lasts as long as its host"));
+        pb::LastingLease holder;
+        holder.set_id(lease.id.value);
+        holder.set_fencing_number(lease.fencing_number);
+        holder.set_node(lease.node.value);
+        holder.set_ttl_us(needs_renewals ? uint64_t(lease.ttl_us) : UINT64_MAX);
+        restore::add_holder(holders, holder);
     }
     return holders;
 }

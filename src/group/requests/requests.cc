@@ -454,6 +454,9 @@ void Requests::submit_to_core(PendingRequest& pending) {
     pending.stage = Stage::core;
     const Token token = pending.token();
     if (pending.request.has_write()) {
+        if (const Reason stop = options_.explain_stopped_writes();
+            stop && !pending.traits.is_renewal)
+            return fail(pending, pb::BUSY, ASSENT_CAUSE_RESTORE_IN_PROGRESS, describe(stop));
         const bool frees_space = !core_.availability().can_write &&
                                  (host_.is_built_in() ? pending.traits.may_use_disk_reserve
                                                       : pending.request.may_use_disk_reserve());

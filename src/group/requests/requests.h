@@ -62,6 +62,8 @@ struct RequestOptions {
     std::function<void(const pb::Reply&)> on_daemon_reply = {};
     // The limit that the host enforces. It serves only to report the cause of a refusal.
     uint64_t max_write_bytes = UINT64_MAX;
+    // Returns the reason for which a restore forbids new writes, if it does.
+    std::function<Reason()> explain_stopped_writes = [] { return Reason(); };
 };
 
 class Requests {

@@ -1,12 +1,7 @@
 #include "group/restore/assessment.h"
 
-#include <fmt/ranges.h>
-
-#include <set>
-
 #include "core/options.h"
 #include "core/quorum.h"
-#include "core/text.h"
 #include "wire/entry_codec.h"
 
 namespace assent::restore {
@@ -15,6 +10,10 @@ namespace {
 
 // The ledgers of one cluster, by node.
 using Ledgers = std::map<NodeId, const pb::LedgerSummary*>;
+
+void add_risk(Assessment& result, pb::RestoreRisk risk) {
+    result.summary.set_risks(result.summary.risks() | risk);
+}
 
 bool is_awaiting_successor(const pb::RestoreReport& report) {
     return !report.has_current() && report.record().is_pending();
@@ -85,12 +84,31 @@ void assess_quorums(const Survey& survey, const std::map<ClusterId, Ledgers>& cl
         if (!config.arbiter_key.empty()) result.arbiter_key = config.arbiter_key;
         if (!wins_final_election(survey, config, ledgers)) are_quorums_prevented = false;
     }
+    // The cluster of an interrupted restore can have too few voters to count as a quorum.
+    for (const auto& [node, report] : survey.reports) {
+        if (report.record().min_voters() > survey.reports.size()) are_quorums_prevented = false;
+    }
     std::erase_if(absent, [&](NodeId node) { return survey.reports.contains(node); });
     if (absent.empty() || are_quorums_prevented) return;
-    result.risks.push_back(fmt::format(
-        "assentd on node {} does not respond and may continue with the old data. Start it, or "
-        "switch off each such host until it can reach this node",
-        fmt::join(absent, " and node ")));
+    add_risk(result, pb::RISK_ABSENT_NODES);
+    for (const NodeId node : absent) result.summary.add_absent_nodes(node.value);
+}
+
+// Returns how many voters the new cluster needs for the quorum that the present nodes would usually
+// have. An odd number of voters has the same quorum as one voter fewer. With arbiters, a single
+// node whose application works is a usual quorum.
+uint32_t count_required_voters(const Survey& survey, const Assessment& result) {
+    uint32_t present = 0, working = 0;
+    for (const auto& [node, report] : survey.reports) {
+        if (survey.non_voters.contains(node) || !std::ranges::count(survey.nodelist, node))
+            continue;
+        ++present;
+        if (const pb::LedgerSummary* ledger = find_ledger(report)) working += ledger->has_holders();
+    }
+    const bool has_arbiters = std::ranges::any_of(result.live_clusters, [](const auto& item) {
+        return item.second.arbitration.votes > 0;
+    });
+    return std::max(has_arbiters && working ? 1 : present / 2 + 1, working - working % 2);
 }
 
 // Returns whether an interrupted restore has created the cluster, and no node has its data yet.
@@ -105,7 +123,7 @@ void assess_holders(const Survey& survey, const std::map<ClusterId, Ledgers>& cl
                     Assessment& result) {
     bool are_all_known = !clusters.empty();
     uint64_t wait_us = 0;
-    std::set<std::string> lasting;
+    std::map<uint64_t, pb::LastingLease> lasting;
     for (const auto& [cluster, ledgers] : clusters) {
         const Position newest = get_last_position(find_newest(ledgers));
         const auto is_complete = [&](const Ledgers::value_type& item) {
@@ -120,15 +138,35 @@ void assess_holders(const Survey& survey, const std::map<ClusterId, Ledgers>& cl
             if (is_known && !is_complete(item)) continue;
             const pb::LeaseHolders& holders = item.second->holders();
             wait_us = std::max(wait_us, holders.wait_us());
-            lasting.insert(holders.lasting().begin(), holders.lasting().end());
+            for (const pb::LastingLease& lease : holders.lasting()) lasting[lease.id()] = lease;
         }
     }
     result.wait_us = int64_t(std::min(wait_us, kMaxHolderWaitUs)) * 100 / kReadLeasePercent;
-    for (const std::string& holder : lasting) result.risks.push_back("Stop " + holder);
-    if (!are_all_known) {
-        result.risks.emplace_back(
-            "No reachable application has the group's latest state, so the holders of claims, "
-            "locks and leases are unknown. Stop every program that may hold one");
+    for (const auto& [id, lease] : lasting) *result.summary.add_lasting_leases() = lease;
+    if (!lasting.empty()) add_risk(result, pb::RISK_LASTING_LEASES);
+    if (!are_all_known) add_risk(result, pb::RISK_UNKNOWN_LEASES);
+}
+
+// The newest ledger has every write that was confirmed. The retirement records show what an
+// interrupted restore has saved.
+void assess_saved_state(const Survey& survey, const ClusterId& cluster, const Ledgers& ledgers,
+                        Assessment& result) {
+    uint64_t saved_index = to_id(survey.saved.cluster()) == cluster ? survey.saved.index() : 0;
+    for (const auto& [node, report] : survey.reports) {
+        for (const pb::SavedState& state : report.record().saved()) {
+            if (to_id(state.cluster()) == cluster)
+                saved_index = std::max(saved_index, state.index());
+        }
+    }
+    result.saved.push_back(make_saved_state(cluster, saved_index));
+    const pb::LedgerSummary& newest = find_newest(ledgers);
+    if (newest.last_write_index() <= saved_index || has_never_served(ledgers)) return;
+    add_risk(result, pb::RISK_UNSAVED_WRITES);
+    result.summary.set_unsaved_index(newest.last_write_index());
+    for (const auto& [node, ledger] : ledgers) {
+        if (ledger->last_write_index() == newest.last_write_index() && ledger->has_holders() &&
+            survey.reports.at(node).has_current())
+            result.summary.set_unsaved_node(node.value);
     }
 }
 
@@ -156,17 +194,16 @@ Assessment assess_restore(const Survey& survey) {
     add_clusters(result.clusters, replaced);
     for (const auto& [cluster, ledgers] : clusters) {
         add_cluster(result.clusters, cluster);
-        result.last_index = std::max(result.last_index, Index(find_newest(ledgers).last_index()));
+        result.summary.set_last_index(
+            std::max(result.summary.last_index(), find_newest(ledgers).last_index()));
+        assess_saved_state(survey, cluster, ledgers, result);
     }
-    if (!contains(result.clusters, survey.snapshot_cluster)) {
-        result.risks.emplace_back(
-            "No reachable node has belonged to the cluster in which the backup was made. If this "
-            "cluster replaces that one, switch off its remaining hosts, and stop every program "
-            "that may hold one of its claims, locks or leases");
-    }
+    if (!contains(result.clusters, survey.snapshot_cluster))
+        add_risk(result, pb::RISK_OTHER_CLUSTER);
     add_cluster(result.clusters, survey.snapshot_cluster);
     assess_quorums(survey, clusters, result);
     assess_holders(survey, clusters, result);
+    result.min_voters = count_required_voters(survey, result);
     return result;
 }
 

@@ -3,6 +3,7 @@
 #pragma once
 
 #include <map>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -17,6 +18,10 @@ struct Survey {
     ClusterId successor;
     ClusterId snapshot_cluster;
     std::vector<NodeId> nodelist{};
+    // The nodes of the nodelist that have no vote.
+    std::set<NodeId> non_voters{};
+    // The state that the client has saved, if it has.
+    pb::SavedState saved{};
     // The reports of the nodes that have responded, including the coordinator.
     std::map<NodeId, pb::RestoreReport> reports{};
     std::map<std::pair<ClusterId, ArbiterId>, ArbiterRecord> arbiter_records{};
@@ -32,11 +37,14 @@ struct Assessment {
     std::map<ClusterId, Config> live_clusters;
     // All clusters that the nodes must retire.
     ClusterKeys clusters;
-    // The conditions that the restore cannot ensure, each with instructions for the operator.
-    std::vector<std::string> risks;
+    // The part that the client receives.
+    pb::RestoreAssessment summary;
+    // The saved state of each live cluster.
+    std::vector<pb::SavedState> saved;
+    // See RetirementRecord.min_voters.
+    uint32_t min_voters = 0;
     // The time from the retirement until all read leases and known holders have expired.
     int64_t wait_us = 0;
-    Index last_index;
     uint64_t fencing_number = 0;
     // Empty if no node has a key.
     std::string arbiter_key;

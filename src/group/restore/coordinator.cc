@@ -1,9 +1,5 @@
 #include "group/restore/coordinator.h"
 
-#include <fmt/ranges.h>
-
-#include <set>
-
 #include "core/text.h"
 
 namespace assent::restore {
@@ -24,10 +20,10 @@ pb::Reply make_reply(pb::Code code, const std::string& reason = "") {
     return reply;
 }
 
-pb::Reply make_risk_reply(const Assessment& assessment) {
-    pb::Reply reply = make_reply(assessment.risks.empty() ? pb::DONE : pb::NEEDS_FORCE,
-                                 fmt::format("{}", fmt::join(assessment.risks, "\n")));
-    reply.set_index(assessment.last_index.value);
+pb::Reply make_risk_reply(const Assessment& assessment, bool is_refused) {
+    pb::Reply reply = is_refused ? make_reply(pb::NEEDS_FORCE, "the restore would not be safe")
+                                 : make_reply(pb::DONE);
+    reply.set_result(assessment.summary.SerializeAsString());
     return reply;
 }
 
@@ -63,10 +59,14 @@ pb::Reply Coordinator::handle_request(const pb::RestoreRequest& request,
         attempt_ = Attempt{{successor, origin}};
     }
     attempt_->last_request_us = now_us;
+    attempt_->survey.saved =
+        make_saved_state({request.saved().cluster_high(), request.saved().cluster_low()},
+                         request.saved().index());
     if (const NodeId node = survey_nodes(connections))
         return make_reply(pb::BUSY, fmt::format("waiting for node {}", node));
     pb::Reply reply = advance(request, assess_restore(attempt_->survey));
-    if (reply.code() != pb::BUSY) attempt_.reset();
+    if (reply.code() != pb::BUSY && request.phase() != pb::RestoreRequest::STOP_WRITES)
+        attempt_.reset();
     return reply;
 }
 
@@ -82,16 +82,20 @@ pb::Reply Coordinator::advance(const pb::RestoreRequest& request, const Assessme
         }
         if (survey.has_retired(report)) attempt_->has_begun_retiring = true;
     }
-    const bool is_refused = !assessment.risks.empty() && !request.force();
-    if (!attempt_->has_begun_retiring || request.is_dry_run()) {
-        if (!assessment.risks.empty() && !survey_arbiters(assessment, false))
+    const bool is_refused = assessment.summary.risks() & ~request.accepted_risks();
+    const bool is_switch = request.phase() == pb::RestoreRequest::SWITCH;
+    if (!attempt_->has_begun_retiring || !is_switch) {
+        if ((assessment.summary.risks() & pb::RISK_ABSENT_NODES) &&
+            !survey_arbiters(assessment, false))
             return make_reply(pb::BUSY, "waiting for the arbiters");
-        if (request.is_dry_run() || is_refused) return make_risk_reply(assessment);
+        if (request.phase() == pb::RestoreRequest::STOP_WRITES && !are_writes_settled(assessment))
+            return make_reply(pb::BUSY, "waiting for the writes in flight");
+        if (!is_switch || is_refused) return make_risk_reply(assessment, is_refused);
     }
     if (!survey.have_all_retired()) return retire_next_node(request, assessment);
     if (!survey_arbiters(assessment, true))
         return make_reply(pb::BUSY, "retiring the old data at the arbiters");
-    if (is_refused) return make_risk_reply(assessment);
+    if (is_refused) return make_risk_reply(assessment, true);
 
     const int64_t now_us = ports_.clock.raw_us();
     if (!attempt_->retired_since_us) attempt_->retired_since_us = now_us;
@@ -107,16 +111,31 @@ pb::Reply Coordinator::advance(const pb::RestoreRequest& request, const Assessme
 
 // ---- The nodes
 
+// Starts the stop of writes. Returns true once no node proposes writes and this node has applied
+// them all, or when that has taken too long. A write that the client then fails to save is a risk.
+bool Coordinator::are_writes_settled(const Assessment& assessment) {
+    constexpr int64_t kMaxWaitUs = 3'000'000;
+    const int64_t now_us = ports_.clock.raw_us();
+    if (!attempt_->stopped_since_us) attempt_->stopped_since_us = now_us;
+    const auto has_stopped = [](const auto& item) { return item.second.has_stopped_writes(); };
+    return now_us - *attempt_->stopped_since_us >= kMaxWaitUs ||
+           (std::ranges::all_of(attempt_->survey.reports, has_stopped) &&
+            core_.applied().value >= assessment.summary.unsaved_index());
+}
+
 // Requests new reports, and forgets those of nodes that have become absent before they retired.
 // Returns a node whose first report is still expected, or 0.
 NodeId Coordinator::survey_nodes(const std::vector<NodeId>& connections) {
     Survey& survey = attempt_->survey;
     survey.nodelist = nodelist_;
+    survey.non_voters = non_voters_;
     std::set<NodeId> running(connections.begin(), connections.end());
     running.insert(core_.members().begin(), core_.members().end());
     running.erase(participant_.node());
     pb::RestoreMessage message;
     *message.mutable_survey() = to_key(survey.successor);
+    message.set_stops_writes(attempt_->stopped_since_us.has_value());
+    if (message.stops_writes()) participant_.stop_writes(participant_.node());
     for (NodeId node : running) participant_.send(node, message);
 
     const int64_t now_us = ports_.clock.raw_us();
@@ -162,6 +181,9 @@ pb::Reply Coordinator::retire_next_node(const pb::RestoreRequest& request,
     *succession.mutable_successor() = to_key(survey.successor);
     *succession.mutable_retired() = assessment.clusters;
     succession.set_ledger(report.ledger());
+    succession.set_min_voters(assessment.min_voters);
+    succession.mutable_saved()->Add(assessment.saved.begin(), assessment.saved.end());
+    *succession.add_saved() = make_saved_state(survey.successor, request.snapshot().index());
     succession.set_arbiter_key(assessment.arbiter_key.empty() ? request.arbiter_key()
                                                               : assessment.arbiter_key);
     node == participant_.node() ? participant_.handle_message(node, message)
@@ -224,7 +246,11 @@ void Coordinator::ask_arbiter(const std::string& address, const ClusterId& clust
 bool Coordinator::intercept_event(const Event& event) {
     if (const auto* list = std::get_if<event::NodeList>(&event)) {
         nodelist_.clear();
-        for (const ListedNode& listed : list->nodes) nodelist_.push_back(listed.node);
+        non_voters_.clear();
+        for (const ListedNode& listed : list->nodes) {
+            nodelist_.push_back(listed.node);
+            if (!listed.votes) non_voters_.insert(listed.node);
+        }
     } else if (const auto* connection = std::get_if<event::ArbiterConnection>(&event)) {
         arbiters_.erase(connection->address);
         if (connection->id) arbiters_[connection->address] = connection->id;
@@ -242,6 +268,7 @@ bool Coordinator::intercept_event(const Event& event) {
 }
 
 void Coordinator::tick() {
+    participant_.tick(nodelist_.size() - non_voters_.size());
     if (!participant_.has_joined_successor() || ports_.clock.raw_us() < next_tick_us_) return;
     next_tick_us_ = ports_.clock.raw_us() + kArbiterTimeoutUs;
     const ClusterId previous = to_id(participant_.record().last_ledger().cluster());

@@ -11,6 +11,7 @@ namespace assent::restore {
 
 // The longest time for which a restore waits until a claim or a lease has expired.
 constexpr uint64_t kMaxHolderWaitUs = 120'000'000;
+constexpr int kMaxListedLeases = 20;
 
 using ClusterKeys = google::protobuf::RepeatedPtrField<pb::ClusterKey>;
 
@@ -39,17 +40,18 @@ inline void add_clusters(ClusterKeys& keys, const ClusterKeys& more) {
     for (const pb::ClusterKey& key : more) add_cluster(keys, to_id(key));
 }
 
-// Adds a holder that relies on its lease for `duration_us` after the last renewal.
-inline void add_holder(pb::LeaseHolders& holders, uint64_t duration_us,
-                       const std::string& description) {
-    constexpr int kMaxListedHolders = 20;
-    if (duration_us <= kMaxHolderWaitUs) {
-        holders.set_wait_us(std::max(holders.wait_us(), duration_us));
-    } else if (holders.lasting_size() < kMaxListedHolders) {
-        holders.add_lasting(description);
-    } else if (holders.lasting_size() == kMaxListedHolders) {
-        holders.add_lasting("the holders of all further claims of these kinds");
-    }
+inline void add_holder(pb::LeaseHolders& holders, const pb::LastingLease& lease) {
+    if (lease.ttl_us() <= kMaxHolderWaitUs)
+        holders.set_wait_us(std::max(holders.wait_us(), lease.ttl_us()));
+    else if (holders.lasting_size() < kMaxListedLeases)
+        *holders.add_lasting() = lease;
+}
+
+inline pb::SavedState make_saved_state(const ClusterId& cluster, uint64_t index) {
+    pb::SavedState state;
+    *state.mutable_cluster() = to_key(cluster);
+    state.set_index(index);
+    return state;
 }
 
 }  // namespace assent::restore

@@ -19,6 +19,40 @@ bool Participant::is_in_lineage(const ClusterId& cluster) const {
 
 bool Participant::has_joined_successor() const { return is_in_lineage(to_id(record_.successor())); }
 
+// ---- Stopped writes
+
+void Participant::stop_writes(NodeId coordinator) {
+    constexpr int64_t kDurationUs = 5'000'000;
+    // A node that has retired its data has nothing to stop, and must not delay the new cluster.
+    if (!replica_.cluster()) return;
+    const int64_t now_us = ports_.clock.raw_us();
+    if (!stop_)
+        ASSENT_NOTICE("group {}: a restore on node {} stops writes", options_.group,
+                      coordinator.value);
+    stop_ = Stop{coordinator, stop_ ? stop_->start_us : now_us, now_us + kDurationUs};
+}
+
+Reason Participant::explain_stopped_writes() const {
+    if (!are_writes_stopped()) return {};
+    return stop_ ? Reason{ReasonCode::awaiting_restore, stop_->coordinator}
+                 : Reason{ReasonCode::awaiting_restore, NodeId(), record_.min_voters()};
+}
+
+void Participant::tick(size_t voting_nodes) {
+    if (stop_ && ports_.clock.raw_us() >= stop_->expiry_us) {
+        ASSENT_NOTICE("group {}: resuming writes, because the restore on node {} has ended",
+                      options_.group, stop_->coordinator.value);
+        stop_.reset();
+    }
+    if (!record_.min_voters() || !voting_nodes || !has_joined_successor()) return;
+    const Config& config = replica_.config();
+    if (config.voters.size() < std::min<size_t>(record_.min_voters(), voting_nodes) ||
+        !config.outgoing.empty() || replica_.stored() < replica_.configs().back()->index)
+        return;
+    record_.clear_min_voters();
+    ports_.ledger.record_retirement(record_.SerializeAsString());
+}
+
 // ---- Reports
 
 // Returns the highest index that any master can have confirmed, provided that no other ledger is
@@ -37,6 +71,7 @@ pb::LedgerSummary Participant::summarize_ledger() const {
     summary.set_ledger(state.ledger.value);
     summary.set_last_epoch(replica_.last().epoch.value);
     summary.set_last_index(replica_.last().index.value);
+    summary.set_last_write_index(std::min(last_write_index_, replica_.last().index).value);
     summary.set_fencing_number(replica_.last_fencing_number());
     summary.set_read_lease_us(state.longest_lease_us);
     summary.set_is_rolled_back(state.rolled_back);
@@ -67,6 +102,11 @@ pb::RestoreReport Participant::make_report() const {
     if (replica_.cluster()) *report.mutable_current() = summarize_ledger();
     *report.mutable_record() = record_;
     report.set_is_master(replica_.is_master());
+    // The writes of the batch in which the stop began may not have reached the core yet.
+    constexpr int64_t kSettlingUs = 50'000;
+    const bool is_settled = stop_ && ports_.clock.raw_us() - stop_->start_us >= kSettlingUs;
+    report.set_has_stopped_writes(!replica_.cluster() ||
+                                  (is_settled && !replica_.has_queued_writes()));
     return report;
 }
 
@@ -88,6 +128,7 @@ void Participant::send(NodeId to, const pb::RestoreMessage& message) const {
 void Participant::handle_message(NodeId from, const pb::RestoreMessage& message) {
     if (is_retiring()) return;
     if (message.has_survey()) {
+        if (message.stops_writes()) stop_writes(from);
         pb::RestoreMessage response;
         *response.mutable_report() = make_report();
         *response.mutable_report()->mutable_survey() = message.survey();
@@ -106,6 +147,7 @@ void Participant::announce_successor(const std::vector<NodeId>& nodes) {
     pb::RestoreMessage message;
     *message.mutable_announcement()->mutable_successor() = record_.successor();
     *message.mutable_announcement()->mutable_retired() = record_.retired();
+    message.mutable_announcement()->set_min_voters(record_.min_voters());
     for (NodeId node : nodes) send(node, message);
 }
 
@@ -117,6 +159,7 @@ void Participant::handle_announcement(NodeId from, const pb::Succession& success
     const bool is_newcomer = replica_.cluster() ? is_in_lineage(successor) : !record_.is_pending();
     if (!is_newcomer || is_retired(successor) || successor == to_id(record_.successor())) return;
     *record_.mutable_successor() = succession.successor();
+    record_.set_min_voters(succession.min_voters());
     add_clusters(*record_.mutable_retired(), succession.retired());
     ports_.ledger.record_retirement(record_.SerializeAsString());
 }
@@ -154,6 +197,8 @@ bool Participant::try_finish_retirement() {
     }
     *record.mutable_successor() = succession.successor();
     record.set_is_pending(true);
+    record.set_min_voters(succession.min_voters());
+    *record.mutable_saved() = succession.saved();
     record.set_arbiter_key(succession.arbiter_key().empty() ? replica_.config().arbiter_key
                                                             : succession.arbiter_key());
     ports_.ledger.retire(record.SerializeAsString());

@@ -1,6 +1,6 @@
 // Every node's part in a restore (rule R22 in doc/internals/protocol.md). The participant reports
-// the node's state, retires the node's cluster on request, and announces the restore to nodes that
-// were offline. It owns the node's retirement record. Not thread-safe.
+// the node's state, stops writes and retires the node's cluster on request, and announces the
+// restore to nodes that were offline. It owns the node's retirement record. Not thread-safe.
 #pragma once
 
 #include <functional>
@@ -37,6 +37,10 @@ class Participant {
     bool is_retiring() const { return retirement_.has_value(); }
     // Returns whether the ledger belongs to the cluster of the latest restore or continues it.
     bool has_joined_successor() const;
+    // Returns whether this node must propose no write other than the renewal of a kv lease.
+    bool are_writes_stopped() const { return stop_ || lacks_voters(); }
+    // Returns no reason unless are_writes_stopped().
+    Reason explain_stopped_writes() const;
     pb::RestoreReport make_report() const;
 
     // Sends `message` to another node's group. The message may be lost.
@@ -45,6 +49,12 @@ class Participant {
     void handle_message(NodeId from, const pb::RestoreMessage& message);
     // Announces the latest restore to `nodes`, at most once per second.
     void announce_successor(const std::vector<NodeId>& nodes);
+    // Starts or extends a stop of writes, which `coordinator` has requested.
+    void stop_writes(NodeId coordinator);
+    // Resumes writes when that is due. `voting_nodes` counts the nodelist, or is 0 if it is unknown.
+    void tick(size_t voting_nodes);
+    // Records that the ledger may have a write at `index`, other than the renewal of a kv lease.
+    void record_write(Index index) { last_write_index_ = std::max(last_write_index_, index); }
     // Records that this node has become the master of `epoch`.
     void record_mastership(Epoch epoch) { last_master_epoch_ = epoch; }
     // Must be called whenever the application reports applied entries, before any reply is sent.
@@ -60,6 +70,15 @@ class Participant {
         int64_t deadline_us = 0;
     };
 
+    struct Stop {
+        NodeId coordinator;
+        int64_t start_us = 0;
+        int64_t expiry_us = 0;
+    };
+
+    bool lacks_voters() const {
+        return record_.min_voters() > 1 && replica_.cluster() == to_id(record_.successor());
+    }
     pb::LedgerSummary summarize_ledger() const;
     Index find_max_confirmed_index() const;
     bool is_in_lineage(const ClusterId& cluster) const;
@@ -71,6 +90,9 @@ class Participant {
     const Ports ports_;
     pb::RetirementRecord record_;
     std::optional<Retirement> retirement_;
+    std::optional<Stop> stop_;
+    // The kinds of the entries that were found on disk are unknown.
+    Index last_write_index_ = replica_.last().index;
     Epoch last_master_epoch_;
     int64_t next_announcement_us_ = 0;
 };

@@ -20,12 +20,12 @@ void BuiltInSnapshots::handle_message(const pb::ToApplication& message) {
         submit_step_({Kind::end_save});
     } else if (message.has_snapshot_load()) {
         const auto& load = message.snapshot_load();
-        load_ = Load{load.id(), 0, {load.cluster_high(), load.cluster_low()}};
+        load_ = Load{load.id(), 0, {load.cluster_high(), load.cluster_low()}, load.is_trial()};
     } else if (message.has_snapshot_chunk() && load_) {
         submit_step_({Kind::load, load_->id, 0, message.snapshot_chunk().data()});
     } else if (message.has_snapshot_end() && load_) {
         if (message.snapshot_end().code() == pb::DONE) {
-            submit_step_({Kind::install,
+            submit_step_({load_->is_trial ? Kind::check : Kind::install,
                           load_->id,
                           0,
                           {},
@@ -44,7 +44,7 @@ void BuiltInSnapshots::handle_completed_step(SnapshotStepResult&& completed) {
         return;
     }
     if (!load_ || load_->id != completed.id) return;
-    if (!completed.chunk || completed.kind == Kind::install)
+    if (!completed.chunk || completed.kind != Kind::load)
         return finish_load(completed.chunk ? "" : completed.chunk.error());
     load_->acked_bytes += completed.size;
     pb::FromApplication message;

@@ -47,6 +47,7 @@ class BuiltInSnapshots {
         uint64_t id = 0;
         uint64_t acked_bytes = 0;
         ClusterId cluster;
+        bool is_trial = false;
     };
     void send_chunks();
     void handle_saved_piece(SnapshotStepResult&& completed);

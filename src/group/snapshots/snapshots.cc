@@ -25,7 +25,7 @@ void Snapshots::restore(const Client& client, const Restore& restore) {
 }
 
 void Snapshots::begin_load(ports::Ledger& ledger, Index durable) {
-    if (!restore_.is_open_ended) {
+    if (!restore_.is_open_ended && !restore_.is_trial) {
         ledger.release(releasable_index(durable));
         if (next(restore_.index) < ledger.first())
             return abort_transfer(pb::BUSY,
@@ -43,6 +43,7 @@ void Snapshots::begin_load(ports::Ledger& ledger, Index durable) {
     load.set_cluster_high(restore_.cluster.high);
     load.set_cluster_low(restore_.cluster.low);
     load.set_open_ended(restore_.is_open_ended);
+    load.set_is_trial(restore_.is_trial);
     send_to_application(std::move(message));
     send_ack_to_client(0);
     if (!restore_.bytes && !restore_.is_open_ended) finish_sending();
@@ -223,7 +224,7 @@ std::string Snapshots::handle_save_end(const pb::SnapshotEnd& end, Index deliver
 std::string Snapshots::handle_load_ack(const pb::SnapshotAck& taken) {
     if (taken.id() > id_)
         return "the application acknowledged chunks of a snapshot that was not sent";
-    if (taken.id() != id_ || !is_loading()) return {};
+    if (taken.id() != id_ || !is_feeding()) return {};
     if (taken.bytes() > transferred_bytes_)
         return "the application acknowledged more snapshot data than was sent";
     acked_bytes_ = std::max(acked_bytes_, taken.bytes());
@@ -234,7 +235,7 @@ std::string Snapshots::handle_load_ack(const pb::SnapshotAck& taken) {
 Snapshots::LoadResult Snapshots::handle_load_result(
     const pb::FromApplication::SnapshotLoaded& message) {
     if (message.id() > id_) return LoadResult::protocol_error;
-    if (message.id() != id_ || !is_loading()) return LoadResult::stale;
+    if (message.id() != id_ || !is_feeding()) return LoadResult::stale;
     if (message.code() != pb::DONE) return LoadResult::failed;
     return phase_ == Phase::loaded ? LoadResult::done : LoadResult::protocol_error;
 }
@@ -247,6 +248,8 @@ void Snapshots::finish_restore(pb::Code code, const std::string& reason) {
 void Snapshots::handle_application_closed() {
     if (phase_ == Phase::saving) {
         reply(pb::OTHER_ERROR, "the application disconnected during the snapshot transfer");
+    } else if (is_feeding() && restore_.is_trial) {
+        reply(pb::OTHER_ERROR, "the application disconnected while it was testing the snapshot");
     } else if (is_loading()) {
         reply(pb::BUSY, "the application disconnected during the snapshot transfer; try again");
     } else {

@@ -44,6 +44,8 @@ class Snapshots {
         // The point in the group's history at which the snapshot was saved, or empty if it is
         // unknown.
         pb::HistoryPoint point = {};
+        // See SnapshotRestoreRequest.is_trial. begin_load() must follow restore() at once.
+        bool is_trial = false;
     };
     using SendToApplicationFn = std::function<void(pb::ToApplication&&)>;
 
@@ -59,7 +61,7 @@ class Snapshots {
     }
     // Returns whether the application's state is being replaced. No other work may be sent to the
     // application during that time.
-    bool is_loading() const { return phase_ == Phase::loading || phase_ == Phase::loaded; }
+    bool is_loading() const { return is_feeding() && !restore_.is_trial; }
 
     // Returns the index up to which the ledger may drop entries, given the application's durable
     // index. A restore lowers it, because the entries after the snapshot must be delivered again.
@@ -119,6 +121,7 @@ class Snapshots {
         loaded,   // the application has received all chunks and is installing them
     };
 
+    bool is_feeding() const { return phase_ == Phase::loading || phase_ == Phase::loaded; }
     bool is_current_client(uint64_t session) const {
         return client_ && !client_->peer && client_->session == session;
     }

@@ -115,6 +115,16 @@ std::string describe_cluster_reason(const Reason& reason) {
                    "a new, empty group, run 'assentctl repair bootstrap'" +
                    describe_details(reason, "; ");
         case ReasonCode::awaiting_restore:
+            if (reason.node)
+                return fmt::format(
+                    "a restore on node {} has stopped writes. They resume within 5 s if that "
+                    "command ends",
+                    reason.node.value);
+            if (reason.number)
+                return fmt::format(
+                    "the restored group needs {} voters before it accepts writes. Start assentd "
+                    "and the application on the other nodes, or repeat the restore",
+                    reason.number);
             return "a restore has set this node's data aside. If 'assentctl restore' is no longer "
                    "running, run it again";
         case ReasonCode::data_quarantined:

@@ -228,6 +228,19 @@ TEST_F(EtcdStore, KeepsEventsAtTheCompactedRevisionWithoutTheirPredecessors) {
     EXPECT_FALSE(store->events()[0].previous);
 }
 
+TEST_F(EtcdStore, LeaseOfAnEarlierClusterCanOnlyExpire) {
+    store->set_cluster(1, 1);
+    apply("grant { ID: 7 TTL: 10 }");
+    store->set_cluster(1, 2);
+    apply("keep_alive { ID: 7 }");
+    EXPECT_EQ(result.lease().ttl(), 10);
+    store->set_cluster(2, 2);
+    apply("keep_alive { ID: 7 }");
+    EXPECT_EQ(result.lease().ttl(), 0);
+    apply("expire { id: 7 }");
+    EXPECT_TRUE(store->leases().empty());
+}
+
 TEST_F(EtcdStore, LeaseRemembersItsOnlyHolder) {
     const std::string owner = " caller { user: 'u' node: 1 uid: 5 }";
     EXPECT_EQ(run("grant { TTL: 5 }").message, "etcdserver: lease already exists");

@@ -41,7 +41,8 @@ class RestoreAssessment : public testing::Test {
         return ledger;
     }
 
-    bool is_safe() const { return assess_restore(survey_).risks.empty(); }
+    uint32_t list_risks() const { return assess_restore(survey_).summary.risks(); }
+    bool is_safe() const { return !list_risks(); }
 
     Config config_{kOld, {}, {}};
     Survey survey_{kNew, kOld};
@@ -91,15 +92,14 @@ TEST_F(RestoreAssessment, EarlierCoordinatorMustBePresent) {
 
 TEST_F(RestoreAssessment, OnlyTheMostRecentLedgerKnowsTheHolders) {
     create_cluster(2);
-    add_retired_node(1).mutable_holders()->add_lasting(
-        "a holder that has released its claim since");
+    add_retired_node(1).mutable_holders()->add_lasting();
     pb::LedgerSummary& newest = add_retired_node(2);
     newest.set_last_index(51);
     newest.mutable_holders()->set_wait_us(9'500'000);
     EXPECT_TRUE(is_safe());
     EXPECT_EQ(assess_restore(survey_).wait_us, 10'000'000);
     newest.set_knows_holders(false);
-    EXPECT_EQ(assess_restore(survey_).risks.size(), 2u);
+    EXPECT_EQ(list_risks(), uint32_t(pb::RISK_LASTING_LEASES | pb::RISK_UNKNOWN_LEASES));
 }
 
 TEST_F(RestoreAssessment, BackupOfAnotherClusterNeedsForce) {
@@ -109,6 +109,43 @@ TEST_F(RestoreAssessment, BackupOfAnotherClusterNeedsForce) {
     EXPECT_FALSE(is_safe());
     *ledger.add_replaced() = to_key({3, 3});
     EXPECT_TRUE(is_safe());
+}
+
+TEST_F(RestoreAssessment, LastWriteMustBeInASavedCopyOfItsCluster) {
+    create_cluster(1);
+    add_retired_node(1).set_last_write_index(48);
+    for (const auto& saved : {make_saved_state(kOld, 47), make_saved_state({3, 3}, 48)}) {
+        survey_.saved = saved;
+        EXPECT_EQ(list_risks(), uint32_t(pb::RISK_UNSAVED_WRITES));
+    }
+    *survey_.reports[NodeId(1)].mutable_record()->add_saved() = make_saved_state(kOld, 48);
+    EXPECT_TRUE(is_safe());
+}
+
+TEST_F(RestoreAssessment, NewClusterNeedsTheUsualQuorumOfThePresentNodes) {
+    create_cluster(5);
+    for (const auto& [node, voters] : {std::pair(1u, 1u), {2, 2}, {3, 2}, {4, 4}, {5, 4}}) {
+        add_retired_node(node).mutable_holders();
+        EXPECT_EQ(assess_restore(survey_).min_voters, voters) << node;
+    }
+}
+
+TEST_F(RestoreAssessment, OnlyArbitersLetOneWorkingApplicationContinue) {
+    create_cluster(2);
+    add_retired_node(1).mutable_holders();
+    add_retired_node(2);
+    EXPECT_EQ(assess_restore(survey_).min_voters, 1u);
+    config_.arbitration = {};
+    for (const uint32_t node : {1u, 2u}) add_retired_node(node).clear_config();
+    EXPECT_EQ(assess_restore(survey_).min_voters, 2u);
+}
+
+TEST_F(RestoreAssessment, FirstVoterOfAnInterruptedRestoreIsNoQuorum) {
+    create_cluster(1);
+    survey_.nodelist = {NodeId(1), NodeId(2), NodeId(3)};
+    add_retired_node(1);
+    survey_.reports[NodeId(1)].mutable_record()->set_min_voters(2);
+    EXPECT_EQ(list_risks(), uint32_t(pb::RISK_ABSENT_NODES));
 }
 
 }  // namespace

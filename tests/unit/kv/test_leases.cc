@@ -288,6 +288,36 @@ TEST_F(LeasesTest, NumbersGrowAfterARestoreFromBackup) {
         << "the number of a waiter from before the backup";
 }
 
+TEST_F(LeasesTest, LeasesFromABackupCanOnlyExpire) {
+    const auto change_cluster = [this](ClusterId cluster, Epoch epoch) {
+        Entry entry;
+        entry.kind = EntryKind::config;
+        entry.epoch = epoch;
+        entry.config = std::make_shared<Config>(
+            Config{cluster, {}, {}, {machine_->cluster(), machine_->applied()}});
+        apply(std::move(entry));
+    };
+    const auto renew = [this](uint64_t secret) {
+        pb::KvWrite renewal;
+        renewal.mutable_renew()->set_secret(secret);
+        return write(renewal.SerializeAsString()).status();
+    };
+    change_cluster({1, 1}, Epoch(0));
+    open(1, "a");
+    change_cluster({2, 2}, Epoch(7));
+    EXPECT_EQ(renew(1), pb::KV_OK) << "after a forced recovery";
+    change_cluster({3, 3}, Epoch(0));
+    open(2, "a");
+    for (int round = 0; round < 2; ++round, reload_from_snapshot()) {
+        EXPECT_EQ(renew(1), pb::KV_LEASE_ENDED);
+        EXPECT_EQ(open(1, "a").status(), pb::KV_LEASE_ENDED);
+        EXPECT_EQ(write(leased_put("k", 1)).status(), pb::KV_LEASE_ENDED);
+        EXPECT_EQ(renew(2), pb::KV_OK);
+    }
+    end({1});
+    EXPECT_NE(list_leases().at(0).second, 0u);
+}
+
 TEST_F(LeasesTest, VersionsDoNotRepeatAfterARestoreFromBackup) {
     begin_epoch(5'000'000);
     const auto restore = back_up();

@@ -19,6 +19,7 @@
 #include "programs/assentctl/table.h"
 #include "programs/assentctl/lock/claims.h"
 #include "programs/assentctl/setup/group_commands.h"
+#include "proto/restore.pb.h"
 
 namespace assent::ctl::backup {
 
@@ -213,7 +214,7 @@ void Restore::select_targets() {
                 "the group");
         pb::RestoreRequest& request = *target.request.mutable_restore();
         *request.mutable_snapshot() = describe_snapshot(saved.header);
-        request.set_force(options_.force);
+        request.set_accepted_risks(options_.force ? ~0u : uint32_t(pb::RISK_UNSAVED_WRITES));
         request.set_min_fencing_number(options_.min_fencing_number);
         if (target.has_arbiters) request.set_arbiter_key(arbiter_key);
     }
@@ -324,7 +325,8 @@ void Restore::send_requests(bool is_dry_run) {
             throw Failure("cannot get random numbers from the kernel");
         target.request.mutable_restore()->set_new_cluster_high(id[0]);
         target.request.mutable_restore()->set_new_cluster_low(id[1]);
-        target.request.mutable_restore()->set_is_dry_run(is_dry_run);
+        target.request.mutable_restore()->set_phase(is_dry_run ? pb::RestoreRequest::CHECK
+                                                               : pb::RestoreRequest::SWITCH);
         if (target.exists) pending.push_back(&target);
     }
     // Only a new step counts as progress, because a step that fails is repeated.
