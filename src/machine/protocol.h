@@ -25,7 +25,8 @@ constexpr size_t kMaxNameBytes = 64;
 constexpr size_t kMaxIdempotencyKeyBytes = 255;
 // The error name of a call that reuses an idempotency key with another method or other arguments.
 constexpr char kKeyReusedError[] = "IdempotencyKeyReused";
-// The reason for refusing a control operation of an unprivileged sender.
+// The reason for refusing a control operation of an unprivileged sender. assentctl relies on
+// there being no other reason for refusing its control operations.
 constexpr char kNeedsAdminPermission[] = "the request needs admin permission for the group";
 // A replica answers a watch after this time even if its result has not changed.
 constexpr uint32_t kMaxWatchWaitMs = 10'000;

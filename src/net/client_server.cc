@@ -319,9 +319,9 @@ void ClientServer::handle_hello(Session& session, const pb::Hello& hello) {
     mark_dirty(session);
 }
 
-void ClientServer::close(SessionId id, pb::Code code, const std::string& reason) {
+void ClientServer::close(SessionId id, pb::Code code, const std::string& reason, uint32_t cause) {
     const auto it = sessions_.find(id);
-    if (it != sessions_.end()) refuse(*it->second, code, reason);
+    if (it != sessions_.end()) refuse(*it->second, code, reason, cause);
 }
 
 std::vector<const SessionInfo*> ClientServer::established_sessions() const {
@@ -335,11 +335,11 @@ std::vector<const SessionInfo*> ClientServer::established_sessions() const {
 }
 
 void ClientServer::close_if(const std::function<bool(const SessionInfo&)>& predicate, pb::Code code,
-                            const std::string& reason) {
+                            const std::string& reason, uint32_t cause) {
     std::vector<SessionId> ids;
     for (const auto& [id, session] : sessions_)
         if (predicate(session->info)) ids.push_back(id);
-    for (const SessionId id : ids) close(id, code, reason);
+    for (const SessionId id : ids) close(id, code, reason, cause);
 }
 
 void ClientServer::refuse(Session& session, pb::Code code, const std::string& reason,
@@ -433,7 +433,8 @@ void ClientServer::refresh_keys() {
         const uint64_t key = sessions_.at(info.id)->key_generation;
         return key && keys_->generation_of(info.identity) != key;
     };
-    close_if(is_key_revoked, pb::NOT_PERMITTED, "the client's key was revoked");
+    close_if(is_key_revoked, pb::NOT_PERMITTED, "the client's key was revoked",
+             ASSENT_CAUSE_KEY_NOT_ACCEPTED);
 }
 
 void ClientServer::tick() {

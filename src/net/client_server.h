@@ -164,10 +164,10 @@ class ClientServer {
     void flush();
     // Sends the queued output and the reason to the client, then closes the session. Calls
     // on_closed before it returns.
-    void close(SessionId session, pb::Code code, const std::string& reason);
+    void close(SessionId session, pb::Code code, const std::string& reason, uint32_t cause = 0);
     // Calls close() for every session that matches `predicate`.
     void close_if(const std::function<bool(const SessionInfo&)>& predicate, pb::Code code,
-                  const std::string& reason);
+                  const std::string& reason, uint32_t cause = 0);
 
     // Allows the user to use the reserved sessions.
     void trust(uid_t uid) { options_.trusted_users.insert(uid); }

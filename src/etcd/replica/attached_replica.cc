@@ -434,11 +434,9 @@ void LedgerReplica::report_longest_lease() {
                                    uint64_t(machine_->lease_deadlines().longest_ttl_us() / 1000));
 }
 
-void LedgerReplica::handle_query(uint64_t query, std::string_view data) {
+void LedgerReplica::handle_query(uint64_t query, std::string_view) {
     const char* const error =
-        has_obsolete_format(data)
-            ? "queries of assent-etcd 0.9.0 are no longer supported. Upgrade it on all nodes"
-            : "assent-etcd answers no queries. Use an etcd client to read the store";
+        "assent-etcd answers no queries. Use an etcd client to read the store";
     (void)assent_answer(application_.get(), query, error, nullptr, 0);
 }
 

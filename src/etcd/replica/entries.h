@@ -17,7 +17,7 @@ inline constexpr uint32_t kEntryFormat = 1;
 // at most 1 MiB, which must also hold the headers of a transaction's responses.
 inline constexpr uint64_t kMaxForwardedResultBytes = 1000 << 10;
 
-// Returns whether an entry or a query has the JSON format of version 0.9.0, which is refused.
+// Returns whether an entry has the JSON format of version 0.9.0, which is refused.
 inline bool has_obsolete_format(std::string_view data) { return data.starts_with('['); }
 // Parses an entry. If this version cannot apply it, the error has the reason and the remedy.
 Status parse_entry(std::string_view data, pb::Entry& entry);

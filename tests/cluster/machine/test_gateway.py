@@ -83,6 +83,8 @@ def test_command_and_query_work_over_http():
         gateway = Gateway(tenants, 1)
         assert gateway.post("add", ["a", 2]) == (200, 2)
         assert gateway.request("get?name=a") == (200, 2)
+        assert gateway.post("add", ["a", 0])[1]["cause"] == "write_rejected"
+        assert gateway.request("total", user=None)[1]["cause"] == "key_not_accepted"
 
 
 @pytest.mark.ci

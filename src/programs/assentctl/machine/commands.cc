@@ -60,13 +60,6 @@ std::string read_checkpoint_file(std::string path, const admin::Session& session
 
 // ---- Running replicas
 
-// The daemon does not know that a replica's refusal concerns a permission.
-void require_permitted(pb::Reply reply, const std::string& failed_action) {
-    if (reply.reason().find(machine::kNeedsAdminPermission) != std::string::npos)
-        reply.set_code(pb::NOT_PERMITTED);
-    require_done(reply, failed_action);
-}
-
 // The requests of one command. Each that succeeds extends the time limit, unless --timeout was
 // given.
 class ReplicaAccess {
@@ -140,6 +133,24 @@ class ReplicaAccess {
     }
 
   private:
+    // A state machine refuses a control request only if the sender lacks the admin permission. The
+    // daemon cannot distinguish that refusal from one by an application of another kind.
+    void require_permitted(pb::Reply reply, const std::string& failed_action) {
+        const bool is_refused = reply.cause() == ASSENT_CAUSE_WRITE_REJECTED ||
+                                reply.cause() == ASSENT_CAUSE_QUERY_REFUSED;
+        if (is_refused && is_state_machine()) {
+            reply.set_code(pb::NOT_PERMITTED);
+            reply.clear_cause();
+        }
+        require_done(reply, failed_action);
+    }
+
+    bool is_state_machine() {
+        const pb::Reply reply =
+            client_.call(calls::make_describe_request(pb::LEVEL_LOCAL), time_limit_.end);
+        return std::holds_alternative<calls::Description>(calls::decode_description(reply, ""));
+    }
+
     // `node` is 0 for the connected node.
     pb::MachineReply read(const pb::MachineQuery& query, uint32_t node,
                           const std::string& failed_action) {

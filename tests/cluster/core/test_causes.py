@@ -1,0 +1,49 @@
+"""Tests that errors reach programs with their causes, and that messages are not edited."""
+
+import asyncio
+import json
+
+import pytest
+
+from assentcluster import Cluster, wait_for
+from assentcluster.example import python_binding
+
+SETTINGS = "groups: kv,jobs\nmax_write_bytes: 65536"
+
+
+def find_cause(host, *command, **options):
+    result = host.ctl(*command, **options)
+    assert result.rc != 0, result
+    return json.loads(result.out)["error"]["cause"]
+
+
+async def check_python_client(assent, host):
+    async with assent.Client("missing", host.unix_socket) as client:
+        assert (await client.write(b"x")).cause == "unknown_group"
+        with pytest.raises(assent.LibraryError) as failure:
+            await client.status()
+        assert failure.value.cause == "unknown_group"
+    async with assent.Client("kv", host.unix_socket) as client:
+        assert (await client.write(70_000 * b"x")).cause == "write_too_large"
+        assert (await client.write(b"\xff")).cause == "bad_request"
+        assert (await client.read(b"\xff")).cause == "query_refused"
+
+
+@pytest.mark.time_limit(90)
+def test_errors_have_causes():
+    with Cluster(3, assent=SETTINGS) as cluster:
+        host = cluster.start()
+        value = "run: assentctl backup /srv"
+        wait_for(lambda: host.ctl("put", "task", value, group="jobs").rc == 0, 30, "the group jobs")
+        assert value in host.ctl("cas", "task", "old", "new", group="jobs", as_json=False).err
+        assert find_cause(host, "cas", "task", "old", "new", group="jobs") == "compare_failed"
+        assert find_cause(host, "get", "task", group="missing") == "unknown_group"
+        assert find_cause(host, "put", "task", 70_000 * "x") == "write_too_large"
+        asyncio.run(check_python_client(python_binding(host.build), host))
+
+        assert host.status()["cause"] is None
+        for other in cluster.others(host.node):
+            for process in other.processes():
+                process.kill()
+        wait_for(lambda: host.status()["cause"] == "not_quorate", 30, "the loss of the quorum")
+        assert find_cause(host, "put", "task", "new") == "not_quorate"
