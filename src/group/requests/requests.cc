@@ -583,12 +583,14 @@ void Requests::on_core_response(const Response& response) {
         case ResponseKind::cancelled:
             pending.index = response.index;
             pending.epoch = response.epoch;
-            if (response.reason.empty())
-                return finish(pending, pb::CANCELLED, "the write will never take effect");
-            return finish(pending, pb::CANCELLED,
-                          "the write cannot be accepted by a majority of the applications: " +
-                              response.reason,
-                          response.reason, ASSENT_CAUSE_WRITE_REJECTED);
+            finish(pending, pb::CANCELLED,
+                   response.reason.empty()
+                       ? "the write will never take effect"
+                       : "the write cannot be accepted by a majority of the applications: " +
+                             response.reason,
+                   response.reason,
+                   response.reason.empty() ? ASSENT_CAUSE_CANCELLED : ASSENT_CAUSE_WRITE_REJECTED);
+            return;
         case ResponseKind::read_ready:
             if (pending.request.has_history_end()) {
                 // A new master may serve reads before it has decided all entries of earlier epochs.

@@ -7,6 +7,7 @@ import pytest
 
 from assentcluster import Cluster, wait_for
 from assentcluster.example import python_binding
+from assentcluster.tenants import start_tenants
 
 SETTINGS = "groups: kv,jobs\nmax_write_bytes: 65536"
 
@@ -47,3 +48,16 @@ def test_errors_have_causes():
                 process.kill()
         wait_for(lambda: host.status()["cause"] == "not_quorate", 30, "the loss of the quorum")
         assert find_cause(host, "put", "task", "new") == "not_quorate"
+
+
+@pytest.mark.time_limit(60)
+def test_state_machine_refuses_control_requests_without_admin_permission():
+    with start_tenants(size=1, group_settings="write: nobody\n") as tenants:
+        host = tenants.cluster[1]
+        user = ["setpriv", "--clear-groups", "--reuid=nobody", "--regid=nogroup"]
+        for command in ("checkpoint", "hold"):
+            argv = [*user, host.build.program("assentctl"), "-o", "json", "machine", command]
+            result = host.namespaces.run(argv, check=False, timeout=20)
+            error = json.loads(result.stdout)["error"]
+            assert (result.returncode, error["cause"]) == (77, "not_permitted"), result
+            assert "the request needs admin permission" in error["message"], result
