@@ -38,4 +38,13 @@ inline Result<std::optional<std::string>> read_file(const std::string& path, siz
     return make_error("it is larger than " + std::to_string(max_bytes >> 10) + " KiB");
 }
 
+// Like read_file(), but throws Failure with kExitConfig on an error or if the file is missing.
+inline std::string require_file(const std::string& path, size_t max_bytes) {
+    Result<std::optional<std::string>> contents = read_file(path, max_bytes);
+    if (contents && *contents) return std::move(**contents);
+    const std::string missing = "cannot read " + path + ": " + std::strerror(ENOENT);
+    throw Failure((contents ? missing : contents.error()) + "; check its path and permissions",
+                  kExitConfig);
+}
+
 }  // namespace assent

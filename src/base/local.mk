@@ -34,6 +34,7 @@ base_sources = \
 	src/base/snapshot_header.cc src/base/snapshot_header.h \
 	src/base/lease_clock.h \
 	src/base/lease_page.h \
+	src/base/listening_socket.h \
 	src/base/process.h \
 	src/base/progress_page.h \
 	src/base/log.cc src/base/log.h \

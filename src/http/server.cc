@@ -13,7 +13,7 @@
 
 #include "base/clock.h"
 #include "base/failure.h"
-#include "base/fd.h"
+#include "base/listening_socket.h"
 
 namespace assent::http {
 namespace {
@@ -35,11 +35,7 @@ Fd open_listener(const std::string& address, uint16_t port) {
                                   address),
                       64);
     const std::unique_ptr<addrinfo, void (*)(addrinfo*)> resolved(found, ::freeaddrinfo);
-    Fd fd(::socket(resolved->ai_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0));
-    const int enable = 1;
-    if (fd && ::setsockopt(fd.get(), SOL_SOCKET, SO_REUSEADDR, &enable, sizeof enable) == 0 &&
-        ::bind(fd.get(), resolved->ai_addr, resolved->ai_addrlen) == 0 &&
-        ::listen(fd.get(), SOMAXCONN) == 0)
+    if (Fd fd = listen_on(resolved->ai_addr, resolved->ai_addrlen, /*is_dual_stack=*/true))
         return fd;
     const std::string reason = std::strerror(errno);
     throw Failure(

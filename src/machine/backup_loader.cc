@@ -2,14 +2,13 @@
 
 #include <fcntl.h>
 #include <fmt/format.h>
-#include <spawn.h>
 #include <sys/mman.h>
-#include <sys/wait.h>
 #include <unistd.h>
 
 #include <cerrno>
 #include <cstring>
 
+#include "base/process.h"
 #include "machine/checkpoint_file.h"
 #include "machine/fatal_error.h"
 
@@ -21,24 +20,14 @@ namespace {
 // because only that program knows the formats of those files.
 Fd extract_checkpoint(const std::string& path, const std::string& group) {
     Fd output(::memfd_create("assent-backup", MFD_CLOEXEC));
-    std::vector<const char*> argv{"assentctl", "machine", "dump", "--raw"};
-    if (!group.empty()) argv.insert(argv.begin() + 1, {"-g", group.c_str()});
-    argv.insert(argv.end(), {"--", path.c_str(), nullptr});
-    posix_spawn_file_actions_t actions;
-    ::posix_spawn_file_actions_init(&actions);
-    ::posix_spawn_file_actions_adddup2(&actions, output.get(), STDOUT_FILENO);
-    pid_t pid = 0;
-    const int error = output ? ::posix_spawnp(&pid, argv[0], &actions, nullptr,
-                                              const_cast<char* const*>(argv.data()), environ)
-                             : errno;
-    ::posix_spawn_file_actions_destroy(&actions);
-    if (error)
-        throw FatalError(
-            fmt::format("cannot run assentctl to read {}: {}. Check that it is in PATH", path,
-                        std::strerror(error)));
-    int status = 0;
-    while (::waitpid(pid, &status, 0) < 0 && errno == EINTR) continue;
-    if (status != 0)
+    std::vector<std::string> command{"assentctl", "machine", "dump", "--raw", "--", path};
+    if (!group.empty()) command.insert(command.begin() + 1, {"-g", group});
+    const Result<pid_t> child =
+        output ? spawn(command, {.output = output.get()}) : Error{std::strerror(errno)};
+    if (!child)
+        throw FatalError(fmt::format("cannot read {}: {}. Check that assentctl is in PATH", path,
+                                     child.error()));
+    if (!wait_for_success(child))
         throw FatalError(fmt::format("assentctl cannot read {}; see its message above", path));
     return output;
 }

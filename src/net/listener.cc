@@ -13,6 +13,7 @@
 
 #include "base/clock.h"
 #include "base/failure.h"
+#include "base/listening_socket.h"
 #include "base/log.h"
 #include "base/spare_fds.h"
 #include "base/users.h"
@@ -21,8 +22,6 @@ namespace assent::net {
 
 namespace {
 
-// The backlog is large because all clients reconnect at once after a restart.
-constexpr int kBacklog = 4096;
 // This limit must be high, because the backlog would stay full if clients could open connections
 // faster than they are accepted.
 constexpr int kAcceptsPerPass = 1024;
@@ -31,10 +30,6 @@ constexpr int64_t kAcceptBackoffUs = 100'000;
 constexpr int64_t kSocketCheckIntervalUs = 1'000'000;
 
 std::string errno_text() { return std::strerror(errno); }
-
-void set_socket_option(int fd, int level, int option, int value) {
-    ::setsockopt(fd, level, option, &value, sizeof value);
-}
 
 sockaddr_un unix_address(const std::string& path) {
     sockaddr_un address{};
@@ -95,19 +90,13 @@ void change_socket_group(const std::string& path, gid_t gid) {
 Listener::Listener(Loop& loop, const Address& local_address, AcceptFn on_accept)
     : loop_(loop), on_accept_(std::move(on_accept)) {
     Address address = local_address;
-    fd_ = Fd(::socket(address.family(), SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0));
+    fd_ = listen_on(address.data(), address.size(), /*is_dual_stack=*/address.is_any());
     // Fall back to IPv4 if the kernel does not support IPv6.
     if (!fd_ && errno == EAFNOSUPPORT && local_address.is_any()) {
         address = *Address::parse("0.0.0.0", local_address.port());
-        fd_ = Fd(::socket(AF_INET, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0));
+        fd_ = listen_on(address.data(), address.size(), /*is_dual_stack=*/false);
     }
-    if (!fd_) throw Failure(fmt::format("cannot create a socket: {}", errno_text()));
-    set_socket_option(fd_.get(), SOL_SOCKET, SO_REUSEADDR, 1);
-    if (address.family() == AF_INET6)
-        set_socket_option(fd_.get(), IPPROTO_IPV6, IPV6_V6ONLY, address.is_any() ? 0 : 1);
-    if (::bind(fd_.get(), address.data(), address.size()) != 0 ||
-        ::listen(fd_.get(), kBacklog) != 0)
-        throw Failure(fmt::format("cannot listen on {}: {}", address.text(), errno_text()));
+    if (!fd_) throw Failure(fmt::format("cannot listen on {}: {}", address.text(), errno_text()));
     register_with_loop();
 }
 
@@ -130,7 +119,7 @@ Fd Listener::create_unix_socket() {
         throw Failure(fmt::format("cannot listen on {}: {}", path_, errno_text()));
     if (group_) change_socket_group(path_, *group_);
     if (::chmod(path_.c_str(), mode_) != 0 || ::lstat(path_.c_str(), &file_status_) != 0 ||
-        ::listen(fd.get(), kBacklog) != 0) {
+        ::listen(fd.get(), SOMAXCONN) != 0) {
         const std::string reason = errno_text();
         ::unlink(path_.c_str());
         throw Failure(fmt::format("cannot listen on {}: {}", path_, reason));

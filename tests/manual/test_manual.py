@@ -9,6 +9,7 @@ configurations and commands in all pages must be accepted by the programs.
 from __future__ import annotations
 
 import asyncio
+import glob
 import os
 import re
 import shlex
@@ -369,6 +370,21 @@ class TestManual(unittest.TestCase):
                 )
                 tested += 1
         self.assertGreater(tested, 1)
+
+    def test_no_guide_searches_the_output_of_assentctl(self) -> None:
+        """Sentences may change, so scripts use `assentctl wait`, exit codes or JSON fields."""
+        for pattern in ("README.md", "doc/**/*.md", "integrations/**/*.md", "man/*.[1-8]"):
+            for path in glob.glob(os.path.join(TOP, pattern), recursive=True):
+                with open(path, encoding="utf-8") as file:
+                    text = re.sub(r"(\\|(?<=\|))\n", " ", file.read())
+                self.assertEqual(re.findall(r"assentctl [^`\n]*\| *[ef]?grep.*", text), [], path)
+
+    def test_every_subcommand_is_in_the_manual(self) -> None:
+        script = run(["src/programs/assentctl/assentctl", "completion", "bash"])[1]
+        paths = re.findall(r"^ *'/(\S+)'\) words=", script, flags=re.M)
+        self.assertGreater(len(paths), 40)
+        for path in paths:
+            self.assertIn(f"\n.It Cm {path.replace('/', ' ')}", read("man/assentctl.8"))
 
     def test_commands_are_accepted(self) -> None:
         tested = 0

@@ -1,35 +1,14 @@
 #include "etcd/http/tls.h"
 
-#include <fcntl.h>
 #include <fmt/format.h>
 #include <gnutls/x509.h>
 
-#include <cerrno>
-#include <cstring>
-#include <system_error>
-
-#include "base/failure.h"
+#include "base/files.h"
 
 namespace assent::etcd {
 namespace {
 
 constexpr size_t kMaxPemBytes = 4 << 20;
-
-std::string read_pem_file(const std::string& path) {
-    const Fd file(open(path.c_str(), O_RDONLY | O_CLOEXEC | O_NONBLOCK));
-    std::string contents;
-    char buffer[16384];
-    while (file && contents.size() <= kMaxPemBytes) {
-        const ssize_t size = read(file.get(), buffer, sizeof buffer);
-        if (size == 0) return contents;
-        if (size < 0) break;
-        contents.append(buffer, static_cast<size_t>(size));
-    }
-    const int error = contents.size() > kMaxPemBytes ? EFBIG : errno;
-    throw Failure(fmt::format("cannot read the TLS file '{}': {}; check its path and permissions",
-                              path, std::generic_category().message(error)),
-                  kExitConfig);
-}
 
 gnutls_datum_t as_datum(std::string_view text) {
     return {reinterpret_cast<unsigned char*>(const_cast<char*>(text.data())),
@@ -58,9 +37,9 @@ std::optional<std::string> read_common_name(const gnutls_datum_t& der) {
 
 TlsPem read_tls_files(const TlsFiles& files) {
     TlsPem pem;
-    pem.certificate = read_pem_file(files.certificate);
-    pem.key = read_pem_file(files.key);
-    if (!files.client_ca.empty()) pem.client_ca = read_pem_file(files.client_ca);
+    pem.certificate = require_file(files.certificate, kMaxPemBytes);
+    pem.key = require_file(files.key, kMaxPemBytes);
+    if (!files.client_ca.empty()) pem.client_ca = require_file(files.client_ca, kMaxPemBytes);
     return pem;
 }
 

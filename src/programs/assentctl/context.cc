@@ -1,5 +1,6 @@
 #include "programs/assentctl/context.h"
 
+#include <assent/causes.h>
 #include <fmt/format.h>
 #include <poll.h>
 #include <unistd.h>
@@ -44,8 +45,7 @@ void Context::select_group(const std::string& name) {
 }
 
 bool Context::is_group_rejected() const {
-    return connection_ && !connection_->client.session.up() &&
-           connection_->client.session.code() == pb::BAD_REQUEST;
+    return connection_ && connection_->client.session.cause() == ASSENT_CAUSE_UNKNOWN_GROUP;
 }
 
 pb::Reply Context::send(pb::Request request) {

@@ -32,7 +32,7 @@ class Context {
     lib::Reactor& reactor() { return connection().reactor; }
     // Changes the session's group, and discards the connection.
     void select_group(const std::string& name);
-    // Returns whether assentd has rejected the connection, as it does for an unknown group.
+    // Returns whether assentd has rejected the connection because it lacks the group.
     bool is_group_rejected() const;
 
     // These functions send one request on the connection, and wait for the reply until the

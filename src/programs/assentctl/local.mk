@@ -41,6 +41,7 @@ ctl_sources = \
 	src/programs/assentctl/commands/try.cc \
 	src/programs/assentctl/commands/txn.cc \
 	src/programs/assentctl/commands/txn.h \
+	src/programs/assentctl/commands/wait.cc \
 	src/programs/assentctl/commands/watch.cc \
 	src/programs/assentctl/commands/watch.h \
 	src/programs/assentctl/completion.cc \

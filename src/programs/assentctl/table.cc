@@ -34,6 +34,7 @@ const CommandTable& get_command_table() {
     {"Health", {
         {"status", "show whether this node can write and read, and why", make_status},
         {"check", "find problems in assent, corosync and the configuration", make_check},
+        {"wait", "wait until the groups are writable, redundant or healthy", make_wait},
         {"report", "collect status, logs and configuration, without secrets", make_report}}},
     {"Administration", {
         {"cluster", "create a cluster, and add, replace or remove nodes"},

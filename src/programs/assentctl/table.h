@@ -29,6 +29,7 @@ CommandFactory make_status, make_master, make_master_move, make_node_list, make_
     make_ledger_status, make_arbiter_key;
 CommandFactory make_try;
 CommandFactory make_txn;
+CommandFactory make_wait;
 CommandFactory make_watch;
 
 CommandFactory make_cluster_create, make_cluster_token, make_cluster_join, make_cluster_remove,

@@ -14,6 +14,7 @@
 #include "base/crc32c.h"
 #include "base/failure.h"
 #include "base/fd.h"
+#include "base/files.h"
 #include "base/log.h"
 #include "ledger/advice.h"
 #include "ledger/directory.h"
@@ -172,10 +173,9 @@ pb::RetirementRecord load_retirement_record(const std::string& dir) {
     constexpr size_t kMaxFileBytes = 1 << 20;
     pb::RetirementRecord record;
     const std::string path = dir + kRetirementFile;
-    if (std::error_code error; !fs::exists(path, error) && !error) return record;
-    std::string text(kMaxFileBytes, '\0');
-    text.resize(
-        size_t(std::ifstream(path, std::ios::binary).read(text.data(), kMaxFileBytes).gcount()));
+    const auto contents = read_file(path, kMaxFileBytes);
+    if (contents && !*contents) return record;
+    const std::string text = contents ? **contents : "";
     const std::string bytes = text.substr(text.find('\n') + 1);
     if (text != prepend_checksum(bytes) || !record.ParseFromString(bytes)) {
         throw Failure(

@@ -13,6 +13,7 @@
 #include <cstring>
 
 #include "base/failure.h"
+#include "base/listening_socket.h"
 #include "base/log.h"
 
 namespace assent::etcd {
@@ -21,15 +22,7 @@ namespace {
 constexpr int kFirstInheritedFd = 3;
 
 Fd bind_listener(const Endpoint& endpoint) {
-    Fd socket(::socket(endpoint.family(), SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0));
-    const auto enable = [&socket](int level, int option) {
-        const int on = 1;
-        return ::setsockopt(socket.get(), level, option, &on, sizeof on) == 0;
-    };
-    if (socket && enable(SOL_SOCKET, SO_REUSEADDR) &&
-        (endpoint.family() == AF_INET || enable(IPPROTO_IPV6, IPV6_V6ONLY)) &&
-        ::bind(socket.get(), endpoint.data(), endpoint.size()) == 0 &&
-        ::listen(socket.get(), SOMAXCONN) == 0)
+    if (Fd socket = listen_on(endpoint.data(), endpoint.size(), /*is_dual_stack=*/false))
         return socket;
     const int error = errno;
     throw Failure(

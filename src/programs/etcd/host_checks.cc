@@ -1,11 +1,8 @@
 #include "programs/etcd/host_checks.h"
 
 #include <dirent.h>
-#include <fcntl.h>
 #include <fmt/format.h>
 #include <poll.h>
-#include <signal.h>
-#include <spawn.h>
 #include <sys/mman.h>
 #include <sys/socket.h>
 #include <sys/wait.h>
@@ -18,17 +15,17 @@
 #include <memory>
 #include <pugixml.hpp>
 
-#include "base/argv.h"
 #include "base/clock.h"
+#include "base/files.h"
+#include "base/process.h"
 
 namespace assent::etcd {
 namespace {
 
 constexpr int kProbeCount = 4;
 constexpr int64_t kProbeIntervalUs = 100'000;
-constexpr size_t kMaxOutputBytes = 1 << 20;
+constexpr size_t kMaxProcFileBytes = 1 << 20;
 constexpr size_t kQuotedOutputBytes = 300;
-constexpr int kExitPollIntervalMs = 5;
 
 bool is_unreachable(int error) { return error == EHOSTUNREACH || error == ENETUNREACH; }
 
@@ -53,59 +50,6 @@ bool stays_silent(std::vector<pollfd>& descriptors) {
         }
     }
     return true;
-}
-
-// Returns 0 or an error number.
-int spawn_in_new_session(const std::vector<std::string>& arguments, int input, int output,
-                         pid_t& pid) {
-    const std::vector<char*> argv = make_argv(arguments);
-    posix_spawn_file_actions_t actions;
-    ::posix_spawn_file_actions_init(&actions);
-    ::posix_spawn_file_actions_adddup2(&actions, input, STDIN_FILENO);
-    ::posix_spawn_file_actions_adddup2(&actions, output, STDOUT_FILENO);
-    ::posix_spawn_file_actions_adddup2(&actions, output, STDERR_FILENO);
-    ::posix_spawn_file_actions_addclosefrom_np(&actions, STDERR_FILENO + 1);
-    posix_spawnattr_t attributes;
-    ::posix_spawnattr_init(&attributes);
-    sigset_t signals;
-    ::sigemptyset(&signals);
-    ::posix_spawnattr_setsigmask(&attributes, &signals);
-    ::sigaddset(&signals, SIGPIPE);
-    ::posix_spawnattr_setsigdefault(&attributes, &signals);
-    ::posix_spawnattr_setflags(&attributes,
-                               POSIX_SPAWN_SETSID | POSIX_SPAWN_SETSIGMASK | POSIX_SPAWN_SETSIGDEF);
-    // The child must not be able to mistake itself for the service.
-    std::vector<char*> environment;
-    for (char** entry = environ; *entry; ++entry) {
-        if (!std::string_view(*entry).starts_with("NOTIFY_SOCKET=")) environment.push_back(*entry);
-    }
-    environment.push_back(nullptr);
-    const int error =
-        ::posix_spawnp(&pid, argv[0], &actions, &attributes, argv.data(), environment.data());
-    ::posix_spawnattr_destroy(&attributes);
-    ::posix_spawn_file_actions_destroy(&actions);
-    return error;
-}
-
-// Reads the child's output and returns its wait status, or nullopt if it has not exited in time.
-std::optional<int> wait_for_child(pid_t pid, Fd pipe, int64_t deadline_us, const EventFd& interrupt,
-                                  std::string& output) {
-    while (const int remaining_ms = milliseconds_until(deadline_us)) {
-        if (int status = 0; !pipe && ::waitpid(pid, &status, WNOHANG) == pid) return status;
-        pollfd descriptors[] = {{interrupt.fd(), POLLIN, 0}, {pipe.get(), POLLIN, 0}};
-        ::poll(descriptors, 2, pipe ? remaining_ms : kExitPollIntervalMs);
-        if (descriptors[0].revents) break;
-        if (!descriptors[1].revents) continue;
-        char buffer[1 << 16];
-        const ssize_t size = ::read(pipe.get(), buffer, sizeof buffer);
-        if (size <= 0) {
-            pipe.reset();
-            continue;
-        }
-        output.append(buffer, size_t(size));
-        if (output.size() > kMaxOutputBytes) output.erase(0, output.size() - kMaxOutputBytes);
-    }
-    return std::nullopt;
 }
 
 std::string quote_output(std::string output, const std::vector<std::string>& secrets) {
@@ -140,18 +84,6 @@ std::optional<int64_t> parse_pacemaker_time(const char* text) {
     std::tm zone{};
     if (!(rest = ::strptime(rest, " %z", &zone)) || *rest) return std::nullopt;
     return (int64_t(::timegm(&fields)) - zone.tm_gmtoff) * 1'000'000 + fraction_us;
-}
-
-// Returns 0 or an error number.
-int read_proc_file(const std::string& path, std::string& text) {
-    const Fd file(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
-    if (!file) return errno;
-    char buffer[4096];
-    while (const ssize_t size = ::read(file.get(), buffer, sizeof buffer)) {
-        if (size < 0) return errno;
-        text.append(buffer, size_t(size));
-    }
-    return 0;
 }
 
 // Returns nullopt if the text of /proc/PID/status is not understood.
@@ -191,34 +123,19 @@ Result<std::string> run_program(const std::vector<std::string>& arguments, std::
                                 const std::vector<std::string>& secrets, int64_t timeout_us,
                                 const EventFd& interrupt) {
     const std::string& name = arguments[0];
-    const auto cannot_start = [&name](int error) {
-        return Error{fmt::format("cannot start {}: {}", name, std::strerror(error))};
-    };
     // Unlike a pipe, a file cannot block the writer if the program does not read its input.
     const Fd input_file(::memfd_create("input", MFD_CLOEXEC));
-    int ends[2];
     if (!input_file ||
-        ::pwrite(input_file.get(), input.data(), input.size(), 0) != ssize_t(input.size()) ||
-        ::pipe2(ends, O_CLOEXEC) != 0)
-        return cannot_start(errno);
-    Fd reader(ends[0]);
-    Fd writer(ends[1]);
-    pid_t pid = 0;
-    if (const int error = spawn_in_new_session(arguments, input_file.get(), writer.get(), pid))
-        return cannot_start(error);
-    writer.reset();
-
-    std::string output;
-    const std::optional<int> status =
-        wait_for_child(pid, std::move(reader), raw_now_us() + timeout_us, interrupt, output);
-    if (!status) {
-        ::kill(-pid, SIGKILL);
-        std::string ignored;
-        // The wait is limited because a process in uninterruptible sleep cannot be killed.
-        wait_for_child(pid, Fd(), raw_now_us() + 1'000'000, interrupt, ignored);
+        ::pwrite(input_file.get(), input.data(), input.size(), 0) != ssize_t(input.size()))
+        return Error{fmt::format("cannot start {}: {}", name, std::strerror(errno))};
+    Result<CapturedProgram> program =
+        capture_program(arguments,
+                        {std::chrono::microseconds(timeout_us), input_file.get(), interrupt.fd()});
+    if (!program) return Error{program.error()};
+    auto& [status, output] = *program;
+    if (!status)
         return Error{fmt::format("{} did not exit within {} s", name, double(timeout_us) / 1e6)};
-    }
-    if (*status == 0) return output;
+    if (*status == 0) return std::move(output);
     return Error{fmt::format("{} {} {}: {}", name,
                              WIFEXITED(*status) ? "exited with status" : "was killed by signal",
                              WIFEXITED(*status) ? WEXITSTATUS(*status) : WTERMSIG(*status),
@@ -247,8 +164,8 @@ Result<std::set<int64_t>> parse_fencing_history(std::string_view xml, std::strin
 std::optional<bool> has_process(uid_t uid, const std::string& proc_directory) {
     // Check that kthreadd (PID 2) is visible. If it is not, a container or the hidepid mount option
     // may be hiding the user's processes as well.
-    if (std::string stat;
-        read_proc_file(proc_directory + "/2/stat", stat) != 0 || !stat.starts_with("2 (kthreadd) "))
+    if (const auto stat = read_file(proc_directory + "/2/stat", kMaxProcFileBytes);
+        !stat || !stat->value_or("").starts_with("2 (kthreadd) "))
         return std::nullopt;
     const auto close_directory = [](DIR* directory) { ::closedir(directory); };
     const std::unique_ptr<DIR, decltype(close_directory)> directory(::opendir(
@@ -260,13 +177,12 @@ std::optional<bool> has_process(uid_t uid, const std::string& proc_directory) {
         const dirent* entry = ::readdir(directory.get());
         if (!entry) return errno == 0 ? std::optional(false) : std::nullopt;
         if (entry->d_name[0] < '0' || entry->d_name[0] > '9') continue;
-        std::string status;
-        const int error = read_proc_file(fmt::format("{}/{}/status", proc_directory,
-                                                     std::string_view(entry->d_name)),
-                                         status);
-        if (error == ENOENT || error == ESRCH) continue;
-        if (error != 0) return std::nullopt;
-        if (const std::optional<bool> result = is_running_as(status, uid); result != false)
+        const std::string path = proc_directory + "/" + entry->d_name;
+        const auto status = read_file(path + "/status", kMaxProcFileBytes);
+        // The process may have exited before or during the read.
+        if (status ? !*status : ::access(path.c_str(), F_OK) != 0 && errno == ENOENT) continue;
+        if (!status) return std::nullopt;
+        if (const std::optional<bool> result = is_running_as(**status, uid); result != false)
             return result;
     }
 }

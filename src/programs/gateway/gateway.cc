@@ -7,8 +7,8 @@
 
 #include <cerrno>
 #include <cstring>
-#include <fstream>
 
+#include "base/files.h"
 #include "base/hex.h"
 #include "programs/gateway/responses.h"
 
@@ -22,12 +22,8 @@ constexpr size_t kMaxBodyBytes = 1'000'000;
 
 std::string read_pem_file(const std::string& path) {
     if (path.empty()) return {};
-    std::ifstream file(path);
-    if (!file)
-        throw Failure(fmt::format("cannot read {}: {}", path, std::strerror(errno)), kExitConfig);
-    std::string text;
-    if (!std::getline(file, text, '\0') || text.empty())
-        throw Failure(fmt::format("{} is empty or is not a file", path), kExitConfig);
+    std::string text = require_file(path, 4u << 20);
+    if (text.empty()) throw Failure(path + " is empty", kExitConfig);
     return text;
 }
 

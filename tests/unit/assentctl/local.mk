@@ -5,7 +5,7 @@ EXTRA_tests_unit_assentctl_test_ctl_SOURCES = tests/unit/assentctl/test_ctl_call
 	tests/unit/assentctl/test_ctl_arguments.cc tests/unit/assentctl/test_ctl_check.cc \
 	tests/unit/assentctl/test_ctl_commands.cc tests/unit/assentctl/test_ctl_format.cc \
 	tests/unit/assentctl/test_ctl_ledger.cc tests/unit/assentctl/test_ctl_snapshot.cc \
-	tests/unit/assentctl/ctl_support.h \
+	tests/unit/assentctl/test_ctl_wait.cc tests/unit/assentctl/ctl_support.h \
 	tests/unit/assentctl/ctl_check_support.h \
 	tests/unit/assentctl/test_ctl_quorum_findings.cc \
 	tests/unit/assentctl/test_ctl_setup.cc tests/unit/assentctl/test_ctl_json.cc \

@@ -7,14 +7,13 @@
 #include <algorithm>
 #include <cerrno>
 #include <cstring>
-#include <fstream>
 #include <future>
 #include <nlohmann/json.hpp>
 #include <set>
 #include <sstream>
 #include <thread>
 
-#include "base/failure.h"
+#include "base/files.h"
 #include "corosync/addresses.h"
 #include "corosync/conf_file.h"
 #include "corosync/settings.h"
@@ -26,34 +25,26 @@
 namespace assent::ctl {
 namespace {
 
-void read_corosync_conf(const std::string& path, Facts& facts) {
-    std::ifstream file(path);
-    std::stringstream text;
-    if (file) text << file.rdbuf();
-    if (!file) {
-        facts.unchecked_sources.push_back(fmt::format("{}: {}", path, std::strerror(errno)));
-        return;
-    }
-    facts.checked_sources.push_back(path);
-    try {
-        facts.file_conf = parse_corosync_conf(text.str());
-    } catch (const Failure& failure) {
-        facts.file_error = failure.what();
-    }
+// Returns the contents of a file, and records whether it was checked.
+std::optional<std::string> read_source(const std::string& path, bool may_be_missing, Facts& facts) {
+    const auto text = read_file(path, 256u << 20);
+    if (text && *text) facts.checked_sources.push_back(path);
+    if (!text || (!*text && !may_be_missing))
+        facts.unchecked_sources.push_back(text ? path + ": " + std::strerror(ENOENT)
+                                               : text.error());
+    return text ? *text : std::nullopt;
+}
+
+void read_corosync_conf(const std::string& path, Facts& facts) try {
+    if (const auto text = read_source(path, /*may_be_missing=*/false, facts))
+        facts.file_conf = parse_corosync_conf(*text);
+} catch (const Failure& failure) {
+    facts.file_error = failure.what();
 }
 
 void read_pacemaker_policy(Facts& facts) {
-    const std::string path = "/var/lib/pacemaker/cib/cib.xml";
-    std::ifstream file(path);
-    if (!file) {
-        if (errno != ENOENT)
-            facts.unchecked_sources.push_back(fmt::format("{}: {}", path, std::strerror(errno)));
-        return;
-    }
-    std::stringstream text;
-    text << file.rdbuf();
-    facts.pacemaker = parse_pacemaker_policy(text.str());
-    facts.checked_sources.push_back(path);
+    if (const auto cib = read_source("/var/lib/pacemaker/cib/cib.xml", true, facts))
+        facts.pacemaker = parse_pacemaker_policy(*cib);
 }
 
 void read_settings(const std::string& path, Facts& facts) {

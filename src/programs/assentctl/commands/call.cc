@@ -41,6 +41,7 @@ Output format_call_error(const Outcome& outcome) {
     Output output = outcome.status == ASSENT_CALL_NOT_DONE
                         ? make_error(to_exit_code(outcome.code), outcome.message)
                         : make_plain_error(to_exit_code(outcome.code), text);
+    output.error->cause = outcome.cause;
     output.json = {{"status", calls::name_status(outcome.status)},
                    {"result", nullptr},
                    {"error_name", outcome.error_name.empty() ? Json() : Json(outcome.error_name)},
@@ -117,7 +118,6 @@ struct Call : Command {
         const Outcome outcome = calls::decode_call_reply(reply, method);
         Output output = format_result(outcome, context);
         output.is_write = !method.is_query();
-        if (output.error && reply.code() != pb::DONE) output.error->cause = reply.cause();
         // The message for a write includes the command that finds out whether it was confirmed.
         if (output.is_write && reply.code() != pb::DONE &&
             (outcome.status == ASSENT_CALL_UNKNOWN || outcome.status == ASSENT_CALL_NOT_DONE))

@@ -162,7 +162,7 @@ std::optional<Output> wait_for_daemon(lib::Client& client, TimePoint deadline,
     }
     if (signals.first_signal()) return signals.interrupted_output();
     if (session.up()) return {};
-    return make_error(to_exit_code(session.code()), session.reason());
+    return make_error(to_exit_code(session.code()), session.reason(), session.cause());
 }
 
 // The arguments that `claim`, `lock` and `lease grant` share.
@@ -271,7 +271,8 @@ class ClaimHandle {
                     "this process exits. Remove the nested lock, or use a different name",
                     terms_.name));
         if (current.stage == Stage::ended)
-            return make_error(to_exit_code(current.code), current.reason);
+            return make_error(to_exit_code(current.code), current.reason,
+                              current.code == pb::COMPARE_FAILED ? ASSENT_CAUSE_CLAIM_HELD : 0);
         const std::string reason = describe_obstacle();
         const std::string release_error = release(std::chrono::seconds(1));
         const bool no_majority = current.code != pb::DONE && current.code != pb::UNKNOWN;

@@ -10,16 +10,13 @@
 #include <filesystem>
 #include <vector>
 
-#include "base/fd.h"
+#include "base/files.h"
 
 namespace assent::ctl {
 
 std::string read_proc_file(pid_t pid, const char* name) {
-    const Fd file(
-        ::open(("/proc/" + std::to_string(pid) + "/" + name).c_str(), O_RDONLY | O_CLOEXEC));
-    char text[4096];
-    const ssize_t length = file ? ::read(file.get(), text, sizeof text) : 0;
-    return length > 0 ? std::string(text, size_t(length)) : std::string();
+    const auto text = read_file("/proc/" + std::to_string(pid) + "/" + name, 16u << 20);
+    return text ? text->value_or("") : "";
 }
 
 std::optional<ProcessInfo> read_process_info(pid_t pid) {

@@ -71,7 +71,7 @@ class ReplicaAccess {
     pb::MachineReplicaInfo describe() {
         const auto fetched = fetch_description(context_, pb::LEVEL_MASTER);
         if (const auto* failure = std::get_if<calls::Outcome>(&fetched))
-            throw Failure(failure->message, failure->code);
+            throw Failure(failure->message, failure->code, failure->cause);
         return std::get<calls::Description>(fetched).replica;
     }
 
