@@ -32,7 +32,7 @@ $(if $(and $(filter $(recursive_goals),$(MAKECMDGOALS)),$(word 2,$(MAKECMDGOALS)
 # directory from proto/NAME.proto.
 protos = proto/arbiter.proto proto/arbiterd.proto proto/client.proto proto/entry.proto \
 	proto/host.proto proto/kv.proto proto/machine.proto proto/peer.proto proto/restore.proto \
-	proto/setup.proto
+	proto/settings.proto proto/agent.proto
 etcd_protos = proto/etcd.proto proto/etcd_store.proto
 all_protos = $(protos) $(etcd_protos)
 generated = $(all_protos:.proto=.pb.cc) $(all_protos:.proto=.pb.h)
@@ -84,6 +84,7 @@ include src/transport/local.mk
 include src/wire/local.mk
 include src/ledger/local.mk
 include src/repair/local.mk
+include src/settings/local.mk
 include src/corosync/local.mk
 include src/net/local.mk
 include src/app/local.mk
@@ -99,6 +100,7 @@ include src/http/local.mk
 include src/diagnosis/local.mk
 include src/admin/local.mk
 include src/programs/assentctl/local.mk
+include src/programs/agent/local.mk
 include src/programs/arbiterctl/local.mk
 include src/programs/bench/local.mk
 include src/programs/exporter/local.mk

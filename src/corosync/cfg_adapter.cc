@@ -74,6 +74,8 @@ int Cfg::read_links(NodeId id, LinkEnds& ends) {
         if (!target.empty()) {
             ends.node[link] = target;
             ends.local[link] = source;
+            if (status.reachable && reported.enabled && !reported.connected)
+                ends.dead.push_back(link);
         } else if (!source.empty()) {
             // The udp and udpu transports report the node's address as the source.
             ends.node[link] = source;

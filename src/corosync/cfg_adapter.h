@@ -13,6 +13,8 @@ namespace assent {
 struct LinkEnds {
     LinkAddresses node;
     LinkAddresses local;  // reported by knet only
+    // The links that knet reports as down although it reaches the node through another link.
+    std::vector<uint32_t> dead;
 };
 
 class Cfg {

@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "core/types.h"
+#include "settings/syntax.h"
 
 namespace assent {
 
@@ -63,10 +64,6 @@ struct DeviceSettings {
     // The total votes of all nodes in the nodelist, excluding the device's votes.
     uint32_t node_votes = 0;
 };
-
-// The keys and values of a configuration section. Keys do not include the name of the section, for
-// example "kv.application".
-using Section = std::map<std::string, std::string>;
 
 // The status that assentd publishes in cmap. Keys do not include the prefix "runtime.assent.", for
 // example "kv.state".

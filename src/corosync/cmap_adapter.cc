@@ -13,7 +13,7 @@
 #include <utility>
 
 #include "corosync/addresses.h"
-#include "corosync/conf_file.h"
+#include "settings/syntax.h"
 #include "corosync/status.h"
 
 namespace assent {
@@ -30,7 +30,6 @@ constexpr uint32_t kMaxLinks = 8;
 constexpr uint32_t kMaxVotes = 255;
 
 const char* const kReloadKey = "config.reload_in_progress";
-const char* const kAssentPrefix = "assent.";
 
 std::string priority_key(uint32_t link) {
     return fmt::format("interface.{}.knet_link_priority", link);
@@ -86,8 +85,6 @@ int Cmap::open() {
     int fd = -1;
     if ((error = cmap_track_add(handle, kReloadKey, changes, on_notify, this, &track)) != CS_OK ||
         (error = cmap_track_add(handle, "nodelist.", changes | CMAP_TRACK_PREFIX, on_notify, this,
-                                &track)) != CS_OK ||
-        (error = cmap_track_add(handle, kAssentPrefix, changes | CMAP_TRACK_PREFIX, on_notify, this,
                                 &track)) != CS_OK ||
         (error = cmap_fd_get(handle, &fd)) != CS_OK) {
         cmap_finalize(handle);
@@ -217,8 +214,6 @@ int Cmap::read_device(DeviceSettings& device) {
     return error == CS_ERR_NOT_EXIST ? int(CS_OK) : error;
 }
 
-int Cmap::read_section(Section& section) { return read_all(kAssentPrefix, section); }
-
 int Cmap::set(const std::string& key, const StatusValue& value) {
     const char* key_name = key.c_str();
     if (auto* u8 = std::get_if<uint8_t>(&value)) return cmap_set_uint8(handle_, key_name, *u8);
@@ -283,17 +278,6 @@ std::optional<std::string> member_address(std::string_view member, size_t link) 
     const size_t end = rest.find(')');
     if (end == 0 || end == std::string_view::npos) return std::nullopt;
     return std::string(rest.substr(0, end));
-}
-
-Result<Section> read_running_section() {
-    Cmap cmap;
-    Section section;
-    int error = cmap.open();
-    if (error == CS_OK) error = cmap.read_section(section);
-    if (error != CS_OK)
-        return Error{fmt::format("cannot read the configuration from corosync: {}",
-                                 describe_cs_error(error))};
-    return section;
 }
 
 void remove_stale_status_keys(pid_t pid) {

@@ -46,11 +46,9 @@ class Cmap {
     int read_votequorum(bool& present);
     // Reads all fields of `device` except `node_votes`.
     int read_device(DeviceSettings& device);
-    // Reads all keys below "assent.".
-    int read_section(Section& section);
 
-    // Returns true once after a successful reload, or after a change to the nodelist or to assent's
-    // keys. Returns false while a reload is in progress.
+    // Returns true once after a successful reload, or after a change to the nodelist. Returns false
+    // while a reload is in progress.
     bool take_change_flag();
 
     int set(const std::string& key, const StatusValue& value);
@@ -83,10 +81,6 @@ Cluster parse_nodelist(const Section& nodelist, const Section& totem = {});
 // Extracts the address of a link from the value of runtime.members.NODE.ip, which has the form
 // "r(0) ip(192.0.2.1) r(1) ip(198.51.100.1) ".
 std::optional<std::string> member_address(std::string_view member, size_t link);
-
-// Connects to the running corosync and reads the keys below "assent.". Blocks until corosync
-// responds. Used by `assentd -t`.
-Result<Section> read_running_section();
 
 // Removes the status keys from cmap if they were written by process `pid` or by a process that no
 // longer exists. The keys of a newer, running assentd are kept. This can block indefinitely, so the

@@ -166,9 +166,8 @@ int Control::connect_all() {
     if (error == CS_OK && has_votequorum_ && votequorum_.fd() < 0) error = votequorum_.open();
     if (error == CS_OK && cfg_.fd() < 0) error = cfg_.open();
     if (error == CS_OK) error = cfg_.track_shutdown();
-    Section section;
     Cluster cluster;
-    if (error == CS_OK) error = read_settings_and_cluster(section, cluster);
+    if (error == CS_OK) error = read_cluster(cluster);
     if (error != CS_OK) return error;
     if (cluster_.local && !groups_.empty() && cluster.local != cluster_.local) {
         // The data on disk belongs to the previous node ID, so do not join any group until corosync
@@ -185,14 +184,12 @@ int Control::connect_all() {
     error = quorum_->open(quorum);
     if (error != CS_OK) return error;
     quorum_handle_ = quorum.handle;
-    post_to_loop(
-        [this, section, cluster = cluster_, quorum, device, connection = device_connection_] {
-            events_.on_config(section);
-            events_.on_cluster(cluster);
-            events_.on_connected();
-            events_.on_device(device, connection);
-            quorum_->adopt(quorum);
-        });
+    post_to_loop([this, cluster = cluster_, quorum, device, connection = device_connection_] {
+        events_.on_cluster(cluster);
+        events_.on_connected();
+        events_.on_device(device, connection);
+        quorum_->adopt(quorum);
+    });
     return CS_OK;
 }
 
@@ -242,10 +239,9 @@ void Control::refresh_cluster(int64_t now_us) {
     if (!needs_refresh_ && device_poll_at_us_ && now_us >= *device_poll_at_us_)
         return poll_device_votes();
     if (!needs_refresh_ || now_us < refresh_at_us_) return;
-    Section section;
     Cluster cluster;
     DeviceSettings device;
-    int error = read_settings_and_cluster(section, cluster);
+    int error = read_cluster(cluster);
     if (error == CS_OK && config_changed_)
         error = guard_libqb_connect([&] { return prepare_device(cluster, device); });
     if (classify_cs_error(error) == CsStatus::disconnected) return handle_connection_loss(error);
@@ -256,8 +252,7 @@ void Control::refresh_cluster(int64_t now_us) {
     needs_refresh_ = false;
     const bool reconfigured = std::exchange(config_changed_, false);
     if (reconfigured) {
-        post_to_loop([this, section, device, connection = device_connection_] {
-            events_.on_config(section);
+        post_to_loop([this, device, connection = device_connection_] {
             events_.on_device(device, connection);
         });
     }
@@ -279,11 +274,9 @@ void Control::poll_device_votes() {
     update_cluster(std::move(cluster), false);
 }
 
-int Control::read_settings_and_cluster(Section& section, Cluster& cluster) {
-    section.clear();
+int Control::read_cluster(Cluster& cluster) {
     device_poll_at_us_.reset();
-    int error = cmap_.read_section(section);
-    if (error == CS_OK) error = cmap_.read_cluster(cluster);
+    int error = cmap_.read_cluster(cluster);
     if (error == CS_OK) error = cfg_.read_local_node_id(cluster.local);
     if (error == CS_OK) error = read_addresses(cmap_, cfg_, cluster_, cluster);
     if (error != CS_OK || !has_votequorum_) return error;

@@ -32,7 +32,6 @@ namespace assent {
 
 // The notifications from the control thread. All of them run on the loop's thread.
 struct ControlEvents {
-    std::function<void(const Section&)> on_config;
     std::function<void(const Cluster&)> on_cluster;
     // Called after each connection and each reload. The second argument is the quorum device's
     // connection, which is opened only if the device's model is "assent".
@@ -93,7 +92,7 @@ class Control : public std::enable_shared_from_this<Control> {
     void finish_connect();
     void join_groups(int64_t now_us);
     void refresh_cluster(int64_t now_us);
-    int read_settings_and_cluster(Section& section, Cluster& cluster);
+    int read_cluster(Cluster& cluster);
     int read_device_votes(Cluster& cluster);
     void poll_device_votes();
     // Stores `cluster`, and notifies the loop if it has changed or if `force_notify` is true.

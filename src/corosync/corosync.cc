@@ -13,7 +13,6 @@ Corosync::Corosync(Loop& loop, CorosyncCallbacks callbacks)
         loop, [this](bool quorate, RingId ring) { callbacks_.on_quorum(quorate, ring); },
         [this] { on_handle_failed(); });
     ControlEvents events;
-    events.on_config = [this](const Section& section) { callbacks_.on_config(section); };
     events.on_cluster = [this](const Cluster& cluster) { callbacks_.on_cluster(cluster); };
     events.on_connected = [this] {
         connected_ = true;

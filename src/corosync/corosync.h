@@ -3,7 +3,7 @@
 // reconnecting.
 //
 // The order of the callbacks:
-// - after connecting: on_config, on_cluster, on_connected, on_quorum, then each group's on_view;
+// - after connecting: on_cluster, on_connected, on_quorum, then each group's on_view;
 // - after losing the connection: each group's on_lost, on_quorum(false), on_lost.
 #pragma once
 
@@ -23,8 +23,6 @@ class Control;
 class Quorum;
 
 struct CorosyncCallbacks {
-    // Reports the cmap keys below "assent." after each connection and each reload.
-    std::function<void(const Section&)> on_config;
     // Reports the nodelist and the votes after each connection and whenever they change. If
     // corosync restarts with a different local node ID, only this callback is called, and no group
     // is joined until the previous ID is restored.

@@ -9,10 +9,7 @@ cmap_sources = \
 	src/corosync/cfg_adapter.cc src/corosync/cfg_adapter.h \
 	src/corosync/cluster.h \
 	src/corosync/cmap_adapter.cc src/corosync/cmap_adapter.h \
-	src/corosync/conf_file.cc src/corosync/conf_file.h \
-	src/corosync/config.cc src/corosync/config.h \
 	src/corosync/query.cc src/corosync/query.h \
-	src/corosync/settings.cc src/corosync/settings.h \
 	src/corosync/status.cc src/corosync/status.h \
 	src/corosync/votequorum_adapter.cc src/corosync/votequorum_adapter.h
 nodist_src_corosync_libassent_cmap_a_SOURCES = src/corosync/libassent_cmap_a.parts.cc

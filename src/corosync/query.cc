@@ -8,7 +8,7 @@
 #include "corosync/addresses.h"
 #include "corosync/cfg_adapter.h"
 #include "corosync/cmap_adapter.h"
-#include "corosync/conf_file.h"
+#include "settings/syntax.h"
 #include "corosync/status.h"
 
 namespace assent {
@@ -17,9 +17,8 @@ CorosyncInfo query_corosync() {
     CorosyncInfo info;
     Cmap cmap;
     int error = cmap.open();
-    for (const char* prefix :
-         {"assent.", "config.", "nodelist.", "quorum.", "runtime.config.totem.", "runtime.members.",
-          "runtime.votequorum.", "totem."}) {
+    for (const char* prefix : {"config.", "nodelist.", "quorum.", "runtime.config.totem.",
+                               "runtime.members.", "runtime.votequorum.", "totem."}) {
         Section section;
         if (error == CS_OK) error = cmap.read_all(prefix, section);
         for (auto& [key, value] : section) info.keys[prefix + key] = std::move(value);
@@ -36,6 +35,11 @@ CorosyncInfo query_corosync() {
         cfg.read_local_node_id(cluster.local) == CS_OK &&
         read_addresses(cmap, cfg, Cluster(), cluster) == CS_OK)
         info.nodes = std::move(cluster.nodes);
+    for (const Node& node : info.nodes) {
+        LinkEnds ends;
+        if (node.id == cluster.local || cfg.read_links(node.id, ends) != CS_OK) continue;
+        for (const uint32_t link : ends.dead) info.dead_links.emplace_back(node.id.value, link);
+    }
     Votequorum votequorum;
     VoteCounts counts;
     if (votequorum.open() == CS_OK && votequorum.read_counts(counts) == CS_OK) info.votes = counts;

@@ -21,6 +21,8 @@ struct CorosyncInfo {
     std::optional<VoteCounts> votes;
     // The nodes with the addresses that corosync uses. Empty if they could not be read.
     std::vector<Node> nodes;
+    // The node ID and the link number for each LinkEnds::dead.
+    std::vector<std::pair<uint32_t, uint32_t>> dead_links;
 };
 
 // Reads the state of the local corosync. Blocks indefinitely if corosync does not respond.

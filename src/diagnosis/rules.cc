@@ -398,8 +398,9 @@ class RuleRunner {
         add({"no-arbiters", Severity::advice, "The cluster has no redundancy",
              "the loss of either host will stop all writes",
              "the cluster has two nodes and no arbiter to record which of them is in sync",
-             "install assent-arbiterd on one or three other hosts (see assent-arbiterd(8)). Do not "
-             "combine arbiters with corosync-qdevice or two_node"});
+             "install assent-arbiterd on a third host, and run 'assent-arbiterctl token' there. "
+             "Then run: assentctl arbiter add HOST TOKEN. Do not combine arbiters with "
+             "corosync-qdevice or two_node"});
     }
 
     // An arbiter that refuses this node is reported as "arbiter-refuses-clone".

@@ -410,36 +410,29 @@ void ClientServer::send_keepalive(Session& session, int64_t now_us) {
     mark_dirty(session);
 }
 
-void ClientServer::require_keys(const std::string& path) {
-    if (path.empty()) return;
-    // Create a TLS session now, so that a host that forbids TLS 1.3 fails at startup.
-    (void)Tls(-1, Tls::SecretLookupFn());
-    keys_ = std::make_shared<KeyFile>(path);
-    refresh_keys();
+void ClientServer::set_keys(const std::optional<std::vector<TlsKey>>& keys) {
+    if (!keys) return keys_.reset();
+    // A session that is still in its handshake has looked up its secret in the previous table.
+    const bool has_changed = !keys_ || keys_->would_revoke(*keys);
+    if (!keys_) keys_ = std::make_shared<KeyTable>();
+    keys_->replace(*keys);
+    const auto is_revoked = [&](const SessionInfo& info) {
+        const Session& session = *sessions_.at(info.id);
+        if (info.local) return false;
+        if (!session.is_established) return has_changed;
+        return !session.key_generation ||
+               keys_->generation_of(info.identity) != session.key_generation;
+    };
+    close_if(is_revoked, pb::NOT_PERMITTED, "the client's key was revoked",
+             ASSENT_CAUSE_KEY_NOT_ACCEPTED);
 }
 
 void ClientServer::set_world_accessible(bool is_world_accessible) {
     if (unix_listener_) unix_listener_->set_world_accessible(is_world_accessible);
 }
 
-// Reloads the key file and closes the sessions whose key was removed or changed.
-void ClientServer::refresh_keys() {
-    if (!keys_) return;
-    const std::string previous_error = keys_->last_error();
-    keys_->refresh();
-    if (keys_->last_error() != previous_error && !keys_->last_error().empty())
-        ASSENT_WARNING("cannot use the key file for remote clients: {}", keys_->last_error());
-    const auto is_key_revoked = [this](const SessionInfo& info) {
-        const uint64_t key = sessions_.at(info.id)->key_generation;
-        return key && keys_->generation_of(info.identity) != key;
-    };
-    close_if(is_key_revoked, pb::NOT_PERMITTED, "the client's key was revoked",
-             ASSENT_CAUSE_KEY_NOT_ACCEPTED);
-}
-
 void ClientServer::tick() {
     const int64_t now = raw_now_us();
-    refresh_keys();
     std::vector<std::pair<SessionId, const char*>> timed_out;
     for (auto& [id, session] : sessions_) {
         const OutQueue& out = session->stream->out();

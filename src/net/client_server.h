@@ -130,11 +130,9 @@ class ClientServer {
     // If an address cannot be bound, returns the error and still listens on the other addresses;
     // the caller may retry.
     Result<void> listen(const std::vector<Address>& addresses);
-    // Requires new TCP clients to authenticate with a key from the file at `path`. Does nothing if
-    // `path` is empty. Throws Failure if TLS 1.3 is not available.
-    void require_keys(const std::string& path);
-    // Returns the current problem with the key file, or an empty string if there is none.
-    std::string key_file_error() const { return keys_ ? keys_->last_error() : ""; }
+    // Requires TCP clients to authenticate with one of `keys`, or with nothing if `keys` is not
+    // set. Closes the sessions that no longer meet that requirement.
+    void set_keys(const std::optional<std::vector<TlsKey>>& keys);
     // Opens the Unix socket to all local users, or restricts it to its owner and group.
     void set_world_accessible(bool is_world_accessible);
     uint16_t tcp_port() const {
@@ -176,7 +174,7 @@ class ClientServer {
     // Returns the established sessions, oldest first. The pointers are valid until the caller
     // returns to the loop.
     std::vector<const SessionInfo*> established_sessions() const;
-    // Returns when and from where each key in the key file was last used, by identity.
+    // Returns when and from where each key was last used, by identity.
     std::map<std::string, KeyUse> key_uses() const {
         return keys_ ? keys_->uses() : std::map<std::string, KeyUse>();
     }
@@ -215,7 +213,6 @@ class ClientServer {
     void recheck_throttled_sessions();
     bool close_largest_session();
     void mark_dirty(Session& session);
-    void refresh_keys();
     void evict_stalled_handshakes();
     bool needs_key(const std::optional<Address>& from) const { return from && keys_; }
     void enqueue_connection(Fd socket, const std::optional<Address>& from);
@@ -264,7 +261,7 @@ class ClientServer {
     };
     std::vector<TcpEndpoint> tcp_endpoints_;
     // The keys of TCP clients, or null if TCP clients need no key.
-    std::shared_ptr<KeyFile> keys_;
+    std::shared_ptr<KeyTable> keys_;
     Loop::TimerId tick_timer_ = 0;
     // Watch events are not flushed while this timer is running.
     Loop::TimerId watch_flush_timer_ = 0;

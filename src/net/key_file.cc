@@ -1,8 +1,8 @@
-// Parses key files and reloads them when they change.
 #include "net/key_file.h"
 
 #include <fcntl.h>
 #include <fmt/format.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -18,8 +18,6 @@ namespace {
 
 constexpr size_t kMaxFileBytes = 4u << 20;
 constexpr size_t kMaxIdentityBytes = 128;
-constexpr int kStablePolls = 2;
-constexpr int kStablePollsIfEmpty = 10;
 constexpr size_t kMinKeyBytes = 16;
 constexpr size_t kMaxKeyBytes = 64;
 
@@ -27,13 +25,6 @@ std::string_view trimmed(std::string_view line) {
     const size_t begin = line.find_first_not_of(" \t\r");
     if (begin == std::string_view::npos) return {};
     return line.substr(begin, line.find_last_not_of(" \t\r") + 1 - begin);
-}
-
-bool is_same_file_version(const struct stat& a, const struct stat& b) {
-    return a.st_ino == b.st_ino && a.st_dev == b.st_dev && a.st_size == b.st_size &&
-           a.st_mode == b.st_mode && a.st_mtim.tv_sec == b.st_mtim.tv_sec &&
-           a.st_mtim.tv_nsec == b.st_mtim.tv_nsec && a.st_ctim.tv_sec == b.st_ctim.tv_sec &&
-           a.st_ctim.tv_nsec == b.st_ctim.tv_nsec;
 }
 
 Error make_read_error(const std::string& path) {
@@ -55,9 +46,7 @@ Result<std::vector<TlsKey>> parse_keys(std::string_view text) {
         if (line.empty() || line.front() == '#') continue;
         const size_t colon = line.rfind(':');
         if (colon == std::string_view::npos || colon == 0 || colon > kMaxIdentityBytes)
-            return Error{
-                fmt::format("line {} is not in the format IDENTITY:KEY that psktool writes",
-                            number)};
+            return Error{fmt::format("line {} is not in the format IDENTITY:KEY", number)};
         std::optional<std::string> secret = decode_hex(line.substr(colon + 1));
         if (!secret || secret->size() < kMinKeyBytes || secret->size() > kMaxKeyBytes)
             return Error{fmt::format(
@@ -101,53 +90,29 @@ Result<std::vector<TlsKey>> read_keys(const std::string& path) {
     return keys;
 }
 
-void KeyFile::refresh() {
-    struct stat status {};
-    const bool missing = ::stat(path_.c_str(), &status) != 0;
-    if (missing && errno != ENOENT) {
-        last_error_ = make_read_error(path_).text;
-        last_status_ = {};
-        stable_polls_ = 0;
-        loaded_status_.reset();
-        return;
-    }
-    if (missing) status = {};
-    stable_polls_ = is_same_file_version(status, last_status_) ? stable_polls_ + 1 : 1;
-    last_status_ = status;
-    // Wait longer if the file is empty, because a program may have truncated it in order to rewrite
-    // it.
-    const int required_polls = status.st_size == 0 ? kStablePollsIfEmpty : kStablePolls;
-    if ((stable_polls_ < required_polls && !keys_.empty()) ||
-        (loaded_status_ && is_same_file_version(status, *loaded_status_)))
-        return;
-    Result<std::vector<TlsKey>> keys = missing ? std::vector<TlsKey>() : read_key_file(path_);
-    struct stat status_after_read {};
-    // Discard the result if the file changed while it was being read.
-    if (!missing && (::stat(path_.c_str(), &status_after_read) != 0 ||
-                     !is_same_file_version(status, status_after_read)))
-        return;
-    last_error_ = keys ? "" : keys.error();
-    if (!keys) return;
-    if (keys->empty())
-        last_error_ = fmt::format("{} {}, so no remote client can connect", path_,
-                                  missing ? "does not exist" : "contains no keys");
-    loaded_status_ = status;
+void KeyTable::replace(const std::vector<TlsKey>& keys) {
     std::map<std::string, KeyEntry, std::less<>> entries;
-    for (TlsKey& key : *keys) {
+    for (const TlsKey& key : keys) {
         const auto previous = keys_.find(key.identity);
         const bool same_key = previous != keys_.end() && previous->second.secret == key.secret;
-        entries[key.identity] = {std::move(key.secret),
+        entries[key.identity] = {key.secret,
                                  same_key ? previous->second.generation : ++last_generation_};
     }
     keys_ = std::move(entries);
 }
 
-const std::string* KeyFile::secret_of(std::string_view identity) const {
+bool KeyTable::would_revoke(const std::vector<TlsKey>& keys) const {
+    return std::ranges::any_of(keys_, [&keys](const auto& item) {
+        return !std::ranges::count(keys, TlsKey{item.first, item.second.secret});
+    });
+}
+
+const std::string* KeyTable::secret_of(std::string_view identity) const {
     const auto found = keys_.find(identity);
     return found == keys_.end() ? nullptr : &found->second.secret;
 }
 
-std::map<std::string, KeyUse> KeyFile::uses() const {
+std::map<std::string, KeyUse> KeyTable::uses() const {
     std::map<std::string, KeyUse> result;
     for (const auto& [identity, entry] : keys_) {
         const auto use = uses_.find(identity);
@@ -156,7 +121,7 @@ std::map<std::string, KeyUse> KeyFile::uses() const {
     return result;
 }
 
-uint64_t KeyFile::generation_of(std::string_view identity) const {
+uint64_t KeyTable::generation_of(std::string_view identity) const {
     const auto found = keys_.find(identity);
     return found == keys_.end() ? 0 : found->second.generation;
 }

@@ -1,8 +1,6 @@
-// Reads pre-shared TLS keys from a file in the format of psktool: one IDENTITY:KEY per line, with
-// the key in hexadecimal.
+// Reads pre-shared TLS keys from a file that has one IDENTITY:KEY per line, with the key in
+// hexadecimal.
 #pragma once
-
-#include <sys/stat.h>
 
 #include <cstdint>
 #include <map>
@@ -35,16 +33,17 @@ struct KeyUse {
     std::string address;
 };
 
-// The daemon's key file, which is reloaded when it changes. Not thread-safe.
-class KeyFile {
-  public:
-    explicit KeyFile(std::string path) : path_(std::move(path)) {}
+// Returns the name of a key's owner, which is its identity without the suffix of a rotation.
+inline std::string get_principal(const std::string& identity) {
+    return identity.substr(0, identity.find('/'));
+}
 
-    // Reloads the file if it has changed. Because another process may still be writing it, the file
-    // must first remain unchanged for two consecutive calls (ten if it is empty or deleted). A file
-    // without keys revokes all keys. If the file is invalid or unreadable, the current keys stay in
-    // effect and last_error() reports the problem.
-    void refresh();
+// The keys that a server accepts. Not thread-safe.
+class KeyTable {
+  public:
+    void replace(const std::vector<TlsKey>& keys);
+    // Returns whether replace() would remove or change a key.
+    bool would_revoke(const std::vector<TlsKey>& keys) const;
     // Returns the secret for `identity`, or null if the identity is unknown.
     const std::string* secret_of(std::string_view identity) const;
     // Returns a number that changes whenever the secret for `identity` changes, or 0 if the
@@ -53,23 +52,15 @@ class KeyFile {
     void record_use(const std::string& identity, KeyUse use) { uses_[identity] = std::move(use); }
     // Returns when and from where each current key was last used, by identity.
     std::map<std::string, KeyUse> uses() const;
-    const std::string& last_error() const { return last_error_; }
 
   private:
-    const std::string path_;
     struct KeyEntry {
         std::string secret;
         uint64_t generation = 0;
     };
-    // The result of stat() in the last refresh() call.
-    struct stat last_status_ {};
-    // The number of consecutive refresh() calls in which the result of stat() was unchanged.
-    int stable_polls_ = 0;
-    std::optional<struct stat> loaded_status_;
     uint64_t last_generation_ = 0;
     std::map<std::string, KeyEntry, std::less<>> keys_;
     std::map<std::string, KeyUse> uses_;
-    std::string last_error_;
 };
 
 }  // namespace assent::net

@@ -7,7 +7,6 @@ net_sources = \
 	src/net/client_session.h src/net/client_traffic.cc \
 	src/net/handshake.cc src/net/handshake.h \
 	src/net/keys.cc src/net/keys.h \
-	src/net/token_key.cc src/net/token_key.h \
 	src/net/peer_connections.cc src/net/peer_connections.h src/net/peer_connections_impl.h \
 	src/net/peer_connections_accepted.cc \
 	src/net/peer_connections_failback.cc \
@@ -28,6 +27,7 @@ channel_sources = \
 	src/net/resolver.cc src/net/resolver.h \
 	src/net/tcp.cc src/net/tcp.h \
 	src/net/tls.cc src/net/tls.h \
+	src/net/token_key.cc src/net/token_key.h \
 	src/net/channel.cc src/net/channel.h
 nodist_src_net_libassent_channel_la_SOURCES = src/net/libassent_channel_la.parts.cc
 EXTRA_src_net_libassent_channel_la_SOURCES = $(channel_sources)

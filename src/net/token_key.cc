@@ -26,6 +26,13 @@ TlsKey generate_token_key(std::string_view purpose) {
             generate_secret(kTokenSecretBytes)};
 }
 
+std::string digest_secret(std::string_view secret) {
+    std::string digest(gnutls_hash_get_len(GNUTLS_DIG_SHA256), '\0');
+    if (gnutls_hash_fast(GNUTLS_DIG_SHA256, secret.data(), secret.size(), digest.data()) < 0)
+        throw Failure("cannot compute a SHA-256 digest. Check the configuration of GnuTLS");
+    return digest;
+}
+
 std::string format_key_line(const TlsKey& key) {
     return key.identity + ":" + encode_hex(key.secret);
 }

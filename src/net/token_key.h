@@ -15,6 +15,9 @@ std::string generate_secret(size_t size);
 // Returns a new key whose identity consists of `purpose`, a hyphen and random digits.
 TlsKey generate_token_key(std::string_view purpose);
 
+// Returns the SHA-256 digest of a secret, which suffices to verify it.
+std::string digest_secret(std::string_view secret);
+
 // Returns the line that parse_keys() reads, without a newline.
 std::string format_key_line(const TlsKey& key);
 

@@ -16,7 +16,7 @@ template <>
 constexpr std::array kNames<NodeState>{"unknown",   "master",   "follower",
                                        "candidate", "observer", "waiting"};
 template <> constexpr std::array kNames<DiskState>{"unknown", "", "slow", "nearly full"};
-template <> constexpr std::array kNames<ApplicationKind>{"unknown", "kv", "attached"};
+template <> constexpr std::array kNames<ApplicationKind>{"unknown", "kv", "attached", "settings"};
 template <> constexpr std::array kNames<KeySource>{"unknown", "corosync", "file", "none"};
 template <> constexpr std::array kNames<ReplicationMode>{"unknown", "auto", "cpg"};
 template <>

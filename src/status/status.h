@@ -21,7 +21,7 @@ using Nodes = std::vector<uint32_t>;
 // In each enumeration, `unknown` stands for a value that is missing or belongs to a later version.
 enum class NodeState : uint8_t { unknown, master, follower, candidate, observer, waiting };
 enum class DiskState : uint8_t { unknown, healthy, slow, nearly_full };
-enum class ApplicationKind : uint8_t { unknown, kv, attached };
+enum class ApplicationKind : uint8_t { unknown, kv, attached, settings };
 enum class KeySource : uint8_t { unknown, corosync, file, none };
 enum class ReplicationMode : uint8_t { unknown, automatic, cpg };
 // The health of a node and its application. The values from `offline` on concern only the node.

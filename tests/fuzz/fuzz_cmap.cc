@@ -5,7 +5,7 @@
 #include "core/assert.h"
 #include "corosync/addresses.h"
 #include "corosync/cmap_adapter.h"
-#include "corosync/config.h"
+#include "settings/config.h"
 #include "fuzz/input.h"
 
 namespace {

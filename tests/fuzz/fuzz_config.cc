@@ -5,9 +5,9 @@
 
 #include "core/assert.h"
 #include "base/failure.h"
-#include "corosync/conf_file.h"
-#include "corosync/config.h"
-#include "corosync/settings.h"
+#include "settings/syntax.h"
+#include "settings/config.h"
+#include "settings/keys.h"
 #include "fuzz/heap_bound.h"
 
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {

@@ -1,7 +1,7 @@
 // Fuzzes the tokens, changes and files that the setup commands receive from other hosts. An
 // accepted change must produce valid files, and applying it again must change nothing.
 #include "core/assert.h"
-#include "corosync/settings.h"
+#include "settings/keys.h"
 #include "programs/assentctl/setup/changes.h"
 #include "programs/assentctl/setup/connection.h"
 #include "programs/assentctl/setup/local_daemon.h"

@@ -132,6 +132,6 @@ EXTRA_tests_regress_test_regress_daemon_SOURCES = \
 tests_regress_test_regress_daemon_LDADD = \
 	src/group/libassent_group.a $(group_dependencies) \
 	src/transport/libassent_transport.a src/app/libassent_app.a \
-	src/corosync/libassent_corosync.a src/corosync/libassent_cmap.a \
+	src/corosync/libassent_corosync.a src/corosync/libassent_cmap.a $(settings_library) \
 	tests/support/libmemory_env.a src/ledger/libassent_ledger.a $(net_test_libs) $(CPG_LIBS) \
 	$(QUORUM_LIBS) $(VOTEQUORUM_LIBS) $(CMAP_LIBS) $(CFG_LIBS)

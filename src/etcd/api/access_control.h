@@ -21,6 +21,7 @@ struct AccessPolicy {
     // The common names of client certificates. The name "*" stands for every verified certificate.
     std::set<std::string> certificate_names;
     std::vector<Network> trusted_networks;
+    bool operator==(const AccessPolicy&) const = default;
 };
 
 // Returns the token that identifies a user on every node until the user's password changes.
@@ -34,7 +35,7 @@ class AccessControl {
         : replica_(replica), policy_(std::move(policy)) {}
 
     const AccessPolicy& policy() const { return policy_; }
-    void set_local_uids(std::set<uid_t> uids) { policy_.local_uids = std::move(uids); }
+    void set_policy(AccessPolicy policy) { policy_ = std::move(policy); }
     const AuthTable& auth() const { return *replica_.store().auth(); }
 
     // Returns whether the policy includes the client.

@@ -46,9 +46,9 @@ class ReplicaService final : public EtcdService {
     bool is_serving() const override {
         return replica_.state().is_serving || replica_.state().is_forwarding;
     }
-    void set_local_uids(std::set<uid_t> uids) override {
-        if (uids == access_.policy().local_uids) return;
-        access_.set_local_uids(std::move(uids));
+    void set_access_policy(AccessPolicy policy) override {
+        if (policy == access_.policy()) return;
+        access_.set_policy(std::move(policy));
         recheck_access();
     }
 

@@ -38,8 +38,8 @@ class EtcdService : public Service {
   public:
     static std::unique_ptr<EtcdService> create(Loop& loop, Replica& replica, LocalNode& node,
                                                ServiceOptions options, AccessPolicy policy);
-    // Replaces AccessPolicy::local_uids. Open watches of clients that have lost their access end.
-    virtual void set_local_uids(std::set<uid_t> uids) = 0;
+    // Replaces the policy. Open watches of clients that have lost their access end.
+    virtual void set_access_policy(AccessPolicy policy) = 0;
 };
 
 }  // namespace assent::etcd

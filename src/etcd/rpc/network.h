@@ -16,6 +16,7 @@ class Network {
     // Parses text such as "192.0.2.0/24" or "2001:db8::1".
     static std::optional<Network> parse(const std::string& text);
     bool contains(const std::string& address) const;
+    bool operator==(const Network&) const = default;
 
   private:
     int family_ = 0;

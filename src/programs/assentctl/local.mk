@@ -15,6 +15,7 @@ ctl_sources = \
 	src/programs/assentctl/check/daemon_findings.cc \
 	src/programs/assentctl/check/findings.cc \
 	src/programs/assentctl/check/findings.h \
+	src/programs/assentctl/check/host_findings.cc \
 	src/programs/assentctl/check/problem_finder.h \
 	src/programs/assentctl/check/quorum_findings.cc \
 	src/programs/assentctl/check/section_values.h \
@@ -24,12 +25,14 @@ ctl_sources = \
 	src/programs/assentctl/check/split_rules.h \
 	src/programs/assentctl/command.cc \
 	src/programs/assentctl/command.h \
+	src/programs/assentctl/commands/administration.h \
 	src/programs/assentctl/commands/call.cc \
 	src/programs/assentctl/commands/call.h \
+	src/programs/assentctl/commands/cluster.cc \
+	src/programs/assentctl/commands/config.cc \
 	src/programs/assentctl/commands/confirmation.cc \
 	src/programs/assentctl/commands/confirmation.h \
 	src/programs/assentctl/commands/debug.cc \
-	src/programs/assentctl/commands/drain.cc \
 	src/programs/assentctl/commands/kv.cc \
 	src/programs/assentctl/commands/ledger.cc \
 	src/programs/assentctl/commands/repair.cc \
@@ -47,8 +50,6 @@ ctl_sources = \
 	src/programs/assentctl/completion.cc \
 	src/programs/assentctl/context.cc \
 	src/programs/assentctl/context.h \
-	src/programs/assentctl/host_files.cc \
-	src/programs/assentctl/host_files.h \
 	src/programs/assentctl/lock/claims.cc \
 	src/programs/assentctl/lock/claims.h \
 	src/programs/assentctl/lock/command_guard.cc \
@@ -80,30 +81,8 @@ nodist_src_programs_assentctl_libassent_ctl_a_SOURCES = \
 	src/programs/assentctl/libassent_ctl_a.parts.cc
 EXTRA_src_programs_assentctl_libassent_ctl_a_SOURCES = $(ctl_sources)
 
-noinst_LIBRARIES += src/programs/assentctl/libassent_setup.a
-src_programs_assentctl_libassent_setup_a_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS)
-setup_sources = \
-	src/programs/assentctl/setup/agent.cc src/programs/assentctl/setup/agent.h \
-	src/programs/assentctl/setup/arbiter_commands.cc \
-	src/programs/assentctl/setup/changes.cc src/programs/assentctl/setup/changes.h \
-	src/programs/assentctl/setup/commands.cc src/programs/assentctl/setup/commands.h \
-	src/programs/assentctl/setup/connection.cc src/programs/assentctl/setup/connection.h \
-	src/programs/assentctl/setup/create.cc \
-	src/programs/assentctl/setup/group_commands.cc src/programs/assentctl/setup/group_commands.h \
-	src/programs/assentctl/setup/installation.cc src/programs/assentctl/setup/installation.h \
-	src/programs/assentctl/setup/local_daemon.cc src/programs/assentctl/setup/local_daemon.h \
-	src/programs/assentctl/setup/node_commands.cc \
-	src/programs/assentctl/setup/peers.cc src/programs/assentctl/setup/peers.h \
-	src/programs/assentctl/setup/state.cc src/programs/assentctl/setup/state.h \
-	src/programs/assentctl/setup/system.cc src/programs/assentctl/setup/system.h
-nodist_src_programs_assentctl_libassent_setup_a_SOURCES = \
-	src/programs/assentctl/libassent_setup_a.parts.cc
-EXTRA_src_programs_assentctl_libassent_setup_a_SOURCES = $(setup_sources)
-# Each of the two libraries calls the other.
-ctl_libs = src/programs/assentctl/libassent_ctl.a src/programs/assentctl/libassent_setup.a \
-	./src/programs/assentctl/libassent_ctl.a src/admin/libassent_admin.a \
-	src/diagnosis/libassent_diagnosis.a $(status_library) $(calls_libs) \
-	$(ARCHIVE_LIBS) $(PUGIXML_LIBS)
+ctl_libs = src/programs/assentctl/libassent_ctl.a src/admin/libassent_changes.a \
+	src/diagnosis/libassent_diagnosis.a $(calls_libs) $(host_admin_libs) $(PUGIXML_LIBS)
 
 # The option parsers of assentctl and assent-bench are compiled together, because CLI11 takes longer
 # to compile than the rest of both programs.
@@ -138,7 +117,7 @@ src_programs_assentctl_assentctl_SOURCES = src/programs/assentctl/main.cc
 src_programs_assentctl_assentctl_LDADD = \
 	$(ctl_libs) \
 	src/programs/assentctl/libassent_options.a \
-	src/corosync/libassent_cmap.a \
+	src/corosync/libassent_cmap.a $(settings_library) \
 	src/libassent/libassent_client.la \
 	src/ledger/libassent_ledger.a \
 	src/kv/libassent_kvrequests.a \

@@ -1,64 +1,75 @@
 #include "programs/assentd/daemon.h"
 
-#include <fmt/format.h>
+#include <fmt/ranges.h>
 #include <unistd.h>
 
 #include <csignal>
 
-#include "base/clock.h"
-#include "base/descriptors.h"
 #include "base/log.h"
 #include "base/version.h"
-#include "corosync/addresses.h"
-#include "programs/assentd/conf_check.h"
-#include "programs/assentd/quarantine.h"
 #include "ledger/directory.h"
 #include "net/address.h"
-#include "net/handshake.h"
 #include "proto/peer.pb.h"
-#include "wire/message_codec.h"
+#include "settings/document.h"
 
 namespace assent {
-
 namespace {
 
 constexpr int64_t kPublishIntervalUs = 1'000'000;
 // The maximum time that shutdown waits for the master role to be handed over.
 constexpr int64_t kHandoverTimeoutUs = 2'000'000;
-// The CPG group for exchanging TLS keys. It cannot clash with a configured group, because their
-// names cannot contain a dot.
-constexpr char kKeyExchangeGroup[] = ".links";
+// For this long after startup, a missing connection to corosync is not reported as a problem.
+constexpr int64_t kStartupGraceUs = 5'000'000;
 
-void create_directory_or_throw(const std::string& path, mode_t mode) {
-    const Result<void> result = ledger::make_durable_directory(ledger::posix_env(), path, mode);
-    if (result) return;
-    throw Failure(
-        fmt::format("{}. Start assentd with its systemd unit or as root, or pass writable "
-                    "directories with --state-dir and --run-dir",
-                    result.error()));
+const DaemonOptions& create_directories(const DaemonOptions& options) {
+    for (const auto& [path, mode] : {std::pair(options.state_dir, 0750), {options.run_dir, 0755}}) {
+        if (const auto result = ledger::make_durable_directory(ledger::posix_env(), path, mode);
+            !result)
+            throw Failure(
+                fmt::format("{}. Start assentd with its systemd unit or as root, or pass writable "
+                            "directories with --state-dir and --run-dir",
+                            result.error()));
+    }
+    return options;
 }
 
 }  // namespace
 
+bool is_unconfigured(const std::vector<Node>& nodes) {
+    if (nodes.size() != 1) return false;
+    const LinkAddresses& links =
+        nodes.front().addresses.empty() ? nodes.front().configured : nodes.front().addresses;
+    return std::all_of(links.begin(), links.end(), [](const auto& link) {
+        const std::string& address = link.second;
+        return address.starts_with("127.") || address == "::1" || address == "localhost";
+    });
+}
+
+void refuse_obsolete_section(const DaemonOptions& options, const NodeSettings& settings) {
+    if (!settings.is_provisional || settings.document.version()) return;
+    try {
+        if (section_of(parse_corosync_conf(read_conf_text(options.conf)), "assent").empty()) return;
+    } catch (const Failure&) {
+        return;  // corosync reports an error in its own file.
+    }
+    throw Failure(fmt::format("assentd no longer reads the 'assent' section of {}. Move that "
+                              "section to {}; see assent.conf(5)",
+                              options.conf, options.assent_conf),
+                  kExitConfig);
+}
+
 Daemon::Daemon(const DaemonOptions& options, Guard& guard)
-    : options_(options), guard_(guard), descriptor_limit_(raise_descriptor_limit()),
-      env_(ledger::posix_env()) {
-    create_directory_or_throw(options_.state_dir, 0750);
-    create_directory_or_throw(options_.run_dir, 0755);
-    net::ClientServerOptions server;
-    server.path = options_.run_dir + "/assentd.sock";
-    server.quotas = net::QuotaLimits::for_descriptor_limit(descriptor_limit_);
-    server_ = std::make_unique<net::ClientServer>(loop_, server, make_client_handlers());
+    : options_(create_directories(options)), guard_(guard),
+      keeper_(loop_, ledger::posix_env(), options, [this] { apply_settings(); }),
+      groups_(loop_, ledger::posix_env(), options, make_group_hooks()),
+      clients_(loop_, options.run_dir + "/assentd.sock", keeper_, groups_, make_client_hooks()) {
+    refuse_obsolete_section(options, keeper_.settings());
+    apply_settings();
     // Register the hook now, so that clients get replies before corosync is connected.
     register_flush_hook();
 
     CorosyncCallbacks callbacks;
-    callbacks.on_config = [this](const Section& section) {
-        run_or_stop([&] { on_config(section); });
-    };
-    callbacks.on_cluster = [this](const Cluster& cluster) {
-        run_or_stop([&] { on_cluster(cluster); });
-    };
+    callbacks.on_cluster = [this](const Cluster& cluster) { on_cluster(cluster); };
     callbacks.on_connected = [] { ASSENT_NOTICE("connected to corosync"); };
     callbacks.on_unreachable = [this](const std::string& reason) { corosync_error_ = reason; };
     callbacks.on_lost = [] {
@@ -82,24 +93,17 @@ Daemon::Daemon(const DaemonOptions& options, Guard& guard)
 Daemon::~Daemon() {
     corosync_->stop();
     for (auto& [name, group] : groups_) group->stop(*corosync_);
-    groups_.clear();
+    groups_.discard_all();
     loop_.remove_hook(flush_hook_);
-}
-
-template <typename Fn> void Daemon::run_or_stop(const Fn& fn) {
-    if (failure_) return;
-    try {
-        fn();
-    } catch (const Failure& failure) {
-        failure_ = failure;
-        loop_.stop();
-    }
 }
 
 void Daemon::run() {
     loop_.on_signal(SIGTERM, [this] { shut_down(); });
     loop_.on_signal(SIGINT, [this] { shut_down(); });
-    loop_.on_signal(SIGHUP, [this] { run_or_stop([this] { reload_assent_conf(); }); });
+    loop_.on_signal(SIGHUP, [this] {
+        keeper_.reload();
+        if (!cluster_ && reported_cluster_) on_cluster(Cluster(*reported_cluster_));
+    });
     corosync_->start();
     send_heartbeat();
     loop_.run();
@@ -112,101 +116,239 @@ void Daemon::send_heartbeat() {
     loop_.timer_once(Guard::kHeartbeatIntervalUs, [this] { send_heartbeat(); });
 }
 
-// ---- Groups
+// ---- The nodelist, the settings and the groups
 
-HostedGroup* Daemon::find_group(const std::string& group) {
-    auto found = groups_.find(group);
-    return found == groups_.end() ? nullptr : found->second.get();
+void Daemon::on_cluster(const Cluster& cluster) try {
+    if (failure_) return;
+    reported_cluster_ = cluster;
+    const NodeId local_id = cluster.local;
+    const bool is_listed = cluster.has_node(cluster.local);
+    const bool is_first_nodelist = !cluster_;
+    const std::string not_listed_error = fmt::format(
+        "corosync is running as node {} on this host, but the nodelist in corosync.conf has no "
+        "such node. Add the node, or restart corosync if the nodeid was changed",
+        local_id.value);
+    if (is_first_nodelist && !is_listed && !is_waiting_for_nodelist_)
+        throw Failure(not_listed_error, kExitConfig);
+    const std::string encryption_problem =
+        describe_encryption_problem(keeper_.config(), cluster.encrypted);
+    if (is_first_nodelist && !encryption_problem.empty() && !is_waiting_for_nodelist_ &&
+        !is_unconfigured(cluster.nodes))
+        throw Failure(encryption_problem, kExitConfig);
+    std::vector<std::string> problems;
+    if (is_first_nodelist && !is_listed) {
+        problems.push_back(not_listed_error);
+    } else if (is_first_nodelist && is_unconfigured(cluster.nodes) &&
+               ::access((options_.state_dir + "/" + kSettingsGroup).c_str(), F_OK) != 0) {
+        is_waiting_for_nodelist_ = true;
+        problems.push_back(
+            "corosync still has its default configuration (a single node with a loopback address), "
+            "so assentd is waiting. Write the nodelist into corosync.conf on all nodes and restart "
+            "corosync");
+    } else if (!is_first_nodelist && cluster.local != cluster_->local) {
+        problems.push_back(
+            fmt::format("corosync is now running as node {0} on this host, but assentd's data "
+                        "belongs to node {1}. assentd will not join the cluster until you restore "
+                        "nodeid {1} in corosync.conf and restart corosync",
+                        local_id.value, cluster_->local.value));
+    } else if (!is_listed) {
+        problems.push_back(fmt::format(
+            "this host (node {}) was removed from the nodelist in corosync.conf; assentd will keep "
+            "using the previous nodelist. Wait until 'assentctl node list' on the other nodes no "
+            "longer shows this node, then stop assentd and corosync on this host. If you have "
+            "since added the node back, run 'corosync-cfgtool -R' on this host instead",
+            local_id.value));
+        announce_settings_to_groups();
+    }
+    const bool should_apply =
+        problems.empty() && (!is_first_nodelist || encryption_problem.empty());
+    if (!encryption_problem.empty()) problems.push_back(encryption_problem);
+    cluster_problems_ = std::move(problems);
+    report_problems();
+    if (!should_apply) return;
+    cluster_ = cluster;
+    if (is_first_nodelist) open_groups();
+    peers_->update_addresses();
+    announce_settings_to_groups();
+    if (is_first_nodelist) run_periodic_tasks();
+} catch (const Failure& failure) {
+    // The handlers of the loop must not throw.
+    failure_ = failure;
+    loop_.stop();
 }
 
 void Daemon::open_groups() {
     // Pause the watchdog, because reading large ledgers can take a long time.
     guard_.pause();
-    for (const GroupConfig& group : config_->groups)
-        refuse_older_ledger(stored_state_.directory + "/" + group.name);
-    advance_generations();
-    record_first_settings();
-    net::PeerConnectionOptions connection;
-    connection.node = cluster_->local;
-    connection.listen = own_addresses();
-    connection.tls = config_->tls;
-    if (!config_->tls_keys.empty()) {
-        Result<std::vector<net::TlsKey>> keys = net::read_keys(config_->tls_keys);
-        if (!keys) throw Failure(fmt::format("assent.tls: {}", keys.error()), kExitConfig);
-        if (keys->size() > net::kMaxFileKeys)
-            throw Failure(fmt::format("assent.tls: {} has more than {} keys. Keep one key, or two "
-                                      "during a key rotation",
-                                      config_->tls_keys, net::kMaxFileKeys),
-                          kExitConfig);
-        connection.keys = std::move(*keys);
-    }
-    connections_ = std::make_unique<net::PeerConnections>(
-        loop_, connection,
-        [this](NodeId from, net::FrameKind kind, std::string_view bytes) {
-            on_frame(from, kind, bytes);
-        },
-        [this](const std::vector<NodeId>& up) { on_connections(up); },
-        [this](NodeId peer) {
-            for (auto& [name, group] : groups_) (*group)->on_incoming_connection(peer);
-        },
-        [this](NodeId peer) {
-            for (auto& [name, group] : groups_) (*group)->on_event(event::ConnectionClosed{peer});
-        });
-    exchange_keys();
-    host_reports_ =
-        std::make_unique<HostReports>(cluster_->local, options_.conf, options_.assent_conf,
-                                      [this](NodeId to, const pb::Host& own) {
-                                          send_host_report(to, own);
-                                      });
-    server_->require_keys(config_->client_port ? config_->client_keys : "");
-    server_->set_world_accessible(permissions_.has_additional_local_users());
-    if (const Result<void> result = listen_for_clients(); !result)
-        ASSENT_WARNING("client_port: {}; retrying", result.error());
-    arbiters_ = std::make_unique<ArbiterConnections>(
-        loop_, cluster_->local, cluster_->name, [this] { return make_node_report(); },
-        [this](const std::string& group, Event event) {
-            if (HostedGroup* g = find_group(group)) (*g)->on_event(std::move(event));
-        });
-    has_bootstrap_file_ = ::access(bootstrap_file().c_str(), F_OK) == 0;
-    open_initial_groups();
-    announce_arbiters_to_groups();
+    const auto send_report = [this](NodeId to, const pb::Host& report) {
+        pb::Forwarded forwarded;
+        forwarded.set_reply(report.SerializeAsString());
+        peers_->forward(to, forwarded.SerializeAsString());
+    };
+    host_reports_ = std::make_unique<HostReports>(cluster_->local, options_.conf,
+                                                  options_.assent_conf, send_report);
+    peers_ = std::make_unique<PeerNetwork>(loop_, *corosync_, *cluster_, keeper_.config(), groups_,
+                                           *host_reports_);
+    const auto report_readiness = [this] {
+        NodeReport report;
+        for (const auto& [name, group] : groups_) report.push_back((*group)->replica().readiness());
+        return report;
+    };
+    arbiters_ =
+        std::make_unique<ArbiterConnections>(loop_, cluster_->local, cluster_->name,
+                                             report_readiness,
+                                             [this](const std::string& group, Event event) {
+                                                 if (HostedGroup* hosted = groups_.find(group))
+                                                     (*hosted)->on_event(std::move(event));
+                                             });
+    groups_.open_all(cluster_->local, keeper_.settings());
     guard_.send_heartbeat();
+}
+
+GroupSet::Hooks Daemon::make_group_hooks() {
+    return {std::bind_front(&Daemon::start_group, this),
+            [this](HostedGroup& group, const std::string& reason) {
+                const std::string name = group->name();
+                for (const net::SessionId session : std::exchange(group.sessions(), {}))
+                    clients_.close(session, pb::BUSY, reason);
+                group.stop(*corosync_);
+                arbiters_->remove_group(name);
+                announced_arbiters_.erase(name);
+            },
+            [this](const std::string& name, const std::string& key) {
+                if (name == keeper_.config().quorum_group) arbiters_->set_key(key);
+            },
+            [this] { return peers_->sockets().connected_peers(); },
+            [this](NodeId to, const pb::Forwarded& message) {
+                peers_->forward(to, message.SerializeAsString());
+            }};
+}
+
+ClientService::Hooks Daemon::make_client_hooks() {
+    return {[this] { return explain_startup_delay(); },
+            [this] { return report_count_ ? cluster_->local : NodeId(); },
+            [this] {
+                // A client that has just changed the files must not see the previous report.
+                if (host_reports_->is_outdated()) report_groups();
+                return host_reports_->current_reports();
+            },
+            [this] {
+                if (report_count_) report_groups();
+            }};
+}
+
+void Daemon::start_group(const std::string& name, HostedGroup& group) {
+    group.start(*corosync_, clients_, *peers_, arbiters_->port(name));
+    group->on_event(event::Quorum{quorate_});
+    if (const auto user = group.application_user()) clients_.server().trust(*user);
+    register_flush_hook();
+    if (!report_count_) return;
+    // The group has missed the events that the other groups have received since the start.
+    group->on_connections(peers_->sockets().connected_peers());
+    announce_settings_to_groups();
+}
+
+void Daemon::apply_settings() {
+    const int level =
+        keeper_.config().log_level < 0 ? command_line_log_level_ : keeper_.config().log_level;
+    if (level != log_level()) ASSENT_NOTICE("log level: {}", log_level_name(level));
+    log_set_level(level);
+    clients_.apply_settings();
+    if (report_count_) {
+        groups_.update(keeper_.settings());
+        announce_settings_to_groups();
+        listen_for_clients();
+        report_groups();
+    }
+    report_problems();
+}
+
+// The nodelist and the arbiters only state an intent. Each group changes its own CONFIG (rule R9).
+void Daemon::announce_settings_to_groups() {
+    const DaemonConfig& config = keeper_.config();
+    // All groups use the arbiter key that is stored in the ledger of the quorum group.
+    if (HostedGroup* hosted = groups_.find(config.quorum_group))
+        arbiters_->set_key((*hosted)->arbiter_key());
+    Cluster cluster = *cluster_;
+    std::map<std::string, std::string> placement_problems;
+    for (Node& node : cluster.nodes) {
+        const pb::NodeIntent* intent =
+            settings::find_intent(keeper_.settings().document, node.id.value);
+        if (intent && intent->state() != pb::NodeIntent::MEMBER) node.votes = 0;
+        if (node.id == cluster.local) continue;
+        std::vector<std::string> addresses{node.name};
+        for (const auto& [link, address] : node.configured) addresses.push_back(address);
+        for (const auto& [link, address] : node.addresses) addresses.push_back(address);
+        for (const std::string& arbiter : list_critical_arbiters(config.arbiters, addresses))
+            placement_problems[arbiter] =
+                fmt::format("it would fail together with node {}", node.id.value);
+    }
+    arbiters_->set_placement_problems(placement_problems);
+    // Check the file as well as the running nodelist, because the other nodes may remove this node
+    // before the corresponding reload reaches it.
+    const bool is_removed =
+        !reported_cluster_->has_node(reported_cluster_->local) || !host_reports_->is_in_conf_file();
+    for (auto& [name, group] : groups_) {
+        // A group keeps the arbiters in its ledger until it receives a list. A list that may be
+        // outdated could undo a later change, so only a group without data receives it.
+        const bool is_reliable =
+            keeper_.is_current() || (!config.arbiters.empty() && !(*group)->cluster());
+        const std::pair arbiters(config.arbiters, config.last_man_standing);
+        if (is_reliable &&
+            (!announced_arbiters_.contains(name) || announced_arbiters_[name] != arbiters)) {
+            announced_arbiters_[name] = arbiters;
+            (*group)->on_event(event::ArbitersConfigured{arbiters.first, arbiters.second});
+        }
+        (*group)->on_nodelist(cluster, is_removed);
+    }
+}
+
+// Listens on this host's first address, which may have changed since the last call.
+void Daemon::listen_for_clients() {
+    const std::vector<std::string> ips = peers_->own_addresses().ips;
+    std::vector<net::Address> addresses;
+    if (const uint16_t port = keeper_.config().client_port; port && !ips.empty())
+        if (const auto address = net::Address::parse(ips.front(), port)) addresses = {*address};
+    const Result<void> result = clients_.server().listen(addresses);
+    listen_problem_ = result ? "" : fmt::format("client_port: {}; retrying", result.error());
+}
+
+// Registers the flush hook after the groups' hooks, so that any output that the groups produce at
+// the end of a batch is sent without waiting for the next batch.
+void Daemon::register_flush_hook() {
+    loop_.remove_hook(flush_hook_);
+    flush_hook_ = loop_.on_batch_end([this] {
+        if (HostedGroup* hosted = groups_.find(kSettingsGroup))
+            keeper_.follow(**hosted, [this] { return host_reports_->current_reports(true); });
+        if (peers_) peers_->sockets().flush();
+        clients_.server().flush();
+        if (quorum_device_.registered) update_device_vote();
+        groups_.maybe_remove_bootstrap_file();
+    });
 }
 
 // ---- Arbiters and the quorum device
 
-// A group keeps the arbiters that are recorded in its ledger until it receives a new list. If the
-// settings contain no arbiter_N key, no list is sent, so that a new node with incomplete settings
-// cannot remove the arbiters.
-void Daemon::announce_arbiters_to_groups() {
-    has_announced_arbiters_ = mentions_arbiters(settings_);
-    if (!has_announced_arbiters_) return;
-    check_arbiter_placement();
-    for (auto& [name, group] : groups_)
-        (*group)->on_event(
-            event::ArbitersConfigured{config_->arbiters, config_->last_man_standing});
+// Keeps both masters on one node, so that the settings do not compete with the applications for the
+// arbiters' decision after a split (rule R21).
+void Daemon::follow_quorum_group() {
+    constexpr int64_t kRetryDelayUs = 10'000'000;
+    HostedGroup* settings = groups_.find(kSettingsGroup);
+    HostedGroup* leading = groups_.find(keeper_.config().quorum_group);
+    if (!settings || !leading || !(*settings)->replica().is_master() || !keeper_.is_current())
+        return;
+    const NodeId target = (*leading)->replica().master();
+    if (target == cluster_->local) last_move_ = {};
+    if (!target || target == cluster_->local || !(*leading)->replica().has_established_master() ||
+        (target == last_move_.first && raw_now_us() - last_move_.second < kRetryDelayUs))
+        return;
+    last_move_ = {target, raw_now_us()};
+    pb::Request request;
+    request.mutable_move_master()->set_node(target.value);
+    (*settings)->on_request(SettingsKeeper::kSession, std::move(request));
 }
 
-void Daemon::check_arbiter_placement() {
-    std::map<std::string, std::string> problems;
-    for (const Node& node : cluster_->nodes) {
-        if (node.id == cluster_->local) continue;
-        std::vector<std::string> addresses{node.name};
-        for (const auto& [link, address] : node.configured) addresses.push_back(address);
-        for (const auto& [link, address] : node.addresses) addresses.push_back(address);
-        for (const std::string& arbiter : list_critical_arbiters(config_->arbiters, addresses))
-            problems[arbiter] = fmt::format("it would fail together with node {}", node.id.value);
-    }
-    arbiters_->set_placement_problems(problems);
-}
-
-NodeReport Daemon::make_node_report() const {
-    NodeReport report;
-    for (const auto& [name, group] : groups_) report.push_back((*group)->replica().readiness());
-    return report;
-}
-
-// Tells each group which nodes could take over all groups (rule R21). Groups without a known
+// Gives each group the nodes that could take over all groups (rule R21). Groups without a known
 // in-sync set do not count.
 void Daemon::update_nodes_serving_all_groups() {
     std::optional<std::vector<NodeId>> common;
@@ -219,12 +361,6 @@ void Daemon::update_nodes_serving_all_groups() {
     for (auto& [name, group] : groups_) (*group)->set_nodes_serving_all_groups(common);
 }
 
-// All groups use the arbiter key that is stored in the ledger of the quorum group.
-void Daemon::update_arbiter_key() {
-    if (HostedGroup* hosted = find_group(config_->quorum_group))
-        arbiters_->set_key((*hosted)->arbiter_key());
-}
-
 // Votes yes if this node is in contact with the quorum group's master in the current ring, or no
 // once it has been without a master for two master timeouts. corosync delays a new ring until the
 // vote is cast.
@@ -233,8 +369,8 @@ void Daemon::update_arbiter_key() {
 // already lost its master would keep quorum for two more timeouts, and would keep running
 // Pacemaker's resources while the other partition takes them over.
 void Daemon::update_device_vote() {
-    HostedGroup* hosted = config_ ? find_group(config_->quorum_group) : nullptr;
-    if ((!hosted && !groups_open_) || !quorum_device_.ring.sequence) return;
+    HostedGroup* hosted = groups_.find(keeper_.config().quorum_group);
+    if ((!hosted && !report_count_) || !quorum_device_.ring.sequence) return;
     // A group that is closed, for example because of damage, has no master.
     const Replica* replica = hosted ? &(*hosted)->replica() : nullptr;
     if (replica && replica->ring() == quorum_device_.ring && replica->has_established_master()) {
@@ -242,122 +378,56 @@ void Daemon::update_device_vote() {
         return corosync_->vote(quorum_device_.ring, DeviceVote::yes);
     }
     if (!no_master_since_us_) no_master_since_us_ = raw_now_us();
-    if (raw_now_us() - no_master_since_us_ >= 2 * config_->master_timeout_ms * 1000)
+    if (raw_now_us() - no_master_since_us_ >= 2 * keeper_.config().master_timeout_ms * 1000)
         corosync_->vote(quorum_device_.ring, DeviceVote::no);
 }
 
-// Registers the flush hook after the groups' hooks, so that any output that the groups produce at
-// the end of a batch is sent without waiting for the next batch.
-void Daemon::register_flush_hook() {
-    loop_.remove_hook(flush_hook_);
-    flush_hook_ = loop_.on_batch_end([this] {
-        if (connections_) connections_->flush();
-        server_->flush();
-        if (quorum_device_.registered) update_device_vote();
-        if (has_bootstrap_file_) maybe_remove_bootstrap_file();
-    });
-}
-
-// Listens for remote clients on this host's first address, which may have changed since the last
-// call.
-Result<void> Daemon::listen_for_clients() {
-    const std::vector<std::string> ips = own_addresses().ips;
-    if (!config_->client_port || ips.empty()) return {};
-    const Result<net::Address> address = net::Address::parse(ips.front(), config_->client_port);
-    return address ? server_->listen({*address}) : Error{address.error()};
-}
-
-// Joins the CPG group in which nodes exchange TLS keys. This node multicasts its key after every
-// view change, and whenever it receives a key from an incarnation that it has not seen before.
-void Daemon::exchange_keys() {
-    CpgCallbacks callbacks;
-    const auto send_key = [this] {
-        if (describe_encryption_problem(*config_, cluster_->encrypted).empty())
-            key_exchange_->send(connections_->key_announcement());
-    };
-    callbacks.on_view = [send_key](const CpgView&) { send_key(); };
-    callbacks.on_message = [this, send_key](NodeId from, std::string_view key) {
-        if (connections_->add_peer_key(from, key)) send_key();
-    };
-    // Established peer connections do not depend on corosync, so they stay open.
-    callbacks.on_lost = [] {};
-    key_exchange_ = &corosync_->join(kKeyExchangeGroup, std::move(callbacks));
-}
-
-// Returns the addresses to listen on, ordered by link number. Link priorities do not apply, because
-// remote clients use the first address.
-net::NodeAddresses Daemon::own_addresses() const {
-    if (!config_->listen.empty()) return {{config_->listen}, config_->port};
-    net::NodeAddresses own{{}, config_->port};
-    if (const Node* local = cluster_->find(cluster_->local)) {
-        for (const auto& [link, address] : local->addresses) own.ips.push_back(address);
-    }
-    return own;
-}
-
-// Returns the local and remote address of each corosync link to `peer`, in corosync's order of
-// preference.
-net::NodeAddresses Daemon::peer_addresses(const Node& peer) const {
-    const Node* local = cluster_->find(cluster_->local);
-    net::NodeAddresses addresses{{}, config_->port};
-    for (const uint32_t link : rank_links(*cluster_, peer)) {
-        const std::string& ip = peer.addresses.at(link);
-        addresses.ips.push_back(ip);
-        if (local && local->addresses.contains(link))
-            addresses.sources.emplace(ip, local->addresses.at(link));
-    }
-    return addresses;
-}
-
-// Passes the current addresses to `connections_` if they have changed.
-void Daemon::set_peers() {
-    std::map<NodeId, net::NodeAddresses> addresses_by_node;
-    for (const Node& node : cluster_->nodes) addresses_by_node[node.id] = peer_addresses(node);
-    const net::NodeAddresses& own = addresses_by_node[cluster_->local] = own_addresses();
-    if (addresses_by_node == peer_addresses_) return;
-    connections_->listen(own);
-    connections_->set_peers(addresses_by_node);
-    peer_addresses_ = std::move(addresses_by_node);
-}
-
-// ---- Peers
-
-void Daemon::on_frame(NodeId from, net::FrameKind kind, std::string_view payload) {
-    if (kind == net::FrameKind::forward) {
-        pb::Forwarded forwarded;
-        if (!forwarded.ParseFromArray(payload.data(), static_cast<int>(payload.size()))) {
-            ASSENT_WARNING("dropped a malformed forwarded message from node {}", from.value);
-        } else if (forwarded.group().empty()) {
-            host_reports_->on_report(from, forwarded.reply());
-        } else if (forwarded.has_ledger_repair()) {
-            repairs_.on_message(from, forwarded.group(), forwarded.ledger_repair());
-        } else if (HostedGroup* hosted = find_group(forwarded.group())) {
-            (*hosted)->on_forwarded(from, forwarded);
-        }
-        return;
-    }
-    Result<wire::Envelope> envelope = wire::decode_message(payload);
-    if (!envelope || envelope->header.from != from) {
-        ASSENT_WARNING("dropped a message from node {}: {}", from.value,
-                       envelope ? "the sender in the header does not match"
-                                : envelope.error().c_str());
-    } else if (HostedGroup* hosted = find_group(envelope->group)) {
-        (*hosted)->on_message(std::move(*envelope), false);
-    }
-}
-
-void Daemon::on_connections(const std::vector<NodeId>& up) {
-    for (auto& [name, group] : groups_) (*group)->on_connections(up);
-    host_reports_->on_connections(up);
-}
-
-void Daemon::send_host_report(NodeId to, const pb::Host& report) {
-    pb::Forwarded forwarded;
-    forwarded.set_reply(report.SerializeAsString());
-    connections_->send(to, net::FrameKind::forward, forwarded.SerializeAsString());
-}
-
 // ---- Status and shutdown
+
+std::string Daemon::report_problems() {
+    std::vector<std::string> problems = cluster_problems_;
+    for (std::string& text : keeper_.list_problems()) problems.push_back(std::move(text));
+    if (groups_.needs_restart())
+        problems.emplace_back(
+            "the settings have changed: restart assentd for the change to take effect");
+    if (!listen_problem_.empty()) problems.push_back(listen_problem_);
+    for (const std::string& text : problems)
+        if (!std::ranges::count(logged_problems_, text)) log_long_error(text);
+    if (problems.empty() && !logged_problems_.empty())
+        ASSENT_NOTICE("a previously reported configuration problem has been resolved");
+    logged_problems_ = problems;
+    for (std::string& text : groups_.list_problems()) problems.push_back(std::move(text));
+    return fmt::format("{}", fmt::join(problems, "; "));
+}
+
+std::string Daemon::explain_startup_delay() {
+    if (failure_) return fmt::format("assentd cannot start on this node: {}", failure_->what());
+    if (std::string problem = report_problems(); !problem.empty()) return problem;
+    if (!corosync_error_.empty())
+        return fmt::format(
+            "assentd cannot reach corosync on this host ({}). Run 'systemctl start corosync'. If "
+            "corosync is running, check its log and assentd's log",
+            corosync_error_);
+    if (raw_now_us() - started_at_us_ < kStartupGraceUs)
+        return "assentd has just started and is connecting to corosync; try again";
+    return "corosync on this host is not responding. Check its log and restart it";
+}
+
+pb::HostState Daemon::describe_host_state() {
+    pb::HostState state;
+    state.set_settings_version(keeper_.settings().document.version());
+    state.set_settings_digest(keeper_.digest());
+    state.set_has_applied_settings(keeper_.is_current() && clients_.has_applied_permissions());
+    std::map<std::string, uint32_t> counts;
+    for (const net::SessionInfo* session : clients_.server().established_sessions())
+        if (!session->identity.empty()) ++counts[session->identity];
+    for (const auto& [identity, count] : counts) {
+        pb::HostState::KeySessions& item = *state.add_key_sessions();
+        item.set_identity(identity);
+        item.set_sessions(count);
+    }
+    return state;
+}
 
 void Daemon::report_groups() {
     // Only every fifth report includes the full status.
@@ -369,33 +439,35 @@ void Daemon::report_groups() {
         reports.back().set_status_ms(uint64_t(wall_now_ms()));
     }
     const bool was_in_file = host_reports_->is_in_conf_file();
-    host_reports_->refresh(std::move(reports));
-    if (host_reports_->is_in_conf_file() != was_in_file) announce_nodelist_to_groups();
+    host_reports_->refresh(std::move(reports), describe_host_state());
+    if (host_reports_->is_in_conf_file() != was_in_file) announce_settings_to_groups();
 }
 
 void Daemon::run_periodic_tasks() {
     report_groups();
-    check_config_files();
-    recorder_->update(stored_state_);
-    refresh_permissions();
+    keeper_.save_copy();
+    clients_.retry_unknown_names();
     // The local address may have changed.
-    set_peers();
-    (void)listen_for_clients();
-    update_arbiter_key();
+    peers_->update_addresses();
+    listen_for_clients();
+    if (HostedGroup* hosted = groups_.find(keeper_.config().quorum_group))
+        arbiters_->set_key((*hosted)->arbiter_key());
     update_nodes_serving_all_groups();
+    if (!shutting_down_) follow_quorum_group();
+    const std::string problems = report_problems();
     const pb::Hosts hosts = host_reports_->current_reports();
-    const std::string ledger_damage = describe_ledger_damage();
+    const std::string ledger_damage = groups_.describe_ledger_damage();
     StatusKeys keys;
     for (auto& [name, group] : groups_) {
-        (*group)->set_config_problem(config_problem());
+        (*group)->set_config_problem(problems);
         (*group)->set_ledger_damage(ledger_damage);
         (*group)->set_hosts(hosts);
-        (*group)->set_session_count(server_->sessions());
+        (*group)->set_session_count(clients_.server().sessions());
         keys.merge((*group)->keys());
     }
     keys["pid"] = static_cast<uint32_t>(getpid());
     keys["version"] = std::string(software_version());
-    keys["config_problem"] = config_problem();
+    keys["config_problem"] = problems;
     if (quorum_device_.registered || !quorum_device_.problem.empty()) {
         keys["device.cast"] = static_cast<uint8_t>(quorum_device_.has_voted_yes);
         keys["device.counted"] = static_cast<uint8_t>(quorum_device_.is_counted);
@@ -410,7 +482,7 @@ void Daemon::run_periodic_tasks() {
 }
 
 void Daemon::leave_all_groups(std::function<void()> done) {
-    auto remaining = std::make_shared<size_t>(groups_.size() + 1);
+    auto remaining = std::make_shared<size_t>(std::ranges::distance(groups_) + 1);
     auto on_group_left = [remaining, done = std::move(done)] {
         if (--*remaining == 0) done();
     };

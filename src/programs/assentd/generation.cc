@@ -21,28 +21,34 @@ bool may_exist(const std::string& path) {
 
 }  // namespace
 
-void advance_generation(ledger::Env& env, const std::string& group_directory, uint32_t generation) {
+void advance_generation(ledger::Env& env, const std::string& group_directory,
+                        std::optional<uint32_t> generation) {
     const std::string path = group_directory + ".generation";
-    uint32_t recorded = 0;
-    if (generation && may_exist(path) && !(std::ifstream(path) >> recorded))
-        throw Failure(
-            fmt::format("cannot read {}. Check the disk. If the file is damaged, delete it, "
-                        "and this node fetches the group from the others",
-                        path));
-    if (recorded >= generation) return;
     const auto check = [&group_directory](const Result<void>& result) {
         if (!result)
-            throw Failure(fmt::format("cannot set aside {}: {}. Check the disk", group_directory,
+            throw Failure(fmt::format("cannot prepare {}: {}. Check the disk", group_directory,
                                       result.error()));
     };
-    const std::string parent = std::filesystem::path(group_directory).parent_path();
-    if (may_exist(group_directory)) {
+    // The number is stored twice, because a flipped bit must not make the data seem removed.
+    const auto record = [&](int64_t value) {
+        check(ledger::replace_file_durably(env, path, fmt::format("{0} {0}\n", value)));
+    };
+    constexpr int64_t kUnknown = -1;
+    if (!generation) return may_exist(group_directory) ? void() : record(kUnknown);
+    int64_t recorded = 0, repeated = 0;
+    if (may_exist(path) && !(std::ifstream(path) >> recorded >> repeated && recorded == repeated))
+        throw Failure(
+            fmt::format("{0} is unreadable or damaged. Check the disk, and run: echo {1} "
+                        "{1} >{0}",
+                        path, *generation));
+    if (recorded >= *generation) return;
+    if (recorded != kUnknown && may_exist(group_directory)) {
         const std::string target = fmt::format("{}.removed-{}", group_directory, wall_now_ms());
         check(env.rename(group_directory, target));
         ASSENT_NOTICE("kept the data of a removed group as {}", target);
+        check(env.sync_dir(std::filesystem::path(group_directory).parent_path()));
     }
-    check(env.sync_dir(parent));
-    check(ledger::replace_file_durably(env, path, fmt::format("{}\n", generation)));
+    record(*generation);
 }
 
 }  // namespace assent

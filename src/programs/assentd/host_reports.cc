@@ -1,25 +1,24 @@
 #include "programs/assentd/host_reports.h"
 
+#include <sys/stat.h>
+
 #include <algorithm>
-#include <cstdlib>
-#include <fstream>
-#include <sstream>
+#include <csignal>
 
 #include "base/clock.h"
 #include "base/crc32c.h"
 #include "base/failure.h"
 #include "base/version.h"
 #include "corosync/cmap_adapter.h"
-#include "corosync/conf_file.h"
-#include "corosync/settings.h"
+#include "settings/document.h"
+#include "settings/keys.h"
 
 namespace assent {
 
 namespace {
 
 constexpr size_t kMaxVersionLength = 64;
-// The sections whose digests are stored in pb::Host::config_digests, in this order.
-const char* const kSections[] = {"totem", "nodelist", "quorum", "assent"};
+// pb::Host::config_digests covers three sections of corosync.conf, and assent.conf.
 constexpr int kSectionCount = 4;
 
 // Returns a checksum of the parsed keys and values, so whitespace and comments do not affect it.
@@ -29,13 +28,19 @@ uint32_t digest(const Section& section) {
     return sum;
 }
 
-// Removes the differences that are allowed between nodes: per-node keys and list separators. Only
-// the 'assent' section has such keys.
-Section without_per_node_differences(Section section) {
-    std::erase_if(section, [](const auto& item) {
-        return item.first == "listen" || item.first.ends_with(".priority");
-    });
-    return normalized_settings(std::move(section));
+// Returns nothing unless the agent is running and has inspected the host recently. The file is in
+// memory, so reading it does not block.
+std::optional<pb::HostInspection> read_inspection() {
+    constexpr int64_t kMaxAgeSeconds = 60;
+    pb::HostInspection inspection;
+    struct stat status {};
+    if (::stat(settings::kInspectionPath, &status) != 0 ||
+        std::abs(wall_now_ms() / 1000 - status.st_mtime) > kMaxAgeSeconds)
+        return std::nullopt;
+    const Result<bool> read = settings::read_sealed_file(settings::kInspectionPath, inspection);
+    if (!read || !*read || (::kill(pid_t(inspection.agent_pid()), 0) != 0 && errno == ESRCH))
+        return std::nullopt;
+    return inspection;
 }
 
 // Returns false only if `node` is definitely not in the file. An entry whose ID corosync generates
@@ -57,15 +62,26 @@ void carry_over_statuses(pb::Host& previous, pb::Host& current) {
 
 }  // namespace
 
+bool FileWatch::take_change() {
+    struct stat status {};
+    ::stat(path_.c_str(), &status);  // All fields stay zero if the file is missing.
+    const std::array<int64_t, 4> metadata{int64_t(status.st_ino), status.st_size,
+                                          status.st_ctim.tv_sec, status.st_ctim.tv_nsec};
+    return std::exchange(last_seen_, metadata) != metadata;
+}
+
 HostReports::HostReports(NodeId self, std::string conf, std::string assent_conf, SendFn send)
-    : conf_(std::move(conf)), assent_conf_(std::move(assent_conf)), send_(std::move(send)) {
+    : conf_(std::move(conf)), assent_conf_(std::move(assent_conf)), send_(std::move(send)),
+      run_(uint64_t(wall_now_ms()) << 20 ^ uint64_t(raw_now_us())) {
     local_report_.set_node(self.value);
     local_report_.set_version(software_version());
 }
 
-void HostReports::refresh(std::vector<pb::GroupReport> groups) {
-    const bool changed = reload_digests();
-    if (!changed && groups.empty()) return;
+void HostReports::refresh(std::vector<pb::GroupReport> groups, pb::HostState state) {
+    reload_digests();
+    state.set_run(run_);
+    if (auto inspection = read_inspection()) *state.mutable_inspection() = std::move(*inspection);
+    local_report_.set_state(state.SerializeAsString());
     pb::Host previous = local_report_;
     local_report_.clear_groups();
     for (pb::GroupReport& report : groups) *local_report_.add_groups() = std::move(report);
@@ -79,28 +95,22 @@ void HostReports::send_report(NodeId to) {
     local_report_.clear_wall_ms();
 }
 
-// Recomputes the digests if a configuration file has changed. Returns true if it recomputed them.
-bool HostReports::reload_digests() {
+void HostReports::reload_digests() try {
     const bool conf_changed = conf_watch_.take_change();
-    if (!assent_conf_watch_.take_change() && !conf_changed) return false;
+    if (!assent_conf_watch_.take_change() && !conf_changed) return;
     local_report_.clear_config_digests();
     is_in_conf_file_ = true;
-    std::ifstream file(conf_);
-    std::stringstream text;
-    if (file) text << file.rdbuf();
-    try {
-        if (file) {
-            const Section keys = parse_corosync_conf(text.str());
-            is_in_conf_file_ = might_contain_node(keys, NodeId(local_report_.node()));
-            const Section settings = read_assent_conf(assent_conf_);
-            for (const std::string name : kSections)
-                local_report_.add_config_digests(digest(without_per_node_differences(
-                    name == "assent" && !settings.empty() ? settings : section_of(keys, name))));
-        }
-    } catch (const Failure&) {
-        // Ignore the error, because `assentctl check` on this host reports it.
-    }
-    return true;
+    const Section keys = parse_corosync_conf(read_conf_text(conf_));
+    if (keys.empty()) return;
+    is_in_conf_file_ = might_contain_node(keys, NodeId(local_report_.node()));
+    const Section file = read_assent_conf(assent_conf_);
+    for (const char* name : {"totem", "nodelist", "quorum"})
+        local_report_.add_config_digests(digest(section_of(keys, name)));
+    // These are the only keys in assent.conf that must be equal on all nodes.
+    const settings::Values values(file);
+    local_report_.add_config_digests(digest({{values.text("port"), values.text("tls")}}));
+} catch (const Failure&) {
+    // Ignore the error, because `assentctl check` on this host reports it.
 }
 
 void HostReports::on_connections(const std::vector<NodeId>& up) {
@@ -125,12 +135,15 @@ void HostReports::on_report(NodeId from, const std::string& bytes) {
     peer_reports_[from] = std::move(host);
 }
 
-pb::Hosts HostReports::current_reports() const {
+pb::Hosts HostReports::current_reports(bool lists_missing) const {
     pb::Hosts hosts;
     *hosts.add_hosts() = local_report_;
     for (const NodeId node : connected_) {
         const auto received = peer_reports_.find(node);
-        if (received != peer_reports_.end()) *hosts.add_hosts() = received->second;
+        if (received != peer_reports_.end())
+            *hosts.add_hosts() = received->second;
+        else if (lists_missing)
+            hosts.add_hosts();
     }
     return hosts;
 }

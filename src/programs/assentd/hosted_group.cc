@@ -24,6 +24,7 @@
 #include "core/invariants.h"
 #include "programs/assentd/arbiter_connections.h"
 #include "programs/assentd/quarantine.h"
+#include "programs/assentd/settings_store.h"
 #include "ledger/advice.h"
 #include "ledger/watermark.h"
 
@@ -50,8 +51,9 @@ uint64_t hash_secret(uint64_t secret) {
     return sum[0];
 }
 
-std::unique_ptr<Application> open_application([[maybe_unused]] const std::string& store,
+std::unique_ptr<Application> open_application(ledger::Env& env, const std::string& store,
                                               const HostedGroupOptions& options) {
+    if (options.holds_settings) return open_settings_store(env, store);
 #ifdef ASSENT_WITH_ROCKSDB
     kv::KvOptions kv_options;
     kv_options.dir = store;
@@ -88,11 +90,11 @@ std::shared_ptr<ledger::WatermarkPage> open_watermark(const HostedGroupOptions& 
 std::unique_ptr<Application> open_or_replace_store(ledger::Env& env, const std::string& store,
                                                    const HostedGroupOptions& options) {
     try {
-        return open_application(store, options);
+        return open_application(env, store, options);
     } catch (const DamagedStore& error) {
         quarantine_store(env, options.state_dir, store, error.damage());
     }
-    return open_application(store, options);
+    return open_application(env, store, options);
 }
 
 // Throws Failure if the application's store has applied entries beyond the end of the ledger.
@@ -196,7 +198,8 @@ HostedGroup::HostedGroup(Loop& loop, ledger::Env& env, const HostedGroupOptions&
     }
     core.random_seed = random_u64();
     core.auto_accept = !options_.attached;
-    core.application_version = options_.attached ? 0 : uint32_t(kv::kFormat);
+    core.application_version =
+        options_.attached || options_.holds_settings ? 0 : uint32_t(kv::kFormat);
     core.quarantined = !quarantine_directories_.empty();
     group_options_.retirement = load_retirement_record(options_.state_dir);
     core.awaits_restore = group_options_.retirement.is_pending();

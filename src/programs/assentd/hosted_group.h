@@ -28,6 +28,8 @@ struct HostedGroupOptions {
     std::string watermark_file;
     // True if the application is a separate process.
     bool attached = false;
+    // True if the built-in application is that of the cluster's settings instead of kv.
+    bool holds_settings = false;
     bool replicate_by_cpg = false;
     // The user that the attached application runs as. If empty, it is the daemon's user.
     std::string user;

@@ -2,17 +2,17 @@ noinst_LIBRARIES += src/programs/assentd/libassent_daemon.a
 src_programs_assentd_libassent_daemon_a_CPPFLAGS = $(AM_CPPFLAGS) $(QB_CFLAGS) $(PROTOBUF_CFLAGS)
 daemon_sources = \
 	src/programs/assentd/arbiter_connections.cc src/programs/assentd/arbiter_connections.h \
-	src/programs/assentd/conf_check.cc src/programs/assentd/conf_check.h \
 	src/programs/assentd/daemon.cc src/programs/assentd/daemon.h \
-	src/programs/assentd/daemon_clients.cc \
-	src/programs/assentd/daemon_config.cc \
-	src/programs/assentd/daemon_groups.cc \
+	src/programs/assentd/client_service.cc src/programs/assentd/client_service.h \
+	src/programs/assentd/group_set.cc src/programs/assentd/group_set.h \
+	src/programs/assentd/peer_network.cc src/programs/assentd/peer_network.h \
+	src/programs/assentd/settings_keeper.cc src/programs/assentd/settings_keeper.h \
+	src/programs/assentd/settings_store.cc src/programs/assentd/settings_store.h \
 	src/programs/assentd/guard.cc src/programs/assentd/guard.h \
 	src/programs/assentd/hosted_group.cc src/programs/assentd/hosted_group.h \
 	src/programs/assentd/host_reports.cc src/programs/assentd/host_reports.h \
 	src/programs/assentd/generation.cc src/programs/assentd/generation.h \
 	src/programs/assentd/ledger_repairs.cc src/programs/assentd/ledger_repairs.h \
-	src/programs/assentd/lost_settings.cc src/programs/assentd/lost_settings.h \
 	src/programs/assentd/memfd_lease_page.cc src/programs/assentd/memfd_lease_page.h \
 	src/programs/assentd/memfd_progress_page.cc src/programs/assentd/memfd_progress_page.h \
 	src/programs/assentd/processes.cc src/programs/assentd/processes.h \
@@ -36,7 +36,7 @@ src_programs_assentd_assentd_LDADD = \
 	src/app/libassent_app.a \
 	$(kv_library) \
 	src/net/libassent_net.a src/net/libassent_channel.la \
-	src/corosync/libassent_corosync.a src/corosync/libassent_cmap.a \
+	src/corosync/libassent_corosync.a src/corosync/libassent_cmap.a $(settings_library) \
 	src/repair/libassent_repair.a src/ledger/libassent_ledger.a \
 	src/wire/libassent_wire.a \
 	$(invariants) \

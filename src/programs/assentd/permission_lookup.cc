@@ -1,13 +1,27 @@
 #include "programs/assentd/permission_lookup.h"
 
+#include <fmt/format.h>
+
 #include <atomic>
 #include <exception>
 #include <utility>
 
 #include "base/detached_thread.h"
-#include "programs/assentd/conf_check.h"
+#include "base/users.h"
 
 namespace assent {
+
+static std::vector<std::string> describe_unknown_users(const std::vector<GroupConfig>& groups) {
+    std::vector<std::string> warnings;
+    for (const GroupConfig& group : groups) {
+        if (group.user.empty() || uid_of(group.user)) continue;
+        warnings.push_back(
+            fmt::format("{}.user: the user {} does not exist on this host. Until it is "
+                        "created, only root can attach an application",
+                        group.name, group.user));
+    }
+    return warnings;
+}
 
 ResolvedPermissions::ResolvedPermissions(const std::vector<GroupConfig>& groups)
     : unknown_names(describe_unknown_users(groups)), permissions(groups, unknown_names) {}

@@ -45,12 +45,7 @@ GroupPermissions::GroupPermissions(const GroupConfig& group, std::vector<std::st
     built_in_admins.gids = {gid_of("assent").value_or(::getegid())};
     grants_.push_back(std::move(built_in_admins));
     grants_.push_back(resolve_grant(Permission::admin, group.admin, warnings));
-    // Unless `read` or `write` is configured, every remote client that is allowed to connect has
-    // write permission.
-    const std::vector<std::string> any_key{std::string(kKeyPrefix) + "*"};
-    const bool has_explicit_access = !group.read.empty() || !group.write.empty();
-    grants_.push_back(
-        resolve_grant(Permission::write, has_explicit_access ? group.write : any_key, warnings));
+    grants_.push_back(resolve_grant(Permission::write, group.write, warnings));
     if (group.application == ApplicationKind::attached && !group.user.empty()) {
         std::vector<std::string> duplicate_warnings;
         grants_.push_back(resolve_grant(Permission::write, {group.user}, duplicate_warnings));
@@ -88,7 +83,8 @@ GroupPermissions::Grant GroupPermissions::resolve_grant(Permission permission,
 bool GroupPermissions::matches(const Grant& grant, const net::SessionInfo& session) {
     if (grant.matches_all) return true;
     if (!session.local)
-        return contains(grant.identities, "*") || contains(grant.identities, session.identity);
+        return contains(grant.identities, "*") ||
+               contains(grant.identities, net::get_principal(session.identity));
     return contains(grant.uids, session.uid) ||
            std::any_of(session.groups.begin(), session.groups.end(),
                        [&](gid_t group) { return contains(grant.gids, group); });
@@ -112,12 +108,22 @@ Permissions::Permissions(const std::vector<GroupConfig>& groups,
         groups_.emplace(group.name, GroupPermissions(group, warnings));
 }
 
+Permission Permissions::permission_of(const net::SessionInfo& session,
+                                      const std::string& group) const {
+    const auto found = groups_.find(group);
+    if (found == groups_.end()) return Permission::none;
+    const Permission permission = found->second.permission_of(session);
+    // The health of the settings concerns every client, unlike their contents.
+    if (permission != Permission::none || group != kSettingsGroup) return permission;
+    return std::min(highest_permission_of(session), Permission::status);
+}
+
 std::map<std::string, Permission> Permissions::permissions_by_group(
     const net::SessionInfo& session) const {
     std::map<std::string, Permission> by_group;
     for (const auto& [group, permissions] : groups_) {
         if (const Permission permission = permissions.permission_of(session);
-            permission != Permission::none)
+            permission != Permission::none && group != kSettingsGroup)
             by_group[group] = permission;
     }
     return by_group;
@@ -146,27 +152,21 @@ bool Permissions::is_reduced_by(const Permissions& updated, const net::SessionIn
     });
 }
 
-bool update_permission_settings(std::vector<GroupConfig>& groups,
-                                const std::vector<GroupConfig>& updated) {
-    const std::vector<GroupConfig> previous = groups;
-    for (GroupConfig& group : groups) {
-        const auto match =
-            std::find_if(updated.begin(), updated.end(), [&](const GroupConfig& candidate) {
-                return candidate.name == group.name;
-            });
-        if (match != updated.end())
-            std::tie(group.status, group.read, group.write, group.admin) =
-                std::tie(match->status, match->read, match->write, match->admin);
-    }
-    return groups != previous;
+std::vector<GroupConfig> list_grants(const DaemonConfig& config) {
+    std::vector<GroupConfig> groups = config.groups;
+    groups.push_back({kSettingsGroup, ApplicationKind::settings});
+    for (GroupConfig& group : groups)
+        group.admin.insert(group.admin.end(), config.admins.begin(), config.admins.end());
+    return groups;
 }
 
 std::string describe_missing_permission(const net::SessionInfo& session, Permission needed,
                                         const std::string& group) {
     return fmt::format(
-        "{0} lacks the permission '{1}' in group {2}. Grant it with assent.{2}.{1} in the "
-        "settings; see assent.conf(5)",
-        session.peer_description, permission_name(needed), group);
+        "{} lacks the permission '{}' in group {}. Grant it with the setting {}; see "
+        "assent.conf(5)",
+        session.peer_description, permission_name(needed), group,
+        group == kSettingsGroup ? "admins" : group + "." + permission_name(needed));
 }
 
 }  // namespace assent

@@ -9,7 +9,7 @@
 #include <string>
 #include <vector>
 
-#include "corosync/config.h"
+#include "settings/config.h"
 #include "net/client_server.h"
 #include "proto/client.pb.h"
 
@@ -58,10 +58,7 @@ class Permissions {
     Permissions() = default;
     Permissions(const std::vector<GroupConfig>& groups, std::vector<std::string>& warnings);
 
-    Permission permission_of(const net::SessionInfo& session, const std::string& group) const {
-        const auto found = groups_.find(group);
-        return found == groups_.end() ? Permission::none : found->second.permission_of(session);
-    }
+    Permission permission_of(const net::SessionInfo& session, const std::string& group) const;
     // Admits only the built-in administrators to a new group, whose names are not resolved yet.
     // There must already be a group.
     void reset_group(const std::string& group);
@@ -76,10 +73,8 @@ class Permissions {
     std::map<std::string, GroupPermissions> groups_;
 };
 
-// Copies the permission settings from `updated` to the groups of the same name in `groups`. Returns
-// true if anything changed.
-bool update_permission_settings(std::vector<GroupConfig>& groups,
-                                const std::vector<GroupConfig>& updated);
+// Returns all groups, including that of the settings, with `admins` among their administrators.
+std::vector<GroupConfig> list_grants(const DaemonConfig& config);
 // Returns the error message for a session that lacks the `needed` permission.
 std::string describe_missing_permission(const net::SessionInfo& session, Permission needed,
                                         const std::string& group);

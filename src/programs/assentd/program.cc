@@ -20,10 +20,9 @@
 #include "base/log.h"
 #include "base/version.h"
 #include "corosync/cmap_adapter.h"
-#include "corosync/conf_file.h"
-#include "programs/assentd/conf_check.h"
 #include "programs/assentd/daemon.h"
 #include "programs/assentd/permission_lookup.h"
+#include "settings/keys.h"
 
 namespace assent {
 namespace {
@@ -35,8 +34,6 @@ struct Arguments {
     bool test = false;
     bool remove_keys = false;
     int watchdog_seconds = 15;
-    // True if -c was given, in which case the file might not be the one that corosync reads.
-    bool has_conf_option = false;
 };
 
 constexpr unsigned kCorosyncTimeoutSeconds = 5;
@@ -90,10 +87,9 @@ Arguments parse_arguments(int argc, char** argv) {
     };
     app.add_flag("-f,--foreground", arguments.foreground,
                  "stay in the foreground and also log to standard error");
-    app.add_flag("-t,--test", arguments.test,
-                 "validate the settings against corosync and the state directory, then exit");
-    const CLI::Option* conf = add_option("-c,--conf", "FILE", arguments.daemon.conf,
-                                         "the corosync.conf file to test with -t");
+    app.add_flag("-t,--test", arguments.test, "validate the settings, then exit");
+    add_option("-c,--conf", "FILE", arguments.daemon.conf,
+               "the path of corosync's configuration file");
     add_option("--assent-conf", "FILE", arguments.daemon.assent_conf,
                "the path of assent's own configuration file");
     add_option("--state-dir", "DIR", arguments.daemon.state_dir,
@@ -112,79 +108,28 @@ Arguments parse_arguments(int argc, char** argv) {
     } catch (const CLI::ParseError& error) {
         throw Failure(fmt::format("{}; see assentd --help", error.what()), kExitUsage);
     }
-    arguments.has_conf_option = conf->count() > 0;
     arguments.watchdog_seconds = parse_watchdog_seconds(watchdog);
     arguments.log_level = parse_log_level(level);
     return arguments;
 }
 
-// Compares the file with the running corosync, which may still have keys that were removed from the
-// file. Throws Failure if assentd could not start with corosync's keys.
-void check_running_corosync(const std::string& path, const Section& file) {
-    // corosync's library blocks indefinitely if corosync hangs. Exiting from the signal handler is
-    // safe, because all other checks have already passed.
-    signal(SIGALRM, [](int) {
-        static const char text[] =
-            "assentd: corosync is not responding, so only the file was tested\n";
-        _exit(write(STDERR_FILENO, text, sizeof text - 1) < 0 ? 1 : 0);
-    });
-    alarm(kCorosyncTimeoutSeconds);
-    Result<Section> running = read_running_section();
-    alarm(0);
-    // If corosync is not running, it will read the file when it starts.
-    if (!running) return;
-    for (const std::string& warning : check_stale_keys(file, *running))
-        print_error("assentd: {}\n", warning);
-    if (has_unloaded_changes(file, *running))
-        print_error("assentd: corosync has not loaded the current {}. Run: corosync-cfgtool -R\n",
-                    path);
-    try {
-        parse_config(*running);
-    } catch (const Failure& failure) {
-        throw Failure(
-            fmt::format("assentd cannot start with the settings that corosync has loaded: {}",
-                        failure.what()),
-            failure.exit_code());
-    }
-}
-
-int test_configuration(const Arguments& arguments) {
-    const std::string& path = arguments.daemon.conf;
-    const Section in_corosync_conf = read_corosync_conf(path);
-    const Section in_assent_conf = read_assent_conf(arguments.daemon.assent_conf);
-    const bool uses_assent_conf = !in_assent_conf.empty();
-    const Section& file = uses_assent_conf ? in_assent_conf : in_corosync_conf;
-    const std::string& source = uses_assent_conf ? arguments.daemon.assent_conf : path;
-    const DaemonConfig config = parse_config(file, source);
-    require_no_conflict(in_assent_conf, arguments.daemon.assent_conf, in_corosync_conf);
-    if (const std::string lost =
-            describe_lost_settings(file, read_stored_state(arguments.daemon.state_dir));
-        !lost.empty())
-        throw Failure(lost, kExitConfig);
-    for (const std::string& warning : config.warnings)
+int test_configuration(const DaemonOptions& options) {
+    const NodeSettings settings = read_node_settings(options);
+    refuse_obsolete_section(options, settings);
+    const DaemonConfig& config = settings.config;
+    for (const std::string& warning : ResolvedPermissions(list_grants(config)).unknown_names)
         print_error("assentd: warning: {}\n", warning);
-    std::vector<std::string> warnings = ResolvedPermissions(config.groups).unknown_names;
-    const auto check_key_file = [](const std::string& keys) {
-        const auto read = net::read_keys(keys);
-        return read ? "" : read.error();
-    };
-    if (config.client_port && !config.client_keys.empty())
-        warnings.push_back(check_key_file(config.client_keys));
-    for (const std::string& warning : warnings)
-        if (!warning.empty()) print_error("assentd: warning: {}\n", warning);
-    const Section totem = read_corosync_conf(path, "totem");
+    const Section keys = parse_corosync_conf(read_conf_text(options.conf), options.conf);
     // A file without a totem section is only a fragment, so its encryption cannot be checked.
+    const Section totem = section_of(keys, "totem");
     std::string problem =
         totem.empty() ? "" : describe_encryption_problem(config, is_encryption_enabled(totem));
-    if (problem.empty() && !config.tls_keys.empty()) problem = check_key_file(config.tls_keys);
-    if (!problem.empty() &&
-        !is_unconfigured(parse_nodelist(read_corosync_conf(path, "nodelist")).nodes))
+    if (!config.tls_keys.empty())
+        if (const auto read = net::read_keys(config.tls_keys); !read) problem = read.error();
+    if (!problem.empty() && !is_unconfigured(parse_nodelist(section_of(keys, "nodelist")).nodes))
         throw Failure(problem, kExitConfig);
-    if (!arguments.has_conf_option && !uses_assent_conf) check_running_corosync(path, file);
-    std::string groups;
-    for (const GroupConfig& group : config.groups)
-        groups += (groups.empty() ? " " : ",") + group.name;
-    fmt::print("{}: the 'assent' section is valid; groups:{}\n", source, groups);
+    fmt::print("{} is valid; groups: {}\n", options.assent_conf,
+               settings::Values(settings.values).text("groups"));
     return 0;
 }
 
@@ -202,7 +147,7 @@ void check_address_space() {
 
 int run(int argc, char** argv) {
     Arguments arguments = parse_arguments(argc, argv);
-    if (arguments.test) return test_configuration(arguments);
+    if (arguments.test) return test_configuration(arguments.daemon);
     if (arguments.remove_keys) {
         alarm(kCorosyncTimeoutSeconds);
         remove_stale_status_keys(0);
@@ -217,8 +162,8 @@ int run(int argc, char** argv) {
     // Ignore SIGHUP until Daemon::run() installs the reload handler.
     signal(SIGHUP, SIG_IGN);
     // Use absolute paths, because daemon() changes the working directory.
-    for (std::string* path :
-         {&arguments.daemon.state_dir, &arguments.daemon.run_dir, &arguments.daemon.assent_conf})
+    for (std::string* path : {&arguments.daemon.state_dir, &arguments.daemon.run_dir,
+                              &arguments.daemon.assent_conf, &arguments.daemon.conf})
         *path = std::filesystem::absolute(*path);
     if (!arguments.foreground && daemon(0, 0) != 0) {
         throw Failure(fmt::format("cannot run in the background: {}", std::strerror(errno)));

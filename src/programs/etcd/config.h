@@ -1,4 +1,4 @@
-// The configuration file of assent-etcd. See assent-etcd(8).
+// The settings of assent-etcd. src/settings/keys.cc has their defaults. See assent-etcd(8).
 #pragma once
 
 #include <cstdint>
@@ -10,12 +10,11 @@
 #include "etcd/rpc/network.h"
 #include "etcd/store/validation.h"
 #include "programs/etcd/endpoint.h"
+#include "settings/syntax.h"
 
 namespace assent::etcd {
 
-inline constexpr char kDefaultConfigPath[] = "/etc/assent-etcd/assent-etcd.conf";
-
-// A [node ID] section, which describes how to learn that a node is powered off. Exactly one of
+// A fence section, which describes how to learn that a node is powered off. Exactly one of
 // `agent` and `pacemaker` is set.
 struct FenceConfig {
     uint32_t node = 0;
@@ -28,38 +27,25 @@ struct FenceConfig {
     std::string pacemaker;
 };
 
-// Each field except `fences` corresponds to the key with the same name in [assent-etcd].
+// Each field without a comment corresponds to the key with the same name.
 struct Config {
-    std::string group = "etcd";
-    std::string socket = "/run/assent/assentd.sock";
-    std::vector<std::string> other_daemons;
-    std::string other_daemons_key;
-    std::string directory = "/var/lib/assent-etcd/db";
-    // The timeout of JSON calls. Patroni waits for only a third of its retry_timeout.
-    int64_t timeout_ms = 1200;
-    int64_t grpc_timeout_ms = 7000;
-    int64_t quota_bytes = int64_t{2} << 30;
-    int64_t history_retention_s = 3600;
-    int64_t watch_progress_ms = 5000;
-    int64_t fence_delay_ms = 3000;
-    std::vector<std::string> leader_keys = {"*/leader"};
-    std::vector<Endpoint> listen = {*Endpoint::parse(kDefaultEndpoint)};
-    std::vector<std::string> local_users = {"root", "postgres"};
+    std::string group, socket, directory, other_daemons_key;
+    std::string tls_certificate, tls_key, tls_client_ca;
+    std::vector<std::string> other_daemons, leader_keys, local_users, tls_client_names, tls_urls;
+    std::vector<Endpoint> listen, tls_listen, metrics_listen;
     std::vector<Network> trusted_networks;
-    std::vector<Endpoint> metrics_listen;
-    int64_t max_request_bytes = int64_t(RequestLimits().max_bytes);
-    int64_t max_txn_ops = RequestLimits().max_txn_operations;
-    std::vector<Endpoint> tls_listen;
-    std::string tls_certificate;
-    std::string tls_key;
-    std::string tls_client_ca;
-    std::vector<std::string> tls_client_names;
-    std::vector<std::string> tls_urls;
+    int64_t timeout_ms = 0, grpc_timeout_ms = 0, watch_progress_ms = 0, fence_delay_ms = 0;
+    int64_t quota_bytes = 0, history_retention_s = 0, max_request_bytes = 0, max_txn_ops = 0;
+    // The sections below "fence".
     std::vector<FenceConfig> fences;
+    // True if the settings come from the cluster, whose changes of the access rules then apply.
+    bool follows_cluster = false;
 };
 
-// Both functions validate the configuration, and throw Failure with the exit code kExitConfig.
-Config parse_config(std::string_view text);
-Config read_config(const std::string& path);
+// Converts settings that are valid according to settings::validate_settings().
+Config convert_settings(const Section& settings);
+// Converts the settings, and checks that they are consistent and suit this host. Throws Failure
+// with the exit code kExitConfig, whose message names `source`.
+Config check_settings(const Section& settings, const std::string& source);
 
 }  // namespace assent::etcd

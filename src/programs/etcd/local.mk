@@ -27,24 +27,21 @@ src_programs_etcd_assent_etcd_LDADD = \
 	src/etcd/http/libetcd_http.a \
 	src/etcd/disk/libetcd_disk.a \
 	src/etcd/store/libetcd_store.a \
-	$(etcd_base_libs) src/libassent/libassent.la $(MALLOC_LIBS)
+	$(etcd_base_libs) $(local_settings_libs) src/libassent/libassent.la $(MALLOC_LIBS)
 
-EXTRA_DIST += init/assent-etcd.conf init/assent-etcd.service.in init/assent-etcd.sysusers \
+EXTRA_DIST += init/assent-etcd.service.in init/assent-etcd.sysusers \
 	debian/assent-etcd.docs debian/assent-etcd.install \
 	debian/assent-etcd.lintian-overrides debian/assent-etcd.postinst debian/assent-etcd.postrm
 CLEANFILES += init/assent-etcd.service
 
-etcd_config_file = $(DESTDIR)$(sysconfdir)/assent-etcd/assent-etcd.conf
 etcd_sysusers_file = $(DESTDIR)$(prefix)/lib/sysusers.d/assent-etcd.conf
 
 install-etcd:
 	$(MKDIR_P) '$(DESTDIR)$(sysconfdir)/assent-etcd'
-	test -e '$(etcd_config_file)' || \
-	    $(INSTALL_DATA) $(top_srcdir)/init/assent-etcd.conf '$(etcd_config_file)'
 if WITH_SYSTEMD
 	$(MKDIR_P) '$(DESTDIR)$(prefix)/lib/sysusers.d'
 	$(INSTALL_DATA) $(top_srcdir)/init/assent-etcd.sysusers '$(etcd_sysusers_file)'
 endif
 
 uninstall-etcd:
-	rm -f '$(etcd_config_file)' '$(etcd_sysusers_file)'
+	rm -f '$(etcd_sysusers_file)'

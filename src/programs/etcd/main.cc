@@ -7,18 +7,23 @@
 #include <cstdio>
 #include <iostream>
 
+#include "admin/local_settings.h"
 #include "base/descriptors.h"
 #include "base/failure.h"
 #include "base/log.h"
+#include "base/service_manager.h"
 #include "base/version.h"
 #include "programs/etcd/migration.h"
 #include "programs/etcd/serve.h"
+#include "settings/document.h"
+#include "settings/keys.h"
 
 namespace assent::etcd {
 namespace {
 
 struct Arguments {
-    std::string config_path = kDefaultConfigPath;
+    // If not empty, this file provides all settings.
+    std::string config_path;
     bool is_test = false;
     bool is_verbose = false;
     // The subcommand, or empty to run the server.
@@ -81,7 +86,7 @@ Arguments parse_arguments(int argc, char** argv) {
     app.set_version_flag("-V,--version", fmt::format("assent-etcd {}", software_version()),
                          "print the version");
     app.add_option("-c,--config", arguments.config_path,
-                   fmt::format("the configuration file ({})", kDefaultConfigPath))
+                   "take all settings from this file instead of assent.conf and the cluster")
         ->type_name("FILE");
     app.add_flag("-t,--test", arguments.is_test, "check the configuration and exit");
     app.add_flag("-v,--verbose", arguments.is_verbose, "also log connections that fail");
@@ -110,9 +115,39 @@ std::string read_password(const std::string& user) {
     return password;
 }
 
+Config read_config(const Arguments& arguments) {
+    constexpr char kObsoletePath[] = "/etc/assent-etcd/assent-etcd.conf";
+    if (const std::string& path = arguments.config_path; !path.empty()) {
+        if (::access(path.c_str(), F_OK) != 0)
+            throw Failure(fmt::format("cannot read {}: {}", path, std::strerror(errno)),
+                          kExitConfig);
+        return check_settings(read_assent_conf(path), path);
+    }
+    if (::access(kObsoletePath, F_OK) == 0)
+        throw Failure(fmt::format("{} is no longer read. Move its settings as assent-etcd(8) "
+                                  "describes, and delete the file",
+                                  kObsoletePath),
+                      kExitConfig);
+    const Section file = read_assent_conf(kAssentConfPath);
+    settings::validate_settings(file, kAssentConfPath);
+    const auto report_delay = [&arguments](const std::string& text) {
+        if (arguments.is_test || !arguments.command.empty()) throw Failure(text, EX_UNAVAILABLE);
+        ASSENT_NOTICE("{}", text);
+        // A node that is not ready must not delay the boot of the host.
+        notify_service_manager("READY=1");
+    };
+    Config config =
+        check_settings(admin::wait_for_program_settings(
+                           file, convert_settings(settings::select_host_settings(file)).socket,
+                           report_delay),
+                       fmt::format("{} or the cluster's settings", kAssentConfPath));
+    config.follows_cluster = true;
+    return config;
+}
+
 void run_client_command(Arguments arguments) {
     if (arguments.local.url.empty()) {
-        const Config config = read_config(arguments.config_path);
+        const Config config = read_config(arguments);
         if (config.listen.empty())
             throw Failure("listen has no address; specify the URL of assent-etcd with --local",
                           EX_USAGE);
@@ -132,20 +167,19 @@ void run_client_command(Arguments arguments) {
 
 void run_server(const Arguments& arguments) {
     std::vector<Fd> inherited_sockets = take_inherited_sockets();
-    const Config config = read_config(arguments.config_path);
     raise_descriptor_limit();
     log_open({.name = "assent-etcd",
               .foreground = true,
               .level = arguments.is_verbose ? LOG_DEBUG : LOG_INFO});
-    serve(config, std::move(inherited_sockets));
+    serve(read_config(arguments), std::move(inherited_sockets));
 }
 
 void run_command(const Arguments& arguments) {
     if (!arguments.command.empty()) {
         run_client_command(arguments);
     } else if (arguments.is_test) {
-        check_referenced_files(read_config(arguments.config_path));
-        fmt::print("{} is valid\n", arguments.config_path);
+        check_referenced_files(read_config(arguments));
+        fmt::print("the settings are valid\n");
     } else {
         run_server(arguments);
     }

@@ -6,6 +6,7 @@
 #include <future>
 #include <list>
 
+#include "admin/local_settings.h"
 #include "base/log.h"
 #include "base/service_manager.h"
 #include "base/users.h"
@@ -14,6 +15,7 @@
 #include "etcd/http/server.h"
 #include "programs/etcd/client_urls.h"
 #include "programs/etcd/fencer.h"
+#include "settings/document.h"
 
 namespace assent::etcd {
 namespace {
@@ -52,16 +54,26 @@ TlsFiles select_tls_files(const Config& config) {
     return files;
 }
 
-// Looks up the local users regularly, on `worker`, because a directory service can block.
-void keep_local_users_current(Loop& loop, Worker& worker, const Config& config,
-                              EtcdService& service) {
+// Reads the access rules and looks up their users regularly, on `worker`, because assentd and a
+// directory service can block.
+void keep_access_policy_current(Loop& loop, Worker& worker, const Config& config,
+                                EtcdService& service) {
     loop.timer_once(kReloadIntervalUs, [&] {
-        const auto uids = std::make_shared<std::set<uid_t>>();
-        worker.submit([&config, uids] { *uids = look_up_local_users(config); },
-                      [&, uids] {
-                          service.set_local_uids(std::move(*uids));
-                          keep_local_users_current(loop, worker, config, service);
-                      });
+        const auto policy = std::make_shared<std::optional<AccessPolicy>>();
+        worker.submit(
+            [&config, policy] {
+                if (!config.follows_cluster) {
+                    *policy = make_access_policy(config);
+                } else if (const auto local = admin::fetch_local_settings(config.socket);
+                           local && !local->is_provisional()) {
+                    *policy = make_access_policy(
+                        convert_settings(settings::get_values(local->settings())));
+                }
+            },
+            [&, policy] {
+                if (*policy) service.set_access_policy(std::move(**policy));
+                keep_access_policy_current(loop, worker, config, service);
+            });
     });
 }
 
@@ -176,7 +188,7 @@ void serve(const Config& config, std::vector<Fd> inherited_sockets) {
     const auto service =
         EtcdService::create(loop, *replica, *replica, options, make_access_policy(config));
     Worker user_worker(loop);
-    keep_local_users_current(loop, user_worker, config, *service);
+    keep_access_policy_current(loop, user_worker, config, *service);
     keep_urls_announced(loop, *replica, config);
     Server server(loop, *service, tls_files, {options.limits, options.statistics});
     std::string addresses;

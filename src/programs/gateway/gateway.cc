@@ -10,7 +10,10 @@
 
 #include "base/files.h"
 #include "base/hex.h"
+#include "net/token_key.h"
 #include "programs/gateway/responses.h"
+#include "settings/document.h"
+#include "settings/keys.h"
 
 namespace assent::gateway {
 namespace {
@@ -30,11 +33,29 @@ std::string read_pem_file(const std::string& path) {
 }  // namespace
 
 Gateway::Gateway(const Settings& settings, lib::Reactor& reactor)
-    : timeout_(settings.timeout), keys_(settings.key_file), server_(make_server_options(settings)) {
+    : timeout_(settings.timeout), socket_(settings.socket), server_(make_server_options(settings)) {
     for (const std::string& group : settings.groups)
         groups_.try_emplace(group, reactor, settings.socket, group);
     reactor.add_without_source(server_.fd());
-    keys_.refresh();
+    adopt_keys(admin::fetch_local_settings(socket_));
+}
+
+void Gateway::adopt_keys(const Result<pb::LocalSettings>& local) {
+    key_problem_ = !local ? local.error()
+                   : local->accepts_keys()
+                       ? ""
+                       : "no quorum has confirmed this node's keys since assentd started";
+    if (!local) return;
+    std::vector<net::TlsKey> keys;
+    const Section values = settings::get_values(local->settings());
+    const auto names = settings::Values(values).list("assent-gateway.keys");
+    for (const pb::ClientKey& key : local->settings().keys()) {
+        if (std::ranges::count(names, key.name()))
+            keys.push_back({settings::format_identity(key), local->has_secrets()
+                                                                ? net::digest_secret(key.secret())
+                                                                : key.secret()});
+    }
+    keys_.replace(keys);
 }
 
 http::Server::Options Gateway::make_server_options(const Settings& settings) {
@@ -47,9 +68,6 @@ http::Server::Options Gateway::make_server_options(const Settings& settings) {
                 settings.listen),
             kExitConfig);
     }
-    if (const auto keys = net::read_keys(settings.key_file); !keys)
-        throw Failure(fmt::format("{}. See CREDENTIALS in assent-gateway(8)", keys.error()),
-                      kExitConfig);
     return {.address = settings.listen,
             .port = settings.port,
             .certificate = read_pem_file(settings.certificate_file),
@@ -74,8 +92,12 @@ lib::Time Gateway::run() {
 
 const std::string& Gateway::maintain() {
     server_.close_expired_connections();
-    keys_.refresh();
-    return keys_.last_error();
+    if (key_fetch_.valid() &&
+        key_fetch_.wait_for(std::chrono::seconds(0)) == std::future_status::ready)
+        adopt_keys(key_fetch_.get());
+    if (!key_fetch_.valid())
+        key_fetch_ = std::async(std::launch::async, admin::fetch_local_settings, socket_);
+    return key_problem_;
 }
 
 bool Gateway::is_busy() const {
@@ -90,14 +112,16 @@ std::optional<std::string> Gateway::authenticate(const http::Request& request) c
         colon == std::string::npos)
         return std::nullopt;
     const std::string user = header.substr(kScheme.size(), colon - kScheme.size());
-    const std::optional<std::string> offered = decode_hex(header.substr(colon + 1));
+    const std::string offered =
+        net::digest_secret(decode_hex(header.substr(colon + 1)).value_or(""));
     const std::string* secret = keys_.secret_of(user);
-    const bool is_valid = secret && offered && secret->size() == offered->size() &&
-                          gnutls_memcmp(secret->data(), offered->data(), secret->size()) == 0;
+    const bool is_valid = secret && secret->size() == offered.size() &&
+                          gnutls_memcmp(secret->data(), offered.data(), secret->size()) == 0;
     return is_valid ? std::optional(user) : std::nullopt;
 }
 
 std::optional<http::Response> Gateway::screen(const http::Request& request) const {
+    if (!key_problem_.empty()) return make_refusal(503, "no key is accepted now: " + key_problem_);
     if (!authenticate(request))
         return make_refusal(
             401, "the request has no valid key. Add the header 'Authorization: Bearer NAME:KEY'");
@@ -120,8 +144,8 @@ void Gateway::handle(const std::shared_ptr<http::Exchange>& exchange) {
         const auto is_permitted = [this, user, generation = keys_.generation_of(user)] {
             return keys_.generation_of(user) == generation;
         };
-        return group.serve({exchange, path.substr(prefix.size()), user, is_permitted,
-                            lib::Clock::now() + timeout_});
+        return group.serve({exchange, path.substr(prefix.size()), net::get_principal(user),
+                            is_permitted, lib::Clock::now() + timeout_});
     }
     exchange->respond(make_refusal(
         404, fmt::format(

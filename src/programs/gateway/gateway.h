@@ -1,8 +1,10 @@
 // Authenticates HTTP requests and passes them to their groups. Not thread-safe.
 #pragma once
 
+#include <future>
 #include <map>
 
+#include "admin/local_settings.h"
 #include "net/key_file.h"
 #include "programs/gateway/group_service.h"
 
@@ -10,13 +12,12 @@ namespace assent::gateway {
 
 struct Settings {
     std::vector<std::string> groups;
-    std::string listen = "127.0.0.1";
-    uint16_t port = 5411;
+    std::string listen;
+    uint16_t port = 0;
     std::string socket = "/run/assent/assentd.sock";
-    std::string key_file = "/etc/assent/gateway.keys";
     std::string certificate_file;
     std::string private_key_file;
-    std::chrono::milliseconds timeout{5000};
+    std::chrono::milliseconds timeout{};
 };
 
 class Gateway {
@@ -28,7 +29,7 @@ class Gateway {
     // events earlier.
     lib::Time run();
     // Reloads the keys and closes expired connections. Call this function once per second. Returns
-    // why the key file cannot be used, or an empty string.
+    // why no key is accepted, or an empty string.
     const std::string& maintain();
     // Refuses all further requests.
     void begin_stop() { is_stopping_ = true; }
@@ -36,13 +37,19 @@ class Gateway {
 
   private:
     http::Server::Options make_server_options(const Settings& settings);
-    // Returns the name of the user, or nothing.
+    void adopt_keys(const Result<pb::LocalSettings>& local);
+    // Returns the identity of the key, or nothing.
     std::optional<std::string> authenticate(const http::Request& request) const;
     std::optional<http::Response> screen(const http::Request& request) const;
     void handle(const std::shared_ptr<http::Exchange>& exchange);
 
     const std::chrono::milliseconds timeout_;
-    net::KeyFile keys_;
+    const std::string socket_;
+    // The digests of the keys in the setting assent-gateway.keys.
+    net::KeyTable keys_;
+    // Why the keys may be outdated, or empty.
+    std::string key_problem_;
+    std::future<Result<pb::LocalSettings>> key_fetch_;
     std::map<std::string, GroupService, std::less<>> groups_;
     bool is_stopping_ = false;
     http::Server server_;

@@ -11,9 +11,7 @@ nodist_src_programs_gateway_libassent_gateway_a_SOURCES = \
 	src/programs/gateway/libassent_gateway_a.parts.cc
 EXTRA_src_programs_gateway_libassent_gateway_a_SOURCES = $(gateway_sources)
 gateway_libs = src/programs/gateway/libassent_gateway.a $(calls_libs) src/http/libassent_http.a \
-	src/libassent/libassent_client.la src/net/libassent_channel.la src/base/libassent_base.a \
-	proto/libclient.la proto/libkv.la proto/libmachine.la $(PROTOBUF_LIBS) $(MICROHTTPD_LIBS) \
-	$(QB_LIBS) $(GNUTLS_LIBS)
+	$(local_settings_libs) $(MICROHTTPD_LIBS)
 
 sbin_PROGRAMS += src/programs/gateway/assent-gateway
 src_programs_gateway_assent_gateway_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS) $(GNUTLS_CFLAGS)

@@ -15,19 +15,54 @@
 #include "base/version.h"
 #include "libassent/addresses.h"
 #include "programs/gateway/gateway.h"
+#include "settings/keys.h"
 
 namespace assent::gateway {
 namespace {
 
+// fmt::print() is not used, because it throws if standard error is a broken pipe.
+void log_line(const std::string& line) {
+    std::fputs(fmt::format("assent-gateway: {}\n", line).c_str(), stderr);
+}
+
+// Takes the values that the command line lacks from assent.conf and, unless the command line names
+// the groups, from the cluster.
+void complete_settings(Settings& given) {
+    Section all = read_assent_conf(kAssentConfPath);
+    settings::validate_settings(all, kAssentConfPath);
+    all = settings::select_host_settings(all);
+    if (given.groups.empty()) {
+        all = admin::wait_for_program_settings(all, given.socket, [](const std::string& text) {
+            log_line(text);
+            notify_service_manager("READY=1");
+        });
+    }
+    const settings::Values values(all, "assent-gateway.");
+    if (given.groups.empty()) given.groups = values.list("groups");
+    if (given.groups.empty())
+        throw Failure(
+            "there is no group to serve. Run 'assentctl config set "
+            "assent-gateway.groups=GROUP'",
+            kExitConfig);
+    if (given.listen.empty()) given.listen = values.text("listen");
+    if (!given.port) given.port = uint16_t(values.number("port"));
+    if (!given.timeout.count())
+        given.timeout = std::chrono::milliseconds(values.number("timeout_ms"));
+    if (!given.certificate_file.empty()) return;
+    given.certificate_file = values.text("certificate");
+    given.private_key_file = values.text("private_key");
+}
+
 // Exits after --help or --version. Throws Failure if an option is invalid.
 Settings parse_settings(int argc, char** argv) {
     Settings settings;
-    double timeout_s = 5;
+    double timeout_s = 0;
     CLI::App app("Serves the methods of state machines over HTTP.", "assent-gateway");
     app.set_help_flag("-h,--help", "print this help");
     app.set_version_flag("-V,--version", fmt::format("assent-gateway {}", software_version()),
                          "print the version");
-    app.add_option("GROUP", settings.groups, "the groups to serve")->required()->type_name("");
+    app.add_option("GROUP", settings.groups, "the groups to serve (default: assent-gateway.groups)")
+        ->type_name("");
     app.option_defaults()->take_last();
     app.add_option("--listen", settings.listen,
                    "numeric local address to listen on, or :: for all (127.0.0.1)")
@@ -35,8 +70,6 @@ Settings parse_settings(int argc, char** argv) {
     app.add_option("--port", settings.port, "TCP port (5411)")
         ->check(CLI::Range(1, 65535).description(""))
         ->type_name("PORT");
-    app.add_option("--keys", settings.key_file, "the users' keys (/etc/assent/gateway.keys)")
-        ->type_name("FILE");
     CLI::Option* certificate = app.add_option("--certificate", settings.certificate_file,
                                               "the certificate chain for TLS, in PEM format")
                                    ->type_name("FILE");
@@ -64,12 +97,8 @@ Settings parse_settings(int argc, char** argv) {
                 settings.socket),
             EX_USAGE);
     settings.timeout = std::chrono::milliseconds(int64_t(timeout_s * 1000));
+    complete_settings(settings);
     return settings;
-}
-
-// fmt::print() is not used, because it throws if standard error is a broken pipe.
-void log_line(const std::string& line) {
-    std::fputs(fmt::format("assent-gateway: {}\n", line).c_str(), stderr);
 }
 
 // Receives SIGTERM and SIGINT through a reactor.
@@ -122,7 +151,7 @@ void serve(const Settings& settings) {
         if (now >= next_maintenance) {
             const std::string& error = gateway.maintain();
             if (std::exchange(logged_error, error) != error)
-                log_line(error.empty() ? "the key file is valid again" : error);
+                log_line(error.empty() ? "keys are accepted again" : error);
             notify_service_manager("WATCHDOG=1");
             next_maintenance = now + std::chrono::seconds(1);
         }

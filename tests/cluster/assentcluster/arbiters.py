@@ -102,7 +102,7 @@ class Arbiters:
     @staticmethod
     def conf(count=3, votes=""):
         """Returns the lines that configure the arbiters in the `assent` section."""
-        lines = [f"arbiter_{n + 1}: {address(FIRST + n)}" for n in range(count)]
+        lines = ["arbiters: " + ",".join(address(FIRST + n) for n in range(count))]
         return "\n".join(lines + ([f"arbiter_votes: {votes}"] if votes else []))
 
     def start(self, master):

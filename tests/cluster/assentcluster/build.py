@@ -12,6 +12,7 @@ DIRECTORIES = (
     "",
     "src/programs/assentd",
     "src/programs/assentctl",
+    "src/programs/agent",
     "src/programs/bench",
     "src/programs/arbiterd",
     "src/programs/arbiterctl",

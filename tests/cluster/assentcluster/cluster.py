@@ -8,7 +8,7 @@ import tempfile
 import threading
 
 from .build import Build
-from .corosync_conf import corosync_conf
+from .corosync_conf import assent_conf, corosync_conf
 from .host import Host
 from .switch import Switch
 from .wait import wait_for
@@ -53,13 +53,13 @@ class Cluster:
         token=1000,
         make_switch=None,
         networks=1,
+        replication=None,
         **conf,
     ):
         self.build = build or Build()
         self.token = token
         # Additional arguments for corosync_conf().
         self.conf = dict(conf, networks=networks)
-        self.assent = assent
         self.keep_directory = keep_directory
         self.directory = directory or tempfile.mkdtemp(
             prefix="assent-", dir=os.environ.get("ASSENT_TEST_DIR", "/var/tmp")
@@ -76,6 +76,7 @@ class Cluster:
                     node, os.path.join(self.directory, f"node{node}"), self.build, self.switches
                 )
             self.write_conf()
+            self.write_assent_conf(f"replication: {replication}\n{assent}" if replication else assent)
         except BaseException:
             self.close()
             raise
@@ -117,10 +118,20 @@ class Cluster:
         """
         text = corosync_conf(
             nodes or list(self.hosts),
-            **{"assent": self.assent, "token": self.token, **self.conf, **changes},
+            **{"token": self.token, **self.conf, **changes},
         )
         for host in self:
             host.write_conf(text)
+
+    def write_assent_conf(self, lines):
+        """Writes assent.conf on all hosts, with `lines` in its `assent` section.
+
+        Once the cluster has been bootstrapped, assentd takes only a host's own settings from the
+        file. Use Host.change_settings() for the others.
+        """
+        self.assent = lines
+        for host in self:
+            host.write_assent_conf(assent_conf(lines))
 
     def start_corosync(self, nodes=None, deadline=30):
         """Starts corosync on `nodes` (default: all) and waits until they form one membership."""
@@ -159,7 +170,17 @@ class Cluster:
             deadline,
             "every node to receive the first entry",
         )
+        self.wait_settings(nodes, deadline)
         return master
+
+    def wait_settings(self, nodes=None, deadline=30):
+        """Waits until `nodes` (default: all) have confirmed settings, which grant permissions."""
+        for node in nodes or self.hosts:
+            wait_for(
+                lambda node=node: os.path.exists(f"{self[node].state_directory}/settings.copy"),
+                deadline,
+                f"node {node} to save the cluster's settings",
+            )
 
     def bootstrap_from_snapshot(self, file, start):
         """Deletes all ledgers, bootstraps node 2 from the snapshot `file`, and lets the others

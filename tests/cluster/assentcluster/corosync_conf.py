@@ -1,4 +1,4 @@
-"""Generates the corosync.conf of a test cluster."""
+"""Generates the corosync.conf and assent.conf of a test cluster."""
 
 import os
 
@@ -55,7 +55,6 @@ def address(node, network=0):
 
 def corosync_conf(
     nodes,
-    assent="",
     name="assent-test",
     token=1000,
     transport="knet",
@@ -65,24 +64,18 @@ def corosync_conf(
     votes=None,
     votequorum=True,
     moved=None,
-    replication=None,
     is_managed=False,
 ):
     """Returns the text of a corosync.conf.
 
-    - `assent`: the body of the `assent` section. If it is empty, the section is omitted.
     - `quorum`: additional lines for the `quorum` section.
     - `votes`: maps nodes to their votes, for nodes that do not have the default of one vote.
     - `moved`: maps nodes to addresses that replace their default addresses.
     - `realtime`: whether corosync runs at real-time priority, as it does in production. Tests avoid
       that, because corosync polls during a membership change and then starves all other hosts.
     - `token`: the token timeout in milliseconds. None keeps the defaults of all corosync timers.
-    - `replication`: the replication mode, unless `assent` sets one. Default: $ASSENT_REPLICATION.
-    - `is_managed`: whether assentctl may edit the file. The settings are then in assent.conf.
+    - `is_managed`: whether assentctl may edit the file.
     """
-    replication = replication or os.environ.get("ASSENT_REPLICATION")
-    if replication and "replication:" not in assent:
-        assent = f"replication: {replication}\n{assent}"
     timers = f"    token: {token}\n    token_coefficient: 0\n" if token else ""
     crypto = "    crypto_cipher: aes256\n    crypto_hash: sha256\n" if transport == "knet" else ""
 
@@ -108,9 +101,15 @@ def corosync_conf(
         quorum=quorum_lines,
         realtime="yes" if realtime else "no",
     )
-    if is_managed:
-        return OWNERSHIP_LINE + text
-    if assent:
-        body = "".join(f"    {line}\n" for line in assent.strip().splitlines())
-        text += f"assent {{\n{body}}}\n"
-    return text
+    return OWNERSHIP_LINE + text if is_managed else text
+
+
+def assent_conf(lines):
+    """Returns the text of an assent.conf whose `assent` section consists of `lines`.
+
+    Unless the lines select a replication mode, $ASSENT_REPLICATION does.
+    """
+    if os.environ.get("ASSENT_REPLICATION") and "replication:" not in lines:
+        lines = f"replication: {os.environ['ASSENT_REPLICATION']}\n{lines}"
+    body = "".join(f"    {line}\n" for line in lines.strip().splitlines())
+    return f"assent {{\n{body}}}\n"

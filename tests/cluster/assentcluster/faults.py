@@ -110,28 +110,26 @@ def rolling_restart(_, size):
 
 # Operator errors
 CONFIG_MISTAKES = {
-    "a key that does not exist": (
-        ("assent {\n", "assent {\n    no_such_key: on\n"),
-        "assent.no_such_key",
-    ),
-    "a value out of range": (
-        ("assent {\n", "assent {\n    heartbeat_ms: 1\n"),
-        "assent.heartbeat_ms",
-    ),
-    "another address": (("ring0_addr: 10.77.0.1\n", "ring0_addr: 10.77.0.101\n"), None),
-    "a broken file": (("totem {\n", "totem {{\n"), None),
+    "a key that does not exist": ("assent.conf", "assent {\n", "assent {\n    no_such_key: on\n"),
+    "a value out of range": ("assent.conf", "assent {\n", "assent {\n    port: 70000\n"),
+    "another address": ("corosync.conf", "ring0_addr: 10.77.0.1\n", "ring0_addr: 10.77.0.101\n"),
+    "a broken file": ("corosync.conf", "totem {\n", "totem {{\n"),
 }
 
 
 def bad_reload(rng, size):
-    """Reloads corosync.conf with a mistake on some nodes, and later reloads the corrected file.
+    """Reloads a configuration file with a mistake on some nodes, and later the corrected file.
 
     No daemon may start during the fault, because it would reject the invalid file. Disk faults are
     excluded too, because a full disk can delay the start of a daemon.
     """
     mistake = rng.choice(sorted(CONFIG_MISTAKES))
-    (old, new), key = CONFIG_MISTAKES[mistake]
+    file, old, new = CONFIG_MISTAKES[mistake]
     nodes = choose_nodes(rng, size)
+
+    def reload_daemon(host):
+        if host.daemon.alive:
+            host.daemon.signal(signal.SIGHUP)
 
     def begin(context):
         # A daemon that has just been started may not have read the file yet.
@@ -141,10 +139,13 @@ def bad_reload(rng, size):
                 60,
                 f"node {host.node}'s daemon to respond",
             )
-        for node in nodes:
-            text = context.cluster[node].read_conf()
-            assert old in text
-            context.cluster[node].write_conf(text.replace(old, new, 1))
+        for host in (context.cluster[node] for node in nodes):
+            if file == "assent.conf":
+                host.write_assent_conf(host.read_assent_conf().replace(old, new, 1))
+                reload_daemon(host)
+            else:
+                assert old in host.read_conf()
+                host.write_conf(host.read_conf().replace(old, new, 1))
         # corosync may refuse to reload the invalid file.
         context.cluster[nodes[0]].run("corosync-cfgtool", "-R", timeout=60, check=False)
 
@@ -158,14 +159,14 @@ def bad_reload(rng, size):
                 60,
                 f"node {host.node}'s corosync to reload the corrected file",
             )
-            # corosync keeps a key in cmap even after it has been removed from the file.
-            if key:
-                host.run("corosync-cmapctl", "-d", key, check=False)
+            if file == "assent.conf":
+                host.write_assent_conf(host.read_assent_conf().replace(new, old, 1))
+                reload_daemon(host)
 
     return Fault(
         0,
         rng.uniform(0.5, 8),
-        f"reload with {mistake} in corosync.conf of {describe_nodes(nodes)}",
+        f"reload with {mistake} in {file} of {describe_nodes(nodes)}",
         resources_of(range(1, size + 1), ("assentd", "corosync", "connections", "disk")),
         begin,
         end,

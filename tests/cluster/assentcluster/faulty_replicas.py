@@ -42,7 +42,7 @@ def start_faulty_service(prepare=lambda cluster: None, has_arbiter=False, **opti
         size = 2 if has_arbiter else 3
         cluster = stack.enter_context(example.attached_cluster(size=size, **options))
         if has_arbiter:
-            cluster.write_conf(assent=f"{Arbiters.conf(1)}\n{cluster.assent}")
+            cluster.write_assent_conf(f"{Arbiters.conf(1)}\n{cluster.assent}")
             arbiters = stack.enter_context(Arbiters(cluster, 1))
         prepare(cluster)
         program = os.path.join(PROGRAMS, "faulty_service.py")

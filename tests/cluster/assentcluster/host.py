@@ -16,13 +16,17 @@ from .namespace import Namespaces
 from .process import Process
 from .wait import TimedOut, wait_for
 
+ASSENT_CONF = "/etc/assent/assent.conf"
 SETUP_SCRIPT = """\
 mount -t tmpfs -o mode=755 tmpfs /run
 mount -t tmpfs -o mode=1777 tmpfs /dev/shm
 mount --bind '{directory}/lib' /var/lib
 mount --bind '{directory}/log' /var/log
+cp -a /etc /run/etc
+rm -rf /run/etc/assent /run/etc/assent-etcd
+mkdir /run/assent /run/etc/assent
+mount --bind /run/etc /etc
 mount --bind '{directory}/etc' /etc/corosync
-mkdir /run/assent
 echo node{node} > /proc/sys/kernel/hostname
 ip link set lo up"""
 
@@ -127,6 +131,19 @@ class Host:
     def write_conf(self, text):
         with open(os.path.join(self.directory, "etc/corosync.conf"), "w") as conf:
             conf.write(text)
+
+    def write_assent_conf(self, text):
+        path = pathlib.Path(self.namespaces.path(ASSENT_CONF + ".new"))
+        path.write_text(text, "utf-8")
+        path.replace(self.namespaces.path(ASSENT_CONF))
+
+    def read_assent_conf(self):
+        return pathlib.Path(self.namespaces.path(ASSENT_CONF)).read_text("utf-8")
+
+    def change_settings(self, *arguments):
+        """Runs `assentctl config set`, which must succeed."""
+        result = self.ctl("config", "set", "--yes", *arguments, timeout=60)
+        assert result.rc == 0, str(result)
 
     def write_secret(self, name, content):
         """Atomically creates or replaces /etc/corosync/<name>, readable only by its owner."""

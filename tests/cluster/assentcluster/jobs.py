@@ -5,7 +5,6 @@ Each function runs the commands of one section and performs the steps that are d
 
 import contextlib
 import os
-import re
 import secrets
 
 from .process import Process
@@ -18,7 +17,6 @@ LINK_KEYS = "tls: /etc/assent/links.keys"
 
 def install_key(operator, hosts, file, identity):
     """Writes the same new key to /etc/assent/<file> on all `hosts`. Returns the key line."""
-    operator.use_private_etc()
     line = f"{identity}:{secrets.token_hex(32)}\n"
     for host in hosts:
         write_key(host, file, line)
@@ -57,14 +55,12 @@ def adopt_cluster(operator):
         operator.run(first, "assentctl cluster token\n")
         operator.run(host, "assentctl cluster join TOKEN\n")
     for host in nodes:
-        conf = re.sub(r"^assent \{\n.*?^\}\n", "", host.read_conf(), flags=re.M | re.S)
-        host.write_conf(OWNERSHIP_LINE + conf)
+        host.write_conf(OWNERSHIP_LINE + host.read_conf())
     operator.cluster.conf["is_managed"] = True
 
 
 def reinstall_host(operator, host):
     """Stops a host's services, and deletes its configuration and data."""
-    operator.use_private_etc()
     [release] = operator.steps("Reuse a host", 1)
     host.run("touch", "/etc/corosync/corosync.conf")
     release(host)
@@ -149,7 +145,6 @@ def rotate_link_keys(operator, nodes):
 
 def rotate_authkey(operator):
     [rotate] = operator.steps("Rotate corosync's authkey", 1)
-    operator.use_private_etc()
     alpha = operator.names["alpha"]
     before = alpha.run("cksum", "/etc/corosync/authkey").stdout
     rotate(alpha)

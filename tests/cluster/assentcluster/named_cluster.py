@@ -12,7 +12,7 @@ NAMES = {1: "birch", 2: "cedar", 3: "larch"}
 # The files describe real hosts. These sections keep corosync from changing the test machine.
 SANDBOX = "system {\n    move_to_root_cgroup: no\n}\nresources {\n    watchdog_device: off\n}\n"
 # assentd refuses to send its keys over an unencrypted transport unless it is configured to.
-NO_TLS = "assent {\n    tls: off\n}\n"
+NO_TLS = "tls: off"
 
 
 def list_files():
@@ -48,7 +48,8 @@ class NamedCluster(Cluster):
             with open(os.path.join(DIRECTORY, file + ".conf")) as conf:
                 text = conf.read()
             self.expected = re.search(r"^# expect: (\S+)$", text, re.MULTILINE)[1]
-            self.text = text + SANDBOX + (NO_TLS if "transport: udp" in text else "")
+            self.text = text + SANDBOX
+            self.write_assent_conf(NO_TLS if "transport: udp" in text else "")
             self.write_hosts_file(make_hosts_file())
             for host in self:
                 self._configure_host(host)

@@ -86,7 +86,6 @@ class Lab(Databases):
         self.has_local_clients = True
         self.units, self.log_lines = {}, {}
         self.uids = {host.node: 1_000_000 + 4 * os.getpid() + host.node for host in cluster}
-        self.administrator.use_private_etc()
         for host in cluster:
             host.run("sh", "-ec", PACKAGES, "sh", str(self.uids[host.node]))
             self.units[host.node] = {

@@ -137,7 +137,6 @@ class Lab(Databases):
                             os.unlink(request_file)
 
     def install(self):
-        self.administrator.use_private_etc()
         for node, name in NAMES.items():
             self.cluster[node].run("sh", "-ec", PACKAGES, "sh", name, timeout=120)
         self.arbiter.daemon.start()

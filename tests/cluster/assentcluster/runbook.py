@@ -28,29 +28,20 @@ trap 'echo >&{ask}' EXIT  # Signal the exit, because a daemon may keep the pipe 
 declare -A hosts=({hosts})
 ssh() {{ local pid=${{hosts[${{1#root@}}]}}; shift; \
 nsenter -t "$pid" --net --mount --uts sh -c "$*"; }}
-export SYSTEMCTL_REQUESTS={ask} SYSTEMCTL_REPLIES={answer}
+export SYSTEMCTL_REQUESTS=/proc/$$/fd/{ask} SYSTEMCTL_REPLIES=/proc/$$/fd/{answer}
 sleep() {{ command sleep 0.1; }}
 cd /run
 """
 
 SYSTEMCTL = """#!/bin/bash
 if [ "$1" = cat ]; then [ "$2" != assent-etcd ] || [ -d /etc/assent-etcd ]; exit; fi
-echo "$*" >&"$SYSTEMCTL_REQUESTS" && read -r _ <&"$SYSTEMCTL_REPLIES"
+echo "$*" >"$SYSTEMCTL_REQUESTS" && read -r _ <"$SYSTEMCTL_REPLIES"
 """
-SETUP_COMMAND = r"assentctl .*\b(cluster|group|arbiter) (create|token|join|add|remove)\b"
 
-# Gives a host a private /etc that looks as if the packages were installed. The last mount switches
-# to it atomically, because a daemon may be reading corosync.conf.
-PRIVATE_ETC_SCRIPT = f"""\
-mkdir -p /run/etc/upper /run/etc/work /run/etc/all
-cd /run/etc
-mount -t overlay overlay -o lowerdir=/etc,upperdir=upper,workdir=work all
-rm -rf all/assent all/assent-etcd
-mkdir all/assent
-cp {shlex.quote(TOP)}/init/assentd.default all/default/assentd
-sed -i '/^assent:/d; $a assent:x:0:0::/:/usr/sbin/nologin' all/passwd
-mount --bind /etc/corosync all/corosync
-mount --rbind all /etc"""
+# Makes a host's /etc look as if the packages were installed.
+PACKAGE_FILES_SCRIPT = f"""\
+cp {shlex.quote(TOP)}/init/assentd.default /etc/default/assentd
+sed -i '/^assent:/d; $a assent:x:0:0::/:/usr/sbin/nologin' /etc/passwd"""
 
 
 def sections(path=PATH):
@@ -86,13 +77,14 @@ class Operator:
         self.names = dict(zip(NODES, cluster))
         # (node, unit name) → Process, for other programs that `systemctl` may stop.
         self.other_units = {}
-        self._has_private_etc = False
         self._has_backup_directory = False
         self.clipboard = Clipboard()
         self._programs = tempfile.mkdtemp(prefix="bin-", dir=cluster.directory)
         with open(f"{self._programs}/systemctl", "w", encoding="ascii") as file:
             file.write(SYSTEMCTL)
             os.fchmod(file.fileno(), 0o755)
+        for host in cluster:
+            host.run("sh", "-ec", PACKAGE_FILES_SCRIPT)
 
     def steps(self, title, count):
         """Returns one function per code block of a section. Each function takes the host to run on.
@@ -107,13 +99,6 @@ class Operator:
             lambda host, block=block, **options: self.run(host, block, **options)
             for block in blocks
         ]
-
-    def use_private_etc(self):
-        """Gives each host a private /etc that contains /etc/assent. Repeated calls do nothing."""
-        if not self._has_private_etc:
-            for host in self.cluster:
-                host.run("sh", "-ec", PRIVATE_ETC_SCRIPT)
-        self._has_private_etc = True
 
     def backups(self):
         """Returns the directory that is mounted at /var/backups on all hosts."""
@@ -134,9 +119,7 @@ class Operator:
         for word, replacement in (words or {}).items():
             commands = commands.replace(word, replacement)
         commands = self.clipboard.paste_into(commands)
-        # Protect the real /etc and /var/backups of the test machine.
-        if "/etc" in commands or re.search(SETUP_COMMAND, commands):
-            self.use_private_etc()
+        # Protect the real /var/backups of the test machine.
         if "/var/backups" in commands:
             self.backups()
         request_read_fd, ask = os.pipe()
@@ -220,7 +203,6 @@ class Operator:
             self._start(host, unit)
 
     def _control_agent(self, host, verb):
-        assert self._has_private_etc, "the agent would change the /etc of the test machine"
         if host.agent and verb in ("stop", "disable"):
             host.agent.kill()
         if verb == "disable":
@@ -229,7 +211,7 @@ class Operator:
             host.agent = Process(
                 f"assent-agent of node {host.node}",
                 host.namespaces,
-                [host.build.program("assentctl"), "cluster", "agent"],
+                [host.build.program("assent-agent")],
                 os.path.join(host.directory, "log/agent.log"),
                 env={"PATH": host.build.search_path()},
             )
@@ -279,12 +261,7 @@ class Operator:
             )
         if unit == "assentd" and not host.daemon.alive:
             base_argv = host.daemon.argv
-            if self._has_private_etc:
-                host.daemon.argv = (
-                    base_argv
-                    + host.run(
-                        "sh", "-c", '. /etc/default/assentd; echo "$ASSENTD_OPTIONS"'
-                    ).stdout.split()
-                )
+            options = host.run("sh", "-c", '. /etc/default/assentd; echo "$ASSENTD_OPTIONS"')
+            host.daemon.argv = base_argv + options.stdout.split()
             host.daemon.start()
             host.daemon.argv = base_argv

@@ -122,7 +122,6 @@ def test_migration_to_assent_conf_needs_no_restart():
 def test_reload_applies_valid_settings_and_rejects_others():
     with Cluster(1) as cluster:
         host = cluster[1]
-        Operator(cluster).use_private_etc()
         write_assent_conf(host, "groups: kv,jobs")
         cluster.start()
         wait_group(host, "jobs")
@@ -242,7 +241,6 @@ def test_arbiters_survive_the_loss_of_the_section():
 def test_new_node_without_settings_keeps_the_arbiters():
     with Cluster(3) as cluster, Arbiters(cluster, count=1) as arbiters:
         node1, node2, node3 = cluster
-        Operator(cluster).use_private_etc()
         for host in node1, node2:
             write_assent_conf(host, Arbiters.conf(1))
         cluster.start()
@@ -270,7 +268,6 @@ def test_moving_back_to_corosync_conf_restores_no_old_permission():
     granted = "groups: kv\nkv {\n    write: nobody\n}"
     with Cluster(1, assent=granted) as cluster:
         host = cluster[1]
-        Operator(cluster).use_private_etc()
         write_assent_conf(host, granted)
         cluster.start()
 

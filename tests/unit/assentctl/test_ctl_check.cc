@@ -1,7 +1,7 @@
 // Tests the findings about network splits, and the output and exit code of `assentctl check`.
 #include <nlohmann/json.hpp>
 
-#include "corosync/conf_file.h"
+#include "settings/syntax.h"
 #include "programs/assentctl/check/check.h"
 #include "programs/assentctl/check/split_findings.h"
 #include "programs/assentctl/table.h"

@@ -3,7 +3,7 @@
 #include <fstream>
 #include <nlohmann/json.hpp>
 
-#include "corosync/conf_file.h"
+#include "settings/syntax.h"
 #include "programs/assentctl/check/check.h"
 #include "programs/assentctl/check/split_findings.h"
 #include "ctl_check_support.h"

@@ -5,8 +5,8 @@
 #include <filesystem>
 #include <fstream>
 
-#include "corosync/conf_file.h"
-#include "corosync/settings.h"
+#include "settings/syntax.h"
+#include "settings/keys.h"
 #include "programs/assentctl/setup/connection.h"
 #include "programs/assentctl/setup/installation.h"
 

@@ -5,9 +5,9 @@
 #include <string>
 
 #include "base/failure.h"
-#include "corosync/conf_file.h"
-#include "corosync/settings.h"
-#include "corosync/config.h"
+#include "settings/syntax.h"
+#include "settings/keys.h"
+#include "settings/config.h"
 #include "programs/assentd/conf_check.h"
 
 namespace assent {

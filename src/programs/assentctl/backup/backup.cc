@@ -15,6 +15,7 @@
 #include "base/clock.h"
 #include "base/directory.h"
 #include "libassent/addresses.h"
+#include "admin/facts.h"
 #include "admin/archive.h"
 #include "programs/assentctl/backup/quarantine.h"
 #include "programs/assentctl/table.h"
@@ -61,7 +62,7 @@ void add_settings(const Options& options, TimePoint deadline, Manifest& manifest
     try {
         if (!is_path(options.address))
             throw Failure("the settings of another host are not accessible");
-        manifest.files = collect_host_files();
+        manifest.files = admin::collect_host_files(admin::read_local_settings(options).settings());
     } catch (const Failure& failure) {
         throw Failure(fmt::format("{}. Run the command as root on a node, or add --no-settings",
                                   failure.what()));

@@ -6,7 +6,7 @@
 #include <vector>
 
 #include "programs/assentctl/commands/snapshot.h"
-#include "programs/assentctl/host_files.h"
+#include "admin/host_files.h"
 
 namespace assent::ctl::backup {
 

@@ -11,14 +11,15 @@
 #include <thread>
 
 #include "base/hex.h"
-#include "corosync/conf_file.h"
+#include "settings/syntax.h"
 #include "net/key_file.h"
 #include "admin/archive.h"
 #include "programs/assentctl/backup/backup.h"
 #include "programs/assentctl/commands/confirmation.h"
 #include "programs/assentctl/table.h"
 #include "programs/assentctl/lock/claims.h"
-#include "programs/assentctl/setup/group_commands.h"
+#include "admin/settings_change.h"
+#include "base/files.h"
 #include "proto/restore.pb.h"
 
 namespace assent::ctl::backup {
@@ -58,10 +59,11 @@ std::string read_cluster_name(const std::string& corosync_conf) {
 std::string decode_arbiter_key(const Manifest& manifest) {
     const auto conf =
         std::find_if(manifest.files.begin(), manifest.files.end(),
-                     [](const HostFile& file) { return file.path == kCorosyncConfPath; });
+                     [](const admin::HostFile& file) { return file.path == kCorosyncConfPath; });
     if (conf == manifest.files.end() || ::access(kCorosyncConfPath, R_OK) != 0 ||
         read_cluster_name(conf->contents) !=
-            read_cluster_name(read_optional_file(kCorosyncConfPath).value_or("")))
+            read_cluster_name(
+                read_conf_text(kCorosyncConfPath)))
         return {};
     std::string digits = manifest.arbiter_key;
     std::erase(digits, ':');
@@ -175,7 +177,7 @@ Output Restore::run() {
     save_current_state();
     for (Target& target : targets_) {
         if (!std::exchange(target.exists, true))
-            setup::add_group_from_backup(target.name, archive_.manifest.files);
+            admin::add_group_from_backup(options_, target.name, archive_.manifest.files);
     }
     // All groups stop together, so that the waits for their leases overlap.
     send_requests(/*is_dry_run=*/false);
@@ -196,8 +198,7 @@ void Restore::select_targets() {
         target.exists = std::find(groups.begin(), groups.end(), name) != groups.end();
         // An attached application must be running before its group can be restored.
         const bool can_be_added = saved.application == "kv" && !archive_.manifest.files.empty() &&
-                                  options_.address == admin::kDefaultAddress &&
-                                  ::access(kAgentDirectory, W_OK) == 0;
+                                  options_.address == admin::kDefaultAddress;
         if (!target.exists && !can_be_added) {
             throw Failure(fmt::format("nothing was changed, because this cluster has no group {}. "
                                       "Run 'assentctl group add' first",

@@ -13,13 +13,18 @@
 #include <sstream>
 #include <thread>
 
+#include "admin/facts.h"
+#include "admin/inspection.h"
+#include "admin/system.h"
+#include "base/clock.h"
+#include "base/failure.h"
 #include "base/files.h"
 #include "corosync/addresses.h"
-#include "corosync/conf_file.h"
-#include "corosync/settings.h"
 #include "libassent/addresses.h"
+#include "settings/syntax.h"
+#include "settings/keys.h"
 #include "programs/assentctl/check/split_findings.h"
-#include "programs/assentctl/setup/system.h"
+#include "settings/document.h"
 #include "programs/assentctl/table.h"
 
 namespace assent::ctl {
@@ -36,8 +41,10 @@ std::optional<std::string> read_source(const std::string& path, bool may_be_miss
 }
 
 void read_corosync_conf(const std::string& path, Facts& facts) try {
-    if (const auto text = read_source(path, /*may_be_missing=*/false, facts))
+    if (const auto text = read_source(path, /*may_be_missing=*/false, facts)) {
+        facts.is_conf_owned = admin::is_owned_by_assent(*text);
         facts.file_conf = parse_corosync_conf(*text);
+    }
 } catch (const Failure& failure) {
     facts.file_error = failure.what();
 }
@@ -47,7 +54,7 @@ void read_pacemaker_policy(Facts& facts) {
         facts.pacemaker = parse_pacemaker_policy(*cib);
 }
 
-void read_settings(const std::string& path, Facts& facts) {
+void read_host_settings(const std::string& path, Facts& facts) {
     facts.assent_conf_path = path;
     if (::access(path.c_str(), R_OK) != 0) {
         if (errno != ENOENT)
@@ -79,6 +86,7 @@ void read_corosync(TimePoint deadline, Facts& facts) {
     facts.running_conf = std::move(snapshot.keys);
     facts.votes = snapshot.votes;
     facts.running_nodes = std::move(snapshot.nodes);
+    facts.dead_links = snapshot.dead_links;
 }
 
 void resolve_addresses(TimePoint deadline, Facts& facts) {
@@ -119,7 +127,7 @@ void resolve_addresses(TimePoint deadline, Facts& facts) {
 bool lacks_local_address(const Facts& facts) {
     const auto is_remote = [](const auto& item) {
         const std::optional<std::string>& ip = item.second;
-        return ip && !ip->starts_with("127.") && *ip != "::1" && !setup::is_local_host(*ip);
+        return ip && !ip->starts_with("127.") && *ip != "::1" && !admin::is_local_host(*ip);
     };
     return !facts.resolved_addresses.empty() &&
            std::ranges::all_of(facts.resolved_addresses, is_remote);
@@ -183,6 +191,21 @@ void fetch_daemon_status(admin::Session& session, Facts& facts) {
             fmt::format("versions and corosync.conf of nodes {}", nodes));
 }
 
+// If assentd does not respond, the node's copy remains in `facts`.
+void fetch_settings(const admin::Session& session, Facts& facts) {
+    try {
+        if (facts.assentd_error.empty())
+            facts.cluster_settings = settings::get_values(read_local_settings(session).settings());
+    } catch (const Failure& failure) {
+        facts.cluster_settings.reset();
+        facts.unchecked_sources.push_back(
+            fmt::format("the cluster's settings: {}", failure.what()));
+    }
+    if (facts.inspection)
+        facts.inspection =
+            admin::inspect_host(facts.cluster_settings.value_or(Section()), facts.dead_links);
+}
+
 // Records the status of every group other than the selected one. Groups that this user is not
 // permitted to see are skipped.
 void fetch_other_groups(const admin::Session& session, Facts& facts) {
@@ -222,7 +245,9 @@ std::string terminate_sentence(const std::string& text) {
 std::string format_findings_text(const std::vector<Finding>& findings, const Facts& facts) {
     std::string text;
     for (const Finding& finding : findings) {
-        const bool names_group = facts.groups.size() > 1 && !finding.group.empty();
+        // Every cluster has the group of the settings in addition to those of its users.
+        const bool names_group =
+            finding.group == kSettingsGroup || (facts.groups.size() > 2 && !finding.group.empty());
         text += fmt::format("{}: {}: {}{}: {} To fix it: {}\n", severity_name(finding.severity),
                             finding.id, names_group ? "group " + finding.group + ": " : "",
                             finding.consequence, terminate_sentence(finding.cause), finding.remedy);
@@ -280,11 +305,19 @@ Facts collect_host_facts(const std::string& corosync_conf, const std::string& as
     read_corosync_conf(corosync_conf, facts);
     // The local Pacemaker configuration is irrelevant if --conf selects another cluster's file.
     if (corosync_conf == kCorosyncConfPath) read_pacemaker_policy(facts);
-    read_settings(assent_conf, facts);
+    read_host_settings(assent_conf, facts);
     read_corosync(deadline, facts);
     resolve_addresses(deadline, facts);
     facts.is_unlisted = facts.corosync_missing && lacks_local_address(facts);
     facts.tools = detect_cluster_tools("/");
+    if (corosync_conf != kCorosyncConfPath) return facts;
+    facts.has_agent_state = ::access(admin::kAgentStatePath, F_OK) == 0;
+    facts.inspection.emplace();
+    if (pb::SettingsFile copy;
+        settings::read_sealed_file(admin::kSettingsCopyPath, copy) && copy.has_settings())
+        facts.cluster_settings = settings::get_values(copy.settings());
+    else
+        facts.cluster_settings.reset();
     return facts;
 }
 
@@ -299,6 +332,10 @@ Facts make_remote_host_facts(const std::string& host) {
 Output run_check(admin::Session session, Facts facts) {
     fetch_daemon_status(session, facts);
     fetch_other_groups(session, facts);
+    std::stable_partition(facts.groups.begin(), facts.groups.end(),
+                          [](const auto& group) { return group.group != kSettingsGroup; });
+    fetch_settings(session, facts);
+    facts.now_ms = wall_now_ms();
     const std::vector<Finding> findings = find_problems(facts);
     const bool has_serious_finding =
         !findings.empty() && findings.front().severity != Severity::advice;

@@ -3,7 +3,7 @@
 #pragma once
 
 #include "programs/assentctl/check/findings.h"
-#include "programs/assentctl/host_files.h"
+#include "settings/syntax.h"
 #include "programs/assentctl/output/output.h"
 
 namespace assent::ctl {

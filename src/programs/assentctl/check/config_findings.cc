@@ -10,9 +10,9 @@
 #include "base/failure.h"
 #include "corosync/addresses.h"
 #include "corosync/cmap_adapter.h"
-#include "corosync/conf_file.h"
-#include "corosync/config.h"
-#include "corosync/settings.h"
+#include "settings/syntax.h"
+#include "settings/config.h"
+#include "settings/keys.h"
 #include "programs/assentctl/check/problem_finder.h"
 #include "programs/assentctl/check/section_values.h"
 #include "programs/assentctl/check/split_findings.h"
@@ -40,65 +40,43 @@ bool is_generated_id(const std::string& key, const Section& file, const Section&
 // invalid settings.
 DaemonConfig ProblemFinder::parse_config_or_defaults() const {
     try {
-        return parse_config(section_of(conf_, "assent"));
+        Section values = settings::select_host_settings(facts_.assent_conf);
+        values.merge(facts_.cluster_settings.value_or(Section()));
+        return parse_config(values);
     } catch (const Failure&) {
-        return {};
+        return parse_config({});
     }
 }
 
 void ProblemFinder::check_corosync_conf() {
-    std::string problem = facts_.file_error;
-    try {
-        if (facts_.file_conf) parse_config(section_of(*facts_.file_conf, "assent"));
-    } catch (const Failure& failure) {
-        problem = failure.what();
-    }
-    if (problem.empty()) return;
-    add("conf-broken", Severity::outage, "corosync or assentd will fail to restart on this host",
-        problem,
-        "fix the file and test it with 'corosync -t' and 'assentd -t' before you reload or restart "
-        "corosync");
-}
-
-bool ProblemFinder::uses_assent_conf() const {
-    return !facts_.assent_conf.empty() || !facts_.assent_conf_error.empty();
+    if (!facts_.file_error.empty())
+        add("conf-broken", Severity::outage, "corosync will fail to restart on this host",
+            facts_.file_error,
+            "fix the file and test it with 'corosync -t' before you reload or restart corosync");
+    if (facts_.file_conf && !section_of(*facts_.file_conf, "assent").empty())
+        add("obsolete-section", Severity::advice, "some settings have no effect",
+            "assentd does not read the 'assent' section of corosync.conf",
+            "delete that section on all nodes, and change the settings with 'assentctl config'");
 }
 
 void ProblemFinder::check_assent_conf() {
     std::string problem = facts_.assent_conf_error;
     try {
-        parse_config(facts_.assent_conf, facts_.assent_conf_path);
-        if (facts_.file_conf)
-            require_no_conflict(facts_.assent_conf, facts_.assent_conf_path,
-                                section_of(*facts_.file_conf, "assent"));
+        settings::validate_settings(facts_.assent_conf, facts_.assent_conf_path);
     } catch (const Failure& failure) {
         problem = failure.what();
     }
-    if (problem.empty()) return;
-    add("assent-conf-broken", Severity::outage, "assentd will fail to restart on this host",
-        problem, "fix the file, test it with 'assentd -t', then run: systemctl reload assentd");
-}
-
-// Reports settings in corosync.conf that corosync accepts, but that other tools cannot parse.
-void ProblemFinder::check_portability(const Section& settings) {
-    std::vector<std::string> values;
-    std::set<std::string> groups;
-    for (const auto& [key, text] : settings) {
-        if (text.find_first_of(" \t#") != std::string::npos) values.push_back("assent." + key);
-        const size_t dot = key.find('.');
-        if (dot != std::string::npos && key.find('-') < dot) groups.insert(key.substr(0, dot));
-    }
-    if (!values.empty())
-        add("conf-not-portable", Severity::advice,
-            "Proxmox VE cannot read this corosync.conf correctly",
-            "these values contain whitespace or '#': " + join_list(values),
-            "separate list items with commas and no spaces, or move the settings to "
-            "/etc/assent/assent.conf");
-    if (!groups.empty())
-        add("conf-not-portable", Severity::advice, "crmsh 4.4 cannot read this corosync.conf",
-            "the names of these sections contain a hyphen: " +
-                join_list({groups.begin(), groups.end()}),
-            "move the settings to /etc/assent/assent.conf");
+    if (!problem.empty())
+        return add("assent-conf-broken", Severity::outage,
+                   "assentd will fail to restart on this host", problem,
+                   "fix the file, test it with 'assentd -t', then run: systemctl reload assentd");
+    if (!facts_.cluster_settings) return;
+    const auto ignored = settings::list_ignored_keys(facts_.assent_conf, *facts_.cluster_settings);
+    if (!ignored.empty())
+        add("settings-ignored", Severity::advice, "some settings have no effect",
+            fmt::format("{} provides only initial values, and the cluster has others for {}",
+                        facts_.assent_conf_path, join_list(ignored)),
+            "delete those keys from the file, and change them with 'assentctl config set'");
 }
 
 void ProblemFinder::check_reloads(const Section& running) {
@@ -196,27 +174,20 @@ void ProblemFinder::check_address_changes(const Section& file, const Section& ru
 }
 
 void ProblemFinder::check_unapplied_changes(const Section& file, const Section& running) {
-    if (!uses_assent_conf()) check_stale_keys(file, running);
     for (const char* related_finding_id :
          {"conf-broken", "address-changed", "name-resolution", "reload-refused", "reload-stuck"}) {
         if (has_finding(related_finding_id)) return;
     }
     std::vector<std::string> differing_settings;
     for (const auto& [key, wanted] : file) {
-        if (key.starts_with("assent.") && uses_assent_conf()) continue;
         const auto current = running.find(key);
-        const bool must_match = key.starts_with("nodelist.") || key.starts_with("quorum.") ||
-                                key.starts_with("assent.");
+        const bool must_match = key.starts_with("nodelist.") || key.starts_with("quorum.");
         // cmap stores interfaces under different names, and does not keep every totem key as
         // written.
         if (!must_match && (!key.starts_with("totem.") || key.starts_with("totem.interface")))
             continue;
         if (is_generated_id(key, file, running)) continue;
-        const std::string_view setting =
-            key.starts_with("assent.") ? std::string_view(key).substr(key.find('.') + 1) : "";
-        if (current == running.end()
-                ? must_match
-                : normalized_value(setting, current->second) != normalized_value(setting, wanted))
+        if (current == running.end() ? must_match : current->second != wanted)
             differing_settings.push_back(key);
     }
     for (const auto& [key, current] : running) {
@@ -227,33 +198,10 @@ void ProblemFinder::check_unapplied_changes(const Section& file, const Section& 
     }
     if (differing_settings.empty()) return;
     add("not-reloaded", Severity::outage,
-        "corosync's settings on this host will change at its next restart. Until then, assentd "
-        "will use the old settings",
+        "corosync's settings on this host will change at its next restart",
         "corosync.conf has changed since it was read: " + join_list(differing_settings),
         fmt::format("{}. If any keys are still listed afterwards, restart corosync to apply them",
                     kCopyAndReload));
-}
-
-void ProblemFinder::check_stale_keys(const Section& file, const Section& running) {
-    std::vector<std::string> stale;
-    for (const auto& [key, current] : running) {
-        if (key.starts_with("assent.") && !file.contains(key)) stale.push_back(key);
-    }
-    if (stale.empty()) return;
-    if (section_of(file, "assent").empty() && overrides_defaults(section_of(running, "assent")))
-        return add("settings-lost", Severity::outage,
-                   "assentd will refuse to start after corosync's next restart",
-                   "corosync.conf no longer has the 'assent' section, and there is no assent.conf. "
-                   "Missing: " +
-                       join_list(stale),
-                   "run on each node: install -m 644 /var/lib/assent/last-settings.conf "
-                   "/etc/assent/assent.conf && systemctl reload assentd. See \"Lost settings\" in "
-                   "assent.conf(5)");
-    add("stale-cmap-keys", Severity::outage,
-        "assentd will either use keys that are no longer in corosync.conf or refuse to start",
-        "corosync keeps removed keys until it restarts: " + join_list(stale),
-        "if another tool removed the keys, restore them. Otherwise run this command for each key "
-        "on each node: corosync-cmapctl -d KEY");
 }
 
 void ProblemFinder::check_host_differences() {
@@ -288,12 +236,9 @@ void ProblemFinder::check_host_differences() {
         add("files-differ", Severity::outage,
             "the effective votes, members or settings depend on which node restarts or reloads "
             "next",
-            fmt::format("{} differs from the one on node {}; {}",
-                        uses_assent_conf() ? "corosync.conf or assent.conf" : "corosync.conf",
+            fmt::format("corosync.conf or assent.conf differs from the one on node {}; {}",
                         local_host.node(), join_list(differing_nodes)),
-            std::string(kCopyAndReload) +
-                ". If the nodes use assent.conf, copy that file as well, then run on each node: "
-                "systemctl reload assentd");
+            std::string(kCopyAndReload) + ". In assent.conf, the keys port and tls must be equal");
     if (!wrong_clocks.empty())
         add("clocks-differ", Severity::outage,
             "the time that applications see jumps when the master changes, and fencing numbers may "

@@ -61,7 +61,9 @@ void ProblemFinder::check_groups() {
         for (const diagnosis::Problem& problem : diagnosis::find_problems(group, host)) {
             const std::string cause = escape_text(problem.cause);
             const auto is_same = [&](const Finding& known) {
-                return known.id == problem.id && known.cause == cause;
+                // A problem that the settings share with another group needs no second finding.
+                return known.id == problem.id &&
+                       (known.cause == cause || group.group == kSettingsGroup);
             };
             if (problem.severity > Severity::advice || std::ranges::any_of(findings_, is_same))
                 continue;
@@ -69,7 +71,7 @@ void ProblemFinder::check_groups() {
                 escape_text(problem.remedy));
             Finding& finding = findings_.back();
             finding.group = escape_text(group.group);
-            if (problem.id != "no-arbiters") continue;
+            if (problem.id != "no-arbiters" || facts_.is_conf_owned) continue;
             finding.remedy += ". Use this configuration on both nodes";
             finding.configuration = make_safe_configuration(current_setup(), true);
         }

@@ -8,9 +8,9 @@
 #include "base/failure.h"
 #include "corosync/addresses.h"
 #include "corosync/cmap_adapter.h"
-#include "corosync/conf_file.h"
-#include "corosync/config.h"
-#include "corosync/settings.h"
+#include "settings/syntax.h"
+#include "settings/config.h"
+#include "settings/keys.h"
 #include "programs/assentctl/check/problem_finder.h"
 #include "programs/assentctl/check/section_values.h"
 #include "programs/assentctl/check/split_findings.h"
@@ -34,18 +34,14 @@ std::vector<Node> list_all_nodes(const Section& keys) {
 }
 
 Section effective_conf(const Facts& facts) {
-    Section conf = facts.running_conf ? *facts.running_conf : facts.file_conf.value_or(Section());
-    if (conf.empty() || facts.assent_conf.empty()) return conf;
-    std::erase_if(conf, [](const auto& item) { return item.first.starts_with("assent."); });
-    for (const auto& [key, text] : facts.assent_conf) conf["assent." + key] = text;
-    return conf;
+    return facts.running_conf ? *facts.running_conf : facts.file_conf.value_or(Section());
 }
 
 std::vector<Finding> ProblemFinder::run() {
     if (!conf_.empty()) {
         check_two_node();
         check_quorum_provider();
-        check_splits();
+        if (facts_.cluster_settings) check_splits();
         check_device_votes();
         check_device_conflicts();
         check_fixed_device_votes();
@@ -61,13 +57,14 @@ std::vector<Finding> ProblemFinder::run() {
     check_corosync_conf();
     check_name_resolution();
     check_assent_conf();
-    if (facts_.file_conf) check_portability(section_of(*facts_.file_conf, "assent"));
     if (facts_.running_conf) check_reloads(*facts_.running_conf);
     if (facts_.running_conf && facts_.file_conf)
         check_unapplied_changes(*facts_.file_conf, *facts_.running_conf);
     check_host_differences();
     check_daemon();
     check_groups();
+    check_hosts();
+    check_backups();
     std::stable_sort(findings_.begin(), findings_.end(),
                      [](const Finding& a, const Finding& b) { return a.severity < b.severity; });
     return std::move(findings_);

@@ -14,6 +14,7 @@
 #include "programs/assentctl/check/cluster_tools.h"
 #include "programs/assentctl/output/encoding.h"
 #include "proto/host.pb.h"
+#include "proto/settings.pb.h"
 #include "status/status.h"
 
 namespace assent::ctl {
@@ -30,6 +31,8 @@ struct Facts {
     std::optional<Section> file_conf;
     // The error message if corosync.conf cannot be parsed.
     std::string file_error;
+    // True if the agent maintains corosync.conf.
+    bool is_conf_owned = false;
     // The keys in cmap: the configuration that corosync is running with, and its runtime state.
     std::optional<Section> running_conf;
     // True if corosync is not running.
@@ -39,6 +42,8 @@ struct Facts {
     std::optional<VoteCounts> votes;
     // The nodes of the running configuration, with the addresses that corosync is using.
     std::vector<Node> running_nodes;
+    // See CorosyncInfo::dead_links.
+    std::vector<std::pair<uint32_t, uint32_t>> dead_links;
     // The result of resolving each address in corosync.conf as corosync would resolve it now: a
     // numeric address, or nothing if the lookup failed.
     std::map<std::string, std::optional<std::string>> resolved_addresses;
@@ -53,11 +58,17 @@ struct Facts {
     std::vector<pb::Host> hosts;
     PacemakerPolicy pacemaker;
 
-    // The settings in assent.conf, without the prefix "assent.". Empty if that file is not in use.
+    // The settings in assent.conf.
     Section assent_conf;
     std::string assent_conf_path;
     // The error message if assent.conf cannot be parsed.
     std::string assent_conf_error;
+    // The cluster's settings, or nothing if this user cannot read them.
+    std::optional<Section> cluster_settings = Section();
+    // This host's own inspection, and whether the host was set up for an agent.
+    std::optional<pb::HostInspection> inspection;
+    bool has_agent_state = false;
+    int64_t now_ms = 0;
 
     // Descriptions of the sources that were checked. Used only for the output.
     std::vector<std::string> checked_sources;

@@ -61,17 +61,20 @@ class ProblemFinder {
     // These functions are defined in config_findings.cc.
     DaemonConfig parse_config_or_defaults() const;
     void check_corosync_conf();
-    bool uses_assent_conf() const;
     void check_assent_conf();
-    void check_portability(const Section& settings);
     void check_reloads(const Section& running);
     std::optional<std::string> address_in_use(NodeId id, uint32_t link) const;
     std::optional<std::string> address_in_use(const std::string& configured, uint32_t link) const;
     void check_name_resolution();
     void check_address_changes(const Section& file, const Section& running);
     void check_unapplied_changes(const Section& file, const Section& running);
-    void check_stale_keys(const Section& file, const Section& running);
     void check_host_differences();
+
+    // These functions are defined in host_findings.cc.
+    std::string name_node(uint32_t id) const;
+    void check_inspection(const std::string& host, const pb::HostInspection& found);
+    void check_hosts();
+    void check_backups();
 
     // These functions are defined in daemon_findings.cc.
     void check_daemon();

@@ -8,9 +8,9 @@
 #include "base/failure.h"
 #include "corosync/addresses.h"
 #include "corosync/cmap_adapter.h"
-#include "corosync/conf_file.h"
-#include "corosync/config.h"
-#include "corosync/settings.h"
+#include "settings/syntax.h"
+#include "settings/config.h"
+#include "settings/keys.h"
 #include "programs/assentctl/check/problem_finder.h"
 #include "programs/assentctl/check/section_values.h"
 #include "programs/assentctl/check/split_findings.h"
@@ -36,12 +36,8 @@ void ProblemFinder::check_two_node() {
 }
 
 ClusterSetup ProblemFinder::current_setup() const {
-    ClusterSetup setup{conf_,
-                       nodes_,
-                       parse_config_or_defaults(),
-                       facts_.votes ? &*facts_.votes : nullptr,
-                       uses_assent_conf(),
-                       facts_.tools.has_crmsh};
+    ClusterSetup setup{conf_, nodes_, parse_config_or_defaults(),
+                       facts_.votes ? &*facts_.votes : nullptr, facts_.tools.has_crmsh};
     if (!setup.assent.arbiters.empty() || facts_.groups.empty()) return setup;
     // An arbiter that was removed from the configuration still counts until the group has dropped
     // it.
@@ -52,22 +48,19 @@ ClusterSetup ProblemFinder::current_setup() const {
 
 // Returns the setup that corosync would have after reloading `file`.
 ClusterSetup ProblemFinder::pending_setup(const Section& file) const {
-    ClusterSetup setup{file,    list_all_nodes(file), parse_config_or_defaults(),
-                       nullptr, uses_assent_conf(),   facts_.tools.has_crmsh};
-    try {
-        if (const Section assent = section_of(file, "assent"); !assent.empty())
-            setup.assent = parse_config(assent);
-    } catch (const Failure&) {
-        return setup;  // reported as conf-broken
-    }
-    return setup;
+    return {file, list_all_nodes(file), parse_config_or_defaults(), nullptr,
+            facts_.tools.has_crmsh};
 }
 
 void ProblemFinder::check_splits() {
     const ClusterSetup setup = current_setup();
     for (Finding& finding : find_quorum_conflicts(setup, facts_.pacemaker))
         findings_.push_back(std::move(finding));
-    for (Finding& finding : find_group_conflicts(setup, facts_.groups))
+    // The settings have no application, and their master follows that of the quorum group.
+    std::vector<status::Status> groups = facts_.groups;
+    std::erase_if(groups,
+                  [](const status::Status& group) { return group.group == kSettingsGroup; });
+    for (Finding& finding : find_group_conflicts(setup, groups))
         findings_.push_back(std::move(finding));
     if (!facts_.running_conf || !facts_.file_conf || has_tie_breaker_conflict()) return;
     for (Finding& finding :
@@ -292,7 +285,7 @@ void ProblemFinder::check_encryption() {
     const bool knet = transport.empty() || transport == "knet";
     add("no-crypto", Severity::danger,
         "any host on the cluster network can read and forge corosync's traffic. This exposes the "
-        "TLS keys of assent's connections. Even if assent.tls specifies a key file, it also "
+        "TLS keys of assent's connections. Even if the setting tls specifies a key file, it also "
         "exposes writes whenever a TCP connection is down",
         knet ? "totem.crypto_cipher is none"
              : "the transport " + escape_text(transport) + " does not encrypt",
@@ -347,8 +340,8 @@ void ProblemFinder::check_arbiter_placement() {
                         "other nodes will be unable to continue",
                         node.id ? std::to_string(node.id.value) : escape_text(addresses.front())),
             "these arbiters run on a node of the cluster that they serve: " + join_list(colocated),
-            "move the arbiters to hosts outside this cluster, and update their addresses in the "
-            "settings on all nodes");
+            "move the arbiters to hosts outside this cluster with 'assentctl arbiter add "
+            "--replace'");
     }
 }
 

@@ -6,7 +6,7 @@
 #include <optional>
 #include <string>
 
-#include "corosync/config.h"
+#include "settings/config.h"
 
 namespace assent::ctl {
 

@@ -159,11 +159,9 @@ std::string describe_migration(const ClusterSetup& setup, const QuorumRules& rul
                                is_device_disabled(setup) ||
                                is_enabled(setup.keys, "quorum.allow_downscale");
     return fmt::format(
-        "while all nodes are up, {}apply the configuration shown to every node: replace the "
-        "'quorum' section, and set the listed keys in the 'assent' section{}. Then {}. For the "
-        "steps, see {}",
+        "while all nodes are up, {}replace the 'quorum' section on every node with the one shown, "
+        "and run the command shown. Then {}. For the steps, see {}",
         rules.device == DeviceOwner::foreign ? "stop corosync-qdevice on all of them and " : "",
-        setup.uses_assent_conf ? " (in assent.conf, followed by 'systemctl reload assentd')" : "",
         needs_restart
             ? "restart corosync on all nodes, because a reload does not remove the old options"
             : "run 'corosync-cfgtool -R'",
@@ -363,13 +361,12 @@ std::string make_safe_configuration(const ClusterSetup& setup, bool wants_arbite
     if (needs_votes) text += fmt::format("    expected_votes: {}\n", node_votes + arbiter_votes);
     text += "    device {\n        model: assent\n";
     if (needs_votes) text += fmt::format("        votes: {}\n", arbiter_votes);
-    text += fmt::format("        timeout: {0}\n        sync_timeout: {0}\n    }}\n}}\nassent {{\n",
+    text += fmt::format("        timeout: {0}\n        sync_timeout: {0}\n    }}\n}}\n",
                         std::max<int64_t>(3 * setup.assent.master_timeout_ms, 3000));
-    if (setup.assent.arbiters.empty()) text += "    arbiter_1: ARBITER_HOST\n";
-    for (size_t i = 0; i < setup.assent.arbiters.size(); i++)
-        text += fmt::format("    arbiter_{}: {}\n", i + 1, escape_text(setup.assent.arbiters[i]));
-    if (rules.last_man) text += "    arbiter_votes: last_man\n";
-    return text + "}\n";
+    if (setup.assent.arbiters.empty()) text += "# Then run: assentctl arbiter add HOST TOKEN\n";
+    if (rules.last_man && !setup.assent.last_man_standing)
+        text += "# Then run: assentctl config set arbiter_votes=last_man\n";
+    return text;
 }
 
 }  // namespace assent::ctl

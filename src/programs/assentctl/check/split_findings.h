@@ -8,7 +8,7 @@
 #include <vector>
 
 #include "corosync/cluster.h"
-#include "corosync/config.h"
+#include "settings/config.h"
 #include "programs/assentctl/check/findings.h"
 
 namespace assent::ctl {
@@ -21,7 +21,6 @@ struct ClusterSetup {
     DaemonConfig assent;
     // The vote counts of the running corosync. Null unless corosync is running with `keys`.
     const VoteCounts* counts = nullptr;
-    bool uses_assent_conf = false;
     bool has_crmsh = false;
 };
 

@@ -1,6 +1,7 @@
 // Implements the subcommands of `repair` that consist of requests to assentd.
 #include <fmt/format.h>
 
+#include "admin/facts.h"
 #include "programs/assentctl/output/output.h"
 #include "programs/assentctl/table.h"
 
@@ -40,8 +41,15 @@ struct Bootstrap : Command {
     }
     Output run(Context& context) override {
         Output output{"", {{"outcome", "done"}}};
-        for (const std::string& group : context.session.select_groups(context.session.deadline())) {
-            const pb::Reply reply = bootstrap(context.session, group);
+        const admin::Session& session = context.session;
+        // The settings come first, because they determine the other groups.
+        if (admin::read_local_settings(session).settings().version() <= 1) {
+            require_unforced(bootstrap(session, kSettingsGroup), kNodesMissing,
+                             "cannot bootstrap the cluster");
+            admin::wait_for_settings(session, admin::read_settings(session).version());
+        }
+        for (const std::string& group : session.select_groups(session.deadline())) {
+            const pb::Reply reply = bootstrap(session, group);
             require_unforced(reply, kNodesMissing, "cannot bootstrap group " + group);
             output.text += fmt::format("done: group {}: {}\n", group, reply.reason());
             output.json["groups"][group] = reply.reason();
@@ -62,28 +70,6 @@ struct Bootstrap : Command {
                 reply.set_reason("the group now exists");
         }
         return reply;
-    }
-};
-
-struct Recover : Command {
-    admin::Consent consent;
-    uint64_t min_fencing_number = 0;
-
-    void declare(Arguments& arguments) override {
-        arguments.add_consent(consent);
-        add_min_fencing_option(arguments, min_fencing_number);
-    }
-    Output run(Context& context) override {
-        const std::string cluster_id = require_status(context.request_status()).cluster_id;
-        pb::Request request;
-        request.mutable_recover()->set_min_fencing_number(min_fencing_number);
-        const pb::Reply plan = context.send(request);
-        if (plan.code() != pb::NEEDS_FORCE) require_done(plan);
-        request.mutable_recover()->set_force(true);
-        request.mutable_recover()->set_cluster_id(cluster_id);
-        Output output = send_if_approved(request, plan.reason(), consent, context);
-        if (!consent.is_dry_run) output.text += describe_other_groups(context);
-        return output;
     }
 };
 
@@ -155,7 +141,6 @@ struct Skip : Command {
 }  // namespace
 
 std::unique_ptr<Command> make_repair_bootstrap() { return std::make_unique<Bootstrap>(); }
-std::unique_ptr<Command> make_repair_recover() { return std::make_unique<Recover>(); }
 std::unique_ptr<Command> make_repair_new_history() { return std::make_unique<NewHistory>(); }
 std::unique_ptr<Command> make_repair_accept_loss() { return std::make_unique<AcceptLoss>(); }
 std::unique_ptr<Command> make_repair_skip() { return std::make_unique<Skip>(); }

@@ -147,6 +147,7 @@ void start_node_queries(const admin::Session& session, const ConfOptions& conf,
     };
     start_query("version", {"--version"});
     start_query("sessions", {"debug", "sessions"});
+    start_query("settings", {"config", "get"});
     for (const std::string& group : groups) {
         const std::string name = sanitize_file_name(group);
         start_query(name + ".status", {"-g", group, "status"});
@@ -168,11 +169,12 @@ void start_host_queries(CommandCollector& collector) {
          "date; uname -a; uptime; free -m; df -h /var/lib/assent; ls -lR /var/lib/assent"});
     collector.start("journal.txt",
                     {"journalctl", "--no-pager", "-o", "short-iso-precise", "-n", "20000", "-t",
-                     "assentd", "-t", "assent-arbiterd", "-t", "corosync"});
+                     "assentd", "-t", "assent-agent", "-t", "assent-arbiterd", "-t", "corosync"});
     // Also search the syslog files, because some hosts have no journal.
-    collector.start("syslog.txt", {"sh", "-c",
-                                   "grep -shE ' (assentd|assent-arbiterd|corosync)\\[' "
-                                   "/var/log/syslog /var/log/messages | tail -n 20000"});
+    collector.start("syslog.txt",
+                    {"sh", "-c",
+                     "grep -shE ' (assentd|assent-agent|assent-arbiterd|corosync)\\[' "
+                     "/var/log/syslog /var/log/messages | tail -n 20000"});
 }
 
 // Works even if assentd or corosync is not running, in which case the affected files contain the
@@ -203,8 +205,6 @@ struct Report : Command {
         collector.finish(files);
         files["corosync.conf"] = redact_secrets(read_file_or_error(conf.corosync));
         files["assent.conf"] = redact_secrets(read_file_or_error(conf.assent));
-        files["last-settings.conf"] =
-            redact_secrets(read_file_or_error("/var/lib/assent/last-settings.conf"));
         files["corosync-cmap.txt"] = redact_secrets(files["corosync-cmap.txt"]);
         if (path == "-") return {concatenate_files(files)};
         write_report(files, path);

@@ -1,0 +1,222 @@
+#include "admin/agents.h"
+
+#include <fmt/format.h>
+#include <sys/stat.h>
+
+#include <condition_variable>
+#include <cstring>
+#include <future>
+
+#include "admin/connection.h"
+#include "admin/system.h"
+#include "base/directory.h"
+#include "net/arbiter_client.h"
+#include "net/token_key.h"
+#include "settings/document.h"
+#include "settings/keys.h"
+
+namespace assent::admin {
+namespace {
+
+pb::AgentReply call_agent(const pb::NodeIntent& node, const net::TlsKey& key,
+                          const std::string& request) {
+    std::string error;
+    pb::AgentReply reply;
+    for (const std::string& address : node.addresses()) {
+        try {
+            Connection connection(address, kAgentPort, key);
+            connection.send(request, deadline_after(Seconds(3)));
+            if (reply.ParseFromString(connection.receive(deadline_after(Seconds(30)))))
+                return reply;
+            error = "its reply is malformed";
+        } catch (const Failure& failure) {
+            error = failure.what();
+        }
+    }
+    reply.Clear();
+    reply.set_error(fmt::format("assent-agent does not respond ({})", error));
+    return reply;
+}
+
+void send_datagrams(const pb::Probe::Target& target, uint32_t self) {
+    const std::vector<net::Address> addresses =
+        resolve_host(target.host(), uint16_t(target.port()));
+    if (addresses.empty()) fail(fmt::format("the name {} is unknown", target.host()));
+    const Fd socket(::socket(addresses[0].family(), SOCK_DGRAM | SOCK_CLOEXEC, 0));
+    for (int copy = 0; copy < 3; ++copy)
+        ::sendto(socket.get(), &self, sizeof self, 0, addresses[0].data(), addresses[0].size());
+}
+
+}  // namespace
+
+pb::AgentState read_agent_state() {
+    pb::AgentState state;
+    if (const auto read = settings::read_sealed_file(kAgentStatePath, state); !read)
+        fail(read.error() +
+                 ". It holds only join tokens. Delete it, and run 'assentctl cluster join' on this "
+                 "node again, which keeps the data",
+             ExitCode::bad_configuration);
+    return state;
+}
+
+pb::AgentState update_agent_state(const std::function<void(pb::AgentState&)>& change) {
+    if (::mkdir("/etc/assent", 0755) == 0) ::chmod("/etc/assent", 0755);
+    if (::mkdir(kAgentDirectory, 0700) == 0) ::syncfs(open_directory(kAgentDirectory).get());
+    Fd lock;
+    wait_until("the lock", Seconds(30), [&lock]() -> std::string {
+        if ((lock = lock_directory(kAgentDirectory))) return "";
+        if (errno != EWOULDBLOCK)
+            fail(fmt::format("cannot lock {}: {}", kAgentDirectory, std::strerror(errno)));
+        return fmt::format("another process is using {}", kAgentDirectory);
+    });
+    pb::AgentState state = read_agent_state();
+    const std::string previous = settings::seal_message(state);
+    change(state);
+    if (const std::string contents = settings::seal_message(state); contents != previous)
+        write_file({.path = kAgentStatePath, .mode = 0600, .contents = contents});
+    return state;
+}
+
+std::string read_node_secret() {
+    Section keys = parse_corosync_conf(read_conf_text(kCorosyncConfPath));
+    const std::string secret =
+        read_conf_text(keys.try_emplace("totem.keyfile", kAuthkeyPath).first->second);
+    const std::string tls = read_assent_conf(kAssentConfPath)["tls"];
+    return secret.empty() && tls.starts_with('/') ? read_conf_text(tls) : secret;
+}
+
+net::TlsKey derive_node_key() {
+    const std::string secret = read_node_secret();
+    // Without a shared secret, the key is random, so that no other host can use it.
+    return {"node", secret.empty() ? net::generate_secret(32)
+                                   : net::digest_secret("assent-agent " + secret)};
+}
+
+bool is_local_node(const pb::NodeIntent& node) {
+    return std::any_of(node.addresses().begin(), node.addresses().end(), is_local_host);
+}
+
+std::map<uint32_t, pb::AgentReply> call_agents(const Nodelist& nodes, pb::AgentRequest request) {
+    request.set_protocol(kAgentProtocol);
+    const net::TlsKey key = derive_node_key();
+    std::map<uint32_t, std::future<pb::AgentReply>> calls;
+    for (const pb::NodeIntent& node : nodes)
+        calls[node.id()] =
+            std::async(std::launch::async, call_agent, node, key, request.SerializeAsString());
+    std::map<uint32_t, pb::AgentReply> replies;
+    for (auto& [node, call] : calls) replies[node] = call.get();
+    return replies;
+}
+
+pb::ProbeResult run_probe(const pb::Probe& probe, uint32_t self) {
+    constexpr int kMaxTargets = 256;
+    std::vector<std::future<void>> attempts;
+    for (int i = 0; i < std::min(probe.targets_size(), kMaxTargets); ++i) {
+        attempts.push_back(std::async(std::launch::async, [&target = probe.targets(i), self] {
+            target.is_udp() ? send_datagrams(target, self)
+                            : void(connect_socket(target.host(), uint16_t(target.port())));
+        }));
+    }
+    pb::ProbeResult result;
+    result.set_node(self);
+    for (std::future<void>& attempt : attempts) {
+        try {
+            attempt.get();
+        } catch (const Failure& failure) {
+            result.add_errors(failure.what());
+        }
+    }
+    return result;
+}
+
+void add_arbiter_target(pb::Probe& probe, std::string address) {
+    pb::Probe::Target& target = *probe.add_targets();
+    target.set_port(net::kArbiterPort);
+    if (const size_t colon = address.rfind(':'); colon != address.npos && !address.ends_with(']')) {
+        target.set_port(uint32_t(std::stoul(address.substr(colon + 1))));
+        address.erase(colon);
+    }
+    target.set_host(address.starts_with('[') ? address.substr(1, address.size() - 2) : address);
+}
+
+void sync_agents(const Session& session, uint64_t version) {
+    const std::string conf = read_conf_text(kCorosyncConfPath);
+    // Other users cannot read the nodes' key. The agents then follow within seconds.
+    if (!is_owned_by_assent(conf) || session.address != kDefaultAddress || ::geteuid() != 0) return;
+    const pb::ClusterSettings document = read_local_settings(session).settings();
+    Nodelist nodes = list_nodes(conf);
+    std::erase_if(nodes, [&, hosts = read_host_states(session)](const pb::NodeIntent& node) {
+        const pb::NodeIntent* intent = settings::find_intent(document, node.id());
+        return !hosts.contains(node.id()) || (intent && intent->state() == pb::NodeIntent::REMOVED);
+    });
+    wait_until("the agents to apply the change", step_timeout(session), [&]() -> std::string {
+        pb::AgentRequest request;
+        request.mutable_sync()->set_version(version);
+        request.mutable_sync()->set_should_reload(true);
+        // The first reload normally covers all nodes, so the agents are called one at a time.
+        for (const pb::NodeIntent& node : nodes) {
+            if (const std::string error = call_agents({node}, request)[node.id()].error();
+                !error.empty())
+                return fmt::format("on {}, {}", describe_node(node), error);
+        }
+        return "";
+    });
+}
+
+void merge_intents(pb::ClusterSettings& document, const pb::IntentChange& change) {
+    if (change.intents().empty()) return;
+    const pb::NodeIntent& first = change.intents(0);
+    const pb::NodeIntent* known = settings::find_intent(document, first.id());
+    if (change.has_expected() && (!known || known->state() != change.expected()) &&
+        (!known || known->SerializeAsString() != first.SerializeAsString()))
+        fail(fmt::format("the cluster has undone the change of {}, because it took too long. "
+                         "Repeat the command",
+                         describe_node(first)),
+             ExitCode::cancelled);
+    for (const pb::NodeIntent& other : document.nodes()) {
+        const bool is_changing =
+            other.state() == pb::NodeIntent::JOINING || other.state() == pb::NodeIntent::LEAVING;
+        const bool is_own =
+            std::ranges::any_of(change.intents(), [&](const pb::NodeIntent& intent) {
+                return intent.id() == other.id() && intent.addresses(0) == other.addresses(0);
+            });
+        if (is_changing && !is_own && first.state() != pb::NodeIntent::REMOVED)
+            fail(fmt::format("another command is adding or removing {}. Repeat this one afterwards",
+                             describe_node(other)),
+                 ExitCode::busy);
+    }
+    for (const pb::NodeIntent& intent : change.intents()) settings::put_intent(document, intent);
+}
+
+void change_intents(const Session& session, const pb::IntentChange& change) {
+    for (const pb::NodeIntent& intent : change.intents()) settings::validate_intent(intent);
+    const pb::ClusterSettings document =
+        update_settings(session, [&](pb::ClusterSettings& next) { merge_intents(next, change); });
+    if (change.intents().empty() || change.intents(0).renewals()) return;
+    wait_for_settings(session, document.version());
+    sync_agents(session, document.version());
+}
+
+IntentRenewer::IntentRenewer(const Nodelist& intents,
+                             std::function<void(const pb::IntentChange&)> send) {
+    pb::IntentChange change;
+    change.mutable_intents()->Add(intents.begin(), intents.end());
+    change.set_expected(intents.at(0).state());
+    thread_ = std::jthread([change, send = std::move(send)](const std::stop_token& stop) mutable {
+        std::mutex mutex;
+        std::unique_lock lock(mutex);
+        for (std::condition_variable_any timer;;) {
+            timer.wait_for(lock, stop, kIntentRenewalInterval, [] { return false; });
+            if (stop.stop_requested()) return;
+            for (pb::NodeIntent& intent : *change.mutable_intents())
+                intent.set_renewals(intent.renewals() + 1);
+            try {
+                send(change);
+            } catch (const Failure&) {
+                // If the intent has expired, the command's last change fails.
+            }
+        }
+    });
+}
+
+}  // namespace assent::admin

@@ -1,0 +1,59 @@
+// The state of this host's agent, and requests to the agents of all nodes. The functions block, are
+// thread-safe, and throw Failure for errors on this host.
+#pragma once
+
+#include <functional>
+#include <map>
+#include <thread>
+
+#include "admin/facts.h"
+#include "net/key_file.h"
+#include "proto/agent.pb.h"
+
+namespace assent::admin {
+
+// The version of the messages in proto/agent.proto.
+inline constexpr uint32_t kAgentProtocol = 2;
+// A joining or leaving node returns to its previous state if its intent is not renewed in time.
+inline constexpr Seconds kIntentLifetime(20), kIntentRenewalInterval(4);
+
+// Returns an empty state if there is none.
+pb::AgentState read_agent_state();
+// Calls `change` under a file lock, stores the state durably if it has changed, and returns it.
+pb::AgentState update_agent_state(const std::function<void(pb::AgentState&)>& change);
+
+// Returns the contents of the secret file that all nodes share, which is corosync's key or else the
+// key file of the setting `tls`. The result is empty if there is no such file.
+std::string read_node_secret();
+// Returns the key with which the agents authenticate each other.
+net::TlsKey derive_node_key();
+
+bool is_local_node(const pb::NodeIntent& node);
+
+// Sends a request to the agents of `nodes` in parallel, and returns their replies by node ID. The
+// reply of an unreachable agent has the node ID 0 and an error.
+std::map<uint32_t, pb::AgentReply> call_agents(const Nodelist& nodes, pb::AgentRequest request);
+// Returns the problems with reaching the targets from this host, which is node `self`.
+pb::ProbeResult run_probe(const pb::Probe& probe, uint32_t self);
+// Adds a target for an address in the syntax of the setting `arbiters`.
+void add_arbiter_target(pb::Probe& probe, std::string address);
+
+// Waits until the agents of all nodes that are online have applied `version` of the settings to
+// corosync. Does nothing unless assent owns corosync.conf.
+void sync_agents(const Session& session, uint64_t version);
+// Writes the intents to the settings, and applies them like sync_agents() unless only
+// NodeIntent.renewals has changed.
+void change_intents(const Session& session, const pb::IntentChange& change);
+// Applies `change` to `document`, or throws Failure if it conflicts with another command.
+void merge_intents(pb::ClusterSettings& document, const pb::IntentChange& change);
+
+// Renews the intent of a joining or leaving node in the background during the object's lifetime.
+class IntentRenewer {
+  public:
+    IntentRenewer(const Nodelist& intents, std::function<void(const pb::IntentChange&)> send);
+
+  private:
+    std::jthread thread_;
+};
+
+}  // namespace assent::admin

@@ -1,0 +1,93 @@
+// Observes the cluster through this host's assentd, and changes its settings. The functions that
+// take a Session block, and throw Failure on errors.
+#pragma once
+
+#include <functional>
+#include <map>
+#include <string>
+#include <vector>
+
+#include "admin/nodelist.h"
+#include "admin/plan.h"
+#include "admin/session.h"
+#include "proto/host.pb.h"
+#include "status/status.h"
+
+namespace assent::admin {
+
+// The checks that all commands have that change the settings.
+inline constexpr Check kSettingsQuorum{"settings-quorum", 106};
+inline constexpr Check kNotMember{"not-a-member", 77};
+
+struct ClusterFacts {
+    // This node's ID.
+    uint32_t node = 0;
+    pb::ClusterSettings document;
+    // Why no quorum has confirmed `document`, which is then this node's copy. Otherwise empty.
+    std::string settings_error;
+    // The status of each group, with that of the settings last. If a status is unavailable, only
+    // its `group` and `reason` are set.
+    std::vector<status::Status> groups;
+    // The reports of this node and of the nodes to which it is connected.
+    std::map<uint32_t, pb::HostState> hosts;
+    // This host's own settings, its corosync.conf and the nodelist in that file. They are empty in
+    // a session with another host.
+    Section host_settings;
+    std::string corosync_conf;
+    Nodelist nodes;
+    int64_t now_ms = 0;
+
+    DaemonConfig config() const;
+    bool has_agent(uint32_t id) const {
+        return hosts.contains(id) && hosts.at(id).has_inspection();
+    }
+};
+
+ClusterFacts collect_facts(const Session& session);
+// Returns this node's copy of the settings, which needs no quorum.
+pb::LocalSettings read_local_settings(const Session& session, bool trusts_local_copy = false);
+// Returns the settings that a quorum has confirmed.
+pb::ClusterSettings read_settings(const Session& session);
+// Never throws. See ClusterFacts::groups.
+status::Status read_group_status(const Session& session, const std::string& group);
+std::map<uint32_t, pb::HostState> read_host_states(const Session& session);
+pb::Hosts read_host_reports(const Session& session);
+// Returns the Unix time of each group's last backup on any of `hosts`, whose reports can be a few
+// seconds older than this node's `statuses`. Performs no I/O.
+std::map<std::string, uint64_t> find_last_backups(const std::vector<pb::Host>& hosts,
+                                                  const std::vector<status::Status>& statuses);
+
+// Adds the refusals of kSettingsQuorum and kNotMember, if any.
+void require_writable_settings(const ClusterFacts& facts, Plan& plan);
+
+// Calls `change` with the current settings, and writes the result unless it is unchanged. Repeats
+// both if another command has written in between. Returns the confirmed settings.
+pb::ClusterSettings update_settings(const Session& session,
+                                    const std::function<void(pb::ClusterSettings&)>& change);
+// Waits until all connected nodes have applied `version`. Returns a sentence, preceded by a
+// newline, about the nodes that will apply it later, or an empty string.
+std::string wait_for_settings(const Session& session, uint64_t version);
+
+// Returns the time limit for each step of a command.
+inline Seconds step_timeout(const Session& session) { return session.timeout_or(Seconds(120)); }
+
+// A plan whose steps have a type, so that the command executes exactly what it has printed.
+template <typename Step> struct TypedPlan : Plan {
+    std::vector<Step> kinds;
+
+    void add(Step kind, std::string description) {
+        kinds.push_back(std::move(kind));
+        steps.push_back(std::move(description));
+    }
+    // Executes the plan if approve_plan() allows that.
+    Outcome run(const Consent& consent, const std::function<void(const Step&)>& execute) const {
+        if (!approve_plan(*this, consent)) return {*this, false, ""};
+        for (size_t i = 0; i < steps.size(); ++i) {
+            begin_step(steps[i]);
+            execute(kinds[i]);
+        }
+        return {*this, true, ""};
+    }
+};
+
+}  // namespace assent::admin

@@ -1,0 +1,160 @@
+#include "programs/agent/applier.h"
+
+#include <fmt/format.h>
+
+#include <set>
+
+#include "admin/local_settings.h"
+#include "admin/system.h"
+#include "base/process.h"
+#include "corosync/query.h"
+#include "settings/document.h"
+
+namespace assent::agent {
+using namespace admin;
+namespace {
+
+constexpr Seconds kCorosyncTimeout(5);
+
+Nodelist list_other_nodes() {
+    Nodelist nodes = list_nodes(read_conf_text(kCorosyncConfPath));
+    std::erase_if(nodes, is_local_node);
+    return nodes;
+}
+
+// A node that has missed a change of the nodelist may be unable to reach a quorum with its old
+// list. It therefore takes the settings from another node, provided that they are current there and
+// newer than its own copy.
+std::optional<pb::ClusterSettings> fetch_newer_settings() {
+    pb::SettingsFile copy;
+    (void)settings::read_sealed_file(kSettingsCopyPath, copy);
+    std::optional<pb::ClusterSettings> newest;
+    for (const auto& [node, reply] : call_agents(list_other_nodes(), {})) {
+        if (reply.settings().version() > (newest ? *newest : copy.settings()).version())
+            newest = reply.settings();
+    }
+    return newest;
+}
+
+std::multiset<std::string> list_votes(const Section& keys) {
+    std::multiset<std::string> votes;
+    for (const auto& [key, value] : keys) {
+        if (key == "quorum.device.model" || key == "quorum.device.votes" ||
+            key == "quorum.expected_votes" ||
+            (key.starts_with("nodelist.") &&
+             (key.ends_with(".nodeid") || key.ends_with(".quorum_votes"))))
+            votes.insert(key + value);
+    }
+    return votes;
+}
+
+bool has_loaded_conf(const std::optional<CorosyncInfo>& corosync) {
+    return corosync && list_votes(corosync->keys) ==
+                           list_votes(parse_corosync_conf(read_conf_text(kCorosyncConfPath)));
+}
+
+void run_corosync_tool(const std::vector<std::string>& command) {
+    if (const auto output = run_program(command, kCorosyncTimeout); !output) fail(output.error());
+}
+
+}  // namespace
+
+uint32_t find_own_id() {
+    for (const pb::NodeIntent& node : list_nodes(read_conf_text(kCorosyncConfPath)))
+        if (is_local_node(node)) return node.id();
+    return 0;
+}
+
+std::optional<pb::ClusterSettings> read_current_settings() {
+    Result<pb::LocalSettings> local = fetch_local_settings(kDefaultAddress);
+    if (!local || !local->is_current()) return std::nullopt;
+    local->mutable_settings()->clear_keys();
+    return local->settings();
+}
+
+void Applier::write_conf(uint64_t version) {
+    if (!is_owned_by_assent(read_conf_text(kCorosyncConfPath))) return;
+    std::optional<pb::ClusterSettings> document = read_current_settings();
+    const bool is_local = document && document->version() >= version;
+    if (!is_local) document = fetch_newer_settings();
+    if ((document ? document->version() : 0) < version)
+        fail(fmt::format("the node has not received version {} of the settings", version));
+    if (!document) return;
+    // assentd is less privileged than the agent, so its data is checked again.
+    for (const pb::NodeIntent& intent : document->nodes()) settings::validate_intent(intent);
+    const std::lock_guard lock(mutex_);
+    // A concurrent call may have written a later version. Only a loss of writes lowers it.
+    if (document->version() < written_version_ &&
+        (!is_local || !(document = read_current_settings())))
+        return;
+    const std::string conf = read_conf_text(kCorosyncConfPath);
+    if (const std::string next = apply_intents(conf, *document, find_own_id()); next != conf) {
+        print_progress(fmt::format("Applying version {} of the settings to {}", document->version(),
+                                   kCorosyncConfPath));
+        needs_reload_ = true;
+        rewrite_file(kCorosyncConfPath, next);
+    }
+    written_version_ = document->version();
+}
+
+void Applier::reload_corosync() {
+    const auto query = [] { return query_corosync_until(deadline_after(kCorosyncTimeout)); };
+    std::unique_lock lock(mutex_);
+    if (!needs_reload_ || !is_owned_by_assent(read_conf_text(kCorosyncConfPath))) return;
+    std::optional<CorosyncInfo> corosync = query();
+    // The flag stays set, because a corosync that is starting may have read the old file.
+    if (corosync && corosync->not_running) return;
+    if (!has_loaded_conf(corosync)) {
+        Nodelist members = list_other_nodes();
+        std::erase_if(members, [&](const pb::NodeIntent& node) {
+            return corosync &&
+                   corosync->keys[fmt::format("runtime.members.{}.status", node.id())] != "joined";
+        });
+        pb::AgentRequest request;
+        request.mutable_sync()->set_version(written_version_);
+        lock.unlock();
+        call_agents(members, request);
+        lock.lock();
+        if (!has_loaded_conf(query())) run_corosync_tool({"corosync-cfgtool", "-R"});
+        // The exit code is not reliable (findings/failed-reload-exits-0.sh).
+        if (!has_loaded_conf(corosync = query()))
+            fail("corosync has not loaded the new corosync.conf; see 'journalctl -u corosync'");
+    }
+    // A reload lowers the quorum only if it changes the expected votes.
+    if (corosync->votes && has_excessive_quorum(corosync->keys, *corosync->votes))
+        return run_corosync_tool(
+            {"corosync-quorumtool", "-e",
+             std::to_string(*count_configured_votes(corosync->keys, *corosync->votes))});
+    needs_reload_ = false;
+}
+
+// Each agent measures the time itself, so the result does not depend on the hosts' clocks.
+void Applier::expire_intents() {
+    const std::optional<pb::ClusterSettings> document = read_current_settings();
+    if (!document) return pending_.clear();
+    const Nodelist nodes = list_nodes(read_conf_text(kCorosyncConfPath));
+    for (pb::NodeIntent intent : document->nodes()) {
+        auto& [seen, since] = pending_[intent.id()];
+        if (std::exchange(seen, intent.SerializeAsString()) != intent.SerializeAsString())
+            since = Clock::now();
+        const pb::NodeIntent::State state = intent.state();
+        const bool is_abandoned =
+            (state == pb::NodeIntent::JOINING || state == pb::NodeIntent::LEAVING) &&
+            Clock::now() - since > kIntentLifetime;
+        const bool is_gone = state == pb::NodeIntent::DEMOTED && !nodes.empty() &&
+                             !std::ranges::count(nodes, intent.id(), &pb::NodeIntent::id);
+        if (!is_abandoned && !is_gone) continue;
+        if (is_abandoned)
+            print_progress(
+                fmt::format("Undoing the abandoned change of {}", describe_node(intent)));
+        intent.set_state(state == pb::NodeIntent::JOINING ? pb::NodeIntent::REMOVED
+                                                          : pb::NodeIntent::MEMBER);
+        update_settings({}, [&, &seen = seen](pb::ClusterSettings& next) {
+            auto& all = *next.mutable_nodes();
+            const auto known = std::ranges::find(all, seen, &pb::NodeIntent::SerializeAsString);
+            if (known != all.end()) is_gone ? void(all.erase(known)) : known->CopyFrom(intent);
+        });
+    }
+}
+
+}  // namespace assent::agent

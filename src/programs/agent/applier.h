@@ -1,0 +1,39 @@
+// Applies the cluster's confirmed settings to this host's corosync.conf, and undoes the changes of
+// the nodelist that a command has abandoned. The functions block, are thread-safe, and throw Failure
+// on errors.
+#pragma once
+
+#include <map>
+#include <mutex>
+#include <optional>
+
+#include "admin/agents.h"
+
+namespace assent::agent {
+
+// Returns the ID that corosync.conf gives this host, or 0.
+uint32_t find_own_id();
+// Returns the settings of this host's assentd without the keys, if a quorum has confirmed them.
+std::optional<pb::ClusterSettings> read_current_settings();
+
+class Applier {
+  public:
+    // Writes corosync.conf for the current settings, or fails if they are older than `version`.
+    void write_conf(uint64_t version);
+    // Makes corosync load what write_conf() has written, after the other agents have had the chance
+    // to write their files, because a reload makes every node read its own file.
+    void reload_corosync();
+    // Must be called periodically, from one thread.
+    void expire_intents();
+
+  private:
+    std::mutex mutex_;
+    // The version of the settings that corosync.conf reflects, or 0 if that is unknown.
+    uint64_t written_version_ = 0;
+    // It starts as true, because an earlier process may have stopped between the two steps.
+    bool needs_reload_ = true;
+    // For each joining or leaving node, its intent and when that was first seen.
+    std::map<uint32_t, std::pair<std::string, admin::TimePoint>> pending_;
+};
+
+}  // namespace assent::agent

@@ -1,0 +1,218 @@
+// assent-agent runs as root on every node, because assentd may not write to /etc. It applies the
+// confirmed settings, serves the holders of join tokens, and inspects the host. A signal may
+// terminate it at any time. See assent-agent(8).
+#include <fmt/format.h>
+#include <sys/prctl.h>
+
+#include <csignal>
+#include <future>
+#include <list>
+
+#include "admin/connection.h"
+#include "admin/inspection.h"
+#include "admin/system.h"
+#include "base/clock.h"
+#include "base/loop.h"
+#include "base/service_manager.h"
+#include "base/version.h"
+#include "corosync/query.h"
+#include "net/keys.h"
+#include "net/listener.h"
+#include "programs/agent/applier.h"
+#include "settings/document.h"
+
+namespace assent::agent {
+using namespace admin;
+namespace {
+
+pb::IssuedToken* find_valid_token(pb::AgentState& state, const std::string& identity) {
+    for (pb::IssuedToken& token : *state.mutable_tokens())
+        if (token.identity() == identity && token.expires_ms() > wall_now_ms()) return &token;
+    return nullptr;
+}
+
+// Binds the token to the first host that presents it, before any secret is sent. The token does not
+// expire while that host keeps using it.
+void redeem_token(const std::string& identity, const std::string& host_secret) {
+    constexpr int64_t kGraceMs = 300'000;
+    update_agent_state([&](pb::AgentState& state) {
+        pb::IssuedToken* token = find_valid_token(state, identity);
+        if (token && token->used_by().empty()) token->set_used_by(host_secret);
+        if (!token || !net::are_proofs_equal(token->used_by(), host_secret))
+            fail(
+                "another host has already used the token. Create a new one with 'assentctl "
+                "cluster token'");
+        token->set_expires_ms(std::max(token->expires_ms(), wall_now_ms() + kGraceMs));
+    });
+}
+
+void serve_new_node(const pb::AgentRequest& request, Applier& applier, pb::AgentReply& reply) {
+    if (request.has_change()) return change_intents({}, request.change());
+    if (request.has_probe()) {
+        Nodelist online = list_nodes(read_conf_text(kCorosyncConfPath));
+        std::erase_if(online, [hosts = read_host_states({})](const pb::NodeIntent& node) {
+            return !hosts.contains(node.id()) || node.state() != pb::NodeIntent::MEMBER;
+        });
+        pb::AgentRequest forwarded;
+        *forwarded.mutable_probe() = request.probe();
+        for (const auto& [node, answer] : call_agents(online, forwarded)) {
+            pb::ProbeResult& result = *reply.add_probes();
+            if (answer.probes_size()) result = answer.probes(0);
+            if (!answer.error().empty()) result.add_errors(answer.error());
+            if (answer.node() && answer.node() != node)
+                result.add_errors(fmt::format("its address belongs to node {}", answer.node()));
+            result.set_node(node);
+        }
+        return;
+    }
+    const ClusterFacts facts = collect_facts({});
+    applier.write_conf(0);
+    for (const HostFile& file : collect_host_files(facts.document)) {
+        pb::AgentReply::File& sent = *reply.add_files();
+        sent.set_path(file.path);
+        sent.set_mode(file.mode);
+        sent.set_owner(file.owner);
+        sent.set_group(file.group);
+        sent.set_contents(file.contents);
+    }
+    for (const status::Status& group : facts.groups) reply.add_statuses(to_json(group));
+    reply.set_has_backup_timer(is_unit_enabled("assent-backup.timer", "timers"));
+    reply.set_settings_error(facts.settings_error);
+}
+
+void serve_node(const pb::AgentRequest& request, Applier& applier, pb::AgentReply& reply) {
+    pb::Request relayed;
+    if (request.has_probe()) {
+        *reply.add_probes() = run_probe(request.probe(), reply.node());
+    } else if (request.has_sync()) {
+        applier.write_conf(request.sync().version());
+        if (request.sync().should_reload()) applier.reload_corosync();
+    } else if (!request.has_daemon_request()) {
+        if (auto document = read_current_settings()) *reply.mutable_settings() = *document;
+    } else if (relayed.ParseFromString(request.daemon_request()) &&
+               (relayed.has_status() || relayed.has_recover())) {
+        reply.set_daemon_reply(Session()
+                                   .send_once(relayed.group(), relayed, deadline_after(Seconds(10)))
+                                   .SerializeAsString());
+    }
+}
+
+// A removed host still has the nodes' key, so the key is valid only from a listed address.
+bool is_listed_address(const net::Address& from) {
+    for (const pb::NodeIntent& node : list_nodes(read_conf_text(kCorosyncConfPath)))
+        for (const std::string& host : node.addresses())
+            for (const net::Address& address : resolve_host(host, 0))
+                if (address.has_same_ip(from)) return true;
+    return false;
+}
+
+// A failed connection throws Failure. That is not logged, because anyone can cause it.
+void serve_connection(Fd socket, const net::Address& from, Applier& applier) {
+    const net::TlsKey node_key = derive_node_key();
+    Connection connection(std::move(socket),
+                          [&](const std::string& identity) -> std::optional<std::string> {
+                              if (identity == node_key.identity) return node_key.secret;
+                              pb::AgentState state;
+                              (void)settings::read_sealed_file(kAgentStatePath, state);
+                              const pb::IssuedToken* token = find_valid_token(state, identity);
+                              return token ? std::optional(token->secret()) : std::nullopt;
+                          });
+    pb::AgentRequest request;
+    if (!request.ParseFromString(connection.receive(deadline_after(Seconds(5))))) return;
+    pb::AgentReply reply;
+    try {
+        reply.set_node(find_own_id());
+        if (request.protocol() != kAgentProtocol)
+            fail("the versions of assent differ. Install the same version on all nodes");
+        if (connection.identity() == node_key.identity) {
+            if (!is_listed_address(from)) fail(from.ip() + " is not in the nodelist");
+            serve_node(request, applier, reply);
+        } else {
+            if (!request.what_case()) print_progress(from.ip() + " has presented a join token.");
+            redeem_token(connection.identity(), request.host_secret());
+            serve_new_node(request, applier, reply);
+        }
+    } catch (const Failure& failure) {
+        reply.set_error(failure.what());
+    }
+    connection.send(reply.SerializeAsString(), deadline_after(Seconds(30)));
+}
+
+void publish_inspection(const std::string& error) {
+    pb::SettingsFile copy;
+    (void)settings::read_sealed_file(kSettingsCopyPath, copy);
+    const auto corosync = query_corosync_until(deadline_after(Seconds(5)));
+    pb::HostInspection inspection = inspect_host(settings::get_values(copy.settings()),
+                                                 corosync.value_or(CorosyncInfo()).dead_links);
+    inspection.set_agent_pid(uint32_t(::getpid()));
+    inspection.set_agent_error(error);
+    write_file({.path = settings::kInspectionPath, .contents = settings::seal_message(inspection)});
+}
+
+[[noreturn]] void work_periodically(Applier& applier) {
+    std::string last_error;
+    for (bool is_first = true;; is_first = false) {
+        std::string error;
+        const auto attempt = [&error](const auto& work) {
+            try {
+                work();
+            } catch (const Failure& failure) {
+                error = failure.what();
+            }
+        };
+        attempt([&] { applier.expire_intents(); });
+        attempt([&] {
+            applier.write_conf(0);
+            applier.reload_corosync();
+        });
+        // A single failure is usual while corosync forms a ring.
+        attempt([&] { publish_inspection(error == last_error ? error : ""); });
+        // corosync starts after this notification, and therefore with the current nodelist.
+        if (is_first) notify_service_manager("READY=1");
+        if (error != std::exchange(last_error, error))
+            print_progress(error.empty() ? "The settings have been applied." : error);
+        std::this_thread::sleep_for(Seconds(2));
+    }
+}
+
+[[noreturn]] void serve() {
+    constexpr size_t kMaxSessions = 64;
+    constexpr long kMaxSessionsPerAddress = 8;
+    Applier applier;
+    std::list<std::pair<std::string, std::future<void>>> sessions;
+    const auto accept = [&](Fd socket, const net::Address& from) {
+        sessions.remove_if([](const auto& session) {
+            return session.second.wait_for(Seconds(0)) == std::future_status::ready;
+        });
+        const auto is_same_host = [&from](const auto& session) {
+            return session.first == from.ip();
+        };
+        if (sessions.size() < kMaxSessions &&
+            std::ranges::count_if(sessions, is_same_host) < kMaxSessionsPerAddress)
+            sessions.emplace_back(from.ip(),
+                                  std::async(std::launch::async, serve_connection,
+                                             std::move(socket), from, std::ref(applier)));
+    };
+    Loop loop;
+    const net::Listener listener(loop, *net::Address::parse("", kAgentPort), accept);
+    std::thread(work_periodically, std::ref(applier)).detach();
+    for (;;) loop.run();
+}
+
+}  // namespace
+}  // namespace assent::agent
+
+int main(int argc, char** argv) try {
+    if (argc > 1) {
+        const bool wants_version = argv[1] == std::string_view("--version");
+        fmt::print("assent-agent {}\n", wants_version ? assent::software_version()
+                                                      : "takes no options; see assent-agent(8)");
+        return wants_version || argv[1] == std::string_view("--help") ? 0 : 64;
+    }
+    ::prctl(PR_SET_DUMPABLE, 0);
+    ::signal(SIGPIPE, SIG_IGN);
+    assent::agent::serve();
+} catch (const assent::Failure& failure) {
+    fmt::print(stderr, "assent-agent: {}\n", failure.what());
+    return failure.exit_code();
+}
