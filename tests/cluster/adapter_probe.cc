@@ -93,12 +93,6 @@ struct Probe {
 
     void run() {
         CorosyncCallbacks callbacks;
-        callbacks.on_config = [](const Section& section) {
-            std::printf("config");
-            for (const auto& [key, value] : section)
-                std::printf(" %s=%s", key.c_str(), value.c_str());
-            std::printf("\n");
-        };
         callbacks.on_cluster = [this](const Cluster& cluster) { on_cluster(cluster); };
         callbacks.on_connected = [this] {
             std::printf("up\n");

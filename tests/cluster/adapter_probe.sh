@@ -22,7 +22,7 @@ work=/run/probe
 mkdir -p $work
 ip link set lo up
 
-# configure APPLICATION: writes corosync.conf with this value for assent.probe.application.
+# configure VOTES: writes corosync.conf with this number of votes for the node.
 configure() {
     cat > /etc/corosync/corosync.conf <<CONF
 totem {
@@ -35,7 +35,7 @@ nodelist {
         ring0_addr: 127.0.0.1
         name: here
         nodeid: 7
-        quorum_votes: 3
+        quorum_votes: $1
     }
 }
 quorum {
@@ -44,12 +44,6 @@ quorum {
 logging {
     to_stderr: yes
     to_syslog: no
-}
-assent {
-    groups: probe
-    probe {
-        application: $1
-    }
 }
 CONF
 }
@@ -83,12 +77,11 @@ await_key() {
     done
 }
 
-configure one
+configure 3
 # The probe starts first, to test that it waits for corosync.
 "$probe" 10000 1000 > $work/out 2> $work/err &
 probe_pid=$!
 start_corosync
-await 1 '^config groups=probe probe.application=one'
 await 1 '^cluster probe local 7: 7=here,127.0.0.1,votes=3'
 await 1 '^quorum 1 '
 await 1 '^view .* members 7$'
@@ -106,9 +99,9 @@ for round in 2 3; do
     await_key runtime.assent.kv.index.last $round
 done
 
-configure two
+configure 2
 corosync-cfgtool -R > /dev/null || fail "reload"
-await 1 '^config .*application=two'
+await 1 '^cluster probe .*votes=2'
 
 corosync-cfgtool -H > $work/stop.log 2>&1 || fail "graceful shutdown: $(cat $work/stop.log)"
 await 1 '^shutdown$'

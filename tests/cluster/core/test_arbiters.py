@@ -348,13 +348,8 @@ def test_arbiter_with_two_addresses_is_reported_as_duplicate():
 def test_arbiter_with_and_without_port_is_reported_as_duplicate():
     """HOST and HOST:5409 are reported as a duplicate, and the node is not taken for a clone."""
     with two_node_cluster(count=3) as cluster, Arbiters(cluster, count=2) as arbiters:
-        for host in cluster:
-            host.write_conf(
-                host.read_conf().replace(
-                    f"arbiter_3: {address(arbiters[1].node + 1)}",
-                    f"arbiter_3: {address(arbiters[0].node)}:5409",
-                )
-            )
+        third, alias = address(arbiters[1].node + 1), f"{address(arbiters[0].node)}:5409"
+        cluster.write_assent_conf(cluster.assent.replace(third, alias))
         master = cluster.start()
         arbiters.start(master)
         wait_for(

@@ -58,16 +58,6 @@ def test_daemon_waits_until_nodelist_is_written():
                 f"node {host.node} to report that it waits for a nodelist",
             )
         for host in cluster:
-            host.write_conf(text + "assent {\n    no_such_key: on\n}\n")
-            host.corosync.stop()
-            host.corosync.start()
-        for host in cluster:
-            wait_for(
-                lambda host=host: "no_such_key" in host.put("k", "v").json["reason"],
-                20,
-                f"node {host.node} to report the unknown key",
-            )
-        for host in cluster:
             host.write_conf(text)
             host.corosync.stop()
             host.corosync.start()

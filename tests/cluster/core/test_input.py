@@ -161,17 +161,14 @@ def test_invalid_configuration_is_refused():
             ("kv {\n    aplication: kv\n}", "aplication"),
             ("master_timeout_ms: 0", "master_timeout_ms"),
         ):
-            cluster.write_conf(assent=text)
-            host.corosync.start()
-            cluster.wait_corosync()
+            cluster.write_assent_conf(text)
             tested = host.run(host.build.program("assentd"), "-t", check=False)
             assert tested.returncode == 78, f"{text}: {tested}"
             assert named in tested.stdout + tested.stderr, f"{text}: {tested}"
             host.daemon.start()
             assert host.daemon.wait_exit(10) == 78
             assert named in "".join(host.daemon.log_tail(10))
-            host.corosync.kill()
-        cluster.write_conf(assent="lease_ms: 200\nkv {\n    application: kv\n}")
+        cluster.write_assent_conf("lease_ms: 200\nkv {\n    application: kv\n}")
         host.corosync.start()
         cluster.wait_corosync()
         tested = host.run(host.build.program("assentd"), "-t", check=False)

@@ -71,7 +71,8 @@ def test_old_ledger_is_refused_and_left_untouched():
         group = pathlib.Path(host.state_directory, "kv")
         for name in ("state-a", "state-b"):
             shutil.copyfile(OLD_DATA / "state-a", group / name)
-        (group.parent / "last-settings.conf").unlink()
+        (group.parent / "settings.copy").unlink()
+        shutil.rmtree(group.parent / "_settings")
 
         def list_files():
             paths = group.parent.rglob("*")

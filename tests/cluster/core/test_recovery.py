@@ -8,7 +8,6 @@ import shutil
 import pytest
 
 from assentcluster import Cluster, Load, wait_for
-from assentcluster.runbook import Operator
 from assentcluster.state_backup import back_up_state, restore_state
 
 SHORT_STARTUP_WAIT = "startup_wait_ms: 2000\n"
@@ -37,29 +36,18 @@ def test_one_node_recovers_after_majority_is_lost():
             wait_for(lambda: cluster[1].indexes()["last"] > 200, 30, "10 MB to be written")
         cluster.wait_converged()
         old = cluster[1].status()["cluster_id"]
-        refused = cluster[1].ctl("repair", "recover", "--yes")
-        assert refused.rc == 1 and "there is nothing to recover" in refused.err, str(refused)
+        needless = cluster[1].ctl("repair", "recover", "--yes", limit=30)
+        assert "No group needs a recovery" in needless.out, str(needless)
         for node in (2, 3):
             cluster[node].daemon.kill()
             cluster[node].corosync.kill()
-        wait_for(
-            lambda: "corosync is not quorate"
-            in cluster[1].ctl("repair", "recover", "--dry-run").out,
-            20,
-            "the recovery plan to report the missing quorum",
-        )
-        refused = cluster[1].ctl("repair", "recover", "--yes")
-        assert refused.rc == 1 and "corosync is not quorate" in refused.err, str(refused)
-        operator = Operator(cluster)
-        show_plan, recover = operator.steps("The majority is lost", 2)
-        plan = show_plan(cluster[1])
-        assert (
-            "node 2 (offline), node 3 (offline)" in plan
-            and "kept: all of this node's ledger" in plan
-        ), plan
+        wait_for(lambda: cluster[1].corosync_view() == (False, [1]), 20, "the loss of the quorum")
+        plan = cluster[1].ctl("repair", "recover", "--dry-run", as_json=False, limit=30)
+        assert "node2" in plan.out + plan.err and "node3" in plan.out + plan.err, str(plan)
+        recovered = cluster[1].ctl("repair", "recover", "--yes", timeout=60)
+        assert recovered.rc == 0 and "with your cluster tool" in recovered.out, str(recovered)
         cluster.write_conf(nodes=[1])
-        output = recover(cluster[1])
-        assert "recovered as a new cluster" in output, output
+        cluster[1].reload_corosync()
         cluster.wait_master([1])
         check_data_and_writes([cluster[1]])
 
@@ -76,7 +64,7 @@ def test_one_node_recovers_after_majority_is_lost():
             "node 2 to report that its ledger belongs to another cluster",
         )
         cluster[2].daemon.kill()
-        shutil.rmtree(f"{cluster[2].state_directory}/kv")
+        cluster[2].run("sh", "-c", "rm -r /var/lib/assent/*")
         cluster[2].daemon.start()
         cluster.wait_voters([1, 2])
         check_data_and_writes([cluster[1], cluster[2]])

@@ -1,11 +1,11 @@
-"""Tests that no change in corosync makes a running assentd exit: unknown keys, refused reloads and
-a changed node ID.
+"""Tests that no change in corosync makes a running assentd exit: refused reloads, a changed node
+ID and a removal.
 """
 
 import pytest
 
 from assentcluster import Cluster, wait_for
-from assentcluster.diagnostics import count_log_lines, wait_config_problem
+from assentcluster.diagnostics import wait_config_problem
 
 
 def reload(cluster, **conf):
@@ -18,39 +18,6 @@ def check_alive(cluster):
     for host in cluster:
         assert host.daemon.alive, f"node {host.node}: exit code {host.daemon.exit_code}"
         assert host.put("k", str(host.node)).rc == 0
-
-
-def check_unknown_key(cluster):
-    """Checks that running daemons tolerate an unknown key, but that a daemon refuses to start with
-    it. Once the key is removed from the file it is ignored, although corosync keeps it in cmap.
-    """
-    assert reload(cluster, assent="no_such_key: on")
-    for host in cluster:
-        wait_config_problem(host, "no_such_key")
-    check_alive(cluster)
-    assert "no_such_key" in cluster[1].ctl("status", as_json=False).out
-    assert count_log_lines(cluster[1], "still using its previous settings") == 1
-
-    tested = cluster[3].run(cluster.build.program("assentd"), "-t", check=False)
-    assert tested.returncode == 78 and "no_such_key" in tested.stderr, tested
-    cluster[3].daemon.stop()
-    cluster[3].daemon.start()
-    assert cluster[3].daemon.wait_exit(10) == 78
-
-    assert reload(cluster)
-    command = "corosync-cmapctl -d assent.no_such_key"
-    tested = cluster[3].run(cluster.build.program("assentd"), "-t", check=False)
-    assert tested.returncode == 0 and command in tested.stderr, tested
-    cluster[3].daemon.start()
-    for host in cluster:
-        wait_config_problem(host, command)
-    cluster.wait_master()
-    for host in cluster:
-        host.run(*command.split())
-    for host in cluster:
-        wait_config_problem(host)
-    tested = cluster[3].run(cluster.build.program("assentd"), "-t", check=False)
-    assert tested.returncode == 0 and not tested.stderr, tested
 
 
 def check_refused_reload(cluster):
@@ -132,39 +99,10 @@ def test_node_that_missed_the_reload_reports_its_removal():
         check_removed_node(cluster)
 
 
-def check_log_level(cluster):
-    """Checks that the log level changes at run time: on all hosts through the file, and on one host
-    through its cmap.
-    """
-
-    def wait_log_level(level, hosts):
-        for host in hosts:
-            wait_for(
-                lambda host=host: count_log_lines(host, f"log level: {level}") == 1,
-                10,
-                f"node {host.node} to log at level {level}",
-            )
-
-    assert reload(cluster, assent="log_level: debug")
-    wait_log_level("debug", cluster)
-    cluster[2].run("corosync-cmapctl", "-s", "assent.log_level", "str", "notice")
-    wait_log_level("notice", [cluster[2]])
-    assert reload(cluster, assent="log_level: info")
-    wait_log_level("info", cluster)
-    check_alive(cluster)
-    for host in cluster:
-        wait_config_problem(host)
-    cluster.write_conf()
-    for host in cluster:
-        host.run("corosync-cmapctl", "-d", "assent.log_level")
-
-
 @pytest.mark.time_limit(120)
 def test_running_daemon_survives_configuration_changes():
     with Cluster() as cluster:
         cluster.start()
-        check_log_level(cluster)
-        check_unknown_key(cluster)
         check_refused_reload(cluster)
         check_other_node_id(cluster)
         check_removed_node(cluster)

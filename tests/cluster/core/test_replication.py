@@ -50,8 +50,7 @@ def test_rolling_change_moves_writes_to_cpg():
             lambda: measure_write(cluster) < VALUE_BYTES / 2, 30, "a write that bypasses corosync"
         )
         assert "replication:" not in master.ctl("status", as_json=False).out
-        cluster.write_conf(replication="cpg")
-        master.reload_corosync()
+        master.change_settings("replication=cpg")
         with Load(cluster, clients=3, rate=20) as load:
             for host in cluster:
                 assert wait_for(host.status, 30, "a status")["replication"]["mode"] == "auto"
@@ -158,6 +157,6 @@ def test_refuses_to_send_writes_unencrypted():
         host.daemon.start()
         assert host.daemon.wait_exit(30) == 78
         assert "would send writes unencrypted" in "".join(host.daemon.log_tail())
-        cluster.write_conf(replication="auto")
+        cluster.write_assent_conf(cluster.assent.replace("cpg", "auto"))
         host.corosync.kill()
         cluster.start()

@@ -2,6 +2,7 @@
 
 import os
 import resource
+import signal
 import socket
 import time
 
@@ -15,7 +16,8 @@ from assentcluster.watchers import Watcher
 from assentcluster.writer import RemoteLoad
 
 KEYS = "/etc/corosync/clients.keys"
-REMOTE = f"port: 5407\nclient_port: 5408\nclient_keys: {KEYS}"
+CLIENT_PORT = f"client_port: 5408\ninitial_keys: {KEYS}"
+REMOTE = CLIENT_PORT + "\nkv {\n    write: key:web\n}"
 WEB, BATCH = "11" * 32, "22" * 32
 
 
@@ -97,9 +99,8 @@ def test_client_key_is_rotated_under_load():
     """No request fails during the rotation, and the old key is refused afterwards."""
     with Cluster(assent=jobs.REMOTE) as cluster:
         operator, client = Operator(cluster), cluster[3]
-        old = jobs.install_key(operator, cluster, "clients.keys", "web")
-        jobs.write_key(client, "client.key", old)
-        cluster.start()
+        old = cluster.start().ctl("key", "add", "web", "--write", "kv", timeout=30).json["key"]
+        jobs.write_key(client, "client.key", old + "\n")
         began = time.monotonic()
         with RemoteLoad(cluster, client, [1, 2], clients=2, rate=200) as load:
             [session] = wait_for(
@@ -138,7 +139,7 @@ def test_permissions_are_enforced_by_user_group_and_key():
     names the missing permission.
     """
     permissions = "kv {\n    read: nobody,key:web\n    write: key:batch,@daemon\n}"
-    with Cluster(assent=f"{REMOTE}\n{permissions}") as cluster:
+    with Cluster(assent=f"{CLIENT_PORT}\n{permissions}") as cluster:
         master, client_host, _ = start_with_client_keys(cluster, web=WEB, batch=BATCH)
         assert master.put("k", "v").rc == 0, "root must have all permissions"
 
@@ -159,8 +160,8 @@ def test_permissions_are_enforced_by_user_group_and_key():
 
 @pytest.mark.ci
 @pytest.mark.time_limit(90)
-def test_permission_changes_apply_at_reload():
-    """A reload grants and revokes permissions without a restart. A user who loses the read
+def test_permission_changes_apply_at_once():
+    """`config set` grants and revokes permissions without a restart. A user who loses the read
     permission receives no more events from an existing watch.
     """
     with Cluster(assent="kv {\n    read: nobody\n}") as cluster:
@@ -171,20 +172,15 @@ def test_permission_changes_apply_at_reload():
             assert host.put("k", "v").rc == 0
             wait_for(lambda: len(old.lines()) == 1, 10, "the user nobody to see the first write")
             assert ctl_as(host, GAMES, "get", "k").returncode == 77
-            cluster.write_conf(assent="kv {\n    read: games\n}")
-            host.reload_corosync()
-            wait_for(
-                lambda: ctl_as(host, GAMES, "get", "k").stdout == "v\n",
-                10,
-                "the new permission to take effect",
-            )
+            host.change_settings("kv.read=games")
+            assert ctl_as(host, GAMES, "get", "k").stdout == "v\n"
             with Watcher(
                 host, "watch-games", as_user(GAMES, host, "-o", "json", "watch", "--from", "1")
             ) as new:
                 assert host.put("k", "w").rc == 0
                 wait_for(lambda: len(new.lines()) == 2, 10, "the user games to see both writes")
             assert len(old.lines()) == 1 and ctl_as(host, NOBODY, "get", "k").returncode == 77
-        assert host.status()["config_problem"] == "", "the reload left a configuration problem"
+        assert host.status()["config_problem"] == "", "the change left a configuration problem"
 
 
 @pytest.mark.time_limit(90)
@@ -197,14 +193,8 @@ def test_user_created_after_start_gets_permission_at_reload():
         assert host.put("k", "v").rc == 0
         later = ("--reuid=4711", "--regid=4711")
         assert ctl_as(host, later, "get", "k").returncode != 0
-        host.run(
-            "sh",
-            "-c",
-            "cp /etc/passwd /etc/corosync/passwd && echo "
-            "later:x:4711:4711::/:/bin/sh >> /etc/corosync/passwd && "
-            "mount --bind /etc/corosync/passwd /etc/passwd",
-        )
-        host.reload_corosync()
+        host.run("sh", "-c", "echo later:x:4711:4711::/:/bin/sh >> /etc/passwd")
+        host.daemon.signal(signal.SIGHUP)
         wait_for(
             lambda: ctl_as(host, later, "get", "k").stdout == "v\n",
             10,
@@ -228,11 +218,9 @@ def test_link_keys_are_required_without_corosync_encryption():
         operator = Operator(cluster)
         jobs.install_key(operator, cluster, "links.keys", "nodes")
         for host in cluster:
-            host.write_conf(plain.replace("port: 5407", jobs.LINK_KEYS))
-            host.corosync.stop()
-            host.corosync.start()
-        for host in cluster:
             host.daemon.wait_exit(20)
+        cluster.write_assent_conf(jobs.LINK_KEYS)
+        for host in cluster:
             host.daemon.start()
         cluster.wait_master(deadline=30)
         jobs.rotate_link_keys(operator, cluster)
@@ -374,12 +362,7 @@ def test_secrets_appear_in_no_output():
         assert hides_memory(arbiter.daemon)
         assert RemoteClient(client_host, master, web=web).ctl("put", "k", "v").rc == 0
         assert RemoteClient(client_host, master, web=typo).ctl("get", "k", timeout=2).rc == 69
-        master.write_secret("clients.keys", f"web {typo}\n".encode())
-        wait_for(
-            lambda: "line 1" in master.status()["config_problem"],
-            10,
-            "the syntax error in the key file to be reported",
-        )
+        master.write_secret("typo.key", f"web {typo}\n".encode())
 
         outputs = [arbiter.ctl("status", "-o", "json").stdout.encode()]
         files = [arbiter.daemon.log]
@@ -391,8 +374,13 @@ def test_secrets_appear_in_no_output():
                 "check",
                 "debug ledger status",
                 "repair recover --dry-run",
+                "key rotate web --from /etc/corosync/typo.key",
+                "key list",
+                "config export",
+                "cluster status",
+                "report -",
             ):
-                result = host.ctl(*command.split())
+                result = host.ctl(*command.split(), limit=30)
                 outputs.append((result.out + result.err).encode())
             files += [
                 os.path.join(directory, name)

@@ -1,46 +1,20 @@
-"""Tests settings in /etc/assent/assent.conf, and the loss of settings that another tool removes."""
+"""Tests the cluster's settings and keys (rule R27), and a host's own settings in assent.conf."""
 
 import os
 import pathlib
+import shutil
 import signal
 
 import pytest
 
 from assentcluster import Cluster, wait_for
 from assentcluster.arbiters import Arbiters
+from assentcluster.cluster import move_master
+from assentcluster.corosync_conf import assent_conf
 from assentcluster.diagnostics import count_log_lines, wait_config_problem
-from assentcluster.runbook import Operator
 
-ASSENT_CONF = "/etc/assent/assent.conf"
 EXIT_CONFIG = 78
-
-
-def write_assent_conf(host, lines):
-    path = host.namespaces.path(ASSENT_CONF)
-    with open(path + ".new", "w", encoding="utf-8") as file:
-        file.write(f"assent {{\n{lines}\n}}\n")
-    os.replace(path + ".new", path)
-
-
-def findings(host):
-    """Returns the IDs of the findings about the configuration."""
-    relevant = {
-        "assent-conf-broken",
-        "conf-broken",
-        "conf-not-portable",
-        "files-differ",
-        "not-reloaded",
-        "settings-rejected",
-        "settings-lost",
-        "stale-cmap-keys",
-    }
-    return {finding["id"] for finding in host.ctl("check").json["findings"]} & relevant
-
-
-def wait_findings(host, *ids):
-    wait_for(
-        lambda: findings(host) == set(ids), 20, f"node {host.node} to report {ids}", interval=0.2
-    )
+pytestmark = pytest.mark.time_limit(150)
 
 
 def wait_group(host, group):
@@ -52,237 +26,177 @@ def wait_group(host, group):
     )
 
 
-def restart_corosync(host):
-    """Restarts corosync, which then forgets the keys that were removed from its file."""
-    host.corosync.kill()
-    host.corosync.start()
+def run_ctl(host, *arguments, code=0, **options):
+    result = host.ctl(*arguments, **{"timeout": 30, **options})
+    assert result.rc == code, str(result)
+    return result
 
 
-def check_start_is_refused(host, *parts):
-    tested = host.run(host.build.program("assentd"), "-t", check=False)
-    assert tested.returncode == EXIT_CONFIG and all(part in tested.stderr for part in parts), tested
-    before = [count_log_lines(host, part) for part in parts]
-    host.daemon.start()
-    assert host.daemon.wait_exit(30) == EXIT_CONFIG
-    assert all(
-        count_log_lines(host, part) > count for part, count in zip(parts, before)
-    ), host.daemon.log_tail(5)
+def add_key(host, name, *options):
+    """Adds a key, and returns the line for the client's key file."""
+    return run_ctl(host, "key", "add", name, *options).json["key"]
 
 
-@pytest.mark.time_limit(150)
-def test_migration_to_assent_conf_needs_no_restart():
-    with Cluster(2, assent="groups: kv,jobs\nkv {\n    read: nobody,games\n}") as cluster:
-        node1, node2 = cluster
-        operator = Operator(cluster)
-        (create_file,) = operator.steps("The settings are lost", 1)
-        node2.write_conf(node2.read_conf().replace(",", " "))
+def read_with_key(server, line):
+    server.write_secret("client.key", f"{line}\n".encode())
+    options = ("-s", f"{server.address}:5408", "--key-file", "/etc/corosync/client.key")
+    return server.ctl(*options, "get", "--level", "local", "k", timeout=2, group="kv")
+
+
+def flip_bit(path):
+    contents = bytearray(pathlib.Path(path).read_bytes())
+    contents[len(contents) // 2] ^= 1
+    pathlib.Path(path).write_bytes(contents)
+
+
+@pytest.mark.quick
+def test_settings_change_on_all_nodes_and_need_a_quorum():
+    with Cluster(assent="lease_ms: 200") as cluster:
+        master = cluster.start()
+        first, second = cluster.others(master.node)
+        first.change_settings("groups=kv,jobs", "jobs.read=nobody")
+        assert run_ctl(second, "put", "k", "v", group="jobs")
+        exported = run_ctl(second, "config", "export", as_json=False).out
+        version = run_ctl(master, "config", "get").json["version"]
+        run_ctl(master, "config", "apply", "-", input=exported)
+        assert run_ctl(master, "config", "get").json == {
+            "version": version,
+            "settings": {"groups": "kv,jobs", "jobs.read": "nobody", "lease_ms": "200"},
+        }
+        run_ctl(master, "config", "apply", "-", input="", code=65)
+        assert "did you mean lease_ms" in run_ctl(master, "config", "set", "leas_ms=1", code=78).err
+        as_nobody = ("setpriv", "--clear-groups", "--reuid=nobody", "--regid=nogroup")
+        for command in ("config export", "-g _settings debug read x", "-g _settings watch"):
+            argv = (*as_nobody, cluster.build.program("assentctl"), *command.split())
+            assert master.run(*argv, check=False).returncode == 77, command
+
+        first.daemon.kill()
+        second.daemon.kill()
+        refused = master.ctl("config", "set", "jobs.read=games", timeout=2, limit=20)
+        assert refused.rc == 106 and "settings-quorum" in refused.err, str(refused)
+
+
+@pytest.mark.ci
+def test_key_that_was_revoked_while_a_node_was_down_does_not_work_there():
+    with Cluster(assent="client_port: 5408") as cluster:
         cluster.start()
-        wait_group(node1, "jobs")
-        assert node1.ctl("put", "k", "v", group="jobs").rc == 0
-        wait_findings(node1)
-        wait_findings(node2, "conf-not-portable")
-
-        # A node without the section agrees with a node that has no assent.conf yet.
-        create_file(node1)
-        with_section = node1.read_conf()
-        node1.write_conf(with_section[: with_section.index("assent {")])
-        wait_findings(node1)
-        wait_findings(node2, "conf-not-portable")
-        create_file(node2)
-        cluster.write_conf(assent="")
-        node1.reload_corosync()
-        for host in cluster:
-            wait_config_problem(host)
-            wait_findings(host)
-            assert count_log_lines(host, "group jobs is open") == 1
-        assert (
-            "groups: kv,jobs"
-            in node1.ctl("report", "-", as_json=False, timeout=20).out.split("==== assent.conf")[1][
-                :200
-            ]
-        )
-
-        write_assent_conf(node2, "groups: kv,jobs")
-        # A node's own report is never outdated, because the setup commands compare all with it.
-        assert "files-differ" in findings(node2)
-        wait_findings(node1, "files-differ")
-        operator.systemctl(node2, "reload", "assentd")
-        write_assent_conf(node1, "groups: kv,jobs")
-        operator.systemctl(node1, "reload", "assentd")
-        wait_findings(node1)
-
-        assert node2.daemon.stop(30) == 0
-        restart_corosync(node2)
-        node2.daemon.start()
-        wait_group(node2, "jobs")
-        assert node2.ctl("get", "k", group="jobs").json["value"] == "v"
-
-
-@pytest.mark.time_limit(120)
-def test_reload_applies_valid_settings_and_rejects_others():
-    with Cluster(1) as cluster:
-        host = cluster[1]
-        write_assent_conf(host, "groups: kv,jobs")
-        cluster.start()
-        wait_group(host, "jobs")
-
-        write_assent_conf(host, "groups: kv,jobs\nlog_level: debug")
-        wait_config_problem(host, "systemctl reload assentd")
-        assert count_log_lines(host, "log level: debug") == 0
-        host.daemon.signal(signal.SIGHUP)
-        wait_config_problem(host)
-        assert count_log_lines(host, "log level: debug") == 1
-
-        for lines, error in (
-            ("groups: kv,jobs\nlease_ms: soon", "lease_ms"),
-            ("groups", "line 2"),
-            ("groups: kv", "/var/lib/assent/jobs"),
-        ):
-            write_assent_conf(host, lines)
-            tested = host.run(host.build.program("assentd"), "-t", check=False)
-            assert tested.returncode == EXIT_CONFIG and error in tested.stderr, tested
-            host.daemon.signal(signal.SIGHUP)
-            wait_config_problem(host, "still using its previous settings", error)
-        assert count_log_lines(host, "log level: ") == 1
-        assert host.ctl("put", "k", "v", group="jobs").rc == 0
-
-        write_assent_conf(host, "groups: kv,jobs")
-        host.daemon.signal(signal.SIGHUP)
-        wait_config_problem(host)
-        cluster.write_conf(assent="groups: kv,jobs\nlease_ms: 200")
-        wait_config_problem(host, "differ in lease_ms")
-        wait_findings(host, "assent-conf-broken")
-        assert host.daemon.stop(30) == 0
-        check_start_is_refused(host, "differ in lease_ms")
-
-
-@pytest.mark.time_limit(120)
-def test_start_is_refused_if_groups_are_missing():
-    with Cluster(1, assent="groups: etcd,jobs") as cluster:
-        host = cluster[1]
-        operator = Operator(cluster)
-        (restore,) = operator.steps("The settings are lost", 1)
-        cluster.start_corosync()
-        host.daemon.start()
-        wait_group(host, "etcd")
-        assert host.ctl("put", "k", "v", group="etcd").rc == 0
-        assert host.daemon.stop(30) == 0
-
-        cluster.write_conf(assent="")
-        restart_corosync(host)
-        check_start_is_refused(host, "/var/lib/assent/etcd, /var/lib/assent/jobs")
-        record = f"{host.state_directory}/last-settings.conf"
-        os.rename(record, record + ".hidden")
-        check_start_is_refused(host, "/var/lib/assent/etcd, /var/lib/assent/jobs")
-        os.rename(record + ".hidden", record)
-        assert not os.path.exists(f"{host.state_directory}/kv")
-
-        restore(host)
-        wait_group(host, "etcd")
-        write_assent_conf(host, "groups: etcd")
-        assert host.daemon.stop(30) == 0
-        check_start_is_refused(host, "settings: /var/lib/assent/jobs.")
-        os.rename(f"{host.state_directory}/jobs", f"{host.state_directory}/jobs.removed")
-        host.daemon.start()
-        wait_group(host, "etcd")
-        assert host.ctl("get", "k", group="etcd").json["value"] == "v"
-
-
-@pytest.mark.time_limit(180)
-def test_arbiters_survive_the_loss_of_the_section():
-    with Cluster(2, assent=Arbiters.conf(1)) as cluster, Arbiters(cluster, count=1) as arbiters:
-        node1, node2 = cluster
-        arbiters.start(cluster.start())
-        arbiters.wait_agreed()
-
-        cluster.write_conf(assent="")
-        wait_config_problem(node1, "the settings are missing (arbiter_1)")
-        node1.reload_corosync()
-        wait_findings(node1, "settings-lost")
-        assert "corosync-cmapctl -d" not in node1.status()["config_problem"]
-
-        # corosync forgets the section, but the running daemons keep the arbiter.
-        for host in cluster:
-            restart_corosync(host)
-        for host in cluster:
-            wait_config_problem(
-                host, "still using its previous settings", "the settings are missing"
-            )
-        cluster.wait_corosync()
-        arbiters.wait_agreed(deadline=60)
-        assert len(node1.status()["arbiters"]) == 1
-        assert node2.daemon.stop(30) == 0
-        wait_for(lambda: node1.put("k", "v").rc == 0, 30, "a write with one node and the arbiter")
-        check_start_is_refused(node2, "the settings are missing (arbiter_1)")
-
-        cluster.write_conf(assent="lease_ms: 300")
-        node1.reload_corosync()
-        wait_config_problem(node1, "the arbiters are missing")
-        check_start_is_refused(node2, "the arbiters are missing")
-
-        cluster.write_conf(assent="lease_ms: 300\narbiter_1: off")
-        node1.reload_corosync()
-        wait_for(
-            lambda: "off" in node2.run("corosync-cmapctl", "assent.").stdout,
-            20,
-            "node 2's corosync to reload",
-        )
-        node2.daemon.start()
-        wait_for(
-            lambda: not any(host.status()["arbiters"] for host in cluster),
-            60,
-            "the arbiter to be removed",
-            interval=0.1,
-        )
-        wait_config_problem(node1)
-
-
-@pytest.mark.time_limit(120)
-def test_new_node_without_settings_keeps_the_arbiters():
-    with Cluster(3) as cluster, Arbiters(cluster, count=1) as arbiters:
         node1, node2, node3 = cluster
-        for host in node1, node2:
-            write_assent_conf(host, Arbiters.conf(1))
+        assert node1.put("k", "v").rc == 0
+        revoked, kept = (add_key(node1, name, "--read", "kv") for name in ("old", "kept"))
+        cluster.wait_converged()
+        assert read_with_key(node3, revoked).rc == 0
+        node3.daemon.stop()
+        run_ctl(node2, "key", "revoke", "old", "--yes")
+        cluster.switch.cut(3)
+        node3.daemon.start()
+        wait_for(lambda: node3.get("k", level="local"), 30, "node 3 to serve local clients")
+        assert read_with_key(node3, revoked).rc != 0 and read_with_key(node3, kept).rc != 0
+        run_ctl(node3, "key", "trust-local", code=64)
+        run_ctl(node3, "key", "trust-local", "--yes")
+        assert read_with_key(node3, kept).rc == 0
+
+        cluster.switch.heal()
+        wait_for(lambda: read_with_key(node3, revoked).rc == 69, 60, "the revocation to arrive")
+        assert read_with_key(node3, kept).rc == 0
+
+
+def test_groups_start_and_fail_over_without_the_quorum_of_the_settings():
+    with Cluster(assent="groups: jobs") as cluster:
         cluster.start()
+        assert cluster[1].put("k", "v").rc == 0
+        for host in cluster:
+            host.daemon.stop()
+        for host in cluster.others(1):
+            shutil.rmtree(f"{host.state_directory}/_settings")
+        for host in cluster:
+            host.write_assent_conf("")
+            host.daemon.start()
+        master = cluster.wait_master(deadline=40)
+        master.daemon.kill()
+        assert cluster.wait_master().get("k") == "v"
+        master.daemon.start()
+        cluster.wait_master()
+        assert cluster[1].ctl("config", "set", "jobs.read=games", limit=20).rc == 106
 
-        def move_master(host):
-            wait_for(
-                lambda: host.ctl("master", "move", str(host.node)).rc == 0
-                and host.status()["state"] == "master",
-                30,
-                f"node {host.node} to be master",
-            )
 
-        move_master(node1)
-        arbiters.start(node1)
+@pytest.mark.ci
+def test_damaged_copy_of_the_settings_loses_no_group():
+    with Cluster(2) as cluster:
+        cluster.start().change_settings("groups=kv,jobs")
+        run_ctl(cluster[1], "put", "k", "v", group="jobs")
+        for host in cluster:
+            host.daemon.stop()
+            flip_bit(f"{host.state_directory}/settings.copy")
+            host.daemon.start()
+        for host in cluster:
+            wait_group(host, "jobs")
+            assert run_ctl(host, "get", "k", group="jobs").json["value"] == "v"
+            assert count_log_lines(host, "ignoring a copy of the settings")
+
+
+def test_node_with_an_empty_disk_and_no_file_receives_the_groups_and_keeps_the_arbiters():
+    settings = f"groups: jobs\n{Arbiters.conf(1)}"
+    with Cluster(3, assent=settings) as cluster, Arbiters(cluster, count=1) as arbiters:
+        node1, _, node3 = cluster
+        arbiters.start(cluster.start())
         wait_for(lambda: node1.status()["in_sync"], 30, "the arbiter to count")
-        move_master(node3)
+        node3.daemon.stop()
+        node3.run("sh", "-c", "rm -r /var/lib/assent/* /etc/assent/assent.conf")
+        node3.daemon.start()
+        wait_group(node3, "jobs")
+        cluster.wait_voters()
+        move_master(cluster, 3, "jobs")
         # A master proposes a change of the arbiters as soon as its epoch is confirmed.
         for number in range(10):
             assert node3.put("k", str(number)).rc == 0
         assert [len(host.status()["arbiters"]) for host in cluster] == [1, 1, 1]
 
 
-@pytest.mark.time_limit(120)
-def test_moving_back_to_corosync_conf_restores_no_old_permission():
-    granted = "groups: kv\nkv {\n    write: nobody\n}"
-    with Cluster(1, assent=granted) as cluster:
+def test_nodes_with_different_initial_settings_report_the_difference():
+    with Cluster(2, assent="lease_ms: 200") as cluster:
+        cluster[2].write_assent_conf(assent_conf("lease_ms: 250"))
+        cluster.start_corosync()
+        for host in cluster:
+            host.daemon.start()
+        cluster.wait_master(deadline=30)
+        wait_config_problem(cluster[1], "initial settings", "differ")
+        cluster[2].write_assent_conf(assent_conf("lease_ms: 200"))
+        cluster[2].daemon.signal(signal.SIGHUP)
+        cluster.wait_settings()
+        wait_config_problem(cluster[1])
+
+
+def test_reload_applies_valid_settings_of_the_host_and_rejects_others():
+    with Cluster(1, assent="groups: kv,jobs") as cluster:
+        host = cluster.start()
+        cluster.write_assent_conf("log_level: debug")
+        host.daemon.signal(signal.SIGHUP)
+        wait_for(lambda: count_log_lines(host, "log level: debug"), 10, "the new log level")
+
+        for lines, error in (("port: soon", "port"), ("groups", "line 2")):
+            cluster.write_assent_conf(lines)
+            tested = host.run(host.build.program("assentd"), "-t", check=False)
+            assert tested.returncode == EXIT_CONFIG and error in tested.stderr, tested
+            host.daemon.signal(signal.SIGHUP)
+            wait_config_problem(host, "still using its previous settings", error)
+        assert count_log_lines(host, "log level: ") == 1
+
+        cluster.write_assent_conf("groups: kv")
+        host.daemon.signal(signal.SIGHUP)
+        wait_config_problem(host)
+        assert "settings-ignored" in host.ctl("check", timeout=20).out
+        assert host.daemon.stop(30) == 0
+        host.daemon.start()
+        wait_group(host, "jobs")
+
+
+def test_section_in_corosync_conf_is_refused_instead_of_being_ignored():
+    with Cluster(1) as cluster:
         host = cluster[1]
-        write_assent_conf(host, granted)
-        cluster.start()
-
-        def wait_recorded(text):
-            path = os.path.join(host.state_directory, "last-settings.conf")
-            wait_for(lambda: text in pathlib.Path(path).read_text("utf-8"), 20, f"{text} in {path}")
-            return pathlib.Path(path).read_text("utf-8")
-
-        cluster.write_conf(assent="")
-        write_assent_conf(host, "groups: kv\nlog_level: info")
-        host.daemon.signal(signal.SIGHUP)
-        assert "nobody" not in wait_recorded("log_level: info")
-
-        os.unlink(host.namespaces.path(ASSENT_CONF))
-        cluster.write_conf(assent="groups: kv\nlog_level: notice")
-        host.reload_corosync()
-        host.daemon.signal(signal.SIGHUP)
-        assert "nobody" not in wait_recorded("log_level: notice")
+        host.write_assent_conf("")
+        host.write_conf(host.read_conf() + assent_conf("groups: jobs"))
+        cluster.start_corosync()
+        host.daemon.start()
+        assert host.daemon.wait_exit(30) == EXIT_CONFIG
+        assert count_log_lines(host, "Move that section to /etc/assent/assent.conf")
+        assert not os.path.exists(f"{host.state_directory}/kv")

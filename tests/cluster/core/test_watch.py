@@ -69,7 +69,7 @@ def test_remote_watch_resumes_after_silent_disconnect():
     watchers never receive a packet that reports the close.
     """
     key = "/etc/corosync/client.key"
-    with Cluster(assent=f"client_port: 5408\nclient_keys: {key}") as cluster:
+    with Cluster(assent=f"client_port: 5408\ninitial_keys: {key}\nkv.read: key:watcher") as cluster:
         for host in cluster:
             host.write_secret("client.key", b"watcher:" + b"3c" * 32 + b"\n")
         cluster.start()

@@ -1,14 +1,17 @@
 """Tests that `assentctl check` reports real configuration problems, and nothing else."""
 
+import re
+
 import pytest
 
-from assentcluster import Cluster, wait_for
+from assentcluster import Cluster, jobs, wait_for
+from assentcluster.runbook import Operator
 
 
 def get_finding_ids(host):
     result = host.ctl("check", timeout=10)
     assert result.rc in (0, 1), str(result)
-    return {finding["id"] for finding in result.json["findings"]}
+    return {finding["id"] for finding in result.json["findings"]} - {"no-backup"}
 
 
 def wait_findings(host, *ids):
@@ -75,8 +78,56 @@ def test_check_reports_configuration_problems():
         reload(node1, accepted=False)
         wait_findings(node1, "conf-broken", "reload-stuck")
 
-        cluster.write_conf(assent="")
+        cluster.write_conf()
         reload(node1)
-        wait_findings(node1, "stale-cmap-keys")
-        node1.run("corosync-cmapctl", "-d", "assent.port")
         wait_findings(node1)
+
+
+def wait_finding(host, name):
+    """Waits until `check` on `host` reports the finding, and returns it."""
+
+    def find():
+        findings = host.ctl("check", timeout=20).json["findings"]
+        return next((finding for finding in findings if finding["id"] == name), None)
+
+    return wait_for(find, 60, f"node {host.node} to report {name}", interval=0.3)
+
+
+def run_remedy(operator, host, finding):
+    """Runs the first command of a remedy on `host`, and waits until the finding disappears."""
+    command = re.search(r"run(?: on \S+)?: (.*?)(?:\. |$)", finding["remedy"])[1]
+    operator.run(host, command + "\n")
+    wait_for(
+        lambda: finding["id"] not in host.ctl("check", timeout=20).out,
+        60,
+        f"'{command}' to remove {finding['id']}",
+        interval=0.3,
+    )
+
+
+@pytest.mark.time_limit(300)
+def test_check_sees_the_hazards_on_other_hosts_and_its_remedies_work():
+    with Cluster(2, networks=2) as cluster:
+        operator, (alpha, beta) = Operator(cluster), cluster
+        cluster.start()
+        jobs.adopt_cluster(operator)
+        run_remedy(operator, alpha, wait_finding(alpha, "no-backup"))
+        wait_findings(beta)
+
+        beta.agent.kill()
+        run_remedy(operator, beta, wait_finding(alpha, "agent-stopped"))
+
+        beta.write_secret("authkey", bytes(256))
+        wait_finding(alpha, "authkeys-differ")
+        beta.write_secret("authkey", bytes(range(256)))
+        wait_findings(alpha)
+
+        cluster.switches[1].cut(2)
+        assert "link 1" in wait_finding(alpha, "link-down")["cause"]
+        assert "DOWN" in alpha.ctl("cluster", "status", as_json=False).out
+        cluster.switches[1].heal()
+
+        options = "-x509 -newkey ed25519 -nodes -subj /CN=beta -days 1 -keyout /run/key"
+        beta.run("openssl", "req", *options.split(), "-out", "/etc/assent/gateway.crt")
+        beta.write_assent_conf("assent-gateway {\n    certificate: /etc/assent/gateway.crt\n}\n")
+        wait_finding(alpha, "certificate-expires")

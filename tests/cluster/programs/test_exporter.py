@@ -236,8 +236,7 @@ def test_exporter_reports_errors_and_limits_clients():
             wait_reported(0, "check that assentd is running")
             cluster.start()
             wait_reported(0, "lacks the permission &#39;status&#39;")
-            cluster.write_conf(assent=groups + "kv {\nstatus: nobody\n}")
-            host.reload_corosync()
+            host.change_settings("kv.status=nobody")
             wait_reported(1, "Group other: No status")
             assert [
                 metrics(host)[f'assent_group_up{{group="{name}"}}'] for name in ("kv", "other")
