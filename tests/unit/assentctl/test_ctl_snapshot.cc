@@ -6,6 +6,8 @@
 #include <filesystem>
 #include <fstream>
 
+#include "admin/tar_file.h"
+#include "base/process.h"
 #include "base/snapshot_file.h"
 
 namespace assent::ctl {
@@ -107,6 +109,26 @@ TEST_F(SnapshotFile, DoesNotReplaceNonRegularFile) {
     SnapshotWriter writer(path_, "jobs");
     EXPECT_NE(writer.open().error().find("is not a regular file"), std::string::npos);
     ::unlink(path_.c_str());
+}
+
+// Version 0.10.0 wrote its backups with these options. A long name takes additional headers.
+TEST_F(SnapshotFile, IsFoundInArchiveOfGnuTar) {
+    write();
+    const std::string member = "groups/" + std::string(150, 'g'), archive = directory_ + "/old.tar";
+    std::filesystem::create_directory(directory_ + "/groups");
+    std::filesystem::copy_file(path_, directory_ + "/" + member);
+    ASSERT_TRUE(run_program({"tar", "--create", "--format=gnu", "--mode=go=", "--file=" + archive,
+                             "--directory=" + directory_, "kv.snapshot", "groups"},
+                            std::chrono::seconds(60)));
+    const auto list = [&archive] {
+        return admin::list_tar_members(Fd(::open(archive.c_str(), O_RDONLY | O_CLOEXEC)).get());
+    };
+    EXPECT_EQ(list().size(), 2u);
+    const admin::TarMember found = list().at(member);
+    EXPECT_EQ(found.size, contents().size());
+    EXPECT_TRUE(SnapshotReader().open(archive, found.offset));
+    std::filesystem::resize_file(archive, found.offset + 1);
+    EXPECT_THROW(list(), Failure);
 }
 
 TEST_F(SnapshotFile, ReportsMissingDirectory) {

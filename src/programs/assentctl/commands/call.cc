@@ -132,11 +132,11 @@ struct Call : Command {
         if (outcome.status != ASSENT_CALL_OK) return format_call_error(outcome);
         if (!context.is_json())
             return {watches || outcome.result != "null" ? outcome.result + "\n" : ""};
-        return {fmt::format(
-            R"({{"schema":1,"status":"ok","result":{},"error_name":null,"message":{},"index":{}{}}})"
-            "\n",
-            outcome.result, calls::quote_text(outcome.message),
-            number_or_null(outcome.index).dump(), more_fields)};
+        return {fmt::format(R"({{"schema":1,"status":"ok","result":{},"error_name":null,)"
+                            R"("message":{},"index":{}{}}})"
+                            "\n",
+                            outcome.result, calls::quote_text(outcome.message),
+                            number_or_null(outcome.index).dump(), more_fields)};
     }
 
     Output watch(calls::WatchCursor cursor, Context& context) const {
