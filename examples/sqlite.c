@@ -358,6 +358,24 @@ static void on_snapshot_load(assent_handle_t h, uint64_t snapshot, int fd, uint6
     assent_snapshot_loaded(h, snapshot, NULL);
 }
 
+/* Lets "assentctl restore" refuse a file that is not a database of this program. */
+static void on_snapshot_test(assent_handle_t h, uint64_t snapshot, int fd, uint64_t length,
+                             void *context) {
+    char name[4096];
+    sqlite3 *test = NULL;
+    int to, ok;
+    (void)length, (void)context;
+    snprintf(name, sizeof name, "%s.test", path);
+    to = open(name, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
+    ok = to >= 0 && copy(fd, to);
+    if (to >= 0) close(to);
+    ok = ok && sqlite3_open(name, &test) == SQLITE_OK &&
+         sqlite3_exec(test, "SELECT * FROM assent", NULL, NULL, NULL) == SQLITE_OK;
+    sqlite3_close(test);
+    unlink(name);
+    assent_snapshot_loaded(h, snapshot, ok ? NULL : "the copy cannot be opened as a database");
+}
+
 static uint64_t mix(uint64_t sum, const void *bytes, size_t length) {
     const unsigned char *at = bytes;
     for (; length > 0; --length) sum = (sum ^ *at++) * 0x100000001b3u;
@@ -425,6 +443,7 @@ static void serve(assent_model_v1_data_t *model) {
     model->application = on_application;
     model->snapshot_save = on_snapshot_save;
     model->snapshot_load = on_snapshot_load;
+    model->snapshot_test = on_snapshot_test;
     model->digest = on_digest;
     if (assent_model_initialize(&handle, ASSENT_MODEL_V1, model, NULL) != CS_OK ||
         assent_application_attach(handle, NULL, get_meta("applied"), &cluster) != CS_OK ||

@@ -146,8 +146,8 @@ class StateMachine {
     const pb::MachineClock& clock() const { return clock_; }
     uint64_t fencing_number() const { return fencing_number_; }
     const Members& members() const { return members_; }
-    // Returns whether `client` is a member that may renew its membership in `cluster`. A client from
-    // an earlier cluster may not, because it may have left after the backup was made.
+    // Returns whether `client` is a member that may renew its membership in `cluster`. A client
+    // from an earlier cluster may not, because it may have left after the backup was made.
     bool is_current_member(uint64_t client, uint64_t cluster) const {
         const auto found = members_.find(client);
         return found != members_.end() &&

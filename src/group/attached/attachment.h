@@ -85,8 +85,7 @@ struct Attachment {
         const bool is_known = progress_page && request.tracks_queries();
         return is_known ? std::optional(progress_page->read().query) : std::nullopt;
     }
-    // An application cannot answer a Ping during a step. It shows that a long step makes progress by
-    // renaming the step.
+    // An application cannot answer a Ping during a step. It renames a long step to show progress.
     void track_step_progress(int64_t now_us) {
         if (!progress_page || !session.ping_sent_us()) return;
         const ports::ApplicationStep previous =
@@ -163,7 +162,7 @@ class AttachLog {
   public:
     // Returns the syslog level of a message, which is demoted during a restart loop.
     int level(int normal_level) const { return is_in_restart_loop_ ? LOG_DEBUG : normal_level; }
-    // Detects an application that keeps restarting, so that its attach messages do not flood the log.
+    // Detects an application that keeps restarting, so that its messages do not flood the log.
     void record_attach(const std::string& group, int64_t now_us) {
         logged_refusals_.clear();
         attach_times_us_.push_back(now_us);

@@ -35,7 +35,7 @@ class StoreValidity {
     // Returns `applied`, or the end of the recorded write gap if `applied` lies within it.
     Index skip_gap(Index applied) const;
     // Returns whether the store has applied entries that it cannot have received from this node's
-    // ledger. A store records only an index, so nothing proves that they are from the group's history.
+    // ledger. A store records only an index, so nothing proves that they are the group's.
     bool has_unexplained_entries(const pb::Attach& attach) const;
     bool contains_invalid_entries(Index applied) const {
         return invalid_from_ && applied >= invalid_from_;

@@ -51,7 +51,7 @@ class Participant {
     void announce_successor(const std::vector<NodeId>& nodes);
     // Starts or extends a stop of writes, which `coordinator` has requested.
     void stop_writes(NodeId coordinator);
-    // Resumes writes when that is due. `voting_nodes` counts the nodelist, or is 0 if it is unknown.
+    // Resumes writes when that is due. `voting_nodes` counts the nodelist, or is 0 if unknown.
     void tick(size_t voting_nodes);
     // Records that the ledger may have a write at `index`, other than the renewal of a kv lease.
     void record_write(Index index) { last_write_index_ = std::max(last_write_index_, index); }

@@ -3,10 +3,8 @@ src_programs_assentctl_libassent_ctl_a_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLA
 	$(PUGIXML_CFLAGS)
 ctl_sources = \
 	src/programs/assentctl/backup/backup.cc \
-	src/programs/assentctl/backup/backup.h \
 	src/programs/assentctl/backup/quarantine.cc \
 	src/programs/assentctl/backup/quarantine.h \
-	src/programs/assentctl/backup/restore.cc \
 	src/programs/assentctl/check/check.cc \
 	src/programs/assentctl/check/check.h \
 	src/programs/assentctl/check/cluster_tools.cc \
@@ -35,8 +33,6 @@ ctl_sources = \
 	src/programs/assentctl/commands/repair.cc \
 	src/programs/assentctl/commands/report.cc \
 	src/programs/assentctl/commands/report.h \
-	src/programs/assentctl/commands/snapshot.cc \
-	src/programs/assentctl/commands/snapshot.h \
 	src/programs/assentctl/commands/status.cc \
 	src/programs/assentctl/commands/try.cc \
 	src/programs/assentctl/commands/txn.cc \

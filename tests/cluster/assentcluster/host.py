@@ -26,6 +26,11 @@ mkdir /run/assent
 echo node{node} > /proc/sys/kernel/hostname
 ip link set lo up"""
 
+FORCE_RESTORE = (
+    "--force=absent-nodes,other-cluster,lasting-leases,unknown-leases,unsaved-data,"
+    "load-untested,new-group"
+)
+
 
 # The watchdog timeout is long because tests pause daemons, and a busy machine extends the pauses.
 WATCHDOG_OPTIONS = ["--watchdog", "60"]
@@ -188,9 +193,11 @@ class Host:
         return result
 
     def try_restore(self, file, *options, **keywords):
-        """Runs `assentctl restore --yes` and returns a CtlResult."""
-        arguments = ("restore", "--yes", "--save-to", f"{self.directory}/backups", *options, file)
-        return self.ctl(*arguments, **{"timeout": 90, **keywords})
+        """Runs `assentctl restore --yes` and returns a CtlResult. "--force" names all checks."""
+        options = [FORCE_RESTORE if option == "--force" else option for option in options]
+        if "--save-to" not in options:
+            options += ["--save-to", f"{self.directory}/backups"]
+        return self.ctl("restore", "--yes", *options, file, **{"timeout": 90, **keywords})
 
     def restore(self, file, *options, **keywords):
         """Like try_restore(), but all running nodes must be healthy afterwards."""

@@ -200,9 +200,11 @@ def restore_arbiter(operator, arbiter):
     )
 
 
-def start_restore(host, backup, options=()):
-    """Starts `assentctl restore` in the background, and returns its Process."""
+def start_restore(host, backup, options=(), last_step=None):
+    """Starts `assentctl restore`, which kills itself after `last_step`. Returns its Process."""
     argv = [host.build.program("assentctl"), "restore", "--yes", *options, backup]
+    if last_step is not None:
+        argv = ["env", f"ASSENT_STOP_AFTER_STEP={last_step}", *argv]
     command = Process("the restore", host.namespaces, argv, f"{host.directory}/log/restore.log")
     command.start()
     return command

@@ -98,9 +98,7 @@ def test_group_without_intact_copy_waits_for_operator_while_others_run():
         for permission in permissions:
             permission.touch()
         wait_for(lambda: not any(path.exists() for path in permissions), 60, "the groups to open")
-        result = cluster[1].ctl(
-            "restore", "--force", "--yes", backup, group="jobs", timeout=60, limit=90
-        )
+        result = cluster[1].try_restore(backup, "--force", group="jobs")
         assert result.rc == 0, str(result)
         for number in range(KEYS):
             assert make_value(number) in cluster[2].ctl("get", f"key{number}", group="jobs").out

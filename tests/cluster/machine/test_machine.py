@@ -12,7 +12,7 @@ import time
 
 import pytest
 
-from assentcluster import Cluster, example, wait_for
+from assentcluster import Cluster, example, jobs, wait_for
 from assentcluster.process import Process
 from assentcluster.shim import Shim
 
@@ -352,6 +352,33 @@ def check_members_survive_outage(service, processes):
 
 def find_departures(lines):
     return [line for line in lines if line.startswith("left")]
+
+
+@pytest.mark.time_limit(180)
+def test_restore_ends_memberships_and_waits_for_a_majority():
+    with start_service() as service:
+        host, others = service.cluster[1], service.cluster.others(1)
+        _, member = service.start_member(host, "member", 2.5)
+        backup = host.back_up()
+        host.restore(backup)
+        service.wait_line(host, f"left {member}")
+
+        old_id = host.status()["cluster_id"]
+        for other in others:
+            service.replicas[other.node].kill()
+        command = jobs.start_restore(host, backup, ["--force=unknown-leases,unsaved-data"])
+
+        def is_loaded():
+            status = host.status()
+            return status["cluster_id"] != old_id and status["can_read"] and not status["restoring"]
+
+        wait_for(is_loaded, DEADLINE_S, "the load")
+        refused = host.ctl("call", GROUP, "ignore", '[""]', timeout=2)
+        assert refused.rc != 0 and "needs 2 voters" in refused.err, str(refused)
+        for other in others:
+            service.replicas[other.node].start()
+        assert command.wait_exit(60) == 0
+        service.call(host, "ignore", "")
 
 
 # ---- Failovers

@@ -152,3 +152,17 @@ def test_replay_that_changes_only_the_state_is_detected():
             )
             tenants.deploy(node, "Release1")
         wait_names(tenants, "ab")
+
+
+def test_restore_refuses_backup_that_the_program_cannot_load():
+    with start_tenants() as tenants:
+        client, host = tenants.open_client(1), tenants.cluster[2]
+        tenants.run_ctl(1, "machine", "hold")
+        tenants.deploy(2, "Release2")
+        backup = host.back_up()
+        tenants.deploy(2, "Release1")
+        create(client, "a")
+        refused = host.try_restore(backup, "--force")
+        assert refused.rc == 65 and "lacks the field" in refused.err, str(refused)
+        create(client, "b")
+        wait_names(tenants, "ab")

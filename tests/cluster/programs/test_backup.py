@@ -3,6 +3,7 @@
 import os
 import pathlib
 import shutil
+import signal
 import tarfile
 import time
 from contextlib import contextmanager
@@ -59,7 +60,7 @@ def test_backups_are_private_verified_and_pruned():
         assert host.put("k", "a-recognizable-value").rc == 0
         assert host.status()["last_backup_ms"] == 0
         [back_up] = operator.steps("Back up", 1)
-        assert "(kv, jobs and the settings)" in back_up(host)
+        assert "(jobs, kv and the settings)" in back_up(host)
 
         single_group = host.back_up(group="jobs")
         files = [pathlib.Path(host.back_up("--keep", 2)) for _ in range(3)]
@@ -110,6 +111,56 @@ def test_restore_under_load_affects_only_its_group_and_can_be_undone():
         assert {entry["key"] for entry in cluster.check_same_contents()} == saved_keys
 
 
+@pytest.mark.time_limit(400)
+def test_restore_loses_no_write_if_it_is_interrupted_after_any_step():
+    with Cluster() as cluster:
+        host = cluster.start()
+        assert host.put("k", "saved").rc == 0
+        backup = pathlib.Path(host.back_up())
+        steps = host.try_restore(backup, "--dry-run").json["steps"]
+
+        def list_keys():
+            cluster.wait_converged()
+            return {entry["key"] for entry in cluster.check_same_contents()}
+
+        for last_step in range(1, len(steps)):
+            coordinator = cluster[last_step % 3 + 1]
+            old_id = host.status()["cluster_id"]
+            with Load(cluster, clients=6) as load:
+                command = jobs.start_restore(coordinator, str(backup), last_step=last_step)
+                assert command.wait_exit(60) == -signal.SIGKILL, command.log_tail(10)
+                has_switched = coordinator.status()["cluster_id"] != old_id
+                assert has_switched == (last_step >= 3)
+                if not has_switched:
+                    assert not any(other.status()["can_write"] for other in cluster)
+                    load.wait_confirmed(time.monotonic())
+            keys = set()
+            if has_switched:
+                cluster.others(coordinator.node)[0].restore(backup, "--save-to", backup.parent)
+                assert list_keys() == {"k"}
+            for copy in sorted(backup.parent.glob("replaced-*")):
+                if has_switched:
+                    host.restore(copy, "--save-to", "/run/unused")
+                    keys |= list_keys()
+                copy.unlink()
+            keys |= list_keys()
+            assert {record.key for record in load.confirmed()} <= keys, steps[last_step - 1]
+
+
+def test_restore_that_cannot_save_needs_force():
+    with Cluster(1) as cluster:
+        host = cluster.start()
+        backup = host.back_up()
+        assert host.put("k", "later").rc == 0
+        host.run("mkdir", "-p", "/run/broken/.assent-node1.lock")
+        refused = host.try_restore(backup, "--save-to", "/run/broken")
+        assert refused.rc == 107 and "unsaved-data" in refused.err, str(refused)
+        put(host, "resumed")
+        forced = host.try_restore(backup, "--save-to", "/run/broken", "--force=unsaved-data")
+        assert forced.rc == 0 and forced.json["replaced_data"] is None, str(forced)
+        assert host.ctl("get", "k").rc == 105
+
+
 def test_restore_waits_for_claim_holders():
     """The holder is paused, so it cannot notice the restore."""
     with Cluster(1) as cluster:
@@ -141,6 +192,11 @@ def test_restore_respects_lease_without_claim():
         assert host.ctl("put", "--lease", 3600, "lock", "mine").rc == 0
         refused = host.try_restore(backup)
         assert refused.rc == 107 and "TTL of 3600 s" in refused.err, str(refused)
+
+        lease = host.ctl("lease", "grant", "--ttl", 3600, as_json=False).out.strip()
+        assert host.ctl("lease", "renew", lease).rc == 0
+        host.restore(host.back_up(), "--force=lasting-leases")
+        assert host.ctl("lease", "renew", lease).rc != 0 and host.get("lock") == "mine"
 
 
 def test_restore_that_fails_while_loading_serves_nothing_and_can_be_repeated():

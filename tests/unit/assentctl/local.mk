@@ -21,6 +21,11 @@ tests_unit_assentctl_test_ctl_LDADD = $(ctl_libs) \
 	$(proto_libs) $(CMAP_LIBS) $(CFG_LIBS) $(VOTEQUORUM_LIBS) $(QB_LIBS) $(GNUTLS_LIBS) \
 	$(GTEST_LIBS)
 
+check_PROGRAMS += tests/unit/assentctl/test_restore_plan
+tests_unit_assentctl_test_restore_plan_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS)
+tests_unit_assentctl_test_restore_plan_SOURCES = tests/unit/assentctl/test_restore_plan.cc
+tests_unit_assentctl_test_restore_plan_LDADD = $(tests_unit_assentctl_test_ctl_LDADD)
+
 check_PROGRAMS += tests/unit/assentctl/test_bench
 tests_unit_assentctl_test_bench_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS)
 tests_unit_assentctl_test_bench_SOURCES = tests/unit/assentctl/test_bench.cc

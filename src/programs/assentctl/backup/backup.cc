@@ -1,65 +1,23 @@
-#include "programs/assentctl/backup/backup.h"
-
-#include <fcntl.h>
-#include <fmt/chrono.h>
+// Implements `assentctl backup`, `restore` and `repair replica`.
 #include <fmt/ranges.h>
-#include <sys/file.h>
-#include <sys/stat.h>
-#include <sys/utsname.h>
+#include <unistd.h>
 
-#include <cerrno>
-#include <cstring>
-#include <nlohmann/json.hpp>
-#include <set>
-
-#include "base/clock.h"
-#include "base/directory.h"
+#include "admin/restore.h"
+#include "base/hex.h"
+#include "corosync/conf_file.h"
 #include "libassent/addresses.h"
-#include "admin/archive.h"
+#include "net/key_file.h"
 #include "programs/assentctl/backup/quarantine.h"
+#include "programs/assentctl/host_files.h"
+#include "programs/assentctl/setup/group_commands.h"
 #include "programs/assentctl/table.h"
 
-namespace assent::ctl::backup {
-
+namespace assent::ctl {
 namespace {
 
-namespace fs = std::filesystem;
-
-// A private directory for an unfinished backup. Its name is fixed, so that the next backup removes
-// what an interrupted one has left behind.
-class StagingDirectory {
-  public:
-    explicit StagingDirectory(fs::path path) : path_(std::move(path)) {
-        const mode_t previous_mask = ::umask(077);
-        fs::create_directories(path_.parent_path());
-        lock_ = Fd(::open((path_.string() + ".lock").c_str(),
-                          O_WRONLY | O_CREAT | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC, 0600));
-        if (!lock_) throw fs::filesystem_error("", std::error_code(errno, std::generic_category()));
-        if (::flock(lock_.get(), LOCK_EX | LOCK_NB) != 0 && errno == EWOULDBLOCK)
-            throw Failure("another backup is being written to this directory", int(ExitCode::busy));
-        fs::remove_all(path_);
-        if (!fs::create_directory(path_))
-            throw fs::filesystem_error("", std::make_error_code(std::errc::file_exists));
-        fs::create_directory(path_ / "groups");
-        ::umask(previous_mask);
-    }
-    ~StagingDirectory() {
-        std::error_code ignored_error;
-        fs::remove_all(path_, ignored_error);
-    }
-    StagingDirectory(const StagingDirectory&) = delete;
-    StagingDirectory& operator=(const StagingDirectory&) = delete;
-
-    const fs::path& path() const { return path_; }
-
-  private:
-    const fs::path path_;
-    Fd lock_;
-};
-
-void add_settings(const Options& options, TimePoint deadline, Manifest& manifest) {
+void add_settings(const admin::Session& session, admin::Manifest& manifest, TimePoint deadline) {
     try {
-        if (!is_path(options.address))
+        if (!is_path(session.address))
             throw Failure("the settings of another host are not accessible");
         manifest.files = collect_host_files();
     } catch (const Failure& failure) {
@@ -68,152 +26,56 @@ void add_settings(const Options& options, TimePoint deadline, Manifest& manifest
     }
     pb::Request request;
     request.mutable_arbiter_key();
-    manifest.arbiter_key = options.send_once("", request, deadline).result();
+    manifest.arbiter_key = session.send_once("", request, deadline).result();
 }
 
-// Returns whether `name` consists of `stem` and a time, as save_backup() formats it.
-bool is_backup_name(std::string name, const std::string& stem) {
-    if (!name.starts_with(stem)) return false;
-    name.erase(0, stem.size());
-    std::replace_if(
-        name.begin(), name.end(), [](char c) { return c >= '0' && c <= '9'; }, '0');
-    return name == "-00000000T000000.000Z.tar";
+std::string read_cluster_name(const std::string& corosync_conf) {
+    return parse_corosync_conf(corosync_conf)["totem.cluster_name"];
 }
 
-// The new backup is always kept, because its name is not the last one if a clock was wrong.
-void remove_old_backups(const fs::path& newest, const std::string& stem, uint32_t keep) {
-    std::set<fs::path> others;
-    for (const fs::directory_entry& entry : fs::directory_iterator(newest.parent_path())) {
-        if (entry.path() != newest && is_backup_name(entry.path().filename(), stem))
-            others.insert(entry.path());
-    }
-    while (others.size() >= keep) fs::remove(others.extract(others.begin()).value());
+// Returns the backup's arbiter key as bytes. A cluster with another name gets no key, because a
+// copy for tests must not be able to change the original's records at the arbiters.
+std::string decode_arbiter_key(const admin::Manifest& manifest) {
+    const auto conf =
+        std::find_if(manifest.files.begin(), manifest.files.end(),
+                     [](const HostFile& file) { return file.path == kCorosyncConfPath; });
+    if (conf == manifest.files.end() || ::access(kCorosyncConfPath, R_OK) != 0 ||
+        read_cluster_name(conf->contents) !=
+            read_cluster_name(read_optional_file(kCorosyncConfPath).value_or("")))
+        return {};
+    std::string digits = manifest.arbiter_key;
+    std::erase(digits, ':');
+    return decode_hex(digits).value_or("");
 }
 
-// Saves one group in `file`. Returns whether a master has confirmed that the data is current.
-bool save_group(const Options& options, const std::string& group, const fs::path& file,
-                TransferDeadline& time_limit) {
-    lib::Reactor reactor;
-    lib::Client client(reactor, options.make_client_options(group));
-    // The check must leave time for the other groups, and with --stale for the transfer.
-    TransferDeadline check_limit = time_limit;
-    check_limit.end -= (time_limit.end - Clock::now()) / 2;
-    if (options.allows_stale) check_limit = {Clock::now() + std::chrono::seconds(2), true};
-    const pb::Reply check = wait_until_current(client, check_limit);
-    if (!options.allows_stale) require_done(check, "cannot save group " + group);
-    save_snapshot(client, time_limit, file);
-    return check.code() == pb::DONE;
+Output format_snapshot_header(const SnapshotHeader& header, const char* label,
+                              const std::string& file) {
+    const std::string cluster = format_hex(header.cluster_high) + format_hex(header.cluster_low);
+    return {fmt::format("{}: group {}, index {}, {} bytes, cluster {}\n", label, header.group,
+                        header.index, header.bytes, cluster),
+            {{"file", file},
+             {"group", header.group},
+             {"cluster_id", cluster},
+             {"index", header.index},
+             {"fencing_number", header.history.fencing_number},
+             {"bytes", header.bytes},
+             {"checksum", fmt::format("{:08x}", header.checksum)}}};
 }
-
-}  // namespace
-
-Json read_status(const Options& options, const std::string& group, TimePoint deadline) {
-    lib::Reactor reactor;
-    lib::Client client(reactor, options.make_client_options(""));
-    pb::Request request;
-    request.set_group(group);
-    request.mutable_status();
-    const pb::Reply reply = client.call(request, deadline);
-    require_done(reply, "cannot get the status of group " + group);
-    Json status = parse_reply_json(reply.json());
-    if (!status.contains("restoring"))
-        throw Failure("assentd has sent an invalid status. Upgrade assentd");
-    return status;
-}
-
-SavedBackup save_backup(const Options& options, const std::vector<std::string>& groups,
-                        const std::string& prefix, TransferDeadline& time_limit) try {
-    utsname system{};
-    ::uname(&system);
-    const int64_t now_ms = wall_now_ms();
-    const std::tm time = fmt::gmtime(std::time_t(now_ms / 1000));
-    Manifest manifest;
-    manifest.time = fmt::format("{:%Y-%m-%d %H:%M:%S}", time);
-    manifest.host = system.nodename;
-    time_limit.record_progress();
-    if (!options.omits_settings) add_settings(options, time_limit.end, manifest);
-    for (const std::string& group : groups)
-        manifest.applications[group] =
-            read_status(options, group, time_limit.end)["application"]["kind"];
-
-    const fs::path directory = fs::absolute(options.directory);
-    const StagingDirectory staging(directory / (".assent-" + manifest.host));
-    std::map<std::string, std::string> missing_groups;
-    for (const std::string& group : groups) {
-        const fs::path file = staging.path() / make_snapshot_path(group);
-        try {
-            time_limit.record_progress();
-            if (!save_group(options, group, file, time_limit)) manifest.is_stale = true;
-        } catch (const Failure& failure) {
-            manifest.applications.erase(group);
-            if (manifest.applications.empty()) throw;
-            missing_groups[group] = failure.what();
-        }
-    }
-    if (wall_now_ms() - now_ms > 1000)
-        fmt::print(stderr, "assentctl: writing and verifying the backup\n");
-    // A partial backup has another name, so that it never displaces a complete one.
-    const std::string stem = prefix + (missing_groups.empty() ? "-" : ".partial-") + manifest.host;
-    const fs::path path = directory / fmt::format("{}-{:%Y%m%dT%H%M%S}.{:03}Z{}.tar", stem, time,
-                                                  now_ms % 1000, manifest.is_stale ? ".stale" : "");
-    write_archive(manifest, staging.path(), staging.path() / "backup.tar");
-    fs::rename(staging.path() / "backup.tar", path);
-    if (!sync_directory(directory))
-        throw fs::filesystem_error("", std::error_code(errno, std::generic_category()));
-    if (options.keep && !manifest.is_stale) remove_old_backups(path, stem, options.keep);
-    time_limit.record_progress();
-    return {path, manifest.is_stale, missing_groups};
-} catch (const fs::filesystem_error& error) {
-    throw Failure(
-        fmt::format("cannot save a backup in {}: {}", options.directory, error.code().message()));
-}
-
-static Output run_backup(const Options& options, TimePoint deadline) {
-    TransferDeadline time_limit{deadline, options.has_timeout};
-    const std::vector<std::string> groups = options.select_groups(deadline);
-    const SavedBackup backup =
-        save_backup(options, groups, options.has_group ? "assent." + options.group : "assent",
-                    time_limit);
-    if (!backup.missing_groups.empty()) {
-        throw Failure(fmt::format("the backup {} has the other groups, but group {} is missing: {}",
-                                  backup.path, backup.missing_groups.begin()->first,
-                                  backup.missing_groups.begin()->second));
-    }
-    Output output;
-    if (backup.is_stale) {
-        output.notes =
-            "assentctl: warning: the backup may lack recent writes, because no master has "
-            "confirmed this node's data. No older backup was deleted\n";
-    } else {
-        pb::Request request;
-        request.mutable_record_backup();
-        for (const std::string& group : groups) {
-            require_done(options.send_once(group, request, time_limit.end),
-                         backup.path + " is complete, but assentd has not recorded its time");
-        }
-    }
-    output.text =
-        fmt::format("saved and verified: {} ({}{})\n", backup.path, fmt::join(groups, ", "),
-                    options.omits_settings ? "" : " and the settings");
-    output.json = {{"file", backup.path}, {"groups", groups}, {"stale", backup.is_stale}};
-    return output;
-}
-
-namespace {
 
 struct BackupCommand : Command {
-    Options options;
-    bool verifies = false, saves_quarantine = false;
+    admin::BackupOptions options;
+    std::string path, quarantine_directory;
+    bool omits_settings = false, verifies = false, saves_quarantine = false;
 
     void declare(Arguments& arguments) override {
-        arguments.add_text("PATH", options.file,
+        arguments.add_text("PATH", path,
                            "the directory for the new backup, or the file of --verify or "
                            "--quarantined");
         arguments.add_number("--keep N", options.keep,
                              "delete this host's backups except for the newest N");
         arguments.add_flag("--stale", options.allows_stale,
                            "save this node's data even if it may lack confirmed writes");
-        arguments.add_flag("--no-settings", options.omits_settings,
+        arguments.add_flag("--no-settings", omits_settings,
                            "omit this host's configuration files and keys");
         arguments.add_flag("--verify", verifies, "verify a backup, and show what it contains");
         arguments
@@ -221,34 +83,128 @@ struct BackupCommand : Command {
                       "save this node's quarantined data in a file that 'restore' accepts")
             .excludes("--verify");
         arguments
-            .add_text("--dir DIRECTORY", options.directory,
+            .add_text("--dir DIRECTORY", quarantine_directory,
                       "the quarantine directory (default: the newest one of the group)")
             .needs("--quarantined");
     }
 
     Output run(Context& context) override {
-        static_cast<admin::Session&>(options) = context.session;
         if (saves_quarantine)
-            return run_quarantine_save(options, options.deadline(), context.libexec_directory);
-        if (!verifies) {
-            options.directory = options.file;
-            return run_backup(options, options.deadline());
+            return backup::run_quarantine_save(context, path, quarantine_directory,
+                                               options.allows_stale);
+        if (verifies) return verify(context);
+        options.directory = path;
+        if (!omits_settings) options.add_settings = std::bind_front(add_settings, context.session);
+        const admin::SavedBackup saved = admin::back_up(context.session, options);
+        std::vector<std::string> groups;
+        for (const auto& [name, header] : saved.groups) groups.push_back(name);
+        Output output{fmt::format("saved and verified: {} ({}{})\n", saved.path,
+                                  fmt::join(groups, ", "),
+                                  omits_settings ? "" : " and the settings"),
+                      {{"file", saved.path}, {"groups", groups}, {"stale", saved.is_stale}}};
+        if (saved.is_stale) {
+            output.notes =
+                "assentctl: warning: the backup may lack recent writes, because no master has "
+                "confirmed this node's data. No older backup was deleted\n";
         }
-        const Archive archive = open_archive(options.file);
+        return output;
+    }
+
+    Output verify(const Context& context) const {
+        const admin::Archive archive = admin::open_archive(path);
         Output output;
         if (!archive.manifest.time.empty() && !context.is_json())
             output.text = fmt::format("{}, with {} files of settings\n", archive.describe(),
                                       archive.manifest.files.size());
         for (const auto& [name, group] : archive.groups)
             output.text +=
-                render(format_snapshot_header(group.header, "intact", options.file), context).out;
+                render(format_snapshot_header(group.header, "intact", path), context).out;
+        return output;
+    }
+};
+
+struct RestoreCommand : Command {
+    admin::RestoreOptions options;
+    std::string file;
+
+    void declare(Arguments& arguments) override {
+        arguments.add_text("FILE", file, "a backup or a snapshot");
+        arguments.add_consent(options.consent, admin::kRestoreChecks);
+        arguments.add_text("--save-to DIRECTORY", options.directory,
+                           "where to save the data that is replaced (default: next to FILE)");
+        add_min_fencing_option(arguments, options.min_fencing_number);
+    }
+
+    Output run(Context& context) override {
+        if (context.session.address.find_first_of(", ") != std::string::npos)
+            throw Failure("a restore must run through one node. Give -s a single address",
+                          int(ExitCode::usage));
+        fmt::print(stderr, "assentctl: verifying {}\n", file);
+        const admin::Archive archive = admin::open_archive(file);
+        if (options.directory.empty())
+            options.directory = std::filesystem::absolute(file).parent_path();
+        options.arbiter_key = decode_arbiter_key(archive.manifest);
+        options.report = [](const std::string& text) {
+            fmt::print(stderr, "assentctl: {}\n", escape_text(text));
+        };
+        if (!archive.manifest.files.empty() && context.session.address == admin::kDefaultAddress &&
+            ::access(kAgentDirectory, W_OK) == 0) {
+            options.add_group = [&archive](const std::string& group) {
+                setup::add_group_from_backup(group, archive.manifest.files);
+            };
+        }
+        const admin::RestoreResult result =
+            admin::restore_backup(context.session, archive, options);
+        Output output = format_outcome(result);
+        output.json["replaced_data"] = result.saved_path.empty() ? Json() : Json(result.saved_path);
+        for (const auto& [name, reply] : result.groups) {
+            output.json["groups"][name] = {{"restored", reply.code() == pb::DONE},
+                                           {"index", archive.require_group(name).header.index},
+                                           {"reason", reply.reason()}};
+            if (reply.code() != pb::DONE) output.code = to_exit_code(reply.code());
+        }
+        return output;
+    }
+};
+
+struct RepairReplica : Command {
+    std::string file;
+
+    void declare(Arguments& arguments) override {
+        arguments.add_text("FILE", file, "a backup or a snapshot; no write is undone");
+    }
+    Output run(Context& context) override {
+        admin::TransferDeadline time_limit{context.session.deadline(), context.session.has_timeout};
+        const admin::Archive archive = admin::open_archive(file);
+        // Verifying the file may have taken a long time, so count it as progress.
+        time_limit.record_progress();
+        lib::Client& client = context.client();
+        require_done(client.connect(time_limit.end));
+        const auto& [reader, header, application] = archive.require_group(context.session.group);
+        if (const assent_cluster_id_t id = client.requests.cluster(); !id.high && !id.low)
+            return make_error(ExitCode::no_majority,
+                              "this node is not part of a cluster. To return all nodes to the "
+                              "snapshot, run 'assentctl restore'");
+        require_done(load_snapshot(client, time_limit, reader, header));
+        Output output = format_snapshot_header(header, "restored", file);
+        if (header.history == SnapshotHistory()) {
+            output.notes =
+                "assentctl: warning: the file does not record its history. If the cluster was "
+                "restored from a backup older than this file, this node's data is now incorrect. "
+                "In that case, make a new backup on another node and repeat the command with it\n";
+        }
+        output.text += fmt::format(
+            "The writes after index {} in this cluster's ledger were applied again, so none of "
+            "them was undone\n",
+            header.index);
         return output;
     }
 };
 
 }  // namespace
-}  // namespace assent::ctl::backup
 
-std::unique_ptr<assent::ctl::Command> assent::ctl::make_backup() {
-    return std::make_unique<backup::BackupCommand>();
-}
+std::unique_ptr<Command> make_backup() { return std::make_unique<BackupCommand>(); }
+std::unique_ptr<Command> make_restore() { return std::make_unique<RestoreCommand>(); }
+std::unique_ptr<Command> make_repair_replica() { return std::make_unique<RepairReplica>(); }
+
+}  // namespace assent::ctl

@@ -13,7 +13,7 @@
 #include "ledger/offline_ledger.h"
 #include "ledger/state_file.h"
 #include "libassent/addresses.h"
-#include "programs/assentctl/backup/backup.h"
+#include "admin/backup.h"
 #include "base/process.h"
 
 namespace assent::ctl::backup {
@@ -48,12 +48,12 @@ bool has_ledger(const fs::path& directory) {
 }
 
 // Prefers a whole ledger to a store alone. The part that was cut off a ledger is never usable.
-fs::path find_newest_quarantine(const Options& options, TimePoint deadline) {
-    if (!is_path(options.address))
+fs::path find_newest_quarantine(const admin::Session& session) {
+    if (!is_path(session.address))
         throw Failure("the files of another host are not accessible. Run the command on that node",
                       int(ExitCode::usage));
     std::vector<std::string> directories =
-        read_status(options, options.group, deadline).value("quarantined", Json::array());
+        admin::read_group_status(session, session.group, session.deadline()).quarantined;
     std::erase_if(directories, [](const fs::path& directory) {
         return directory.filename().string().starts_with(kCutDirectoryPrefix);
     });
@@ -63,7 +63,7 @@ fs::path find_newest_quarantine(const Options& options, TimePoint deadline) {
     throw Failure(fmt::format(
         "group {} has no quarantined ledger on this node. Run the command on the node on which "
         "'assentctl check' reports data-quarantined, or name a directory with --dir",
-        options.group));
+        session.group));
 }
 
 // Writes the state of the quarantined history to `file`.
@@ -118,27 +118,28 @@ SnapshotHeader verify_file(const std::string& path) {
 
 }  // namespace
 
-Output run_quarantine_save(const Options& options, TimePoint deadline,
-                           const std::string& libexec_directory) try {
-    const bool has_directory = !options.directory.empty();
-    const fs::path directory = fs::canonical(
-        has_directory ? fs::path(options.directory) : find_newest_quarantine(options, deadline));
-    const fs::path target = fs::weakly_canonical(fs::absolute(options.file));
+Output run_quarantine_save(const Context& context, const std::string& path,
+                           const std::string& quarantine, bool allows_stale) try {
+    const admin::Session& session = context.session;
+    const bool has_directory = !quarantine.empty();
+    const fs::path directory =
+        fs::canonical(has_directory ? fs::path(quarantine) : find_newest_quarantine(session));
+    const fs::path target = fs::weakly_canonical(fs::absolute(path));
     if (target.string().starts_with(directory.string() + "/") || fs::exists(target)) {
         throw Failure(fmt::format("{} exists or is inside the quarantine directory. Choose another "
                                   "name",
-                                  options.file),
+                                  path),
                       int(ExitCode::usage));
     }
-    const std::string group = has_directory && !options.has_group
+    const std::string group = has_directory && !session.has_group
                                   ? directory.parent_path().filename().string()
-                                  : options.group;
+                                  : session.group;
     const ScratchDirectory scratch(target);
     const std::string file = scratch.path() + "/snapshot";
-    export_state(directory, group, scratch, file, libexec_directory);
+    export_state(directory, group, scratch, file, context.libexec_directory);
     const SnapshotHeader header = verify_file(file);
     const std::string gap = explain_missing_writes(directory, header);
-    if (!gap.empty() && !options.allows_stale) {
+    if (!gap.empty() && !allows_stale) {
         throw Failure(fmt::format("nothing was saved, because confirmed writes may be missing: {}. "
                                   "Add --stale to save the state as it is",
                                   gap),

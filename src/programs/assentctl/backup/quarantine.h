@@ -3,14 +3,13 @@
 
 #include <string>
 
-#include "programs/assentctl/backup/backup.h"
+#include "programs/assentctl/output/output.h"
 
 namespace assent::ctl::backup {
 
-// Never modifies the quarantine directory. `deadline` applies only to asking assentd for the newest
-// directory, and `libexec_directory` is the configured location of export-store. Blocks, and throws
-// Failure on errors.
-Output run_quarantine_save(const Options& options, TimePoint deadline,
-                           const std::string& libexec_directory);
+// Saves the data of `quarantine`, or of the group's newest quarantine directory if that is empty,
+// in the new file `path`. Never modifies that directory. Blocks, and throws Failure on errors.
+Output run_quarantine_save(const Context& context, const std::string& path,
+                           const std::string& quarantine, bool allows_stale);
 
 }  // namespace assent::ctl::backup

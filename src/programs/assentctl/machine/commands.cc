@@ -14,7 +14,7 @@
 #include "machine/protocol.h"
 #include "admin/archive.h"
 #include "programs/assentctl/commands/call.h"
-#include "programs/assentctl/commands/snapshot.h"
+#include "admin/backup_transfer.h"
 #include "programs/assentctl/machine/document.h"
 #include "programs/assentctl/table.h"
 
@@ -176,7 +176,7 @@ class ReplicaAccess {
 
     Context& context_;
     lib::Client& client_;
-    TransferDeadline time_limit_;
+    admin::TransferDeadline time_limit_;
     TimePoint next_notice_ = Clock::now() + std::chrono::seconds(2);
     uint64_t capture_id_ = 0;
 };
@@ -383,8 +383,9 @@ struct Log : Command {
         const bool has_timeout = context.session.has_timeout;
         for (uint64_t count = UINT64_MAX; !output_ && (follows || count != printed_count_);) {
             count = printed_count_;
-            context.client().run(has_timeout ? context.session.deadline()
-                                             : Clock::now() + TransferDeadline::kStallTimeout,
+            context.client().run(has_timeout
+                                     ? context.session.deadline()
+                                     : Clock::now() + admin::TransferDeadline::kStallTimeout,
                                  [this] { return output_.has_value(); });
             if (has_timeout) break;
         }

@@ -135,7 +135,7 @@ std::string start_first_node(const CommandLine& options) {
         return fmt::format(
             "This node has the settings of the backup, but no data yet.\n{}"
             "To schedule backups, run 'systemctl enable --now assent-backup.timer' afterwards.\n"
-            "Next, run: assentctl restore --force {}",
+            "Next, run: assentctl restore {}",
             join_others, options.setup.backup);
     if (!others.empty()) {
         defer_bootstrap();

@@ -13,6 +13,7 @@ import time
 
 from .. import jobs, small_disk
 from ..wait import wait_for
+from .checks import check_replicas
 from .deployment import DEADLINE_S
 from .disks import APPLICATION_DISK, DISK_BYTES, LEDGER_DISK, NODE_DISKS
 
@@ -240,7 +241,7 @@ def back_up_and_write(deployment, host):
 
 
 def list_restore_options(deployment):
-    return ["--force"] if deployment.application.counts_all_leases_as_locks else []
+    return ["--force=lasting-leases"] if deployment.application.counts_all_leases_as_locks else []
 
 
 def restore_backup(deployment, host):
@@ -264,16 +265,22 @@ def restore_without_one_node(deployment, host):
 
 
 def restore_with_interruptions(deployment, host):
-    """Kills the first attempt, cuts all power during the second, and uses another node at last."""
-    backup, deployment.contents = back_up_and_write(deployment, host)
+    """Kills one attempt before and one during the switch, and cuts all power during the third."""
+    backup, saved_contents = back_up_and_write(deployment, host)
     options = list_restore_options(deployment)
+    assert jobs.start_restore(host, backup, options, last_step=2).wait_exit(DEADLINE_S) != 0
+    deployment.wait_healthy()
+    check_replicas(deployment)
+    deployment.contents = saved_contents
 
     def count_retired_nodes():
         return sum(other.status()["restoring"] for other in deployment.hosts)
 
     jobs.interrupt_restore(host, backup, options, count_retired_nodes)
     everyone = len(deployment.hosts)
-    jobs.interrupt_restore(host, backup, options, lambda: count_retired_nodes() == everyone)
+    # The remaining nodes may have resumed writes, which only they can save.
+    saver = next((other for other in deployment.hosts if not other.status()["restoring"]), host)
+    jobs.interrupt_restore(saver, backup, options, lambda: count_retired_nodes() == everyone)
     deployment.cut_power(*deployment.hosts, *deployment.arbiters)
     with deployment.watch_return(*deployment.hosts):
         deployment.start(*deployment.hosts)

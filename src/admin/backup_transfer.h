@@ -1,10 +1,10 @@
 // Transfers snapshots between a file and assentd.
 #pragma once
 
-#include "programs/assentctl/output/output.h"
+#include "admin/session.h"
 #include "base/snapshot_file.h"
 
-namespace assent::ctl {
+namespace assent::admin {
 
 // The deadline of a transfer. Unless --timeout was given, any progress extends it, because a large
 // snapshot can take a long time.
@@ -40,12 +40,9 @@ SnapshotHeader save_snapshot(lib::Client& client, TransferDeadline& time_limit,
 pb::SnapshotRestoreRequest describe_snapshot(const SnapshotHeader& header);
 
 // Loads a snapshot into this node's application. If the application detaches during the transfer,
-// the transfer restarts when it attaches again.
+// the transfer restarts when it attaches again. See also SnapshotRestoreRequest.is_trial.
 pb::Reply load_snapshot(lib::Client& client, TransferDeadline& time_limit,
-                        const SnapshotReader& reader, const SnapshotHeader& header);
+                        const SnapshotReader& reader, const SnapshotHeader& header,
+                        bool is_trial = false);
 
-// Describes the snapshot of one group in `file`. The text starts with `label`.
-Output format_snapshot_header(const SnapshotHeader& header, const char* label,
-                              const std::string& file);
-
-}  // namespace assent::ctl
+}  // namespace assent::admin

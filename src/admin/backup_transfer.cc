@@ -1,17 +1,10 @@
-#include "programs/assentctl/commands/snapshot.h"
+#include "admin/backup_transfer.h"
 
 #include <fmt/format.h>
 
-#include <algorithm>
-#include <functional>
-#include <nlohmann/json.hpp>
 #include <optional>
 
-#include "base/hex.h"
-#include "admin/archive.h"
-#include "programs/assentctl/table.h"
-
-namespace assent::ctl {
+namespace assent::admin {
 namespace {
 
 constexpr std::chrono::milliseconds kRestoreRetryDelay(250);
@@ -83,9 +76,10 @@ Result<void> send_chunks(lib::DaemonSession& session, const SnapshotReader& read
 }
 
 pb::Reply send_snapshot(lib::Client& client, TransferDeadline& time_limit,
-                        const SnapshotReader& reader, const SnapshotHeader& header) {
+                        const SnapshotReader& reader, const SnapshotHeader& header, bool is_trial) {
     pb::Request request;
     *request.mutable_snapshot_restore() = describe_snapshot(header);
+    request.mutable_snapshot_restore()->set_is_trial(is_trial);
     uint64_t sent = 0;
     pb::Reply reply =
         run_transfer(client, std::move(request), time_limit, [&](const pb::ServerFrame& frame) {
@@ -102,42 +96,6 @@ pb::Reply send_snapshot(lib::Client& client, TransferDeadline& time_limit,
     }
     return reply;
 }
-
-struct RepairReplica : Command {
-    std::string file;
-
-    void declare(Arguments& arguments) override {
-        arguments.add_text("FILE", file, "a backup or a snapshot; no write is undone");
-    }
-    Output run(Context& context) override {
-        TransferDeadline time_limit{context.session.deadline(), context.session.has_timeout};
-        const admin::Archive archive = admin::open_archive(file);
-        // Verifying the file may have taken a long time, so count it as progress.
-        time_limit.record_progress();
-        lib::Client& client = context.client();
-        require_done(client.connect(time_limit.end));
-        const auto& [reader, header, application] = archive.require_group(context.session.group);
-        if (const assent_cluster_id_t id = client.requests.cluster(); !id.high && !id.low)
-            return make_error(ExitCode::no_majority,
-                              "this node is not part of a cluster. To return all nodes to the "
-                              "snapshot, run 'assentctl restore'");
-        require_done(load_snapshot(client, time_limit, reader, header));
-        Output output = format_snapshot_header(header, "restored", file);
-        if (header.history == SnapshotHistory()) {
-            output.notes =
-                "assentctl: warning: the file does not record its history. If the cluster was "
-                "restored from a backup older than this file, this node's data is now incorrect. "
-                "In "
-                "that case, make a new backup on another node and repeat the command with it\n";
-        }
-        output.text += fmt::format(
-            "The writes after index {} in this cluster's ledger were applied again, so none of "
-            "them "
-            "was undone\n",
-            header.index);
-        return output;
-    }
-};
 
 }  // namespace
 
@@ -218,30 +176,14 @@ pb::SnapshotRestoreRequest describe_snapshot(const SnapshotHeader& header) {
 }
 
 pb::Reply load_snapshot(lib::Client& client, TransferDeadline& time_limit,
-                        const SnapshotReader& reader, const SnapshotHeader& header) {
+                        const SnapshotReader& reader, const SnapshotHeader& header, bool is_trial) {
     time_limit.record_progress();
     for (;;) {
-        pb::Reply reply = send_snapshot(client, time_limit, reader, header);
+        pb::Reply reply = send_snapshot(client, time_limit, reader, header, is_trial);
         if (reply.code() != pb::BUSY || time_limit.end - Clock::now() <= 2 * kRestoreRetryDelay)
             return reply;
         client.run(Clock::now() + kRestoreRetryDelay, [] { return false; });
     }
 }
 
-Output format_snapshot_header(const SnapshotHeader& header, const char* label,
-                              const std::string& file) {
-    const std::string cluster = format_hex(header.cluster_high) + format_hex(header.cluster_low);
-    return {fmt::format("{}: group {}, index {}, {} bytes, cluster {}\n", label, header.group,
-                        header.index, header.bytes, cluster),
-            {{"file", file},
-             {"group", header.group},
-             {"cluster_id", cluster},
-             {"index", header.index},
-             {"fencing_number", header.history.fencing_number},
-             {"bytes", header.bytes},
-             {"checksum", fmt::format("{:08x}", header.checksum)}}};
-}
-
-std::unique_ptr<Command> make_repair_replica() { return std::make_unique<RepairReplica>(); }
-
-}  // namespace assent::ctl
+}  // namespace assent::admin

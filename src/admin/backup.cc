@@ -1,0 +1,174 @@
+#include "admin/backup.h"
+
+#include <fcntl.h>
+#include <fmt/chrono.h>
+#include <sys/file.h>
+#include <sys/stat.h>
+#include <sys/utsname.h>
+
+#include <cerrno>
+#include <set>
+
+#include "base/clock.h"
+#include "base/directory.h"
+
+namespace assent::admin {
+
+namespace {
+
+namespace fs = std::filesystem;
+
+// A private directory for an unfinished backup. Its name is fixed, so that the next backup removes
+// what an interrupted one has left behind.
+class StagingDirectory {
+  public:
+    explicit StagingDirectory(fs::path path) : path_(std::move(path)) {
+        const mode_t previous_mask = ::umask(077);
+        fs::create_directories(path_.parent_path());
+        lock_ = Fd(::open((path_.string() + ".lock").c_str(),
+                          O_WRONLY | O_CREAT | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC, 0600));
+        if (!lock_) throw fs::filesystem_error("", std::error_code(errno, std::generic_category()));
+        if (::flock(lock_.get(), LOCK_EX | LOCK_NB) != 0 && errno == EWOULDBLOCK)
+            throw Failure("another backup is being written to this directory", int(ExitCode::busy));
+        fs::remove_all(path_);
+        if (!fs::create_directory(path_))
+            throw fs::filesystem_error("", std::make_error_code(std::errc::file_exists));
+        fs::create_directory(path_ / "groups");
+        ::umask(previous_mask);
+    }
+    ~StagingDirectory() {
+        std::error_code ignored_error;
+        fs::remove_all(path_, ignored_error);
+    }
+    StagingDirectory(const StagingDirectory&) = delete;
+    StagingDirectory& operator=(const StagingDirectory&) = delete;
+
+    const fs::path& path() const { return path_; }
+
+  private:
+    const fs::path path_;
+    Fd lock_;
+};
+
+// Returns whether `name` consists of `stem` and a time, as save_backup() formats it.
+bool is_backup_name(std::string name, const std::string& stem) {
+    if (!name.starts_with(stem)) return false;
+    name.erase(0, stem.size());
+    std::replace_if(
+        name.begin(), name.end(), [](char c) { return c >= '0' && c <= '9'; }, '0');
+    return name == "-00000000T000000.000Z.tar";
+}
+
+// The new backup is always kept, because its name is not the last one if a clock was wrong.
+void remove_old_backups(const fs::path& newest, const std::string& stem, uint32_t keep) {
+    std::set<fs::path> others;
+    for (const fs::directory_entry& entry : fs::directory_iterator(newest.parent_path())) {
+        if (entry.path() != newest && is_backup_name(entry.path().filename(), stem))
+            others.insert(entry.path());
+    }
+    while (others.size() >= keep) fs::remove(others.extract(others.begin()).value());
+}
+
+void save_group(const Session& session, bool allows_stale, const std::string& group,
+                const fs::path& file, TransferDeadline& time_limit, SavedBackup& backup) {
+    lib::Reactor reactor;
+    lib::Client client(reactor, session.make_client_options(group));
+    // The check must leave time for the other groups, and with --stale for the transfer.
+    TransferDeadline check_limit = time_limit;
+    check_limit.end -= (time_limit.end - Clock::now()) / 2;
+    if (allows_stale) check_limit = {Clock::now() + std::chrono::seconds(2), true};
+    const pb::Reply check = wait_until_current(client, check_limit);
+    if (!allows_stale) require_done(check, "cannot save group " + group);
+    backup.groups.emplace(group, save_snapshot(client, time_limit, file));
+    if (check.code() != pb::DONE) backup.is_stale = true;
+}
+
+}  // namespace
+
+status::Status read_group_status(const Session& session, const std::string& group,
+                                 TimePoint deadline) {
+    pb::Request request;
+    request.mutable_status();
+    const pb::Reply reply = session.call(group, request, deadline);
+    require_done(reply, "cannot get the status of group " + group);
+    if (auto status = status::parse_status(reply.json())) return std::move(*status);
+    throw Failure("assentd has sent an invalid status. Upgrade assentd");
+}
+
+SavedBackup save_backup(const Session& session, const BackupOptions& options,
+                        const std::vector<std::string>& groups, const std::string& prefix,
+                        TransferDeadline& time_limit) try {
+    utsname system{};
+    ::uname(&system);
+    const int64_t now_ms = wall_now_ms();
+    const std::tm time = fmt::gmtime(std::time_t(now_ms / 1000));
+    Manifest manifest;
+    manifest.time = fmt::format("{:%Y-%m-%d %H:%M:%S}", time);
+    manifest.host = system.nodename;
+    time_limit.record_progress();
+    if (options.add_settings) options.add_settings(manifest, time_limit.end);
+    for (const std::string& group : groups)
+        manifest.applications[group] =
+            to_string(read_group_status(session, group, time_limit.end).application.kind);
+
+    const fs::path directory = fs::absolute(options.directory);
+    const StagingDirectory staging(directory / (".assent-" + manifest.host));
+    SavedBackup backup;
+    for (const std::string& group : groups) {
+        const fs::path file = staging.path() / make_snapshot_path(group);
+        try {
+            time_limit.record_progress();
+            save_group(session, options.allows_stale, group, file, time_limit, backup);
+        } catch (const Failure& failure) {
+            manifest.applications.erase(group);
+            if (manifest.applications.empty()) throw;
+            backup.missing_groups[group] = failure.what();
+        }
+    }
+    manifest.is_stale = backup.is_stale;
+    if (wall_now_ms() - now_ms > 1000)
+        fmt::print(stderr, "assentctl: writing and verifying the backup\n");
+    // A partial backup has another name, so that it never displaces a complete one.
+    const std::string stem =
+        prefix + (backup.missing_groups.empty() ? "-" : ".partial-") + manifest.host;
+    const fs::path path = directory / fmt::format("{}-{:%Y%m%dT%H%M%S}.{:03}Z{}.tar", stem, time,
+                                                  now_ms % 1000, manifest.is_stale ? ".stale" : "");
+    write_archive(manifest, staging.path(), staging.path() / "backup.tar");
+    fs::rename(staging.path() / "backup.tar", path);
+    if (!sync_directory(directory))
+        throw fs::filesystem_error("", std::error_code(errno, std::generic_category()));
+    if (options.keep && !manifest.is_stale) remove_old_backups(path, stem, options.keep);
+    time_limit.record_progress();
+    backup.path = path;
+    return backup;
+} catch (const fs::filesystem_error& error) {
+    throw Failure(
+        fmt::format("cannot save a backup in {}: {}", options.directory, error.code().message()));
+}
+
+SavedBackup back_up(const Session& session, const BackupOptions& options) {
+    TransferDeadline time_limit{session.deadline(), session.has_timeout};
+    std::vector<std::string> groups = session.select_groups(time_limit.end);
+    std::erase_if(groups, std::not_fn(is_data_group));
+    if (groups.empty())
+        throw Failure("no group with data is selected. A backup without -g includes the settings",
+                      int(ExitCode::usage));
+    const SavedBackup backup =
+        save_backup(session, options, groups,
+                    session.has_group ? "assent." + session.group : "assent", time_limit);
+    if (!backup.missing_groups.empty()) {
+        const auto& [group, reason] = *backup.missing_groups.begin();
+        throw Failure(fmt::format("the backup {} has the other groups, but group {} is missing: {}",
+                                  backup.path, group, reason));
+    }
+    if (backup.is_stale) return backup;
+    pb::Request request;
+    request.mutable_record_backup();
+    for (const std::string& group : groups) {
+        require_done(session.send_once(group, request, time_limit.end),
+                     backup.path + " is complete, but assentd has not recorded its time");
+    }
+    return backup;
+}
+
+}  // namespace assent::admin

@@ -1,0 +1,43 @@
+// Makes backups. All functions block, and throw Failure on errors.
+#pragma once
+
+#include "admin/archive.h"
+#include "admin/backup_transfer.h"
+#include "status/status.h"
+
+namespace assent::admin {
+
+// Returns whether backups cover `group`. The cluster's settings are part of the manifest instead.
+inline bool is_data_group(const std::string& group) { return group != ".settings"; }
+
+status::Status read_group_status(const Session& session, const std::string& group,
+                                 TimePoint deadline);
+
+struct BackupOptions {
+    // It is created if necessary.
+    std::string directory;
+    // The number of backups with the same prefix to keep, or 0 to keep all.
+    uint32_t keep = 0;
+    bool allows_stale = false;
+    // Adds the settings to the manifest, unless it is null.
+    std::function<void(Manifest&, TimePoint deadline)> add_settings{};
+};
+
+struct SavedBackup {
+    std::string path;
+    // No master has confirmed that the data is current, which requires `allows_stale`.
+    bool is_stale = false;
+    std::map<std::string, SnapshotHeader> groups{};
+    // The groups that could not be saved, each with the reason.
+    std::map<std::string, std::string> missing_groups{};
+};
+
+// Saves at least one of `groups` in a new file whose name starts with `prefix`.
+SavedBackup save_backup(const Session& session, const BackupOptions& options,
+                        const std::vector<std::string>& groups, const std::string& prefix,
+                        TransferDeadline& time_limit);
+
+// Saves all groups that the session selects, and lets assentd record the time of a current backup.
+SavedBackup back_up(const Session& session, const BackupOptions& options);
+
+}  // namespace assent::admin

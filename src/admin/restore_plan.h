@@ -1,0 +1,62 @@
+// Decides whether a backup may be restored, and describes the restore. It performs no I/O.
+#pragma once
+
+#include <map>
+
+#include "admin/plan.h"
+#include "base/exit_code.h"
+#include "proto/client.pb.h"
+#include "proto/restore.pb.h"
+#include "status/status.h"
+
+namespace assent::admin {
+
+namespace restore_check {
+inline constexpr Check kUnknownGroup{"unknown-group", kExitConfig};
+inline constexpr Check kOtherApplication{"other-application", kExitConfig};
+inline constexpr Check kLoadFailed{"load-failed", int(ExitCode::bad_data)};
+inline constexpr Check kLoadUntested{"load-untested"}, kNewGroup{"new-group"};
+inline constexpr Check kAbsentNodes{"absent-nodes"}, kOtherCluster{"other-cluster"};
+inline constexpr Check kLastingLeases{"lasting-leases"}, kUnknownLeases{"unknown-leases"};
+inline constexpr Check kUnsavedData{"unsaved-data"};
+}  // namespace restore_check
+
+// The checks that --force can override.
+extern const std::vector<Check> kRestoreChecks;
+
+// The facts about one group of the backup.
+struct RestoreTarget {
+    std::string name;
+    uint64_t backup_index = 0;
+    status::ApplicationKind backup_kind = status::ApplicationKind::unknown;
+    // The remaining fields are empty if the cluster lacks the group.
+    std::optional<status::Status> status{};
+    // The reply to SnapshotRestoreRequest.is_trial.
+    pb::Reply trial{};
+    pb::RestoreAssessment assessment{};
+    // The names and holders of the claims, by the IDs of their leases.
+    std::map<uint64_t, std::pair<std::string, std::string>> claims{};
+
+    // Returns whether an earlier restore has set this node's data aside and has not finished.
+    bool is_interrupted() const { return status && status->is_restoring && !status->can_write; }
+    // Returns whether the application on this node has a state that can be saved.
+    bool has_state() const;
+};
+
+struct RestoreFacts {
+    // The result of Archive::describe().
+    std::string backup;
+    // The directory for the copy of the current data.
+    std::string directory;
+    bool is_directory_writable = true;
+    bool can_add_groups = false;
+    std::vector<RestoreTarget> targets{};
+};
+
+Plan plan_restore(const RestoreFacts& facts);
+// Returns a refusal for each risk in `target.assessment`, except for the bits of `ignored`.
+std::vector<Refusal> list_risks(const RestoreTarget& target, uint32_t ignored);
+// Returns the value for RestoreRequest.accepted_risks.
+uint32_t select_accepted_risks(const RestoreTarget& target, const Consent& consent);
+
+}  // namespace assent::admin
