@@ -70,7 +70,6 @@ struct Probe {
 
     void run() {
         CorosyncCallbacks callbacks;
-        callbacks.on_config = [](const Section&) {};
         callbacks.on_cluster = [](const Cluster&) {};
         callbacks.on_connected = [] {};
         callbacks.on_lost = [] { std::printf("%.3f lost\n", now_s()); };
