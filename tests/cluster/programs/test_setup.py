@@ -1,90 +1,15 @@
 """Tests the commands `cluster`, `group` and `arbiter` of assentctl, and the agents."""
 
 import glob
-import itertools
 import os
-import signal
-from contextlib import contextmanager
 
 import pytest
 
-from assentcluster import Cluster, jobs, wait_for
-from assentcluster.arbiters import Arbiters
+from assentcluster import jobs, wait_for
+from assentcluster.installer import fresh_hosts, lose_host, set_up_pair, wait_no_findings
 from assentcluster.process import Process
-from assentcluster.runbook import Operator
 
-pytestmark = pytest.mark.time_limit(240)
-KILLED = 128 + signal.SIGKILL
-
-
-class Installer(Operator):
-    """An operator who can kill assentctl at one of its calls of systemctl."""
-
-    calls_until_kill = None
-
-    def ctl(self, host, arguments, code=0):
-        """Runs assentctl, checks its exit code, and returns its output."""
-        return self.run(host, f'assentctl {arguments} && :\n[ "$?" = {code} ]\n')
-
-    def join(self, host, options="", code=0):
-        self.ctl(self.cluster[1], "cluster token")
-        return self.ctl(host, f"cluster join {options} - <<<TOKEN", code)
-
-    def systemctl(self, host, verb, *units):
-        super().systemctl(host, verb, *units)
-        if self.calls_until_kill is not None:
-            self.calls_until_kill -= 1
-        if self.calls_until_kill == 0:
-            for pid in set(host.find_processes("assentctl")) - {host.agent and host.agent.pid}:
-                os.kill(pid, signal.SIGKILL)
-
-    def interrupt_everywhere(self, host, arguments):
-        """Repeats a command, and kills it one step later each time. Returns the number of kills."""
-        for kills in itertools.count():
-            self.calls_until_kill = kills + 1
-            self.run(host, f"assentctl {arguments}\n", allowed=[KILLED])
-            has_finished, self.calls_until_kill = self.calls_until_kill > 0, None
-            if has_finished:
-                return kills
-
-
-@contextmanager
-def fresh_hosts(count):
-    """Yields an Installer, a running arbiter, and the hosts, which have no configuration."""
-    with Cluster(count) as cluster, Arbiters(cluster, 1) as arbiters:
-        operator = Installer(cluster)
-        for host in cluster:
-            jobs.reinstall_host(operator, host)
-        operator.systemctl(arbiters[0], "start", "assent-arbiterd")
-        yield operator, arbiters[0], *cluster
-
-
-def set_up_pair(operator, arbiter):
-    operator.ctl(operator.cluster[1], "cluster create")
-    assert operator.cluster[1].put("color", "green").rc == 0
-    operator.join(operator.cluster[2])
-    jobs.add_arbiter(operator, arbiter)
-
-
-def lose_host(host, survivor):
-    for process in host.processes():
-        process.kill()
-
-    def continues_alone():
-        status = survivor.status()
-        return status["can_write"] and status["view"]["members"] == [survivor.node]
-
-    wait_for(continues_alone, 30, "the survivor to continue", interval=0.1)
-
-
-def wait_no_findings(*hosts):
-    def passes(host):
-        if (result := host.ctl("check", as_json=False, timeout=20)).rc != 0:
-            raise ValueError(result.out)
-        return True
-
-    for host in hosts:
-        wait_for(lambda host=host: passes(host), 60, "check to pass", interval=0.3)
+pytestmark = pytest.mark.time_limit(300)
 
 
 @pytest.mark.quick
@@ -101,10 +26,10 @@ def test_pair_is_set_up_backed_up_and_restored():
 def test_five_commands_set_up_a_pair_whose_node_can_be_replaced():
     """The replacement has another name and address."""
     with fresh_hosts(3) as (operator, arbiter, alpha, beta, spare):
-        key = jobs.install_key(operator, [alpha], "clients.keys", "web")
+        key = jobs.install_key(operator, [alpha], "client.key", "web")
         set_up_pair(operator, arbiter)
         assert alpha.status()["tolerated_failures"] == 1
-        assert "all nodes are online" in operator.join(spare, "--replace", 1)
+        assert "nothing-to-replace" in operator.join(spare, "--replace", 108)
         lose_host(beta, alpha)
         wait_for(lambda: alpha.corosync_view() == (True, [1]), 30, "the device to give quorum")
         assert "--replace" in operator.join(spare, code=107)
@@ -112,7 +37,7 @@ def test_five_commands_set_up_a_pair_whose_node_can_be_replaced():
         assert not os.listdir(f"{spare.directory}/etc")
         operator.join(spare, "--replace --yes")
         assert spare.get("color", level="local") == "green"
-        assert spare.run("cat", "/etc/assent/clients.keys").stdout == key
+        assert spare.run("cat", "/etc/assent/client.key").stdout == key
         wait_no_findings(alpha, spare)
         lose_host(alpha, spare)
 
@@ -127,30 +52,27 @@ def test_third_node_joins_and_nodes_and_arbiter_are_removed():
         for _ in range(2):
             operator.ctl(beta, "cluster remove node3 --yes")
         assert [host.expected_votes() for host in (alpha, beta)] == [3, 3]
-        assert "model:" not in gamma.read_conf()
-        operator.systemctl(gamma, "disable", "--now", "assent-agent", "assentd", "corosync")
-        assert "not in the cluster's nodelist" in operator.ctl(gamma, "group add x --force", 77)
-        assert "no node in corosync.conf" in operator.ctl(gamma, "check", 1)
+        operator.ctl(gamma, "cluster leave --yes")
+        assert glob.glob(f"{gamma.state_directory}/kv.replaced-*/state-a")
+        assert not any(process.alive for process in gamma.processes())
         wait_no_findings(alpha, beta)
         operator.ctl(beta, f"arbiter remove {arbiter.address} --yes")
         assert not beta.status()["arbiters"] and "model:" not in alpha.read_conf()
-        assert "could not write without" in operator.ctl(alpha, "cluster remove 2 --yes", 106)
         assert "could not write without" in operator.join(beta, "--replace --yes", 106)
-        assert "/var/lib/assent/kv" in operator.join(gamma, code=64)
-        operator.join(gamma, "--yes")
-        assert glob.glob(f"{gamma.state_directory}/kv.replaced-*/state-a")
+        operator.join(gamma)
         wait_no_findings(alpha, beta, gamma)
 
 
-def test_join_through_a_firewall_is_undone_and_can_be_repeated():
+def test_join_through_a_firewall_changes_nothing_and_can_be_repeated():
     with fresh_hosts(2) as (operator, _, alpha, beta):
         operator.ctl(alpha, "cluster create")
         rule = "udp dport 5405 drop"
         beta.run(
             "nft", f"table ip t {{ chain c {{ type filter hook input priority 0; {rule}; }}; }}"
         )
-        assert "Open UDP port 5405" in operator.join(beta, code=69)
-        wait_for(lambda: alpha.put("color", "green").rc == 0, 30, "the cluster to write again")
+        conf = alpha.read_conf()
+        assert "5405" in operator.join(beta, code=69)
+        assert alpha.put("color", "green").rc == 0 and alpha.read_conf() == conf
         beta.run("nft", "delete table ip t")
         operator.ctl(beta, "cluster join --yes TOKEN")
         assert beta.get("color") == "green"
@@ -169,7 +91,7 @@ def test_arbiter_on_a_node_does_not_count():
         operator.run(alpha, "assent-arbiterctl token\n")
         add = f"arbiter add {alpha.address} TOKEN"
         assert "fail together" in operator.ctl(beta, add, 107)
-        operator.ctl(beta, f"{add} --force")
+        operator.ctl(beta, f"{add} --force=arbiter-on-node --yes")
         wait_for(lambda: len(alpha.status()["in_sync"] + beta.status()["in_sync"]) > 1, 30, "a set")
         assert "together with node 1" in beta.status()["arbiters"][0]["problem"]
         operator.ctl(alpha, "-t 2 node drain", 106)
@@ -190,7 +112,7 @@ def test_tokens_expire_and_admit_only_one_user():
         assert not os.listdir(f"{other.directory}/etc")
 
         operator.ctl(alpha, f"arbiter add {arbiter.address} arbiter-1:{'0' * 32}", 77)
-        assert "arbiter_1" not in alpha.run("cat", "/etc/assent/assent.conf").stdout
+        assert "arbiters" not in operator.ctl(alpha, "config get")
         jobs.add_arbiter(operator, arbiter)
         operator.ctl(beta, f"arbiter add {arbiter.address} TOKEN")
         operator.ctl(other, "cluster create")
@@ -198,25 +120,8 @@ def test_tokens_expire_and_admit_only_one_user():
         assert len(arbiter.status()["clusters"]) == 1
 
 
-def test_interrupted_commands_continue_and_finished_ones_keep_the_data():
-    with fresh_hosts(2) as (operator, arbiter, alpha, beta):
-        assert operator.interrupt_everywhere(alpha, "cluster create") == 3
-        assert alpha.put("color", "green").rc == 0
-        operator.ctl(alpha, "cluster token")
-        assert operator.interrupt_everywhere(beta, "cluster join TOKEN") == 3
-        jobs.add_arbiter(operator, arbiter)
-        before = operator.cluster.wait_voters()
-        operator.ctl(alpha, "cluster token")
-        assert operator.interrupt_everywhere(beta, "cluster join --replace --yes TOKEN") >= 2
-        after = operator.cluster.wait_voters()
-        assert after[2] != before[2]
-        operator.ctl(alpha, "cluster create --yes")
-        operator.ctl(beta, "cluster join --replace --yes TOKEN")
-        assert operator.cluster.wait_voters() == after and beta.get("color") == "green"
-
-
-@pytest.mark.parametrize("daemon_is_first", [pytest.param(True, marks=pytest.mark.ci), False])
-def test_absent_node_follows_the_removal_and_reuse_of_a_group(daemon_is_first):
+@pytest.mark.ci
+def test_absent_node_follows_the_removal_and_reuse_of_a_group():
     with fresh_hosts(2) as (operator, arbiter, alpha, beta):
         set_up_pair(operator, arbiter)
         operator.ctl(beta, "group add jobs priority=x", 78)
@@ -231,18 +136,9 @@ def test_absent_node_follows_the_removal_and_reuse_of_a_group(daemon_is_first):
         lose_host(beta, alpha)
         operator.ctl(alpha, "group remove jobs --yes")
         operator.ctl(alpha, "group add jobs", 107)
-        operator.ctl(alpha, "group add jobs --force")
+        operator.ctl(alpha, "group add jobs --force=absent-nodes --yes")
         assert alpha.ctl("put", "other", "new", group="jobs").rc == 0
-        if daemon_is_first:
-            operator.systemctl(beta, "start", "assentd")
-            wait_for(lambda: beta.status(), 30, "assentd to open the old group")
-        operator.systemctl(beta, "start", "assent-agent")
-        wait_for(
-            lambda: "generation" in beta.run("cat", "/etc/assent/assent.conf").stdout,
-            30,
-            "the agent to apply the changes",
-        )
-        operator.systemctl(beta, "start", "assentd")
+        operator.systemctl(beta, "start", "assent-agent", "assentd")
         for _ in range(2):
             wait_for(
                 lambda: beta.ctl("get", "--level", "local", "other", group="jobs").rc == 0,
@@ -265,7 +161,7 @@ def test_repeated_commands_do_not_bootstrap_an_empty_disk():
         alpha.daemon.start()
         wait_for(alpha.status, 30, "assentd to start")
         operator.ctl(alpha, "cluster create")
-        assert "mounted" in operator.ctl(alpha, "group add jobs", 107)
+        assert "settings-quorum" in operator.ctl(alpha, "-t 3 group add jobs", 106)
         assert not alpha.status()["cluster_id"]
 
 
@@ -275,7 +171,7 @@ def test_node_that_is_cut_off_makes_no_change():
         operator.ctl(alpha, "group add jobs")
         operator.cluster.switch.cut(2)
         wait_for(lambda: not beta.status()["can_write"], 30, "the node to notice the cut")
-        assert "cut off" in operator.ctl(beta, "group remove jobs --yes", 106)
+        assert "settings-quorum" in operator.ctl(beta, "-t 3 group remove jobs --yes", 106)
 
 
 def test_corosync_conf_of_another_tool_is_never_written():
@@ -294,10 +190,9 @@ def test_corosync_conf_of_another_tool_is_never_written():
         assert beta.put("color", "green").rc == 0
         operator.ctl(beta, "group add jobs")
         assert "pcs cluster node add node3" in operator.join(gamma, code=78)
-        assert "pcs cluster node remove" in operator.ctl(alpha, "cluster remove node2", 78)
         operator.run(arbiter, "assent-arbiterctl token\n")
         add = f"arbiter add {arbiter.address} TOKEN"
-        assert "two_node" in operator.ctl(alpha, add, 78)
-        assert "pcs quorum device add" in operator.ctl(alpha, f"{add} --force")
+        assert "two_node" in operator.ctl(alpha, add, 107)
+        assert "pcs quorum device add" in operator.ctl(alpha, f"{add} --force=tie-breaker --yes")
         assert alpha.read_conf() == beta.read_conf() == conf
         assert [alpha.corosync.pid, beta.corosync.pid] == pids

@@ -1,0 +1,79 @@
+"""Sets up clusters on fresh hosts with assentctl, as doc/how-to/install.md describes."""
+
+import itertools
+import signal
+from contextlib import contextmanager
+
+from . import jobs
+from .arbiters import Arbiters
+from .cluster import Cluster
+from .runbook import Operator
+from .wait import wait_for
+
+KILLED = 128 + signal.SIGKILL
+
+
+class Installer(Operator):
+    """An operator who can interrupt assentctl between its steps."""
+
+    def ctl(self, host, arguments, code=0):
+        """Runs assentctl, checks its exit code, and returns its output."""
+        return self.run(host, f'assentctl {arguments} && :\n[ "$?" = {code} ]\n', deadline=120)
+
+    def join(self, host, options="", code=0):
+        self.ctl(self.cluster[1], "cluster token")
+        return self.ctl(host, f"cluster join {options} - <<<TOKEN", code)
+
+    def interrupt(self, host, arguments, steps):
+        """Runs assentctl, which kills itself after `steps` steps. Returns whether it did that."""
+        command = f"ASSENT_STOP_AFTER_STEP={steps} assentctl {arguments}\necho code $?\n"
+        return f"code {KILLED}" in self.run(host, command, allowed=[KILLED], deadline=120)
+
+    def interrupt_everywhere(self, host, arguments, check=lambda: None):
+        """Repeats a command until it finishes, and lets each attempt perform one more step.
+
+        Calls `check` after each interruption, and returns the number of interruptions.
+        """
+        for steps in itertools.count(1):
+            if not self.interrupt(host, arguments, steps):
+                return steps - 1
+            check()
+
+
+@contextmanager
+def fresh_hosts(count):
+    """Yields an Installer, a running arbiter, and the hosts, which have no configuration."""
+    with Cluster(count) as cluster, Arbiters(cluster, 1) as arbiters:
+        operator = Installer(cluster)
+        for host in cluster:
+            jobs.reinstall_host(operator, host)
+        operator.systemctl(arbiters[0], "start", "assent-arbiterd")
+        yield operator, arbiters[0], *cluster
+
+
+def set_up_pair(operator, arbiter):
+    operator.ctl(operator.cluster[1], "cluster create")
+    assert operator.cluster[1].put("color", "green").rc == 0
+    operator.join(operator.cluster[2])
+    jobs.add_arbiter(operator, arbiter)
+
+
+def lose_host(host, survivor):
+    for process in host.processes():
+        process.kill()
+
+    def continues_alone():
+        status = survivor.status()
+        return status["can_write"] and status["view"]["members"] == [survivor.node]
+
+    wait_for(continues_alone, 30, "the survivor to continue", interval=0.1)
+
+
+def wait_no_findings(*hosts):
+    def passes(host):
+        if (result := host.ctl("check", as_json=False, timeout=20)).rc != 0:
+            raise ValueError(result.out)
+        return True
+
+    for host in hosts:
+        wait_for(lambda host=host: passes(host), 60, "check to pass", interval=0.3)

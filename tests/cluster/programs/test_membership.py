@@ -1,0 +1,178 @@
+"""Tests that the commands which change the nodes finish, or leave a working cluster working."""
+
+import glob
+import pathlib
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from assentcluster import Load, jobs, wait_for
+from assentcluster.cluster import move_master
+from assentcluster.installer import fresh_hosts, lose_host, set_up_pair, wait_no_findings
+
+pytestmark = pytest.mark.time_limit(400)
+
+
+def wait_writable(host):
+    wait_for(lambda: host.put("later", "value").rc == 0, 20, f"a write on node {host.node}")
+    assert host.get("color") == "green"
+
+
+def list_nodes(host):
+    return [node["name"] for node in host.ctl("cluster", "status").json["nodes"]]
+
+
+def set_up_nodes(operator, *hosts):
+    operator.ctl(hosts[0], "cluster create")
+    assert hosts[0].put("color", "green").rc == 0
+    for host in hosts[1:]:
+        operator.join(host)
+
+
+def test_every_interrupted_command_can_be_repeated():
+    with fresh_hosts(3) as (operator, arbiter, alpha, beta, gamma):
+
+        def interrupt(host, arguments):
+            return operator.interrupt_everywhere(host, arguments, lambda: wait_writable(alpha))
+
+        assert operator.interrupt_everywhere(alpha, "cluster create") >= 2
+        assert alpha.put("color", "green").rc == 0
+        operator.ctl(alpha, "cluster token")
+        assert interrupt(beta, "cluster join TOKEN") >= 2
+        operator.run(arbiter, "assent-arbiterctl token\n")
+        assert interrupt(alpha, f"arbiter add {arbiter.address} TOKEN") >= 1
+        assert interrupt(beta, "group add jobs") == 1
+        before = operator.cluster.wait_voters([1, 2])
+        operator.ctl(alpha, "cluster token")
+        assert interrupt(beta, "cluster join --replace --yes TOKEN") >= 1
+        after = operator.cluster.wait_voters([1, 2])
+        assert after[2] != before[2]
+        operator.ctl(alpha, "cluster create --yes")
+        operator.ctl(beta, "cluster join --replace --yes TOKEN")
+        assert operator.cluster.wait_voters([1, 2]) == after and beta.get("color") == "green"
+        assert interrupt(beta, "node drain") == 1
+        operator.ctl(beta, "node resume")
+        operator.join(gamma)
+        assert interrupt(gamma, "cluster leave --yes") >= 3
+        assert interrupt(alpha, "cluster remove node2 --yes") == 2
+        wait_no_findings(alpha)
+
+
+@pytest.mark.parametrize("steps", [1, 2, pytest.param(3, marks=pytest.mark.ci), 4])
+def test_single_node_keeps_writing_if_a_joining_host_dies(steps):
+    with fresh_hosts(2) as (operator, _, alpha, beta):
+        set_up_nodes(operator, alpha)
+        operator.ctl(alpha, "cluster token")
+        assert operator.interrupt(beta, "cluster join TOKEN", steps)
+        for process in beta.processes():
+            process.kill()
+        wait_writable(alpha)
+        wait_for(lambda: "node2" not in alpha.read_conf(), 60, "the agent to undo the join")
+        wait_writable(alpha)
+        assert alpha.expected_votes() == 1
+
+
+@pytest.mark.parametrize("steps", [1, 2])
+def test_abandoned_removal_returns_the_vote(steps):
+    with fresh_hosts(2) as (operator, _, alpha, beta):
+        set_up_nodes(operator, alpha, beta)
+        assert operator.interrupt(alpha, "cluster remove node2 --yes", steps)
+        wait_writable(alpha)
+        wait_for(lambda: "quorum_votes: 0" not in alpha.read_conf(), 60, "the agent to undo it")
+        operator.cluster.wait_voters()
+        wait_no_findings(alpha, beta)
+
+
+@pytest.mark.ci
+def test_two_nodes_shrink_to_one_and_the_removed_host_changes_nothing():
+    with fresh_hosts(2) as (operator, _, alpha, beta):
+        set_up_nodes(operator, alpha, beta)
+        operator.ctl(beta, "group add jobs")
+        move_master(operator.cluster, 2)
+        conf = alpha.read_conf()
+        operator.ctl(alpha, "cluster remove node2 --dry-run")
+        assert alpha.read_conf() == conf
+        with Load(operator.cluster, nodes=[1], clients=2, rate=50) as load:
+            operator.ctl(alpha, "cluster remove node2 --yes")
+            load.wait_confirmed(time.monotonic())
+        assert beta.ctl("group", "remove", "jobs", "--yes", timeout=2, limit=20).rc in (77, 106)
+        operator.ctl(beta, "cluster leave --yes")
+        wait_writable(alpha)
+        assert alpha.ctl("put", "k", "v", group="jobs").rc == 0 and list_nodes(alpha) == ["node1"]
+        assert "last-node" in operator.ctl(alpha, "cluster leave --yes", 107)
+
+
+def test_only_current_copy_is_not_removed():
+    with fresh_hosts(2) as (operator, arbiter, alpha, beta):
+        set_up_pair(operator, arbiter)
+        lose_host(alpha, beta)
+        assert beta.put("only", "here").rc == 0
+        for process in beta.processes():
+            process.kill()
+        operator.systemctl(alpha, "start", "assent-agent", "assentd")
+        wait_for(lambda: alpha.status()["in_sync"] == [2], 30, "the arbiter's in-sync set")
+        refusal = operator.ctl(alpha, "-t 3 cluster remove node2 --yes", 106)
+        assert "only-copy" in refusal and "node2" in alpha.read_conf()
+        operator.systemctl(beta, "start", "assent-agent", "assentd")
+        wait_writable(alpha)
+        assert alpha.get("only") == "here"
+
+
+def test_only_one_of_two_nodes_is_drained_until_the_reservation_expires():
+    with fresh_hosts(2) as (operator, arbiter, alpha, beta):
+        set_up_pair(operator, arbiter)
+        with ThreadPoolExecutor() as pool:
+            results = list(pool.map(lambda h: h.ctl("node", "drain", limit=30), (alpha, beta)))
+        assert sorted(result.rc for result in results) == [0, 107], results
+        drained, other = (alpha, beta) if results[0].rc == 0 else (beta, alpha)
+        operator.ctl(drained, "node drain --ttl 2")
+        operator.ctl(other, "-t 30 node drain")
+
+
+def test_flipped_bit_in_the_state_of_an_agent_sets_no_data_aside():
+    with fresh_hosts(2) as (operator, arbiter, alpha, beta):
+        set_up_pair(operator, arbiter)
+        operator.ctl(alpha, "group add jobs")
+        operator.systemctl(beta, "stop", "assent-agent")
+        state = pathlib.Path(beta.namespaces.path("/etc/assent/agent/state"))
+        contents = bytearray(state.read_bytes())
+        contents[-1] ^= 1
+        state.write_bytes(contents)
+        operator.systemctl(beta, "start", "assent-agent")
+        operator.ctl(beta, "group add other")
+        wait_writable(beta)
+        for host in (alpha, beta):
+            assert not glob.glob(f"{host.state_directory}/*.re*")
+
+
+def test_live_member_of_another_cluster_is_refused():
+    with fresh_hosts(3) as (operator, _, alpha, beta, gamma):
+        set_up_nodes(operator, alpha)
+        operator.ctl(beta, "cluster create")
+        operator.ctl(beta, "cluster token")
+        operator.ctl(gamma, "cluster join TOKEN")
+        assert "other-cluster" in operator.join(gamma, "--yes", 108)
+        assert gamma.put("k", "v").rc == 0 and list_nodes(alpha) == ["node1"]
+
+
+@pytest.mark.parametrize("is_interrupted", [pytest.param(False, marks=pytest.mark.ci), True])
+def test_one_command_recovers_all_groups_after_the_loss_of_the_majority(is_interrupted):
+    with fresh_hosts(2) as (operator, _, alpha, beta):
+        set_up_nodes(operator, alpha, beta)
+        operator.ctl(alpha, "group add jobs")
+        assert alpha.ctl("put", "job", "old", group="jobs").rc == 0
+        for process in beta.processes():
+            process.kill()
+        wait_for(lambda: alpha.corosync_view() == (False, [1]), 30, "the loss of the quorum")
+        operator.ctl(alpha, "repair recover", 64)
+        if is_interrupted:
+            assert operator.interrupt_everywhere(alpha, "repair recover --yes") >= 2
+        else:
+            operator.ctl(alpha, "repair recover --yes")
+        wait_writable(alpha)
+        assert alpha.ctl("get", "job", group="jobs").json["value"] == "old"
+        assert list_nodes(alpha) == ["node1"]
+        jobs.reinstall_host(operator, beta)
+        operator.join(beta)
+        wait_no_findings(alpha, beta)
