@@ -26,9 +26,9 @@ void log_line(const std::string& line) {
 }
 
 // Takes the values that the command line lacks from assent.conf and, unless the command line names
-// the groups, from the cluster.
+// the groups, from the cluster. The file describes only the assentd at the default socket.
 void complete_settings(Settings& given) {
-    Section all = read_assent_conf(kAssentConfPath);
+    Section all = given.socket == Settings().socket ? read_assent_conf(kAssentConfPath) : Section();
     settings::validate_settings(all, kAssentConfPath);
     all = settings::select_host_settings(all);
     if (given.groups.empty()) {
