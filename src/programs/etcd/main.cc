@@ -115,32 +115,48 @@ std::string read_password(const std::string& user) {
     return password;
 }
 
+// The defaults could admit clients that the file of version 0.10.0 has excluded. The package
+// managers keep that file under another name if it was edited.
+void refuse_unconverted_file(const Section& values) {
+    if (!section_of(values, "assent-etcd").empty()) return;
+    for (const char* suffix : {"", ".dpkg-bak", ".rpmsave"}) {
+        const std::string path = fmt::format("/etc/assent-etcd/assent-etcd.conf{}", suffix);
+        if (::access(path.c_str(), F_OK) == 0)
+            throw Failure(fmt::format("{} is no longer read. Move its settings as assent-etcd(8) "
+                                      "describes, and delete the file",
+                                      path),
+                          kExitConfig);
+    }
+}
+
 Config read_config(const Arguments& arguments) {
-    constexpr char kObsoletePath[] = "/etc/assent-etcd/assent-etcd.conf";
     if (const std::string& path = arguments.config_path; !path.empty()) {
         if (::access(path.c_str(), F_OK) != 0)
             throw Failure(fmt::format("cannot read {}: {}", path, std::strerror(errno)),
                           kExitConfig);
         return check_settings(read_assent_conf(path), path);
     }
-    if (::access(kObsoletePath, F_OK) == 0)
-        throw Failure(fmt::format("{} is no longer read. Move its settings as assent-etcd(8) "
-                                  "describes, and delete the file",
-                                  kObsoletePath),
-                      kExitConfig);
     const Section file = read_assent_conf(kAssentConfPath);
     settings::validate_settings(file, kAssentConfPath);
+    const std::string socket = settings::Values(file).text("assent-etcd.socket");
+    if (arguments.is_test) {
+        if (const auto local = admin::fetch_local_settings(socket);
+            !local || local->is_provisional()) {
+            fmt::print("checking only {}, because the cluster's settings are unavailable: {}\n",
+                       kAssentConfPath, local ? "this node has no copy yet" : local.error());
+            return check_settings(file, kAssentConfPath);
+        }
+    }
     const auto report_delay = [&arguments](const std::string& text) {
         if (arguments.is_test || !arguments.command.empty()) throw Failure(text, EX_UNAVAILABLE);
         ASSENT_NOTICE("{}", text);
         // A node that is not ready must not delay the boot of the host.
         notify_service_manager("READY=1");
     };
+    const Section values = admin::wait_for_program_settings(file, socket, report_delay);
+    refuse_unconverted_file(values);
     Config config =
-        check_settings(admin::wait_for_program_settings(
-                           file, convert_settings(settings::select_host_settings(file)).socket,
-                           report_delay),
-                       fmt::format("{} or the cluster's settings", kAssentConfPath));
+        check_settings(values, fmt::format("{} or the cluster's settings", kAssentConfPath));
     config.follows_cluster = true;
     return config;
 }
