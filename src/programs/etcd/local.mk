@@ -30,7 +30,8 @@ src_programs_etcd_assent_etcd_LDADD = \
 	$(etcd_base_libs) $(local_settings_libs) src/libassent/libassent.la $(MALLOC_LIBS)
 
 EXTRA_DIST += init/assent-etcd.service.in init/assent-etcd.sysusers \
-	debian/assent-etcd.docs debian/assent-etcd.install \
+	debian/assent-etcd.dirs debian/assent-etcd.docs debian/assent-etcd.install \
+	debian/assent-etcd.maintscript \
 	debian/assent-etcd.lintian-overrides debian/assent-etcd.postinst debian/assent-etcd.postrm
 CLEANFILES += init/assent-etcd.service
 
