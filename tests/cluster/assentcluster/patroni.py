@@ -18,7 +18,6 @@ DOCUMENT = os.path.join(TOP, "doc/how-to/patroni.md")
 PACKAGES = f"""\
 mkdir -p /etc/assent-etcd /etc/patroni /var/lib/assent-etcd /var/lib/postgresql
 mkdir -p /run/postgresql /run/bin
-cp {shlex.quote(TOP)}/init/assent-etcd.conf /etc/assent-etcd/
 sed -i '/^assent-etcd:/d; /^postgres:/d' /etc/passwd
 printf '%s\\n' assent-etcd:x:0:0::/:/usr/sbin/nologin \
 "postgres:x:$1:$1::/var/lib/postgresql:/bin/sh" >>/etc/passwd
