@@ -84,13 +84,11 @@ class System:
     def __init__(self, tls=False):
         self.tls = tls and self.supports_tls
         security = (
-            f"client_keys: {SECRETS}/client.key\ntls: on"
-            if self.tls
-            else "client_keys: off\ntls: off"
+            f"initial_keys: {SECRETS}/client.key" if self.tls else "client_tls: off\ntls: off"
         )
         self.cluster = Cluster(
             size=4,
-            assent=f"client_port: 5408\n{security}\n{self.assent_conf}",
+            assent=f"client_port: 5408\nadmins: key:*\n{security}\n{self.assent_conf}",
             replication=self.replication,
             make_switch=self.switch if self.delay_ms or self.loss else None,
         )

@@ -13,6 +13,7 @@ from contextlib import ExitStack, closing, contextmanager
 
 from .arbiters import Arbiters
 from .cluster import Cluster
+from .corosync_conf import address
 from .process import Process
 from .wait import wait_for
 
@@ -28,7 +29,17 @@ code=$(cat /var/log/fence-answer)
 rm /var/log/fence-asked /var/log/fence-answer
 exit "$code"
 """
-LONG_TIMEOUT = "timeout_ms = 20000\n"
+LONG_TIMEOUT = "timeout_ms: 20000\n"
+
+
+def format_config(directory, lines):
+    """Returns the text of a file for `assent-etcd --config` that serves the group kv."""
+    return f"assent-etcd {{\ngroup: kv\ndirectory: {directory}\n{lines}\n}}\n"
+
+
+def format_fence(node, *lines):
+    """Returns the settings for fencing `node`."""
+    return "".join(f"fence.{node}.{line}\n" for line in (f"addresses: {address(node)}", *lines))
 
 
 def text(value):
@@ -226,7 +237,7 @@ def install_agent(host):
 class Pair:
     """Two nodes with assent-etcd and one arbiter. Use it as a context manager.
 
-    `config(host)` returns additional lines for a host's assent-etcd.conf.
+    `config(host)` returns additional settings for the file that a host passes to --config.
     """
 
     def __init__(self, config=lambda host: "", assent="", group=GROUP, **options):
@@ -263,10 +274,7 @@ class Pair:
 
     @staticmethod
     def configure(host, lines):
-        host.write_secret(
-            "assent-etcd.conf",
-            f"[assent-etcd]\ngroup = kv\ndirectory = /var/lib/db\n{lines}".encode(),
-        )
+        host.write_secret("assent-etcd.conf", format_config("/var/lib/db", lines).encode())
 
     def run(self, host, *arguments, **options):
         """Runs assent-etcd with the given arguments and returns the completed process."""

@@ -88,14 +88,14 @@ class Certificates:
         return context
 
     def make_store_config(self, _host):
-        """Returns the lines of assent-etcd.conf that admit the API server."""
+        """Returns the settings of assent-etcd that admit the API server."""
         return (
-            f"tls_listen = 127.0.0.1:{STORE_PORT}\n"
-            f"tls_certificate = {self.certificate('server')}\n"
-            f"tls_key = {self.key('server')}\n"
-            f"tls_client_ca = {self.certificate('ca')}\n"
-            f"tls_client_names = {ETCD_CLIENT_NAME}\n"
-            "leader_keys =\n"
+            f"tls_listen: 127.0.0.1:{STORE_PORT}\n"
+            f"tls_certificate: {self.certificate('server')}\n"
+            f"tls_key: {self.key('server')}\n"
+            f"tls_client_ca: {self.certificate('ca')}\n"
+            f"tls_client_names: {ETCD_CLIENT_NAME}\n"
+            "leader_keys:\n"
         )
 
 

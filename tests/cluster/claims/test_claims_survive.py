@@ -48,7 +48,8 @@ def test_remote_holder_leaves_unusable_server():
     """The server is unreachable for one holder. For a second holder it still responds, but it is
     cut off from the other nodes."""
     with Cluster(
-        assent=f"client_port: {CLIENT_PORT}\nclient_keys: off", token=DEFAULT_TOKEN_MS
+        assent=f"client_port: {CLIENT_PORT}\nclient_tls: off\nkv.write: key:*",
+        token=DEFAULT_TOKEN_MS,
     ) as cluster, ProcessGroup() as processes:
         master = cluster.start(deadline=60)
         server, spare = cluster.others(master.node)

@@ -23,6 +23,7 @@ from assentcluster.etcd import (
     Pair,
     Refused,
     answer_fencing,
+    format_fence,
     install_agent,
     logged,
     text,
@@ -252,10 +253,7 @@ def read_fence_request(host):
 def test_leases_end_after_fence_agent_succeeds():
     def config(host):
         other = 3 - host.node
-        return (
-            f"[node {other}]\naddresses = 10.77.0.{other}\nagent = {install_agent(host)}\n"
-            f"parameters = plug={other}\n"
-        )
+        return format_fence(other, f"agent: {install_agent(host)}", f"parameters.plug: {other}")
 
     with Pair(config) as pair:
         lost, survivor = pair.cluster
@@ -279,7 +277,7 @@ def test_leases_end_after_fence_agent_succeeds():
         pair.cluster.switch.cut(lost.node)
         assert wait_for(
             lambda: read_fence_request(survivor), 30, "the agent to be called"
-        ).split() == ["plug=1", "action=reboot"]
+        ).split() == ["action=reboot", "plug=1"]
         answer_fencing(survivor, 1)
         wait_for(
             lambda: "is not known to be off" in logged(pair.servers[survivor.node]),
@@ -310,10 +308,7 @@ def test_leases_end_after_fence_agent_succeeds():
 @pytest.mark.time_limit(300)
 def test_leases_end_after_pacemaker_fences_host():
     def config(host):
-        return (
-            f"[node {3 - host.node}]\naddresses = 10.77.0.{3 - host.node}\n"
-            f"pacemaker = node{3 - host.node}\n"
-        )
+        return format_fence(3 - host.node, f"pacemaker: node{3 - host.node}")
 
     quorum = (
         "expected_votes: 3\ndevice {\nmodel: assent\nvotes: 1\ntimeout: 3000\n"
@@ -379,14 +374,14 @@ def test_orderly_shutdown_ends_leases_of_exited_users():
     def config(host):
         host.write_secret("clients.keys", b"etcd:" + b"5a" * 32 + b"\n")
         return (
-            f"local_users = root {' '.join(map(str, uids))}\n"
-            f"other_daemons = 10.77.0.{3 - host.node}:5408\n"
-            "other_daemons_key = /etc/corosync/clients.keys\n"
-            "leader_keys = 1*\n"
+            f"local_users: root {' '.join(map(str, uids))}\n"
+            f"other_daemons: 10.77.0.{3 - host.node}:5408\n"
+            "other_daemons_key: /etc/corosync/clients.keys\n"
+            "leader_keys: 1*\n"
         )
 
     with Pair(
-        config, assent="client_port: 5408\nclient_keys: /etc/corosync/clients.keys"
+        config, assent="client_port: 5408\ninitial_keys: /etc/corosync/clients.keys"
     ) as pair, ExitStack() as stack:
         leaving, survivor = pair.cluster
         kept_client = Client(survivor).wait_ready()
@@ -435,11 +430,11 @@ def test_other_daemons_serve_requests_while_assentd_is_down():
     def config(host):
         host.write_secret("clients.keys", b"etcd:" + b"5a" * 32 + b"\n")
         return LONG_TIMEOUT + (
-            f"other_daemons = 10.77.0.{3 - host.node}:5408\n"
-            "other_daemons_key = /etc/corosync/clients.keys\n"
+            f"other_daemons: 10.77.0.{3 - host.node}:5408\n"
+            "other_daemons_key: /etc/corosync/clients.keys\n"
         )
 
-    with Pair(config, assent="client_port: 5408\nclient_keys: /etc/corosync/clients.keys") as pair:
+    with Pair(config, assent="client_port: 5408\ninitial_keys: /etc/corosync/clients.keys") as pair:
         host, other = pair.cluster
         lease = Client(host).wait_ready().hold("held", LONG_TTL_S)
         host.daemon.kill()
@@ -540,7 +535,7 @@ def check_passwords(pair, host, remote):
 @pytest.mark.time_limit(200)
 @pytest.mark.ci
 def test_permissions_and_tls_are_enforced():
-    local = LONG_TIMEOUT + "listen = 127.0.0.1:2379 [::1]:2379\nlocal_users = root 4711\n"
+    local = LONG_TIMEOUT + "listen: 127.0.0.1:2379 [::1]:2379\nlocal_users: root 4711\n"
     with Pair(lambda host: local) as pair:
         host, other = pair.cluster
         Client(host).wait_ready()
@@ -567,10 +562,10 @@ def test_permissions_and_tls_are_enforced():
             capture_output=True,
         )
         tls = (
-            f"tls_listen = {host.address}:2380\ntls_certificate = /etc/corosync/certificate\n"
-            "tls_key = /etc/corosync/key\n"
+            f"tls_listen: {host.address}:2380\ntls_certificate: /etc/corosync/certificate\n"
+            "tls_key: /etc/corosync/key\n"
         )
-        pair.configure(host, f"listen = {host.address}:2379\n")
+        pair.configure(host, f"listen: {host.address}:2379\n")
         result = pair.run(host, check=False)
         assert result.returncode == 78 and "only loopback" in result.stderr, result
         pair.configure(host, local + tls)

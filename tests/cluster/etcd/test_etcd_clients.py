@@ -153,7 +153,7 @@ def check_quota(host, server):
 
 @pytest.mark.time_limit(300)
 def test_clients_work_up_to_the_limits():
-    config = f"timeout_ms = 20000\nquota_bytes = {20 * MIB}\n"
+    config = f"timeout_ms: 20000\nquota_bytes: {20 * MIB}\n"
     with Pair(lambda host: config) as pair:
         [host] = pair.cluster.others(pair.cluster.wait_master().node)
         check_etcdctl_keys(host)
@@ -186,9 +186,9 @@ def configure_tls(host):
         issue_certificate(directory, "ca")
     issue_certificate(directory, f"node{host.node}", "ca", host.address)
     return (
-        f"tls_listen = {host.address}:2380\ntls_certificate = {host.directory}.crt\n"
-        f"tls_key = {host.directory}.key\ntls_client_ca = {directory}/ca.crt\n"
-        "tls_client_names = apiserver impostor\n"
+        f"tls_listen: {host.address}:2380\ntls_certificate: {host.directory}.crt\n"
+        f"tls_key: {host.directory}.key\ntls_client_ca: {directory}/ca.crt\n"
+        "tls_client_names: apiserver impostor\n"
     )
 
 

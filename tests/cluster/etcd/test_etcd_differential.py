@@ -217,7 +217,7 @@ def test_both_transports_match_real_etcd():
     their seeds, so every run with the same number sends the same requests.
     """
     count = int(os.environ.get("ASSENT_ETCD_SEEDS", 50))
-    with Pair(lambda host: "timeout_ms = 20000\n") as pair:
+    with Pair(lambda host: "timeout_ms: 20000\n") as pair:
         host = pair.cluster[1]
         with real_etcd(host) as reference:
             port = reference.endpoint[1]

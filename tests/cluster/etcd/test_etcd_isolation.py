@@ -226,7 +226,7 @@ def test_other_clients_overtake_queued_scans():
             re.search(r"^etcd_mvcc_range_total (\d+)", holder.get_page("/metrics")[1], re.M)[1]
         )
 
-    with Pair(lambda host: "timeout_ms = 60000\ngrpc_timeout_ms = 60000\n") as pair:
+    with Pair(lambda host: "timeout_ms: 60000\ngrpc_timeout_ms: 60000\n") as pair:
         holder = Client(pair.cluster.wait_master())
         for batch in range(400):
             puts = [{"request_put": {"key": text(f"k{number}/{batch}")}} for number in range(128)]

@@ -17,6 +17,7 @@ from assentcluster.etcd import (
     Pair,
     answer_fencing,
     assert_compacted,
+    format_fence,
     install_agent,
     logged,
     real_etcd,
@@ -194,8 +195,7 @@ def test_new_master_keeps_writes_and_expires_leases():
 @pytest.mark.time_limit(200)
 def test_fencing_waits_for_the_default_delay():
     def config(host):
-        other = 3 - host.node
-        return f"[node {other}]\naddresses = 10.77.0.{other}\nagent = {install_agent(host)}\n"
+        return format_fence(3 - host.node, f"agent: {install_agent(host)}")
 
     with Pair(config) as pair:
         leader, other = pair.cluster

@@ -18,12 +18,12 @@ from assentcluster.etcd_grpc import GrpcClient, etcdctl
 MIB = 1 << 20
 METRICS_PORT = 2381
 PLAIN_GROUP = "\nkv {\napplication: attached\n}\n"
-SITE = f"""timeout_ms = 20000
-listen = 0.0.0.0:2379
-trusted_networks = 10.77.0.0/30
-metrics_listen = 0.0.0.0:{METRICS_PORT}
-max_request_bytes = 10M
-max_txn_ops = 1000
+SITE = f"""timeout_ms: 20000
+listen: 0.0.0.0:2379
+trusted_networks: 10.77.0.0/30
+metrics_listen: 0.0.0.0:{METRICS_PORT}
+max_request_bytes: 10M
+max_txn_ops: 1000
 """
 # The metrics in the alerts and the dashboard that etcd's repository provides.
 STANDARD_METRICS = """etcd_disk_backend_commit_duration_seconds_bucket
@@ -135,7 +135,7 @@ def test_requests_probes_and_routine_jobs():
 
 @pytest.mark.time_limit(200)
 def test_lock_that_is_repeated_on_another_node_has_one_holder():
-    with Pair(lambda host: "timeout_ms = 20000\n") as pair:
+    with Pair(lambda host: "timeout_ms: 20000\n") as pair:
         good = pair.cluster.wait_master()
         [hanging] = pair.cluster.others(good.node)
         client, name = Client(good), text("lock")
@@ -174,7 +174,7 @@ def test_values_on_the_disk_are_served_and_verified():
         while_stopped()
         pair.servers[host.node].start()
 
-    with Pair(lambda host: "timeout_ms = 20000\n") as pair:
+    with Pair(lambda host: "timeout_ms: 20000\n") as pair:
         host = pair.cluster[1]
         client = Client(host)
         first = min(client.put(key, value) for key, value in values.items())
@@ -212,7 +212,7 @@ def test_values_on_the_disk_are_served_and_verified():
 def test_deleting_many_watched_keys_keeps_the_master_and_the_leases():
     count, batch = 500_000, 1000
     keys = {"key": text("k/"), "range_end": text("k0")}
-    with Pair(lambda host: SITE + "grpc_timeout_ms = 60000\n", group=PLAIN_GROUP) as pair:
+    with Pair(lambda host: SITE + "grpc_timeout_ms: 60000\n", group=PLAIN_GROUP) as pair:
         master = pair.cluster.wait_master()
         client = GrpcClient(master)
         for first in range(0, count, batch):
@@ -237,7 +237,7 @@ def test_clients_without_credentials_cannot_displace_renewals():
         f"Content-Length: {len(renewals)}\r\n\r\n{renewals}",
         "HEAD /metrics HTTP/1.1\r\nHost: a\r\n\r\n" * 1000,
     ]
-    with Pair(lambda host: "timeout_ms = 20000\n") as pair, ExitStack() as stack:
+    with Pair(lambda host: "timeout_ms: 20000\n") as pair, ExitStack() as stack:
         master = pair.cluster.wait_master()
         [follower] = pair.cluster.others(master.node)
         holder, epoch = Client(follower), master.status()["epoch"]

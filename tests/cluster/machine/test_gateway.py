@@ -1,16 +1,16 @@
 """Tests assent-gateway with curl, and with a client that is generated from its OpenAPI document."""
 
+import hashlib
 import json
 import os
-import re
 import shutil
 import socket
 import subprocess
-import tempfile
 
 import pytest
 
 from assentcluster import Build, wait_for
+from assentcluster.installation import NOBODY
 from assentcluster.tenants import DEADLINE_S, start_tenants
 
 KEYS = {"alice": "a1" * 16, "bob": "b2" * 16}
@@ -27,20 +27,18 @@ ORDER = {
 }
 
 
-def write_keys(path, keys):
-    with open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "w") as file:
-        file.writelines(f"{name}:{key}\n" for name, key in keys.items())
-
-
 class Gateway:
-    def __init__(self, tenants, node, *options):
+    """A gateway for the group kv, which has the keys in KEYS."""
+
+    def __init__(self, tenants, node, *options, groups=("kv",), user=()):
         self.tenants, self.host = tenants, tenants.cluster[node]
-        self.key_file = os.path.join(self.host.directory, "gateway.keys")
-        write_keys(self.key_file, KEYS)
+        for name, secret in KEYS.items():
+            self.host.write_secret("new.key", f"{name}:{secret}\n".encode())
+            tenants.run_ctl(
+                node, "key", "add", name, "--gateway", "--from", "/etc/corosync/new.key"
+            )
         program = self.host.build.program("assent-gateway")
-        self.process = tenants.start_process(
-            node, "gateway", program, "--keys", self.key_file, *options, "kv"
-        )
+        self.process = tenants.start_process(node, "gateway", *user, program, *options, *groups)
         wait_for(lambda: "listening" in "".join(self.process.log_tail()), DEADLINE_S, "the gateway")
 
     @staticmethod
@@ -85,6 +83,39 @@ def test_command_and_query_work_over_http():
         assert gateway.request("get?name=a") == (200, 2)
         assert gateway.post("add", ["a", 0])[1]["cause"] == "write_rejected"
         assert gateway.request("total", user=None)[1]["cause"] == "key_not_accepted"
+
+
+@pytest.mark.ci
+def test_ordinary_user_follows_the_settings_and_the_keys():
+    with start_tenants(size=1) as tenants:
+        tenants.cluster[1].change_settings("assent-gateway.groups=kv", "kv.write=nobody")
+        gateway = Gateway(tenants, 1, groups=(), user=NOBODY)
+
+        def run_key_command(*arguments):
+            return tenants.run_ctl(1, "key", *arguments, "--yes", as_json=False).out.strip()
+
+        def identify(key):
+            return gateway.request("identify", "-X", "POST", "--oauth2-bearer", key, user=None)
+
+        def wait_code(key, code):
+            wait_for(lambda: identify(key)[0] == code, DEADLINE_S, f"the status code {code}", 0.1)
+
+        old_key, alice = f"alice:{KEYS['alice']}", (200, "user:nobody:alice")
+        assert identify(old_key) == alice
+        other_key = run_key_command("add", "carol", "--write", "kv")
+        new_key = run_key_command("rotate", "alice")
+        wait_code(new_key, 200)
+        assert identify(old_key) == identify(new_key) == alice
+        assert identify(other_key)[0] == 401, "a key works without --gateway"
+        digest = hashlib.sha256(bytes.fromhex(KEYS["bob"])).hexdigest()
+        assert identify(f"bob:{digest}")[0] == 401
+
+        run_key_command("revoke", "alice", "--previous")
+        wait_code(old_key, 401)
+        assert identify(new_key) == alice
+        run_key_command("revoke", "alice")
+        wait_code(new_key, 401)
+        assert gateway.request("total", user="bob")[0] == 200
 
 
 @pytest.mark.ci
@@ -141,7 +172,7 @@ def test_calls_errors_watches_and_credentials():
             gateway.request("get?name=1&x=2", "-H", "Accept: text/event-stream"), 400, "invalid"
         )
 
-        write_keys(gateway.key_file, {"alice": KEYS["alice"]})
+        tenants.run_ctl(gateway.host.node, "key", "revoke", "bob", "--yes")
         wait_for(
             lambda: gateway.request("total", user="bob")[0] == 401, DEADLINE_S, "the revocation"
         )
@@ -191,19 +222,9 @@ def test_tls_and_slow_clients():
 @pytest.mark.quick
 @pytest.mark.unprivileged
 def test_insecure_settings_are_refused():
-    def run(*options):
-        argv = [Build().program("assent-gateway"), "--keys", keys, *options, "pool"]
-        result = subprocess.run(argv, capture_output=True, text=True, timeout=DEADLINE_S)
-        assert result.returncode == 78, result
-        return result.stderr
-
-    with tempfile.TemporaryDirectory() as directory:
-        keys = os.path.join(directory, "keys")
-        assert "CREDENTIALS" in run()
-        write_keys(keys, KEYS)
-        assert "without TLS" in run("--listen", "0.0.0.0")
-        os.chmod(keys, 0o644)
-        assert not re.search("|".join(KEYS.values()), run())
+    argv = [Build().program("assent-gateway"), "-s", "/absent", "--listen", "0.0.0.0", "pool"]
+    result = subprocess.run(argv, capture_output=True, text=True, timeout=DEADLINE_S)
+    assert result.returncode == 78 and "without TLS" in result.stderr, result
 
 
 GENERATED_CLIENT_USER = """

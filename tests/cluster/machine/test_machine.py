@@ -18,7 +18,7 @@ from assentcluster.shim import Shim
 
 GROUP = "kv"
 ATTACHED = "groups: kv\nkv {\napplication: attached\ndigest_every: 8\n}\n"
-REMOTE = "client_port: 5408\nclient_keys: /etc/corosync/clients.keys"
+REMOTE = "client_port: 5408\ninitial_keys: /etc/corosync/clients.keys\nkv.write: key:web"
 SMALL_LEDGER = """\
 max_write_bytes: 65536
 ledger_segment_bytes: 1048576

@@ -28,7 +28,7 @@ application: attached
 KEYS = "/etc/corosync/clients.keys"
 TWO_GROUPS = f"""\
 client_port: 5408
-client_keys: {KEYS}
+initial_keys: {KEYS}
 groups: kv,pool
 kv {{
 application: attached

@@ -162,8 +162,9 @@ class Etcd(Application):
         path = "/run/assent-etcd.conf"
         with open(host.namespaces.path(path), "w", encoding="ascii") as file:
             os.fchmod(file.fileno(), 0o600)
-            file.write(f"[assent-etcd]\ngroup = kv\ndirectory = {self.directory}\n")
-            file.write(f"timeout_ms = {REQUEST_TIMEOUT_S * 1000}\n")
+            file.write(
+                etcd.format_config(self.directory, f"timeout_ms: {REQUEST_TIMEOUT_S * 1000}")
+            )
         return make_process(host, [self._program, "-c", path])
 
     def _call(self, host, path, **request):
