@@ -5,6 +5,7 @@ Each function runs the commands of one section and performs the steps that are d
 
 import contextlib
 import os
+import re
 import secrets
 
 from .process import Process
@@ -61,9 +62,7 @@ def adopt_cluster(operator):
 
 def reinstall_host(operator, host):
     """Stops a host's services, and deletes its configuration and data."""
-    [release] = operator.steps("Reuse a host", 1)
-    host.run("touch", "/etc/corosync/corosync.conf")
-    release(host)
+    operator.systemctl(host, "disable", "--now", "assent-agent", "assentd", "corosync")
     host.run(
         "sh", "-c", "rm -rf /etc/corosync/* /etc/assent/* /var/lib/assent/* /var/lib/corosync/*"
     )
@@ -81,10 +80,10 @@ def add_node(operator, new, nodes):
 
 def remove_node(operator, removed, nodes):
     """Removes a host from the cluster. `nodes` is the nodelist after the change."""
-    remove, stop = operator.steps("Remove a node", 2)
+    remove, leave = operator.steps("Remove a node", 2)
     adopt_cluster(operator)
     remove(operator.cluster[nodes[0]], words={"gamma": f"node{removed.node} --yes"})
-    stop(removed)
+    leave(removed, words={"leave": "leave --yes"})
     operator.cluster.wait_voters(nodes)
 
 
@@ -97,40 +96,42 @@ def replace_node(operator, host):
     join(host)
 
 
-def sessions_by_key(hosts):
-    """Returns a dictionary that maps each key to its total number of sessions on `hosts`."""
-    counts = {}
-    for host in hosts:
-        for key in host.ctl("debug", "sessions").json["keys"]:
-            counts[key["key"]] = counts.get(key["key"], 0) + key["sessions"]
-    return counts
+def add_client_key(node, client, name="web"):
+    """Creates a key that may write to kv, installs it on `client`, and returns its line."""
+    result = node.ctl("key", "add", name, "--write", "kv", timeout=30)
+    assert result.rc == 0, str(result)
+    line = result.json["key"] + "\n"
+    write_key(client, "client.key", line)
+    return line
+
+
+def sessions_by_key(node):
+    """Returns a dictionary that maps each key's identity to its sessions in the whole cluster."""
+    return {key["identity"]: key["sessions"] for key in node.ctl("key", "list").json["keys"]}
 
 
 def rotate_client_key(operator, nodes, client, sessions):
-    """Replaces the key web with web-2 while the host `client` keeps `sessions` sessions open."""
-    make, distribute, inspect, remove_old_key = operator.steps("Rotate a client's key", 4)
-    make(operator.names["alpha"])
-    distribute(client)
+    """Rotates the key web while the host `client` keeps `sessions` sessions open."""
+    rotate, revoke = operator.steps("Rotate a client's key", 2)
+    node = next(iter(nodes))
+    line = re.search(r"^web/2:\w+\n", rotate(node), flags=re.M)[0]
+    write_key(client, "client.key", line + client.run("cat", "/etc/assent/client.key").stdout)
     wait_for(
-        lambda: sessions_by_key(nodes) == {"web": sessions, "web-2": 0},
+        lambda: sessions_by_key(node) == {"web": sessions, "web/2": 0},
         20,
-        "the new key to be loaded while the old key is in use",
+        "the new key to be valid while the old key is in use",
     )
-    assert client.address in "".join(inspect(host) for host in nodes)
-    for host in nodes:
-        remove_old_key(host)
+    revoke(node, words={"revoke": "revoke --yes"})
     wait_for(
-        lambda: sessions_by_key(nodes) == {"web-2": sessions},
-        20,
-        "all sessions to have the new key",
+        lambda: sessions_by_key(node) == {"web/2": sessions}, 20, "all sessions to have the new key"
     )
 
 
 def rotate_link_keys(operator, nodes):
-    make, first, remove_old_key = operator.steps("Rotate the nodes' key file", 3)
-    for step, hosts in ((make, [operator.names["alpha"]]), (first, nodes), (remove_old_key, nodes)):
-        for host in hosts:
-            step(host)
+    key = secrets.token_hex(32)
+    for step in operator.steps("Rotate the nodes' key file", 2):
+        for host in nodes:
+            step(host, words={"KEY": key})
         for host in nodes:
             restart(operator, host, "assentd")
             wait_for(

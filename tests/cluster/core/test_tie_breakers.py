@@ -103,13 +103,13 @@ def migrate_and_split(cluster, arbiters, devices):
     operator.other_units = {
         (node, "corosync-qdevice"): process for node, process in devices.items()
     }
-    install_key, stop_qdevice, reload, verify = operator.steps("Replace qdevice or two_node", 4)
+    create_token, stop_qdevice, add, verify = operator.steps("Replace qdevice or two_node", 4)
 
     with Pacemaker(node1, fencing=True) as first, Pacemaker(node2, fencing=True) as second:
         shown = wait_outage_risks(node1, "quorum-without-store")["quorum-without-store"][
             "configuration"
         ]
-        assert settings(shown.replace("ARBITER_HOST", "third")) == settings(
+        assert settings(shown.partition("# Then run")[0]) == settings(
             documented_configuration()
         ), shown
         move_master(cluster, 2)
@@ -125,13 +125,13 @@ def migrate_and_split(cluster, arbiters, devices):
         quorum_before = [quorum_changes(host) for host in cluster]
 
         operator.systemctl(arbiters[0], "start", "assent-arbiterd")
-        install_key(node1)
+        create_token(arbiters[0])
         for node in devices:
             stop_qdevice(cluster[node])
         for host in cluster:
             rest = re.sub(r"^quorum \{\n.*?^\}\n", "", host.read_conf(), flags=re.M | re.S)
-            host.write_conf(rest + documented_configuration().replace("third", arbiters[0].address))
-        reload(node1)
+            host.write_conf(rest + documented_configuration())
+        add(node1, words={"third": arbiters[0].address})
         for host in cluster:
             verify(host)
         node1.run("crm_resource", "--wait", timeout=60)

@@ -21,6 +21,7 @@ from assentcluster.corosync_conf import QUORUM_DEVICE
 from assentcluster.quorum import quorum_changes
 from assentcluster.runbook import Operator
 from assentcluster.shim import Shim
+from assentcluster.writer import RemoteLoad
 
 DEFAULT_TOKEN_MS = 3000
 
@@ -47,6 +48,22 @@ def test_every_runbook_procedure_has_a_test():
     anchors = {re.sub(r"[^\w -]", "", title.lower()).replace(" ", "-") for title in titles}
     links = set(re.findall(r"\]\(#([^)]*)\)", text))
     assert links and links <= anchors, links - anchors
+
+
+@pytest.mark.time_limit(90)
+def test_setting_and_client_key_change_on_all_nodes():
+    """Remote clients are enabled without a restart, and a key is rotated under their load."""
+    with Cluster() as cluster:
+        operator, client = Operator(cluster), cluster[3]
+        cluster.start()
+        [enable_clients] = operator.steps("Change a setting", 1)
+        enable_clients(cluster[1])
+        jobs.add_client_key(cluster[2], client)
+        with RemoteLoad(cluster, client, [1, 2], clients=2, rate=50) as load:
+            jobs.rotate_client_key(operator, cluster, client, sessions=2)
+            load.wait_confirmed(time.monotonic())
+        assert set(load.counts()) == {"confirmed"}, load.counts()
+        load.check()
 
 
 # ---- Nodes, addresses, restarts
@@ -129,6 +146,22 @@ def test_node_procedures_lose_no_writes():
             start(host)
         cluster.wait_master(deadline=30)
         print(f"# {load.check()} confirmed writes are on all nodes")
+
+
+@pytest.mark.time_limit(120)
+def test_host_that_missed_its_removal_can_be_reused():
+    with Cluster() as cluster:
+        operator, lost = Operator(cluster), cluster[3]
+        cluster.start()
+        jobs.adopt_cluster(operator)
+        operator.systemctl(lost, "disable", "--now", "assent-agent", "assentd", "corosync")
+        cluster.wait_master([1, 2])
+        operator.run(cluster[1], "assentctl cluster remove --yes node3\n")
+        assert "still-member" in operator.run(lost, "assentctl cluster leave\n", allowed=[107])
+        [release] = operator.steps("Reuse a host", 1)
+        release(lost, words={"leave": "leave --yes"})
+        operator.run(lost, "assentctl cluster create other\n")
+        assert lost.status()["cluster_id"] != cluster[1].status()["cluster_id"]
 
 
 def check_restarts_with_device(size, quorum, arbiter_votes=""):
