@@ -1,5 +1,6 @@
 # The manual pages. These are written by hand, in mdoc.
 dist_man_MANS = \
+	man/assent-agent.8 \
 	man/assent-arbiterctl.8 \
 	man/assent-arbiterd.8 \
 	man/assent-bench.1 \

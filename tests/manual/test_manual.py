@@ -322,13 +322,25 @@ class TestManual(unittest.TestCase):
         self.assertIn(f"{directories['state-dir']}/GROUP/", files)
         self.assertIn(f"{directories['run-dir']}/assentd.sock", files)
 
-    def test_etcd_page_lists_every_configuration_key(self) -> None:
-        with open(f"{TOP}/src/programs/etcd/config.cc", encoding="utf-8") as file:
-            keys = set(re.findall(r'section\.take\w*\("(\w+)"', file.read()))
-        with open(f"{TOP}/man/assent-etcd.8", encoding="utf-8") as file:
-            items = {word for line in file if line.startswith(".It Cm") for word in line.split()}
-        self.assertIn("listen", keys)
-        self.assertEqual(keys - items, set())
+    def test_every_setting_is_in_its_section_of_the_manual(self) -> None:
+        names = re.findall(r'^    \{"([^"]+)", \w+, k[A-Z]', read("src/settings/keys.cc"), re.M)
+        self.assertGreater(len(names), 50)
+        for name in names:
+            program = name.partition(".")[0] if name.startswith("assent-") else "assentd"
+            text = section(read("man/assent.conf.5"), f"SETTINGS OF {program.upper()}")
+            items = " ".join(re.findall(r"^\.It Cm .*", text, flags=re.M))
+            self.assertIn(re.findall(r"\w+", name)[-1], re.findall(r"\w+", items), name)
+
+    def test_every_check_and_finding_is_in_the_manual(self) -> None:
+        code = "".join(read(path) for path in glob.glob("src/**/*.h", root_dir=TOP, recursive=True))
+        for directory in ("src/programs/assentctl", "src/diagnosis"):
+            for path in glob.glob(f"{directory}/**/*.cc", root_dir=TOP, recursive=True):
+                code += read(path)
+        checks = re.findall(r'Check k\w+\{"([a-z-]+)"', code)
+        findings = re.findall(r'add\(\{?"([a-z-]+)", [^"]*Severity::(?:advice|outage|danger)', code)
+        self.assertGreater(min(len(checks), len(findings)), 30)
+        documented = re.findall(r"^\.(?:It )?(?:Li|Cm) .*", read("man/assentctl.8"), flags=re.M)
+        self.assertEqual({*checks, *findings} - set(" ".join(documented).split()), set())
 
     def test_status_page_lists_every_json_field(self) -> None:
         code = read("src/status/json.cc").partition("Sessions::Session&")[0]
@@ -356,11 +368,22 @@ class TestManual(unittest.TestCase):
     def test_configurations_are_valid(self) -> None:
         tested = 0
         for name, block in other_blocks():
-            if block.startswith("assent {"):
+            if re.match(r"assent(-\w+)? \{", block):
                 with tempfile.NamedTemporaryFile("w", encoding="utf-8") as file:
                     file.write(block)
                     file.flush()
-                    code, text = run(["src/programs/assentd/assentd", "-t", "-c", file.name])
+                    code, text = run(
+                        [
+                            "src/programs/assentd/assentd",
+                            "-t",
+                            "-c",
+                            "/dev/null",
+                            "--state-dir",
+                            "/nonexistent",
+                            "--assent-conf",
+                            file.name,
+                        ]
+                    )
                 self.assertEqual(code, 0, f"{name}: {text}")
                 # The users and groups of an example may not exist on this host.
                 self.assertNotRegex(
@@ -468,14 +491,10 @@ class TestManual(unittest.TestCase):
                                 (
                                     "adduser",
                                     "assent-etcd",
-                                    "chown",
                                     "corosync-cmapctl",
-                                    "echo",
                                     "etcdctl",
-                                    "install",
                                     "jq",
                                     "pcs",
-                                    "psktool",
                                     "ssh",
                                     "systemctl",
                                     "test",
