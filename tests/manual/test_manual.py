@@ -339,7 +339,7 @@ class TestManual(unittest.TestCase):
         checks = re.findall(r'Check k\w+\{"([a-z-]+)"', code)
         findings = re.findall(r'add\(\{?"([a-z-]+)", [^"]*Severity::(?:advice|outage|danger)', code)
         self.assertGreater(min(len(checks), len(findings)), 30)
-        documented = re.findall(r"^\.(?:It )?(?:Li|Cm) .*", read("man/assentctl.8"), flags=re.M)
+        documented = re.findall(r"^\.(?:It |Pq )?(?:Li|Cm) .*", read("man/assentctl.8"), flags=re.M)
         self.assertEqual({*checks, *findings} - set(" ".join(documented).split()), set())
 
     def test_status_page_lists_every_json_field(self) -> None:
@@ -356,7 +356,7 @@ class TestManual(unittest.TestCase):
         for directory, _, names in os.walk(os.path.join(TOP, "src")):
             for name in (n for n in names if n.endswith((".cc", ".h"))):
                 with open(os.path.join(directory, name), encoding="utf-8") as file:
-                    code = re.sub(r"//.*", "", file.read())
+                    code = re.sub(r"//.*|#include.*", "", file.read())
                 for statement in re.split(r";\s*\n", code):
                     text = "".join(re.findall(r'"((?:[^"\\]|\\.)*)"', statement))
                     advice = re.search(r"\b[Mm]oved? .*\b(aside|away)\b", text)
@@ -377,7 +377,7 @@ class TestManual(unittest.TestCase):
                             "src/programs/assentd/assentd",
                             "-t",
                             "-c",
-                            "/dev/null",
+                            "/nonexistent",
                             "--state-dir",
                             "/nonexistent",
                             "--assent-conf",
@@ -432,7 +432,13 @@ class TestManual(unittest.TestCase):
             for name, line in shell_lines():
                 for program, *arguments in commands(line):
                     with self.subTest(f"{name}: {line}"):
-                        if program == "assentctl":  # must fail only because no daemon runs
+                        if program == "assentctl" and arguments[:2] == ["cluster", "create"]:
+                            # The command would change this host, but refuses another socket.
+                            _, text = run(
+                                ["src/programs/assentctl/assentctl", "-s", "/nobody", *arguments]
+                            )
+                            self.assertIn("needs the default socket", text)
+                        elif program == "assentctl":  # must fail only because no daemon runs
                             waits = {"lock", "claim"} & set(arguments) and "-t" not in arguments
                             limit = ["-t", "0.2"] if waits else []
                             self.assertEqual(
@@ -492,6 +498,7 @@ class TestManual(unittest.TestCase):
                                     "adduser",
                                     "assent-etcd",
                                     "corosync-cmapctl",
+                                    "echo",
                                     "etcdctl",
                                     "jq",
                                     "pcs",
