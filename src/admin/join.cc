@@ -363,7 +363,10 @@ SetupPlan plan_creation(const HostFacts& host, const pb::NodeIntent& node, const
                         "this node has the settings of a cluster. Use 'assentctl "
                         "restore', or first run 'assentctl cluster leave' on all nodes");
         plan.installation = plan_first_files(host, node, saved, options);
-        if (plan.installation.starts_empty && !host.data.empty())
+        // An interrupted attempt has left only the file that it wrote itself.
+        const bool is_resuming = host.state.phase() == pb::AgentState::INSTALLING &&
+                                 host.data == std::vector<std::string>{kSettingsCopyPath};
+        if (plan.installation.starts_empty && !host.data.empty() && !is_resuming)
             plan.consequences.push_back(
                 fmt::format("The new cluster starts without this host's data, which will be "
                             "renamed and kept: {}.",

@@ -60,6 +60,7 @@ def test_settings_change_on_all_nodes_and_need_a_quorum():
         version = run_ctl(master, "config", "get").json["version"]
         run_ctl(master, "config", "apply", "-", input=exported)
         assert run_ctl(master, "config", "get").json == {
+            "schema": 1,
             "version": version,
             "settings": {"groups": "kv,jobs", "jobs.read": "nobody", "lease_ms": "200"},
         }
@@ -89,7 +90,8 @@ def test_key_that_was_revoked_while_a_node_was_down_does_not_work_there():
         run_ctl(node2, "key", "revoke", "old", "--yes")
         cluster.switch.cut(3)
         node3.daemon.start()
-        wait_for(lambda: node3.get("k", level="local"), 30, "node 3 to serve local clients")
+        local_read = ("get", "--level", "local", "k")
+        wait_for(lambda: node3.ctl(*local_read).rc == 0, 30, "node 3 to serve local clients")
         assert read_with_key(node3, revoked).rc != 0 and read_with_key(node3, kept).rc != 0
         run_ctl(node3, "key", "trust-local", code=64)
         run_ctl(node3, "key", "trust-local", "--yes")
