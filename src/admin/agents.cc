@@ -173,6 +173,16 @@ void merge_intents(pb::ClusterSettings& document, const pb::IntentChange& change
                          "Repeat the command",
                          describe_node(first)),
              ExitCode::cancelled);
+    // Two hosts can choose the same ID. Only the host that has announced it may complete or undo
+    // the join, and a removal must not give that host a vote when it is undone.
+    const bool is_same_host = known && known->addresses(0) == first.addresses(0);
+    if (known && (known->state() == pb::NodeIntent::JOINING
+                      ? !is_same_host || first.state() == pb::NodeIntent::LEAVING
+                      : first.state() == pb::NodeIntent::JOINING &&
+                            (!is_same_host || known->state() == pb::NodeIntent::MEMBER)))
+        fail(fmt::format("another command is adding or has added {}. Repeat this one afterwards",
+                         describe_node(*known)),
+             ExitCode::busy);
     for (const pb::NodeIntent& other : document.nodes()) {
         const bool is_changing =
             other.state() == pb::NodeIntent::JOINING || other.state() == pb::NodeIntent::LEAVING;
@@ -195,6 +205,29 @@ void change_intents(const Session& session, const pb::IntentChange& change) {
     if (change.intents().empty() || change.intents(0).renewals()) return;
     wait_for_settings(session, document.version());
     sync_agents(session, document.version());
+}
+
+std::vector<std::string> IntentWatch::expire(pb::ClusterSettings& document, const Nodelist& nodes,
+                                             TimePoint now) {
+    std::vector<std::string> changes;
+    auto& intents = *document.mutable_nodes();
+    for (int i = intents.size() - 1; i >= 0; --i) {
+        pb::NodeIntent& intent = intents[i];
+        auto& [seen, since] = seen_[intent.id()];
+        if (std::exchange(seen, intent.SerializeAsString()) != intent.SerializeAsString())
+            since = now;
+        const bool is_joining = intent.state() == pb::NodeIntent::JOINING;
+        if ((is_joining || intent.state() == pb::NodeIntent::LEAVING) &&
+            now - since > kIntentLifetime) {
+            changes.push_back("Undoing the abandoned change of " + describe_node(intent));
+            intent.set_state(is_joining ? pb::NodeIntent::REMOVED : pb::NodeIntent::MEMBER);
+        } else if (intent.state() == pb::NodeIntent::DEMOTED && !nodes.empty() &&
+                   !std::ranges::count(nodes, intent.id(), &pb::NodeIntent::id)) {
+            changes.push_back(describe_node(intent) + " has left the nodelist");
+            intents.DeleteSubrange(i, 1);
+        }
+    }
+    return changes;
 }
 
 IntentRenewer::IntentRenewer(const Nodelist& intents,

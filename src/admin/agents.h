@@ -47,6 +47,20 @@ void change_intents(const Session& session, const pb::IntentChange& change);
 // Applies `change` to `document`, or throws Failure if it conflicts with another command.
 void merge_intents(pb::ClusterSettings& document, const pb::IntentChange& change);
 
+// Recognizes the intents that their commands have abandoned. Each agent measures the time itself,
+// so the result does not depend on the hosts' clocks. Performs no I/O, and is not thread-safe.
+class IntentWatch {
+  public:
+    // Undoes each join or removal whose intent has been the same for kIntentLifetime, and forgets
+    // the demoted nodes that `nodes` lacks. Returns a description of each change to `document`.
+    std::vector<std::string> expire(pb::ClusterSettings& document, const Nodelist& nodes,
+                                    TimePoint now);
+
+  private:
+    // For each node, its intent and when that was first seen.
+    std::map<uint32_t, std::pair<std::string, TimePoint>> seen_;
+};
+
 // Renews the intent of a joining or leaving node in the background during the object's lifetime.
 class IntentRenewer {
   public:

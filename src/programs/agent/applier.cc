@@ -128,33 +128,15 @@ void Applier::reload_corosync() {
     needs_reload_ = false;
 }
 
-// Each agent measures the time itself, so the result does not depend on the hosts' clocks.
 void Applier::expire_intents() {
-    const std::optional<pb::ClusterSettings> document = read_current_settings();
-    if (!document) return pending_.clear();
+    std::optional<pb::ClusterSettings> document = read_current_settings();
+    if (!document) return void(intents_ = {});
     const Nodelist nodes = list_nodes(read_conf_text(kCorosyncConfPath));
-    for (pb::NodeIntent intent : document->nodes()) {
-        auto& [seen, since] = pending_[intent.id()];
-        if (std::exchange(seen, intent.SerializeAsString()) != intent.SerializeAsString())
-            since = Clock::now();
-        const pb::NodeIntent::State state = intent.state();
-        const bool is_abandoned =
-            (state == pb::NodeIntent::JOINING || state == pb::NodeIntent::LEAVING) &&
-            Clock::now() - since > kIntentLifetime;
-        const bool is_gone = state == pb::NodeIntent::DEMOTED && !nodes.empty() &&
-                             !std::ranges::count(nodes, intent.id(), &pb::NodeIntent::id);
-        if (!is_abandoned && !is_gone) continue;
-        if (is_abandoned)
-            print_progress(
-                fmt::format("Undoing the abandoned change of {}", describe_node(intent)));
-        intent.set_state(state == pb::NodeIntent::JOINING ? pb::NodeIntent::REMOVED
-                                                          : pb::NodeIntent::MEMBER);
-        update_settings({}, [&, &seen = seen](pb::ClusterSettings& next) {
-            auto& all = *next.mutable_nodes();
-            const auto known = std::ranges::find(all, seen, &pb::NodeIntent::SerializeAsString);
-            if (known != all.end()) is_gone ? void(all.erase(known)) : known->CopyFrom(intent);
-        });
-    }
+    if (intents_.expire(*document, nodes, Clock::now()).empty()) return;
+    update_settings({}, [&](pb::ClusterSettings& next) {
+        for (const std::string& change : intents_.expire(next, nodes, Clock::now()))
+            print_progress(change);
+    });
 }
 
 }  // namespace assent::agent

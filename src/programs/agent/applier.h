@@ -3,7 +3,6 @@
 // on errors.
 #pragma once
 
-#include <map>
 #include <mutex>
 #include <optional>
 
@@ -32,8 +31,7 @@ class Applier {
     uint64_t written_version_ = 0;
     // It starts as true, because an earlier process may have stopped between the two steps.
     bool needs_reload_ = true;
-    // For each joining or leaving node, its intent and when that was first seen.
-    std::map<uint32_t, std::pair<std::string, admin::TimePoint>> pending_;
+    admin::IntentWatch intents_;
 };
 
 }  // namespace assent::agent
