@@ -59,6 +59,7 @@ KeyPlan plan_key_change(const ClusterFacts& facts, const KeyChange& change) {
     std::vector<pb::ClientKey> known;
     std::ranges::copy_if(facts.document.keys(), std::back_inserter(known),
                          [&change](const pb::ClientKey& key) { return key.name() == change.name; });
+    std::ranges::sort(known, {}, &pb::ClientKey::serial);
     const bool is_repeated = !known.empty() && known.back().secret() == change.secret;
     if (change.kind == add && !known.empty() && !is_repeated) {
         plan.refuse(kKeyExists, fmt::format("the key {0} exists. To replace it, run 'assentctl key "
@@ -124,6 +125,8 @@ Outcome change_key(const Session& session, const Consent& consent, const KeyChan
         plan.identity = again.identity;
     });
     const std::string late = wait_for_settings(session, document.version());
+    if (change.kind == KeyChange::Kind::revoke_previous)
+        return {plan, true, "All connected nodes accept only the newest key." + late};
     if (plan.identity.empty()) return {plan, true, "All connected nodes refuse the key." + late};
     key_line = net::format_key_line({plan.identity, change.secret});
     const Section values = settings::get_values(document);

@@ -101,6 +101,11 @@ HostFacts collect_host_facts(const NodeOptions& options) {
                    copy.settings().version() > 1,
                    uid_of(kEtcdUser).has_value()};
     settings::validate_settings(host.settings, kAssentConfPath);
+    if (host.settings.contains("initial_keys") && !host.has_confirmed_settings) {
+        const auto keys = net::read_keys(host.settings["initial_keys"]);
+        if (!keys) fail("initial_keys: " + keys.error(), ExitCode::bad_configuration);
+        host.initial_keys = *keys;
+    }
     return host;
 }
 

@@ -36,6 +36,8 @@ struct HostFacts {
     // This host has a copy of settings that a quorum once confirmed.
     bool has_confirmed_settings = false;
     bool has_etcd_user = false;
+    // The contents of the file `initial_keys`, unless this host has confirmed settings.
+    std::vector<net::TlsKey> initial_keys{};
 };
 HostFacts collect_host_facts(const NodeOptions& options);
 

@@ -75,6 +75,8 @@ Installation plan_first_files(const HostFacts& host, const pb::NodeIntent& node,
         }
         for (const std::string& group : settings::Values(result.settings).list("groups"))
             document.add_new_groups(group);
+        for (const net::TlsKey& key : host.initial_keys)
+            settings::add_key(document, key.identity, key.secret, 0);
         put_file(result.files, kAssentConfPath, 0644, format_host_conf(result.settings));
     } else {
         result = adopt_files(saved, node, host, options);
@@ -91,6 +93,7 @@ Installation plan_first_files(const HostFacts& host, const pb::NodeIntent& node,
     if (result.starts_empty) result.settings.erase("arbiters");
     document.set_version(1);
     settings::set_values(document, settings::select_cluster_settings(result.settings));
+    settings::validate_document(document);
     if (result.starts_empty || !host.has_confirmed_settings) put_document(result.files, document);
     if (result.configures_corosync) {
         // This is the size of the key that corosync-keygen creates.

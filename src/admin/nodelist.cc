@@ -169,9 +169,11 @@ std::string describe_node(const Nodelist& nodes, uint32_t id) {
 }
 
 const pb::NodeIntent* find_node(const Nodelist& nodes, const std::string& name) {
+    // An ID has priority, because a name can be a number too.
     for (const pb::NodeIntent& node : nodes)
-        if (node.name() == name || std::to_string(node.id()) == name || node.addresses(0) == name)
-            return &node;
+        if (std::to_string(node.id()) == name) return &node;
+    for (const pb::NodeIntent& node : nodes)
+        if (node.name() == name || node.addresses(0) == name) return &node;
     return nullptr;
 }
 

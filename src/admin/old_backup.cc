@@ -1,6 +1,9 @@
 // Converts the settings in backups of version 0.10.0. No other code reads their syntax and keys.
 #include <fmt/ranges.h>
 
+#include <cstring>
+#include <utility>
+
 #include "admin/host_files.h"
 #include "admin/inspection.h"
 #include "net/key_file.h"
@@ -50,7 +53,26 @@ void add_old_etcd_settings(const std::string& text, Section& values) {
 std::vector<net::TlsKey> parse_old_keys(const HostFiles& files, const std::string& path) {
     auto keys = net::parse_keys(find_contents(files, path));
     if (!keys) throw Failure(fmt::format("the backup's {}: {}", path, keys.error()), kExitConfig);
+    // Version 0.10.0 accepted any identity, but a slash now marks a rotation.
+    for (net::TlsKey& key : *keys)
+        for (char& c : key.identity)
+            if (!std::isgraph(uint8_t(c)) || std::strchr("{}#,/*", c)) c = '_';
     return *keys;
+}
+
+// Version 0.10.0 accepted repeated items in a list, and an empty value for an unused path.
+void remove_redundancy(Section& values) {
+    for (const auto& [key, value] : std::exchange(values, {})) {
+        const settings::Setting* setting = settings::find_setting(key);
+        if (setting && setting->is_list()) {
+            std::vector<std::string> items;
+            for (const std::string& item : split_list(value))
+                if (!std::ranges::count(items, item)) items.push_back(item);
+            values[key] = fmt::format("{}", fmt::join(items, ","));
+        } else if (!value.empty()) {
+            values[key] = value;
+        }
+    }
 }
 
 // Every key could write in a group without `read` and `write`. The existing keys keep that
@@ -93,6 +115,7 @@ HostFiles upgrade_host_files(HostFiles files) {
                (dot != std::string::npos && !std::ranges::count(groups, item.first.substr(0, dot)));
     });
     add_old_etcd_settings(find_contents(files, kOldEtcdConfPath), values);
+    remove_redundancy(values);
     pb::ClusterSettings document;
     for (const net::TlsKey& key : parse_old_keys(files, key_file))
         settings::add_key(document, key.identity, key.secret, 0);

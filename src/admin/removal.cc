@@ -19,17 +19,20 @@ void require_working_group(const status::Status& group, const Nodelist& leaving,
     };
     std::vector<std::string> names;
     for (const pb::NodeIntent& node : leaving) names.push_back(describe_node(node));
-    size_t remaining = 0, working = 0;
+    size_t remaining = 0, working = 0, intact = 0;
     for (const status::Member& voter : group.voters) {
         remaining += stays(voter.node);
         working += stays(voter.node) && is_working(voter);
+        // A voter that is also an observer has lost the ledger with which it voted.
+        intact += stays(voter.node) &&
+                  !std::ranges::count(group.observers, voter.node, &status::Member::node);
     }
     const auto reachable =
         size_t(std::ranges::count(group.arbiters, true, &status::Arbiter::is_reachable));
     // Without a master, the last in-sync set is the only evidence of who has all confirmed writes.
     const bool has_other_copy =
         group.in_sync.empty()
-            ? remaining > 0 && (group.can_write || 2 * remaining >= group.voters.size())
+            ? remaining > 0 && (group.can_write || 2 * intact >= group.voters.size())
             : std::ranges::any_of(group.in_sync, stays);
     if (!leaving.empty() && !has_other_copy)
         plan.refuse(kOnlyCopy,

@@ -198,7 +198,7 @@ bool matches_pattern(std::string_view pattern, std::string_view key) {
     if (star == pattern.npos) return pattern == key;
     if (!key.starts_with(pattern.substr(0, star))) return false;
     const std::string_view word = key.substr(star, key.find('.', star) - star);
-    return (star ? consists_of(word, "-_") : is_valid_group_name(word)) &&
+    return (star ? word.size() <= 64 && consists_of(word, "-_") : is_valid_group_name(word)) &&
            matches_pattern(pattern.substr(star + 1), key.substr(star + word.size()));
 }
 

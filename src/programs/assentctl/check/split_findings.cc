@@ -192,13 +192,12 @@ std::optional<Finding> find_vote_conflict(const ClusterSetup& setup,
             finding.cause =
                 describe_quorate_side(setup, rules, risk) + ", which is not a majority for assent";
             if (risk.source == QuorumSource::last_man_standing && !has_arbiters) {
-                finding.remedy =
-                    "set this key on all nodes, so that assent's voter set shrinks before "
-                    "corosync's "
-                    "quorum does. Then reload corosync, and restart assentd on one node at a time";
-                finding.configuration =
-                    fmt::format("assent {{\n    remove_voter_after_ms: {}\n}}\n",
-                                std::max<uint64_t>(last_man_window_ms(setup) / 2, 1));
+                finding.remedy = fmt::format(
+                    "to make assent's voter set shrink before corosync's quorum does, run: "
+                    "assentctl config set remove_voter_after_ms={}. Then restart assentd on one "
+                    "node at a time",
+                    std::max<uint64_t>(last_man_window_ms(setup) / 2, 1));
+                finding.configuration.clear();
             } else if (!has_arbiters && rules.quorum_group.voters.size() > 1) {
                 finding.cause +=
                     ". Adding only an arbiter would create a second, independent tie-breaker";
