@@ -1,6 +1,5 @@
 #include "net/key_file.h"
 
-#include <fcntl.h>
 #include <fmt/format.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -10,7 +9,7 @@
 #include <cstring>
 #include <set>
 
-#include "base/fd.h"
+#include "base/files.h"
 #include "base/hex.h"
 
 namespace assent::net {
@@ -25,13 +24,6 @@ std::string_view trimmed(std::string_view line) {
     const size_t begin = line.find_first_not_of(" \t\r");
     if (begin == std::string_view::npos) return {};
     return line.substr(begin, line.find_last_not_of(" \t\r") + 1 - begin);
-}
-
-Error make_read_error(const std::string& path) {
-    const char* advice = errno == EACCES ? "; the file must be owned by the user that reads it "
-                                           "(for assentd, run 'chown assent' on the file)"
-                                         : "";
-    return Error{fmt::format("cannot read {}: {}{}", path, std::strerror(errno), advice)};
 }
 
 }  // namespace
@@ -62,31 +54,19 @@ Result<std::vector<TlsKey>> parse_keys(std::string_view text) {
     return keys;
 }
 
-namespace {
-
-Result<std::vector<TlsKey>> read_key_file(const std::string& path) {
-    const Fd fd(::open(path.c_str(), O_RDONLY | O_CLOEXEC | O_NONBLOCK));
-    struct stat status {};
-    if (!fd || ::fstat(fd.get(), &status) != 0) return make_read_error(path);
-    if (!S_ISREG(status.st_mode) || size_t(status.st_size) > kMaxFileBytes)
-        return Error{fmt::format("{} is not a key file: expected a regular file of at most {} MiB",
-                                 path, kMaxFileBytes >> 20)};
-    if (status.st_mode & S_IROTH)
-        return Error{fmt::format("the key file {0} is world-readable; run 'chmod o= {0}'", path)};
-    std::string text(size_t(status.st_size), '\0');
-    const ssize_t bytes_read = ::read(fd.get(), text.data(), text.size());
-    if (bytes_read < 0) return make_read_error(path);
-    text.resize(size_t(bytes_read));
-    Result<std::vector<TlsKey>> keys = parse_keys(text);
-    if (!keys) return Error{fmt::format("{}: {}", path, keys.error())};
-    return keys;
-}
-
-}  // namespace
-
 Result<std::vector<TlsKey>> read_keys(const std::string& path) {
-    Result<std::vector<TlsKey>> keys = read_key_file(path);
-    if (keys && keys->empty()) return Error{fmt::format("{} contains no keys", path)};
+    const auto text = read_file(path, kMaxFileBytes);
+    if (!text && ::access(path.c_str(), R_OK) != 0 && errno == EACCES)
+        return Error{text.error() +
+                     "; the file must be owned by the user that reads it (for assentd, run 'chown "
+                     "assent' on the file)"};
+    if (!text) return Error{text.error()};
+    if (!*text) return Error{fmt::format("cannot read {}: {}", path, std::strerror(ENOENT))};
+    if (struct stat status{}; ::stat(path.c_str(), &status) != 0 || (status.st_mode & S_IROTH))
+        return Error{fmt::format("the key file {0} is world-readable; run 'chmod o= {0}'", path)};
+    Result<std::vector<TlsKey>> keys = parse_keys(**text);
+    if (!keys) return Error{fmt::format("{}: {}", path, keys.error())};
+    if (keys->empty()) return Error{fmt::format("{} contains no keys", path)};
     return keys;
 }
 
