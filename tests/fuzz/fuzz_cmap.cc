@@ -1,4 +1,4 @@
-// Fuzzes the parsing of cmap's nodelist and "assent" section with arbitrary keys and values.
+// Fuzzes the parsing of cmap's nodelist and of assent's settings with arbitrary keys and values.
 #include <algorithm>
 
 #include "base/failure.h"
@@ -30,7 +30,7 @@ void check_section(const Section& section) {
     try {
         const DaemonConfig config = parse_config(section);
         ASSENT_ASSERT(!config.groups.empty() && config.groups.size() <= 16);
-        ASSENT_ASSERT(config.ledger_quota_bytes >= config.min_quota_bytes());
+        ASSENT_ASSERT(config.ledger_quota_bytes > config.ledger_retain_bytes);
     } catch (const Failure& failure) {
         ASSENT_ASSERT(failure.exit_code() == 78 && std::string(failure.what()).size() <= 8192);
     }

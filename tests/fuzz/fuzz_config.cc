@@ -1,5 +1,5 @@
 // Parses any text as a corosync.conf and as an assent.conf. Each must be accepted or rejected with
-// a Failure, in bounded memory. Accepted settings must keep their meaning when they are recorded.
+// a Failure, in bounded memory. Accepted settings must keep their meaning when they are exported.
 #include <cstddef>
 #include <cstdint>
 
@@ -7,7 +7,6 @@
 #include "base/failure.h"
 #include "settings/syntax.h"
 #include "settings/config.h"
-#include "settings/keys.h"
 #include "fuzz/heap_bound.h"
 
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
@@ -15,21 +14,20 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
     const std::string text(reinterpret_cast<const char*>(data), size);
     const fuzz::HeapBound bound((64u << 10) + 512 * size);
     try {
-        const DaemonConfig config = parse_config(section_of(parse_corosync_conf(text), "assent"));
-        ASSENT_ASSERT(!config.groups.empty() && config.port != 0 &&
-                      config.master_timeout_ms > config.lease_ms);
+        parse_corosync_conf(text);
     } catch (const Failure& failure) {
         ASSENT_ASSERT(failure.exit_code() == 78 && std::string(failure.what()).size() <= 8192);
     }
     Section settings;
     try {
         settings = parse_assent_conf(text, "assent.conf");
-        parse_config(settings);
+        const DaemonConfig config = parse_config(settings);
+        ASSENT_ASSERT(!config.groups.empty() && config.port != 0 &&
+                      config.master_timeout_ms > config.lease_ms);
     } catch (const Failure& failure) {
         ASSENT_ASSERT(failure.exit_code() == 78 && std::string(failure.what()).size() <= 8192);
         return 0;
     }
-    ASSENT_ASSERT(
-        is_equivalent(settings, parse_assent_conf(format_assent_conf(settings), "record")));
+    ASSENT_ASSERT(settings == parse_assent_conf(format_assent_conf(settings), "export"));
     return 0;
 }

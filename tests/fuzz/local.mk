@@ -45,7 +45,7 @@ tests_fuzz_make_seeds_SOURCES = tests/fuzz/make_seeds.cc \
 tests_fuzz_make_seeds_CPPFLAGS = $(fuzz_cppflags)
 tests_fuzz_make_seeds_LDADD = src/net/libassent_net.a src/net/libassent_channel.la \
 	tests/support/libmemory_env.a src/ledger/libassent_ledger.a src/kv/libassent_kvrequests.a \
-	$(fuzz_libs)
+	$(settings_library) $(fuzz_libs)
 
 # The internal classes of libassent are compiled again, because the library does not export them.
 EXTRA_LIBRARIES += tests/fuzz/libassent_internal.a
@@ -85,7 +85,7 @@ tests_fuzz_fuzz_cmap_LDADD = $(src_programs_assentd_assentd_LDADD)
 tests_fuzz_fuzz_config_SOURCES = tests/fuzz/fuzz_config.cc
 tests_fuzz_fuzz_config_CPPFLAGS = $(fuzz_cppflags)
 tests_fuzz_fuzz_config_LDFLAGS = $(fuzz_ldflags)
-tests_fuzz_fuzz_config_LDADD = $(src_programs_assentd_assentd_LDADD)
+tests_fuzz_fuzz_config_LDADD = $(settings_library) $(fuzz_libs)
 
 tests_fuzz_fuzz_calls_SOURCES = tests/fuzz/fuzz_calls.cc
 tests_fuzz_fuzz_calls_CPPFLAGS = $(fuzz_cppflags)
@@ -191,8 +191,7 @@ tests_fuzz_fuzz_restore_LDADD = $(src_programs_assentctl_assentctl_LDADD) src/co
 tests_fuzz_fuzz_setup_SOURCES = tests/fuzz/fuzz_setup.cc
 tests_fuzz_fuzz_setup_CPPFLAGS = $(fuzz_cppflags)
 tests_fuzz_fuzz_setup_LDFLAGS = $(fuzz_ldflags)
-tests_fuzz_fuzz_setup_LDADD = src/programs/assentctl/libassent_setup.a \
-	$(src_programs_assentctl_assentctl_LDADD)
+tests_fuzz_fuzz_setup_LDADD = src/admin/libassent_changes.a $(host_admin_libs)
 
 tests_fuzz_fuzz_snapshot_SOURCES = tests/fuzz/fuzz_snapshot.cc
 tests_fuzz_fuzz_snapshot_CPPFLAGS = $(fuzz_cppflags)

@@ -14,10 +14,11 @@
 #include "ledger/format.h"
 #include "net/frames.h"
 #include "net/peer_connections.h"
+#include "proto/agent.pb.h"
 #include "proto/client.pb.h"
 #include "proto/kv.pb.h"
 #include "proto/peer.pb.h"
-#include "proto/setup.pb.h"
+#include "settings/document.h"
 #include "support/sample_machine.h"
 #include "wire/arbiter_codec.h"
 #include "wire/entry_codec.h"
@@ -302,18 +303,16 @@ void ctl_seeds(Seeds& seeds) {
 }
 
 constexpr const char* kConf =
-    "totem {\n    version: 2\n}\nassent {\n    groups: kv orders\n    port: 5500\n    listen: "
-    "10.0.0.1\n"
-    "    max_write_bytes: 1M\n    ack_transport: cpg\n    tls: off\n    # a comment\n    orders "
-    "{\n     "
-    "   user: shop\n"
-    "        priority: 10\n    }\n}\n";
+    "assent {\n groups: kv orders\n port: 5500\n listen: 10.0.0.1\n max_write_bytes: 1M\n"
+    " tls: off\n # a comment\n orders {\n  user: shop\n  priority: 10\n }\n}\n";
 
 void config_seeds(Seeds& seeds) {
     seeds["fuzz_config"] = {
         kConf, "assent {\n lease_ms: 0\n heartbeat_ms: 50\n master_timeout_ms: 1000\n}\n",
         "assent {\n client_port: 5407\n leese_ms: 1\n}\n",
-        "assent {\n groups: kv,etcd\n arbiter_1: a\n etcd {\n read: a,@b, key:c\n }\n}\n"};
+        "assent {\n groups: kv,etcd\n arbiters: a\n etcd {\n read: a,@b, key:c\n }\n}\n",
+        "assent-etcd {\n listen: [::1]:1\n trusted_networks: 10.0.0.0/8\n fence {\n 1 {\n"
+        " addresses: ::1\n agent: a\n parameters {\n action: off\n }\n }\n }\n}\n"};
     seeds["fuzz_cmap"] = {pieces({"node.0.nodeid", "1", "node.0.ring0_addr", "10.0.0.1",
                                   "node.0.name", "a", "node.1.nodeid", "2", "node.1.quorum_votes",
                                   "3", "node.1.ring1_addr", "::1", "local_node_pos", "1"}),
@@ -535,21 +534,42 @@ void arbiter_seeds(Seeds& seeds) {
                 wire::encode(wire::ArbiterResponseFrame{7, false, {}, "no room"})})};
 }
 
+// See fuzz_setup.cc for the meaning of the first byte.
 void setup_seeds(Seeds& seeds) {
-    pb::SetupReply reply;
-    pb::GroupChange& group = *reply.add_changes()->mutable_group();
-    group.set_name("jobs");
-    group.set_generation(1);
-    group.add_settings("application=attached");
-    pb::NodeChange& node = *reply.add_changes()->mutable_node();
+    const std::string key = "web:" + std::string(32, 'a');
+    const std::string conf =
+        "# Managed by assentctl.\nnodelist {\nnode {\nnodeid: 3\nring1_addr: a\n}\n}\n"
+        "quorum {\n}\n";
+    pb::SettingsFile file;
+    pb::ClusterSettings& document = *file.mutable_settings();
+    settings::set_values(document, {{"groups", "kv,jobs"}, {"arbiters", "third:5409"}});
+    settings::add_key(document, "web/2", std::string(16, 'a'), 1);
+    document.add_generations()->set_group("jobs");
+    pb::NodeIntent& node = *document.add_nodes();
     node.set_id(2);
     node.set_name("beta");
     node.add_addresses("192.0.2.2");
-    reply.add_changes()->mutable_arbiters()->add_addresses("third:5409");
-    reply.add_files()->set_contents(
-        "nodelist {\nnode {\nnodeid: 3\nring1_addr: a\n}\n}\nquorum {\n}\n");
-    seeds["fuzz_setup"] = {reply.SerializeAsString(), "join-1:" + std::string(32, 'a') + "@alpha",
-                           R"({"group":"kv","node":1,"cluster_id":"","can_write":true})"};
+    pb::AgentRequest request;
+    pb::NodeIntent& joining = *request.mutable_change()->add_intents() = node;
+    joining.set_id(4);
+    joining.set_state(pb::NodeIntent::JOINING);
+    pb::AgentReply offer;
+    offer.add_statuses(R"({"group":"kv","node":3,"cluster_id":"1","voters":[{"node":3}]})");
+    for (const auto& [path, contents] :
+         {std::pair(kCorosyncConfPath, conf), {kAssentConfPath, kConf}}) {
+        offer.add_files()->set_path(path);
+        offer.mutable_files()->rbegin()->set_contents(contents);
+    }
+    const std::string encoded = document.SerializeAsString();
+    seeds["fuzz_setup"] = {
+        '\0' + pieces({encoded, request.SerializeAsString()}) + conf,
+        '\1' + pieces({encoded}) + offer.SerializeAsString(),
+        '\5' + pieces({encoded}) + offer.SerializeAsString(),
+        '\2' + pieces({kConf, conf, key,
+                       "[assent-etcd]\nlisten = 127.0.0.1:1\n [::1]:1\n[node 1]\naddresses = ::1\n"
+                       "agent: a\nparameters =\n a=b\n"}),
+        '\3' + key + "@alpha",
+        '\3' + settings::seal_message(file)};
 }
 
 // See fuzz_machine.cc for the meaning of the byte that precedes each piece.

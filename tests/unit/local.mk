@@ -3,6 +3,7 @@ include tests/unit/base/local.mk
 include tests/unit/core/local.mk
 include tests/unit/wire/local.mk
 include tests/unit/ledger/local.mk
+include tests/unit/settings/local.mk
 include tests/unit/corosync/local.mk
 include tests/unit/net/local.mk
 include tests/unit/app/local.mk
@@ -10,6 +11,7 @@ include tests/unit/kv/local.mk
 include tests/unit/group/local.mk
 include tests/unit/assentd/local.mk
 include tests/unit/arbiterd/local.mk
+include tests/unit/admin/local.mk
 include tests/unit/assentctl/local.mk
 include tests/unit/exporter/local.mk
 include tests/unit/status/local.mk

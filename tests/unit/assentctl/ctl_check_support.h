@@ -14,8 +14,7 @@ inline Section conf(int nodes) {
                    {"totem.crypto_cipher", "aes256"},
                    {"totem.crypto_hash", "sha256"},
                    {"totem.token", "1000"},
-                   {"quorum.provider", "corosync_votequorum"},
-                   {"assent.port", "5407"}};
+                   {"quorum.provider", "corosync_votequorum"}};
     for (int i = 0; i < nodes; i++) {
         const std::string node = "nodelist.node." + std::to_string(i) + ".";
         all[node + "nodeid"] = std::to_string(i + 1);
@@ -72,8 +71,12 @@ inline TestFacts healthy_cluster(uint32_t nodes = 3) {
     return observed;
 }
 
+// Sets a key of corosync or, with the prefix "assent.", one of the cluster's settings.
 inline void set_key(Facts& observed, const std::string& key, const std::string& value) {
-    (*observed.file_conf)[key] = (*observed.running_conf)[key] = value;
+    if (key.starts_with("assent."))
+        (*observed.cluster_settings)[key.substr(key.find('.') + 1)] = value;
+    else
+        (*observed.file_conf)[key] = (*observed.running_conf)[key] = value;
 }
 
 inline Ids finding_ids(const TestFacts& facts) {

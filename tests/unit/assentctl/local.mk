@@ -8,7 +8,7 @@ EXTRA_tests_unit_assentctl_test_ctl_SOURCES = tests/unit/assentctl/test_ctl_call
 	tests/unit/assentctl/test_ctl_wait.cc tests/unit/assentctl/ctl_support.h \
 	tests/unit/assentctl/ctl_check_support.h \
 	tests/unit/assentctl/test_ctl_quorum_findings.cc \
-	tests/unit/assentctl/test_ctl_setup.cc tests/unit/assentctl/test_ctl_json.cc \
+	tests/unit/assentctl/test_ctl_json.cc \
 	tests/support/sample_machine.h \
 	tests/unit/assentctl/test_ctl_config_findings.cc \
 	tests/unit/assentctl/test_ctl_daemon_findings.cc

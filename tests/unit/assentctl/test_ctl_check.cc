@@ -1,17 +1,17 @@
 // Tests the findings about network splits, and the output and exit code of `assentctl check`.
 #include <nlohmann/json.hpp>
 
-#include "settings/syntax.h"
 #include "programs/assentctl/check/check.h"
 #include "programs/assentctl/check/split_findings.h"
 #include "programs/assentctl/table.h"
+#include "settings/document.h"
 #include "ctl_check_support.h"
 
 namespace assent::ctl {
 namespace {
 
-const Section kArbiter = {{"assent.arbiter_1", "third"}};
-const Section kLastMan = {{"assent.arbiter_1", "third"}, {"assent.arbiter_votes", "last_man"}};
+const Section kArbiter = {{"assent.arbiters", "third"}};
+const Section kLastMan = {{"assent.arbiters", "third"}, {"assent.arbiter_votes", "last_man"}};
 const Section kTwoNode = {{"quorum.two_node", "1"}};
 const Section kTieBreaker = {{"quorum.auto_tie_breaker", "1"}};
 const Section kWaitForAll = {{"quorum.wait_for_all", "1"}};
@@ -34,22 +34,28 @@ TestFacts cluster_with(uint32_t nodes, const std::vector<Section>& settings) {
         for (const auto& [key, value] : section) set_key(observed, key, value);
     }
     observed.status.arbiters.clear();
-    if (observed.file_conf->contains("assent.arbiter_1"))
+    if (observed.cluster_settings->contains("arbiters"))
         observed.status.arbiters = {make_arbiter("third")};
     return observed;
 }
 
-// Returns the facts after an operator has applied the configuration that a finding shows.
-TestFacts with_configuration(TestFacts observed, const std::string& configuration) {
-    const Section shown = parse_corosync_conf(configuration);
+// Returns the facts after an operator has applied a finding's configuration and run its commands.
+TestFacts with_remedy(TestFacts observed, const Finding& finding) {
+    const Section shown = parse_corosync_conf(finding.configuration);
     for (Section* keys : {&*observed.file_conf, &*observed.running_conf}) {
         if (shown.contains("quorum.provider"))
             std::erase_if(*keys,
                           [](const auto& entry) { return entry.first.starts_with("quorum."); });
     }
-    for (const auto& [key, value] : shown)
-        set_key(observed, key, value == "ARBITER_HOST" ? "third" : value);
-    if (shown.contains("assent.arbiter_1")) observed.status.arbiters = {make_arbiter("third")};
+    for (const auto& [key, value] : shown) set_key(observed, key, value);
+    if (finding.configuration.find("assentctl arbiter add") != std::string::npos) {
+        set_key(observed, "assent.arbiters", "third");
+        observed.status.arbiters = {make_arbiter("third")};
+    }
+    const auto words = split_list(finding.remedy + " " + finding.configuration, " .=\n");
+    for (size_t i = 0; i + 3 < words.size(); ++i)
+        if (words[i] == "config" && words[i + 1] == "set")
+            set_key(observed, "assent." + words[i + 2], words[i + 3]);
     return observed;
 }
 
@@ -61,12 +67,10 @@ TEST(SplitFindings, ConfigurationGivesTheDeviceOnlyTheVotesOfTheArbiters) {
               std::string::npos);
 }
 
-TEST(SplitFindings, RemedyTakesAssentConfAndCrmshIntoAccount) {
+TEST(SplitFindings, RemedyTakesCrmshIntoAccount) {
     TestFacts observed = cluster_with(2, {{{"quorum.two_node", "1"}}});
-    observed.assent_conf = {{"groups", "kv"}};
     observed.tools.has_crmsh = true;
     const Finding finding = find_problems(observed)[0];
-    EXPECT_NE(finding.remedy.find("systemctl reload assentd"), std::string::npos);
     EXPECT_NE(finding.configuration.find("two_node: 0\n    two_node: 0\n"), std::string::npos);
 }
 
@@ -83,8 +87,7 @@ void expect_outage(const char* id, const std::vector<SplitCase>& cases) {
         ASSERT_EQ(finding_ids(observed), Ids{id});
         const Finding finding = find_problems(observed)[0];
         EXPECT_EQ(finding.severity, Severity::outage);
-        EXPECT_EQ(finding_ids(with_configuration(observed, finding.configuration)), Ids())
-            << finding.configuration;
+        EXPECT_EQ(finding_ids(with_remedy(observed, finding)), Ids()) << finding.configuration;
     }
 }
 
@@ -171,8 +174,7 @@ TEST(SplitFindings, EveryPrintedConfigurationIsFreeOfOutages) {
                     const TestFacts before = cluster_with(nodes, {quorum, arbiters, votes});
                     for (const Finding& finding : find_problems(before)) {
                         if (finding.configuration.empty()) continue;
-                        for (const Finding& left :
-                             find_problems(with_configuration(before, finding.configuration)))
+                        for (const Finding& left : find_problems(with_remedy(before, finding)))
                             EXPECT_EQ(left.severity, Severity::advice)
                                 << finding.cause << "\n"
                                 << finding.configuration << left.cause;
@@ -292,7 +294,7 @@ struct Check : ::testing::Test {
         EXPECT_EQ(parse_command_line(get_command_table(), options, arguments).error, "");
         return render(run_check(context.session, std::move(facts)), context);
     }
-    void queue_healthy_replies() {
+    void queue_healthy_replies(const Section& values = {}) {
         daemon.handlers.push_back([](const pb::Request& request) {
             EXPECT_TRUE(request.has_status());
             pb::Reply reply;
@@ -308,6 +310,10 @@ struct Check : ::testing::Test {
             reply.set_result(hosts.SerializeAsString());
             return reply;
         });
+        pb::LocalSettings local;
+        local.set_has_secrets(true);
+        settings::set_values(*local.mutable_settings(), values);
+        daemon.queue_reply(pb::DONE, "", 0, local.SerializeAsString());
     }
 };
 
@@ -347,7 +353,7 @@ TEST_F(Check, SortsBySeverityAndIgnoresAdviceInExitCode) {
 TEST_F(Check, PrintsSafeConfigurationBelowFinding) {
     Facts observed = cluster_with(2, {kTwoNode, kArbiter});
     observed.hosts.clear();
-    queue_healthy_replies();
+    queue_healthy_replies(*observed.cluster_settings);
     const Printout output = run({"check"}, observed);
     EXPECT_EQ(output.code, ExitCode::error);
     EXPECT_TRUE(output.out.starts_with("outage: two-tie-breakers: ")) << output.out;

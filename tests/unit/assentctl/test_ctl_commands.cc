@@ -72,21 +72,6 @@ TEST_F(CtlCommands, DryRunDoesNotAcceptLoss) {
     EXPECT_FALSE(daemon.requests[0].accept_loss().is_confirmed());
 }
 
-// The request names the old cluster, so that a delayed duplicate cannot replace the new cluster.
-TEST_F(CtlCommands, RecoverNamesClusterToReplace) {
-    daemon.handlers.push_back([](const pb::Request& request) {
-        EXPECT_TRUE(request.has_status());
-        pb::Reply reply;
-        reply.set_json(R"({"cluster_id": "12ab"})");
-        return reply;
-    });
-    daemon.queue_reply(pb::NEEDS_FORCE, "the plan");
-    daemon.queue_reply(pb::DONE, "the cluster continues");
-    EXPECT_EQ(run({"repair", "recover", "--yes"}).code, ExitCode::done);
-    EXPECT_EQ(daemon.requests.back().recover().cluster_id(), "12ab");
-    EXPECT_TRUE(daemon.requests.back().recover().force());
-}
-
 TEST_F(CtlCommands, OncePerSelectsOneCallerForEachInterval) {
     std::optional<std::string> stored;
     const auto send = [&stored](pb::Request request) {

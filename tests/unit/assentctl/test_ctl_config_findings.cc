@@ -68,7 +68,7 @@ TEST(Findings, ReplacingNameWithItsAddressIsNotAnAddressChange) {
 
 TEST(Findings, ReportsArbiterAtResolvedAddressOfNode) {
     TestFacts observed = with_named_node();
-    set_key(observed, "assent.arbiter_1", "10.0.0.3");
+    set_key(observed, "assent.arbiters", "10.0.0.3");
     EXPECT_EQ(finding_ids(observed), Ids{"arbiter-on-node"});
 }
 
@@ -91,54 +91,74 @@ TEST(Findings, ReportsFileThatDiffersFromRunningConfiguration) {
     (*observed.file_conf)["quorum.wait_for_all"] = "1";
     EXPECT_EQ(finding_ids(observed), Ids{"not-reloaded"});
     observed = healthy_cluster();
-    (*observed.running_conf)["assent.lease_msec"] = "1";
-    EXPECT_EQ(finding_ids(observed), Ids{"stale-cmap-keys"});
-    // assentd reports the same problem, which must not add a second finding.
-    observed.status.config_problem = "there is no key assent.lease_msec";
-    EXPECT_EQ(finding_ids(observed), Ids{"stale-cmap-keys"});
-    observed = healthy_cluster();
-    // assentd reads this key from corosync, which has not reloaded the file.
     (*observed.file_conf)["assent.client_port"] = "5408";
-    EXPECT_EQ(finding_ids(observed), Ids{"not-reloaded"});
-    observed = healthy_cluster();
-    // The key is misspelled, so advising a reload would be wrong.
-    (*observed.file_conf)["assent.heartbeat"] = "100";
-    EXPECT_EQ(finding_ids(observed), Ids{"conf-broken"});
+    EXPECT_EQ(finding_ids(observed), Ids{"obsolete-section"});
     observed = healthy_cluster();
     observed.file_conf.reset();
     observed.file_error = "corosync.conf, line 3: neither a key nor a section";
     EXPECT_EQ(finding_ids(observed), Ids{"conf-broken"});
 }
 
-TEST(Findings, UsesTheSettingsOfAssentConf) {
+TEST(Findings, ReportsInvalidAndIgnoredKeysInAssentConf) {
     TestFacts observed = healthy_cluster();
-    observed.assent_conf = {{"port", "5407"}};
+    set_key(observed, "assent.groups", "kv,jobs");
+    observed.assent_conf = {{"port", "5500"}, {"groups", "kv jobs"}, {"lease_ms", "300"}};
     EXPECT_EQ(finding_ids(observed), Ids());
-    observed.assent_conf["port"] = "5500";
-    EXPECT_EQ(finding_ids(observed), Ids{"assent-conf-broken"});
-    observed.file_conf->erase("assent.port");
-    EXPECT_EQ(finding_ids(observed), Ids()) << "keys that only cmap has are ignored";
-    observed.assent_conf["arbiter_1"] = "10.0.0.2";
-    EXPECT_EQ(finding_ids(observed), Ids{"arbiter-on-node"});
+    observed.assent_conf["arbiters"] = "10.0.0.2";
+    EXPECT_EQ(finding_ids(observed), Ids{"settings-ignored"});
     observed.assent_conf["port"] = "none";
     EXPECT_EQ(finding_ids(observed), Ids{"assent-conf-broken"});
 }
 
-TEST(Findings, ReportsLostSectionInsteadOfStaleKeys) {
-    TestFacts observed = healthy_cluster();
-    observed.file_conf->erase("assent.port");
-    (*observed.running_conf)["assent.groups"] = "kv,jobs";
-    EXPECT_EQ(finding_ids(observed), Ids{"settings-lost"});
+constexpr int64_t kDayMs = 86'400'000, kNowMs = 20'000 * kDayMs;
+
+TEST(Findings, ReportsWhatTheAgentsObserve) {
+    const auto inspect = [](void (*change)(pb::HostState&)) {
+        TestFacts observed = healthy_cluster();
+        observed.now_ms = kNowMs;
+        for (pb::Host& host : observed.hosts) {
+            pb::HostState state;
+            state.mutable_inspection()->set_authkey_digest(7);
+            state.mutable_inspection()->add_certificates()->set_expires_ms(kNowMs + 31 * kDayMs);
+            if (host.node() == 3) change(state);
+            host.set_state(state.SerializeAsString());
+        }
+        std::string text;
+        for (const Finding& finding : find_problems(observed)) {
+            EXPECT_NE((finding.consequence + finding.cause).find("node 3"), std::string::npos);
+            text += finding.id + " " + severity_name(finding.severity);
+        }
+        return text;
+    };
+    using State = pb::HostState;
+    const std::pair<const char*, void (*)(State&)> cases[] = {
+        {"", [](State&) {}},
+        {"agent-stopped outage", [](State& s) { s.clear_inspection(); }},
+        {"agent-failing outage", [](State& s) { s.mutable_inspection()->set_agent_error("x"); }},
+        {"authkeys-differ outage", [](State& s) { s.mutable_inspection()->set_authkey_digest(8); }},
+        {"link-down outage", [](State& s) { s.mutable_inspection()->add_dead_links(); }},
+        {"unit-disabled advice", [](State& s) { s.mutable_inspection()->add_disabled_units("x"); }},
+        {"certificate-expires advice",
+         [](State& s) { s.mutable_inspection()->add_certificates()->set_expires_ms(kNowMs + 1); }},
+        {"certificate-expires outage",
+         [](State& s) { s.mutable_inspection()->add_certificates()->set_expires_ms(kNowMs); }}};
+    for (const auto& [expected, change] : cases) EXPECT_EQ(inspect(change), expected);
 }
 
-TEST(Findings, ReportsSettingsThatOtherToolsCannotParse) {
+TEST(Findings, ReportsGroupThatNoNodeHasSavedForAWeek) {
     TestFacts observed = healthy_cluster();
-    set_key(observed, "assent.groups", "kv my-jobs");
-    EXPECT_EQ(finding_ids(observed), Ids{"conf-not-portable"});
-    (*observed.file_conf)["assent.groups"] = "kv,my-jobs";
-    EXPECT_EQ(finding_ids(observed), Ids()) << "other separators need no reload";
-    set_key(observed, "assent.my-jobs.priority", "1");
-    EXPECT_EQ(finding_ids(observed), Ids{"conf-not-portable"});
+    observed.now_ms = kNowMs;
+    observed.status.group = "kv";
+    for (status::Member& voter : observed.status.voters) voter.votes = 1;
+    EXPECT_EQ(finding_ids(observed), Ids()) << "the group is not bootstrapped";
+    observed.status.cluster_id = "12ab";
+    observed.status.last_backup_ms = kNowMs - 8 * kDayMs;
+    EXPECT_EQ(finding_ids(observed), Ids{"no-backup"});
+    status::Status other = observed.status;
+    other.last_backup_ms = kNowMs - 6 * kDayMs;
+    observed.hosts[1].add_groups()->set_group("kv");
+    observed.hosts[1].mutable_groups(0)->set_status(to_json(other));
+    EXPECT_EQ(finding_ids(observed), Ids());
 }
 
 TEST(Findings, ReportsSettingsThatDaemonCouldNotApply) {

@@ -75,11 +75,10 @@ TEST(Findings, ReportsMissingAndUnreachableArbiters) {
 
 TEST(Findings, ReportsArbitersOnClusterNodes) {
     TestFacts observed = healthy_cluster();
-    set_key(observed, "assent.arbiter_1", "10.0.0.2:5409");
+    set_key(observed, "assent.arbiters", "10.0.0.2:5409");
     EXPECT_EQ(finding_ids(observed), Ids{"arbiter-on-node"});
     EXPECT_NE(find_problems(observed)[0].consequence.find("node 2"), std::string::npos);
-    set_key(observed, "assent.arbiter_2", "10.0.0.20");
-    set_key(observed, "assent.arbiter_3", "third");
+    set_key(observed, "assent.arbiters", "10.0.0.2:5409,10.0.0.20,third");
     EXPECT_EQ(finding_ids(observed), Ids()) << "the other two are enough";
 }
 

@@ -3,8 +3,8 @@ tests_unit_assentd_test_daemon_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS) \
 	$(QB_CFLAGS)
 nodist_tests_unit_assentd_test_daemon_SOURCES = tests/unit/assentd/test_daemon.parts.cc
 EXTRA_tests_unit_assentd_test_daemon_SOURCES = tests/unit/assentd/test_host_reports.cc \
-	tests/unit/assentd/test_lease_page.cc tests/unit/assentd/test_lost_settings.cc \
-	tests/unit/assentd/test_permissions.cc
+	tests/unit/assentd/test_lease_page.cc tests/unit/assentd/test_stored_settings.cc \
+	tests/unit/assentd/test_permissions.cc tests/support/temporary_directory.h
 tests_unit_assentd_test_daemon_LDADD = $(src_programs_assentd_assentd_LDADD) $(GTEST_LIBS)
 
 check_PROGRAMS += tests/unit/assentd/test_group

@@ -4,7 +4,6 @@
 #include <cstdio>
 #include <fstream>
 
-#include "base/crc32c.h"
 #include "programs/assentd/host_reports.h"
 
 namespace assent {
@@ -24,7 +23,7 @@ struct HostsTest : ::testing::Test {
         const std::string next = conf + ".next";
         std::ofstream(next) << text;
         std::rename(next.c_str(), conf.c_str());
-        hosts.refresh();
+        hosts.refresh({}, {});
     }
     pb::Host own() const { return hosts.current_reports().hosts(0); }
     ~HostsTest() override {
@@ -44,48 +43,31 @@ TEST_F(HostsTest, DigestsIgnoreFormattingAndPerNodeKeys) {
     EXPECT_NE(own().config_digests(2), before.config_digests(2));
     write_conf("totem {\n");
     EXPECT_EQ(own().config_digests_size(), 0);
-    const auto assent = [this](const std::string& lines) {
-        write_conf("assent {\n" + lines + "}\n");
+}
+
+TEST_F(HostsTest, DigestOfAssentConfCoversOnlyTheKeysThatMustBeEqual) {
+    write_conf("totem {\n token: 1000\n}\n");
+    const uint32_t without_file = own().config_digests(3);
+    const auto digest_of = [this](const std::string& lines) {
+        std::ofstream(assent_conf) << "assent {\n" + lines + "}\n";
+        hosts.refresh({}, {});
         return own().config_digests(3);
     };
-    EXPECT_EQ(assent("listen: 10.0.0.1\nlease_ms: 200\nkv {\npriority: 10\n}\n"),
-              assent("listen: 10.0.0.2\nlease_ms: 200\n"))
-        << "per-node keys may differ between nodes";
-    EXPECT_NE(assent("lease_ms: 200\n"), assent("lease_ms: 300\n"));
+    EXPECT_EQ(digest_of("listen: 10.0.0.1\nport: 5407\nlease_ms: 200\n"), without_file);
+    EXPECT_NE(digest_of("port: 5500\n"), without_file);
+    EXPECT_NE(digest_of("tls: off\n"), without_file);
 }
 
-TEST_F(HostsTest, ListSeparatorsDoNotChangeTheDigest) {
-    const auto digest_of = [this](const std::string& groups, const std::string& readers) {
-        write_conf("assent {\ngroups: " + groups + "\nkv {\nread: " + readers + "\n}\n}\n");
-        return own().config_digests(3);
-    };
-    const uint32_t sent_by_0_9_0 = crc32c(std::string_view("groups:kv etcd\nkv.read:a b\n"));
-    EXPECT_EQ(digest_of("kv,etcd", "a,b"), sent_by_0_9_0);
-    EXPECT_EQ(digest_of("kv,  etcd", "a b"), sent_by_0_9_0);
-    EXPECT_NE(digest_of("etcd,kv", "a,b"), sent_by_0_9_0)
-        << "the first group is the default quorum_group";
-}
-
-TEST_F(HostsTest, DigestIsTheSameForEitherFile) {
-    write_conf("totem {\n}\nassent {\ngroups: kv etcd\n}\n");
-    const uint32_t in_corosync_conf = own().config_digests(3);
-    write_conf("totem {\n}\n");
-    EXPECT_NE(own().config_digests(3), in_corosync_conf);
-    std::ofstream(assent_conf) << "assent {\ngroups: kv,etcd\nlisten: 10.0.0.1\n}\n";
-    hosts.refresh();
-    EXPECT_EQ(own().config_digests(3), in_corosync_conf);
-}
-
-TEST_F(HostsTest, SendsReportToNewConnectionsAndAfterFileChange) {
+TEST_F(HostsTest, SendsReportToNewConnectionsAndAtEachRefresh) {
     hosts.on_connections({NodeId(2)});
     hosts.on_connections({NodeId(2), NodeId(3)});
     ASSERT_EQ(sent.size(), 2u);
     EXPECT_EQ(sent[1].first, 3u);
-    write_conf("totem {\n}\n");
+    write_conf("totem {\n token: 1000\n}\n");
     ASSERT_EQ(sent.size(), 4u);
     EXPECT_EQ(sent[3].second.config_digests_size(), 4);
-    hosts.refresh();
-    EXPECT_EQ(sent.size(), 4u);
+    hosts.refresh({}, {});
+    EXPECT_EQ(sent.size(), 6u);
 }
 
 TEST_F(HostsTest, ListsOnlyConnectedHosts) {

@@ -31,13 +31,12 @@ GroupPermissions resolve_permissions(const GroupConfig& group) {
 
 constexpr uid_t kUnlistedUid = 54'321;
 
-TEST(GroupPermissions, ByDefaultRootIsAdminAndRemoteClientsCanWrite) {
+TEST(GroupPermissions, ByDefaultRootIsAdminAndRemoteClientsHaveNoPermission) {
     const GroupPermissions permissions = resolve_permissions({});
     EXPECT_EQ(permissions.permission_of(local_session(0)), Permission::admin);
     EXPECT_EQ(permissions.permission_of(local_session(kUnlistedUid)), Permission::none);
-    EXPECT_EQ(permissions.permission_of(remote_session("web")), Permission::write);
-    EXPECT_EQ(permissions.permission_of(remote_session("")), Permission::write)
-        << "client_keys: off";
+    EXPECT_EQ(permissions.permission_of(remote_session("web")), Permission::none);
+    EXPECT_EQ(permissions.permission_of(remote_session("")), Permission::none) << "client_tls: off";
     EXPECT_FALSE(permissions.has_additional_local_users());
 }
 
@@ -82,7 +81,7 @@ TEST(GroupPermissions, ApplicationUserCanWrite) {
     const GroupPermissions permissions = resolve_permissions(group_config);
     EXPECT_EQ(permissions.permission_of(local_session(::getpwnam("nobody")->pw_uid)),
               Permission::write);
-    EXPECT_EQ(permissions.permission_of(remote_session("web")), Permission::write);
+    EXPECT_EQ(permissions.permission_of(remote_session("web")), Permission::none);
     EXPECT_TRUE(permissions.has_additional_local_users())
         << "the application's user must be able to open the socket";
 }
@@ -107,11 +106,7 @@ TEST(GroupPermissions, FollowsChangedSettings) {
     EXPECT_EQ(before.highest_permission_of(local_session(kUnlistedUid)), Permission::read);
     EXPECT_TRUE(before.has_additional_local_users());
     now[0].read = now[0].write = {"*"};
-    now[0].priority = 7;
-    EXPECT_TRUE(update_permission_settings(groups, now));
-    EXPECT_FALSE(update_permission_settings(groups, now));
-    EXPECT_EQ(groups[1].priority, 0u) << "a changed priority requires a restart";
-    const Permissions after(groups, warnings);
+    const Permissions after(now, warnings);
     EXPECT_EQ(after.permission_of(local_session(kUnlistedUid), "one"), Permission::none);
     EXPECT_EQ(after.permission_of(local_session(kUnlistedUid), "two"), Permission::write);
     EXPECT_TRUE(before.is_reduced_by(after, local_session(kUnlistedUid)))
@@ -132,6 +127,31 @@ TEST(GroupPermissions, NewGroupAdmitsOnlyAdministratorsAndRemovalClosesNoOtherSe
         EXPECT_EQ(changed.permission_of(local_session(0), group), Permission::admin);
     }
     EXPECT_FALSE(changed.is_reduced_by(original, local_session(0)));
+}
+
+TEST(GroupPermissions, KeyHasOnlyItsOwnRightsAndOnlyAdministratorsReadTheSettings) {
+    using enum Permission;
+    std::vector<std::string> warnings;
+    const Permissions permissions(list_grants(parse_config({{"groups", "kv,etcd"},
+                                                            {"admins", "key:ops"},
+                                                            {"kv.read", "key:web"},
+                                                            {"kv.admin", "key:owner"}})),
+                                  warnings);
+    const struct {
+        const char* identity;
+        Permission kv, etcd, settings;
+    } cases[] = {{"web", read, none, status},    {"web/2", read, none, status},
+                 {"web2", none, none, none},     {"owner", admin, none, status},
+                 {"ops/7", admin, admin, admin}, {"", none, none, none}};
+    for (const auto& item : cases) {
+        SCOPED_TRACE(item.identity);
+        const net::SessionInfo session = remote_session(item.identity);
+        EXPECT_EQ(permissions.permission_of(session, "kv"), item.kv);
+        EXPECT_EQ(permissions.permission_of(session, "etcd"), item.etcd);
+        EXPECT_EQ(permissions.permission_of(session, kSettingsGroup), item.settings);
+    }
+    EXPECT_EQ(permissions.permission_of(local_session(kUnlistedUid), kSettingsGroup), none);
+    EXPECT_EQ(permissions.permission_of(local_session(0), kSettingsGroup), admin);
 }
 
 TEST(GroupPermissions, MapsRequestsToRequiredPermissions) {

@@ -1,7 +1,4 @@
-check_PROGRAMS += tests/unit/corosync/test_config tests/unit/corosync/test_corosync
-tests_unit_corosync_test_config_SOURCES = tests/unit/corosync/test_config.cc \
-	src/programs/assentd/conf_check.cc
-tests_unit_corosync_test_config_LDADD = $(tests_unit_corosync_test_corosync_LDADD)
+check_PROGRAMS += tests/unit/corosync/test_corosync
 tests_unit_corosync_test_corosync_SOURCES = tests/unit/corosync/test_corosync.cc
 tests_unit_corosync_test_corosync_LDADD = src/corosync/libassent_corosync.a \
 	src/corosync/libassent_cmap.a $(settings_library) src/base/libassent_base.a $(proto_libs) \

@@ -37,8 +37,8 @@ tests_unit_etcd_test_etcd_watch_LDADD = src/etcd/api/libetcd_api.a src/etcd/stor
 	$(etcd_base_libs) $(GTEST_LIBS)
 
 check_PROGRAMS += tests/unit/etcd/test_etcd_program
-tests_unit_etcd_test_etcd_program_CPPFLAGS = $(etcd_cppflags) \
-	-DETCD_SAMPLE_CONFIG='"$(abs_top_srcdir)/init/assent-etcd.conf"'
+tests_unit_etcd_test_etcd_program_CPPFLAGS = $(etcd_cppflags)
 tests_unit_etcd_test_etcd_program_SOURCES = tests/unit/etcd/test_etcd_program.cc
 tests_unit_etcd_test_etcd_program_LDADD = src/programs/etcd/libetcd_program.a \
-	src/base/libassent_base.a $(PUGIXML_LIBS) $(QB_LIBS) $(GTEST_LIBS)
+	$(settings_library) src/base/libassent_base.a $(proto_libs) \
+	$(PUGIXML_LIBS) $(QB_LIBS) $(GTEST_LIBS)

@@ -8,6 +8,7 @@
 #include <fstream>
 #include <sstream>
 
+#include "../../support/temporary_directory.h"
 #include "programs/etcd/client_urls.h"
 #include "programs/etcd/config.h"
 #include "programs/etcd/host_checks.h"
@@ -20,24 +21,13 @@ using Strings = std::vector<std::string>;
 
 constexpr int64_t kLongTimeoutUs = 60'000'000;
 
-class TemporaryDirectory {
-  public:
-    TemporaryDirectory() : path_(testing::TempDir() + "assent-etcd-XXXXXX") {
-        if (!::mkdtemp(path_.data())) throw std::runtime_error("cannot create " + path_);
-    }
-    ~TemporaryDirectory() { fs::remove_all(path_); }
+using test::TemporaryDirectory;
 
-    const std::string& path() const { return path_; }
-
-    void write(const std::string& name, const std::string& text) const {
-        const fs::path file = fs::path(path_) / name;
-        fs::create_directories(file.parent_path());
-        std::ofstream(file) << text;
-    }
-
-  private:
-    std::string path_;
-};
+// `lines` are the contents of the section assent-etcd.
+Config parse_lines(const std::string& lines) {
+    return check_settings(parse_assent_conf("assent-etcd {\n" + lines + "\n}\n", "a.conf"),
+                          "a.conf");
+}
 
 Strings to_strings(const std::vector<Endpoint>& endpoints) {
     Strings result;
@@ -69,101 +59,56 @@ Fd bind_free_port() {
     return socket;
 }
 
-TEST(EtcdConfig, ShippedFileShowsTheDefaults) {
-    std::ifstream file(ETCD_SAMPLE_CONFIG);
-    std::string text;
-    for (std::string line; std::getline(file, line);) {
-        const bool is_prose = line.starts_with("# ") && !line.starts_with("#  ");
-        if (line.starts_with('#') && !is_prose) line.erase(0, 1);
-        text += (line.starts_with("agent =") ? "agent = true" : line) + "\n";
-    }
-    const Config config = parse_config(text);
-    const Config defaults;
-    EXPECT_EQ(config.group, defaults.group);
-    EXPECT_EQ(to_strings(config.listen), to_strings(defaults.listen));
-    EXPECT_EQ(config.local_users, defaults.local_users);
-    EXPECT_TRUE(config.tls_listen.empty());
+TEST(EtcdConfig, DefaultsSuitPatroniOnThisHost) {
+    const Config config = parse_lines("");
+    EXPECT_EQ(config.group, "etcd");
+    EXPECT_EQ(config.directory, "/var/lib/assent-etcd/db");
+    EXPECT_EQ(to_strings(config.listen), Strings{"127.0.0.1:2379"});
+    EXPECT_EQ(config.local_users, (Strings{"root", "postgres"}));
+    EXPECT_EQ(config.max_request_bytes, 1536 << 10);
+    EXPECT_TRUE(config.tls_listen.empty() && config.fences.empty());
+}
+
+TEST(EtcdConfig, ConvertsListsSizesAndFences) {
+    const Config config = parse_lines(
+        "local_users: root 4711, postgres\nlisten: 127.0.0.1:1,[::1]:2\nquota_bytes: 8G\n"
+        "fence {\n2 {\naddresses: 192.0.2.1\nagent: true\nparameters {\npassword: a=b:{#\n}\n}\n}");
+    EXPECT_EQ(config.local_users, (Strings{"root", "4711", "postgres"}));
+    EXPECT_EQ(to_strings(config.listen), (Strings{"127.0.0.1:1", "[::1]:2"}));
+    EXPECT_EQ(config.quota_bytes, int64_t{8} << 30);
     ASSERT_EQ(config.fences.size(), 1u);
+    EXPECT_EQ(config.fences[0].node, 2u);
     EXPECT_EQ(to_strings(config.fences[0].endpoints), Strings{"192.0.2.1:5407"});
-    EXPECT_EQ(config.fences[0].parameters, (decltype(FenceConfig::parameters){
-                                               {"ip", "198.51.100.1"},
-                                               {"username", "fence"},
-                                               {"password", "secret"},
-                                               {"action", "reboot"},
-                                           }));
-}
-
-TEST(EtcdConfig, ListsAcceptCommasAndWhitespace) {
-    for (const std::string list :
-         {"root,4711,postgres", "root 4711 postgres", "root, 4711,\n  postgres"}) {
-        const Config config =
-            parse_config("[assent-etcd]\nlocal_users = " + list + "\nlisten = 127.0.0.1:1,[::1]:2");
-        EXPECT_EQ(config.local_users, (Strings{"root", "4711", "postgres"}));
-        EXPECT_EQ(to_strings(config.listen), (Strings{"127.0.0.1:1", "[::1]:2"}));
-    }
-}
-
-TEST(EtcdConfig, AcceptsTheSyntaxOfConfigparser) {
-    const Config config = parse_config(
-        "; comment\r\n[assent-etcd]\r\nGROUP: a#b\r\n[node 2]\naddresses = ::1\nagent = true\n"
-        "parameters = password=a=b:c\n  # comment\n\n  action = off\n");
-    EXPECT_EQ(config.group, "a#b");
-    EXPECT_EQ(config.fences.at(0).node, 2u);
-    EXPECT_EQ(config.fences.at(0).parameters,
-              (decltype(FenceConfig::parameters){{"password", "a=b:c"}, {"action", "off"}}));
-}
-
-TEST(EtcdConfig, DirectoryHasADefault) {
-    EXPECT_EQ(parse_config("").directory, "/var/lib/assent-etcd/db");
-    EXPECT_EQ(parse_config("[assent-etcd]\ndirectory = /c").directory, "/c");
-}
-
-TEST(EtcdConfig, ObsoleteStoreKeyIsRefused) {
-    EXPECT_THROW(parse_config("[assent-etcd]\nstore = /a/b.sqlite"), Failure);
-}
-
-TEST(EtcdConfig, QuotaAcceptsUnits) {
-    EXPECT_EQ(parse_config("[assent-etcd]\nquota_bytes = 1000").quota_bytes, 1000);
-    EXPECT_EQ(parse_config("[assent-etcd]\nquota_bytes = 8G").quota_bytes, int64_t{8} << 30);
+    EXPECT_EQ(config.fences[0].parameters,
+              (decltype(FenceConfig::parameters){{"action", "reboot"}, {"password", "a=b:{#"}}));
 }
 
 TEST(EtcdConfig, ErrorsNameTheProblem) {
-    const TemporaryDirectory directory;
-    const std::string scsi_agent = directory.path() + "/fence_scsi";
-    fs::create_symlink("/bin/sh", scsi_agent);
-    const std::string main = "[assent-etcd]\n";
-    const std::string node = "[node 1]\naddresses = 192.0.2.1\n";
+    const std::string node = "fence.1.addresses: 192.0.2.1\n", agent = node + "fence.1.agent: ";
     const std::pair<std::string, std::string> cases[] = {
-        {"group = a", "line 1: expected a section"},
-        {"[alpha]", "no section [alpha]"},
-        {"[node 0]", "no section [node 0]"},
-        {main + main, "line 2: [assent-etcd] is repeated"},
-        {main + "group = a\ngroup = b", "line 3: the key group is repeated"},
-        {main + "lisen = x", "no key lisen"},
-        {main + "listen = 0.0.0.0:2379", "loopback"},
-        {main + "tls_listen = 127.0.0.1:2379", "occurs twice"},
-        {main + "listen = localhost:2379", "not an IP address"},
-        {main + "listen = 127.0.0.1:65536", "not an IP address and a port"},
-        {main + "listen =", "neither listen nor tls_listen"},
-        {main + "tls_listen = 0.0.0.0:2379", "tls_certificate"},
-        {main + "users = /etc/assent-etcd/users", "etcdctl user add"},
-        {main + "trusted_networks = 192.0.2.0/33", "not a network"},
-        {main + "max_request_bytes = 1G", "from 1K to 32M"},
-        {main + "tls_client_names = *", "needs tls_client_ca"},
-        {main + "timeout_ms = 0", "from 1 to 65535"},
-        {main + "timeout_ms = 5s", "from 1 to 65535"},
-        {main + "quota_bytes = 9999999999999G", "positive number"},
-        {main + "other_daemons = 192.0.2.1:5408", "other_daemons_key"},
+        {"lisen: x", "did you mean assent-etcd.listen?"},
+        {"listen: 0.0.0.0:2379", "loopback"},
+        {"tls_listen: 127.0.0.1:2379", "occurs twice"},
+        {"listen: localhost:2379", "an IP address and a port"},
+        {"listen: 127.0.0.1:65536", "an IP address and a port"},
+        {"listen:", "neither listen nor tls_listen"},
+        {"tls_listen: 0.0.0.0:2379", "tls_certificate"},
+        {"trusted_networks: 192.0.2.0/33", "a network"},
+        {"max_request_bytes: 1G", "from 1024 to 33554432"},
+        {"tls_listen: 0.0.0.0:1\ntls_client_names: *", "needs tls_client_ca"},
+        {"timeout_ms: 5s", "from 1 to 65535"},
+        {"quota_bytes: 9999999999999G", "a number from 1"},
+        {"other_daemons: 192.0.2.1:5408", "other_daemons_key"},
+        {"fence.0.agent: true", "must be a node ID"},
         {node, "either agent or pacemaker"},
-        {node + "agent = true\npacemaker = alpha", "either agent or pacemaker"},
-        {node + "agent = /nowhere", "no program"},
-        {node + "agent = true\nparameters = action=status", "reboot or off"},
-        {node + "agent = true\nparameters = method=cycle", "before the power is off"},
-        {node + "agent = " + scsi_agent, "does not switch a host off"},
+        {agent + "true\nfence.1.pacemaker: alpha", "either agent or pacemaker"},
+        {agent + "/nowhere", "no program"},
+        {agent + "true\nfence.1.parameters.action: status", "reboot or off"},
+        {agent + "true\nfence.1.parameters.method: Cycle", "before the power is off"},
+        {agent + "/usr/sbin/fence_scsi", "does not switch a host off"},
     };
     for (const auto& entry : cases)
-        EXPECT_TRUE(contains(config_error([&] { parse_config(entry.first); }), entry.second));
-    EXPECT_TRUE(contains(config_error([] { read_config("/nowhere"); }), "/nowhere: No such file"));
+        EXPECT_TRUE(contains(config_error([&] { parse_lines(entry.first); }), entry.second));
 }
 
 TEST(EtcdConfig, NetworkContainsOnlyItsOwnAddresses) {
@@ -178,25 +123,15 @@ TEST(EtcdClientUrls, EachNodeFindsItsOwnInASharedConfiguration) {
     cluster.node = 2;
     cluster.members = {{1, "alpha", "192.0.2.1"}, {2, "beta", "2001:db8::2"}};
     const auto choose = [&cluster](const std::string& lines) {
-        return choose_client_urls(parse_config("[assent-etcd]\ntls_certificate = c\ntls_key = k\n" +
-                                               lines),
+        return choose_client_urls(parse_lines("tls_certificate: /c\ntls_key: /k\n" + lines),
                                   cluster);
     };
     EXPECT_EQ(choose(""), Strings{});
-    EXPECT_EQ(choose("tls_listen = [::]:7"), Strings{"https://[2001:db8::2]:7"});
-    EXPECT_EQ(choose("tls_listen = 198.51.100.2:7"), Strings{"https://198.51.100.2:7"});
-    EXPECT_EQ(choose("tls_urls = https://beta.example:7 https://alpha:7"),
+    EXPECT_EQ(choose("tls_listen: [::]:7"), Strings{"https://[2001:db8::2]:7"});
+    EXPECT_EQ(choose("tls_listen: 198.51.100.2:7"), Strings{"https://198.51.100.2:7"});
+    EXPECT_EQ(choose("tls_urls: https://beta.example:7 https://alpha:7"),
               Strings{"https://beta.example:7"});
-    EXPECT_EQ(choose("tls_urls = https://one:7 https://two:7"), Strings{"https://two:7"});
-}
-
-TEST(EtcdConfig, ErrorsDoNotQuoteAMalformedLine) {
-    const std::string node = "[node 1]\naddresses = 192.0.2.1\nagent = true\n";
-    for (const char* line : {"hunter2", "parameters = hunter2"}) {
-        const std::string error = config_error([&] { parse_config(node + line); });
-        EXPECT_TRUE(contains(error, "=")) << "the error must show the expected form";
-        EXPECT_FALSE(contains(error, "hunter2"));
-    }
+    EXPECT_EQ(choose("tls_urls: https://one:7 https://two:7"), Strings{"https://two:7"});
 }
 
 TEST(EtcdListeners, UsesAnInheritedSocketOnlyForAConfiguredEndpoint) {

@@ -105,7 +105,7 @@ class EchoServer {
         };
         handlers.on_closed = [](net::SessionId) {};
         server = std::make_unique<net::ClientServer>(loop, options, handlers);
-        server->require_keys(keys_);
+        if (!keys_.empty()) server->set_keys(*net::read_keys(keys_));
         EXPECT_TRUE(server->listen({*net::Address::parse("127.0.0.1", 0)}));
         port_ = server->tcp_port();
         loop.on_batch_end([&] { server->flush(); });

@@ -1,3 +1,4 @@
+// Tests the syntax, the table of keys and the document of the settings.
 #include <gtest/gtest.h>
 #include <syslog.h>
 
@@ -5,10 +6,9 @@
 #include <string>
 
 #include "base/failure.h"
-#include "settings/syntax.h"
-#include "settings/keys.h"
 #include "settings/config.h"
-#include "programs/assentd/conf_check.h"
+#include "settings/document.h"
+#include "settings/keys.h"
 
 namespace assent {
 namespace {
@@ -55,7 +55,7 @@ TEST(DaemonConfig, EmptySectionGivesOneGroupWithDefaults) {
     EXPECT_EQ(config.groups[0].application, ApplicationKind::kv);
     EXPECT_EQ(config.port, 5407);
     EXPECT_EQ(config.client_port, 0);
-    EXPECT_EQ(config.client_keys, "/etc/assent/clients.keys");
+    EXPECT_TRUE(config.client_tls);
     EXPECT_TRUE(config.tls);
     EXPECT_EQ(config.tls_keys, "");
     EXPECT_EQ(config.lease_ms, 300);
@@ -64,9 +64,7 @@ TEST(DaemonConfig, EmptySectionGivesOneGroupWithDefaults) {
     EXPECT_EQ(config.request_timeout_ms, 5000);
     EXPECT_EQ(config.max_write_bytes, 1u << 20);
     EXPECT_EQ(config.ledger_segment_bytes, 64u << 20);
-    EXPECT_EQ(config.ack_transport, AckTransport::automatic);
     EXPECT_EQ(config.replication, ReplicationMode::automatic);
-    EXPECT_TRUE(config.warnings.empty());
 }
 
 TEST(DaemonConfig, AttachedApplicationsHaveAHigherDefaultWriteLimit) {
@@ -90,12 +88,11 @@ TEST(DaemonConfig, ParsesAllKeys) {
                                               {"ledger_segment_bytes", "16M"},
                                               {"ledger_retain_bytes", "32M"},
                                               {"ledger_quota_bytes", "1G"},
-                                              {"client_keys", "off"},
+                                              {"client_tls", "off"},
                                               {"tls", "/etc/assent/links.keys"},
                                               {"kv.read", "alice  @staff key:web"},
                                               {"kv.write", "*"},
                                               {"jobs-2.admin", "key:ops"},
-                                              {"ack_transport", "cpg"},
                                               {"replication", "cpg"},
                                               {"kv.priority", "3"},
                                               {"jobs-2.application", "kv"},
@@ -109,7 +106,7 @@ TEST(DaemonConfig, ParsesAllKeys) {
     EXPECT_EQ(config.log_level, LOG_DEBUG);
     EXPECT_EQ(config.listen, "fd00::7");
     EXPECT_EQ(config.client_port, 6001);
-    EXPECT_EQ(config.client_keys, "");
+    EXPECT_FALSE(config.client_tls);
     EXPECT_TRUE(config.tls);
     EXPECT_EQ(config.tls_keys, "/etc/assent/links.keys");
     EXPECT_EQ(config.groups[0].read, (std::vector<std::string>{"alice", "@staff", "key:web"}));
@@ -123,7 +120,6 @@ TEST(DaemonConfig, ParsesAllKeys) {
     EXPECT_EQ(config.ledger_segment_bytes, 16u << 20);
     EXPECT_EQ(config.ledger_retain_bytes, 32u << 20);
     EXPECT_EQ(config.ledger_quota_bytes, 1u << 30);
-    EXPECT_EQ(config.ack_transport, AckTransport::cpg);
     EXPECT_EQ(config.replication, ReplicationMode::cpg);
 }
 
@@ -131,24 +127,14 @@ TEST(DaemonConfig, StartupWaitIsNumberOrForever) {
     EXPECT_EQ(parse_config({}).startup_wait_ms, 30'000);
     EXPECT_EQ(parse_config({{"startup_wait_ms", "0"}}).startup_wait_ms, 0);
     EXPECT_EQ(parse_config({{"startup_wait_ms", "forever"}}).startup_wait_ms, std::nullopt);
-    EXPECT_TRUE(contains_text(config_error({{"startup_wait_ms", "never"}}), "forever or"));
-}
-
-TEST(DaemonConfig, RenamedKeyErrorNamesSuccessor) {
-    EXPECT_TRUE(contains_text(config_error({{"ack_path", "cpg"}}), "with ack_transport"));
-    EXPECT_TRUE(
-        contains_text(config_error({{"shrink_after_ms", "1"}}), "with remove_voter_after_ms"));
+    EXPECT_TRUE(contains_text(config_error({{"startup_wait_ms", "never"}}), "or forever"));
 }
 
 TEST(DaemonConfig, UnknownKeyErrorSuggestsNearestKey) {
-    EXPECT_TRUE(
-        contains_text(config_error({{"prot", "1"}}), "\"assent.prot\"; did you mean port?"));
-    EXPECT_TRUE(contains_text(config_error({{"kv.aplication", "kv"}}),
-                              "\"assent.kv.aplication\"; did you mean application?"));
-    EXPECT_TRUE(contains_text(config_error({{"ack_timeout", "1"}}), "\"assent.ack_timeout\""));
-    EXPECT_FALSE(contains_text(config_error({{"something_else", "1"}}), "did you mean"));
-    EXPECT_TRUE(
-        contains_text(config_error({{"side_channel.port", "1"}}), "\"assent.side_channel.port\""));
+    EXPECT_TRUE(contains_text(config_error({{"prot", "1"}}), "\"prot\"; did you mean port?"));
+    EXPECT_TRUE(contains_text(config_error({{"kv.aplication", "kv"}}), "mean kv.application?"));
+    EXPECT_TRUE(contains_text(config_error({{"arbiter_1", "a"}}), "did you mean arbiters?"));
+    EXPECT_TRUE(config_error({{"something_else", "1"}}).ends_with("\"something_else\""));
 }
 
 TEST(DaemonConfig, InvalidValueErrorNamesKeyAndRange) {
@@ -175,7 +161,6 @@ TEST(DaemonConfig, InvalidValueErrorNamesKeyAndRange) {
         {"ledger_quota_bytes", "1M"},
         {"listen", "ring0"},
         {"listen", ""},
-        {"ack_transport", "tcp"},
         {"replication", "tcp"},
         {"groups", ""},
         {"groups", "kv kv"},
@@ -184,43 +169,42 @@ TEST(DaemonConfig, InvalidValueErrorNamesKeyAndRange) {
         {"groups", "version"},
         {"groups", "1kv"},
         {"kv.priority", "1001"},
-        {"kv.user", "a b"},
-        {"kv.read", ""},
-        {"kv.write", ","},
         {"kv.write", "alice,key:"},
         {"groups", "kv,kv"},
         {"groups", ","},
+        {"groups", "_settings"},
+        {"groups", "assent-etcd"},
+        {"admins", "key:web/2"},
+        {"kv.user", "a\n}"},
         {"kv.admin", "key:"},
-        {"client_keys", "keys"},
+        {"initial_keys", "keys"},
     };
     for (const auto& [key, value] : bad)
-        EXPECT_TRUE(contains_text(config_error({{key, value}}), std::string("assent.") + key + ":"))
+        EXPECT_TRUE(contains_text(config_error({{key, value}}), key + std::string(": invalid")))
             << key << "=" << value;
     EXPECT_TRUE(contains_text(config_error({{"port", "70000"}}), "a number from 1 to 65535"));
-    EXPECT_TRUE(contains_text(config_error({{"port", "5407 # the port"}}),
-                              "a comment must be on a line of its own"));
+    EXPECT_TRUE(
+        contains_text(config_error({{"port", "5407 # the port"}}), "a comment needs its own line"));
     EXPECT_TRUE(
         contains_text(config_error({{"groups", "a b c d e f g h i j k l m n o p q"}}), "1 to 16"));
-    EXPECT_TRUE(
-        contains_text(config_error({{"groups", "port"}}), "reserved for a configuration key"));
+    EXPECT_TRUE(contains_text(config_error({{"groups", "port"}}), "is not reserved"));
 }
 
 TEST(DaemonConfig, InvalidChoiceErrorListsValidValues) {
     EXPECT_TRUE(contains_text(config_error({{"kv.application", "atached"}}), "kv or attached"));
-    EXPECT_TRUE(contains_text(config_error({{"tls", "psk"}}), "on, off or an absolute path"));
+    EXPECT_TRUE(contains_text(config_error({{"tls", "psk"}}), "an absolute path, or on or off"));
 }
 
 TEST(DaemonConfig, RejectsContradictoryValues) {
     EXPECT_TRUE(contains_text(config_error({{"lease_ms", "1000"}}),
-                              "must be greater than assent.lease_ms (1000)"));
-    EXPECT_TRUE(
-        contains_text(config_error({{"lease_ms", "150"}}), "at least twice assent.heartbeat_ms"));
+                              "must be greater than lease_ms (1000)"));
+    EXPECT_TRUE(contains_text(config_error({{"lease_ms", "150"}}), "at least twice heartbeat_ms"));
     EXPECT_EQ(config_error({{"lease_ms", "0"}}), "");
     EXPECT_TRUE(contains_text(config_error({{"heartbeat_ms", "600"}, {"lease_ms", "0"}}),
-                              "assent.master_timeout_ms (1000)"));
-    EXPECT_TRUE(contains_text(config_error({{"client_port", "5407"}}), "must be different"));
+                              "master_timeout_ms (1000)"));
+    EXPECT_TRUE(contains_text(config_error({{"client_port", "5407"}}), "must differ"));
     EXPECT_TRUE(contains_text(config_error({{"ledger_segment_bytes", "1M"}}),
-                              "at least twice assent.max_write_bytes"));
+                              "at least twice max_write_bytes"));
     EXPECT_TRUE(contains_text(config_error({{"ledger_quota_bytes", "703M"}}),
                               "at least 738197504 (ledger_retain_bytes plus six segments"));
 }
@@ -229,7 +213,7 @@ TEST(DaemonConfig, RejectsContradictoryValues) {
 TEST(DaemonConfig, LimitsQuotaToMaximumNumberOfOpenSegments) {
     EXPECT_EQ(config_error({{"ledger_quota_bytes", "512G"}}), "");
     EXPECT_TRUE(contains_text(config_error({{"ledger_quota_bytes", "513G"}}),
-                              "raise assent.ledger_segment_bytes"));
+                              "raise ledger_segment_bytes"));
     EXPECT_TRUE(contains_text(config_error({{"ledger_quota_bytes", "512G"}, {"groups", "a b"}}),
                               "at most 274877906944"));
     EXPECT_EQ(config_error({{"ledger_quota_bytes", "8192G"}, {"ledger_segment_bytes", "1G"}}), "");
@@ -244,20 +228,45 @@ TEST(DaemonConfig, LimitsQuotaToMaximumNumberOfOpenSegments) {
 
 TEST(DaemonConfig, ReportsSeveralProblemsUpToALimit) {
     const std::string text = config_error({{"port", "x"}, {"lease_ms", "y"}, {"kv.z", "1"}});
-    EXPECT_TRUE(contains_text(text, "assent.port"));
-    EXPECT_TRUE(contains_text(text, "assent.lease_ms"));
-    EXPECT_TRUE(contains_text(text, "assent.kv.z"));
+    EXPECT_TRUE(contains_text(text, "port"));
+    EXPECT_TRUE(contains_text(text, "lease_ms"));
+    EXPECT_TRUE(contains_text(text, "kv.z"));
     Section many;
     for (int i = 0; i < 1000; ++i) many["x" + std::to_string(i)] = std::string(10'000, 'y');
     EXPECT_LT(config_error(many).size(), 4096u);
 }
 
-TEST(DaemonConfig, WarnsAboutSectionOfUnlistedGroup) {
-    const DaemonConfig config =
-        parse_config({{"groups", "kv"}, {"jobs.application", "attached"}, {"jobs.user", "x"}});
-    ASSERT_EQ(config.warnings.size(), 1u);
-    EXPECT_TRUE(contains_text(config.warnings[0], "'jobs' is not in assent.groups"));
-    EXPECT_EQ(config.groups.size(), 1u);
+TEST(DaemonConfig, RejectsSettingsOfUnlistedGroupUnlessTheyBelongToTheNode) {
+    EXPECT_TRUE(contains_text(config_error({{"jobs.user", "x"}}), "jobs is not in groups"));
+    EXPECT_EQ(config_error({{"jobs.priority", "1"}}), "");
+}
+
+TEST(SettingsTable, EachKeyFindsItsRowAndAcceptsItsDefault) {
+    for (const settings::Setting& setting : settings::list_settings()) {
+        std::string key(setting.name);
+        std::ranges::replace(key, '*', 'x');
+        EXPECT_EQ(settings::find_setting(key), &setting) << key;
+        if (setting.default_value.empty()) continue;
+        EXPECT_EQ(settings::explain_invalid_setting(key, std::string(setting.default_value)), "");
+    }
+    EXPECT_FALSE(settings::find_setting("assent-etcd.fence." + std::string(300, '1') + ".port"))
+        << "the key would be too long for assent.conf";
+}
+
+TEST(SettingsTable, SelectsByScopeAndTypeAndHidesSecrets) {
+    const std::string secret = "assent-etcd.fence.1.parameters.password";
+    const Section host{{"kv.priority", "1"}, {"tls", "on"}, {"assent-etcd.tls_key", "/k"}},
+        cluster{{"kv.read", "a"}, {secret, "hunter2"}};
+    Section all{{"pasword", "hunter2"}};
+    for (const Section& part : {host, cluster}) all.insert(part.begin(), part.end());
+    EXPECT_EQ(settings::select_host_settings(all), host);
+    EXPECT_EQ(settings::select_cluster_settings(all), cluster);
+    EXPECT_EQ(settings::list_files(all, settings::Type::key_file), std::vector<std::string>{"/k"});
+    for (const std::string& text :
+         {format_assent_conf(settings::hide_secrets(all)), config_error(all),
+          config_error({{secret, " hunter2"}}),
+          failure_message([] { parse_assent_conf("hunter2", "a.conf"); })})
+        EXPECT_FALSE(text.empty() || contains_text(text, "hunter2")) << text;
 }
 
 TEST(ConfFileParser, UsesSameKeyNamesAsCmap) {
@@ -306,29 +315,6 @@ TEST(ConfFileParser, ReportsSyntaxErrorsWithLineNumber) {
     }
 }
 
-// corosync accepts all of these inputs, so assentd would silently use its defaults.
-TEST(ConfFileParser, RejectsMisspelledOrMisplacedAssentSection) {
-    const std::pair<std::string, const char*> bad[] = {
-        {"Assent {\n}\n", "line 1: unknown section \"Assent\""},
-        {"totem {\n}\nasent {\n}\n", "line 3: unknown section \"asent\""},
-        {"totem {\n assent {\n  port: 1\n }\n}\n",
-         "line 2: the \"assent\" section is inside \"totem\""},
-        {"logging {\n logger_subsys {\n  ASSENT {\n  }\n }\n}\n",
-         "line 3: the \"ASSENT\" section is inside"},
-    };
-    for (const auto& [text, expected] : bad) {
-        const std::string error_message =
-            failure_message([&, t = text] { parse_corosync_conf(t); });
-        EXPECT_TRUE(contains_text(error_message, expected)) << error_message;
-    }
-    // A group may be named "assent", and corosync's own sections are not mistaken for typos.
-    EXPECT_EQ(parse_corosync_conf("assent {\n assent {\n  priority: 1\n }\n}\n").size(), 1u);
-    for (const char* known : {"totem", "nodelist", "quorum", "logging", "system", "resources",
-                              "uidgid", "nozzle", "event"})
-        EXPECT_EQ(failure_message([&] { parse_corosync_conf(std::string(known) + " {\n}\n"); }), "")
-            << known;
-}
-
 TEST(ConfFileParser, LimitsNestingDepthAndLengths) {
     std::string deep;
     for (int i = 0; i < 100'000; ++i) deep += "a {\n";
@@ -342,7 +328,7 @@ TEST(ConfFileParser, LimitsNestingDepthAndLengths) {
                       "larger than"));
 }
 
-TEST(AssentConf, RejectsAnythingButTheSectionAssent) {
+TEST(AssentConf, RejectsOtherSectionsAndRepeatedKeys) {
     const auto error = [](const std::string& text) {
         return failure_message([&] { parse_assent_conf(text, "a.conf"); });
     };
@@ -351,8 +337,7 @@ TEST(AssentConf, RejectsAnythingButTheSectionAssent) {
     EXPECT_TRUE(
         contains_text(error("quorum {\ntwo_node: 1\n}\n"), "\"quorum.two_node\" is outside"));
     EXPECT_TRUE(contains_text(error("assent {\nport: 1\n"), "a.conf, line 2"));
-    EXPECT_TRUE(contains_text(error(std::string(1, '\0')), "null byte"));
-    EXPECT_TRUE(contains_text(error(std::string(kMaxAssentConfBytes + 1, '\n')), "larger than"));
+    EXPECT_TRUE(contains_text(error("assent {\nport: 1\nport: 2\n}"), "port is repeated"));
 }
 
 TEST(AssentConf, OnlyAMissingFileCountsAsEmpty) {
@@ -362,98 +347,89 @@ TEST(AssentConf, OnlyAMissingFileCountsAsEmpty) {
             << path;
 }
 
-TEST(AssentConf, IsFormattedWithCommasAndNestedSections) {
-    EXPECT_EQ(format_assent_conf(
-                  {{"groups", "kv  jobs"}, {"kv.read", "a, b"}, {"kv.user", "c"}, {"port", "1"}}),
-              "assent {\n    groups: kv,jobs\n    port: 1\n    kv {\n        read: a,b\n        "
-              "user: c\n    }\n}\n");
-}
-
-TEST(AssentConf, ConflictsWithCorosyncConfOnlyIfTheSettingsDiffer) {
-    const Section settings = {{"groups", "kv,jobs"}, {"max_write_bytes", "2M"}};
-    const auto error = [&](const Section& other) {
-        return failure_message([&] { require_no_conflict(settings, "a.conf", other); });
-    };
-    EXPECT_EQ(error({}), "");
-    EXPECT_EQ(error({{"groups", "kv jobs"}, {"max_write_bytes", "2048k"}, {"arbiter_1", "off"}}),
-              "");
-    EXPECT_TRUE(contains_text(error({{"groups", "kv jobs"}, {"port", "1"}}),
-                              "differ in max_write_bytes, port."));
-}
-
-TEST(ConfCheck, StaleKeyWarningIncludesRemovalCommand) {
-    const Section file = {{"groups", "jobs"}, {"port", "1"}};
-    Section running = file;
-    EXPECT_TRUE(check_stale_keys(file, running).empty());
-    EXPECT_FALSE(has_unloaded_changes(file, running));
-    running["lease_ms"] = "500";
-    running["port"] = "2";
-    const Section before = running;
-    const std::vector<std::string> stale = check_stale_keys(file, running);
-    ASSERT_EQ(stale.size(), 1u);
-    EXPECT_TRUE(contains_text(stale[0], "corosync-cmapctl -d assent.lease_ms")) << stale[0];
-    EXPECT_EQ(running, before) << "other nodes may be using the stale key";
-    EXPECT_TRUE(has_unloaded_changes(file, running));
-    EXPECT_TRUE(has_unloaded_changes(file, {}));
-}
-
-TEST(ConfCheck, IgnoresStaleKeyThatWouldPreventStartup) {
-    const Section file = {{"groups", "jobs"}};
-    Section running = {{"groups", "jobs"},
-                       {"lease_msec", "500"},
-                       {"lease_ms", "5 s"},
-                       {"jobs.priority", "high"}};
-    const Section before = running;
-    const std::vector<std::string> stale = check_stale_keys(file, running);
-    ASSERT_EQ(stale.size(), 3u);
-    for (const std::string& s : stale)
-        EXPECT_TRUE(contains_text(s, "assentd ignores the key")) << s;
-    EXPECT_EQ(running, file);
-    for (int i = 0; i < 100; ++i) running["x" + std::to_string(i)] = "y";
-    EXPECT_EQ(check_stale_keys(file, running).size(), 8u);
-    EXPECT_EQ(running, file);
-    // The stale key is valid by itself, but conflicts with the other keys.
-    const Section moved = {{"arbiter_1", "b"}, {"arbiter_2", "c"}};
-    running = {{"arbiter_1", "b"}, {"arbiter_2", "c"}, {"arbiter_3", "c"}};
-    check_stale_keys(moved, running);
-    EXPECT_EQ(running, moved);
-    // The stale keys are valid only in combination.
-    running = {{"groups", "jobs"},
-               {"lease_ms", "2000"},
-               {"master_timeout_ms", "5000"},
-               {"typo", "1"}};
-    check_stale_keys(file, running);
-    EXPECT_EQ(running,
-              (Section{{"groups", "jobs"}, {"lease_ms", "2000"}, {"master_timeout_ms", "5000"}}));
-}
-
-TEST(ConfCheck, WarnsAboutUnknownApplicationUser) {
-    EXPECT_TRUE(describe_unknown_users(parse_config({{"kv.user", "root"}}).groups).empty());
-    const std::vector<std::string> unknown =
-        describe_unknown_users(parse_config({{"kv.user", "no-such-user-here"}}).groups);
-    ASSERT_EQ(unknown.size(), 1u);
-    EXPECT_TRUE(contains_text(unknown[0], "user no-such-user-here does not exist")) << unknown[0];
+TEST(AssentConf, FormattingKeepsEveryValue) {
+    EXPECT_EQ(format_assent_conf({{"groups", "kv,jobs"}, {"kv.read", "a"}, {"port", "1"}}),
+              "assent {\n    groups: kv,jobs\n    port: 1\n    kv {\n        read: a\n    }\n}\n");
+    const Section values{{"assent.read", std::string(600, 'x')},
+                         {"assent-etcd.listen", ""},
+                         {"assent-etcd.fence.1.parameters.password", "# a: {"},
+                         {"assent-etcd.fence.2.agent", "}"},
+                         {"assent-gateway.listen", "::"}};
+    EXPECT_EQ(parse_assent_conf(format_assent_conf(values), "a.conf"), values);
 }
 
 TEST(Config, ParsesAndValidatesArbiters) {
-    const DaemonConfig config = parse_config({{"arbiter_1", "one.example"},
-                                              {"arbiter_2", "10.0.0.2:99"},
-                                              {"arbiter_3", "[fd00::3]"},
-                                              {"arbiter_votes", "last_man"}});
+    const DaemonConfig config = parse_config(
+        {{"arbiters", "one.example,10.0.0.2:99 [fd00::3]"}, {"arbiter_votes", "last_man"}});
     EXPECT_EQ(config.arbiters,
               (std::vector<std::string>{"one.example", "10.0.0.2:99", "[fd00::3]"}));
     EXPECT_TRUE(config.last_man_standing);
     EXPECT_EQ(config.quorum_group, "kv");
-    EXPECT_TRUE(config.warnings.empty());
-    EXPECT_EQ(parse_config({{"arbiter_1", "a"}, {"arbiter_2", "off"}}).arbiters,
-              std::vector<std::string>{"a"});
-    EXPECT_EQ(parse_config({{"arbiter_1", "a"}, {"arbiter_2", "b"}}).warnings.size(), 1u);
     for (const char* bad :
-         {"", "a b", "a:0", "a:70000", "a:b", "fd00::3", "[fd00::3", "[x]:1", "a,b"})
-        EXPECT_THROW(parse_config({{"arbiter_1", bad}}), Failure) << bad;
-    EXPECT_THROW(parse_config({{"arbiter_1", "a"}, {"arbiter_2", "a"}}), Failure);
-    EXPECT_THROW(parse_config({{"arbiter_votes", "2"}}), Failure);
-    EXPECT_THROW(parse_config({{"quorum_group", "jobs"}}), Failure);
+         {"a:0", "a:70000", "a:b", "fd00::3", "[fd00::3", "[x]:1", "a,a", "a,b,c,d,e,f"})
+        EXPECT_NE(config_error({{"arbiters", bad}}), "") << bad;
+    EXPECT_NE(config_error({{"arbiter_votes", "2"}}), "");
+    EXPECT_NE(config_error({{"quorum_group", "jobs"}}), "");
+}
+
+pb::ClusterSettings make_document() {
+    pb::ClusterSettings document;
+    document.set_version(10);
+    settings::set_values(document, {{"groups", "kv jobs"}, {"kv.read", "key:web"}});
+    settings::add_key(document, "web/2", std::string(16, '\n'), 1);
+    document.add_nodes()->set_id(2);
+    document.mutable_nodes(0)->add_addresses("192.0.2.2");
+    return document;
+}
+
+TEST(SettingsDocument, RejectsWhatCouldDamageANodeOrItsFiles) {
+    using Document = pb::ClusterSettings;
+    settings::validate_document(make_document());
+    void (*const changes[])(
+        Document&) = {[](Document& d) {
+                          settings::set_values(d, {{"port", "1"}});
+                      },
+                      [](Document& d) {
+                          settings::set_values(d, {{"later", "1"}});
+                      },
+                      [](Document& d) {
+                          settings::set_values(d, {{"groups", ""}});
+                      },
+                      [](Document& d) { *d.add_values() = d.values(0); },
+                      [](Document& d) { *d.add_keys() = d.keys(0); },
+                      [](Document& d) { d.mutable_keys(0)->set_name("*"); },
+                      [](Document& d) { d.mutable_keys(0)->set_name("a,root"); },
+                      [](Document& d) { d.mutable_keys(0)->set_secret("short"); },
+                      [](Document& d) { settings::add_key(d, "team/web", d.keys(0).secret(), 0); },
+                      [](Document& d) { d.add_generations()->set_group("../etc"); },
+                      [](Document& d) { d.mutable_nodes(0)->set_id(0); },
+                      [](Document& d) { d.mutable_nodes(0)->clear_addresses(); },
+                      [](Document& d) { d.mutable_nodes(0)->set_name("two\nlines"); },
+                      [](Document& d) { d.mutable_nodes(0)->add_addresses("a{"); },
+                      [](Document& d) {
+                          d.add_new_groups(std::string(settings::kMaxDocumentBytes, 'a'));
+                      }};
+    for (const auto& change : changes) {
+        Document document = make_document();
+        EXPECT_NE(failure_message([&] { change(document), settings::validate_document(document); }),
+                  "")
+            << "change " << &change - changes;
+    }
+}
+
+TEST(SealedFile, DetectsEveryFlippedBitAndEveryTruncation) {
+    const std::string sealed = settings::seal_message(make_document());
+    pb::ClusterSettings read;
+    ASSERT_TRUE(settings::unseal_message(sealed, read));
+    EXPECT_EQ(read.SerializeAsString(), make_document().SerializeAsString());
+    for (size_t bit = 0; bit < 8 * sealed.size(); ++bit) {
+        std::string damaged = sealed;
+        damaged[bit / 8] = char(damaged[bit / 8] ^ (1 << bit % 8));
+        EXPECT_FALSE(settings::unseal_message(damaged, read)) << bit;
+        EXPECT_FALSE(settings::unseal_message(sealed.substr(0, bit / 8), read)) << bit;
+    }
+    EXPECT_FALSE(*settings::read_sealed_file("/no/such/file", read));
+    EXPECT_FALSE(settings::read_sealed_file("/", read));
 }
 
 }  // namespace

@@ -1,0 +1,144 @@
+// Tests the plans that change the cluster's settings, groups, arbiters and keys.
+#include "admin/client_keys.h"
+#include "admin/settings_change.h"
+#include "admin_support.h"
+
+namespace assent::admin {
+namespace {
+
+std::string refuse_values(const ClusterFacts& facts, const Section& values) {
+    return list_refusals(plan_settings_change(facts, values));
+}
+
+TEST(SettingsChange, IsIdempotentAndPrintsNoSecret) {
+    const Section values{{"kv.read", "a, b"},
+                         {"assent-etcd.fence.1.addresses", "::1"},
+                         {"assent-etcd.fence.1.agent", "true"},
+                         {"assent-etcd.fence.1.parameters.password", "hunter2"}};
+    ClusterFacts facts = make_cluster(3);
+    const SettingsPlan plan = plan_settings_change(facts, values);
+    ASSERT_EQ(plan.steps.size(), 1u);
+    EXPECT_EQ(plan.steps[0].find("hunter2"), std::string::npos);
+    EXPECT_EQ(plan.advice, "\nRestart assent-etcd on each node, one node at a time.");
+    EXPECT_TRUE(plan.refusals.empty() && plan.consequences.empty());
+    facts.document = plan.document;
+    EXPECT_TRUE(plan_settings_change(facts, values).steps.empty());
+    EXPECT_EQ(plan_settings_change(facts, {{"kv.read", "a"}}).consequences,
+              Names{"b will lose the access that kv.read grants."});
+}
+
+TEST(SettingsChange, RefusesValuesThatTheClusterCannotUse) {
+    const ClusterFacts pair = make_cluster(2, {{"arbiters", "third"}, {"groups", "kv,jobs"}});
+    EXPECT_EQ(refuse_values(make_cluster(3), {{"port", "7"}}), "host-setting");
+    EXPECT_EQ(refuse_values(make_cluster(3), {{"kv.application", "attached"}}), "group-exists");
+    EXPECT_EQ(refuse_values(pair, {{"arbiters", "third"}, {"groups", "jobs"}}), "quorum-group");
+    EXPECT_EQ(refuse_values(without_node(make_cluster(3), 3), {{"groups", "kv,a"}}),
+              "absent-nodes");
+    EXPECT_EQ(refuse_values(without_node(make_cluster(3), 3), {{"kv.read", "a"}}), "");
+    EXPECT_EQ(refuse_values(without_node(make_cluster(2), 2), {}), "settings-quorum");
+    ClusterFacts removed = make_cluster(2);
+    settings::put_intent(removed.document, make_node(1, Intent::REMOVED));
+    EXPECT_EQ(refuse_values(removed, {}), "not-a-member");
+    EXPECT_THROW(refuse_values(pair, {{"lease_ms", "5000"}}), Failure);
+}
+
+TEST(SettingsChange, RefusesArbitersThatWouldWeakenTheCluster) {
+    const Section third{{"arbiters", "third"}};
+    ClusterFacts facts = make_cluster(2);
+    EXPECT_EQ(refuse_values(facts, third), "");
+    EXPECT_EQ(list_refusals(plan_settings_change(facts, third, {"no route"})),
+              "arbiter-unreachable");
+    for (const char* address : {"n2", "192.0.2.2:7"})
+        EXPECT_EQ(refuse_values(facts, {{"arbiters", address}}), "arbiter-on-node");
+    facts.corosync_conf += "quorum {\ntwo_node: 1\n}\n";
+    EXPECT_EQ(refuse_values(facts, third), "tie-breaker");
+
+    facts = make_cluster(2, third);
+    EXPECT_EQ(refuse_values(facts, {}), "");
+    EXPECT_FALSE(plan_settings_change(facts, {}).consequences.empty());
+    EXPECT_EQ(refuse_values(without_node(facts, 2), {}), "group-needs-arbiter");
+    facts.groups.back().arbiters[0].is_reachable = false;
+    EXPECT_EQ(refuse_values(facts, {{"arbiters", "third,fourth"}}), "arbiter-unreachable");
+    EXPECT_EQ(refuse_values(facts, {{"arbiters", "fourth"}}), "");
+}
+
+TEST(SettingsChange, EachRemovalOfAGroupStartsANewGeneration) {
+    ClusterFacts facts = make_cluster(3);
+    Section values;
+    for (const uint32_t generation : {1, 2}) {
+        add_group_values(values, "jobs", {{"jobs.read", "a"}});
+        add_group_values(values, "jobs", {{"jobs.read", "a"}});
+        EXPECT_THROW(add_group_values(values, "jobs", {{"jobs.read", "b"}}), Refused);
+        SettingsPlan plan = plan_settings_change(facts, values);
+        EXPECT_EQ(plan.kinds.back().kind, SettingsStep::bootstrap);
+        facts.document = plan.document;
+        remove_group_values(values, "jobs");
+        plan = plan_settings_change(facts, values);
+        EXPECT_EQ(plan.consequences.size(), 1u);
+        facts.document = plan.document;
+        EXPECT_EQ(settings::get_generation(facts.document, "jobs"), generation);
+        EXPECT_TRUE(facts.document.new_groups().empty());
+    }
+    EXPECT_EQ(values, (Section{{"groups", "kv"}}));
+    EXPECT_THROW(remove_group_values(values, "kv"), Failure);
+}
+
+struct ClientKeys : testing::Test {
+    using Kind = KeyChange::Kind;
+    ClusterFacts facts = make_cluster(3, {{"kv.status", "key:*"}});
+
+    // Returns the failed checks, or else makes the change and returns all identities.
+    std::string change(Kind kind, const char* name, char secret = 'a', const Names& grants = {}) {
+        const KeyPlan plan = plan_key_change(facts, {kind, name, std::string(32, secret), grants});
+        if (!plan.refusals.empty()) return list_refusals(plan);
+        facts.document = plan.document;
+        Names identities;
+        for (const auto& key : plan.document.keys())
+            identities.push_back(settings::format_identity(key));
+        return fmt::format("{}", fmt::join(identities, " "));
+    }
+    Names list_grants() const {
+        return list_key_grants(settings::get_values(facts.document), "web");
+    }
+};
+
+TEST_F(ClientKeys, PrincipalKeepsItsRightsDuringRotationsAndLosesThemWhenRevoked) {
+    EXPECT_EQ(change(Kind::add, "web", 'a', {"kv.read", "assent-gateway.keys"}), "web");
+    EXPECT_EQ(change(Kind::add, "web", 'a', {"kv.read"}), "web");
+    EXPECT_EQ(change(Kind::add, "web", 'b'), "key-exists");
+    EXPECT_EQ(change(Kind::rotate, "web", 'b'), "web web/2");
+    EXPECT_EQ(change(Kind::rotate, "web", 'b'), "web web/2");
+    EXPECT_EQ(change(Kind::rotate, "web", 'c'), "rotation-pending");
+    EXPECT_EQ(change(Kind::revoke_previous, "web"), "web/2");
+    EXPECT_EQ(change(Kind::revoke_previous, "web"), "web/2");
+    EXPECT_EQ(change(Kind::rotate, "web", 'c'), "web/2 web/3");
+    EXPECT_EQ(list_grants(), (Names{"assent-gateway.keys", "kv.read", "kv.status"}));
+    EXPECT_EQ(change(Kind::add, "batch", 'd', {"kv.read"}), "web/2 web/3 batch");
+    EXPECT_EQ(change(Kind::revoke, "web"), "batch");
+    EXPECT_EQ(settings::get_values(facts.document),
+              (Section{{"kv.read", "key:batch"}, {"kv.status", "key:*"}}));
+    for (const Kind kind : {Kind::rotate, Kind::revoke, Kind::revoke_previous})
+        EXPECT_EQ(change(kind, "web"), "no-such-key");
+}
+
+TEST_F(ClientKeys, PreviousKeyIsTheOneWithTheLowerSerial) {
+    for (const char* identity : {"web/3", "web/2"})
+        settings::add_key(facts.document, identity, std::string(32, 'a'), 0);
+    facts.hosts[2].add_key_sessions()->set_identity("web/2");
+    facts.hosts[2].mutable_key_sessions(0)->set_sessions(4);
+    EXPECT_EQ(plan_key_change(facts, {Kind::revoke_previous, "web"}).consequences,
+              Names{"4 sessions that use the key web/2 will be closed."});
+    EXPECT_EQ(change(Kind::revoke_previous, "web"), "web/3");
+}
+
+TEST_F(ClientKeys, RefusesInvalidNamesAndGrantsAndAChangeWithoutQuorum) {
+    for (const char* name : {"", "*", "web/2", "a,root", "a b"})
+        EXPECT_THROW(change(Kind::add, name), Failure) << name;
+    for (const char* grant : {"jobs.read", "kv.user", "groups"})
+        EXPECT_THROW(change(Kind::add, "web", 'a', {grant}), Failure) << grant;
+    facts.settings_error = "the settings have no quorum";
+    EXPECT_EQ(change(Kind::add, "web"), "settings-quorum");
+}
+
+}  // namespace
+}  // namespace assent::admin
