@@ -191,6 +191,7 @@ void BackupRestores::end_command(Command& command) {
 
 void BackupRestores::advance_command(Command& command) {
     if (!command.is_running()) return;
+    if (command.idle_polls) return void(--command.idle_polls);
     if (!command.session) {
         Sessions::Callbacks callbacks;
         callbacks.reply = [this, &command](const pb::Reply& reply) {
@@ -243,6 +244,8 @@ void BackupRestores::save_current_data(Command& command) {
     if (!accepts_unsaved_writes_) command.request.set_accepted_risks(0);
     command.request.set_phase(pb::RestoreRequest::SWITCH);
     command.stage = Command::Stage::retiring;
+    // A long pause lets the stop of writes expire.
+    if (world_.random().one_in(4)) command.idle_polls = world_.random().below(100);
 }
 
 void BackupRestores::send_write() {

@@ -39,6 +39,8 @@ class BackupRestores {
         // The ID of the unanswered request, or 0.
         uint64_t request_id = 0;
         std::string last_reason;
+        // The number of polls for which the process is paused.
+        uint64_t idle_polls = 0;
 
         bool is_running() const { return stage != Stage::ended && stage != Stage::done; }
     };
