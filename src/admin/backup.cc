@@ -149,7 +149,8 @@ SavedBackup save_backup(const Session& session, const BackupOptions& options,
 SavedBackup back_up(const Session& session, const BackupOptions& options) {
     TransferDeadline time_limit{session.deadline(), session.has_timeout};
     std::vector<std::string> groups = session.select_groups(time_limit.end);
-    std::erase_if(groups, std::not_fn(is_data_group));
+    // The cluster's settings are part of the manifest instead.
+    std::erase(groups, kSettingsGroup);
     if (groups.empty())
         throw Failure("no group with data is selected. A backup without -g includes the settings",
                       int(ExitCode::usage));

@@ -7,9 +7,6 @@
 
 namespace assent::admin {
 
-// Returns whether backups cover `group`. The cluster's settings are part of the manifest instead.
-inline bool is_data_group(const std::string& group) { return group != ".settings"; }
-
 status::Status read_group_status(const Session& session, const std::string& group,
                                  TimePoint deadline);
 

@@ -525,7 +525,7 @@ SetupPlan plan_join(const JoinFacts& facts, const JoinOptions& options) {
                                                             : nullptr;
             require_working_groups(cluster, leaving ? Nodelist{*leaving} : Nodelist(), !is_listed,
                                    plan);
-            if (is_listed && cluster.hosts.contains(plan.node.id()))
+            if (is_in_cluster && cluster.hosts.contains(plan.node.id()))
                 plan.consequences.emplace_back(
                     "This host is currently a running node, and will stop serving.");
             if (!host.data.empty() && !(is_resuming && has_cluster_key))

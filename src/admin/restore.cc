@@ -157,7 +157,7 @@ void Restore::collect_facts() {
     if (session_.has_group) archive_.require_group(session_.group);
     const std::vector<std::string> groups = session_.list_groups(time_limit_.end);
     for (const auto& [name, saved] : archive_.groups) {
-        if (!is_data_group(name) || (session_.has_group && name != session_.group)) continue;
+        if (name == kSettingsGroup || (session_.has_group && name != session_.group)) continue;
         RestoreTarget& target = facts_.targets.emplace_back(
             RestoreTarget{name, saved.header.index,
                           status::parse_application_kind(saved.application)});

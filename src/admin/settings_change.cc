@@ -461,6 +461,27 @@ void bootstrap_new_groups(const Session& session, bool omits_absent_nodes) {
     });
 }
 
+void bootstrap_missing_settings(const Session& session, const HostFiles& files,
+                                bool omits_absent_nodes) {
+    const uint64_t version = read_local_settings(session).settings().version();
+    if (version > 1 || !read_group_status(session, kSettingsGroup).cluster_id.empty()) return;
+    const pb::ClusterSettings saved = get_document(upgrade_host_files(files));
+    const bool takes_saved = !version && saved.version();
+    print_progress(takes_saved ? "The new cluster takes the settings and keys of the backup. Revoke "
+                                 "the keys that were revoked since then."
+                               : "The new cluster takes its settings from assent.conf.");
+    bootstrap_group(session, kSettingsGroup, omits_absent_nodes);
+    wait_until("the cluster's settings", step_timeout(session), [&session] {
+        return read_local_settings(session).is_current() ? "" : "no master has confirmed them";
+    });
+    const pb::ClusterSettings document = update_settings(session, [&](pb::ClusterSettings& next) {
+        if (!takes_saved || !next.values().empty() || !next.keys().empty()) return;
+        *next.mutable_values() = saved.values();
+        *next.mutable_keys() = saved.keys();
+    });
+    wait_for_settings(session, document.version());
+}
+
 void add_group_from_backup(const Session& session, const std::string& group,
                            const HostFiles& files) {
     Section saved = settings::get_values(get_document(upgrade_host_files(files)));

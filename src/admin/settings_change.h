@@ -56,6 +56,10 @@ Outcome change_arbiters(const Session& session, const Consent& consent, const st
 void bootstrap_group(const Session& session, const std::string& group, bool omits_absent_nodes);
 // Bootstraps the groups in ClusterSettings.new_groups.
 void bootstrap_new_groups(const Session& session, bool omits_absent_nodes);
+// Bootstraps the settings if no node has any, as after the loss of all disks. Unless assent.conf
+// provides initial settings, the new cluster takes the settings and keys in `files`.
+void bootstrap_missing_settings(const Session& session, const HostFiles& files,
+                                bool omits_absent_nodes);
 // Adds a group with the values that it has in a backup, except for its permissions, which may have
 // been revoked since. Does not bootstrap the group.
 void add_group_from_backup(const Session& session, const std::string& group,

@@ -35,8 +35,8 @@ class Site:
     def _create_server(self, host, group):
         os.mkdir(f"{host.directory}/lib/{group}")
         text = (
-            f"[assent-etcd]\ngroup = {group}\ndirectory = /var/lib/{group}/db\n"
-            f"listen = 127.0.0.1:{self.ports[group]}\n"
+            f"assent-etcd {{\ngroup: {group}\ndirectory: /var/lib/{group}/db\n"
+            f"listen: 127.0.0.1:{self.ports[group]}\n}}\n"
         )
         host.write_secret(f"{group}.conf", text.encode())
         return etcd.Server(host, ("-c", f"/etc/corosync/{group}.conf"))

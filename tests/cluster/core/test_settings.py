@@ -67,7 +67,7 @@ def test_settings_change_on_all_nodes_and_need_a_quorum():
         run_ctl(master, "config", "apply", "-", input="", code=65)
         assert "did you mean lease_ms" in run_ctl(master, "config", "set", "leas_ms=1", code=78).err
         as_nobody = ("setpriv", "--clear-groups", "--reuid=nobody", "--regid=nogroup")
-        for command in ("config export", "-g _settings debug read x", "-g _settings watch"):
+        for command in ("config export", "-g _settings debug read", "-g _settings watch"):
             argv = (*as_nobody, cluster.build.program("assentctl"), *command.split())
             assert master.run(*argv, check=False).returncode == 77, command
 

@@ -142,8 +142,13 @@ struct RestoreCommand : Command {
         options.report = [](const std::string& text) {
             fmt::print(stderr, "assentctl: {}\n", escape_text(text));
         };
+        const auto bootstrap_settings = [&] {
+            admin::bootstrap_missing_settings(context.session, archive.manifest.files,
+                                              options.consent.overrides(admin::kAbsentNodes));
+        };
         if (!archive.manifest.files.empty() && context.session.address == admin::kDefaultAddress) {
             options.add_group = [&](const std::string& group) {
+                bootstrap_settings();
                 admin::add_group_from_backup(context.session, group, archive.manifest.files);
             };
         }
@@ -156,6 +161,12 @@ struct RestoreCommand : Command {
                                            {"index", archive.require_group(name).header.index},
                                            {"reason", reply.reason()}};
             if (reply.code() != pb::DONE) output.code = to_exit_code(reply.code());
+        }
+        try {
+            if (result.is_executed && output.code == ExitCode::done) bootstrap_settings();
+        } catch (const Failure& failure) {
+            options.report(fmt::format("warning: the data was restored, but the cluster's "
+                                       "settings are not available: {}", failure.what()));
         }
         return output;
     }

@@ -137,7 +137,7 @@ std::string find_ledger_directory(const admin::Session& session) {
     for (std::filesystem::directory_iterator entry(state_directory, error), end;
          !error && entry != end; entry.increment(error)) {
         // The name of a group never contains a dot.
-        if (!entry->path().has_extension() &&
+        if (!entry->path().has_extension() && entry->path().filename() != kSettingsGroup &&
             std::filesystem::exists(entry->path() / "state-a", error))
             directories.push_back(entry->path());
     }

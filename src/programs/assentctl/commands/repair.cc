@@ -16,21 +16,6 @@ void require_unforced(const pb::Reply& reply, const admin::Check& check,
         {{check, (failed_action.empty() ? "" : failed_action + ": ") + reply.reason()}});
 }
 
-// Sends `request` once the operator has accepted `consequence`.
-Output send_if_approved(const pb::Request& request, const std::string& consequence,
-                        const admin::Consent& consent, Context& context) {
-    admin::Outcome outcome;
-    outcome.plan.consequences.push_back(consequence);
-    if ((outcome.is_executed = admin::approve_plan(outcome.plan, consent))) {
-        // The time that the operator takes to answer does not count.
-        context.session.start_time = Clock::now();
-        const pb::Reply reply = context.send(request);
-        require_done(reply);
-        outcome.summary = "done: " + reply.reason();
-    }
-    return format_outcome(outcome);
-}
-
 struct Bootstrap : Command {
     static constexpr admin::Check kNodesMissing{"nodes-missing"};
     admin::Consent consent;
@@ -85,11 +70,19 @@ struct NewHistory : Command {
         require_done(context.request_status());
         pb::Request request;
         request.mutable_new_history()->set_min_fencing_number(min_fencing_number);
-        return send_if_approved(request,
-                                "A new history keeps all data, but permanently raises the fencing "
-                                "numbers, restarts the master task of a state machine, and makes "
-                                "the clients of assent-etcd read their keys again.",
-                                consent, context);
+        admin::Outcome outcome;
+        outcome.plan.consequences.emplace_back(
+            "A new history keeps all data, but permanently raises the fencing numbers, restarts the "
+            "master task of a state machine, and makes the clients of assent-etcd read their keys "
+            "again.");
+        if ((outcome.is_executed = admin::approve_plan(outcome.plan, consent))) {
+            // The time that the operator takes to answer does not count.
+            context.session.start_time = Clock::now();
+            const pb::Reply reply = context.send(request);
+            require_done(reply);
+            outcome.summary = "done: " + reply.reason();
+        }
+        return format_outcome(outcome);
     }
 };
 
@@ -98,13 +91,32 @@ struct AcceptLoss : Command {
 
     void declare(Arguments& arguments) override { arguments.add_consent(consent); }
     Output run(Context& context) override {
+        admin::Session& session = context.session;
         pb::Request request;
         request.mutable_accept_loss();
         const pb::Reply loss = context.send(request);
-        if (loss.code() == pb::DONE) return format_outcome({{}, true, "done: " + loss.reason()});
-        if (loss.code() != pb::NEEDS_FORCE) return make_error(loss);
+        if (loss.code() != pb::DONE && loss.code() != pb::NEEDS_FORCE) return make_error(loss);
+        std::map<std::string, pb::Reply> losses{{session.group, loss}};
+        // A rollback of whole disks also affects the settings.
+        if (!session.has_group)
+            losses[kSettingsGroup] = session.send_once(kSettingsGroup, request, session.deadline());
+        admin::TypedPlan<std::string> plan;
+        for (const auto& [group, reply] : losses) {
+            if (reply.code() != pb::NEEDS_FORCE) continue;
+            plan.consequences.push_back(fmt::format("Group {}: {}", group, reply.reason()));
+            plan.add(group, "Accepting the loss in group " + group);
+        }
         request.mutable_accept_loss()->set_is_confirmed(true);
-        return send_if_approved(request, loss.reason(), consent, context);
+        std::string reason = loss.reason();
+        admin::Outcome outcome = plan.run(consent, [&](const std::string& group) {
+            // The time that the operator takes to answer does not count.
+            session.start_time = Clock::now();
+            const pb::Reply reply = session.send_once(group, request, session.deadline());
+            require_done(reply);
+            reason = reply.reason();
+        });
+        outcome.summary = "done: " + reason;
+        return format_outcome(outcome);
     }
 };
 

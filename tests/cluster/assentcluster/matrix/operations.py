@@ -322,9 +322,7 @@ def recover_survivor(deployment, host):
     deployment.wait_reported(host, "no-writes")
     deployment.wait(lambda: host.corosync_view()[1] == [host.node], "corosync to lose the nodes")
     show_plan(host)
-    lost_nodes = " ".join(str(other.node) for other in others)
-    deployment.operator.run(host, f"assentctl cluster remove --force --yes {lost_nodes}\n")
-    assert "recovered as a new cluster" in apply_plan(host)
+    assert "has been recovered" in apply_plan(host)
     deployment.find_master()
     declare_minimum_if_needed(deployment, host)
 
