@@ -11,6 +11,7 @@
 
 #include "base/clock.h"
 #include "base/directory.h"
+#include "settings/config.h"
 
 namespace assent::admin {
 

@@ -7,6 +7,7 @@
 #include <thread>
 
 #include "proto/kv.pb.h"
+#include "settings/config.h"
 
 namespace assent::admin {
 

@@ -165,9 +165,8 @@ class RuleRunner {
 
     void check_rejected_settings() {
         const std::string& problem = status_.config_problem;
-        if (problem.empty() || has_problem("stale-cmap-keys") || has_problem("conf-broken") ||
-            has_problem("two-clusters") || has_problem("assent-conf-broken") ||
-            has_problem("settings-lost"))
+        if (problem.empty() || has_problem("conf-broken") || has_problem("two-clusters") ||
+            has_problem("assent-conf-broken"))
             return;
         add({"settings-rejected", Severity::outage, "The configuration needs attention",
              "assentd is not using the settings in the configuration files", problem,

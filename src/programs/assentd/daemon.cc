@@ -318,8 +318,10 @@ void Daemon::listen_for_clients() {
 void Daemon::register_flush_hook() {
     loop_.remove_hook(flush_hook_);
     flush_hook_ = loop_.on_batch_end([this] {
-        if (HostedGroup* hosted = groups_.find(kSettingsGroup))
+        if (HostedGroup* hosted = groups_.find(kSettingsGroup)) {
             keeper_.follow(**hosted, [this] { return host_reports_->current_reports(true); });
+            if (!shutting_down_) follow_quorum_group(*hosted);
+        }
         if (peers_) peers_->sockets().flush();
         clients_.server().flush();
         if (quorum_device_.registered) update_device_vote();
@@ -331,12 +333,11 @@ void Daemon::register_flush_hook() {
 
 // Keeps both masters on one node, so that the settings do not compete with the applications for the
 // arbiters' decision after a split (rule R21).
-void Daemon::follow_quorum_group() {
+void Daemon::follow_quorum_group(HostedGroup& settings) {
     constexpr int64_t kRetryDelayUs = 10'000'000;
-    HostedGroup* settings = groups_.find(kSettingsGroup);
+    if (!settings->replica().is_master() || !keeper_.is_current()) return;
     HostedGroup* leading = groups_.find(keeper_.config().quorum_group);
-    if (!settings || !leading || !(*settings)->replica().is_master() || !keeper_.is_current())
-        return;
+    if (!leading) return;
     const NodeId target = (*leading)->replica().master();
     if (target == cluster_->local) last_move_ = {};
     if (!target || target == cluster_->local || !(*leading)->replica().has_established_master() ||
@@ -345,7 +346,8 @@ void Daemon::follow_quorum_group() {
     last_move_ = {target, raw_now_us()};
     pb::Request request;
     request.mutable_move_master()->set_node(target.value);
-    (*settings)->on_request(SettingsKeeper::kSession, std::move(request));
+    loop_.defer([] {});
+    settings->on_request(SettingsKeeper::kSession, std::move(request));
 }
 
 // Gives each group the nodes that could take over all groups (rule R21). Groups without a known
@@ -453,7 +455,6 @@ void Daemon::run_periodic_tasks() {
     if (HostedGroup* hosted = groups_.find(keeper_.config().quorum_group))
         arbiters_->set_key((*hosted)->arbiter_key());
     update_nodes_serving_all_groups();
-    if (!shutting_down_) follow_quorum_group();
     const std::string problems = report_problems();
     const pb::Hosts hosts = host_reports_->current_reports();
     const std::string ledger_damage = groups_.describe_ledger_damage();

@@ -49,7 +49,7 @@ class Daemon {
     void announce_settings_to_groups();
     void listen_for_clients();
     void register_flush_hook();
-    void follow_quorum_group();
+    void follow_quorum_group(HostedGroup& settings);
     void update_nodes_serving_all_groups();
     void update_device_vote();
     // Returns the problems of the configuration, and logs the new ones.

@@ -76,7 +76,9 @@ class Cluster:
                     node, os.path.join(self.directory, f"node{node}"), self.build, self.switches
                 )
             self.write_conf()
-            self.write_assent_conf(f"replication: {replication}\n{assent}" if replication else assent)
+            self.write_assent_conf(
+                f"replication: {replication}\n{assent}" if replication else assent
+            )
         except BaseException:
             self.close()
             raise
@@ -117,8 +119,7 @@ class Cluster:
         Keyword arguments are passed to corosync_conf().
         """
         text = corosync_conf(
-            nodes or list(self.hosts),
-            **{"token": self.token, **self.conf, **changes},
+            nodes or list(self.hosts), **{"token": self.token, **self.conf, **changes}
         )
         for host in self:
             host.write_conf(text)

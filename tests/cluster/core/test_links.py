@@ -238,7 +238,9 @@ def test_tls_hides_writes_and_mismatch_is_reported():
                 tls == "off"
             ), f"tls {tls}: {capture.found} of {capture.packets} packets"
     with Cluster(assent="port: 5407") as cluster:
-        cluster[3].write_assent_conf(cluster[3].read_assent_conf().replace("port: 5407", "tls: off"))
+        cluster[3].write_assent_conf(
+            cluster[3].read_assent_conf().replace("port: 5407", "tls: off")
+        )
         cluster.start_corosync()
         for host in cluster:
             host.daemon.start()

@@ -144,7 +144,7 @@ struct RestoreCommand : Command {
         };
         const auto bootstrap_settings = [&] {
             admin::bootstrap_missing_settings(context.session, archive.manifest.files,
-                                              options.consent.overrides(admin::kAbsentNodes));
+                                              options.consent.overrides(admin::restore_check::kAbsentNodes));
         };
         if (!archive.manifest.files.empty() && context.session.address == admin::kDefaultAddress) {
             options.add_group = [&](const std::string& group) {
