@@ -347,6 +347,10 @@ void Restore::summarize(const std::set<std::string>& earlier_copies) {
              list_risks(target, select_accepted_risks(target, options_.consent)))
             options_.report(fmt::format("{}: {}", check.name, message));
     }
+    if (options_.consent.overrides(restore_check::kAbsentNodes))
+        result_.summary +=
+            "If the absent nodes are lost and the settings lack a quorum, run 'assentctl repair "
+            "recover'.\n";
     const std::string& saved = result_.saved_path;
     if (!earlier_copies.empty()) {
         result_.summary += fmt::format(
