@@ -515,7 +515,7 @@ TEST_F(EtcdApi, EndsWaitersThatLoseTheirPermissionOrTheirDaemon) {
     const auto owner = lock(1), denied = lock(2);
     peer = make_tls_peer("apiserver");
     const auto observer = call(Method::observe, make_claim(0));
-    service->set_access_policy({});
+    service->set_access_policy({{}, {"apiserver"}, {}});
     replica.run();
     EXPECT_FALSE(denied->is_open() || replica.store().find("m/2"));
     EXPECT_TRUE(observer->is_open());
