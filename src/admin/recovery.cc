@@ -133,6 +133,8 @@ void lower_corosync_quorum(const Session& session) {
         const auto output =
             run_program({"corosync-quorumtool", "-e", std::to_string(corosync->votes->total)},
                         Seconds(5));
+        // A quorum device always counts, and assentd casts its vote when the recovery begins.
+        if (!corosync->votes->device.empty()) return "";
         return output ? "corosync is not quorate yet" : output.error();
     });
 }
@@ -238,9 +240,11 @@ Outcome recover_cluster(const Session& session, const Consent& consent,
             const pb::Reply reply =
                 call_node(session, facts.cluster, step.node, step.group, request);
             // A reload of corosync interrupts its quorum briefly.
-            if (reply.cause() == ASSENT_CAUSE_FIX_NODELIST)
+            if (reply.cause() == ASSENT_CAUSE_FIX_NODELIST) {
                 lower_corosync_quorum(session);
-            else if (reply.cause() != ASSENT_CAUSE_BOOTSTRAP_IN_PROGRESS)
+                return reply.reason();
+            }
+            if (reply.cause() != ASSENT_CAUSE_BOOTSTRAP_IN_PROGRESS)
                 require_done(reply, "cannot recover group " + step.group);
             return "the new cluster has not started yet";
         });

@@ -13,8 +13,8 @@ constexpr const char* kRecoverHint =
     "; if these nodes are permanently lost, run 'assentctl repair recover --dry-run'";
 constexpr const char* kWritesResumeHint = "writes will resume as soon as space is available";
 constexpr const char* kFixNodelistHint =
-    "corosync is not quorate: remove the lost nodes from the nodelist in corosync.conf, remove any "
-    "quorum device and its expected_votes, and then run 'corosync-cfgtool -R'";
+    "corosync is not quorate. If 'assentctl repair recover' cannot lower its quorum, remove the "
+    "lost nodes and any quorum device from corosync.conf, and run 'corosync-cfgtool -R'";
 
 std::string describe_startup_wait(const Reason& reason) {
     const std::string limit = reason.number
@@ -328,7 +328,7 @@ std::string describe_voter_count(uint64_t count) {
 // Returns the output of 'assentctl repair recover --dry-run', with one labelled item per line.
 std::string describe_recovery_plan(const Reason& reason) {
     std::string warnings, alternative, undecided;
-    bool has_arbiters = false, is_quorate = true;
+    bool has_arbiters = false;
     for (const Reason& detail : reason.details) {
         if (detail.code == ReasonCode::in_sync_nodes_missing) {
             alternative = "\nbefore you recover: " + describe_missing_in_sync_nodes(detail);
@@ -336,9 +336,7 @@ std::string describe_recovery_plan(const Reason& reason) {
             undecided = "; " + describe(detail);
         } else if (detail.code == ReasonCode::plan_arbiters) {
             has_arbiters = true;
-        } else if (detail.code == ReasonCode::fix_nodelist) {
-            is_quorate = false;
-        } else {
+        } else if (detail.code != ReasonCode::fix_nodelist) {
             warnings += "\nwarning: " + describe(detail);
         }
     }
@@ -353,16 +351,12 @@ std::string describe_recovery_plan(const Reason& reason) {
         "\ncompared: only the nodes that are present. If the disk of another node has survived, it "
         "may have more entries: start corosync and assentd on that node first";
     plan +=
-        "\nthen: this node will continue alone as a new cluster. If you want another node to join, "
-        "move that node's state directory aside";
-    plan +=
         "\nfirst: make sure that assentd never starts again on the abandoned nodes, because "
         "together they could continue as the old cluster";
     if (has_arbiters)
         plan +=
             "; until the arbiters learn of the new cluster, even a single abandoned node could do "
             "so";
-    if (!is_quorate) plan += fmt::format("\nthen: {}", kFixNodelistHint);
     return plan;
 }
 

@@ -24,6 +24,8 @@ class ClientService : public ports::Clients {
         std::function<pb::Hosts()> list_hosts;
         // Called when has_applied_permissions() has become true.
         std::function<void()> on_permissions_applied;
+        // Called before a group receives the request to perform a recovery.
+        std::function<void()> on_recovery;
     };
 
     // Resolves the names in the permissions, which can block. Throws Failure if the socket cannot

@@ -18,6 +18,9 @@ namespace {
 constexpr int64_t kPublishIntervalUs = 1'000'000;
 // The maximum time that shutdown waits for the master role to be handed over.
 constexpr int64_t kHandoverTimeoutUs = 2'000'000;
+// For this long after the request for a recovery, the quorum device votes even without a master,
+// because a recovered group needs corosync's quorum to elect its first one.
+constexpr int64_t kRecoveryVoteUs = 60'000'000;
 // For this long after startup, a missing connection to corosync is not reported as a problem.
 constexpr int64_t kStartupGraceUs = 5'000'000;
 
@@ -234,7 +237,8 @@ ClientService::Hooks Daemon::make_client_hooks() {
             },
             [this] {
                 if (report_count_) report_groups();
-            }};
+            },
+            [this] { recovery_end_us_ = raw_now_us() + kRecoveryVoteUs; }};
 }
 
 void Daemon::start_group(const std::string& name, HostedGroup& group) {
@@ -376,9 +380,11 @@ void Daemon::update_device_vote() {
     // A group that is closed, for example because of damage, has no master.
     const Replica* replica = hosted ? &(*hosted)->replica() : nullptr;
     if (replica && replica->ring() == quorum_device_.ring && replica->has_established_master()) {
-        no_master_since_us_ = 0;
+        no_master_since_us_ = recovery_end_us_ = 0;
         return corosync_->vote(quorum_device_.ring, DeviceVote::yes);
     }
+    if (raw_now_us() < recovery_end_us_)
+        return corosync_->vote(quorum_device_.ring, DeviceVote::yes);
     if (!no_master_since_us_) no_master_since_us_ = raw_now_us();
     if (raw_now_us() - no_master_since_us_ >= 2 * keeper_.config().master_timeout_ms * 1000)
         corosync_->vote(quorum_device_.ring, DeviceVote::no);

@@ -95,6 +95,7 @@ class Daemon {
     DeviceState quorum_device_;
     // The time when this node started seeing the quorum group without a master, or 0 if it has one.
     int64_t no_master_since_us_ = 0;
+    int64_t recovery_end_us_ = 0;
     const int64_t started_at_us_ = raw_now_us();
     const int command_line_log_level_ = log_level();
     bool shutting_down_ = false;
