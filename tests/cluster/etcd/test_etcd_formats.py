@@ -85,9 +85,9 @@ def test_old_store_and_old_peer_are_refused():
         server.start()
         cluster.start()
         wait_for(lambda: Client(host).put("k", "kept"), 30, "the first write")
-        for command in ("write", "read"):
+        for command, reason in (("write", "no longer supported"), ("read", "answers no queries")):
             result = host.ctl("debug", command, input=OLD_ENTRY, timeout=20)
-            assert result.rc != 0 and "no longer supported" in str(result), str(result)
+            assert result.rc != 0 and reason in str(result), str(result)
         assert Client(host).get("k") == "kept"
 
 
