@@ -177,8 +177,10 @@ class Cluster:
     def wait_settings(self, nodes=None, deadline=30):
         """Waits until `nodes` (default: all) have confirmed settings, which grant permissions."""
         for node in nodes or self.hosts:
+            # Only the host itself sees a disk that a test has mounted there.
+            path = self[node].namespaces.path("/var/lib/assent/settings.copy")
             wait_for(
-                lambda node=node: os.path.exists(f"{self[node].state_directory}/settings.copy"),
+                lambda path=path: os.path.exists(path),
                 deadline,
                 f"node {node} to save the cluster's settings",
             )
