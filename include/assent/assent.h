@@ -402,7 +402,7 @@ cs_error_t assent_initialize(assent_handle_t* handle, const char* address, const
  * on its own host.
  *
  * @par Encryption
- * `data->key_file` is the path of a file that contains pre-shared keys in psktool(1) format. If the
+ * `data->key_file` is the path of a file with keys as `assentctl key add` prints them. If the
  * daemon refuses a key, the library tries the next one. The file is read for each connection, so
  * you can change it at any time. The default is the value of the `ASSENT_KEY` environment variable,
  * or /etc/assent/client.key if that file exists. If there is no key file or the path is `off`, TCP
@@ -2077,7 +2077,7 @@ cs_error_t assent_report_set(assent_handle_t handle, const assent_report_t* repo
 /**
  * @brief Report that a snapshot has been written.
  *
- * The `snapshot_save` callback is called when an administrator runs `assentctl snapshot save`, or
+ * The `snapshot_save` callback is called when an administrator runs `assentctl backup`, or
  * when another node needs entries that are no longer in any ledger. It receives the descriptor of
  * an empty, unnamed file in the handle's `spool` directory.
  *
@@ -2125,7 +2125,7 @@ cs_error_t assent_snapshot_saved(assent_handle_t handle, uint64_t snapshot, uint
 /**
  * @brief Report that a snapshot has been loaded.
  *
- * The `snapshot_load` callback is called when an administrator runs `assentctl snapshot restore`,
+ * The `snapshot_load` callback is called when an administrator runs `assentctl restore`,
  * or when this node needs entries that are no longer in any ledger. It receives the descriptor of
  * an unnamed file in the handle's `spool` directory. The file always contains a complete snapshot
  * from assent_snapshot_saved().
@@ -2278,7 +2278,7 @@ cs_error_t assent_lease_clock_get(assent_handle_t handle, uint64_t* time_us);
  * @brief Name the part of a confirmed write that the application is about to apply.
  *
  * If the application crashes or hangs in its `confirm` callback, `assentctl status` names the
- * write. If every replica fails at that write, an operator can run `assentctl skip`, and all
+ * write. If every replica fails at that write, you can run `assentctl repair skip`, and all
  * applications then receive `cancel` for the write instead. That needs no code in the application.
  *
  * Call this function if one write contains several independent commands, so that the operator can

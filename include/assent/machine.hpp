@@ -402,7 +402,7 @@ template <typename T = void> class Client {
 // ---- Running a state machine
 
 struct ReplicaOptions {
-    // The name of the group in corosync.conf; required.
+    // The name of the group; required.
     std::string group{};
     // The directory for the checkpoint; required. It is created if it does not exist.
     std::string directory{};

@@ -80,7 +80,8 @@ Installation plan_first_files(const HostFacts& host, const pb::NodeIntent& node,
         put_file(result.files, kAssentConfPath, 0644, format_host_conf(result.settings));
     } else {
         result = adopt_files(saved, node, host, options);
-        // The groups are not bootstrapped, so that no client sees an empty store before the restore.
+        // The groups are not bootstrapped, so that no client sees an empty store before the
+        // restore.
         *document.mutable_keys() = get_document(saved).keys();
         if (name.empty())
             name =

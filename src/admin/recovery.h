@@ -15,8 +15,8 @@ struct RecoveryFacts {
         // The reply to a RecoverRequest without `force`.
         pb::Reply assessment;
     };
-    // The replicas of each group on this node and on the nodes whose agents respond, by node ID. The
-    // group of the settings comes first.
+    // The replicas of each group on this node and on the nodes whose agents respond, by node ID.
+    // The group of the settings comes first.
     std::vector<std::map<uint32_t, Replica>> groups;
     // The nodes that are missing from the cluster, but accept connections.
     std::vector<uint32_t> responsive_nodes;

@@ -292,7 +292,8 @@ Outcome remove_nodes(const Session& session, const Consent& consent,
     }
 }
 
-// A node that is offline no longer needs its reservation, because the groups' statuses show the loss.
+// A node that is offline no longer needs its reservation, because the groups' statuses show the
+// loss.
 bool is_reserved(const ClusterFacts& facts) {
     const pb::Reservation& reservation = facts.document.reservation();
     const auto holder = facts.hosts.find(reservation.node());

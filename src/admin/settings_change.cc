@@ -467,9 +467,10 @@ void bootstrap_missing_settings(const Session& session, const HostFiles& files,
     if (version > 1 || !read_group_status(session, kSettingsGroup).cluster_id.empty()) return;
     const pb::ClusterSettings saved = get_document(upgrade_host_files(files));
     const bool takes_saved = !version && saved.version();
-    print_progress(takes_saved ? "The new cluster takes the settings and keys of the backup. Revoke "
-                                 "the keys that were revoked since then."
-                               : "The new cluster takes its settings from assent.conf.");
+    print_progress(takes_saved
+                       ? "The new cluster takes the settings and keys of the backup. Revoke "
+                         "the keys that were revoked since then."
+                       : "The new cluster takes its settings from assent.conf.");
     bootstrap_group(session, kSettingsGroup, omits_absent_nodes);
     wait_until("the cluster's settings", step_timeout(session), [&session] {
         return read_local_settings(session).is_current() ? "" : "no master has confirmed them";

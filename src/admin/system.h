@@ -1,5 +1,5 @@
-// The operations on this host that the administrative commands share. All functions block, are thread-safe,
-// and throw Failure on error.
+// The operations on this host that the administrative commands share. All functions block, are
+// thread-safe, and throw Failure on error.
 #pragma once
 
 #include <functional>

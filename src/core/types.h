@@ -361,7 +361,7 @@ struct Now {
     int64_t including_suspend_us() const { return raw_us + suspended_us; }
 };
 
-// Formats a step as "INDEX.STEP" and a whole write as "INDEX", as `assentctl skip` expects them.
+// Formats a step as "INDEX.STEP" and a whole write as "INDEX", for `assentctl repair skip`.
 inline std::string to_string(WriteStep target) {
     const std::string index = std::to_string(target.index.value);
     return target.step ? index + "." + std::to_string(target.step) : index;

@@ -96,8 +96,8 @@ inline std::string format_rejection(const CallRejection& rejection) {
                        rejection.message);
 }
 
-// Extracts the output of format_rejection() from the data of the reply to a rejected write, in which
-// it follows the node. Returns nothing if the write was cancelled for another reason.
+// Extracts the output of format_rejection() from the data of the reply to a rejected write, in
+// which it follows the node. Returns nothing if the write was cancelled for another reason.
 inline std::optional<CallRejection> parse_rejection(std::string_view reason) {
     constexpr std::string_view kPrefix = "call ";
     const size_t start = reason.find(kPrefix);

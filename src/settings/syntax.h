@@ -21,8 +21,8 @@ Section parse_corosync_conf(const std::string& text,
                             const std::string& file_name = "corosync.conf");
 
 // Returns the keys under their names in keys.cc, which omit the section "assent", such as "port",
-// "kv.read" and "assent-etcd.listen". Does not validate the values. Unlike in corosync.conf, a value
-// may be long and contain braces.
+// "kv.read" and "assent-etcd.listen". Does not validate the values. Unlike in corosync.conf, a
+// value may be long and contain braces.
 Section parse_assent_conf(const std::string& text, const std::string& file_name);
 // The inverse of parse_assent_conf() for valid settings.
 std::string format_assent_conf(const Section& settings);

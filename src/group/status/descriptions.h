@@ -18,8 +18,8 @@ std::string describe(const Reason& reason);
 inline std::string describe(const std::shared_ptr<const Reason>& reason) {
     return reason ? describe(*reason) : "";
 }
-// Returns the cause that clients receive for the reason, or 0 if there is no reason. Clients replace
-// a number that <assent/causes.h> does not list with the generic cause of the error's code.
+// Returns the cause that clients receive for the reason, or 0 if there is no reason. Clients
+// replace a number that <assent/causes.h> does not list with the generic cause of the error's code.
 inline assent_cause_t to_cause(const Reason& reason) {
     constexpr int kOffset = ASSENT_CAUSE_NO_VIEW - int(ReasonCode::no_view);
     return reason ? assent_cause_t(kOffset + int(reason.code)) : ASSENT_CAUSE_NONE;

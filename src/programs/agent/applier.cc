@@ -25,11 +25,11 @@ Nodelist list_other_nodes() {
 // A node that has missed a change of the nodelist may be unable to reach a quorum with its old
 // list. It therefore takes the settings from another node, provided that they are current there and
 // newer than its own copy.
-std::optional<pb::ClusterSettings> fetch_newer_settings() {
+std::optional<pb::ClusterSettings> fetch_newer_settings(const Nodelist& nodes) {
     pb::SettingsFile copy;
     (void)settings::read_sealed_file(kSettingsCopyPath, copy);
     std::optional<pb::ClusterSettings> newest;
-    for (const auto& [node, reply] : call_agents(list_other_nodes(), {})) {
+    for (const auto& [node, reply] : call_agents(nodes, {})) {
         if (reply.settings().version() > (newest ? *newest : copy.settings()).version())
             newest = reply.settings();
     }
@@ -72,14 +72,44 @@ std::optional<pb::ClusterSettings> read_current_settings() {
     return local->settings();
 }
 
+void notify_offline_nodes() {
+    const std::optional<pb::ClusterSettings> document = read_current_settings();
+    if (!document || !is_owned_by_assent(read_conf_text(kCorosyncConfPath))) return;
+    Nodelist offline = list_other_nodes();
+    std::erase_if(offline, [hosts = read_host_states({})](const pb::NodeIntent& node) {
+        return hosts.contains(node.id()) || node.state() != pb::NodeIntent::MEMBER;
+    });
+    pb::AgentRequest request;
+    request.mutable_sync()->set_version(document->version());
+    call_agents(offline, request);
+}
+
 void Applier::write_conf(uint64_t version) {
     if (!is_owned_by_assent(read_conf_text(kCorosyncConfPath))) return;
     std::optional<pb::ClusterSettings> document = read_current_settings();
     const bool is_local = document && document->version() >= version;
-    if (!is_local) document = fetch_newer_settings();
+    if (!is_local) document = fetch_newer_settings(list_other_nodes());
     if ((document ? document->version() : 0) < version)
         fail(fmt::format("the node has not received version {} of the settings", version));
-    if (!document) return;
+    if (document) apply(*document, is_local);
+}
+
+// A removed host still has the nodes' key. But its settings can diverge from the cluster's only
+// through a recovery, which removes this node from them.
+bool Applier::learn_from(const std::string& address) {
+    if (!is_owned_by_assent(read_conf_text(kCorosyncConfPath)) || read_current_settings())
+        return false;
+    pb::NodeIntent stranger;
+    stranger.add_addresses(address);
+    const std::optional<pb::ClusterSettings> document = fetch_newer_settings({stranger});
+    const pb::NodeIntent* self =
+        document ? settings::find_intent(*document, find_own_id()) : nullptr;
+    if (!document || (self && self->state() != pb::NodeIntent::MEMBER)) return false;
+    apply(*document, false);
+    return true;
+}
+
+void Applier::apply(std::optional<pb::ClusterSettings> document, bool is_local) {
     // assentd is less privileged than the agent, so its data is checked again.
     for (const pb::NodeIntent& intent : document->nodes()) settings::validate_intent(intent);
     const std::lock_guard lock(mutex_);

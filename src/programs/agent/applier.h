@@ -1,6 +1,6 @@
 // Applies the cluster's confirmed settings to this host's corosync.conf, and undoes the changes of
-// the nodelist that a command has abandoned. The functions block, are thread-safe, and throw Failure
-// on errors.
+// the nodelist that a command has abandoned. The functions block, are thread-safe, and throw
+// Failure on errors.
 #pragma once
 
 #include <mutex>
@@ -14,11 +14,17 @@ namespace assent::agent {
 uint32_t find_own_id();
 // Returns the settings of this host's assentd without the keys, if a quorum has confirmed them.
 std::optional<pb::ClusterSettings> read_current_settings();
+// Tells the offline nodes about the settings, because such a node may know none of the present
+// ones.
+void notify_offline_nodes();
 
 class Applier {
   public:
     // Writes corosync.conf for the current settings, or fails if they are older than `version`.
     void write_conf(uint64_t version);
+    // Takes newer settings from a host that the nodelist lacks, unless this node's are current.
+    // Returns whether it did.
+    bool learn_from(const std::string& address);
     // Makes corosync load what write_conf() has written, after the other agents have had the chance
     // to write their files, because a reload makes every node read its own file.
     void reload_corosync();
@@ -26,6 +32,8 @@ class Applier {
     void expire_intents();
 
   private:
+    void apply(std::optional<pb::ClusterSettings> document, bool is_local);
+
     std::mutex mutex_;
     // The version of the settings that corosync.conf reflects, or 0 if that is unknown.
     uint64_t written_version_ = 0;

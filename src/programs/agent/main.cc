@@ -125,7 +125,8 @@ void serve_connection(Fd socket, const net::Address& from, Applier& applier) {
         if (request.protocol() != kAgentProtocol)
             fail("the versions of assent differ. Install the same version on all nodes");
         if (connection.identity() == node_key.identity) {
-            if (!is_listed_address(from)) fail(from.ip() + " is not in the nodelist");
+            if (!is_listed_address(from) && !(request.has_sync() && applier.learn_from(from.ip())))
+                fail(from.ip() + " is not in the nodelist");
             serve_node(request, applier, reply);
         } else {
             if (!request.what_case()) print_progress(from.ip() + " has presented a join token.");
@@ -175,6 +176,17 @@ void publish_inspection(const std::string& error) {
     }
 }
 
+// This has its own thread, because a call to an offline node lasts until its timeout.
+[[noreturn]] void notify_periodically() {
+    for (;; std::this_thread::sleep_for(Seconds(3))) {
+        try {
+            notify_offline_nodes();
+        } catch (const Failure&) {
+            // work_periodically() reports the problems of this host.
+        }
+    }
+}
+
 [[noreturn]] void serve() {
     constexpr size_t kMaxSessions = 64;
     constexpr long kMaxSessionsPerAddress = 8;
@@ -196,6 +208,7 @@ void publish_inspection(const std::string& error) {
     Loop loop;
     const net::Listener listener(loop, *net::Address::parse("", kAgentPort), accept);
     std::thread(work_periodically, std::ref(applier)).detach();
+    std::thread(notify_periodically).detach();
     for (;;) loop.run();
 }
 

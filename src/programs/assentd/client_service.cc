@@ -273,7 +273,9 @@ void ClientService::on_request(const net::SessionInfo& session, pb::Request&& re
     } else if (request.recover().follows_other_node()) {
         reply = follow_recovery(*hosted, request.recover().cluster_id());
     } else {
-        if (request.recover().force()) hooks_.on_recovery();
+        if (request.recover().force() &&
+            permissions_.permission_of(session, kSettingsGroup) == Permission::admin)
+            hooks_.on_recovery();
         hosted->sessions().insert(session.id);
         if (request.has_caller()) *request.mutable_caller() = identify_caller(session, *hosted);
         return (*hosted)->on_request(session.id, std::move(request));

@@ -24,7 +24,7 @@ class ClientService : public ports::Clients {
         std::function<pb::Hosts()> list_hosts;
         // Called when has_applied_permissions() has become true.
         std::function<void()> on_permissions_applied;
-        // Called before a group receives the request to perform a recovery.
+        // Called before a group receives an administrator's request to perform a recovery.
         std::function<void()> on_recovery;
     };
 

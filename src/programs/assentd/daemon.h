@@ -87,7 +87,8 @@ class Daemon {
     std::map<std::string, std::pair<std::vector<std::string>, bool>> announced_arbiters_;
     // The node to which the master of the settings was last moved, and when.
     std::pair<NodeId, int64_t> last_move_;
-    // The number of host reports that have been sent to the peers. It is 0 until the groups are open.
+    // The number of host reports that have been sent to the peers. It is 0 until the groups are
+    // open.
     uint64_t report_count_ = 0;
     Loop::HookId flush_hook_ = 0;
     bool quorate_ = false;

@@ -48,8 +48,8 @@ class HostReports {
     bool is_outdated() const { return conf_watch_.has_change() || assent_conf_watch_.has_change(); }
     // Returns false if the local corosync.conf has a nodelist that does not include this node.
     bool is_in_conf_file() const { return is_in_conf_file_; }
-    // Returns the reports of this host and of all connected hosts. If `lists_missing` is set, a host
-    // whose report has not arrived gets an empty one.
+    // Returns the reports of this host and of all connected hosts. If `lists_missing` is set, a
+    // host whose report has not arrived gets an empty one.
     pb::Hosts current_reports(bool lists_missing = false) const;
 
   private:

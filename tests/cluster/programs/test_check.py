@@ -93,16 +93,20 @@ def wait_finding(host, name):
     return wait_for(find, 60, f"node {host.node} to report {name}", interval=0.3)
 
 
+def wait_gone(host, name):
+    wait_for(
+        lambda: name not in host.ctl("check", timeout=20).out,
+        60,
+        f"node {host.node} to stop reporting {name}",
+        interval=0.3,
+    )
+
+
 def run_remedy(operator, host, finding):
     """Runs the first command of a remedy on `host`, and waits until the finding disappears."""
     command = re.search(r"run(?: on \S+)?: (.*?)(?:\. |$)", finding["remedy"])[1]
     operator.run(host, command + "\n")
-    wait_for(
-        lambda: finding["id"] not in host.ctl("check", timeout=20).out,
-        60,
-        f"'{command}' to remove {finding['id']}",
-        interval=0.3,
-    )
+    wait_gone(host, finding["id"])
 
 
 @pytest.mark.time_limit(300)
@@ -112,7 +116,7 @@ def test_check_sees_the_hazards_on_other_hosts_and_its_remedies_work():
         cluster.start()
         jobs.adopt_cluster(operator)
         run_remedy(operator, alpha, wait_finding(alpha, "no-backup"))
-        wait_findings(beta)
+        wait_gone(beta, "no-backup")
 
         beta.agent.kill()
         run_remedy(operator, beta, wait_finding(alpha, "agent-stopped"))
@@ -120,7 +124,7 @@ def test_check_sees_the_hazards_on_other_hosts_and_its_remedies_work():
         beta.write_secret("authkey", bytes(256))
         wait_finding(alpha, "authkeys-differ")
         beta.write_secret("authkey", bytes(range(256)))
-        wait_findings(alpha)
+        wait_gone(alpha, "authkeys-differ")
 
         cluster.switches[1].cut(2)
         assert "link 1" in wait_finding(alpha, "link-down")["cause"]

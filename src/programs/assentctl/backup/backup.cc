@@ -144,7 +144,8 @@ struct RestoreCommand : Command {
         };
         const auto bootstrap_settings = [&] {
             admin::bootstrap_missing_settings(context.session, archive.manifest.files,
-                                              options.consent.overrides(admin::restore_check::kAbsentNodes));
+                                              options.consent.overrides(
+                                                  admin::restore_check::kAbsentNodes));
         };
         if (!archive.manifest.files.empty() && context.session.address == admin::kDefaultAddress) {
             options.add_group = [&](const std::string& group) {
@@ -165,8 +166,10 @@ struct RestoreCommand : Command {
         try {
             if (result.is_executed && output.code == ExitCode::done) bootstrap_settings();
         } catch (const Failure& failure) {
-            options.report(fmt::format("warning: the data was restored, but the cluster's "
-                                       "settings are not available: {}", failure.what()));
+            options.report(
+                fmt::format("warning: the data was restored, but the cluster's "
+                            "settings are not available: {}",
+                            failure.what()));
         }
         return output;
     }

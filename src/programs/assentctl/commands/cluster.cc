@@ -1,4 +1,5 @@
-// Implements the subcommands of `cluster`, and those of `node` and `repair` that concern all groups.
+// Implements the subcommands of `cluster`, and those of `node` and `repair` that concern all
+// groups.
 #include <fmt/chrono.h>
 #include <fmt/ranges.h>
 #include <poll.h>
@@ -252,12 +253,12 @@ struct ClusterStatus : ClusterCommand {
         std::string reasons;
         for (const status::Status& group : groups) {
             const uint64_t backup_ms = backups_ms[group.group];
+            const std::tm time = fmt::gmtime(std::time_t(backup_ms / 1000));
             rows.push_back(
                 {escape_text(group.group), name_node(group.master), group.can_write ? "yes" : "NO",
                  group.tolerated_failures ? fmt::format("{} failed", group.tolerated_failures)
                                           : "no failure",
-                 backup_ms                       ? fmt::format("{:%Y-%m-%d %H:%M} UTC",
-                                                               fmt::gmtime(std::time_t(backup_ms / 1000)))
+                 backup_ms                       ? fmt::format("{:%Y-%m-%d %H:%M} UTC", time)
                  : group.group == kSettingsGroup ? "-"
                                                  : "never"});
             output.json["groups"].push_back({{"group", group.group},

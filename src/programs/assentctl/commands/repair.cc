@@ -72,7 +72,8 @@ struct NewHistory : Command {
         request.mutable_new_history()->set_min_fencing_number(min_fencing_number);
         admin::Outcome outcome;
         outcome.plan.consequences.emplace_back(
-            "A new history keeps all data, but permanently raises the fencing numbers, restarts the "
+            "A new history keeps all data, but permanently raises the fencing numbers, restarts "
+            "the "
             "master task of a state machine, and makes the clients of assent-etcd read their keys "
             "again.");
         if ((outcome.is_executed = admin::approve_plan(outcome.plan, consent))) {
