@@ -127,6 +127,35 @@ void require_writable_settings(const ClusterFacts& facts, Plan& plan) {
                         "repair recover' if they are lost");
 }
 
+// A node that is offline no longer needs its reservation, because the groups' statuses show the
+// loss.
+void require_no_reservation(const ClusterFacts& facts, Plan& plan) {
+    const pb::Reservation& reservation = facts.document.reservation();
+    const auto holder = facts.hosts.find(reservation.node());
+    if (reservation.expires_ms() <= facts.now_ms || holder == facts.hosts.end() ||
+        holder->second.run() != reservation.run())
+        return;
+    plan.refuse(kReserved, fmt::format("{} has been drained and may stop within {} seconds. Finish "
+                                       "its maintenance, or run 'assentctl node resume' there",
+                                       describe_node(facts.nodes, reservation.node()),
+                                       (reservation.expires_ms() - facts.now_ms) / 1000 + 1));
+}
+
+void reinstate_lost_settings(const Session& session, const pb::ClusterSettings& copy) {
+    wait_until("the cluster's settings", step_timeout(session), [&session] {
+        const status::Status state = read_group_status(session, kSettingsGroup);
+        return state.can_write ? "" : "they cannot be written: " + state.reason;
+    });
+    const pb::ClusterSettings document = update_settings(session, [&](pb::ClusterSettings& next) {
+        if (next.version() >= copy.version()) return;
+        print_progress("Writing back this node's newer copy of the settings and keys");
+        *next.mutable_values() = copy.values();
+        *next.mutable_keys() = copy.keys();
+        *next.mutable_generations() = copy.generations();
+    });
+    wait_for_settings(session, document.version());
+}
+
 pb::ClusterSettings update_settings(const Session& session,
                                     const std::function<void(pb::ClusterSettings&)>& change) {
     // The write of an earlier attempt whose outcome is unknown.

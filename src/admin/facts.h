@@ -18,6 +18,7 @@ namespace assent::admin {
 // The checks that all commands have that change the settings.
 inline constexpr Check kSettingsQuorum{"settings-quorum", 106};
 inline constexpr Check kNotMember{"not-a-member", 77};
+inline constexpr Check kReserved{"reserved"};
 
 struct ClusterFacts {
     // This node's ID.
@@ -59,11 +60,15 @@ std::map<std::string, uint64_t> find_last_backups(const std::vector<pb::Host>& h
 
 // Adds the refusals of kSettingsQuorum and kNotMember, if any.
 void require_writable_settings(const ClusterFacts& facts, Plan& plan);
+// Adds the refusal of kReserved if a node has been drained and has not stopped yet.
+void require_no_reservation(const ClusterFacts& facts, Plan& plan);
 
 // Calls `change` with the current settings, and writes the result unless it is unchanged. Repeats
 // both if another command has written in between. Returns the confirmed settings.
 pb::ClusterSettings update_settings(const Session& session,
                                     const std::function<void(pb::ClusterSettings&)>& change);
+// Writes back the values and keys of `copy`, a node's earlier settings, if their group has lost them.
+void reinstate_lost_settings(const Session& session, const pb::ClusterSettings& copy);
 // Waits until all connected nodes have applied `version`. Returns a sentence, preceded by a
 // newline, about the nodes that will apply it later, or an empty string.
 std::string wait_for_settings(const Session& session, uint64_t version);
@@ -79,9 +84,11 @@ template <typename Step> struct TypedPlan : Plan {
         kinds.push_back(std::move(kind));
         steps.push_back(std::move(description));
     }
-    // Executes the plan if approve_plan() allows that.
-    Outcome run(const Consent& consent, const std::function<void(const Step&)>& execute) const {
+    // Executes the plan if approve_plan() and, with `replan`, verify_approved_plan() allow that.
+    Outcome run(const Consent& consent, const std::function<void(const Step&)>& execute,
+                const std::function<Plan()>& replan = {}) const {
         if (!approve_plan(*this, consent)) return {*this, false, ""};
+        if (replan) verify_approved_plan(*this, consent, replan);
         for (size_t i = 0; i < steps.size(); ++i) {
             begin_step(steps[i]);
             execute(kinds[i]);

@@ -620,7 +620,9 @@ Outcome join_cluster(const Session& session, const Consent& consent, const Token
         }
     };
     try {
-        Outcome outcome = plan.run(consent, execute);
+        Outcome outcome = plan.run(consent, execute, [&] {
+            return plan_join(collect_join_facts(issuer, options), options);
+        });
         const bool lacks_arbiter = list_nodes(read_conf_text(kCorosyncConfPath)).size() == 2 &&
                                    facts.cluster.config().arbiters.empty();
         outcome.summary = "This node has joined the cluster.";

@@ -68,6 +68,18 @@ bool approve_plan(const Plan& plan, const Consent& consent) {
     return true;
 }
 
+void verify_approved_plan(const Plan& plan, const Consent& consent,
+                          const std::function<Plan()>& replan) {
+    if (plan.consequences.empty() || consent.is_confirmed) return;
+    const Plan current = replan();
+    approve_plan(current, {.is_dry_run = true, .forced = consent.forced});
+    if (current.steps != plan.steps || current.consequences.size() != plan.consequences.size())
+        throw Failure(
+            "nothing was changed, because the cluster has changed while the command "
+            "waited for the answer. Repeat the command",
+            int(ExitCode::busy));
+}
+
 void begin_step(const std::string& description) {
     static int finished_steps = 0;
     if (const char* limit = std::getenv("ASSENT_STOP_AFTER_STEP");

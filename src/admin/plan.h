@@ -2,6 +2,7 @@
 // them without I/O, passes the plan to approve_plan(), and only then changes anything.
 #pragma once
 
+#include <functional>
 #include <set>
 #include <string>
 #include <vector>
@@ -77,6 +78,11 @@ struct Outcome {
 // consequences to standard error, and asks on the terminal unless `consent` confirms them. Throws
 // Failure if the operator declines or there is no terminal.
 bool approve_plan(const Plan& plan, const Consent& consent);
+
+// Throws if the plan that `replan` makes from current facts is refused or has other steps. Does
+// nothing unless approve_plan() has waited for the operator's answer, which can take long.
+void verify_approved_plan(const Plan& plan, const Consent& consent,
+                          const std::function<Plan()>& replan);
 
 // Reports on standard error that a step begins. If the environment variable ASSENT_STOP_AFTER_STEP
 // is N, the process kills itself when step N + 1 would begin, so that tests can interrupt a command

@@ -3,6 +3,7 @@
 #include <fmt/ranges.h>
 
 #include "admin/agents.h"
+#include "admin/settings_change.h"
 #include "admin/system.h"
 #include "base/process.h"
 #include "corosync/query.h"
@@ -125,11 +126,24 @@ bool plan_group_recovery(const ClusterFacts& cluster,
     return true;
 }
 
+// A node whose removal was interrupted has no vote. Its agent must no longer have current settings.
+void return_own_vote(const ClusterFacts& facts) {
+    pb::ClusterSettings document = facts.document;
+    const std::string conf = read_conf_text(kCorosyncConfPath);
+    if (!settings::cancel_removals(document) || !is_owned_by_assent(conf)) return;
+    const std::string next = apply_intents(conf, document, facts.node);
+    if (next == conf) return;
+    rewrite_file(kCorosyncConfPath, next);
+    if (const auto output = run_program({"corosync-cfgtool", "-R"}, Seconds(5)); !output)
+        fail(output.error());
+}
+
 void lower_corosync_quorum(const Session& session) {
     wait_until("corosync's quorum", session.timeout_or(Seconds(30)), [&]() -> std::string {
         if (read_group_status(session, kSettingsGroup).is_quorate) return "";
         const auto corosync = query_corosync_until(deadline_after(Seconds(5)));
         if (!corosync || !corosync->votes) return "corosync on this host does not respond";
+        if (!corosync->votes->total) return "";
         const auto output =
             run_program({"corosync-quorumtool", "-e", std::to_string(corosync->votes->total)},
                         Seconds(5));
@@ -170,6 +184,11 @@ RecoveryPlan plan_recovery(const RecoveryFacts& facts) {
     if (!cluster.groups.back().is_quorate)
         plan.add({RecoveryStep::lower_quorum}, "Lowering corosync's quorum to the remaining nodes");
     bool is_needed = plan_group_recovery(cluster, facts.groups.at(0), plan);
+    if (std::ranges::all_of(facts.groups.at(0), [](const auto& item) {
+            return item.second.status.node && item.second.status.cluster_id.empty();
+        }))
+        plan.add({RecoveryStep::bootstrap_settings},
+                 "Bootstrapping the settings from the remaining copies");
     const size_t position = plan.steps.size();
     for (size_t i = 1; i < facts.groups.size(); ++i)
         is_needed |= plan_group_recovery(cluster, facts.groups[i], plan);
@@ -220,7 +239,9 @@ Outcome recover_cluster(const Session& session, const Consent& consent,
                         uint64_t min_fencing_number) {
     const RecoveryFacts facts = collect_recovery_facts(session);
     const RecoveryPlan plan = plan_recovery(facts);
-    Outcome outcome = plan.run(consent, [&](const RecoveryStep& step) {
+    const auto execute = [&](const RecoveryStep& step) {
+        if (step.kind == RecoveryStep::bootstrap_settings)
+            return bootstrap_group(session, kSettingsGroup, true);
         if (step.kind == RecoveryStep::lower_quorum) return lower_corosync_quorum(session);
         if (step.kind == RecoveryStep::update_settings)
             return remove_lost_members(session, facts, plan);
@@ -241,6 +262,7 @@ Outcome recover_cluster(const Session& session, const Consent& consent,
                 call_node(session, facts.cluster, step.node, step.group, request);
             // A reload of corosync interrupts its quorum briefly.
             if (reply.cause() == ASSENT_CAUSE_FIX_NODELIST) {
+                return_own_vote(facts.cluster);
                 lower_corosync_quorum(session);
                 return reply.reason();
             }
@@ -248,7 +270,11 @@ Outcome recover_cluster(const Session& session, const Consent& consent,
                 require_done(reply, "cannot recover group " + step.group);
             return "the new cluster has not started yet";
         });
-    });
+        if (step.group == kSettingsGroup && step.node == facts.cluster.node)
+            reinstate_lost_settings(session, facts.cluster.document);
+    };
+    Outcome outcome =
+        plan.run(consent, execute, [&] { return plan_recovery(collect_recovery_facts(session)); });
     outcome.summary =
         plan.steps.empty()
             ? "No group needs a recovery, because each has a master or can elect one."

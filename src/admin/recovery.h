@@ -23,7 +23,7 @@ struct RecoveryFacts {
 };
 
 struct RecoveryStep {
-    enum Kind { lower_quorum, recover, follow, update_settings } kind;
+    enum Kind { lower_quorum, recover, follow, bootstrap_settings, update_settings } kind;
     std::string group{};
     uint32_t node = 0;
     // The cluster that the node abandons.

@@ -205,6 +205,9 @@ RemovalPlan plan_removal(const ClusterFacts& facts, const std::vector<std::strin
     }
     if (!plan.leaving.empty()) {
         require_working_groups(facts, plan.leaving, true, plan);
+        if (!std::ranges::count(plan.leaving, facts.document.reservation().node(),
+                                &pb::NodeIntent::id))
+            require_no_reservation(facts, plan);
         std::vector<std::string> described;
         pb::ClusterSettings document = facts.document;
         for (pb::NodeIntent& node : plan.leaving) {
@@ -238,8 +241,8 @@ RemovalPlan plan_removal(const ClusterFacts& facts, const std::vector<std::strin
 Outcome remove_nodes(const Session& session, const Consent& consent,
                      const std::vector<std::string>& names) {
     const Fd lock = lock_installation(session);
-    const ClusterFacts facts =
-        names.empty() ? collect_leave_facts(session) : collect_facts(session);
+    const auto collect = names.empty() ? collect_leave_facts : collect_facts;
+    const ClusterFacts facts = collect(session);
     const RemovalPlan plan = plan_removal(facts, names);
     const bool is_owned = is_owned_by_assent(facts.corosync_conf);
     const auto change_state = [&](pb::NodeIntent::State to) {
@@ -267,7 +270,8 @@ Outcome remove_nodes(const Session& session, const Consent& consent,
         change_state(is_owned ? pb::NodeIntent::REMOVED : pb::NodeIntent::DEMOTED);
     };
     try {
-        Outcome outcome = plan.run(consent, execute);
+        Outcome outcome =
+            plan.run(consent, execute, [&] { return plan_removal(collect(session), names); });
         outcome.summary = names.empty() ? "This host has left the cluster."
                                         : fmt::format(
                                               "Removed {}. On a removed host that still works, "
@@ -292,15 +296,6 @@ Outcome remove_nodes(const Session& session, const Consent& consent,
     }
 }
 
-// A node that is offline no longer needs its reservation, because the groups' statuses show the
-// loss.
-bool is_reserved(const ClusterFacts& facts) {
-    const pb::Reservation& reservation = facts.document.reservation();
-    const auto holder = facts.hosts.find(reservation.node());
-    return reservation.expires_ms() > facts.now_ms && holder != facts.hosts.end() &&
-           holder->second.run() == reservation.run();
-}
-
 TypedPlan<DrainStep> plan_drain(const ClusterFacts& facts) {
     TypedPlan<DrainStep> plan;
     for (const status::Status& group : facts.groups) {
@@ -310,13 +305,7 @@ TypedPlan<DrainStep> plan_drain(const ClusterFacts& facts) {
             (group.group != kSettingsGroup || (plan.refusals.empty() && group.can_write)))
             plan.refuse(kNodeNeeded, obstacle + ". Keep this node running");
     }
-    const pb::Reservation& reservation = facts.document.reservation();
-    if (is_reserved(facts) && reservation.node() != facts.node)
-        plan.refuse(kReserved,
-                    fmt::format("{} has been drained and may stop within {} seconds. Finish "
-                                "its maintenance, or run 'assentctl node resume' there",
-                                describe_node(facts.nodes, reservation.node()),
-                                (reservation.expires_ms() - facts.now_ms) / 1000 + 1));
+    if (facts.document.reservation().node() != facts.node) require_no_reservation(facts, plan);
     if (facts.settings_error.empty())
         plan.add(DrainStep::reserve, "Reserving the permission to stop");
     else if (plan.refusals.empty())

@@ -15,7 +15,6 @@ inline constexpr Check kAgentMissing{"agent-missing", 69};
 inline constexpr Check kOwnNode{"own-node", 64};
 inline constexpr Check kLastNode{"last-node"};
 inline constexpr Check kStillMember{"still-member"};
-inline constexpr Check kReserved{"reserved"};
 inline constexpr Check kNoReservation{"no-reservation"};
 
 // Refuses unless every group can change its voters, and can continue without `leaving`. If
@@ -41,7 +40,5 @@ TypedPlan<DrainStep> plan_drain(const ClusterFacts& facts);
 Outcome drain_node(const Session& session, const Consent& consent, Seconds lifetime);
 // Returns whether this node had the reservation.
 bool end_drain(const Session& session);
-// Returns whether the settings' reservation is in effect.
-bool is_reserved(const ClusterFacts& facts);
 
 }  // namespace assent::admin

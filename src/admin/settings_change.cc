@@ -108,6 +108,7 @@ void plan_arbiters(const ClusterFacts& facts, const DaemonConfig& next, const Na
     }
     const bool loses_votes =
         next.arbiters.empty() || next.last_man_standing < current.last_man_standing;
+    if (loses_votes) require_no_reservation(facts, plan);
     for (const status::Status& group : facts.groups) {
         const auto healthy = std::ranges::count_if(group.voters, [](const status::Member& voter) {
             return voter.is_present && voter.health == status::Health::healthy;
@@ -170,6 +171,15 @@ void plan_effects(const Section& before, const Section& after, const Names& keys
                 fmt::format("Remote clients cannot connect until you adapt them to {}.", key));
         if (key == "client_tls" && new_values.text(key) == "off")
             plan.consequences.emplace_back("Remote clients will need no key, and send clear text.");
+        if ((key == "lease_ms" || key == "master_timeout_ms") &&
+            new_values.number(key) > old_values.number(key))
+            plan.consequences.push_back(
+                fmt::format("A group can be without a master for {} ms after a failure or a "
+                            "restart, because of {}.",
+                            new_values.number(key), key));
+        if (key.ends_with("_bytes") && key.find("ledger_") == key.npos &&
+            new_values.number(key) < old_values.number(key))
+            plan.consequences.push_back(fmt::format("Writes that exceed {} will fail.", key));
         if (key == "assent-etcd.group")
             plan.consequences.emplace_back(
                 "assent-etcd refuses to start with the database of another group.");
@@ -240,7 +250,9 @@ void wait_for_arbiters(const Session& session, const DaemonConfig& config,
                     fail(fmt::format("{} is the same arbiter as {}", arbiter.address,
                                      arbiter.duplicate_of));
                 if (arbiter.address == added && !(arbiter.is_reachable && arbiter.is_up_to_date))
-                    return added + " does not count yet. Every node must be able to reach it";
+                    return added +
+                           " does not count yet. Every node must be able to reach it, and it needs "
+                           "the key from 'arbiter add'";
             }
             if (!std::ranges::is_permutation(used, config.arbiters))
                 return "the group still uses the previous arbiters";
@@ -262,7 +274,10 @@ uint64_t write_values(const Session& session, const pb::ClusterSettings& base,
                session,
                [&](pb::ClusterSettings& document) {
                    if (settings::get_values(document) == settings::get_values(next)) return;
-                   if (settings::get_values(document) != settings::get_values(base))
+                   if (settings::get_values(document) != settings::get_values(base) ||
+                       !std::ranges::equal(document.generations(), base.generations(), {},
+                                           &pb::GroupGeneration::generation,
+                                           &pb::GroupGeneration::generation))
                        fail(
                            "nothing was changed, because another command has just changed the "
                            "settings. Repeat the command",
@@ -274,19 +289,24 @@ uint64_t write_values(const Session& session, const pb::ClusterSettings& base,
         .version();
 }
 
-Outcome run_settings_change(const Session& session, const Consent& consent, const EditValues& edit,
-                            const std::function<void(SettingsPlan&)>& amend,
-                            const std::optional<Token>& token) {
+Outcome run_settings_change(
+    const Session& session, const Consent& consent, const EditValues& edit,
+    const std::function<void(SettingsPlan&, const Names& added_arbiters)>& amend,
+    const std::optional<Token>& token) {
+    const auto make_plan = [&](const ClusterFacts& facts) {
+        Section values = settings::get_values(facts.document);
+        edit(values);
+        settings::validate_settings(values, "the new settings");
+        const Names added =
+            subtract(settings::Values(values).list("arbiters"), facts.config().arbiters);
+        SettingsPlan plan = plan_settings_change(facts, values, probe_arbiters(facts, added));
+        amend(plan, added);
+        return plan;
+    };
     const ClusterFacts facts = collect_facts(session);
-    Section values = settings::get_values(facts.document);
-    edit(values);
-    settings::validate_settings(values, "the new settings");
-    const Names added =
-        subtract(settings::Values(values).list("arbiters"), facts.config().arbiters);
-    SettingsPlan plan = plan_settings_change(facts, values, probe_arbiters(facts, added));
-    amend(plan);
+    SettingsPlan plan = make_plan(facts);
     const DaemonConfig config = parse_config(settings::get_values(plan.document));
-    Outcome outcome = plan.run(consent, [&](const SettingsStep& step) {
+    const auto execute = [&](const SettingsStep& step) {
         if (step.kind == SettingsStep::send_key)
             return send_arbiter_key(session, step.name, *token);
         if (step.kind == SettingsStep::bootstrap)
@@ -305,7 +325,8 @@ Outcome run_settings_change(const Session& session, const Consent& consent, cons
                  to_exit_code(failure.exit_code()));
         }
         sync_agents(session, read_settings(session).version());
-    });
+    };
+    Outcome outcome = plan.run(consent, execute, [&] { return make_plan(collect_facts(session)); });
     outcome.summary = plan.steps.empty() ? "The settings already have these values."
                                          : "Changed the settings." + plan.advice;
     return outcome;
@@ -337,6 +358,15 @@ SettingsPlan plan_settings_change(const ClusterFacts& facts, Section values,
     const Names keys = settings::list_differing_keys(before, values);
     plan_groups(facts, next, plan);
     plan_arbiters(facts, next, arbiter_problems, plan);
+    for (const status::Status& group : facts.groups) {
+        if (next.ledger_quota_bytes < facts.config().ledger_quota_bytes &&
+            group.ledger.bytes > next.ledger_quota_bytes / 2)
+            plan.refuse(kQuotaTooSmall,
+                        fmt::format("the ledger of group {} has {} MiB, so writes could stop with "
+                                    "this quota. First lower only ledger_segment_bytes and "
+                                    "ledger_retain_bytes, restart, and let the ledger shrink",
+                                    group.group, group.ledger.bytes >> 20));
+    }
     plan_effects(before, values, keys, plan);
     Names changes;
     for (const std::string& key : keys)
@@ -353,8 +383,12 @@ SettingsPlan plan_settings_change(const ClusterFacts& facts, Section values,
 }
 
 Outcome change_settings(const Session& session, const Consent& consent, const EditValues& edit) {
-    return run_settings_change(
-        session, consent, edit, [](SettingsPlan&) {}, std::nullopt);
+    const auto amend = [](SettingsPlan& plan, const Names& added) {
+        for (const std::string& address : added)
+            plan.add({SettingsStep::await_arbiters, address},
+                     "Waiting until all groups use " + address);
+    };
+    return run_settings_change(session, consent, edit, amend, std::nullopt);
 }
 
 Section parse_assignments(const Names& assignments, const std::string& prefix) {
@@ -418,7 +452,7 @@ Outcome change_arbiters(const Session& session, const Consent& consent, const st
         if (!address.empty() && !std::ranges::count(arbiters, address)) arbiters.push_back(address);
         set_list(values, "arbiters", arbiters);
     };
-    const auto amend = [&](SettingsPlan& plan) {
+    const auto amend = [&](SettingsPlan& plan, const Names&) {
         if (token) {
             plan.kinds.insert(plan.kinds.begin(), {SettingsStep::send_key, address});
             plan.steps.insert(plan.steps.begin(), "Sending the cluster's key to " + address);
@@ -485,6 +519,9 @@ void bootstrap_missing_settings(const Session& session, const HostFiles& files,
 
 void add_group_from_backup(const Session& session, const std::string& group,
                            const HostFiles& files) {
+    if (!read_group_status(session, group).cluster_id.empty())
+        fail(fmt::format("another command has just added group {}. Repeat this one", group),
+             ExitCode::busy);
     Section saved = settings::get_values(get_document(upgrade_host_files(files)));
     std::erase_if(saved, [&group](const auto& item) {
         return !item.first.starts_with(group + ".") ||

@@ -17,8 +17,9 @@ inline constexpr Check kAbsentNodes{"absent-nodes"};
 inline constexpr Check kArbiterUnreachable{"arbiter-unreachable"};
 inline constexpr Check kArbiterOnNode{"arbiter-on-node"};
 inline constexpr Check kTieBreaker{"tie-breaker"};
-inline const std::vector<Check> kSettingsChecks{kAbsentNodes, kArbiterUnreachable, kArbiterOnNode,
-                                                kTieBreaker};
+inline constexpr Check kQuotaTooSmall{"quota-too-small"};
+inline const std::vector<Check> kSettingsChecks{kAbsentNodes,        kReserved,      kQuotaTooSmall,
+                                                kArbiterUnreachable, kArbiterOnNode, kTieBreaker};
 
 struct SettingsStep {
     enum Kind { send_key, write, bootstrap, await_arbiters } kind;

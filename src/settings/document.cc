@@ -50,6 +50,16 @@ const pb::NodeIntent* find_intent(const pb::ClusterSettings& document, uint32_t 
     return nullptr;
 }
 
+bool cancel_removals(pb::ClusterSettings& document) {
+    bool has_changed = false;
+    for (pb::NodeIntent& intent : *document.mutable_nodes()) {
+        if (intent.state() != pb::NodeIntent::LEAVING) continue;
+        intent.set_state(pb::NodeIntent::MEMBER);
+        has_changed = true;
+    }
+    return has_changed;
+}
+
 void put_intent(pb::ClusterSettings& document, const pb::NodeIntent& intent) {
     for (pb::NodeIntent& known : *document.mutable_nodes())
         if (known.id() == intent.id()) return known.CopyFrom(intent);

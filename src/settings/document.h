@@ -24,6 +24,8 @@ uint32_t get_generation(const pb::ClusterSettings& document, const std::string& 
 const pb::NodeIntent* find_intent(const pb::ClusterSettings& document, uint32_t node);
 // Adds the intent, or replaces the one for the same node.
 void put_intent(pb::ClusterSettings& document, const pb::NodeIntent& intent);
+// Makes every leaving node a member again, as a recovery requires. Returns whether there was one.
+bool cancel_removals(pb::ClusterSettings& document);
 
 // Returns the TLS identity of a key, which is "NAME" for the first key and "NAME/SERIAL" for the
 // later ones.

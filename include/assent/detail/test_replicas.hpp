@@ -45,7 +45,7 @@ struct StepResult {
     assent_result_t view(uint64_t index) const {
         return {
             sizeof(assent_result_t), status,          exit_code, index, value.data(), value.size(),
-            error_name.c_str(),      message.c_str(), 0,         0};
+            error_name.c_str(),      message.c_str(), 0,         0, {}};
     }
     std::string print() const {
         return status == ASSENT_CALL_OK ? print_value(value) : "the error \"" + message + '"';

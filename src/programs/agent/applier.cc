@@ -40,7 +40,7 @@ std::multiset<std::string> list_votes(const Section& keys) {
     std::multiset<std::string> votes;
     for (const auto& [key, value] : keys) {
         if (key == "quorum.device.model" || key == "quorum.device.votes" ||
-            key == "quorum.expected_votes" ||
+            key == "quorum.device.timeout" || key == "quorum.expected_votes" ||
             (key.starts_with("nodelist.") &&
              (key.ends_with(".nodeid") || key.ends_with(".quorum_votes"))))
             votes.insert(key + value);

@@ -238,7 +238,10 @@ ClientService::Hooks Daemon::make_client_hooks() {
             [this] {
                 if (report_count_) report_groups();
             },
-            [this] { recovery_end_us_ = raw_now_us() + kRecoveryVoteUs; }};
+            [this] {
+                recovery_end_us_ = raw_now_us() + kRecoveryVoteUs;
+                keeper_.prepare_recovery();
+            }};
 }
 
 void Daemon::start_group(const std::string& name, HostedGroup& group) {

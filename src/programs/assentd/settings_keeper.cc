@@ -115,6 +115,13 @@ bool SettingsKeeper::trust_local_copy() {
     return true;
 }
 
+void SettingsKeeper::prepare_recovery() {
+    if (!settings::cancel_removals(settings_.document)) return;
+    is_current_ = false;
+    step_ = Step::read_current;
+    on_change_();
+}
+
 // After each applied entry, the keeper reads this node's store, which needs no quorum, and then the
 // master's, which also corrects a copy that is ahead of a ledger that has lost writes.
 void SettingsKeeper::follow(Group& group, const std::function<pb::Hosts()>& list_hosts) {

@@ -57,6 +57,8 @@ class SettingsKeeper {
     void reload();
     // Overrides the wait for current settings. Returns false if the node has no copy.
     bool trust_local_copy();
+    // Returns the votes of the leaving nodes in this node's settings, which are then not current.
+    void prepare_recovery();
     // Reads or initializes the group's settings if necessary. Must be called after each batch of
     // the loop. `list_hosts` returns the reports of the connected hosts.
     void follow(Group& group, const std::function<pb::Hosts()>& list_hosts);

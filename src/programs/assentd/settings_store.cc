@@ -44,7 +44,12 @@ class SettingsStore final : public Application {
         for (const EntryPtr& entry : entries) {
             state_.set_applied(entry->index.value);
             if (entry->kind == EntryKind::config && entry->config) {
-                has_changed |= entry->config->cluster != cluster();
+                // The survivor of a recovery may be the node that was leaving.
+                const bool is_new_cluster = entry->config->cluster != cluster();
+                if (is_new_cluster && state_.has_settings() &&
+                    settings::cancel_removals(*state_.mutable_settings()))
+                    state_.mutable_settings()->set_version(state_.settings().version() + 1);
+                has_changed |= is_new_cluster;
                 state_.set_cluster_high(entry->config->cluster.high);
                 state_.set_cluster_low(entry->config->cluster.low);
             }

@@ -1,8 +1,11 @@
 """Sets up clusters on fresh hosts with assentctl, as doc/how-to/install.md describes."""
 
 import itertools
+import os
+import pty
+import select
 import signal
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 
 from . import jobs
 from .arbiters import Arbiters
@@ -38,6 +41,32 @@ class Installer(Operator):
             if not self.interrupt(host, arguments, steps):
                 return steps - 1
             check()
+
+
+def confirm_after(host, arguments, action):
+    """Runs assentctl on a terminal, and calls `action` before it answers the command's question.
+
+    Returns the exit code and the output that follows the answer.
+    """
+    argv = host.namespaces.command([host.build.program("assentctl"), *arguments.split()])
+    pid, terminal = pty.fork()
+    if not pid:
+        os.execvp(argv[0], argv)
+
+    def read_output(end=None):
+        output = b""
+        with suppress(OSError):  # The command has exited.
+            while not (end and end in output):
+                assert select.select([terminal], [], [], 60)[0], output
+                output += os.read(terminal, 4096)
+        return output.decode()
+
+    assert "'yes'" in (question := read_output(b"'yes'")), question
+    action()
+    os.write(terminal, b"yes\n")
+    output = read_output()
+    os.close(terminal)
+    return os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]), output
 
 
 @contextmanager

@@ -9,7 +9,13 @@ import pytest
 
 from assentcluster import Load, jobs, wait_for
 from assentcluster.cluster import move_master
-from assentcluster.installer import fresh_hosts, lose_host, set_up_pair, wait_no_findings
+from assentcluster.installer import (
+    confirm_after,
+    fresh_hosts,
+    lose_host,
+    set_up_pair,
+    wait_no_findings,
+)
 
 pytestmark = pytest.mark.time_limit(400)
 
@@ -126,6 +132,8 @@ def test_only_one_of_two_nodes_is_drained_until_the_reservation_expires():
             results = list(pool.map(lambda h: h.ctl("node", "drain", limit=30), (alpha, beta)))
         assert sorted(result.rc for result in results) == [0, 107], results
         drained, other = (alpha, beta) if results[0].rc == 0 else (beta, alpha)
+        assert "reserved" in operator.ctl(other, "cluster leave --yes", 107)
+        assert "reserved" in operator.ctl(other, f"arbiter remove {arbiter.address} --yes", 107)
         operator.ctl(drained, "node drain --ttl 2")
         operator.ctl(other, "-t 30 node drain")
 
@@ -176,3 +184,84 @@ def test_one_command_recovers_all_groups_after_the_loss_of_the_majority(is_inter
         jobs.reinstall_host(operator, beta)
         operator.join(beta)
         wait_no_findings(alpha, beta)
+
+
+def test_commands_verify_the_cluster_again_after_the_answer():
+    with fresh_hosts(2) as (operator, _, alpha, beta):
+        set_up_nodes(operator, alpha, beta)
+        operator.ctl(alpha, "config set groups=kv,jobs,other")
+
+        def replace_jobs():
+            operator.ctl(beta, "group remove jobs --yes")
+            operator.ctl(beta, "group add jobs")
+            operator.ctl(beta, "config set groups=kv,jobs,other")
+
+        assert confirm_after(alpha, "group remove other", replace_jobs)[0] != 0
+        code, output = confirm_after(
+            alpha, "cluster leave", lambda: operator.ctl(beta, "cluster leave --yes")
+        )
+        assert code == 107 and "last-node" in output, output
+        wait_writable(alpha)
+
+
+@pytest.mark.parametrize("state", ["leaving", "without_settings"])
+def test_survivor_in_an_unusual_state_recovers(state):
+    with fresh_hosts(2) as (operator, _, alpha, beta):
+        set_up_nodes(operator, alpha, beta)
+        if state == "leaving":
+            assert operator.interrupt(alpha, "cluster remove node2 --yes", 1)
+        for process in alpha.processes():
+            process.kill()
+        if state == "without_settings":
+            operator.systemctl(beta, "stop", "assentd")
+            beta.run("rm", "-r", "/var/lib/assent/_settings")
+            operator.systemctl(beta, "start", "assentd")
+        wait_for(
+            lambda: beta.corosync_view() == (False, [2])
+            and beta.status()["view"]["members"] == [2],
+            30,
+            "the loss of the quorum",
+        )
+        operator.ctl(beta, "-t 30 repair recover --yes")
+        wait_writable(beta)
+        assert list_nodes(beta) == ["node2"]
+
+
+def test_accepted_loss_of_the_settings_revives_no_key():
+    with fresh_hosts(1) as (operator, _, alpha):
+        set_up_nodes(operator, alpha)
+        for command in ("key add leaked", "key add marker", "key revoke leaked --yes"):
+            operator.ctl(alpha, command)
+        operator.systemctl(alpha, "stop", "assentd")
+        ledger = pathlib.Path(alpha.state_directory, "_settings")
+        segment = ledger / "segment-0000000001"
+        segment.write_bytes(segment.read_bytes().replace(b"marker", b"XXXXXX"))
+        (ledger / "cut-damaged.once").touch()
+        operator.systemctl(alpha, "start", "assentd")
+        wait_for(
+            lambda: alpha.ctl("repair", "accept-loss", "--yes", timeout=20).rc == 0,
+            60,
+            "the loss to be accepted",
+            interval=0.5,
+        )
+        assert [key["name"] for key in alpha.ctl("key", "list").json["keys"]] == ["marker"]
+        operator.ctl(alpha, "group add jobs")
+
+
+def test_settings_that_would_stop_the_cluster_are_refused_or_followed():
+    with fresh_hosts(2) as (operator, arbiter, alpha, beta):
+        set_up_nodes(operator, alpha, beta)
+        without_key = f"-t 3 config set arbiters={arbiter.address}"
+        assert "previous arbiters remain" in operator.ctl(alpha, without_key, 124)
+        jobs.add_arbiter(operator, arbiter)
+        for _ in range(45):
+            assert alpha.ctl("put", "big", "-", input="x" * 1_000_000).rc == 0
+        small = "ledger_segment_bytes=2M ledger_retain_bytes=1M ledger_quota_bytes=80M"
+        assert "quota-too-small" in operator.ctl(alpha, f"config set {small}", 107)
+        operator.ctl(alpha, "config set master_timeout_ms=5000", 64)
+        operator.ctl(alpha, "config set master_timeout_ms=5000 --yes")
+        wait_for(
+            lambda: "15000" in beta.run("corosync-cmapctl", "quorum.device.timeout").stdout,
+            30,
+            "corosync to load the device's new timeout",
+        )

@@ -42,7 +42,11 @@ class BlockedTruncationTest : public ::testing::Test {
         submit(make_truncate_unit(320));
     }
     void expect_readable() {
-        wait_until([this] { return ledger_->space().space == DiskSpace::exhausted; });
+        wait_until([this] {
+            // The ledger's thread can report the full disk before this thread has seen the rewrite.
+            return ledger_->completed() >= PersistSeq(2) &&
+                   ledger_->space().space == DiskSpace::exhausted;
+        });
         const auto entries = ledger_->read(Index(10), Index(29), 1 << 20);
         ASSERT_TRUE(entries) << entries.error();
         EXPECT_EQ(entries->size(), 20u);

@@ -65,11 +65,13 @@ TEST_F(CtlCommands, SkipNamesItsCheckAndAcceptsBareForce) {
 
 TEST_F(CtlCommands, DryRunDoesNotAcceptLoss) {
     daemon.queue_reply(pb::NEEDS_FORCE, "index 7 is lost");
+    daemon.queue_reply(pb::DONE, "the settings have no loss");
     const Printout output = run({"repair", "accept-loss", "--dry-run", "--yes"});
     EXPECT_EQ(output.code, ExitCode::done);
-    EXPECT_EQ(output.out, "This is a dry run, so nothing was changed.\nindex 7 is lost\n");
-    ASSERT_EQ(daemon.requests.size(), 1u);
-    EXPECT_FALSE(daemon.requests[0].accept_loss().is_confirmed());
+    EXPECT_TRUE(output.out.ends_with("Group kv: index 7 is lost\n")) << output.out;
+    ASSERT_EQ(daemon.requests.size(), 2u);
+    for (const pb::Request& request : daemon.requests)
+        EXPECT_FALSE(request.accept_loss().is_confirmed());
 }
 
 TEST_F(CtlCommands, OncePerSelectsOneCallerForEachInterval) {

@@ -114,7 +114,8 @@ struct RemoveNodes : ChangeCommand {
 
     void declare(Arguments& arguments) override {
         arguments.add_list("NODE", names, "the node's name or ID");
-        arguments.add_consent(consent, {admin::kGroupUnavailable, admin::kOnlyCopy});
+        arguments.add_consent(consent,
+                              {admin::kGroupUnavailable, admin::kOnlyCopy, admin::kReserved});
     }
     admin::Outcome change(Context& context) override {
         return remove_nodes(context.session, consent, names);
@@ -124,7 +125,7 @@ struct RemoveNodes : ChangeCommand {
 struct LeaveCluster : ChangeCommand {
     void declare(Arguments& arguments) override {
         arguments.add_consent(consent, {admin::kGroupUnavailable, admin::kOnlyCopy,
-                                        admin::kLastNode, admin::kStillMember});
+                                        admin::kReserved, admin::kLastNode, admin::kStillMember});
     }
     admin::Outcome change(Context& context) override {
         return remove_nodes(context.session, consent, {});

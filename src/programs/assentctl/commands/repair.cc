@@ -107,16 +107,24 @@ struct AcceptLoss : Command {
             plan.consequences.push_back(fmt::format("Group {}: {}", group, reply.reason()));
             plan.add(group, "Accepting the loss in group " + group);
         }
+        const pb::Reply& other = losses.contains(kSettingsGroup) ? losses[kSettingsGroup] : loss;
+        const bool is_unknown = other.code() != pb::DONE && other.code() != pb::NEEDS_FORCE;
+        if (is_unknown && plan.steps.empty()) require_done(other, "cannot examine the settings");
         request.mutable_accept_loss()->set_is_confirmed(true);
         std::string reason = loss.reason();
         admin::Outcome outcome = plan.run(consent, [&](const std::string& group) {
             // The time that the operator takes to answer does not count.
             session.start_time = Clock::now();
+            const pb::LocalSettings copy =
+                group == kSettingsGroup ? admin::read_local_settings(session) : pb::LocalSettings();
             const pb::Reply reply = session.send_once(group, request, session.deadline());
             require_done(reply);
             reason = reply.reason();
+            if (copy.has_settings()) admin::reinstate_lost_settings(session, copy.settings());
         });
-        outcome.summary = "done: " + reason;
+        if (outcome.is_executed) outcome.summary = "done: " + reason;
+        if (is_unknown)
+            outcome.summary += "\nRepeat the command for the settings: " + other.reason();
         return format_outcome(outcome);
     }
 };
