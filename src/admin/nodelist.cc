@@ -122,7 +122,7 @@ void update_quorum_device(std::string& conf, const DaemonConfig& config) {
         for (const std::string key : {"timeout", "sync_timeout"}) {
             const std::string value = parse_corosync_conf(conf)["quorum.device." + key];
             if (has_device && !value.empty() &&
-                std::strtoull(value.c_str(), nullptr, 10) <= 2 * config.master_timeout_ms)
+                std::strtoll(value.c_str(), nullptr, 10) <= 2 * config.master_timeout_ms)
                 set_key(conf, "quorum.device", 0, key,
                         std::to_string(3 * config.master_timeout_ms));
         }

@@ -43,9 +43,17 @@ struct StepResult {
                                            result->error_name, result->message};
     }
     assent_result_t view(uint64_t index) const {
-        return {
-            sizeof(assent_result_t), status,          exit_code, index, value.data(), value.size(),
-            error_name.c_str(),      message.c_str(), 0,         0, {}};
+        return {sizeof(assent_result_t),
+                status,
+                exit_code,
+                index,
+                value.data(),
+                value.size(),
+                error_name.c_str(),
+                message.c_str(),
+                0,
+                0,
+                {}};
     }
     std::string print() const {
         return status == ASSENT_CALL_OK ? print_value(value) : "the error \"" + message + '"';

@@ -128,7 +128,9 @@ def test_check_sees_the_hazards_on_other_hosts_and_its_remedies_work():
 
         cluster.switches[1].cut(2)
         assert "link 1" in wait_finding(alpha, "link-down")["cause"]
-        assert "DOWN" in alpha.ctl("cluster", "status", as_json=False).out
+        wait_for(
+            lambda: "DOWN" in alpha.ctl("cluster", "status", as_json=False).out, 20, "the link"
+        )
         cluster.switches[1].heal()
 
         options = "-x509 -newkey ed25519 -nodes -subj /CN=beta -days 1 -keyout /run/key"

@@ -42,6 +42,13 @@ TEST(SettingsChange, RefusesValuesThatTheClusterCannotUse) {
     EXPECT_THROW(refuse_values(pair, {{"lease_ms", "5000"}}), Failure);
 }
 
+TEST(SettingsChange, RefusesQuotaThatTheLedgerNearlyFills) {
+    ClusterFacts facts = make_cluster(2);
+    EXPECT_EQ(refuse_values(facts, {{"ledger_quota_bytes", "1G"}}), "");
+    facts.groups.front().ledger.bytes = 600 << 20;
+    EXPECT_EQ(refuse_values(facts, {{"ledger_quota_bytes", "1G"}}), "quota-too-small");
+}
+
 TEST(SettingsChange, RefusesArbitersThatWouldWeakenTheCluster) {
     const Section third{{"arbiters", "third"}};
     ClusterFacts facts = make_cluster(2);
