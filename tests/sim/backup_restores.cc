@@ -144,6 +144,8 @@ void BackupRestores::check_earlier_clusters() {
         const Replica& replica = node.replica();
         const auto [cluster, is_new] = clusters_.try_emplace(replica.cluster());
         if (is_new) newest_cluster_ = cluster->first;
+        if (is_new && clusters_.size() > 1 && claimants_.has_holder())
+            world_.fail_divergence("R22: a restored cluster has started while a claim is held");
         Index& last_index = cluster->second;
         if (cluster->first == newest_cluster_) {
             last_index = std::max(last_index, replica.last().index);

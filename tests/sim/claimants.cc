@@ -32,6 +32,11 @@ void Claimants::note_cluster_restore() {
         greatest_before_restore_ = std::max(greatest_before_restore_, grant.second);
 }
 
+bool Claimants::has_holder() const {
+    return std::ranges::any_of(claimants_,
+                               [this](const auto& one) { return relies_on_claim(one); });
+}
+
 bool Claimants::all_ended() {
     const Node* master = world_.master();
     return claimants_.empty() || (master && !master->app().has_claims());

@@ -22,6 +22,8 @@ class Claimants {
     // Records that every machine was switched off to be restored. Claimants that start afterwards
     // must get greater fencing numbers than all earlier ones.
     void note_cluster_restore();
+    // Returns whether any claimant assumes that it holds its claim.
+    bool has_holder() const;
     // Keeps the checks active although confirmed writes may be lost (rule R22).
     void expect_restores() {
         expects_restores_ = true;
