@@ -672,9 +672,9 @@ const char* assent_error_detail(void);
 /**
  * @brief Get the name of an error's cause.
  *
- * Returns the stable name that the cause has in JSON and Python, such as "no_majority".
+ * Returns the stable name that `cause`, which comes from a reply or a result, has in JSON and
+ * Python, such as "no_majority".
  *
- * @param cause The cause in a reply or a result.
  * @return A static string. It is empty for ASSENT_CAUSE_NONE, and "other_error" for a number that
  *   the library does not know.
  */

@@ -241,7 +241,6 @@ class Statements(unittest.TestCase):
             "corosync-cfgtool": "corosync",
             "corosync-cmapctl": "corosync",
             "corosync-keygen": "corosync",
-            "psktool": "gnutls-bin",
             "ssh": "openssh-client",
             "systemctl": "systemd",
         }
@@ -254,6 +253,7 @@ class Statements(unittest.TestCase):
             "date",
             "df",
             "du",
+            "echo",
             "grep",
             "hostname",
             "install",
@@ -268,7 +268,7 @@ class Statements(unittest.TestCase):
         commands = re.sub(r"'[^']*'|\bfor .*?;|\b(until|while|do|done)\b", ";", commands)
         called = set(re.findall(r"(?m)(?:^|[|;]|\$\(|root@\S+ ) *([a-z][\w-]*)", commands))
         control = re.search(r"(?ms)^Package: assent\n(.*?)^Suggests", read("debian/control"))[1]
-        self.assertIn("psktool", called)
+        self.assertIn("corosync-keygen", called)
         for program in called - always_available:
             self.assertIn(program, packages, "add its package to debian/control and to this test")
             self.assertRegex(control, rf"(?m)^(Depends|Recommends):.* {packages[program]}\b")

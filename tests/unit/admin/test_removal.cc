@@ -125,7 +125,7 @@ RecoveryFacts assess(const ClusterFacts& cluster, uint32_t leader) {
 }
 
 Names describe_steps(const RecoveryPlan& plan) {
-    constexpr const char* kKinds[] = {"quorum", "recover", "follow", "settings"};
+    constexpr const char* kKinds[] = {"quorum", "recover", "follow", "bootstrap", "settings"};
     Names steps;
     for (size_t i = 0; i < plan.steps.size(); ++i) {
         const RecoveryStep& step = plan.kinds.at(i);
