@@ -35,7 +35,10 @@ def create_node(etcd_section=ETCD_SECTION):
         host.write_assent_conf(host.read_assent_conf() + etcd_section)
         host.run("install", "-d", "-o", "nobody", "/var/lib/etcd")
         server = Server(host, options=())
-        server.argv = [*NOBODY, *server.argv]
+        # The build directory may be inaccessible to other users, so libtool's wrapper is bypassed.
+        host.run("mount", "--mkdir", "--bind", cluster.build.directory, "/run/build")
+        library = "LD_LIBRARY_PATH=/run/build/src/libassent/.libs"
+        server.argv = ["env", library, *NOBODY, "/run/build/src/programs/etcd/.libs/assent-etcd"]
         try:
             yield cluster, host, server
         finally:

@@ -65,7 +65,7 @@ def test_every_interrupted_command_can_be_repeated():
         wait_no_findings(alpha)
 
 
-@pytest.mark.parametrize("steps", [1, 2, pytest.param(3, marks=pytest.mark.ci), 4])
+@pytest.mark.parametrize("steps", [1, 2, 3, 4])
 def test_single_node_keeps_writing_if_a_joining_host_dies(steps):
     with fresh_hosts(2) as (operator, _, alpha, beta):
         set_up_nodes(operator, alpha)

@@ -120,7 +120,6 @@ def test_tokens_expire_and_admit_only_one_user():
         assert len(arbiter.status()["clusters"]) == 1
 
 
-@pytest.mark.ci
 def test_absent_node_follows_the_removal_and_reuse_of_a_group():
     with fresh_hosts(2) as (operator, arbiter, alpha, beta):
         set_up_pair(operator, arbiter)
