@@ -161,6 +161,17 @@ void sync_agents(const Session& session, uint64_t version) {
         }
         return "";
     });
+    // The hosts report their files once per second. Until then, `check` would find a difference.
+    const auto have_equal_reports = [&] {
+        const pb::Hosts reports = read_host_reports(session);
+        return std::ranges::all_of(reports.hosts(), [&](const pb::Host& host) {
+            return !std::ranges::count(nodes, host.node(), &pb::NodeIntent::id) ||
+                   std::ranges::equal(host.config_digests(), reports.hosts(0).config_digests());
+        });
+    };
+    for (const TimePoint deadline = deadline_after(Seconds(3));
+         !have_equal_reports() && pause_before_retry(deadline);)
+        continue;
 }
 
 void merge_intents(pb::ClusterSettings& document, const pb::IntentChange& change) {
