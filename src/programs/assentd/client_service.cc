@@ -98,7 +98,11 @@ void ClientService::apply_settings() {
         server_.close_if([](const auto& session) { return !session.local; }, pb::BUSY,
                          "this node no longer accepts remote clients");
     const auto previous = std::exchange(granted_, list_grants(keeper_.config()));
-    if (previous == granted_) return;
+    if (previous == granted_) {
+        // The reload may follow the creation of a user.
+        last_lookup_us_ = INT64_MIN / 2;
+        return retry_unknown_names();
+    }
     for (const GroupConfig& group : granted_)
         if (!std::ranges::count(previous, group.name, &GroupConfig::name))
             permissions_.reset_group(group.name);
