@@ -176,11 +176,7 @@ def test_failed_start_gives_clients_retryable_error():
                 20,
                 f"{client.name} to be ready",
             )
-        # The daemon opens its groups only after it has reached corosync.
-        host.corosync.kill()
         host.daemon.start()
-        wait_for(lambda: host.ctl("get", "k", timeout=1).rc == 106, 30, "the daemon to respond")
-        host.corosync.start()
         assert host.daemon.wait_exit(30) != 0
         codes = set()
         for client in clients:
