@@ -35,6 +35,7 @@ class BlockedTruncationTest : public ::testing::Test {
         Persist unit = make_append_unit(10, 20, 2);
         unit.truncate_from = Index(10);
         submit(std::move(unit));
+        rewrite_seq_ = seq_;
     }
     // Appends more than fits on the disk, and then truncates the end of the appended entries.
     void fill_disk() {
@@ -44,7 +45,7 @@ class BlockedTruncationTest : public ::testing::Test {
     void expect_readable() {
         wait_until([this] {
             // The ledger's thread can report the full disk before this thread has seen the rewrite.
-            return ledger_->completed() >= PersistSeq(2) &&
+            return ledger_->completed() >= PersistSeq(rewrite_seq_) &&
                    ledger_->space().space == DiskSpace::exhausted;
         });
         const auto entries = ledger_->read(Index(10), Index(29), 1 << 20);
@@ -55,7 +56,7 @@ class BlockedTruncationTest : public ::testing::Test {
 
     FaultEnv env_;
     std::unique_ptr<Ledger> ledger_;
-    uint64_t seq_ = 0;
+    uint64_t seq_ = 0, rewrite_seq_ = 0;
 };
 
 TEST_F(BlockedTruncationTest, EntriesStayReadableAfterEarlierTruncationCompleted) {
@@ -68,6 +69,9 @@ TEST_F(BlockedTruncationTest, EntriesStayReadableAfterEarlierTruncationCompleted
 
 TEST_F(BlockedTruncationTest, EntriesStayReadableWhenTruncationsOverlap) {
     env_.set_free_bytes(0);
+    // This write ends any preallocation, whose sync would otherwise be the one that is blocked.
+    submit(make_append_unit(21, 1));
+    wait_until([this] { return ledger_->completed() == PersistSeq(seq_); });
     std::promise<void> sync_started, resume_sync;
     env_.on_operation([&, has_blocked = false](FaultEnv::Op op, const std::string&) mutable {
         if (op != FaultEnv::Op::sync || std::exchange(has_blocked, true)) return;
