@@ -39,6 +39,7 @@ constexpr const char* kCommandsHelp =
 struct Arguments {
     std::string socket = "/run/assent-arbiter/assent-arbiterd.sock";
     bool json = false;
+    bool is_forced = false;
     std::vector<std::string> command;
 };
 
@@ -60,6 +61,7 @@ Arguments parse_arguments(int argc, char** argv) {
                    "the daemon's socket (/run/assent-arbiter/assent-arbiterd.sock)")
         ->type_name("SOCKET")
         ->take_last();
+    app.add_flag("--force", arguments.is_forced, "remove a cluster whose nodes are connected");
     app.add_option("COMMAND", arguments.command, "one of the commands below")->type_name("");
     try {
         app.parse(argc, argv);
@@ -155,7 +157,8 @@ pb::ArbiterControlReply send_request(const std::string& socket, const pb::Arbite
 
 int run(int argc, char** argv) {
     const Arguments arguments = parse_arguments(argc, argv);
-    const pb::ArbiterControl request = build_request(arguments.command);
+    pb::ArbiterControl request = build_request(arguments.command);
+    request.set_force(arguments.is_forced);
     const pb::ArbiterControlReply reply = send_request(arguments.socket, request);
     if (reply.code() != 0) throw Failure(reply.reason(), int(reply.code()));
     std::string text;

@@ -103,7 +103,7 @@ void ControlServer::send_durable_replies() {
 
 pb::ArbiterControlReply ControlServer::execute_request(const pb::ArbiterControl& request) {
     if (!request.add().empty()) return add_cluster(request.add());
-    if (!request.remove().empty()) return remove_cluster(request.remove());
+    if (!request.remove().empty()) return remove_cluster(request.remove(), request.force());
     pb::ArbiterControlReply reply;
     if (request.token())
         reply.set_token(net::format_key_line(server_.tokens().issue(raw_now_us())));
@@ -123,7 +123,7 @@ pb::ArbiterControlReply ControlServer::add_cluster(const std::string& line) {
     return reply;
 }
 
-pb::ArbiterControlReply ControlServer::remove_cluster(const std::string& identity) {
+pb::ArbiterControlReply ControlServer::remove_cluster(const std::string& identity, bool is_forced) {
     const auto& clusters = store_.clusters();
     const auto first = clusters.lower_bound(identity);
     if (first == clusters.end() || !first->first.starts_with(identity))
@@ -139,6 +139,11 @@ pb::ArbiterControlReply ControlServer::remove_cluster(const std::string& identit
             fmt::format(
                 "the key prefix {} is too short or ambiguous; specify more digits (at least {})",
                 identity, kMinPrefixDigits));
+    if (!is_forced && !server_.nodes(first->second).empty())
+        return make_error_reply(
+            EX_TEMPFAIL,
+            "nothing was changed, because the cluster's nodes are connected and may need this "
+            "arbiter. Run 'assentctl arbiter remove' on one of them first, or add --force");
     pb::ArbiterControlReply reply;
     fill_status(first->second, reply.mutable_cluster());
     ASSENT_NOTICE("removed the cluster with key {}", first->first);

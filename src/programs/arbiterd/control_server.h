@@ -40,7 +40,7 @@ class ControlServer {
     void handle_frame(Id id, std::string_view frame);
     pb::ArbiterControlReply execute_request(const pb::ArbiterControl& request);
     pb::ArbiterControlReply add_cluster(const std::string& line);
-    pb::ArbiterControlReply remove_cluster(const std::string& identity);
+    pb::ArbiterControlReply remove_cluster(const std::string& identity, bool is_forced);
     void fill_status(const ClusterRecord& cluster, pb::ArbiterClusterStatus* to) const;
     void fill_status(pb::ArbiterStatus* to) const;
     void close_session(Id id);

@@ -463,9 +463,10 @@ class ArbiterControlTest : public ArbiterServer {
         request.set_add(line);
         return call(request);
     }
-    pb::ArbiterControlReply remove(const std::string& identity) {
+    pb::ArbiterControlReply remove(const std::string& identity, bool is_forced = false) {
         pb::ArbiterControl request;
         request.set_remove(identity);
+        request.set_force(is_forced);
         return call(request);
     }
 
@@ -499,7 +500,8 @@ TEST_F(ArbiterControlTest, AddsAndRemovesClusterWithoutRestart) {
     EXPECT_EQ(cluster.groups_size(), 1);
 
     const size_t failures = node.failures;
-    EXPECT_EQ(remove("0123").cluster().groups_size(), 1);
+    EXPECT_EQ(remove("0123").code(), 75u);
+    EXPECT_EQ(remove("0123", true).cluster().groups_size(), 1);
     EXPECT_TRUE(until([&] { return node.failures > failures + 1; }));
     EXPECT_EQ(store_->clusters().size(), 2u);
 }
