@@ -75,7 +75,8 @@ Daemon::Daemon(const DaemonOptions& options, Guard& guard)
     callbacks.on_cluster = [this](const Cluster& cluster) { on_cluster(cluster); };
     callbacks.on_connected = [] { ASSENT_NOTICE("connected to corosync"); };
     callbacks.on_unreachable = [this](const std::string& reason) { corosync_error_ = reason; };
-    callbacks.on_lost = [] {
+    callbacks.on_lost = [this] {
+        if (host_reports_) host_reports_->begin_run();
         ASSENT_WARNING("lost the connection to corosync; waiting for it to restart");
     };
     callbacks.on_quorum = [this](bool quorate, RingId) {
@@ -342,7 +343,12 @@ void Daemon::register_flush_hook() {
 // arbiters' decision after a split (rule R21).
 void Daemon::follow_quorum_group(HostedGroup& settings) {
     constexpr int64_t kRetryDelayUs = 10'000'000;
-    if (!settings->replica().is_master() || !keeper_.is_current()) return;
+    // After a failure, the quorum group may name the lost master until its own timeout.
+    if (!settings->replica().is_master())
+        earliest_move_us_ = 0;
+    else if (!earliest_move_us_)
+        earliest_move_us_ = raw_now_us() + keeper_.config().master_timeout_ms * 1000;
+    if (!earliest_move_us_ || raw_now_us() < earliest_move_us_ || !keeper_.is_current()) return;
     HostedGroup* leading = groups_.find(keeper_.config().quorum_group);
     if (!leading) return;
     const NodeId target = (*leading)->replica().master();

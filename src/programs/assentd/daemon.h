@@ -87,6 +87,8 @@ class Daemon {
     std::map<std::string, std::pair<std::vector<std::string>, bool>> announced_arbiters_;
     // The node to which the master of the settings was last moved, and when.
     std::pair<NodeId, int64_t> last_move_;
+    // The time from which that master may be moved, or 0 if this node is not that master.
+    int64_t earliest_move_us_ = 0;
     // The number of host reports that have been sent to the peers. It is 0 until the groups are
     // open.
     uint64_t report_count_ = 0;

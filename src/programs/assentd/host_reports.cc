@@ -71,11 +71,13 @@ bool FileWatch::take_change() {
 }
 
 HostReports::HostReports(NodeId self, std::string conf, std::string assent_conf, SendFn send)
-    : conf_(std::move(conf)), assent_conf_(std::move(assent_conf)), send_(std::move(send)),
-      run_(uint64_t(wall_now_ms()) << 20 ^ uint64_t(raw_now_us())) {
+    : conf_(std::move(conf)), assent_conf_(std::move(assent_conf)), send_(std::move(send)) {
+    begin_run();
     local_report_.set_node(self.value);
     local_report_.set_version(software_version());
 }
+
+void HostReports::begin_run() { run_ = uint64_t(wall_now_ms()) << 20 ^ uint64_t(raw_now_us()); }
 
 void HostReports::refresh(std::vector<pb::GroupReport> groups, pb::HostState state) {
     reload_digests();

@@ -37,6 +37,8 @@ class HostReports {
     // `conf` and `assent_conf` are the paths of this host's corosync.conf and assent.conf.
     HostReports(NodeId self, std::string conf, std::string assent_conf, SendFn send);
 
+    // Changes pb::HostState::run, which ends a reservation of this node.
+    void begin_run();
     // Sends a new report to all nodes, and adds the agent's inspection to `state`. Call it every
     // second, and whenever the state changes.
     void refresh(std::vector<pb::GroupReport> groups, pb::HostState state);
@@ -63,7 +65,7 @@ class HostReports {
     FileWatch assent_conf_watch_{assent_conf_};
     bool is_in_conf_file_ = true;
     pb::Host local_report_;
-    const uint64_t run_;
+    uint64_t run_ = 0;
     std::vector<NodeId> connected_;
     // The latest report from each other node, including nodes that are no longer connected.
     std::map<NodeId, pb::Host> peer_reports_;

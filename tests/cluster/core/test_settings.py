@@ -4,10 +4,11 @@ import os
 import pathlib
 import shutil
 import signal
+import time
 
 import pytest
 
-from assentcluster import Cluster, wait_for
+from assentcluster import Cluster, Load, wait_for
 from assentcluster.arbiters import Arbiters
 from assentcluster.cluster import move_master
 from assentcluster.corosync_conf import assent_conf
@@ -119,6 +120,21 @@ def test_groups_start_and_fail_over_without_the_quorum_of_the_settings():
         master.daemon.start()
         cluster.wait_master()
         assert cluster[1].ctl("config", "set", "jobs.read=games", limit=20).rc == 106
+
+
+def test_settings_are_not_handed_over_to_the_master_that_has_just_failed():
+    with Cluster() as cluster:
+        master = cluster.start()
+        cluster.wait_settings()
+        survivors = cluster.others(master.node)
+        line = f"_settings: handing over to node {master.node}"
+        before = [count_log_lines(host, line) for host in survivors]
+        # The writes make the group kv notice the failure later than the settings do.
+        with Load(cluster, nodes=[survivors[0].node], clients=2, patient=True) as load:
+            load.wait_confirmed(time.monotonic())
+            cluster.switch.cut(master.node)
+            cluster.wait_corosync([host.node for host in survivors])
+        assert [count_log_lines(host, line) for host in survivors] == before
 
 
 @pytest.mark.ci
