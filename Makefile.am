@@ -228,7 +228,7 @@ nemesis-claims: all
 # DEBIAN13 each name a commit or a directory of .deb files. LIMIT is the maximum time that a request
 # may take.
 #   make check-upgrade [FROM=COMMIT] [TO=HEAD] [DEBIAN13=HEAD|no] [LIMIT=SECONDS]
-#   make check-readme check-operations [TO=HEAD]
+#   make check-readme check-operations check-migration [TO=HEAD]
 check-upgrade:
 	$(top_srcdir)/tests/package/upgrade $(FROM:%=--from %) $(TO:%=--to %) \
 	    $(DEBIAN13:%=--debian13 %) $(LIMIT:%=--limit %)
@@ -236,8 +236,11 @@ check-readme:
 	$(top_srcdir)/tests/package/readme $(TO)
 check-operations:
 	$(top_srcdir)/tests/package/operations $(TO)
-EXTRA_DIST += tests/package/kubeadm tests/package/lab tests/package/operations
-.PHONY: check-operations check-readme check-upgrade
+check-migration:
+	$(top_srcdir)/tests/package/migration $(FROM:%=--from %) $(TO:%=--to %)
+EXTRA_DIST += tests/package/kubeadm tests/package/lab tests/package/migration \
+	tests/package/operations
+.PHONY: check-migration check-operations check-readme check-upgrade
 
 # Tests the procedures in doc/how-to/pcs.md with the real pcs and crmsh:
 #   make check-cluster-tools [TO=HEAD] [WORDS="pcs existing crmsh"]

@@ -124,6 +124,18 @@ def install_build(host, directory, names):
         host.run("dpkg --force-unsafe-io --install /packages/new/*.deb")
 
 
+def wait_success(host, command):
+    """Repeats a shell command on a host until it succeeds."""
+
+    def succeeds():
+        result = host.run(command, check=False)
+        if result.returncode != 0:
+            raise ValueError(result.stdout + result.stderr)
+        return True
+
+    wait_for(succeeds, 120, f"'{command}' to succeed on {host.name}", interval=0.5)
+
+
 class Host:
     def __init__(self, name, address, root, directory, switch):
         self.name = name
