@@ -199,8 +199,7 @@ cs_error_t check_write_id(const assent_write_id_t* id, uint64_t first_unanswered
     if (!is_valid_write_id(id))
         return invalid_argument(
             "invalid write ID: use the 'creation_index' and 'random' values from assent_identity() "
-            "and a "
-            "sequence number of at least 1");
+            "and a sequence number of at least 1");
     return first_unanswered <= id->sequence
                ? CS_OK
                : invalid_argument("'first_unanswered' is greater than the sequence number in 'id'");

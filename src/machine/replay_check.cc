@@ -64,8 +64,7 @@ std::string ReplayCheck::verify_write(bool is_own_write) {
             "the replay up to index {} has produced {} than before the restart, so this program "
             "changes the effect of confirmed commands or is not deterministic. The data is intact. "
             "Run the previous program and stop it in an orderly way, or correct this one. To "
-            "accept "
-            "the difference, delete {}",
+            "accept the difference, delete {}",
             machine_.applied_index(), difference, path_);
     }
     if (is_own_write || machine_.applied_index() >= record_.results.index) {

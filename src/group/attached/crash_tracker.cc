@@ -54,8 +54,7 @@ void CrashTracker::record_stop(const ports::ApplicationStep& step, const Core& c
     description_ = fmt::format(
         "{} while processing {}. If every replica stops there again after a restart, repair the "
         "program or run 'assentctl -g {} repair skip {}'. Otherwise, see 'A command stops every "
-        "replica' "
-        "in the runbook",
+        "replica' in the runbook",
         describe_crash_count(crash_count(entry)), describe_step(step), group,
         to_string(last_stop_));
 }

@@ -281,8 +281,8 @@ std::optional<HostStatus> ApplicationHost::blocked_status() const {
             AppState::loading,
             "the application needs a snapshot from another node, because its state is invalid or "
             "the ledger no longer contains the entries needed to catch up. If a restore was "
-            "interrupted, run it again. If no node has a "
-            "snapshot, see 'No replica has a valid state' in the runbook",
+            "interrupted, run it again. If no node has a snapshot, see 'No replica has a valid "
+            "state' in the runbook",
             durable};
     }
     if (snapshots_.is_loading())

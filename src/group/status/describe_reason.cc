@@ -453,8 +453,7 @@ std::string describe_recovery_reason(const Reason& reason) {
             return fmt::format(
                 "the local application is missing the state up to entry {}, because it has not "
                 "received the snapshot from another node. No write can succeed without that state: "
-                "run the "
-                "recovery on a node that has the state, or restore a snapshot file",
+                "run the recovery on a node that has the state, or restore a snapshot file",
                 reason.number);
         default: return {};
     }

@@ -364,8 +364,7 @@ void Server::refuse_clone(Connection& connection, const ClusterRecord& cluster) 
     refuse(
         connection,
         "this node appears to be a clone, because another cluster with the same key and node IDs "
-        "is connected. See "
-        "'Clones of a cluster' in assent-arbiterd(8)",
+        "is connected. See 'Clones of a cluster' in assent-arbiterd(8)",
         true);
 }
 

@@ -138,8 +138,7 @@ void StoreRescue::finish(const std::string& error) {
         last_error_ = fmt::format(
             "cannot save the application's state with the quarantined data: {}. The application "
             "cannot attach until that succeeds, because its state may be the only copy of "
-            "confirmed "
-            "writes. To discard that state instead, remove the file {}{}",
+            "confirmed writes. To discard that state instead, remove the file {}{}",
             error, state_dir_, kPendingRescueFile);
         ASSENT_ERROR("group {}: {}", group_, last_error_);
         next_attempt_us_ = raw_now_us() + kRescueRetryDelayUs;

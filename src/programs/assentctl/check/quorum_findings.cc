@@ -210,8 +210,7 @@ void ProblemFinder::check_silent_device() {
         return;
     add("device-silent", Severity::outage,
         "the cluster tolerates fewer node failures than it should, because corosync's quorum "
-        "device is not voting "
-        "on this host",
+        "device is not voting on this host",
         fmt::format("the nodes must reach a quorum of {} on their own, although that quorum "
                     "assumes {} votes from the device",
                     facts_.votes->quorum, facts_.votes->device_votes),
@@ -315,8 +314,7 @@ void ProblemFinder::check_qnetd_cluster_name() {
         return;
     add("qnetd-cluster-name", Severity::advice,
         "another cluster with the same name on the same qnetd server would displace this cluster "
-        "and take "
-        "its vote",
+        "and take its vote",
         name.empty() ? "totem.cluster_name is not set"
                      : fmt::format("totem.cluster_name is \"{}\", which is a common name", name),
         "list the clusters on the qnetd host with 'corosync-qnetd-tool -l', and give each cluster "

@@ -214,8 +214,7 @@ std::optional<Finding> find_vote_conflict(const ClusterSetup& setup,
             finding.id = "store-without-quorum";
             finding.consequence =
                 "after a split or a failure, Pacemaker will stop the resources on the side that "
-                "has "
-                "assent's majority";
+                "has assent's majority";
             finding.cause = describe_missing_quorum(setup, rules, risk);
             break;
     }

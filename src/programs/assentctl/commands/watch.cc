@@ -102,8 +102,7 @@ std::string format_deleted_key(const WatchedEntry& entry, std::string_view key,
 std::string format_unknown_deletions(const WatchedEntry& entry, const WatchFormat& format) {
     const std::string reason =
         "one or more leases ended, but this node cannot determine which keys, if any, were deleted "
-        "with them. "
-        "Read the keys again";
+        "with them. Read the keys again";
     if (!format.is_json) return format_text_line(entry, "unknown\t" + reason);
     return format_json_line(entry, {{"write", "unknown"}, {"cause", "lease"}, {"reason", reason}});
 }

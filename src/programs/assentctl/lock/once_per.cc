@@ -20,8 +20,7 @@ std::optional<Output> check_last_run_time(const std::string& key, const std::str
     if (std::from_chars(record.data(), record.data() + record.size(), recorded_s).ec != std::errc())
         return make_error(ExitCode::bad_data,
                           fmt::format("the command was not run because the value of the key {} "
-                                      "does not begin with a timestamp. "
-                                      "Delete the key",
+                                      "does not begin with a timestamp. Delete the key",
                                       escape_text(key)));
     if (recorded_s > now_s + kMaxClockSkewS)
         return make_error(
