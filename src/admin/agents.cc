@@ -9,6 +9,7 @@
 
 #include "admin/connection.h"
 #include "admin/system.h"
+#include "base/crc32c.h"
 #include "base/directory.h"
 #include "net/arbiter_client.h"
 #include "net/token_key.h"
@@ -18,19 +19,23 @@
 namespace assent::admin {
 namespace {
 
-pb::AgentReply call_agent(const pb::NodeIntent& node, const net::TlsKey& key,
+pb::AgentReply call_agent(const pb::NodeIntent& node, const std::vector<net::TlsKey>& keys,
                           const std::string& request) {
     std::string error;
     pb::AgentReply reply;
     for (const std::string& address : node.addresses()) {
-        try {
-            Connection connection(address, kAgentPort, key);
-            connection.send(request, deadline_after(Seconds(3)));
-            if (reply.ParseFromString(connection.receive(deadline_after(Seconds(30)))))
-                return reply;
-            error = "its reply is malformed";
-        } catch (const Failure& failure) {
-            error = failure.what();
+        for (const net::TlsKey& key : keys) {
+            std::optional<Connection> connection;
+            try {
+                connection.emplace(address, kAgentPort, key);
+                connection->send(request, deadline_after(Seconds(3)));
+                if (reply.ParseFromString(connection->receive(deadline_after(Seconds(30)))))
+                    return reply;
+                error = "its reply is malformed";
+            } catch (const Failure& failure) {
+                error = failure.what();
+            }
+            if (!connection) break;
         }
     }
     reply.Clear();
@@ -53,7 +58,8 @@ pb::AgentState read_agent_state() {
     pb::AgentState state;
     if (const auto read = settings::read_sealed_file(kAgentStatePath, state); !read)
         fail(read.error() +
-                 ". It holds only join tokens. Delete it, and run 'assentctl cluster join' on this "
+                 ". It holds no data of the groups. Delete it, and run 'assentctl cluster join' on "
+                 "this "
                  "node again, which keeps the data",
              ExitCode::bad_configuration);
     return state;
@@ -85,11 +91,19 @@ std::string read_node_secret() {
     return secret.empty() && tls.starts_with('/') ? read_conf_text(tls) : secret;
 }
 
-net::TlsKey derive_node_key() {
-    const std::string secret = read_node_secret();
+std::vector<net::TlsKey> derive_node_keys() {
+    std::vector<std::string> secrets{read_node_secret()};
     // Without a shared secret, the key is random, so that no other host can use it.
-    return {"node", secret.empty() ? net::generate_secret(32)
-                                   : net::digest_secret("assent-agent " + secret)};
+    if (secrets[0].empty()) secrets[0] = net::generate_secret(32);
+    pb::AgentState state;
+    (void)settings::read_sealed_file(kAgentStatePath, state);
+    secrets.insert(secrets.end(), state.next_authkeys().begin(), state.next_authkeys().end());
+    std::vector<net::TlsKey> keys;
+    for (const std::string& secret : secrets) {
+        const std::string key = net::digest_secret("assent-agent " + secret);
+        keys.push_back({fmt::format("node-{:08x}", crc32c(net::digest_secret(key))), key});
+    }
+    return keys;
 }
 
 bool is_local_node(const pb::NodeIntent& node) {
@@ -98,14 +112,34 @@ bool is_local_node(const pb::NodeIntent& node) {
 
 std::map<uint32_t, pb::AgentReply> call_agents(const Nodelist& nodes, pb::AgentRequest request) {
     request.set_protocol(kAgentProtocol);
-    const net::TlsKey key = derive_node_key();
+    const std::vector<net::TlsKey> keys = derive_node_keys();
     std::map<uint32_t, std::future<pb::AgentReply>> calls;
     for (const pb::NodeIntent& node : nodes)
         calls[node.id()] =
-            std::async(std::launch::async, call_agent, node, key, request.SerializeAsString());
+            std::async(std::launch::async, call_agent, node, keys, request.SerializeAsString());
     std::map<uint32_t, pb::AgentReply> replies;
     for (auto& [node, call] : calls) replies[node] = call.get();
     return replies;
+}
+
+uint32_t digest_corosync_conf() {
+    uint32_t digest = 1;
+    for (const auto& [key, value] : parse_corosync_conf(read_conf_text(kCorosyncConfPath)))
+        if (key.starts_with("totem.") || key.starts_with("nodelist.") || key.starts_with("quorum."))
+            digest = crc32c(key + ":" + value + "\n", digest);
+    return digest;
+}
+
+std::string describe_other_conf(const Nodelist& nodes,
+                                const std::map<uint32_t, pb::AgentReply>& replies) {
+    for (const auto& [node, reply] : replies) {
+        if (reply.conf_digest() && reply.conf_digest() != digest_corosync_conf())
+            return fmt::format(
+                "a reload of corosync could split the cluster, because corosync.conf "
+                "differs on {}. Run 'assentctl check' there",
+                describe_node(nodes, node));
+    }
+    return "";
 }
 
 pb::ProbeResult run_probe(const pb::Probe& probe, uint32_t self) {
@@ -127,6 +161,12 @@ pb::ProbeResult run_probe(const pb::Probe& probe, uint32_t self) {
         }
     }
     return result;
+}
+
+bool accepts_connections(const pb::NodeIntent& node, uint32_t port) try {
+    return !node.addresses().empty() && connect_socket(node.addresses(0), uint16_t(port));
+} catch (const Failure&) {
+    return false;
 }
 
 void add_arbiter_target(pb::Probe& probe, std::string address) {
@@ -176,6 +216,11 @@ void sync_agents(const Session& session, uint64_t version) {
 
 void merge_intents(pb::ClusterSettings& document, const pb::IntentChange& change) {
     if (change.intents().empty()) return;
+    if (change.has_authkey_digest() && change.authkey_digest() != document.authkey_digest())
+        fail(
+            "corosync's key has just been replaced. Run 'assentctl cluster leave' on the new host, "
+            "and join again",
+            ExitCode::busy);
     const pb::NodeIntent& first = change.intents(0);
     const pb::NodeIntent* known = settings::find_intent(document, first.id());
     if (change.has_expected() && (!known || known->state() != change.expected()) &&
@@ -191,7 +236,7 @@ void merge_intents(pb::ClusterSettings& document, const pb::IntentChange& change
                       ? !is_same_host || first.state() == pb::NodeIntent::LEAVING
                       : first.state() == pb::NodeIntent::JOINING &&
                             (!is_same_host || known->state() == pb::NodeIntent::MEMBER)))
-        fail(fmt::format("another command is adding or has added {}. Repeat this one afterwards",
+        fail(fmt::format("another command is adding or has added {}. Try again afterwards",
                          describe_node(*known)),
              ExitCode::busy);
     for (const pb::NodeIntent& other : document.nodes()) {
@@ -202,7 +247,7 @@ void merge_intents(pb::ClusterSettings& document, const pb::IntentChange& change
                 return intent.id() == other.id() && intent.addresses(0) == other.addresses(0);
             });
         if (is_changing && !is_own && first.state() != pb::NodeIntent::REMOVED)
-            fail(fmt::format("another command is adding or removing {}. Repeat this one afterwards",
+            fail(fmt::format("another command is adding or removing {}. Try again afterwards",
                              describe_node(other)),
                  ExitCode::busy);
     }

@@ -13,7 +13,7 @@
 namespace assent::admin {
 
 // The version of the messages in proto/agent.proto.
-inline constexpr uint32_t kAgentProtocol = 2;
+inline constexpr uint32_t kAgentProtocol = 3;
 // A joining or leaving node returns to its previous state if its intent is not renewed in time.
 inline constexpr Seconds kIntentLifetime(20), kIntentRenewalInterval(4);
 
@@ -25,16 +25,25 @@ pb::AgentState update_agent_state(const std::function<void(pb::AgentState&)>& ch
 // Returns the contents of the secret file that all nodes share, which is corosync's key or else the
 // key file of the setting `tls`. The result is empty if there is no such file.
 std::string read_node_secret();
-// Returns the key with which the agents authenticate each other.
-net::TlsKey derive_node_key();
+// Returns the keys with which the agents authenticate each other. The first is derived from the
+// shared secret, and the others from AgentState.next_authkeys.
+std::vector<net::TlsKey> derive_node_keys();
 
 bool is_local_node(const pb::NodeIntent& node);
 
 // Sends a request to the agents of `nodes` in parallel, and returns their replies by node ID. The
 // reply of an unreachable agent has the node ID 0 and an error.
 std::map<uint32_t, pb::AgentReply> call_agents(const Nodelist& nodes, pb::AgentRequest request);
+// Returns a checksum of the sections totem, nodelist and quorum of this host's corosync.conf.
+uint32_t digest_corosync_conf();
+// Returns why a reload could split the cluster because one of `replies` has another digest, or an
+// empty string.
+std::string describe_other_conf(const Nodelist& nodes,
+                                const std::map<uint32_t, pb::AgentReply>& replies);
 // Returns the problems with reaching the targets from this host, which is node `self`.
 pb::ProbeResult run_probe(const pb::Probe& probe, uint32_t self);
+// Returns whether this host can connect to a TCP port at the node's first address.
+bool accepts_connections(const pb::NodeIntent& node, uint32_t port);
 // Adds a target for an address in the syntax of the setting `arbiters`.
 void add_arbiter_target(pb::Probe& probe, std::string address);
 

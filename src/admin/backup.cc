@@ -12,6 +12,7 @@
 #include "base/clock.h"
 #include "base/directory.h"
 #include "settings/config.h"
+#include "settings/document.h"
 
 namespace assent::admin {
 
@@ -86,8 +87,8 @@ void save_group(const Session& session, bool allows_stale, const std::string& gr
 
 }  // namespace
 
-status::Status read_group_status(const Session& session, const std::string& group,
-                                 TimePoint deadline) {
+status::Status require_group_status(const Session& session, const std::string& group,
+                                    TimePoint deadline) {
     pb::Request request;
     request.mutable_status();
     const pb::Reply reply = session.call(group, request, deadline);
@@ -110,7 +111,7 @@ SavedBackup save_backup(const Session& session, const BackupOptions& options,
     if (options.add_settings) options.add_settings(manifest, time_limit.end);
     for (const std::string& group : groups)
         manifest.applications[group] =
-            to_string(read_group_status(session, group, time_limit.end).application.kind);
+            to_string(require_group_status(session, group, time_limit.end).application.kind);
 
     const fs::path directory = fs::absolute(options.directory);
     const StagingDirectory staging(directory / (".assent-" + manifest.host));
@@ -148,6 +149,15 @@ SavedBackup save_backup(const Session& session, const BackupOptions& options,
 }
 
 SavedBackup back_up(const Session& session, const BackupOptions& options) {
+    std::error_code error;
+    for (fs::path path = fs::weakly_canonical(fs::absolute(options.directory), error);
+         path.has_relative_path(); path = path.parent_path()) {
+        if (fs::exists(path / settings::kCopyName, error))
+            throw Failure(fmt::format("{} contains assentd's data, so a backup there would be lost "
+                                      "together with that data. Choose a directory on another disk",
+                                      path.string()),
+                          int(ExitCode::usage));
+    }
     TransferDeadline time_limit{session.deadline(), session.has_timeout};
     std::vector<std::string> groups = session.select_groups(time_limit.end);
     // The cluster's settings are part of the manifest instead.

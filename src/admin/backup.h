@@ -7,8 +7,9 @@
 
 namespace assent::admin {
 
-status::Status read_group_status(const Session& session, const std::string& group,
-                                 TimePoint deadline);
+// Retries until `deadline` while the group is not open.
+status::Status require_group_status(const Session& session, const std::string& group,
+                                    TimePoint deadline);
 
 struct BackupOptions {
     // It is created if necessary.

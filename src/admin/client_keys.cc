@@ -24,8 +24,7 @@ void set_grant(Section& values, const std::string& key, const std::string& name,
     std::vector<std::string> items = split_list(values[key]);
     if (is_granted && !std::ranges::count(items, item)) items.push_back(item);
     if (!is_granted) std::erase(items, item);
-    values[key] = fmt::format("{}", fmt::join(items, ","));
-    if (items.empty()) values.erase(key);
+    settings::set_list(values, key, items);
 }
 
 }  // namespace
@@ -92,8 +91,8 @@ KeyPlan plan_key_change(const ClusterFacts& facts, const KeyChange& change) {
             if (const uint32_t count = count_key_sessions(facts, identity);
                 count && is_revoked(key))
                 plan.consequences.push_back(
-                    fmt::format("{} sessions that use the key {} will be closed.", count,
-                                identity));
+                    fmt::format("The sessions that use the key {} will be closed ({} now).",
+                                identity, count));
         }
         keys.erase(std::remove_if(keys.begin(), keys.end(), is_revoked), keys.end());
         if (change.kind == revoke) {

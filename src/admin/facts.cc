@@ -27,6 +27,13 @@ template <typename Message> Message parse_result(const pb::Reply& reply, const c
 
 DaemonConfig ClusterFacts::config() const { return parse_config(settings::get_values(document)); }
 
+bool ClusterFacts::has_different_authkeys() const {
+    std::set<uint32_t> digests;
+    for (const auto& [id, host] : hosts) digests.insert(host.inspection().authkey_digest());
+    digests.erase(0);
+    return digests.size() > 1;
+}
+
 pb::LocalSettings read_local_settings(const Session& session, bool trusts_local_copy) {
     pb::Request request;
     request.mutable_settings()->set_trusts_local_copy(trusts_local_copy);
@@ -57,7 +64,19 @@ pb::ClusterSettings read_settings(const Session& session) {
 status::Status read_group_status(const Session& session, const std::string& group) {
     pb::Request request;
     request.mutable_status();
-    const pb::Reply reply = session.send_once(group, request, make_request_deadline(session));
+    const std::set<uint32_t> transitions{ASSENT_CAUSE_ELECTION_IN_PROGRESS,
+                                         ASSENT_CAUSE_MASTER_JUST_ELECTED,
+                                         ASSENT_CAUSE_EPOCH_NOT_CONFIRMED,
+                                         ASSENT_CAUSE_HANDOVER_IN_PROGRESS};
+    for (const TimePoint deadline = deadline_after(Seconds(3));;) {
+        status::Status result =
+            parse_group_status(group,
+                               session.send_once(group, request, make_request_deadline(session)));
+        if (!transitions.contains(result.cause) || !pause_before_retry(deadline)) return result;
+    }
+}
+
+status::Status parse_group_status(const std::string& group, const pb::Reply& reply) {
     if (auto parsed = status::parse_status(reply.json())) return std::move(*parsed);
     status::Status missing;
     missing.group = group;
@@ -120,6 +139,11 @@ void require_writable_settings(const ClusterFacts& facts, Plan& plan) {
         plan.refuse(kNotMember,
                     "this host was removed from the cluster. Run the command on a node, or "
                     "'assentctl cluster leave' here");
+    else if (self && self->state() != pb::NodeIntent::MEMBER && !facts.settings_error.empty())
+        plan.refuse(kSettingsQuorum,
+                    facts.settings_error +
+                        ". This host was being added or removed, so the cluster may have continued "
+                        "without it. Run 'assentctl cluster status' on another node");
     else if (!facts.settings_error.empty())
         plan.refuse(kSettingsQuorum,
                     facts.settings_error +
@@ -141,19 +165,15 @@ void require_no_reservation(const ClusterFacts& facts, Plan& plan) {
                                        (reservation.expires_ms() - facts.now_ms) / 1000 + 1));
 }
 
-void reinstate_lost_settings(const Session& session, const pb::ClusterSettings& copy) {
-    wait_until("the cluster's settings", step_timeout(session), [&session] {
-        const status::Status state = read_group_status(session, kSettingsGroup);
-        return state.can_write ? "" : "they cannot be written: " + state.reason;
+void wait_for_write_back(const Session& session, uint64_t version) {
+    wait_until("the cluster's settings", step_timeout(session), [&]() -> std::string {
+        try {
+            return read_settings(session).version() < version ? "a node has a newer copy" : "";
+        } catch (const Failure& failure) {
+            return failure.what();
+        }
     });
-    const pb::ClusterSettings document = update_settings(session, [&](pb::ClusterSettings& next) {
-        if (next.version() >= copy.version()) return;
-        print_progress("Writing back this node's newer copy of the settings and keys");
-        *next.mutable_values() = copy.values();
-        *next.mutable_keys() = copy.keys();
-        *next.mutable_generations() = copy.generations();
-    });
-    wait_for_settings(session, document.version());
+    wait_for_settings(session, version);
 }
 
 pb::ClusterSettings update_settings(const Session& session,

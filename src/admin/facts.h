@@ -39,6 +39,8 @@ struct ClusterFacts {
     int64_t now_ms = 0;
 
     DaemonConfig config() const;
+    // Returns whether the agents report different key files for corosync.
+    bool has_different_authkeys() const;
     bool has_agent(uint32_t id) const {
         return hosts.contains(id) && hosts.at(id).has_inspection();
     }
@@ -49,8 +51,11 @@ ClusterFacts collect_facts(const Session& session);
 pb::LocalSettings read_local_settings(const Session& session, bool trusts_local_copy = false);
 // Returns the settings that a quorum has confirmed.
 pb::ClusterSettings read_settings(const Session& session);
-// Never throws. See ClusterFacts::groups.
+// Waits up to three seconds for an election or a handover, so that no plan mistakes it for an
+// outage. Never throws. See ClusterFacts::groups.
 status::Status read_group_status(const Session& session, const std::string& group);
+// Converts the reply to a request for the status in the same way. Performs no I/O.
+status::Status parse_group_status(const std::string& group, const pb::Reply& reply);
 std::map<uint32_t, pb::HostState> read_host_states(const Session& session);
 pb::Hosts read_host_reports(const Session& session);
 // Returns the Unix time of each group's last backup on any of `hosts`, whose reports can be a few
@@ -67,8 +72,8 @@ void require_no_reservation(const ClusterFacts& facts, Plan& plan);
 // both if another command has written in between. Returns the confirmed settings.
 pb::ClusterSettings update_settings(const Session& session,
                                     const std::function<void(pb::ClusterSettings&)>& change);
-// Writes back the values and keys of `copy`, a node's earlier settings, if their group has lost them.
-void reinstate_lost_settings(const Session& session, const pb::ClusterSettings& copy);
+// Waits until assentd has written back its copy with this version, if the group had lost it.
+void wait_for_write_back(const Session& session, uint64_t version);
 // Waits until all connected nodes have applied `version`. Returns a sentence, preceded by a
 // newline, about the nodes that will apply it later, or an empty string.
 std::string wait_for_settings(const Session& session, uint64_t version);
@@ -81,8 +86,15 @@ template <typename Step> struct TypedPlan : Plan {
     std::vector<Step> kinds;
 
     void add(Step kind, std::string description) {
-        kinds.push_back(std::move(kind));
-        steps.push_back(std::move(description));
+        insert(steps.size(), std::move(kind), std::move(description));
+    }
+    void insert(size_t position, Step kind, std::string description) {
+        kinds.insert(kinds.begin() + position, std::move(kind));
+        steps.insert(steps.begin() + position, std::move(description));
+    }
+    void clear_steps() {
+        kinds.clear();
+        steps.clear();
     }
     // Executes the plan if approve_plan() and, with `replan`, verify_approved_plan() allow that.
     Outcome run(const Consent& consent, const std::function<void(const Step&)>& execute,

@@ -48,7 +48,7 @@ struct Installation {
     HostFiles files;
     // If false, corosync belongs to an existing cluster, and is neither configured nor restarted.
     bool configures_corosync = false;
-    // If true, any data of assentd and assent-etcd is set aside.
+    // If true, any data of assentd and assent-etcd is renamed.
     bool starts_empty = false;
     bool enables_backup_timer = false;
 };
@@ -77,7 +77,7 @@ void start_services(const Session& session, bool starts_corosync);
 void wait_for_groups(const Session& session, bool as_voter,
                      const std::vector<std::string>& empty_groups);
 void finish_installation();
-// Stops and disables the services, and sets the data and the membership aside.
+// Stops and disables the services, and renames the data and the membership's files.
 void uninstall();
 
 }  // namespace assent::admin

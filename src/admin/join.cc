@@ -358,6 +358,13 @@ SetupPlan plan_creation(const HostFacts& host, const pb::NodeIntent& node, const
                 kAlreadyMember,
                 "this node already belongs to a cluster. Use 'assentctl restore' to restore a "
                 "backup, or 'assentctl cluster leave' to reuse the host");
+        else if (const std::string name =
+                     parse_corosync_conf(host.corosync_conf)["totem.cluster_name"];
+                 !options.cluster_name.empty() && options.cluster_name != name)
+            plan.refuse(kAlreadyMember,
+                        fmt::format("this node already belongs to the cluster {}. "
+                                    "Use 'assentctl cluster leave' to reuse the host",
+                                    name));
         if (host.state.phase() == pb::AgentState::FINISHED) return plan;
     } else {
         // The settings of a backup must not bring revoked keys back into a cluster.
@@ -426,16 +433,15 @@ Outcome create_cluster(const Session& session, const Consent& consent,
     else if (!missing.empty())
         outcome.summary = fmt::format(
             "assent is set up on this node, and corosync is unchanged.\nFor "
-            "each of the other nodes ({}), {}\nNew groups accept writes "
-            "when the last node has joined.",
+            "each of the other nodes ({}), {}\nNew groups accept writes when the last node has "
+            "joined.",
             missing, kJoinAdvice);
     else
         outcome.summary = fmt::format("The cluster is running.\nTo add a node, {}", kJoinAdvice);
     if (!saved.empty())
         outcome.summary += fmt::format(
             "\nThe cluster has the settings and keys of the backup, but no data yet. Revoke the "
-            "keys "
-            "that were revoked since then.\nTo schedule backups, run 'systemctl enable --now "
+            "keys that were revoked since then.\nTo schedule backups, run 'systemctl enable --now "
             "assent-backup.timer'.\nNext, run: assentctl restore {}",
             options.backup);
     else if (options.with_etcd && outcome.is_executed &&
@@ -452,8 +458,8 @@ std::string issue_token(const Session& session, Seconds lifetime) {
     if (read_agent_state().phase() < pb::AgentState::STARTING)
         fail(
             "this node was not set up with assentctl. Run 'assentctl cluster create' on one node "
-            "and "
-            "'assentctl cluster join' on the others, which keeps the data of an existing cluster",
+            "and 'assentctl cluster join' on the others, which keeps the data of an existing "
+            "cluster",
             ExitCode::bad_configuration);
     const Nodelist nodes = list_nodes(read_conf_text(kCorosyncConfPath));
     const auto local = std::ranges::find_if(nodes, is_local_node);
@@ -591,7 +597,10 @@ Outcome join_cluster(const Session& session, const Consent& consent, const Token
                     file.path));
     const auto change_state = [&](pb::NodeIntent::State to) {
         pb::IntentChange change;
-        if (to != pb::NodeIntent::JOINING) change.set_expected(pb::NodeIntent::JOINING);
+        if (to == pb::NodeIntent::JOINING)
+            change.set_authkey_digest(facts.cluster.document.authkey_digest());
+        else
+            change.set_expected(pb::NodeIntent::JOINING);
         (*change.add_intents() = plan.node).set_state(to);
         if (to == pb::NodeIntent::MEMBER && plan.replaced)
             (*change.add_intents() = *plan.replaced).set_state(pb::NodeIntent::REMOVED);
@@ -639,7 +648,7 @@ Outcome join_cluster(const Session& session, const Consent& consent, const Token
         try {
             change_state(pb::NodeIntent::REMOVED);
         } catch (const Failure&) {
-            // The other nodes remove this one when its intent expires.
+            // The other nodes remove this node when its intent expires.
         }
         fail(fmt::format("this host has not joined, and the cluster continues without it: {}",
                          failure.what()),

@@ -39,6 +39,7 @@ change_sources = \
 	src/admin/installation.cc src/admin/installation.h \
 	src/admin/join.cc src/admin/join.h \
 	src/admin/recovery.cc src/admin/recovery.h \
+	src/admin/rekey.cc src/admin/rekey.h \
 	src/admin/removal.cc src/admin/removal.h \
 	src/admin/settings_change.cc src/admin/settings_change.h
 nodist_src_admin_libassent_changes_a_SOURCES = src/admin/libassent_changes_a.parts.cc

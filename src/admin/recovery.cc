@@ -34,11 +34,7 @@ status::Status read_node_status(const Session& session, const ClusterFacts& fact
                                 const std::string& group) {
     pb::Request request;
     request.mutable_status();
-    const pb::Reply reply = call_node(session, facts, node, group, request);
-    status::Status result = status::parse_status(reply.json()).value_or(status::Status());
-    result.group = group;
-    if (!result.node) result.reason = reply.reason();
-    return result;
+    return parse_group_status(group, call_node(session, facts, node, group, request));
 }
 
 RecoveryFacts collect_recovery_facts(const Session& session) {
@@ -63,15 +59,10 @@ RecoveryFacts collect_recovery_facts(const Session& session) {
                               call_node(session, cluster, node, group, request)};
         }
     }
-    for (const pb::NodeIntent& node : cluster.nodes) {
-        if (cluster.hosts.contains(node.id())) continue;
-        pb::Probe probe;
-        probe.add_targets()->set_host(node.addresses(0));
-        probe.mutable_targets(0)->set_port(
-            uint32_t(settings::Values(cluster.host_settings).number("port")));
-        if (run_probe(probe, cluster.node).errors().empty())
+    const auto port = uint32_t(settings::Values(cluster.host_settings).number("port"));
+    for (const pb::NodeIntent& node : cluster.nodes)
+        if (!cluster.hosts.contains(node.id()) && accepts_connections(node, port))
             facts.responsive_nodes.push_back(node.id());
-    }
     return facts;
 }
 
@@ -159,8 +150,7 @@ void remove_lost_members(const Session& session, const RecoveryFacts& facts,
         Section values = settings::get_values(next);
         std::vector<std::string> arbiters = settings::Values(values).list("arbiters");
         for (const std::string& address : plan.lost_arbiters) std::erase(arbiters, address);
-        values["arbiters"] = fmt::format("{}", fmt::join(arbiters, ","));
-        if (arbiters.empty()) values.erase("arbiters");
+        settings::set_list(values, "arbiters", arbiters);
         settings::set_values(next, values);
         if (!is_owned_by_assent(facts.cluster.corosync_conf)) return;
         for (pb::NodeIntent node : plan.lost_nodes) {
@@ -193,7 +183,7 @@ RecoveryPlan plan_recovery(const RecoveryFacts& facts) {
     for (size_t i = 1; i < facts.groups.size(); ++i)
         is_needed |= plan_group_recovery(cluster, facts.groups[i], plan);
     if (!is_needed) {
-        plan.steps.clear();
+        plan.clear_steps();
         return plan;
     }
     std::vector<std::string> lost;
@@ -225,13 +215,11 @@ RecoveryPlan plan_recovery(const RecoveryFacts& facts) {
     if (lost.empty()) return plan;
     plan.consequences.push_back(
         fmt::format("The cluster will continue without {}. Make sure that those hosts cannot "
-                    "return, and stop the "
-                    "programs that hold claims.",
+                    "return, and stop the programs that hold claims.",
                     fmt::join(lost, ", ")));
     // The groups come last, so that a repeated command still finds the lost nodes.
-    plan.kinds.insert(plan.kinds.begin() + position, {RecoveryStep::update_settings});
-    plan.steps.insert(plan.steps.begin() + position,
-                      fmt::format("Removing {}", fmt::join(lost, ", ")));
+    plan.insert(position, {RecoveryStep::update_settings},
+                fmt::format("Removing {}", fmt::join(lost, ", ")));
     return plan;
 }
 
@@ -239,6 +227,11 @@ Outcome recover_cluster(const Session& session, const Consent& consent,
                         uint64_t min_fencing_number) {
     const RecoveryFacts facts = collect_recovery_facts(session);
     const RecoveryPlan plan = plan_recovery(facts);
+    auto settings_steps = std::ranges::count(plan.kinds, kSettingsGroup, &RecoveryStep::group);
+    uint64_t newest_copy = 0;
+    for (const auto& [node, replica] : facts.groups.at(0))
+        if (replica.status.node && replica.status.cluster_id.empty())
+            newest_copy = std::max(newest_copy, facts.cluster.hosts.at(node).settings_version());
     const auto execute = [&](const RecoveryStep& step) {
         if (step.kind == RecoveryStep::bootstrap_settings)
             return bootstrap_group(session, kSettingsGroup, true);
@@ -270,8 +263,10 @@ Outcome recover_cluster(const Session& session, const Consent& consent,
                 require_done(reply, "cannot recover group " + step.group);
             return "the new cluster has not started yet";
         });
-        if (step.group == kSettingsGroup && step.node == facts.cluster.node)
-            reinstate_lost_settings(session, facts.cluster.document);
+        if (step.group != kSettingsGroup) return;
+        // The newest copy must be confirmed before a later step changes the settings.
+        newest_copy = std::max(newest_copy, facts.cluster.hosts.at(step.node).settings_version());
+        if (--settings_steps == 0) wait_for_write_back(session, newest_copy);
     };
     Outcome outcome =
         plan.run(consent, execute, [&] { return plan_recovery(collect_recovery_facts(session)); });

@@ -149,8 +149,8 @@ std::string move_masters(const Session& session, const ClusterFacts& facts) {
         pb::Request request;
         request.mutable_move_master();
         const pb::Reply reply = session.send_once(group.group, request, deadline_after(Seconds(5)));
-        return fmt::format("the master of group {} has not moved yet. {}", group.group,
-                           reply.reason());
+        return fmt::format("the master of group {} has not moved yet{}", group.group,
+                           reply.reason().empty() ? "" : ": " + reply.reason());
     }
     return "";
 }
@@ -180,7 +180,7 @@ RemovalPlan plan_removal(const ClusterFacts& facts, const std::vector<std::strin
         if (std::ranges::count(plan.leaving, facts.node, &pb::NodeIntent::id))
             plan.refuse(kOwnNode,
                         "this command removes other nodes. Run 'assentctl cluster leave' to remove "
-                        "this one");
+                        "this node");
     } else {
         const pb::NodeIntent* self = find_node(facts.nodes, std::to_string(facts.node));
         const pb::NodeIntent* intent = settings::find_intent(facts.document, facts.node);
@@ -234,7 +234,7 @@ RemovalPlan plan_removal(const ClusterFacts& facts, const std::vector<std::strin
                                                : "Making that change permanent");
     }
     if (is_leaving)
-        plan.add(RemovalStep::uninstall, "Stopping the services, and setting the data aside");
+        plan.add(RemovalStep::uninstall, "Stopping the services, and renaming the data");
     return plan;
 }
 
@@ -305,6 +305,13 @@ TypedPlan<DrainStep> plan_drain(const ClusterFacts& facts) {
             (group.group != kSettingsGroup || (plan.refusals.empty() && group.can_write)))
             plan.refuse(kNodeNeeded, obstacle + ". Keep this node running");
     }
+    const auto has_failing_agent = [](const auto& host) {
+        return !host.second.inspection().agent_error().empty();
+    };
+    if (facts.has_different_authkeys() || std::ranges::any_of(facts.hosts, has_failing_agent))
+        plan.refuse(kUnsafeRestart,
+                    "a change of corosync's key or configuration is unfinished, so "
+                    "this node might not return after a restart. Run 'assentctl check'");
     if (facts.document.reservation().node() != facts.node) require_no_reservation(facts, plan);
     if (facts.settings_error.empty())
         plan.add(DrainStep::reserve, "Reserving the permission to stop");
@@ -319,12 +326,20 @@ Outcome drain_node(const Session& session, const Consent& consent, Seconds lifet
     ClusterFacts facts = collect_facts(session);
     TypedPlan<DrainStep> plan = plan_drain(facts);
     // A node that has just restarted may still be catching up.
-    while (
-        std::ranges::any_of(plan.refusals,
-                            [&](const Refusal& item) { return !consent.overrides(item.check); }) &&
-        Clock::now() + std::chrono::milliseconds(500) < session.deadline() &&
-        pause_before_retry(session.deadline()))
+    for (TimePoint next_notice = deadline_after(Seconds(2));;) {
+        const auto refusal = std::ranges::find_if(plan.refusals, [&](const Refusal& item) {
+            return !consent.overrides(item.check);
+        });
+        if (refusal == plan.refusals.end() ||
+            Clock::now() + std::chrono::milliseconds(500) >= session.deadline() ||
+            !pause_before_retry(session.deadline()))
+            break;
+        if (Clock::now() >= next_notice) {
+            print_progress("Waiting until this node may stop: " + refusal->message);
+            next_notice = deadline_after(Seconds(5));
+        }
         plan = plan_drain(facts = collect_facts(session));
+    }
     Outcome outcome = plan.run(consent, [&](DrainStep step) {
         if (step == DrainStep::reserve) {
             update_settings(session, [&](pb::ClusterSettings& next) {

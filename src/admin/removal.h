@@ -16,6 +16,7 @@ inline constexpr Check kOwnNode{"own-node", 64};
 inline constexpr Check kLastNode{"last-node"};
 inline constexpr Check kStillMember{"still-member"};
 inline constexpr Check kNoReservation{"no-reservation"};
+inline constexpr Check kUnsafeRestart{"unsafe-restart"};
 
 // Refuses unless every group can change its voters, and can continue without `leaving`. If
 // `is_orderly` is set, the leaving nodes take part in the change before they stop.

@@ -163,7 +163,7 @@ void Restore::collect_facts() {
             RestoreTarget{name, saved.header.index,
                           status::parse_application_kind(saved.application)});
         if (!std::ranges::count(groups, name)) continue;
-        target.status = read_group_status(session_, name, time_limit_.end);
+        target.status = require_group_status(session_, name, time_limit_.end);
         requests_[name] = make_request(target);
         target.trial = send_backup(name, true);
         if (target.trial.code() != pb::BAD_REQUEST && target.trial.code() != pb::NEEDS_FORCE)
@@ -177,7 +177,7 @@ void Restore::collect_facts() {
     for (RestoreTarget& target : facts_.targets) {
         if (!target.status) continue;
         // The plan compares the status with the assessment, so the status must not be older.
-        target.status = read_group_status(session_, target.name, time_limit_.end);
+        target.status = require_group_status(session_, target.name, time_limit_.end);
         if (target.status->claims && target.assessment.lasting_leases_size()) read_claims(target);
     }
 }
@@ -220,7 +220,7 @@ void Restore::send_requests(pb::RestoreRequest::Phase phase) {
             const auto& [group, request] = item;
             const pb::Reply& reply = replies_[group] =
                 session_.send_once(group, request, time_limit_.end);
-            // The session ends when this node sets its data aside.
+            // The session ends when this node quarantines its data.
             const pb::Code code = reply.code();
             if (code != pb::BUSY && code != pb::NOT_REACHABLE && code != pb::NO_MAJORITY)
                 return true;
@@ -304,7 +304,7 @@ void Restore::wait_for_other_nodes(const std::string& group) {
         for (TimePoint end = lib::kNever; pause_before_retry(end);) {
             time_limit_.record_progress();
             const auto status =
-                read_group_status(session_, group, time_limit_.end + kRestoreNoticeInterval);
+                require_group_status(session_, group, time_limit_.end + kRestoreNoticeInterval);
             work =
                 lacks_arbiters(status) ? "too few arbiters respond" : describe_pending_work(status);
             if (work.empty()) return;
@@ -355,11 +355,9 @@ void Restore::summarize(const std::set<std::string>& earlier_copies) {
     const std::string& saved = result_.saved_path;
     if (!earlier_copies.empty()) {
         result_.summary += fmt::format(
-            "Each recent restore has saved the data that it replaced. To undo this one, pass its "
-            "file\n"
-            "to 'assentctl restore'. If it has completed an interrupted restore, pass the last "
-            "file\n"
-            "from before that restore loaded the backup:\n  {}\n{}",
+            "Each recent restore has saved the data that it replaced. To undo this restore, pass\n"
+            "its file to 'assentctl restore'. If it has completed an interrupted restore, pass\n"
+            "the last file from before that restore loaded the backup:\n  {}\n{}",
             fmt::join(earlier_copies, "\n  "),
             saved.empty() ? "" : "  " + saved + " (this restore)\n");
     } else if (!saved.empty()) {

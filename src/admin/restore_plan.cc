@@ -49,9 +49,9 @@ std::string describe_risk(const RestoreTarget& target, pb::RestoreRisk risk) {
                 "the copy of the current data lacks writes up to index {}, so the restore cannot "
                 "be undone without loss. {}",
                 assessment.unsaved_index(),
-                assessment.unsaved_node()
-                    ? fmt::format("Run the command on node {}", assessment.unsaved_node())
-                    : "Start the nodes and applications that have them");
+                assessment.unsaved_node() ? fmt::format("Run the command with -g {} on node {}",
+                                                        target.name, assessment.unsaved_node())
+                                          : "Start the nodes and applications that have them");
         default: break;
     }
     std::vector<std::string> leases;

@@ -37,7 +37,7 @@ struct RestoreTarget {
     // The names and holders of the claims, by the IDs of their leases.
     std::map<uint64_t, std::pair<std::string, std::string>> claims{};
 
-    // Returns whether an earlier restore has set this node's data aside and has not finished.
+    // Returns whether an earlier restore has quarantined this node's data and has not finished.
     bool is_interrupted() const { return status && status->is_restoring && !status->can_write; }
     // Returns whether the application on this node has a state that can be saved.
     bool has_state() const;

@@ -4,6 +4,7 @@
 
 #include "admin/agents.h"
 #include "admin/inspection.h"
+#include "base/users.h"
 #include "settings/document.h"
 #include "settings/keys.h"
 
@@ -17,9 +18,11 @@ Names subtract(Names names, const Names& others) {
     return names;
 }
 
-void set_list(Section& values, const std::string& key, const Names& items) {
-    values[key] = fmt::format("{}", fmt::join(items, ","));
-    if (items.empty()) values.erase(key);
+// Returns whether two addresses of arbiters differ at most in whether they name the default port.
+bool is_same_arbiter(const std::string& left, const std::string& right) {
+    pb::Probe probe;
+    for (const std::string& address : {left, right}) add_arbiter_target(probe, address);
+    return probe.targets(0).SerializeAsString() == probe.targets(1).SerializeAsString();
 }
 
 void plan_groups(const ClusterFacts& facts, const DaemonConfig& next, SettingsPlan& plan) {
@@ -79,6 +82,11 @@ void plan_arbiters(const ClusterFacts& facts, const DaemonConfig& next, const Na
     if (next.arbiters == current.arbiters && next.last_man_standing == current.last_man_standing)
         return;
     for (const std::string& problem : problems) plan.refuse(kArbiterUnreachable, problem);
+    for (const std::string& added : subtract(next.arbiters, current.arbiters))
+        for (const std::string& other : next.arbiters)
+            if (added != other && is_same_arbiter(added, other))
+                plan.refuse(kArbiterRepeated,
+                            fmt::format("{} is the same arbiter as {}", added, other));
     if (!subtract(next.arbiters, current.arbiters).empty()) {
         for (const status::Arbiter& arbiter : facts.groups.back().arbiters) {
             if (!arbiter.is_reachable && std::ranges::count(next.arbiters, arbiter.address))
@@ -166,6 +174,15 @@ void plan_effects(const Section& before, const Section& after, const Names& keys
         if (grants_access && !lost.empty())
             plan.consequences.push_back(
                 fmt::format("{} will lose the access that {} grants.", fmt::join(lost, ", "), key));
+        if (setting.type == settings::Type::principals && !key.ends_with(".status") &&
+            std::ranges::count(subtract(new_values.list(key), old_values.list(key)), "*"))
+            plan.advice +=
+                fmt::format("\nWarning: {} now includes every local user and every key.", key);
+        if (key == "quorum_group")
+            plan.consequences.emplace_back(
+                "With an arbiter, corosync keeps its quorum after a failure only if the quorum "
+                "group "
+                "has a master, and that group can then be neither removed nor exchanged.");
         if ((key == "client_port" || key == "client_tls") && old_values.number("client_port"))
             plan.consequences.push_back(
                 fmt::format("Remote clients cannot connect until you adapt them to {}.", key));
@@ -207,6 +224,30 @@ Names probe_arbiters(const ClusterFacts& facts, const Names& arbiters) {
                     fmt::format("on {}, {}. Start assent-arbiterd, and open its port",
                                 describe_node(facts.nodes, node), error));
     return problems;
+}
+
+std::vector<uint32_t> find_nodes_using_port(const ClusterFacts& facts, uint32_t port) {
+    std::vector<uint32_t> nodes;
+    if (!port || port == facts.config().client_port) return nodes;
+    for (const pb::NodeIntent& node : facts.nodes)
+        if (facts.hosts.contains(node.id()) && accepts_connections(node, port))
+            nodes.push_back(node.id());
+    return nodes;
+}
+
+std::set<std::string> find_unknown_names(const Section& before, const Section& after) {
+    std::set<std::string> names;
+    for (const auto& [key, value] : after) {
+        const settings::Setting& setting = *settings::find_setting(key);
+        if (setting.type != settings::Type::principals && setting.name != "*.user") continue;
+        for (const std::string& name :
+             subtract(split_list(value), settings::Values(before).list(key))) {
+            if (name != "*" && !name.starts_with("key:") &&
+                !(name.starts_with('@') ? gid_of(name.substr(1)) : uid_of(name)))
+                names.insert(name);
+        }
+    }
+    return names;
 }
 
 void send_arbiter_key(const Session& session, const std::string& address, const Token& token) {
@@ -299,7 +340,11 @@ Outcome run_settings_change(
         settings::validate_settings(values, "the new settings");
         const Names added =
             subtract(settings::Values(values).list("arbiters"), facts.config().arbiters);
-        SettingsPlan plan = plan_settings_change(facts, values, probe_arbiters(facts, added));
+        SettingsPlan plan = plan_settings_change(
+            facts, values,
+            {probe_arbiters(facts, added),
+             find_nodes_using_port(facts, uint32_t(settings::Values(values).number("client_port"))),
+             find_unknown_names(settings::get_values(facts.document), values)});
         amend(plan, added);
         return plan;
     };
@@ -335,7 +380,7 @@ Outcome run_settings_change(
 }  // namespace
 
 SettingsPlan plan_settings_change(const ClusterFacts& facts, Section values,
-                                  const Names& arbiter_problems) {
+                                  const SettingsProbes& probes) {
     SettingsPlan plan;
     require_writable_settings(facts, plan);
     settings::validate_settings(values, "the new settings");
@@ -357,7 +402,17 @@ SettingsPlan plan_settings_change(const ClusterFacts& facts, Section values,
     const Section before = settings::get_values(facts.document);
     const Names keys = settings::list_differing_keys(before, values);
     plan_groups(facts, next, plan);
-    plan_arbiters(facts, next, arbiter_problems, plan);
+    plan_arbiters(facts, next, probes.arbiter_problems, plan);
+    for (const uint32_t node : probes.nodes_using_port)
+        plan.refuse(kPortInUse,
+                    fmt::format("another program listens on port {} of {}, so that "
+                                "node could not serve remote clients. Choose another port",
+                                next.client_port, describe_node(facts.nodes, node)));
+    if (!probes.unknown_names.empty())
+        plan.advice += fmt::format(
+            "\nWarning: this host does not know {}. A user or Unix group has "
+            "its permissions only on the nodes on which it exists.",
+            fmt::join(probes.unknown_names, ", "));
     for (const status::Status& group : facts.groups) {
         if (next.ledger_quota_bytes < facts.config().ledger_quota_bytes &&
             group.ledger.bytes > next.ledger_quota_bytes / 2)
@@ -403,21 +458,25 @@ Section parse_assignments(const Names& assignments, const std::string& prefix) {
 }
 
 void add_group_values(Section& values, const std::string& name, Section group_values) {
-    settings::validate_settings({{"quorum_group", name}}, "the name of the group");
+    if (!settings::is_valid_group_name(name))
+        fail(fmt::format("invalid group name \"{}\": see 'groups' in assent.conf(5)", name),
+             ExitCode::bad_configuration);
     if (group_values.empty() && name == settings::Values(values).text("assent-etcd.group"))
         group_values = {{name + ".application", "attached"}, {name + ".user", kEtcdUser}};
     settings::validate_settings(group_values, "the group's settings");
     Names groups = settings::Values(values).list("groups");
     if (!std::ranges::count(groups, name)) {
         groups.push_back(name);
-        set_list(values, "groups", groups);
+        settings::set_list(values, "groups", groups);
         return values.merge(group_values);
     }
     for (const auto& [key, value] : settings::normalize_settings(group_values)) {
         if (settings::Values(values).text(key) != value)
-            throw Refused({{kGroupExists, fmt::format("group {} exists with another value of {}. "
-                                                      "Change it with 'assentctl config set'",
-                                                      name, key)}});
+            throw Refused(
+                {{kGroupExists,
+                  fmt::format("group {} exists with another value of {}. Choose another name, or "
+                              "change the group's settings with 'assentctl config set'",
+                              name, key)}});
     }
 }
 
@@ -426,7 +485,7 @@ void remove_group_values(Section& values, const std::string& name) {
     if (!std::ranges::count(groups, name)) return print_progress("There is no group " + name + ".");
     if (groups.size() == 1)
         fail("a cluster needs at least one group. Add another one first", ExitCode::usage);
-    set_list(values, "groups", subtract(groups, {name}));
+    settings::set_list(values, "groups", subtract(groups, {name}));
     std::erase_if(values, [&name](const auto& item) {
         return item.first.starts_with(name + ".") ||
                item == Section::value_type("quorum_group", name);
@@ -440,9 +499,11 @@ Outcome change_arbiters(const Session& session, const Consent& consent, const st
             "this is a token for 'cluster join'. Run 'assent-arbiterctl token' on the arbiter's "
             "host",
             ExitCode::bad_data);
+    bool is_removed = false;
     const auto edit = [&](Section& values) {
         Names arbiters = settings::Values(values).list("arbiters");
-        if (!removed.empty() && !std::erase(arbiters, removed)) {
+        is_removed = std::erase(arbiters, removed);
+        if (!removed.empty() && !is_removed) {
             const std::string text = fmt::format("{} is not among the arbiters ({})", removed,
                                                  fmt::join(arbiters, ", "));
             if (!address.empty() && !std::ranges::count(arbiters, address))
@@ -450,14 +511,14 @@ Outcome change_arbiters(const Session& session, const Consent& consent, const st
             print_progress(text + ".");
         }
         if (!address.empty() && !std::ranges::count(arbiters, address)) arbiters.push_back(address);
-        set_list(values, "arbiters", arbiters);
+        settings::set_list(values, "arbiters", arbiters);
     };
     const auto amend = [&](SettingsPlan& plan, const Names&) {
-        if (token) {
-            plan.kinds.insert(plan.kinds.begin(), {SettingsStep::send_key, address});
-            plan.steps.insert(plan.steps.begin(), "Sending the cluster's key to " + address);
-        }
-        if (!removed.empty() && !plan.steps.empty())
+        if (token)
+            plan.insert(0, {SettingsStep::send_key, address},
+                        "Sending the cluster's key to " + address);
+        const Names rest = settings::Values(settings::get_values(plan.document)).list("arbiters");
+        if (is_removed && std::ranges::none_of(rest, std::bind_front(is_same_arbiter, removed)))
             plan.advice +=
                 fmt::format("\nDelete the cluster's key on {} with 'assent-arbiterctl remove'.",
                             removed);
@@ -520,7 +581,7 @@ void bootstrap_missing_settings(const Session& session, const HostFiles& files,
 void add_group_from_backup(const Session& session, const std::string& group,
                            const HostFiles& files) {
     if (!read_group_status(session, group).cluster_id.empty())
-        fail(fmt::format("another command has just added group {}. Repeat this one", group),
+        fail(fmt::format("another command has just added group {}. Try again", group),
              ExitCode::busy);
     Section saved = settings::get_values(get_document(upgrade_host_files(files)));
     std::erase_if(saved, [&group](const auto& item) {

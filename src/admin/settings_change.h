@@ -16,10 +16,13 @@ inline constexpr Check kGroupNeedsArbiter{"group-needs-arbiter", 106};
 inline constexpr Check kAbsentNodes{"absent-nodes"};
 inline constexpr Check kArbiterUnreachable{"arbiter-unreachable"};
 inline constexpr Check kArbiterOnNode{"arbiter-on-node"};
+inline constexpr Check kArbiterRepeated{"arbiter-repeated", 78};
 inline constexpr Check kTieBreaker{"tie-breaker"};
 inline constexpr Check kQuotaTooSmall{"quota-too-small"};
-inline const std::vector<Check> kSettingsChecks{kAbsentNodes,        kReserved,      kQuotaTooSmall,
-                                                kArbiterUnreachable, kArbiterOnNode, kTieBreaker};
+inline constexpr Check kPortInUse{"port-in-use"};
+inline const std::vector<Check> kSettingsChecks{kPortInUse,     kAbsentNodes,        kReserved,
+                                                kQuotaTooSmall, kArbiterUnreachable, kArbiterOnNode,
+                                                kTieBreaker};
 
 struct SettingsStep {
     enum Kind { send_key, write, bootstrap, await_arbiters } kind;
@@ -33,10 +36,19 @@ struct SettingsPlan : TypedPlan<SettingsStep> {
     std::string advice;
 };
 
-// Plans to replace the cluster's values. `arbiter_problems` describes why some node cannot reach a
-// new arbiter. Throws Failure if the values are invalid. Performs no I/O.
+// The results of the tests of the new values.
+struct SettingsProbes {
+    // Why some node cannot reach a new arbiter.
+    std::vector<std::string> arbiter_problems{};
+    // The nodes on which a program already listens on the new client_port.
+    std::vector<uint32_t> nodes_using_port{};
+    // The new users and Unix groups that this host does not know.
+    std::set<std::string> unknown_names{};
+};
+
+// Plans to replace the cluster's values. Throws Failure if they are invalid. Performs no I/O.
 SettingsPlan plan_settings_change(const ClusterFacts& facts, Section values,
-                                  const std::vector<std::string>& arbiter_problems = {});
+                                  const SettingsProbes& probes = {});
 
 // Edits the current values, or throws Failure.
 using EditValues = std::function<void(Section&)>;

@@ -119,7 +119,7 @@ void set_aside(const std::string& path, bool keeps_original) {
     for (int number = 2; ::access(target.c_str(), F_OK) == 0; ++number)
         target = fmt::format("{}-{}", dated, number);
     if ((keeps_original ? ::link : ::rename)(path.c_str(), target.c_str()) != 0)
-        fail_on_path("set aside", path);
+        fail_on_path("rename", path);
     sync_parent(path);
     print_progress(fmt::format("Kept the previous {} as {}", path, target));
 }

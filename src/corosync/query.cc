@@ -64,6 +64,43 @@ std::optional<uint32_t> count_configured_votes(const Section& keys, const VoteCo
     return total;
 }
 
+// Returns true if `key` is a node ID that `file` does not set and `running` contains the ID that
+// corosync would generate. If the node's address is a host name, any ID is accepted.
+static bool is_generated_id(const std::string& key, const Section& file, const Section& running) {
+    const auto get = [](const Section& keys, const std::string& name) {
+        return keys.contains(name) ? keys.at(name) : "";
+    };
+    const std::string_view suffix = "nodeid";
+    if (!key.starts_with("nodelist.node.") || !key.ends_with(suffix) ||
+        std::strtoul(get(file, key).c_str(), nullptr, 10) != 0)
+        return false;
+    const std::string address = get(file, key.substr(0, key.size() - suffix.size()) + "ring0_addr");
+    if (address.empty() || !get(file, "totem.transport").starts_with("udp")) return false;
+    const auto generated = generate_node_id(address, section_of(file, "totem"));
+    return !generated || std::to_string(generated->value) == get(running, key);
+}
+
+std::vector<std::string> list_unloaded_keys(const Section& file, const Section& running) {
+    std::vector<std::string> keys;
+    for (const auto& [key, wanted] : file) {
+        const auto current = running.find(key);
+        const bool must_match = key.starts_with("nodelist.") || key.starts_with("quorum.");
+        // cmap stores interfaces under different names, and does not keep every totem key as
+        // written.
+        if (!must_match && (!key.starts_with("totem.") || key.starts_with("totem.interface")))
+            continue;
+        if (is_generated_id(key, file, running)) continue;
+        if (current == running.end() ? must_match : current->second != wanted) keys.push_back(key);
+    }
+    for (const auto& [key, current] : running) {
+        const bool must_be_in_file = key.starts_with("nodelist.node.") ||
+                                     key == "quorum.two_node" || key == "quorum.expected_votes";
+        if (must_be_in_file && !file.contains(key) && !is_generated_id(key, file, running))
+            keys.push_back(key);
+    }
+    return keys;
+}
+
 bool has_excessive_quorum(const Section& keys, const VoteCounts& votes) {
     const std::optional<uint32_t> total = count_configured_votes(keys, votes);
     return total && votes.quorum > *total / 2 + 1;

@@ -31,6 +31,9 @@ CorosyncInfo query_corosync();
 // corosync responds.
 std::optional<CorosyncInfo> query_corosync_until(std::chrono::steady_clock::time_point deadline);
 
+// Returns the keys of totem, nodelist and quorum in which corosync.conf differs from the running
+// configuration. Performs no I/O.
+std::vector<std::string> list_unloaded_keys(const Section& file, const Section& running);
 // Returns whether corosync requires more votes than a majority of those that its running
 // configuration `keys` assigns to the nodes and the quorum device.
 bool has_excessive_quorum(const Section& keys, const VoteCounts& votes);

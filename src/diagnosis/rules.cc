@@ -169,8 +169,9 @@ class RuleRunner {
             has_problem("assent-conf-broken"))
             return;
         add({"settings-rejected", Severity::outage, "The configuration needs attention",
-             "assentd is not using the settings in the configuration files", problem,
-             "test the files with 'assentd -t', then reload or restart assentd, one node at a "
+             "assentd cannot use all of its settings", problem,
+             "correct the setting with 'assentctl config set' or in the file that the cause names. "
+             "Test a file with 'assentd -t', and then reload or restart assentd, one node at a "
              "time"});
     }
 
@@ -413,8 +414,10 @@ class RuleRunner {
              unreachable.size() == 1 ? fmt::format("Arbiter {} is not responding", unreachable[0])
                                      : "Several arbiters are not responding",
              has_majority ? kFewArbitersRemain : kNextFailureStopsWrites,
-             fmt::format("{} arbiters are configured, but this node cannot reach {}",
-                         arbiters_.size(), join_list(unreachable)),
+             arbiters_.size() == 1
+                 ? "this node cannot reach the only arbiter, " + unreachable[0]
+                 : fmt::format("{} arbiters are configured, but this node cannot reach {}",
+                               arbiters_.size(), join_list(unreachable)),
              "check that assent-arbiterd is running there, that its port (5409) is open, and that "
              "it has the key printed by 'assentctl arbiter key'"});
     }

@@ -283,6 +283,11 @@ std::vector<std::string> list_files(const Section& settings, Type type) {
     return paths;
 }
 
+void set_list(Section& settings, const std::string& key, const std::vector<std::string>& items) {
+    settings[key] = fmt::format("{}", fmt::join(items, ","));
+    if (items.empty()) settings.erase(key);
+}
+
 Section hide_secrets(Section settings) {
     for (auto& [key, value] : settings)
         if (const Setting* setting = find_setting(key); !setting || setting->is_secret)

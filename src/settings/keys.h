@@ -70,6 +70,8 @@ struct Setting {
 };
 
 std::span<const Setting> list_settings();
+// Stores a list under `key`, or removes the key if the list is empty.
+void set_list(Section& settings, const std::string& key, const std::vector<std::string>& items);
 // Returns null for an unknown key.
 const Setting* find_setting(std::string_view key);
 bool is_valid_group_name(std::string_view name);

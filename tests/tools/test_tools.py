@@ -268,7 +268,7 @@ class Statements(unittest.TestCase):
         commands = re.sub(r"'[^']*'|\bfor .*?;|\b(until|while|do|done)\b", ";", commands)
         called = set(re.findall(r"(?m)(?:^|[|;]|\$\(|root@\S+ ) *([a-z][\w-]*)", commands))
         control = re.search(r"(?ms)^Package: assent\n(.*?)^Suggests", read("debian/control"))[1]
-        self.assertIn("corosync-keygen", called)
+        self.assertIn("corosync-cfgtool", called)
         for program in called - always_available:
             self.assertIn(program, packages, "add its package to debian/control and to this test")
             self.assertRegex(control, rf"(?m)^(Depends|Recommends):.* {packages[program]}\b")

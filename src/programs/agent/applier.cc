@@ -1,5 +1,6 @@
 #include "programs/agent/applier.h"
 
+#include <corosync/corotypes.h>
 #include <fmt/format.h>
 
 #include <set>
@@ -8,6 +9,7 @@
 #include "admin/system.h"
 #include "base/process.h"
 #include "corosync/query.h"
+#include "net/token_key.h"
 #include "settings/document.h"
 
 namespace assent::agent {
@@ -53,8 +55,61 @@ bool has_loaded_conf(const std::optional<CorosyncInfo>& corosync) {
                            list_votes(parse_corosync_conf(read_conf_text(kCorosyncConfPath)));
 }
 
+// Returns the other members of corosync's ring, or all other nodes if the ring is unknown.
+Nodelist list_other_members(std::optional<CorosyncInfo> corosync) {
+    Nodelist members = list_other_nodes();
+    std::erase_if(members, [&](const pb::NodeIntent& node) {
+        return corosync &&
+               corosync->keys[fmt::format("runtime.members.{}.status", node.id())] != "joined";
+    });
+    return members;
+}
+
 void run_corosync_tool(const std::vector<std::string>& command) {
     if (const auto output = run_program(command, kCorosyncTimeout); !output) fail(output.error());
+}
+
+// The exit code of corosync-cfgtool is not reliable (findings/failed-reload-exits-0.sh). After a
+// syntax error, corosync keeps the status of the previous reload, and leaves the other key set.
+void require_successful_reload() {
+    auto corosync = query_corosync_until(deadline_after(kCorosyncTimeout));
+    if (!corosync || corosync->keys["config.reload_status"] != std::to_string(CS_OK) ||
+        corosync->keys["config.totemconfig_reload_in_progress"] == "1")
+        fail("corosync has not reloaded corosync.conf; see 'journalctl -u corosync'");
+}
+
+void require_no_pending_edit() {
+    const auto corosync = query_corosync_until(deadline_after(kCorosyncTimeout));
+    if (!corosync || !corosync->problem.empty()) fail("corosync does not respond");
+    const auto keys =
+        list_unloaded_keys(parse_corosync_conf(read_conf_text(kCorosyncConfPath)), corosync->keys);
+    if (!keys.empty())
+        fail(
+            fmt::format("a reload would apply the edit of {} in corosync.conf. Undo that edit, or "
+                        "apply it on all nodes first",
+                        keys.front()));
+}
+
+// Makes all members of the ring read their corosync.conf. `replies` are from their agents.
+void request_reload(const std::map<uint32_t, pb::AgentReply>& replies) {
+    if (const auto problem = describe_other_conf(list_other_nodes(), replies); !problem.empty())
+        fail(problem);
+    run_corosync_tool({"corosync-cfgtool", "-R"});
+}
+
+// Returns the position of the key with this digest among the stored keys, or -1.
+int find_next_authkey(const pb::AgentState& state, const std::string& digest) {
+    for (int i = 0; i < state.next_authkeys_size(); ++i)
+        if (net::digest_secret(state.next_authkeys(i)) == digest) return i;
+    return -1;
+}
+
+// Deletes the stored keys that precede the key with this digest, which can no longer be confirmed.
+void drop_authkeys(const std::string& digest, bool includes_key) {
+    update_agent_state([&](pb::AgentState& state) {
+        if (const int position = find_next_authkey(state, digest); position >= 0)
+            state.mutable_next_authkeys()->DeleteSubrange(0, position + includes_key);
+    });
 }
 
 }  // namespace
@@ -82,6 +137,73 @@ void notify_offline_nodes() {
     pb::AgentRequest request;
     request.mutable_sync()->set_version(document->version());
     call_agents(offline, request);
+}
+
+pb::AgentReply::AuthkeyState find_authkey_state(const std::string& digest) {
+    const bool is_stored = find_next_authkey(read_agent_state(), digest) >= 0;
+    if (net::digest_secret(read_conf_text(kAuthkeyPath)) == digest)
+        return is_stored ? pb::AgentReply::INSTALLED : pb::AgentReply::LOADED;
+    return is_stored ? pb::AgentReply::STAGED : pb::AgentReply::UNKNOWN;
+}
+
+pb::AgentReply::AuthkeyState stage_authkey(const pb::AgentRequest::Authkey& request) {
+    constexpr int kMaxKeys = 8;
+    // These are the limits of corosync-keygen(8).
+    constexpr size_t kMinKeyBytes = 128, kMaxKeyBytes = 4096;
+    if (find_authkey_state(request.digest()) != pb::AgentReply::LOADED) require_no_pending_edit();
+    if (const std::string& key = request.key(); !key.empty()) {
+        if (key.size() < kMinKeyBytes || key.size() > kMaxKeyBytes)
+            fail("the key has an invalid size");
+        require_successful_reload();
+        update_agent_state([&key](pb::AgentState& state) {
+            // The first key stays, because it may have been installed.
+            if (state.next_authkeys_size() == kMaxKeys)
+                state.mutable_next_authkeys()->DeleteSubrange(1, 1);
+            state.add_next_authkeys(key);
+        });
+    }
+    return find_authkey_state(request.digest());
+}
+
+void apply_authkey() {
+    pb::AgentState state;
+    (void)settings::read_sealed_file(kAgentStatePath, state);
+    if (state.next_authkeys().empty()) return;
+    // A node that has missed the change cannot reach a quorum, so it asks the other agents.
+    std::optional<pb::ClusterSettings> document = fetch_newer_settings(list_other_nodes());
+    pb::SettingsFile copy;
+    (void)settings::read_sealed_file(kSettingsCopyPath, copy);
+    const std::string confirmed = document.value_or(copy.settings()).authkey_digest();
+    if (const int position = find_next_authkey(state, confirmed);
+        position >= 0 && read_conf_text(kAuthkeyPath) != state.next_authkeys(position)) {
+        print_progress(fmt::format("Writing the new key to {}", kAuthkeyPath));
+        drop_authkeys(confirmed, false);
+        rewrite_file(kAuthkeyPath, state.next_authkeys(position));
+    }
+    pb::AgentRequest request;
+    request.mutable_authkey()->set_digest(net::digest_secret(read_conf_text(kAuthkeyPath)));
+    if (find_next_authkey(state, request.authkey().digest()) < 0) return;
+    const auto corosync = query_corosync_until(deadline_after(kCorosyncTimeout));
+    if (!corosync || corosync->not_running) return;
+    // A reload makes all members read their files, so only the member with the lowest ID requests it.
+    bool is_loaded = false, should_reload = true;
+    const auto replies = call_agents(list_other_members(corosync), request);
+    for (const auto& [node, reply] : replies) {
+        if (!reply.error().empty())
+            fail(fmt::format("corosync cannot load its new key, because on node {}, {}", node,
+                             reply.error()));
+        is_loaded |= reply.authkey_state() == pb::AgentReply::LOADED;
+        should_reload &= reply.authkey_state() == pb::AgentReply::INSTALLED && node > find_own_id();
+    }
+    if (!is_loaded && !should_reload) return;
+    if (should_reload) {
+        require_no_pending_edit();
+        request_reload(replies);
+    }
+    // A corosync that has started since the key was written has never reloaded.
+    if (should_reload || corosync->keys.contains("config.reload_status"))
+        require_successful_reload();
+    drop_authkeys(request.authkey().digest(), true);
 }
 
 void Applier::write_conf(uint64_t version) {
@@ -135,17 +257,12 @@ void Applier::reload_corosync() {
     // The flag stays set, because a corosync that is starting may have read the old file.
     if (corosync && corosync->not_running) return;
     if (!has_loaded_conf(corosync)) {
-        Nodelist members = list_other_nodes();
-        std::erase_if(members, [&](const pb::NodeIntent& node) {
-            return corosync &&
-                   corosync->keys[fmt::format("runtime.members.{}.status", node.id())] != "joined";
-        });
         pb::AgentRequest request;
         request.mutable_sync()->set_version(written_version_);
         lock.unlock();
-        call_agents(members, request);
+        const auto replies = call_agents(list_other_members(corosync), request);
         lock.lock();
-        if (!has_loaded_conf(query())) run_corosync_tool({"corosync-cfgtool", "-R"});
+        if (!has_loaded_conf(query())) request_reload(replies);
         // The exit code is not reliable (findings/failed-reload-exits-0.sh).
         if (!has_loaded_conf(corosync = query()))
             fail("corosync has not loaded the new corosync.conf; see 'journalctl -u corosync'");

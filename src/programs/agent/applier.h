@@ -14,9 +14,16 @@ namespace assent::agent {
 uint32_t find_own_id();
 // Returns the settings of this host's assentd without the keys, if a quorum has confirmed them.
 std::optional<pb::ClusterSettings> read_current_settings();
-// Tells the offline nodes about the settings, because such a node may know none of the present
+// Notifies the offline nodes about the settings, because such a node may know none of the present
 // ones.
 void notify_offline_nodes();
+
+pb::AgentReply::AuthkeyState find_authkey_state(const std::string& digest);
+// Serves the request, and stores its key if it has one.
+pb::AgentReply::AuthkeyState stage_authkey(const pb::AgentRequest::Authkey& request);
+// Installs a stored key once the settings name it, and makes corosync load it when all members have
+// installed it. Must be called periodically, from one thread.
+void apply_authkey();
 
 class Applier {
   public:

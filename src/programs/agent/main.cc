@@ -66,6 +66,8 @@ void serve_new_node(const pb::AgentRequest& request, Applier& applier, pb::Agent
         return;
     }
     const ClusterFacts facts = collect_facts({});
+    if (find_authkey_state(facts.document.authkey_digest()) == pb::AgentReply::STAGED)
+        fail("corosync's key is being replaced. Try again in a few seconds");
     applier.write_conf(0);
     for (const HostFile& file : collect_host_files(facts.document)) {
         pb::AgentReply::File& sent = *reply.add_files();
@@ -87,6 +89,8 @@ void serve_node(const pb::AgentRequest& request, Applier& applier, pb::AgentRepl
     } else if (request.has_sync()) {
         applier.write_conf(request.sync().version());
         if (request.sync().should_reload()) applier.reload_corosync();
+    } else if (request.has_authkey()) {
+        reply.set_authkey_state(stage_authkey(request.authkey()));
     } else if (!request.has_daemon_request()) {
         if (auto document = read_current_settings()) *reply.mutable_settings() = *document;
     } else if (relayed.ParseFromString(request.daemon_request()) &&
@@ -108,10 +112,11 @@ bool is_listed_address(const net::Address& from) {
 
 // A failed connection throws Failure. That is not logged, because anyone can cause it.
 void serve_connection(Fd socket, const net::Address& from, Applier& applier) {
-    const net::TlsKey node_key = derive_node_key();
+    const std::vector<net::TlsKey> node_keys = derive_node_keys();
     Connection connection(std::move(socket),
                           [&](const std::string& identity) -> std::optional<std::string> {
-                              if (identity == node_key.identity) return node_key.secret;
+                              for (const net::TlsKey& key : node_keys)
+                                  if (identity == key.identity) return key.secret;
                               pb::AgentState state;
                               (void)settings::read_sealed_file(kAgentStatePath, state);
                               const pb::IssuedToken* token = find_valid_token(state, identity);
@@ -124,10 +129,11 @@ void serve_connection(Fd socket, const net::Address& from, Applier& applier) {
         reply.set_node(find_own_id());
         if (request.protocol() != kAgentProtocol)
             fail("the versions of assent differ. Install the same version on all nodes");
-        if (connection.identity() == node_key.identity) {
+        if (std::ranges::count(node_keys, connection.identity(), &net::TlsKey::identity)) {
             if (!is_listed_address(from) && !(request.has_sync() && applier.learn_from(from.ip())))
                 fail(from.ip() + " is not in the nodelist");
             serve_node(request, applier, reply);
+            reply.set_conf_digest(digest_corosync_conf());
         } else {
             if (!request.what_case()) print_progress(from.ip() + " has presented a join token.");
             redeem_token(connection.identity(), request.host_secret());
@@ -162,6 +168,7 @@ void publish_inspection(const std::string& error) {
             }
         };
         attempt([&] { applier.expire_intents(); });
+        attempt(apply_authkey);
         attempt([&] {
             applier.write_conf(0);
             applier.reload_corosync();

@@ -14,7 +14,8 @@ CommandFactory make_check;
 CommandFactory make_claim, make_lock, make_lease_grant, make_lease_renew, make_lease_end,
     make_lease_list;
 CommandFactory make_cluster_create, make_cluster_token, make_cluster_join, make_cluster_remove,
-    make_cluster_leave, make_cluster_status, make_node_drain, make_node_resume, make_repair_recover;
+    make_cluster_leave, make_cluster_rekey, make_cluster_status, make_node_drain, make_node_resume,
+    make_repair_recover;
 CommandFactory make_config_get, make_config_set, make_config_export, make_config_apply,
     make_group_add, make_group_remove, make_arbiter_add, make_arbiter_remove, make_key_add,
     make_key_list, make_key_rotate, make_key_revoke, make_key_trust_local;

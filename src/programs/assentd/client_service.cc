@@ -100,7 +100,7 @@ void ClientService::apply_settings() {
     const auto previous = std::exchange(granted_, list_grants(keeper_.config()));
     if (previous == granted_) {
         // The reload may follow the creation of a user.
-        last_lookup_us_ = INT64_MIN / 2;
+        next_lookup_us_ = 0;
         return retry_unknown_names();
     }
     for (const GroupConfig& group : granted_)
@@ -114,9 +114,7 @@ void ClientService::apply_settings() {
 
 // A package may create a user later, and a directory service may be unreachable during a boot.
 void ClientService::retry_unknown_names() {
-    constexpr int64_t kRetryIntervalUs = 30'000'000;
-    if (unknown_names_.empty() || permission_lookup_.is_running() ||
-        raw_now_us() - last_lookup_us_ < kRetryIntervalUs)
+    if (unknown_names_.empty() || permission_lookup_.is_running() || raw_now_us() < next_lookup_us_)
         return;
     permission_lookup_.start(granted_);
     poll_permission_lookup();
@@ -126,7 +124,8 @@ void ClientService::poll_permission_lookup() {
     loop_.timer_once(10'000, [this] {
         auto resolved = permission_lookup_.take_result();
         if (!resolved) return poll_permission_lookup();
-        last_lookup_us_ = raw_now_us();
+        constexpr int64_t kRetryIntervalUs = 30'000'000;
+        next_lookup_us_ = raw_now_us() + kRetryIntervalUs;
         // Unless the settings have changed, use the result only if it resolves more names. A user
         // must not lose permissions because the directory service is temporarily unreachable.
         if (std::exchange(permissions_changed_, false) ||
@@ -218,7 +217,7 @@ void ClientService::on_hello(const net::SessionInfo& session, const pb::Hello& h
         return copy_refusal(
             make_refusal(pb::BUSY, ASSENT_CAUSE_SETTINGS_NOT_CURRENT,
                          "this node accepts no remote clients until a quorum has confirmed its "
-                         "keys. Use another node, or run 'assentctl key trust-local' on this one"),
+                         "keys. Use another node, or run 'assentctl key trust-local' on this node"),
             reply);
     // Accept the session anyway. Each of its requests is then rejected with this reason.
     if (const std::string delay = explain_closed_group(hello.group()); !delay.empty())
@@ -277,6 +276,9 @@ void ClientService::on_request(const net::SessionInfo& session, pb::Request&& re
     } else if (request.recover().follows_other_node()) {
         reply = follow_recovery(*hosted, request.recover().cluster_id());
     } else {
+        // Every node that takes part in a recovery first receives the request for its plan.
+        if (name == kSettingsGroup && (request.has_recover() || request.has_accept_loss()))
+            keeper_.expect_loss();
         if (request.recover().force() &&
             permissions_.permission_of(session, kSettingsGroup) == Permission::admin)
             hooks_.on_recovery();

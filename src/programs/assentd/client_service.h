@@ -96,7 +96,8 @@ class ClientService : public ports::Clients {
     PermissionLookup permission_lookup_;
     // True while the names in changed permission settings are being resolved.
     bool permissions_changed_ = false;
-    int64_t last_lookup_us_ = 0;
+    // The earliest time for the next lookup of `unknown_names_`.
+    int64_t next_lookup_us_ = 0;
     // The group of each session that belongs to an attached application.
     std::map<net::SessionId, HostedGroup*> applications_;
     // The principal of each session that has asked to be named.

@@ -136,11 +136,12 @@ void SettingsKeeper::follow(Group& group, const std::function<pb::Hosts()>& list
     request.set_id(++last_request_id_);
     request.set_deadline_ms(kSettingsTimeoutUs / 2000);
     next_request_us_ = raw_now_us() + kSettingsRetryUs;
-    if (step_ != Step::initialize) {
+    if (step_ != Step::write) {
         request.mutable_read()->set_level(step_ == Step::read_local ? pb::LEVEL_LOCAL
                                                                     : pb::LEVEL_MASTER);
-    } else if (may_initialize(list_hosts())) {
+    } else if (confirmed_version_ || may_initialize(list_hosts())) {
         pb::SettingsWrite write;
+        write.set_expected_version(confirmed_version_);
         *write.mutable_settings() = settings_.document;
         write.mutable_settings()->set_version(std::max<uint64_t>(settings_.document.version(), 1) +
                                               1);
@@ -187,7 +188,7 @@ void SettingsKeeper::handle_reply(const pb::Reply& reply) {
 void SettingsKeeper::advance(const pb::Reply& reply) {
     pb::ClusterSettings document;
     const bool is_done = reply.code() == pb::DONE &&
-                         (step_ == Step::initialize || document.ParseFromString(reply.result()));
+                         (step_ == Step::write || document.ParseFromString(reply.result()));
     next_request_us_ = is_done ? 0 : raw_now_us() + kSettingsRetryUs;
     if (step_ != Step::read_current) {
         step_ = Step::read_current;
@@ -196,8 +197,15 @@ void SettingsKeeper::advance(const pb::Reply& reply) {
             document.version() > settings_.document.version())
             adopt(std::move(document), false);
     } else if (is_done) {
-        step_ = document.version() ? Step::done : Step::initialize;
-        if (document.version()) adopt(std::move(document), true);
+        confirmed_version_ = document.version();
+        if (!confirmed_version_ ||
+            (expects_loss_ && confirmed_version_ < settings_.document.version())) {
+            step_ = Step::write;
+            return;
+        }
+        step_ = Step::done;
+        expects_loss_ = false;
+        adopt(std::move(document), true);
     }
 }
 

@@ -59,6 +59,9 @@ class SettingsKeeper {
     bool trust_local_copy();
     // Returns the votes of the leaving nodes in this node's settings, which are then not current.
     void prepare_recovery();
+    // Announces that the group may lose writes. If the next confirmed settings are older than this
+    // node's, the keeper replaces them, so that no revoked key returns.
+    void expect_loss() { expects_loss_ = true; }
     // Reads or initializes the group's settings if necessary. Must be called after each batch of
     // the loop. `list_hosts` returns the reports of the connected hosts.
     void follow(Group& group, const std::function<pb::Hosts()>& list_hosts);
@@ -67,7 +70,7 @@ class SettingsKeeper {
     void save_copy();
 
   private:
-    enum class Step : uint8_t { read_local, read_current, initialize, done };
+    enum class Step : uint8_t { read_local, read_current, write, done };
 
     bool may_initialize(const pb::Hosts& hosts);
     void advance(const pb::Reply& reply);
@@ -85,6 +88,9 @@ class SettingsKeeper {
     Step step_ = Step::read_local;
     // The group's applied index when the steps last began.
     Index followed_index_;
+    // The version that the last read has returned, which Step::write replaces.
+    uint64_t confirmed_version_ = 0;
+    bool expects_loss_ = false;
     uint64_t last_request_id_ = 0;
     // The next request waits until this time, or until the previous request has succeeded.
     int64_t next_request_us_ = 0;

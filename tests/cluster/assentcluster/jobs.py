@@ -146,6 +146,7 @@ def rotate_link_keys(operator, nodes):
 
 def rotate_authkey(operator):
     [rotate] = operator.steps("Rotate corosync's authkey", 1)
+    adopt_cluster(operator)
     alpha = operator.names["alpha"]
     before = alpha.run("cksum", "/etc/corosync/authkey").stdout
     rotate(alpha)

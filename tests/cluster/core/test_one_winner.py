@@ -206,7 +206,7 @@ def test_records_of_removed_and_restored_groups_do_not_block_failover():
         node2.restore(node2.back_up())
         site.place_masters(2, 2)
         records = site.arbiters[0].status()["clusters"][0]["groups"]
-        assert len(records) == 5, f"expected two current and three old records: {records}"
+        assert len(records) == 6, f"expected three current and three old records: {records}"
         site.power_off(2)
         for group in site.groups:
             site.wait_write(1, group)
@@ -279,9 +279,10 @@ def test_drain_moves_all_masters_or_none():
         result = site.drain(1, timeout=5)
         assert result.rc == 106, str(result)
         assert "would stop group etcd, because the replica on node 2 is absent" in result.err
-        assert "waiting: " in result.err and "Nothing was changed" in result.err, str(result)
+        assert "Waiting until" in result.err and "nothing was changed" in result.err, str(result)
         assert site.list_masters(1) == [1, 1, 1]
         assert site.drain(2, DEADLINE_S).rc == 0, "no group needs the node with the fault"
+        assert site.cluster[2].ctl("node", "resume").rc == 0
 
         site.servers[2, "etcd"].start()
         for _ in range(2):

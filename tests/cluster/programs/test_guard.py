@@ -52,7 +52,7 @@ def check_requests_fail_without_corosync(host):
         ["put", "k", "v"],
         ["get", "k"],
         ["master", "move"],
-        ["members"],
+        ["node", "list"],
         ["watch"],
     ):
         result = host.ctl("-s", f"{run_dir}/assentd.sock", *command)

@@ -2,12 +2,14 @@
 
 import glob
 import pathlib
+import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 from assentcluster import Load, jobs, wait_for
+from assentcluster.build import PROGRAMS
 from assentcluster.cluster import move_master
 from assentcluster.installer import (
     confirm_after,
@@ -16,8 +18,21 @@ from assentcluster.installer import (
     set_up_pair,
     wait_no_findings,
 )
+from assentcluster.process import Process
 
 pytestmark = pytest.mark.time_limit(400)
+
+# Sends only the decisive request of `repair accept-loss`, like a command that is killed afterwards.
+ACCEPT_LOSS = """
+import socket, sys
+sys.path.insert(0, sys.argv[1])
+from raw_session import SOCKET, frame, greet, message, read_frame
+connection = socket.socket(socket.AF_UNIX)
+connection.connect(SOCKET)
+greet(connection, b"test")
+connection.sendall(frame(message(_2=message(_1=1, _2=b"_settings", _46=message(_1=1)))))
+read_frame(connection)
+"""
 
 
 def wait_writable(host):
@@ -186,6 +201,29 @@ def test_one_command_recovers_all_groups_after_the_loss_of_the_majority(is_inter
         wait_no_findings(alpha, beta)
 
 
+def test_recovery_takes_the_newer_copy_of_a_node_that_has_lost_its_ledger():
+    with fresh_hosts(3) as (operator, _, alpha, beta, gamma):
+        set_up_nodes(operator, alpha, beta, gamma)
+        operator.ctl(alpha, "key add leaked")
+        operator.systemctl(alpha, "stop", "assentd")
+        operator.ctl(beta, "-t 10 key revoke leaked --yes")
+        operator.systemctl(beta, "stop", "assentd")
+        beta.run("rm", "-r", "/var/lib/assent/_settings")
+        for process in gamma.processes():
+            process.kill()
+        operator.cluster.wait_corosync([1, 2])
+        for host in (alpha, beta):
+            operator.systemctl(host, "start", "assentd")
+
+        def list_agents():
+            nodes = alpha.ctl("cluster", "status").json.get("nodes", [])
+            return [node["node"] for node in nodes if node["agent"]]
+
+        wait_for(lambda: list_agents() == [1, 2], 30, "the reports of both nodes")
+        operator.ctl(alpha, "-t 30 repair recover --yes")
+        assert alpha.ctl("key", "list").json["keys"] == []
+
+
 def test_commands_verify_the_cluster_again_after_the_answer():
     with fresh_hosts(2) as (operator, _, alpha, beta):
         set_up_nodes(operator, alpha, beta)
@@ -227,7 +265,8 @@ def test_survivor_in_an_unusual_state_recovers(state):
         assert list_nodes(beta) == ["node2"]
 
 
-def test_accepted_loss_of_the_settings_revives_no_key():
+@pytest.mark.parametrize("is_interrupted", [False, True])
+def test_accepted_loss_of_the_settings_revives_no_key(is_interrupted):
     with fresh_hosts(1) as (operator, _, alpha):
         set_up_nodes(operator, alpha)
         for command in ("key add leaked", "key add marker", "key revoke leaked --yes"):
@@ -238,12 +277,15 @@ def test_accepted_loss_of_the_settings_revives_no_key():
         segment.write_bytes(segment.read_bytes().replace(b"marker", b"XXXXXX"))
         (ledger / "cut-damaged.once").touch()
         operator.systemctl(alpha, "start", "assentd")
-        wait_for(
-            lambda: alpha.ctl("repair", "accept-loss", "--yes", timeout=20).rc == 0,
-            60,
-            "the loss to be accepted",
-            interval=0.5,
-        )
+
+        def accept_loss():
+            if is_interrupted:
+                alpha.run(sys.executable, "-Bc", ACCEPT_LOSS, PROGRAMS, check=False)
+                return alpha.ctl("status", group="_settings").json["can_write"]
+            return alpha.ctl("repair", "accept-loss", "--yes", timeout=20).rc == 0
+
+        wait_for(accept_loss, 60, "the loss to be accepted", interval=0.5)
+        operator.cluster.wait_settings()
         assert [key["name"] for key in alpha.ctl("key", "list").json["keys"]] == ["marker"]
         operator.ctl(alpha, "group add jobs")
 
@@ -265,3 +307,98 @@ def test_settings_that_would_stop_the_cluster_are_refused_or_followed():
             30,
             "corosync to load the device's new timeout",
         )
+
+
+def test_port_in_use_is_refused_and_unknown_user_is_reported():
+    with fresh_hosts(2) as (operator, _, alpha, beta):
+        set_up_nodes(operator, alpha, beta)
+        argv = [sys.executable, "-m", "http.server", "-d", "/run", "8000"]
+        server = Process("a web server", beta.namespaces, argv, f"{beta.directory}/log/web.log")
+        server.start()
+        wait_for(lambda: beta.run("ss", "-Hltn", "sport = 8000").stdout, 30, "the web server")
+        assert "port 8000 of node2" in operator.ctl(alpha, "config set client_port=8000", 107)
+        server.kill()
+        operator.ctl(alpha, "config set client_port=8000")
+        assert "does not know @wbe, wbe" in operator.ctl(alpha, "config set kv.read=wbe,@wbe,games")
+        assert "another disk" in operator.ctl(alpha, "backup /var/lib/assent/kv/new", 64)
+
+
+def read_authkeys(*hosts):
+    return {host.run("cksum", "/etc/corosync/authkey").stdout for host in hosts}
+
+
+def test_interrupted_rekey_finishes_or_changes_nothing():
+    with fresh_hosts(2) as (operator, _, alpha, beta):
+        set_up_nodes(operator, alpha, beta)
+        [first] = read_authkeys(alpha, beta)
+        for steps in (1, 2):
+            assert operator.interrupt(beta, "cluster rekey --yes", steps)
+            wait_no_findings(alpha)
+            assert read_authkeys(alpha, beta) == {first}
+        assert operator.interrupt(beta, "cluster rekey --yes", 3)
+        wait_for(lambda: first not in read_authkeys(alpha, beta), 60, "the agents to continue")
+        wait_no_findings(alpha, beta)
+        [second] = read_authkeys(alpha, beta)
+        operator.ctl(alpha, "cluster rekey --yes")
+        [third] = read_authkeys(alpha, beta)
+        assert third != second
+        operator.systemctl(beta, "restart", "corosync")
+        wait_no_findings(alpha, beta)
+        wait_writable(beta)
+
+
+def test_pending_edit_on_another_node_is_not_reloaded():
+    with fresh_hosts(2) as (operator, arbiter, alpha, beta):
+        set_up_nodes(operator, alpha, beta)
+        keys, conf = read_authkeys(alpha, beta), beta.read_conf()
+        # Only corosync itself rejects this edit.
+        beta.write_conf(conf + "system {\n    move_to_root_cgroup: sometimes\n}\n")
+        assert "has not reloaded" in operator.ctl(alpha, "cluster rekey --yes", 69)
+        for old, new in (("quorum {", "quorum {\nexpected_votes: 7"), ("aes256", "aes128")):
+            beta.write_conf(conf.replace(old, new))
+            assert "on node2, a reload would apply" in operator.ctl(
+                alpha, "cluster rekey --yes", 69
+            )
+        assert read_authkeys(alpha, beta) == keys
+
+        operator.run(arbiter, "assent-arbiterctl token\n")
+        add = f"-t 8 arbiter add {arbiter.address} TOKEN"
+        assert "could split the cluster" in operator.ctl(alpha, add, 124)
+        wait_writable(beta)
+        beta.write_conf(beta.read_conf().replace("aes128", "aes256"))
+        wait_no_findings(alpha, beta)
+
+        operator.run(arbiter, "assent-arbiterctl token\n")
+        assert "Delete" not in operator.ctl(alpha, f"{add} --replace {arbiter.address}")
+        assert "already belongs" in operator.ctl(alpha, "cluster create other", 108)
+        key = arbiter.status()["clusters"][0]["key"]
+        assert arbiter.ctl("remove", key, check=False).returncode == 75
+
+
+def test_node_that_misses_a_rekey_follows_when_it_returns():
+    with fresh_hosts(3) as (operator, _, alpha, beta, gamma):
+        set_up_nodes(operator, alpha, beta, gamma)
+        [old] = read_authkeys(gamma)
+        # Node 3 receives the key, but can neither install it nor save the settings that name it.
+        for path in ("/etc/corosync/authkey", "/var/lib/assent/settings.copy"):
+            gamma.run("mount", "--bind", path, path)
+        assert operator.interrupt(alpha, "cluster rekey --yes", 3)
+        for process in gamma.processes():
+            process.kill()
+        gamma.run("umount", "/etc/corosync/authkey", "/var/lib/assent/settings.copy")
+
+        def has_loaded_new_key(host):
+            key, state = (
+                pathlib.Path(host.namespaces.path(path)).read_bytes()
+                for path in ("/etc/corosync/authkey", "/etc/assent/agent/state")
+            )
+            return read_authkeys(host) != {old} and key not in state
+
+        wait_for(lambda: all(map(has_loaded_new_key, (alpha, beta))), 60, "the others to reload")
+        assert read_authkeys(gamma) == {old}
+        operator.systemctl(gamma, "start", "corosync", "assentd")
+        wait_for(lambda: gamma.corosync_view() == (False, [3]), 30, "node 3 to run alone")
+        operator.systemctl(gamma, "start", "assent-agent")
+        wait_no_findings(alpha, beta, gamma)
+        assert len(read_authkeys(alpha, beta, gamma)) == 1
+        wait_writable(gamma)

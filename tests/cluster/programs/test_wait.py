@@ -1,5 +1,6 @@
 """Tests `assentctl wait` with real daemons."""
 
+import shutil
 from concurrent.futures import ThreadPoolExecutor
 
 from assentcluster import Cluster
@@ -25,3 +26,17 @@ def test_wait_outlasts_a_stopped_daemon_and_names_the_obstacle():
             assert waiting.result().rc == 0, str(waiting.result())
         assert host.put("k", "green").rc == 0
         assert cluster[3].ctl("wait", "value", "k", "gr*").rc == 0
+
+
+def test_cluster_is_not_redundant_while_its_settings_are_not():
+    with Cluster() as cluster:
+        cluster.start()
+        for host in cluster:
+            host.daemon.stop()
+        for host in cluster.others(1):
+            shutil.rmtree(f"{host.state_directory}/_settings")
+        for host in cluster:
+            host.daemon.start()
+        assert cluster[1].ctl("wait", "redundant", group="kv", timeout=40).rc == 0
+        result = cluster[1].ctl("wait", "redundant", timeout=2)
+        assert result.rc == 124 and "_settings" in result.json["error"]["message"], str(result)

@@ -1,5 +1,8 @@
 // Tests the plans that change the cluster's settings, groups, arbiters and keys.
+#include "admin/agents.h"
 #include "admin/client_keys.h"
+#include "admin/rekey.h"
+#include "admin/removal.h"
 #include "admin/settings_change.h"
 #include "admin_support.h"
 
@@ -49,11 +52,74 @@ TEST(SettingsChange, RefusesQuotaThatTheLedgerNearlyFills) {
     EXPECT_EQ(refuse_values(facts, {{"ledger_quota_bytes", "1G"}}), "quota-too-small");
 }
 
+TEST(SettingsChange, RefusesPortInUseAndWarnsAboutUnknownUsers) {
+    const ClusterFacts facts = make_cluster(2);
+    EXPECT_EQ(list_refusals(
+                  plan_settings_change(facts, {{"client_port", "22"}}, {.nodes_using_port = {2}})),
+              "port-in-use");
+    const SettingsPlan plan =
+        plan_settings_change(facts, {{"kv.read", "wbe"}}, {.unknown_names = {"wbe"}});
+    EXPECT_EQ(list_refusals(plan), "");
+    EXPECT_NE(plan.advice.find("does not know wbe"), std::string::npos);
+}
+
+TEST(Facts, HandoverIsNotMistakenForAnOutage) {
+    std::vector<uint32_t> causes{ASSENT_CAUSE_NO_MAJORITY, ASSENT_CAUSE_HANDOVER_IN_PROGRESS};
+    Session session;
+    session.fake_daemon = [&causes](const pb::Request&) {
+        status::Status group = make_cluster(1).groups[0];
+        group.can_write = false;
+        group.cause = assent_cause_t(causes.back());
+        causes.pop_back();
+        pb::Reply reply;
+        reply.set_json(to_json(group));
+        return reply;
+    };
+    EXPECT_EQ(read_group_status(session, "kv").cause, ASSENT_CAUSE_NO_MAJORITY);
+}
+
+TEST(Rekey, HostThatHasFetchedThePreviousKeyCannotJoin) {
+    pb::ClusterSettings document;
+    pb::IntentChange change;
+    *change.add_intents() = make_node(2, Intent::JOINING);
+    change.set_authkey_digest("");
+    document.set_authkey_digest("new");
+    EXPECT_THROW(merge_intents(document, change), Failure);
+    change.set_authkey_digest("new");
+    EXPECT_NO_THROW(merge_intents(document, change));
+}
+
+TEST(Rekey, NeedsTheStandardKeyFileAndTheAgentsOfAllNodes) {
+    EXPECT_EQ(list_refusals(plan_rekey(make_cluster(3))), "");
+    EXPECT_EQ(list_refusals(plan_rekey(without_node(make_cluster(3), 3))), "nodes-not-ready");
+    EXPECT_EQ(list_refusals(plan_rekey(without_node(make_cluster(2), 2))),
+              "nodes-not-ready settings-quorum");
+    ClusterFacts facts = make_cluster(3);
+    facts.hosts[2].clear_inspection();
+    EXPECT_EQ(list_refusals(plan_rekey(facts)), "nodes-not-ready");
+    for (const uint32_t node : {1, 2})
+        facts.hosts[node].mutable_inspection()->set_authkey_digest(node);
+    EXPECT_EQ(list_refusals(plan_drain(facts)), "unsafe-restart");
+    EXPECT_EQ(list_refusals(plan_rekey(facts)), "nodes-not-ready");
+    facts = make_cluster(3);
+    EXPECT_EQ(list_refusals(plan_rekey(facts, "a pending edit")), "nodes-not-ready");
+    facts.hosts[3].mutable_inspection()->set_agent_error("corosync cannot load its new key");
+    EXPECT_EQ(list_refusals(plan_drain(facts)), "unsafe-restart");
+    facts = make_cluster(3);
+    settings::put_intent(facts.document, make_node(4, Intent::JOINING));
+    EXPECT_EQ(list_refusals(plan_rekey(facts)), "nodes-not-ready");
+    for (const char* line : {"keyfile: /srv/key", "crypto_cipher: none"}) {
+        facts = make_cluster(3);
+        facts.corosync_conf += fmt::format("totem {{\n{}\n}}\n", line);
+        EXPECT_EQ(list_refusals(plan_rekey(facts)), "no-authkey") << line;
+    }
+}
+
 TEST(SettingsChange, RefusesArbitersThatWouldWeakenTheCluster) {
     const Section third{{"arbiters", "third"}};
     ClusterFacts facts = make_cluster(2);
     EXPECT_EQ(refuse_values(facts, third), "");
-    EXPECT_EQ(list_refusals(plan_settings_change(facts, third, {"no route"})),
+    EXPECT_EQ(list_refusals(plan_settings_change(facts, third, {{"no route"}})),
               "arbiter-unreachable");
     for (const char* address : {"n2", "192.0.2.2:7"})
         EXPECT_EQ(refuse_values(facts, {{"arbiters", address}}), "arbiter-on-node");
@@ -64,6 +130,7 @@ TEST(SettingsChange, RefusesArbitersThatWouldWeakenTheCluster) {
     EXPECT_EQ(refuse_values(facts, {}), "");
     EXPECT_FALSE(plan_settings_change(facts, {}).consequences.empty());
     EXPECT_EQ(refuse_values(without_node(facts, 2), {}), "group-needs-arbiter");
+    EXPECT_EQ(refuse_values(facts, {{"arbiters", "third,third:5409"}}), "arbiter-repeated");
     facts.groups.back().arbiters[0].is_reachable = false;
     EXPECT_EQ(refuse_values(facts, {{"arbiters", "third,fourth"}}), "arbiter-unreachable");
     EXPECT_EQ(refuse_values(facts, {{"arbiters", "fourth"}}), "");
@@ -134,7 +201,7 @@ TEST_F(ClientKeys, PreviousKeyIsTheOneWithTheLowerSerial) {
     facts.hosts[2].add_key_sessions()->set_identity("web/2");
     facts.hosts[2].mutable_key_sessions(0)->set_sessions(4);
     EXPECT_EQ(plan_key_change(facts, {Kind::revoke_previous, "web"}).consequences,
-              Names{"4 sessions that use the key web/2 will be closed."});
+              Names{"The sessions that use the key web/2 will be closed (4 now)."});
     EXPECT_EQ(change(Kind::revoke_previous, "web"), "web/3");
 }
 

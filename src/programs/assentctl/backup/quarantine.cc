@@ -53,7 +53,7 @@ fs::path find_newest_quarantine(const admin::Session& session) {
         throw Failure("the files of another host are not accessible. Run the command on that node",
                       int(ExitCode::usage));
     std::vector<std::string> directories =
-        admin::read_group_status(session, session.group, session.deadline()).quarantined;
+        admin::require_group_status(session, session.group, session.deadline()).quarantined;
     std::erase_if(directories, [](const fs::path& directory) {
         return directory.filename().string().starts_with(kCutDirectoryPrefix);
     });

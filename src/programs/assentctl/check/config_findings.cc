@@ -10,6 +10,7 @@
 #include "base/failure.h"
 #include "corosync/addresses.h"
 #include "corosync/cmap_adapter.h"
+#include "corosync/query.h"
 #include "settings/syntax.h"
 #include "settings/config.h"
 #include "settings/keys.h"
@@ -18,23 +19,6 @@
 #include "programs/assentctl/check/split_findings.h"
 
 namespace assent::ctl {
-
-namespace {
-
-// Returns true if `key` is a node ID that `file` does not set and `running` contains the ID that
-// corosync would generate. If the node's address is a host name, any ID is accepted.
-bool is_generated_id(const std::string& key, const Section& file, const Section& running) {
-    const std::string_view suffix = "nodeid";
-    if (!key.starts_with("nodelist.node.") || !key.ends_with(suffix) || get_number(file, key) != 0)
-        return false;
-    const std::string address =
-        get_value(file, key.substr(0, key.size() - suffix.size()) + "ring0_addr");
-    if (address.empty() || !get_value(file, "totem.transport").starts_with("udp")) return false;
-    const auto generated = generate_node_id(address, section_of(file, "totem"));
-    return !generated || generated->value == get_number(running, key);
-}
-
-}  // namespace
 
 // Returns assent's settings, or the defaults if the settings are invalid. Another check reports
 // invalid settings.
@@ -178,24 +162,7 @@ void ProblemFinder::check_unapplied_changes(const Section& file, const Section& 
          {"conf-broken", "address-changed", "name-resolution", "reload-refused", "reload-stuck"}) {
         if (has_finding(related_finding_id)) return;
     }
-    std::vector<std::string> differing_settings;
-    for (const auto& [key, wanted] : file) {
-        const auto current = running.find(key);
-        const bool must_match = key.starts_with("nodelist.") || key.starts_with("quorum.");
-        // cmap stores interfaces under different names, and does not keep every totem key as
-        // written.
-        if (!must_match && (!key.starts_with("totem.") || key.starts_with("totem.interface")))
-            continue;
-        if (is_generated_id(key, file, running)) continue;
-        if (current == running.end() ? must_match : current->second != wanted)
-            differing_settings.push_back(key);
-    }
-    for (const auto& [key, current] : running) {
-        const bool must_be_in_file = key.starts_with("nodelist.node.") ||
-                                     key == "quorum.two_node" || key == "quorum.expected_votes";
-        if (must_be_in_file && !file.contains(key) && !is_generated_id(key, file, running))
-            differing_settings.push_back(key);
-    }
+    const std::vector<std::string> differing_settings = list_unloaded_keys(file, running);
     if (differing_settings.empty()) return;
     add("not-reloaded", Severity::outage,
         "corosync's settings on this host will change at its next restart",

@@ -76,8 +76,8 @@ void ProblemFinder::check_hosts() {
             fmt::format("the key file on {} differs from that on {}",
                         join_list(hosts_by_key.begin()->second),
                         join_list(hosts_by_key.rbegin()->second)),
-            "give all nodes the same /etc/corosync/authkey; see 'Rotate corosync's authkey' in the "
-            "runbook");
+            "copy /etc/corosync/authkey from a node on which it was not changed. If 'assentctl "
+            "cluster rekey' was interrupted, start all agents instead");
 }
 
 // Only the nodes that are online can report their backups.

@@ -6,6 +6,7 @@
 
 #include "admin/join.h"
 #include "admin/recovery.h"
+#include "admin/rekey.h"
 #include "base/clock.h"
 #include "programs/assentctl/commands/administration.h"
 #include "programs/assentctl/output/table.h"
@@ -132,13 +133,23 @@ struct LeaveCluster : ChangeCommand {
     }
 };
 
+struct RekeyCluster : ChangeCommand {
+    void declare(Arguments& arguments) override {
+        arguments.add_consent(consent, {admin::kReserved});
+    }
+    admin::Outcome change(Context& context) override {
+        return rekey_cluster(context.session, consent);
+    }
+};
+
 struct DrainNode : ChangeCommand {
     double ttl_s = 900;
 
     void declare(Arguments& arguments) override {
         arguments.add_seconds("--ttl SECONDS", ttl_s,
                               "the time for which no other node can be drained", 1, 86400);
-        arguments.add_consent(consent, {admin::kReserved, admin::kNoReservation});
+        arguments.add_consent(consent,
+                              {admin::kReserved, admin::kNoReservation, admin::kUnsafeRestart});
     }
     admin::Outcome change(Context& context) override {
         return drain_node(context.session, consent, admin::Seconds(ttl_s));
@@ -298,6 +309,7 @@ std::unique_ptr<Command> make_cluster_token() { return std::make_unique<IssueTok
 std::unique_ptr<Command> make_cluster_join() { return std::make_unique<JoinCluster>(); }
 std::unique_ptr<Command> make_cluster_remove() { return std::make_unique<RemoveNodes>(); }
 std::unique_ptr<Command> make_cluster_leave() { return std::make_unique<LeaveCluster>(); }
+std::unique_ptr<Command> make_cluster_rekey() { return std::make_unique<RekeyCluster>(); }
 std::unique_ptr<Command> make_cluster_status() { return std::make_unique<ClusterStatus>(); }
 std::unique_ptr<Command> make_node_drain() { return std::make_unique<DrainNode>(); }
 std::unique_ptr<Command> make_node_resume() { return std::make_unique<ResumeNode>(); }

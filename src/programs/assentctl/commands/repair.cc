@@ -73,9 +73,11 @@ struct NewHistory : Command {
         admin::Outcome outcome;
         outcome.plan.consequences.emplace_back(
             "A new history keeps all data, but permanently raises the fencing numbers, restarts "
-            "the "
-            "master task of a state machine, and makes the clients of assent-etcd read their keys "
-            "again.");
+            "the master task of a state machine, and makes the clients of assent-etcd read their "
+            "keys again.");
+        if (min_fencing_number)
+            outcome.plan.consequences.push_back(
+                fmt::format("All later fencing numbers will exceed {}.", min_fencing_number));
         if ((outcome.is_executed = admin::approve_plan(outcome.plan, consent))) {
             // The time that the operator takes to answer does not count.
             context.session.start_time = Clock::now();
@@ -86,6 +88,18 @@ struct NewHistory : Command {
         return format_outcome(outcome);
     }
 };
+
+// Only the node that receives the request writes its copy of the settings back.
+void warn_about_newer_copies(const admin::Session& session, admin::Plan& plan) {
+    const uint64_t own = read_local_settings(session).settings().version();
+    for (const auto& [node, host] : read_host_states(session)) {
+        if (host.settings_version() > own)
+            plan.consequences.push_back(
+                fmt::format("Node {} has newer settings and keys, which are "
+                            "kept only if you run the command there.",
+                            node));
+    }
+}
 
 struct AcceptLoss : Command {
     admin::Consent consent;
@@ -106,6 +120,7 @@ struct AcceptLoss : Command {
             if (reply.code() != pb::NEEDS_FORCE) continue;
             plan.consequences.push_back(fmt::format("Group {}: {}", group, reply.reason()));
             plan.add(group, "Accepting the loss in group " + group);
+            if (group == kSettingsGroup) warn_about_newer_copies(session, plan);
         }
         const pb::Reply& other = losses.contains(kSettingsGroup) ? losses[kSettingsGroup] : loss;
         const bool is_unknown = other.code() != pb::DONE && other.code() != pb::NEEDS_FORCE;
@@ -115,12 +130,12 @@ struct AcceptLoss : Command {
         admin::Outcome outcome = plan.run(consent, [&](const std::string& group) {
             // The time that the operator takes to answer does not count.
             session.start_time = Clock::now();
-            const pb::LocalSettings copy =
-                group == kSettingsGroup ? admin::read_local_settings(session) : pb::LocalSettings();
+            const uint64_t version =
+                group == kSettingsGroup ? read_local_settings(session).settings().version() : 0;
             const pb::Reply reply = session.send_once(group, request, session.deadline());
             require_done(reply);
             reason = reply.reason();
-            if (copy.has_settings()) admin::reinstate_lost_settings(session, copy.settings());
+            if (version) wait_for_write_back(session, version);
         });
         if (outcome.is_executed) outcome.summary = "done: " + reason;
         if (is_unknown)

@@ -8,6 +8,7 @@
 #include "kv/requests.h"
 #include "programs/assentctl/output/output.h"
 #include "programs/assentctl/table.h"
+#include "settings/config.h"
 
 namespace assent::ctl {
 namespace {
@@ -136,14 +137,21 @@ struct Wait : Command {
   private:
     std::string find_obstacle(const WaitCondition& condition, const admin::Session& session,
                               TimePoint until) const {
-        for (const std::string& group :
-             condition.has_one_group ? std::vector{session.group} : session.select_groups(until)) {
+        std::vector<std::string> groups =
+            condition.has_one_group ? std::vector{session.group} : session.select_groups(until);
+        // A node that restarts refuses remote clients unless the settings have a quorum.
+        const bool adds_settings =
+            condition.check && !condition.has_one_group && !session.has_group;
+        if (adds_settings) groups.emplace_back(kSettingsGroup);
+        for (const std::string& group : groups) {
             pb::Request request;
             if (name == "value")
                 request.mutable_read()->set_query(kv::encode_get(first));
             else
                 request.mutable_status();
             const pb::Reply reply = session.call(group, request, until);
+            if (adds_settings && group == kSettingsGroup && reply.code() == pb::NOT_PERMITTED)
+                break;
             require_done(reply);
             const std::string obstacle = request.has_read()
                                              ? check_value(reply)

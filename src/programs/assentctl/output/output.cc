@@ -110,6 +110,7 @@ Output make_error(const Failure& failure) {
         output.error->refusals = refused->refusals();
         output.error->cause = ASSENT_CAUSE_CHECK_FAILED;
     }
+    if (failure.exit_code() == kExitConfig) output.error->has_heading = false;
     // These messages are complete.
     if (!output.error->refusals.empty() || failure.cause() == ASSENT_CAUSE_NOT_CONFIRMED) {
         output.error->has_heading = false;
