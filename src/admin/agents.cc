@@ -59,8 +59,7 @@ pb::AgentState read_agent_state() {
     if (const auto read = settings::read_sealed_file(kAgentStatePath, state); !read)
         fail(read.error() +
                  ". It holds no data of the groups. Delete it, and run 'assentctl cluster join' on "
-                 "this "
-                 "node again, which keeps the data",
+                 "this node again, which keeps the data",
              ExitCode::bad_configuration);
     return state;
 }

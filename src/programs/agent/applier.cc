@@ -185,7 +185,7 @@ void apply_authkey() {
     if (find_next_authkey(state, request.authkey().digest()) < 0) return;
     const auto corosync = query_corosync_until(deadline_after(kCorosyncTimeout));
     if (!corosync || corosync->not_running) return;
-    // A reload makes all members read their files, so only the member with the lowest ID requests it.
+    // A reload affects all members, so only the member with the lowest ID requests it.
     bool is_loaded = false, should_reload = true;
     const auto replies = call_agents(list_other_members(corosync), request);
     for (const auto& [node, reply] : replies) {

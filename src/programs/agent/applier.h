@@ -14,10 +14,10 @@ namespace assent::agent {
 uint32_t find_own_id();
 // Returns the settings of this host's assentd without the keys, if a quorum has confirmed them.
 std::optional<pb::ClusterSettings> read_current_settings();
-// Notifies the offline nodes about the settings, because such a node may know none of the present
-// ones.
+// Notifies the offline nodes of the settings, because such a node may know no present node.
 void notify_offline_nodes();
 
+// Returns how far this host has come with the key that has this SHA-256 digest.
 pb::AgentReply::AuthkeyState find_authkey_state(const std::string& digest);
 // Serves the request, and stores its key if it has one.
 pb::AgentReply::AuthkeyState stage_authkey(const pb::AgentRequest::Authkey& request);
