@@ -39,7 +39,8 @@ std::string describe_risk(const RestoreTarget& target, pb::RestoreRisk risk) {
                 fmt::join(assessment.absent_nodes(), " and node "));
         case pb::RISK_OTHER_CLUSTER:
             return "no reachable node has belonged to the cluster in which the backup was made. If "
-                   "this cluster replaces that one, switch off its remaining hosts, and stop every "
+                   "this cluster replaces the old cluster, switch off its remaining hosts, and "
+                   "stop every "
                    "program that may hold one of its claims, locks or leases";
         case pb::RISK_UNKNOWN_LEASES:
             return "no reachable application has the latest state, so the holders of claims, locks "

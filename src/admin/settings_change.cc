@@ -181,8 +181,7 @@ void plan_effects(const Section& before, const Section& after, const Names& keys
         if (key == "quorum_group")
             plan.consequences.emplace_back(
                 "With an arbiter, corosync keeps its quorum after a failure only if the quorum "
-                "group "
-                "has a master, and that group can then be neither removed nor exchanged.");
+                "group has a master, and that group can then be neither removed nor exchanged.");
         if ((key == "client_port" || key == "client_tls") && old_values.number("client_port"))
             plan.consequences.push_back(
                 fmt::format("Remote clients cannot connect until you adapt them to {}.", key));

@@ -63,7 +63,8 @@ std::string ReplayCheck::verify_write(bool is_own_write) {
         return fmt::format(
             "the replay up to index {} has produced {} than before the restart, so this program "
             "changes the effect of confirmed commands or is not deterministic. The data is intact. "
-            "Run the previous program and stop it in an orderly way, or correct this one. To "
+            "Run the previous program and stop it in an orderly way, or correct the new program. "
+            "To "
             "accept the difference, delete {}",
             machine_.applied_index(), difference, path_);
     }

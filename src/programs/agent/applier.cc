@@ -70,7 +70,7 @@ void run_corosync_tool(const std::vector<std::string>& command) {
 }
 
 // The exit code of corosync-cfgtool is not reliable (findings/failed-reload-exits-0.sh). After a
-// syntax error, corosync keeps the status of the previous reload, and leaves the other key set.
+// syntax error, corosync keeps the previous status, and totemconfig_reload_in_progress stays 1.
 void require_successful_reload() {
     auto corosync = query_corosync_until(deadline_after(kCorosyncTimeout));
     if (!corosync || corosync->keys["config.reload_status"] != std::to_string(CS_OK) ||

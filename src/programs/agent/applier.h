@@ -17,7 +17,7 @@ std::optional<pb::ClusterSettings> read_current_settings();
 // Notifies the offline nodes of the settings, because such a node may know no present node.
 void notify_offline_nodes();
 
-// Returns how far this host has come with the key that has this SHA-256 digest.
+// Returns this host's state of the key with this SHA-256 digest.
 pb::AgentReply::AuthkeyState find_authkey_state(const std::string& digest);
 // Serves the request, and stores its key if it has one.
 pb::AgentReply::AuthkeyState stage_authkey(const pb::AgentRequest::Authkey& request);
