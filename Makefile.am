@@ -32,7 +32,7 @@ $(if $(and $(filter $(recursive_goals),$(MAKECMDGOALS)),$(word 2,$(MAKECMDGOALS)
 # directory from proto/NAME.proto.
 protos = proto/arbiter.proto proto/arbiterd.proto proto/client.proto proto/entry.proto \
 	proto/host.proto proto/kv.proto proto/machine.proto proto/peer.proto proto/restore.proto \
-	proto/settings.proto proto/agent.proto
+	proto/settings.proto proto/agent.proto proto/members.proto
 etcd_protos = proto/etcd.proto proto/etcd_store.proto
 all_protos = $(protos) $(etcd_protos)
 generated = $(all_protos:.proto=.pb.cc) $(all_protos:.proto=.pb.h)
@@ -93,6 +93,7 @@ include src/group/local.mk
 include src/programs/assentd/local.mk
 include src/programs/arbiterd/local.mk
 include src/libassent/local.mk
+include src/cpg/local.mk
 include src/schema/local.mk
 include src/machine/local.mk
 include src/calls/local.mk

@@ -230,7 +230,7 @@ AS_IF([test -n "$DOXYGEN" && test -n "$DOXYGEN2MAN"],
     [assent_api_pages="no (install doxygen and doxygen2man to build them)"])
 AM_CONDITIONAL([WITH_API_PAGES], [test "x$assent_api_pages" = xyes])
 
-AC_CONFIG_FILES([Makefile src/libassent/libassent.pc])
+AC_CONFIG_FILES([Makefile src/cpg/libassent-cpg.pc src/libassent/libassent.pc])
 AC_OUTPUT
 
 AS_IF([test "x$enable_debug" = xyes],

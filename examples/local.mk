@@ -13,7 +13,7 @@ examples_allocator_allocator_SOURCES = examples/allocator/main.cc examples/alloc
 examples_allocator_allocator_LDADD = src/libassent/libassent.la
 if WITH_TESTS
 noinst_PROGRAMS += examples/accounts examples/jobqueue examples/sqlite \
-	examples/port-from-cpg/before examples/port-from-cpg/after
+	examples/port-from-cpg/before examples/port-from-cpg/switched examples/port-from-cpg/after
 example_cflags = -std=c11 -pedantic -D_GNU_SOURCE -Wall -Wextra $(ASSENT_CFLAGS)
 examples_accounts_SOURCES = examples/accounts.cc
 examples_accounts_LDADD = src/libassent/libassent.la
@@ -25,6 +25,9 @@ examples_sqlite_LDADD = src/libassent/libassent.la $(SQLITE_LIBS)
 examples_port_from_cpg_before_SOURCES = examples/port-from-cpg/before.c
 examples_port_from_cpg_before_CFLAGS = $(example_cflags) $(CPG_CFLAGS)
 examples_port_from_cpg_before_LDADD = $(CPG_LIBS)
+examples_port_from_cpg_switched_SOURCES = examples/port-from-cpg/before.c
+examples_port_from_cpg_switched_CFLAGS = $(example_cflags) $(CPG_CFLAGS) -include assent/cpg.h
+examples_port_from_cpg_switched_LDADD = $(cpg_libraries)
 examples_port_from_cpg_after_SOURCES = examples/port-from-cpg/after.c
 examples_port_from_cpg_after_CFLAGS = $(example_cflags)
 examples_port_from_cpg_after_LDADD = src/libassent/libassent.la

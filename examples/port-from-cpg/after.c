@@ -4,7 +4,8 @@
  *   after [-s SOCKET] [-g GROUP] FILE    append each input line "NAME AMOUNT" to FILE on every node
  *
  * Even if you stop or kill the program, assentd or the host, all copies of FILE end up with the
- * same lines, including every line that was reported as "added".
+ * same lines, including every line that was reported as "added". If FILE was written by before.c,
+ * run `assentctl group import GROUP` on the node whose lines all nodes should have.
  */
 #include <assent/assent.h>
 #include <fcntl.h>
@@ -15,35 +16,59 @@
 #include <string.h>
 #include <unistd.h>
 
+static const char *path;
 static FILE *store;
 static assent_cluster_id_t cluster;
 static uint64_t applied;
+static uint64_t checksum; /* covers the lines "NAME AMOUNT", but not their indexes */
+static long line_count;
 
 static void die(const char *what) {
     fprintf(stderr, "after: %s: %s\n", what, assent_error_detail());
     exit(1);
 }
 
-/* Opens the store and truncates an incomplete last line. The first line holds the cluster ID, and
- * every other line holds an index and a write. */
-static void load(const char *path) {
+/* Returns the part "NAME AMOUNT" of a line of the store, or NULL for a position. The store has
+ * the lines "INDEX NAME AMOUNT", "cluster HIGH LOW INDEX", and "NAME AMOUNT" from an import. */
+static const char *parse_line(const char *line) {
+    unsigned long long high, low, index;
+    int start = 0, amount;
+    if (sscanf(line, "cluster %llx %llx %llu", &high, &low, &index) == 3) {
+        cluster = (assent_cluster_id_t){high, low};
+        applied = index;
+        return NULL;
+    }
+    if (sscanf(line, "%llu%*1[ ]%n%*s %d", &index, &start, &amount) != 2) return line;
+    applied = index;
+    return line + start;
+}
+
+static void count_line(const char *text) {
+    for (; text && *text; text++) {
+        checksum = (checksum ^ (unsigned char)*text) * 0x100000001b3; /* FNV-1a */
+        line_count += *text == '\n';
+    }
+}
+
+/* Opens the store and truncates an incomplete last line. */
+static void load(void) {
     char line[512], name[4096];
     long valid_length = 0;
     int directory;
     if (!(store = fopen(path, "a+"))) exit(64);
     rewind(store);
-    while (fgets(line, sizeof line, store) && strchr(line, '\n')) {
-        unsigned long long high, low;
-        if (sscanf(line, "cluster %llx %llx", &high, &low) == 2)
-            cluster = (assent_cluster_id_t){high, low};
-        else
-            applied = strtoull(line, NULL, 10);
-        valid_length = ftell(store);
-    }
+    for (checksum = 0, line_count = 0; fgets(line, sizeof line, store) && strchr(line, '\n'); valid_length = ftell(store))
+        count_line(parse_line(line));
     if (ftruncate(fileno(store), valid_length) != 0 || fsync(fileno(store)) != 0) die(path);
     snprintf(name, sizeof name, "%s", path);
     if ((directory = open(dirname(name), O_RDONLY)) < 0 || fsync(directory) != 0) die(path); /* makes the file's name durable */
     close(directory);
+}
+
+static int save_position(FILE *file, const assent_cluster_id_t *id, uint64_t index) {
+    fprintf(file, "cluster %llx %llx %llu\n", (unsigned long long)id->high, (unsigned long long)id->low,
+            (unsigned long long)index);
+    return fflush(file) == 0 && !ferror(file) && fsync(fileno(file)) == 0;
 }
 
 /* Validates a write. CPG has no equivalent of this callback. */
@@ -61,8 +86,12 @@ static void prepare(assent_handle_t handle, const assent_entry_t *entry, void *c
 
 /* Applies a confirmed write. This replaces the deliver callback of CPG. */
 static void confirm(assent_handle_t handle, const assent_entry_t *entry, void *context) {
+    char line[512];
     (void)context;
-    fprintf(store, "%llu %.*s\n", (unsigned long long)entry->index, (int)entry->length, (const char *)entry->data);
+    snprintf(line, sizeof line, "%llu %.*s\n", (unsigned long long)entry->index, (int)entry->length,
+             (const char *)entry->data);
+    count_line(parse_line(line));
+    fputs(line, store);
     if (fflush(store) != 0 || fsync(fileno(store)) != 0) exit(1); /* redelivered after a restart */
     if (assent_applied(handle, entry->index, entry->index, NULL, 0) != CS_OK) die("assent_applied");
 }
@@ -72,8 +101,48 @@ static void query(assent_handle_t handle, uint64_t query, const void *data, size
     assent_answer(handle, query, "read FILE", NULL, 0);
 }
 
-/* Replaces the membership callback of CPG. It only has to save the cluster ID, because assentd
- * delivers missed writes automatically. */
+/* Lets assentd notice if the copies of the store differ. */
+static void digest(assent_handle_t handle, uint64_t index, void *context) {
+    (void)context;
+    assent_digest(handle, index, checksum);
+}
+
+/* Copies the store for an import, a backup or a node that has lost its disk. */
+static void snapshot_save(assent_handle_t handle, uint64_t snapshot, int fd, void *context) {
+    char line[512];
+    int is_saved = 1;
+    (void)context;
+    for (rewind(store); fgets(line, sizeof line, store);) {
+        const char *text = parse_line(line);
+        if (text && dprintf(fd, "%s", text) < 0) is_saved = 0;
+    }
+    assent_snapshot_saved(handle, snapshot, applied, is_saved && !ferror(store) ? NULL : "cannot copy the store");
+}
+
+static void snapshot_load(assent_handle_t handle, uint64_t snapshot, int fd, uint64_t length, uint64_t index,
+                          const assent_cluster_id_t *id, void *context) {
+    char name[4096], bytes[4096];
+    uint64_t copied = 0;
+    ssize_t count;
+    FILE *file;
+    (void)context;
+    snprintf(name, sizeof name, "%s.new", path);
+    if (!(file = fopen(name, "w"))) die(name);
+    while ((count = pread(fd, bytes, sizeof bytes, (off_t)copied)) > 0 && fwrite(bytes, (size_t)count, 1, file))
+        copied += (uint64_t)count;
+    if (copied != length || !save_position(file, id, index) || fclose(file) != 0 || rename(name, path) != 0) die(name);
+    fclose(store);
+    load();
+    assent_snapshot_loaded(handle, snapshot, NULL);
+}
+
+/* Any list of lines is a valid snapshot. */
+static void snapshot_test(assent_handle_t handle, uint64_t snapshot, int fd, uint64_t length, void *context) {
+    (void)fd, (void)length, (void)context;
+    assent_snapshot_loaded(handle, snapshot, NULL);
+}
+
+/* Saves the cluster ID. No state transfer is needed, because assentd delivers missed writes. */
 static void state(assent_handle_t handle, const assent_application_state_t *s, void *context) {
     (void)handle, (void)context;
     if (s->state == ASSENT_REFUSED) {
@@ -82,8 +151,7 @@ static void state(assent_handle_t handle, const assent_application_state_t *s, v
     }
     if (s->state != ASSENT_ATTACHED || cluster.high == s->cluster.high || (!s->cluster.high && !s->cluster.low)) return;
     cluster = s->cluster;
-    fprintf(store, "cluster %llx %llx\n", (unsigned long long)cluster.high, (unsigned long long)cluster.low);
-    if (fflush(store) != 0 || fsync(fileno(store)) != 0) exit(1);
+    if (!save_position(store, &cluster, applied)) exit(1);
 }
 
 static void done(assent_handle_t handle, const assent_reply_t *reply, void *user) {
@@ -107,12 +175,18 @@ int main(int argc, char **argv) {
             model.group = optarg;
     }
     if (argc - optind != 1) return 64;
-    load(argv[optind]);
+    path = argv[optind];
+    load();
+    if (line_count && !applied) model.flags = ASSENT_EXISTING_DATA;
     setvbuf(stdin, NULL, _IONBF, 0); /* buffering would hide lines from poll() */
     model.prepare = prepare;
     model.confirm = confirm;
     model.query = query;
     model.application = state;
+    model.digest = digest;
+    model.snapshot_save = snapshot_save;
+    model.snapshot_load = snapshot_load;
+    model.snapshot_test = snapshot_test;
     if (assent_model_initialize(&handle, ASSENT_MODEL_V1, &model, NULL) != CS_OK ||
         assent_application_attach(handle, NULL, applied, &cluster) != CS_OK || assent_fd_get(handle, &p[0].fd) != CS_OK)
         die("libassent");

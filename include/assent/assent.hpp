@@ -32,6 +32,22 @@ inline void check(cs_error_t error) {
     if (error != CS_OK) throw LibraryError(error, assent_error_detail());
 }
 
+// A copy of an assent_receipt_t that owns its data.
+struct Receipt {
+    uint32_t node = 0;
+    uint32_t pid = 0;
+    std::string name;
+    bool has_acknowledged = false;
+    // Empty if the acknowledgement is missing, or if the result is not known.
+    std::optional<std::string> result;
+};
+
+// The applications for which a write waits, such as {ASSENT_ACKS_NODES, {1, 3}}.
+struct Acks {
+    assent_ack_scope_t scope = ASSENT_ACKS_MAJORITY;
+    std::vector<uint32_t> nodes{};
+};
+
 // A copy of an assent_reply_t that owns its data.
 struct Answer {
     assent_outcome_t outcome = ASSENT_NOT_DONE;
@@ -43,13 +59,22 @@ struct Answer {
     std::string data;
     std::string reason;
     assent_cause_t cause = ASSENT_CAUSE_NONE;
+    std::vector<Receipt> receipts;
 
     Answer() = default;
     explicit Answer(const assent_reply_t& reply)
         : outcome(reply.outcome), error(reply.error), code(reply.code), index(reply.index),
           epoch(reply.epoch), id(reply.id),
           data(static_cast<const char*>(reply.data ? reply.data : ""), reply.length),
-          reason(reply.reason), cause(reply.cause) {}
+          reason(reply.reason), cause(reply.cause) {
+        for (size_t i = 0; i < reply.receipt_count; ++i) {
+            const assent_receipt_t& source = reply.receipts[i];
+            receipts.push_back(
+                {source.node, source.pid, source.name, source.has_acknowledged != 0, {}});
+            if (source.has_result)
+                receipts.back().result = detail::view_bytes(source.data, source.length);
+        }
+    }
     explicit operator bool() const { return error == CS_OK; }
 };
 
@@ -195,6 +220,10 @@ struct Callbacks {
     std::function<void(uint64_t index)> digest;
     std::function<void(uint64_t index)> checkpoint;
     std::function<void(bool valid, const char* reason)> validity;
+    // Receives the members in index order among the confirmed writes. Respond with applied().
+    std::function<void(const assent_entry_t&, const assent_membership_t&)> members;
+    // Receives the events of the membership that join() starts.
+    std::function<void(const assent_member_event_t&)> member_event;
 };
 
 class Handle {
@@ -254,6 +283,13 @@ class Handle {
             return assent_write(handle_, data.data(), data.size(), timeout_ms, fn, user);
         });
     }
+    bool write_acked(std::string_view data, const Acks& acks, Done done, uint32_t timeout_ms = 0) {
+        const assent_acks_t terms{acks.scope, acks.nodes.data(), acks.nodes.size()};
+        return submit(std::move(done), [&](assent_reply_fn_t fn, void* user) {
+            return assent_write_acked(handle_, data.data(), data.size(), &terms, timeout_ms, fn,
+                                      user);
+        });
+    }
     bool read(std::string_view query, Done done, assent_read_level_t level = ASSENT_READ_MASTER,
               uint64_t index = 0, uint32_t timeout_ms = 0) {
         return submit(std::move(done), [&](assent_reply_fn_t fn, void* user) {
@@ -274,6 +310,13 @@ class Handle {
     Answer write_wait(std::string_view data, uint32_t timeout_ms = 0) {
         return wait([&](assent_reply_t** reply) {
             return assent_write_wait(handle_, data.data(), data.size(), timeout_ms, reply);
+        });
+    }
+    Answer write_acked_wait(std::string_view data, const Acks& acks = {}, uint32_t timeout_ms = 0) {
+        const assent_acks_t terms{acks.scope, acks.nodes.data(), acks.nodes.size()};
+        return wait([&](assent_reply_t** reply) {
+            return assent_write_acked_wait(handle_, data.data(), data.size(), &terms, timeout_ms,
+                                           reply);
         });
     }
     Answer read_wait(std::string_view query, assent_read_level_t level = ASSENT_READ_MASTER,
@@ -306,6 +349,24 @@ class Handle {
         return wait([&](assent_reply_t** reply) {
             return assent_outcome_wait(handle_, &id, timeout_ms, reply);
         });
+    }
+
+    // Starts to join the group. The events go to Callbacks::member_event. `size` is ignored.
+    void join(assent_join_options_t options = {}) {
+        options.size = sizeof options;
+        const auto deliver = [](assent_handle_t handle, const assent_member_event_t* event,
+                                void* context) {
+            const auto& callback = shared_state(context)->callbacks.member_event;
+            if (callback) run_callback(handle, shared_state(context), [&] { callback(*event); });
+        };
+        check(assent_join(handle_, &options, deliver, shared_.get()));
+    }
+    // These two methods return false if the handle is not a member.
+    bool acknowledge(uint64_t index, std::string_view result = {}) {
+        return check_response(assent_acknowledge(handle_, index, result.data(), result.size()));
+    }
+    bool leave(uint32_t timeout_ms = 0) {
+        return check_response(assent_leave(handle_, timeout_ms));
     }
 
     // Acquires a claim. With ASSENT_CLAIM_NO_WAIT, std::nullopt means that another client holds the
@@ -459,7 +520,14 @@ class Handle {
         model.withdraw = nullptr, model.query = nullptr, model.role = nullptr,
         model.application = nullptr, model.digest = nullptr, model.checkpoint = nullptr;
         model.snapshot_save = nullptr, model.snapshot_load = nullptr, model.promised = nullptr;
-        model.validity = nullptr;
+        model.validity = nullptr, model.members = nullptr;
+        if (c.members)
+            model.members = [](assent_handle_t handle, const assent_entry_t* entry,
+                               const assent_membership_t* membership, void* context) {
+                run_callback(handle, shared_state(context), [&] {
+                    shared_state(context)->callbacks.members(*entry, *membership);
+                });
+            };
         if (c.connection)
             model.connection = [](assent_handle_t handle, int connected, const char* reason,
                                   void* context) {

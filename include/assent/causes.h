@@ -26,6 +26,7 @@
     X(ASSENT_CAUSE_COMPARE_FAILED, 108, "compare_failed") \
     X(ASSENT_CAUSE_CANCELLED, 109, "cancelled") \
     X(ASSENT_CAUSE_OUTCOME_UNKNOWN, 112, "outcome_unknown") \
+    X(ASSENT_CAUSE_NOT_ACKNOWLEDGED, 113, "not_acknowledged") \
     X(ASSENT_CAUSE_NO_MASTER, 114, "no_master") \
     X(ASSENT_CAUSE_TIMED_OUT, 124, "timed_out") \
     /* The causes that concern one request, session or command. */ \
@@ -57,6 +58,8 @@
     X(ASSENT_CAUSE_INVALID_SETTINGS, 225, "invalid_settings") \
     X(ASSENT_CAUSE_CHECK_FAILED, 226, "check_failed") \
     X(ASSENT_CAUSE_NOT_CONFIRMED, 227, "not_confirmed") \
+    X(ASSENT_CAUSE_MEMBERSHIP_ENDED, 228, "membership_ended") \
+    X(ASSENT_CAUSE_NAME_IN_USE, 229, "name_in_use") \
     /* The causes that concern the state of the group. */ \
     X(ASSENT_CAUSE_NO_VIEW, 1001, "no_view") \
     X(ASSENT_CAUSE_NOT_QUORATE, 1002, "not_quorate") \

@@ -136,7 +136,7 @@ typedef struct {
     uint32_t flags;
 } assent_method_t;
 
-/** A replica, or a client that has called assent_client_join(). */
+/** A replica, or a client that has called assent_client_join() or assent_join(). */
 typedef struct {
     /** The ID that assent_context_t.client has in the member's commands. */
     uint64_t client;
@@ -179,6 +179,10 @@ typedef struct {
      * the caller acts for another user, a colon and that user's name follow.
      */
     const char* principal;
+    /** The process ID that the sender or the subject of an event has reported, or 0. */
+    uint32_t pid;
+    /** In an event, why the member has joined or left. */
+    assent_member_reason_t reason;
 } assent_context_t;
 
 typedef enum {
@@ -443,6 +447,12 @@ typedef struct {
     assent_replica_t* replica;
     /** If not 0, commands run only while this is the group's current fencing number. */
     uint64_t fencing_number;
+    /**
+     * If not NULL, the result of a command also waits until these replicas have run it, and so do
+     * the client's later commands. After a timeout, the status is ASSENT_CALL_NO_RESULT with the
+     * exit code 113, and the message names the missing nodes. See assent_write_acked().
+     */
+    const assent_acks_t* acks;
 } assent_client_options_t;
 
 /** A call of a method. */
@@ -580,7 +590,7 @@ void assent_client_unwatch(assent_client_t* client, uint64_t watch);
 /**
  * @brief Make a client a member of the group.
  *
- * Waits until the state machine has received `ASSENT_CLIENT_JOINED`, and then calls `done` in this
+ * Waits until `ASSENT_CLIENT_JOINED` precedes all later calls, and then calls `done` in this
  * thread. A background thread keeps the membership alive without writes. The state machine receives
  * `ASSENT_CLIENT_LEFT` when the client is closed, or when the master has not heard from it for
  * `timeout_ms` (500 to 3600000; 0 means 3000). From then on, the client's commands fail with

@@ -123,6 +123,10 @@ class Context {
     std::string_view principal() const { return values_.principal; }
     // Returns the node through which the sender is connected, or 0 in a timer or a query.
     uint32_t sender_node() const { return values_.node; }
+    // Returns the process ID that the sender or the subject of an event has reported, or 0.
+    uint32_t sender_pid() const { return values_.pid; }
+    // In an event handler, returns why the member has joined or left.
+    assent_member_reason_t reason() const { return values_.reason; }
     // Returns whether the sender has joined, so that an event will report its departure.
     bool is_sender_member() const { return values_.is_member != 0; }
     // Returns the current members, sorted by ID.
@@ -255,6 +259,11 @@ struct ClientOptions {
     std::chrono::milliseconds timeout{5000};
     // If not 0, commands fail with Fenced unless this is the group's current fencing number.
     uint64_t fencing_number = 0;
+    // If set, a command also waits until these replicas have run it. If one of them is missing at
+    // the timeout, the command throws an error with the exit code 113, although it has run.
+    std::optional<assent_ack_scope_t> acks{};
+    // The nodes for ASSENT_ACKS_NODES.
+    std::vector<uint32_t> ack_nodes{};
 };
 
 // The outcome of an asynchronous call of a method that returns R, or one result of a watch.

@@ -38,7 +38,7 @@ struct Manifest {
     bool is_stale = false;
     // The output of `assentctl arbiter key`, which is secret, or empty.
     std::string arbiter_key;
-    // The kind of each group's application, "kv" or "attached", by the group's name.
+    // The kind of each group's application, such as "kv", by the group's name.
     std::map<std::string, std::string> applications;
     std::vector<HostFile> files;
 };

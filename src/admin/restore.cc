@@ -65,8 +65,13 @@ bool can_create_files_in(std::filesystem::path directory) {
 
 class Restore {
   public:
-    Restore(const Session& session, const Archive& archive, const RestoreOptions& options)
-        : session_(session), archive_(archive), options_(options) {}
+    // In an import, `archive` is this node's current state, and the operator has given consent.
+    enum class Purpose { restore, import };
+
+    Restore(const Session& session, const Archive& archive, const RestoreOptions& options,
+            Purpose purpose)
+        : session_(session), archive_(archive), options_(options),
+          is_import_(purpose == Purpose::import) {}
 
     RestoreResult run();
 
@@ -87,6 +92,7 @@ class Restore {
     const Session& session_;
     const Archive& archive_;
     const RestoreOptions& options_;
+    const bool is_import_;
     TransferDeadline time_limit_{session_.deadline(), session_.has_timeout};
     RestoreFacts facts_{archive_.describe(), options_.directory,
                         can_create_files_in(std::filesystem::absolute(options_.directory)),
@@ -101,6 +107,7 @@ class Restore {
 RestoreResult Restore::run() {
     collect_facts();
     result_.plan = plan_restore(facts_);
+    if (is_import_) result_.plan.consequences.clear();
     if (!approve_plan(result_.plan, options_.consent)) return result_;
     const std::set<std::string> earlier_copies = list_recent_copies(options_.directory);
     auto step = result_.plan.steps.begin();
@@ -144,6 +151,7 @@ pb::Request Restore::make_request(const RestoreTarget& target) const {
     restore.set_new_cluster_high(id[0]);
     restore.set_new_cluster_low(id[1]);
     *restore.mutable_snapshot() = describe_snapshot(archive_.require_group(target.name).header);
+    if (is_import_) *restore.mutable_saved() = restore.snapshot();
     restore.set_accepted_risks(select_accepted_risks(target, options_.consent));
     restore.set_min_fencing_number(options_.min_fencing_number);
     // A cluster that was created from scratch has no arbiters. It gets a new key, because the
@@ -263,7 +271,7 @@ std::jthread Restore::keep_writes_stopped() const {
 void Restore::save_current_data() {
     std::vector<std::string> groups;
     for (const RestoreTarget& target : facts_.targets) {
-        if (target.has_state()) groups.push_back(target.name);
+        if (target.has_state() && !is_import_) groups.push_back(target.name);
     }
     try {
         const SavedBackup saved = groups.empty()
@@ -370,7 +378,23 @@ void Restore::summarize(const std::set<std::string>& earlier_copies) {
 
 RestoreResult restore_backup(const Session& session, const Archive& archive,
                              const RestoreOptions& options) {
-    return Restore(session, archive, options).run();
+    return Restore(session, archive, options, Restore::Purpose::restore).run();
+}
+
+RestoreResult import_group(const Session& session, const RestoreOptions& options) {
+    TransferDeadline time_limit{session.deadline(), session.has_timeout};
+    RestoreResult result;
+    result.plan = plan_import(require_group_status(session, session.group, time_limit.end),
+                              options.directory);
+    if (!approve_plan(result.plan, options.consent)) return result;
+    begin_step(result.plan.steps.front());
+    const std::string path =
+        save_backup(session, {options.directory}, {session.group}, "imported", time_limit).path;
+    result = Restore(session, open_archive(path), options, Restore::Purpose::import).run();
+    if (result.groups.at(session.group).code() == pb::DONE)
+        result.summary = fmt::format("imported: group {} has the data of this node. {} is a copy\n",
+                                     session.group, path);
+    return result;
 }
 
 }  // namespace assent::admin

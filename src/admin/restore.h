@@ -33,4 +33,8 @@ struct RestoreResult : Outcome {
 RestoreResult restore_backup(const Session& session, const Archive& archive,
                              const RestoreOptions& options);
 
+// Starts the session's group anew from the state of this node's application, which the other nodes
+// receive as a snapshot. Blocks and throws like restore_backup().
+RestoreResult import_group(const Session& session, const RestoreOptions& options);
+
 }  // namespace assent::admin

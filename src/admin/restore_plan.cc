@@ -64,6 +64,10 @@ std::string describe_risk(const RestoreTarget& target, pb::RestoreRisk risk) {
         fmt::join(leases, "; "));
 }
 
+bool is_built_in(status::ApplicationKind kind) {
+    return kind == status::ApplicationKind::kv || kind == status::ApplicationKind::subscribers;
+}
+
 void check_target(const RestoreFacts& facts, const RestoreTarget& target, Plan& plan) {
     using status::ApplicationKind;
     const auto refuse = [&](const Check& check, const std::string& message) {
@@ -71,7 +75,7 @@ void check_target(const RestoreFacts& facts, const RestoreTarget& target, Plan& 
     };
     if (!target.status) {
         // An attached application must be running before its group can be restored.
-        if (!facts.can_add_groups || target.backup_kind != ApplicationKind::kv)
+        if (!facts.can_add_groups || !is_built_in(target.backup_kind))
             return refuse(checks::kUnknownGroup,
                           "this cluster lacks the group. Run 'assentctl group add' first");
         return refuse(
@@ -112,8 +116,7 @@ void check_target(const RestoreFacts& facts, const RestoreTarget& target, Plan& 
                 facts.directory));
     }
     // The built-in store is kept together with the ledger.
-    if (!target.has_state() && !target.is_interrupted() &&
-        application.kind != ApplicationKind::kv) {
+    if (!target.has_state() && !target.is_interrupted() && !is_built_in(application.kind)) {
         refuse(checks::kUnsavedData,
                "the application on this node has no state that can be saved, and the restore "
                "overwrites its files on all nodes. Copy those that you may still need, and make "
@@ -130,7 +133,9 @@ const std::vector<Check> kRestoreChecks{checks::kLoadUntested,  checks::kNewGrou
 
 bool RestoreTarget::has_state() const {
     using enum status::Health;
-    if (!status || is_interrupted() || !status->index.applied) return false;
+    if (!status || is_interrupted()) return false;
+    if (status->application.awaits_import) return true;
+    if (!status->index.applied) return false;
     const auto state = status->application.state;
     return state == healthy || state == behind || state == slow || state == inconsistent;
 }
@@ -174,6 +179,23 @@ Plan plan_restore(const RestoreFacts& facts) {
                        "Load the backup on this node.", "Wait for the other nodes."});
     plan.consequences.emplace_back(
         "These groups serve no clients until their current leases and claims have expired.");
+    return plan;
+}
+
+Plan plan_import(const status::Status& status, const std::string& directory) {
+    Plan plan;
+    if (is_built_in(status.application.kind)) {
+        plan.refuse(checks::kOtherApplication,
+                    "the group has no attached application that could have existing data");
+    } else if (status.application.state == status::Health::absent ||
+               status.application.state == status::Health::failed) {
+        plan.refuse(checks::kNoData, "the application on this node cannot provide its data: " +
+                                         status.application.reason);
+    }
+    plan.steps = {fmt::format("Save this node's data in {}.", directory),
+                  "Start the group from that data, and send it to the other nodes."};
+    plan.consequences.emplace_back(
+        "This node's data replaces the data of the applications on all other nodes.");
     return plan;
 }
 

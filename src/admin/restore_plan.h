@@ -19,6 +19,7 @@ inline constexpr Check kLoadUntested{"load-untested"}, kNewGroup{"new-group"};
 inline constexpr Check kAbsentNodes{"absent-nodes"}, kOtherCluster{"other-cluster"};
 inline constexpr Check kLastingLeases{"lasting-leases"}, kUnknownLeases{"unknown-leases"};
 inline constexpr Check kUnsavedData{"unsaved-data"};
+inline constexpr Check kNoData{"no-data", int(ExitCode::bad_configuration)};
 }  // namespace restore_check
 
 // The checks that --force can override.
@@ -54,6 +55,8 @@ struct RestoreFacts {
 };
 
 Plan plan_restore(const RestoreFacts& facts);
+// Returns the plan for an import into the group with this status. A restore performs its last step.
+Plan plan_import(const status::Status& status, const std::string& directory);
 // Returns a refusal for each risk in `target.assessment`, except for the bits of `ignored`.
 std::vector<Refusal> list_risks(const RestoreTarget& target, uint32_t ignored);
 // Returns the value for RestoreRequest.accepted_risks.

@@ -19,6 +19,7 @@ enum class ExitCode : int {
     compare_failed = 108,
     cancelled = 109,
     unknown = 112,
+    not_acknowledged = 113,
     no_master = 114,
     timed_out = 124,
 };
@@ -40,6 +41,7 @@ constexpr ExitCode to_exit_code(int number) {
         case ExitCode::compare_failed:
         case ExitCode::cancelled:
         case ExitCode::unknown:
+        case ExitCode::not_acknowledged:
         case ExitCode::no_master:
         case ExitCode::timed_out: return static_cast<ExitCode>(number);
     }
@@ -63,6 +65,7 @@ constexpr const char* describe_exit_code(ExitCode code) {
         case ExitCode::compare_failed: return "compare failed";
         case ExitCode::cancelled: return "cancelled";
         case ExitCode::unknown: return "outcome unknown";
+        case ExitCode::not_acknowledged: return "not acknowledged";
         case ExitCode::no_master: return "no master";
         case ExitCode::timed_out: return "timed out";
     }

@@ -10,6 +10,8 @@ constexpr const char* kCutDirectoryPrefix = "aside-damaged-";
 
 // The store of the built-in application.
 constexpr const char* kBuiltInStoreDirectory = "/kv";
+// The only file in that directory if the group has subscribers instead of a store.
+inline constexpr char kSubscriberStoreFile[] = "/applied";
 // The snapshot file in which assentd has saved the state of an attached application.
 constexpr const char* kRescuedStoreFile = "/application.snapshot";
 

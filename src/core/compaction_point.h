@@ -31,6 +31,8 @@ struct CompactionPoint {
     std::vector<EntryPtr> directives{};
     // The fencing number of the entry at `position`.
     uint64_t fencing_number = 0;
+    // The last MEMBERS entry up to `position`, or null if there is none.
+    EntryPtr members{};
 };
 
 // Compaction points are immutable and can be shared across threads.

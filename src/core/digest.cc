@@ -61,6 +61,8 @@ uint64_t compute_digest(uint64_t previous_digest, const Entry& entry) {
             mix({stamp->time_us, stamp->node.value, stamp->version, stamp->elapsed_us}, digest);
     if (entry.stamp && !entry.stamp->principal.empty())
         digest = hash(entry.stamp->principal, mix({entry.stamp->is_privileged}, digest));
+    if (entry.stamp && (entry.stamp->pid || entry.stamp->member))
+        digest = mix({entry.stamp->pid, entry.stamp->member}, digest);
     if (entry.config) digest = hash(*entry.config, digest);
     return std::max<uint64_t>(1, hash(entry.data, digest));
 }

@@ -329,6 +329,17 @@ struct Skip {
     WriteStep target;
 };
 
+// Appends a MEMBERS entry (rule R28). The event has no effect unless this node is a master that can
+// propose, the entry would get `index`, and all earlier MEMBERS entries have been delivered.
+struct ProposeMembers {
+    Index index;
+    // See the fields of Entry.
+    std::string data;
+    std::vector<uint64_t> member_ids;
+    // The master's wall clock, in microseconds since 1970.
+    uint64_t time_us = 0;
+};
+
 // Marks the end of a batch of events. The replica then proposes the writes that it has queued.
 struct Flush {};
 
@@ -339,17 +350,16 @@ struct Tick {};
 
 namespace assent {
 
-using Event =
-    std::variant<event::Start, event::View, event::CpgLost, event::Quorum, event::NodeList,
-                 event::ArbitersConfigured, event::ArbiterConnection, event::ArbiterResponse,
-                 event::Connections, event::TransportReport, event::ProcessLeft,
-                 event::ConnectionClosed, event::ApplicationStateChanged, event::SnapshotProgress,
-                 event::DiskSpaceChanged, event::MessageReceived, event::Persisted,
-                 event::PrepareResults, event::ApplicationAttached, event::Applied,
-                 event::EntriesRead, event::ClientRequests, event::QueryOutcome,
-                 event::AbandonRequest, event::MoveMaster, event::Bootstrap, event::Recover,
-                 event::Flush, event::Tick, event::Leave, event::PacketLoss, event::Preference,
-                 event::CpuWait, event::ApplicationVersion, event::LeaseDelegation,
-                 event::NewHistory, event::Skip, event::WaitingReaders, event::AcceptLoss>;
+using Event = std::variant<
+    event::Start, event::View, event::CpgLost, event::Quorum, event::NodeList,
+    event::ArbitersConfigured, event::ArbiterConnection, event::ArbiterResponse, event::Connections,
+    event::TransportReport, event::ProcessLeft, event::ConnectionClosed,
+    event::ApplicationStateChanged, event::SnapshotProgress, event::DiskSpaceChanged,
+    event::MessageReceived, event::Persisted, event::PrepareResults, event::ApplicationAttached,
+    event::Applied, event::EntriesRead, event::ClientRequests, event::QueryOutcome,
+    event::AbandonRequest, event::MoveMaster, event::Bootstrap, event::Recover, event::Flush,
+    event::Tick, event::Leave, event::PacketLoss, event::Preference, event::CpuWait,
+    event::ApplicationVersion, event::LeaseDelegation, event::NewHistory, event::Skip,
+    event::WaitingReaders, event::AcceptLoss, event::ProposeMembers>;
 
 }  // namespace assent

@@ -17,6 +17,7 @@ RecoveredLedger::RecoveredLedger(const Options& options, const NodeState& node_s
     runs = compaction_point->runs;
     configs = compaction_point->configs;
     directives = compaction_point->directives;
+    members = compaction_point->members;
     decided_fencing_number = compaction_point->fencing_number;
     digests = {last.digest};
     last_cancel_ = compaction_point->last_cancel.index;
@@ -55,6 +56,7 @@ DecidedIndexes RecoveredLedger::decided() const {
 void RecoveredLedger::consume_decided_entries() {
     for (const DecidedEntry& decided_entry : reader_.take_decided()) {
         clients.record_decided(decided_entry);
+        if (decided_entry.entry->kind == EntryKind::members) members = decided_entry.entry;
         if (decided_entry.cancel)
             last_cancel_ = std::max(last_cancel_, decided_entry.cancel->index);
         decided_fencing_number = decided_entry.entry->fencing_number;

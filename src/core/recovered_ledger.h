@@ -46,6 +46,8 @@ class RecoveredLedger {
     core::RecentEpochEntries epoch_entries;
     // The HISTORY and SKIP entries, oldest first.
     std::vector<EntryPtr> directives;
+    // The last MEMBERS entry up to decided().confirm, or null.
+    EntryPtr members;
     // The fencing number of the entry at decided().confirm.
     uint64_t decided_fencing_number = 0;
     // The digests of the most recent decided entries.

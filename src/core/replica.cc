@@ -224,6 +224,7 @@ void Replica::Impl::dispatch_event(Event& event) {
         [&](event::Recover& request) { bootstrap.handle_recover_request(request); },
         [&](event::NewHistory& request) { directive_proposer.handle_new_history(request); },
         [&](event::Skip& request) { directive_proposer.handle_skip(request); },
+        [&](event::ProposeMembers& request) { proposer.handle_members(request); },
         [&](event::AcceptLoss& request) { losses.handle_accept_loss(request); },
 
         // The ledger
@@ -550,7 +551,8 @@ std::vector<Voter> Replica::read_lease_grantors(Now now) const {
 DelegatedLease Replica::delegated_lease() const {
     const int64_t expires_us = impl_->read_lease.delegated_expires_us();
     if (!expires_us || !impl_->reads.is_confirm_index_current()) return {};
-    return {expires_us, impl_->outcomes.last_confirmed_write(), impl_->outcomes.skipped_index()};
+    return {expires_us, impl_->outcomes.last_confirmed_write(), impl_->outcomes.skipped_index(),
+            impl_->outcomes.last_confirmed_members()};
 }
 bool Replica::has_established_master() const {
     return is_master() ? impl_->heartbeats.is_established_in_ring()
@@ -569,6 +571,7 @@ DecidedIndexes Replica::delivered() const {
             std::min(impl_->outcomes.cancel_horizon(), impl_->log.last_index())};
 }
 
+const EntryPtr& Replica::delivered_members() const { return impl_->outcomes.delivered_members(); }
 EntryPtr Replica::entry(Index index) const { return impl_->log.entry(index); }
 std::optional<Position> Replica::position_at(Index index) const {
     if (!impl_->log.epoch_at(index)) return std::nullopt;

@@ -56,6 +56,8 @@ class Replica {
     uint64_t last_fencing_number() const;
     // Returns the known HISTORY and SKIP entries of this ledger, oldest first.
     const std::vector<EntryPtr>& directives() const;
+    // Returns the last MEMBERS entry that has been delivered, or null if there is none.
+    const EntryPtr& delivered_members() const;
     // Returns the first entry that the application must not receive yet, because a SKIP entry for
     // it is not stored or has not been fetched (rule R20). Returns 0 if there is no such entry.
     Index first_withheld_index() const;

@@ -13,8 +13,8 @@
 namespace assent {
 
 // The lowest and highest protocol versions that this build supports.
-constexpr uint32_t kProtocolMin = 9;
-constexpr uint32_t kProtocolMax = 9;
+constexpr uint32_t kProtocolMin = 10;
+constexpr uint32_t kProtocolMax = 10;
 
 // A strongly typed integer. It converts to false if it is 0, which usually means "none".
 template <typename Tag, typename Rep> struct Number {
@@ -133,11 +133,18 @@ enum class EntryKind : uint8_t {
     // Records that confirmed entries were lost, or that an operator has acknowledged all earlier
     // losses (rule R24).
     loss = 7,
+    // The processes that have joined the group, and the positions of its subscribers (rule R28).
+    members = 8,
 };
 
 // Returns whether entries of this kind record an exceptional event that compaction must retain.
 constexpr bool is_directive(EntryKind kind) {
     return kind == EntryKind::history || kind == EntryKind::skip || kind == EntryKind::loss;
+}
+
+// Returns whether entries of this kind can change the state of an attached application.
+constexpr bool is_for_application(EntryKind kind) {
+    return kind == EntryKind::write || kind == EntryKind::members;
 }
 
 // One step of the write at `index`, or the whole write if `step` is 0. The application defines the
@@ -225,6 +232,9 @@ struct Stamp {
     // The sender of the write, if it has asked to be named. See Caller in proto/client.proto.
     std::string principal{};
     bool is_privileged = false;
+    // The sender's process ID, and its ID as a member of the group. Each is 0 if there is none.
+    uint32_t pid = 0;
+    uint64_t member = 0;
     bool operator==(const Stamp&) const = default;
 };
 
@@ -251,6 +261,7 @@ struct Entry {
     // WRITE: the client no longer needs the outcomes of lower sequence numbers.
     uint64_t first_unanswered = 0;
     // WRITE: the payload. CANCEL: a human-readable reason. EPOCH and HISTORY: random digits.
+    // MEMBERS: an encoded pb::MemberTable.
     std::string data;
     std::shared_ptr<const Config> config;  // CONFIG
     CancelTarget cancel;                   // CANCEL
@@ -260,13 +271,15 @@ struct Entry {
     // The digest of the ledger up to and including this entry, computed by the master that created
     // it.
     uint64_t digest = 0;
-    // WRITE: present if the client asked for it.
+    // WRITE: present if the client asked for it. MEMBERS: always present.
     std::optional<Stamp> stamp{};
     // Greater than the number of every earlier entry (rule R19).
     uint64_t fencing_number = 0;
     WriteStep skip{};  // SKIP
     // LOSS: the missing entries, or null if the entry acknowledges all earlier losses.
     std::shared_ptr<const Loss> loss{};
+    // MEMBERS: the IDs of the members in `data`, in ascending order.
+    std::shared_ptr<const std::vector<uint64_t>> member_ids{};
 
     Position position() const { return {epoch, index, digest}; }
 };

@@ -98,6 +98,8 @@ struct DelegatedLease {
     Index last_write;
     // The replica does not know which of the entries up to this index are confirmed writes.
     Index skipped_index;
+    // The last confirmed MEMBERS entry, or 0.
+    Index last_members{};
 };
 
 // The status of an arbiter that is recorded in the configuration or is about to be added.

@@ -77,6 +77,7 @@ class RuleRunner {
         check_divergence();
         check_rejected_settings();
         check_quarantine();
+        check_pending_import();
         check_full_disks();
         check_quotas();
         check_slow_disks();
@@ -228,6 +229,16 @@ class RuleRunner {
     }
 
     // ---- Disks and quotas
+
+    void check_pending_import() {
+        if (!status_.application.awaits_import) return;
+        add({"import-pending", Severity::outage, "Existing data has not been imported",
+             "the application on this node rejects all writes",
+             "its store has data from before it used assent, which the other nodes would lack",
+             fmt::format("run 'assentctl group import {}' on the node whose data the group should "
+                         "keep",
+                         status_.group)});
+    }
 
     void check_full_disks() {
         const Rows full = select_members_by_disk(status::DiskState::nearly_full);

@@ -57,6 +57,7 @@ Group::Group(const GroupOptions& options, std::unique_ptr<Replica> replica,
                cache_, ports_, *this),
       comparisons_(options.name, options.node, options.digest_every, *host_, ports_, *this),
       leases_(options.name, options.node, ports_, lease_hooks()),
+      members_(member_options(), replica_->delivered_members(), cache_, *host_, *this, ports_),
       role_{{}, replica_->view().state.ballot} {
     status_.group = name();
     status_.node = options.node;
@@ -85,7 +86,8 @@ Group::Group(const GroupOptions& options, std::unique_ptr<Replica> replica,
         RequestOptions{options_.node, options_.incarnation, name(), options_.request_timeout_us,
                        [this](const pb::Reply& reply) { on_daemon_request_reply(reply); },
                        options_.max_write_bytes,
-                       [this] { return participant_.explain_stopped_writes(); }},
+                       [this] { return participant_.explain_stopped_writes(); },
+                       options_.serves_subscribers},
         core, *host_, ports_);
 }
 
@@ -194,7 +196,10 @@ void Group::execute_update(Update&& update) {
     if (update.measures_loss && ports_.arbiters) ports_.arbiters->measure_loss();
     if (update.withdraw_from) host_->withdraw(update.withdraw_from);
     if (!update.prepare.empty()) host_->prepare(std::move(update.prepare));
-    if (resets_ledger) cache_.restart(replica_->delivered());
+    if (resets_ledger) {
+        cache_.restart(replica_->delivered());
+        members_.handle_ledger_reset(replica_->delivered_members());
+    }
     if (!update.decided_entries.empty()) deliver_decided_entries(std::move(update.decided_entries));
     for (const ReadEntriesRequest& serve_request : update.ledger_reads)
         serve_entries(serve_request);
@@ -248,6 +253,9 @@ void Group::deliver_decided_entries(std::vector<DecidedEntry>&& entries) {
     };
     const bool urgent =
         leases_.is_urgent() && std::any_of(entries.begin(), entries.end(), ends_leases);
+    for (const DecidedEntry& decided : entries) {
+        if (decided.entry->kind == EntryKind::members) members_.handle_decided(*decided.entry);
+    }
     cache_.add(std::move(entries), replica_->delivered());
     host_->on_decided(cache_.last());
     if (urgent) host_->request_apply(cache_.last());
@@ -263,6 +271,7 @@ void Group::track_master_change(Epoch ballot) {
     if (previous.is_master && !role_.is_master) timings_.clear_acks();
     if (role_.is_master) participant_.record_mastership(ballot);
     if (attached_) attached_->set_role(role_.is_master, ballot);
+    members_.handle_master_change();
     requests_->retry_unrouted();
 }
 
@@ -332,6 +341,10 @@ void Group::end_batch() {
         watches_.flush();
         if (needs_flush_) ports_.clock.wake_now();
     }
+    if (!participant_.is_retiring()) {
+        members_.flush(next(replica_->last().index));
+        if (needs_flush_) ports_.clock.wake_now();
+    }
     if (participant_.is_retiring() && !is_stopped_) advance_retirement();
     arm_timer();
 }
@@ -341,7 +354,8 @@ void Group::arm_timer() {
         next_requests_tick_us_ = ports_.clock.raw_us() + Requests::kTickUs;
     const int64_t next_us = std::min(
         {deadline_us_, transport_.deadline_us(), next_requests_tick_us_, next_periodic_tick_us_,
-         peer_snapshots_.due_us(), cpu_wait_probe_.due_us(), persist_hold_.deadline_us()});
+         peer_snapshots_.due_us(), cpu_wait_probe_.due_us(), persist_hold_.deadline_us(),
+         participant_.is_retiring() ? kNever : members_.deadline_us()});
     if (next_us != scheduled_wakeup_us_) ports_.clock.wake_at(scheduled_wakeup_us_ = next_us);
 }
 
@@ -382,6 +396,8 @@ void Group::on_timer() {
         }
         watches_.tick();
         leases_.tick();
+        members_.tick();
+        report_waiting_subscribers();
         if (skip_poll_) skip_poll_->tick();
         participant_.announce_successor(connections_);
         restore_coordinator_.tick();
@@ -440,6 +456,8 @@ void Group::on_forwarded(NodeId from, const pb::Forwarded& forwarded) {
     }
     if (skip_poll_ && (forwarded.write_progress_at() || forwarded.has_write_progress()))
         return skip_poll_->handle_forwarded(from, forwarded);
+    if (attached_ && !forwarded.receipt_query().empty()) attached_->note_request();
+    if (members_.handle_forwarded(from, forwarded)) return;
     if (!comparisons_.handle_forwarded(from, forwarded)) requests_->on_forwarded(from, forwarded);
 }
 
@@ -447,11 +465,13 @@ void Group::on_forwarded(NodeId from, const pb::Forwarded& forwarded) {
 
 void Group::on_request(uint64_t session, pb::Request&& request) {
     needs_flush_ = true;
+    if (request.has_awaited_acks() && members_.refuse_unknown_node(session, request)) return;
     if ((request.has_write() || request.has_read()) && !participant_.is_retiring()) {
         if (attached_) attached_->note_request();
         return submit_client_request(session, std::move(request));
     }
-    if (try_reply_immediately(session, request)) return;
+    if (try_reply_immediately(session, request) || members_.handle_request(session, request))
+        return;
     if (request.has_bootstrap() && !request.bootstrap().force()) request_bootstrap_from_peers();
     if (request.has_watch()) return watches_.start_watch(session, request);
     if (request.has_claim_wait() && built_in_) return leases_.wait_for_claim(session, request);
@@ -541,12 +561,14 @@ void Group::on_snapshot_request(uint64_t session, const pb::Request& request) {
 void Group::on_request_frame(uint64_t session, const pb::ClientFrame& frame) {
     if (frame.has_watch_ack()) watches_.handle_ack(session, frame.watch_ack());
     if (frame.has_watch_stop()) watches_.stop(session, frame.watch_stop());
+    if (frame.has_member_update()) members_.handle_update(session, frame.member_update());
     host_->snapshots().handle_client_frame(session, frame);
 }
 
 void Group::on_session_closed(uint64_t session) {
     watches_.on_session_closed(session);
     leases_.on_session_closed(session);
+    members_.handle_session_closed(session);
     if (attached_) attached_->handle_session_closed(session);
     if (skip_poll_) skip_poll_->handle_session_closed(session);
     host_->snapshots().handle_client_closed(session);
@@ -583,7 +605,8 @@ void Group::on_applied(Index upto, const std::vector<AppliedResult>& results) {
 }
 
 void Group::on_query_response(Token token, const Result<std::string>& response, Index applied) {
-    requests_->on_application_response(token.value, response, applied);
+    if (!members_.handle_query_response(token, response))
+        requests_->on_application_response(token.value, response, applied);
     needs_flush_ = true;
 }
 
@@ -632,6 +655,40 @@ void Group::on_daemon_request_reply(const pb::Reply& reply) {
     leases_.on_write_finished();
 }
 
+// ---- Members
+
+MemberService::Options Group::member_options() {
+    MemberService::Options result{name(), {}, {}};
+    result.members.node = result.waits.node = options_.node;
+    result.members.max_write_bytes = options_.max_write_bytes;
+    result.members.redact = [this](std::string_view data) {
+        return host_->redact_secrets(data, options_.one_way_hash);
+    };
+    result.members.has_pending_writes = [this](uint64_t session) {
+        return requests_->has_pending_writes(session);
+    };
+    result.members.explain_outage = [this] {
+        if (can_accept_renewals()) return std::string();
+        WriteAvailability now = availability();
+        apply_stopped_writes(now);
+        return now.reason ? describe(now.reason) : "the group cannot write";
+    };
+    result.waits.incarnation = options_.incarnation;
+    result.waits.counts_subscribers = options_.serves_subscribers;
+    result.waits.timeout_us = options_.request_timeout_us;
+    return result;
+}
+
+// A follower then learns of each confirmation at once.
+void Group::report_waiting_subscribers() {
+    const bool are_present = members_.has_subscribers();
+    if (attached_) {
+        if (are_present) attached_->note_request();
+    } else if (std::exchange(has_reported_subscribers_, are_present) != are_present) {
+        run(event::WaitingReaders{are_present});
+    }
+}
+
 // ---- Bootstraps and restores
 
 void Group::request_bootstrap_from_peers() {
@@ -660,10 +717,11 @@ std::optional<pb::LeaseHolders> Group::list_holders() const {
     if (!applied() || host_->status().state == AppState::absent ||
         !host_->explain_invalid_state().empty())
         return std::nullopt;
-    if (!attached_) return leases_.list_holders();
+    pb::LeaseHolders holders = attached_ ? pb::LeaseHolders() : leases_.list_holders();
+    const uint64_t longest_ms =
+        std::max(attached_ ? attached_->longest_lease_ms() : 0, members_.longest_timeout_ms());
     pb::LastingLease longest;
-    longest.set_ttl_us(std::min(attached_->longest_lease_ms(), UINT64_MAX / 1000) * 1000);
-    pb::LeaseHolders holders;
+    longest.set_ttl_us(std::min(longest_ms, UINT64_MAX / 1000) * 1000);
     restore::add_holder(holders, longest);
     return holders;
 }

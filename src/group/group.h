@@ -20,6 +20,7 @@
 #include "group/hosting/built_in.h"
 #include "group/hosting/comparisons.h"
 #include "group/hosting/lease_keeper.h"
+#include "group/members/member_service.h"
 #include "group/ports.h"
 #include "group/requests/requests.h"
 #include "group/restore/coordinator.h"
@@ -56,6 +57,8 @@ struct GroupOptions {
     pb::RetirementRecord retirement;
     // The value that was last passed to ports::Ledger::record_backup().
     int64_t last_backup_ms = 0;
+    // The group's applications are its subscribers, so they alone acknowledge writes (rule R29).
+    bool serves_subscribers = false;
 };
 
 // Observes every step of the core, so that invariants can be checked.
@@ -79,6 +82,7 @@ class Group : private Core, private HostListener {
     void start();
 
     const std::string& name() const { return options_.name; }
+    bool serves_subscribers() const { return options_.serves_subscribers; }
     const Replica& replica() const { return *replica_; }
     const Transport& transport() const { return transport_; }
 
@@ -215,6 +219,8 @@ class Group : private Core, private HostListener {
     std::unique_ptr<ApplicationHost> make_host(ApplicationThread* built_in_thread);
     event::ClientRequests& select_request_batch();
     LeaseKeeper::Hooks lease_hooks();
+    MemberService::Options member_options();
+    void report_waiting_subscribers();
     void end_leases(const std::vector<Lease>& leases);
     void on_daemon_request_reply(const pb::Reply& reply);
     void deliver_decided_entries(std::vector<DecidedEntry>&& entries);
@@ -277,6 +283,9 @@ class Group : private Core, private HostListener {
     // there is none.
     Index store_check_index_;
     LeaseKeeper leases_;
+    MemberService members_;
+    // Whether the core has been told that subscribers are waiting for writes.
+    bool has_reported_subscribers_ = false;
     // The client ID under which the daemon submits its own writes.
     ClientId daemon_client_id_;
     uint64_t daemon_sequence_ = 0;

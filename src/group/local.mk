@@ -45,6 +45,20 @@ group_sources = \
 	src/group/hosting/lease_keeper.h \
 	src/group/hosting/mismatch.h \
 	src/group/hosting/typical_duration.h \
+	src/group/members/ack_waits.cc \
+	src/group/members/ack_waits.h \
+	src/group/members/local_members.cc \
+	src/group/members/local_members.h \
+	src/group/members/member_keeper.cc \
+	src/group/members/member_keeper.h \
+	src/group/members/member_service.cc \
+	src/group/members/member_service.h \
+	src/group/members/receipt_source.cc \
+	src/group/members/receipt_source.h \
+	src/group/members/roster.cc \
+	src/group/members/roster.h \
+	src/group/members/subscription.cc \
+	src/group/members/subscription.h \
 	src/group/ports.h \
 	src/group/requests/operator_requests.cc \
 	src/group/requests/operator_requests.h \

@@ -110,13 +110,15 @@ class Multicast {
     virtual void send(std::string message) = 0;
 };
 
-// Identifies a queue of ledger reads. A peer's value is first_peer plus its node ID.
+// Identifies a queue of ledger reads. A peer's value is first_peer plus its node ID. The
+// subscribers use the values from first_subscriber on.
 enum class Reader : uint64_t {
     first_peer = 0,
     application = uint64_t(1) << 32,
     watchers,
     write_gap,
-    last_backup
+    last_backup,
+    first_subscriber
 };
 
 // The ledger's sizes and limits, mainly for the status output.

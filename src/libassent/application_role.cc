@@ -2,6 +2,8 @@
 
 #include <algorithm>
 
+#include "libassent/member_views.h"
+
 namespace assent::lib {
 
 namespace {
@@ -47,6 +49,8 @@ assent_entry_t view_entry(const pb::ToApplication::Prepare& message, uint64_t to
     entry.version = message.stamp().version();
     entry.elapsed_us = message.stamp().elapsed_us();
     entry.caller = view_caller(message.stamp().caller());
+    entry.pid = message.stamp().pid();
+    entry.member = message.stamp().member();
     return entry;
 }
 
@@ -131,6 +135,8 @@ void ApplicationRole::on_up() {
     attach.set_prefers_snapshots(model_.flags & ASSENT_PREFER_SNAPSHOTS);
     attach.set_has_common_digests(model_.flags & ASSENT_COMMON_DIGESTS);
     attach.set_longest_lease_ms(longest_lease_ms_);
+    attach.set_wants_members(model_.members != nullptr);
+    attach.set_has_existing_data((model_.flags & ASSENT_EXISTING_DATA) && !delivered_index_);
     session_.expect_descriptors();
     session_.push(frame);
     stage_ = Stage::attach_sent;
@@ -369,6 +375,7 @@ void ApplicationRole::on_confirm(pb::ToApplication::Confirm&& confirm, size_t by
         write->message.set_data(std::move(*confirm.mutable_data()));
         if (confirm.has_stamp()) write->message.mutable_stamp()->Swap(confirm.mutable_stamp());
         write->generation = generation_;
+        if (model_.members) write->members.reset(confirm.release_members());
         received = std::move(write);
     }
     record_received_entry(confirm.index());
@@ -387,7 +394,13 @@ void ApplicationRole::on_confirm(pb::ToApplication::Confirm&& confirm, size_t by
         entry.skipped_steps = write->skipped_steps.data();
         entry.skipped_step_count = write->skipped_steps.size();
         progress_.begin_step(entry.index, 0, "");
-        model_.confirm(events_.owner.handle, &entry, events_.owner.context);
+        if (write->members) {
+            const MembershipView lists(*write->members, entry.index);
+            const assent_membership_t membership = lists.get();
+            model_.members(events_.owner.handle, &entry, &membership, events_.owner.context);
+        } else {
+            model_.confirm(events_.owner.handle, &entry, events_.owner.context);
+        }
         progress_.finish_write(entry.index);
     };
     events_.push({begin, run, bytes, std::move(received)});

@@ -116,6 +116,8 @@ class ApplicationRole {
         assent_cluster_id_t history{};
         uint64_t fencing_number = 0;
         std::vector<uint32_t> skipped_steps;
+        // Null unless the entry is a MEMBERS entry.
+        std::unique_ptr<pb::MemberTable> members;
     };
 
     void on_up();

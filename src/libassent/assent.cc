@@ -1,4 +1,4 @@
-// The C interface, except for claims and transactions. Each function validates its arguments and
+// The C interface, except for members, claims and transactions. Each function validates its arguments and
 // forwards the call to a Handle.
 #include "assent/assent.h"
 
@@ -87,10 +87,10 @@ const char* spool_directory(const char* configured) {
 
 // Replaces NULL and 0 with the defaults. Returns an error if the model is invalid.
 assent::Result<void> apply_defaults_and_validate(assent_model_v1_data_t& model) {
-    constexpr uint32_t kKnownFlags = ASSENT_FAIL_FAST | ASSENT_LATE_DIGESTS | ASSENT_STAMP_WRITES |
-                                     ASSENT_DELEGATE_LEASE | ASSENT_USE_DISK_RESERVE |
-                                     ASSENT_IDENTIFY_CALLER | ASSENT_TRACK_QUERIES |
-                                     ASSENT_PREFER_SNAPSHOTS | ASSENT_COMMON_DIGESTS;
+    constexpr uint32_t kKnownFlags =
+        ASSENT_FAIL_FAST | ASSENT_LATE_DIGESTS | ASSENT_STAMP_WRITES | ASSENT_DELEGATE_LEASE |
+        ASSENT_USE_DISK_RESERVE | ASSENT_IDENTIFY_CALLER | ASSENT_TRACK_QUERIES |
+        ASSENT_PREFER_SNAPSHOTS | ASSENT_COMMON_DIGESTS | ASSENT_EXISTING_DATA;
     if (model.flags & ~kKnownFlags)
         return assent::Error{
             "'flags' contains a flag that this version of libassent does not support"};

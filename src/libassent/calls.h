@@ -8,6 +8,7 @@
 #include <cstring>
 #include <memory>
 #include <new>
+#include <span>
 #include <string>
 
 #include "libassent/errors.h"
@@ -66,16 +67,29 @@ inline cs_error_t check_request(const void* data, size_t length, uint32_t timeou
     return CS_OK;
 }
 
-// Copies a reply and its data and reason into a single allocation, which assent_reply_free()
-// releases.
+// Copies a reply and all that it points to into one allocation, which assent_reply_free() releases.
 inline assent_reply_t* copy_reply(const assent_reply_t& source) {
-    const size_t reason = std::strlen(source.reason) + 1;
-    auto* bytes = static_cast<char*>(std::malloc(sizeof source + source.length + reason));
-    if (!bytes) throw std::bad_alloc();
-    auto* reply = new (bytes) assent_reply_t(source);
-    char* payload = bytes + sizeof source;
-    if (source.data) reply->data = std::memcpy(payload, source.data, source.length);
-    reply->reason = static_cast<char*>(std::memcpy(payload + source.length, source.reason, reason));
+    const std::span receipts(source.receipts, source.receipt_count);
+    size_t size = sizeof source + source.length + std::strlen(source.reason) + 1;
+    for (const assent_receipt_t& receipt : receipts)
+        size += sizeof receipt + receipt.length + std::strlen(receipt.name) + 1;
+    auto* end = static_cast<char*>(std::malloc(size));
+    if (!end) throw std::bad_alloc();
+    const auto append = [&end](const void* data, size_t length) {
+        return length ? std::memcpy(std::exchange(end, end + length), data, length) : nullptr;
+    };
+    const auto append_text = [&append](const char* text) {
+        return static_cast<const char*>(append(text, std::strlen(text) + 1));
+    };
+    auto* reply = static_cast<assent_reply_t*>(append(&source, sizeof source));
+    auto* copies = static_cast<assent_receipt_t*>(append(receipts.data(), receipts.size_bytes()));
+    reply->receipts = copies;
+    reply->data = append(source.data, source.length);
+    reply->reason = append_text(source.reason);
+    for (assent_receipt_t& receipt : std::span(copies, receipts.size())) {
+        receipt.data = append(receipt.data, receipt.length);
+        receipt.name = append_text(receipt.name);
+    }
     return reply;
 }
 
@@ -88,7 +102,7 @@ inline cs_error_t call_and_wait(Handle& handle, pb::Request&& request, uint32_t 
     if (const cs_error_t error = handle.call(std::move(request), timeout_ms, reply); error != CS_OK)
         return error;
     if (explain) explain(reply);
-    const assent_reply_t view = view_of(reply, request_type);
+    const ReplyView view(reply, request_type);
     if (out) *out = copy_reply(view);
     if (view.error != CS_OK) last_error_detail = view.reason;
     return view.error;

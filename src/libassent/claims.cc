@@ -53,6 +53,7 @@ uint64_t generate_lease_secret() {
 pb::Request make_write_request(std::string data) {
     pb::Request request;
     request.mutable_write()->set_data(std::move(data));
+    request.set_format(pb::Request::KEY_VALUE);
     return request;
 }
 

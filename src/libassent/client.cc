@@ -12,29 +12,34 @@ Client::Client(Reactor& reactor, const ClientOptions& options)
                    if (!requests.on_up(hello, Clock::now())) return;
                    watches.on_up(hello);
                    claims.on_up(hello);
+                   membership.on_up(hello);
                    if (on_changed) on_changed(true);
                },
                [this](pb::ServerFrame&& frame, size_t) { handle_frame(std::move(frame)); },
                [this](bool, pb::Code, const std::string&) { handle_session_down(); },
-               [this] { return requests.has_pending() || !watches.empty(); }}),
+               [this] {
+                   return requests.has_pending() || !watches.empty() || membership.is_active();
+               }}),
       requests(reactor, session, options.rules,
                [this] {
                    if (on_writable) on_writable();
                }),
       watches(reactor, session, requests, events), claims(session, requests, options.program),
-      reactor_(reactor) {
+      membership(reactor, session, requests, events), reactor_(reactor) {
     session.set_key_file(options.key);
 }
 
 void Client::handle_frame(pb::ServerFrame&& frame) {
     if (frame.has_reply()) {
         const Time now = Clock::now();
-        if (!watches.on_reply(frame.reply(), now))
+        if (!watches.on_reply(frame.reply(), now) && !membership.on_reply(frame.reply(), now))
             requests.on_reply(std::move(*frame.mutable_reply()), now);
     } else if (frame.has_wait_notice()) {
         requests.on_wait_notice(std::move(*frame.mutable_wait_notice()));
     } else if (frame.has_watched()) {
         watches.on_watched(frame.watched());
+    } else if (frame.has_member_events()) {
+        membership.on_events(std::move(*frame.mutable_member_events()));
     } else if (on_frame) {
         on_frame(frame);
     } else {
@@ -64,6 +69,7 @@ void Client::handle_session_down() {
     requests.on_down(is_permanent ||
                      (session.has_tried_all_addresses() && requests.rules().fail_fast));
     watches.on_down(is_permanent);
+    membership.on_down(is_permanent);
     if (on_changed) on_changed(false);
 }
 
@@ -72,9 +78,11 @@ void Client::tick(Time now) {
     requests.tick(now);
     watches.tick(now);
     claims.tick(now);
+    membership.tick(now);
 }
 
 void Client::flush(Time now) {
+    membership.flush();
     uint64_t before;
     do {
         before = session.out().pushed();
@@ -84,8 +92,8 @@ void Client::flush(Time now) {
 }
 
 Time Client::next_tick() const {
-    return std::min(
-        {session.next_tick(), requests.next_tick(), watches.next_tick(), claims.next_tick()});
+    return std::min({session.next_tick(), requests.next_tick(), watches.next_tick(),
+                     claims.next_tick(), membership.next_tick()});
 }
 
 bool Client::run(Time until, const std::function<bool()>& done) {

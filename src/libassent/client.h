@@ -1,5 +1,5 @@
-// A client of assentd: a session that reconnects automatically, with its requests, watches and
-// claims. libassent, assentctl and assent-bench all use it. It is not thread-safe. Only run(),
+// A client of assentd: a session that reconnects automatically, with its requests, watches, claims
+// and membership. libassent, assentctl and assent-bench all use it. It is not thread-safe. Only run(),
 // connect() and call() block.
 #pragma once
 
@@ -10,6 +10,7 @@
 #include "libassent/claims.h"
 #include "libassent/events.h"
 #include "libassent/client_requests.h"
+#include "libassent/membership.h"
 #include "libassent/subscriptions.h"
 
 namespace assent::lib {
@@ -60,6 +61,7 @@ class Client {
     ClientRequests requests;
     Subscriptions watches;
     Claims claims;
+    Membership membership;
 
   private:
     void handle_frame(pb::ServerFrame&& frame);

@@ -35,12 +35,6 @@ std::string describe_unknown_outcome(const pb::Request& request, const std::stri
     return "the write may or may not be confirmed later; the last attempt reported: " + reason;
 }
 
-// Returns whether the attempt definitely had no effect and a retry may succeed.
-bool is_transient(pb::Code code) {
-    return code == pb::BUSY || code == pb::NO_MAJORITY || code == pb::NO_MASTER ||
-           code == pb::TIMED_OUT || code == pb::NOT_REACHABLE;
-}
-
 // Returns whether the daemon cannot reach a master or a majority.
 bool is_unavailable(pb::Code code) {
     return code == pb::NO_MAJORITY || code == pb::NO_MASTER || code == pb::NOT_REACHABLE;
@@ -69,7 +63,39 @@ bool is_repeatable(const pb::Request& request) {
     return !request.has_move_master() && !request.has_new_history();
 }
 
+// Adds the reply to an AckRequest to the reply to its confirmed write.
+void add_receipts(pb::Reply& written, pb::Reply&& acks) {
+    written.mutable_receipts()->Swap(acks.mutable_receipts());
+    if (acks.code() == pb::DONE) return;
+    written.set_code(pb::NOT_ACKNOWLEDGED);
+    written.clear_cause();
+    written.clear_no_result();
+    written.set_reason(acks.code() == pb::NOT_ACKNOWLEDGED
+                           ? acks.reason()
+                           : "the write is confirmed, but its acknowledgements are unknown: " +
+                                 acks.reason());
+}
+
 }  // namespace
+
+bool is_transient(pb::Code code) {
+    return code == pb::BUSY || code == pb::NO_MAJORITY || code == pb::NO_MASTER ||
+           code == pb::TIMED_OUT || code == pb::NOT_REACHABLE;
+}
+
+cs_error_t to_cs_error(pb::Code code) {
+    switch (code) {
+        case pb::DONE: return CS_OK;
+        case pb::USAGE:
+        case pb::BAD_REQUEST: return CS_ERR_INVALID_PARAM;
+        case pb::NOT_PERMITTED: return CS_ERR_ACCESS;
+        case pb::CANCELLED: return CS_ERR_FAILED_OPERATION;
+        case pb::COMPARE_FAILED: return CS_ERR_EXIST;
+        case pb::NOT_ACKNOWLEDGED:
+        case pb::UNKNOWN: return CS_ERR_TIMEOUT;
+        default: return is_transient(code) ? CS_ERR_TIMEOUT : CS_ERR_LIBRARY;
+    }
+}
 
 ClientRequests::ClientRequests(Reactor& reactor, DaemonSession& session, Policy rules,
                                std::function<void()> writable)
@@ -78,7 +104,8 @@ ClientRequests::ClientRequests(Reactor& reactor, DaemonSession& session, Policy 
 // ---- Submitting
 
 bool ClientRequests::admit(const pb::Request& request, bool is_blocking) {
-    const size_t used_slots = is_blocking ? table_.size() - claim_waiter_count_ : outstanding();
+    const size_t used_slots = (is_blocking ? count_pending() : outstanding()) +
+                              (request.has_awaited_acks() ? ack_wait_count_ : 0);
     // A request that exceeds the byte limit on its own is admitted if no other payload is queued.
     const bool has_room = used_slots < rules_.outstanding &&
                           (bytes_ == 0 || bytes_ + payload_size(request) <= rules_.bytes);
@@ -88,6 +115,7 @@ bool ClientRequests::admit(const pb::Request& request, bool is_blocking) {
 
 uint64_t ClientRequests::submit(pb::Request&& request, Time deadline, CompletionFn done,
                                 AllowRetry repeat) {
+    if (request.has_awaited_acks()) done = await_acks(request, deadline, std::move(done));
     const uint64_t id = next_request_id();
     Pending& pending = table_.try_emplace(table_.end(), id)->second;
     pending.request = std::move(request);
@@ -107,10 +135,33 @@ uint64_t ClientRequests::submit(pb::Request&& request, Time deadline, Completion
         ordered_writes_.emplace_hint(ordered_writes_.end(), id, &pending);
     bytes_ += payload_size(pending.request);
     if (pending.request.has_claim_wait()) ++claim_waiter_count_;
+    if (pending.request.has_acks()) ++ack_wait_count_;
     timers_.emplace_hint(timers_.end(), deadline, id);
     reactor_.wake_at(deadline);
     send_queue_.push_back(id);
     return id;
+}
+
+// The wait is a request of its own, so that it holds back none of the later writes.
+ClientRequests::CompletionFn ClientRequests::await_acks(pb::Request& write, Time deadline,
+                                                        CompletionFn done) {
+    pb::Request wait;
+    wait.set_group(write.group());
+    *wait.mutable_acks() = write.awaited_acks();
+    if (wait.acks().nodes().empty()) write.clear_awaited_acks();
+    return [this, wait, deadline, done = std::move(done)](pb::Reply&& written) mutable {
+        if (!done) return;
+        if (written.code() != pb::DONE && (written.code() != pb::UNKNOWN || !written.index()))
+            return done(std::move(written));
+        wait.mutable_acks()->set_index(written.index());
+        wait.mutable_acks()->set_epoch(written.epoch());
+        // Even after a late confirmation, the daemon needs a moment to name the missing nodes.
+        submit(std::move(wait), std::max(deadline, Clock::now() + kMinRetryTime),
+               [written = std::move(written), done = std::move(done)](pb::Reply&& acks) mutable {
+                   add_receipts(written, std::move(acks));
+                   done(std::move(written));
+               });
+    };
 }
 
 void ClientRequests::submit_urgent(pb::Request&& request, Time deadline, CompletionFn done) {
@@ -302,8 +353,8 @@ void ClientRequests::handle_cluster_change(const std::string& reason) {
     for (auto it = table_.begin(); it != table_.end();) {
         const auto current = it++;
         Pending& pending = current->second;
-        if (!pending.client_id) continue;
-        if (pending.may_have_taken_effect) {
+        if (!pending.client_id && !pending.request.has_acks()) continue;
+        if (pending.may_have_taken_effect || pending.request.has_acks()) {
             pb::Reply reply;
             reply.set_code(pb::UNKNOWN);
             reply.set_reason(reason);
@@ -539,6 +590,7 @@ void ClientRequests::finish(Table::iterator it, pb::Reply&& reply) {
     if (pending.retry_at != kNever) timers_.erase({pending.retry_at, it->first});
     bytes_ -= payload_size(pending.request);
     if (pending.request.has_claim_wait()) --claim_waiter_count_;
+    if (pending.request.has_acks()) --ack_wait_count_;
     const CompletionFn done = std::move(pending.done);
     if (pending.request.ordered()) ordered_writes_.erase(it->first);
     table_.erase(it);

@@ -17,6 +17,10 @@
 
 namespace assent::lib {
 
+// Returns whether a request that failed with `code` had no effect, and a retry may succeed.
+bool is_transient(pb::Code code);
+cs_error_t to_cs_error(pb::Code code);
+
 class ClientRequests {
   public:
     // Receives the daemon's reply, or a locally generated reply after a timeout or connection
@@ -54,7 +58,7 @@ class ClientRequests {
     // group if that differs from the session's group. For a write with a caller-chosen ID, the
     // caller also sets `client`, `sequence` and `first_unanswered`. With AllowRetry::no, the
     // request ends if it is refused or the session is lost. A write is then resent only if the
-    // daemon reports its outcome as unknown.
+    // daemon reports its outcome as unknown. A write with `awaited_acks` ends after that wait.
     uint64_t submit(pb::Request&& request, Time deadline, CompletionFn done,
                     AllowRetry repeat = AllowRetry::yes);
     // Like submit(), but for a small, unordered write. The write is sent ahead of all queued
@@ -85,7 +89,10 @@ class ClientRequests {
     // Returns an unused request ID, for callers that send their own requests on this session.
     uint64_t next_request_id() { return ++last_id_; }
     bool has_pending() const { return !table_.empty(); }
-    size_t outstanding() const { return table_.size() - claim_waiter_count_ + reserved_slots_; }
+    bool has_ordered_write_before(uint64_t id) const {
+        return !ordered_writes_.empty() && ordered_writes_.begin()->first < id;
+    }
+    size_t outstanding() const { return count_pending() + reserved_slots_; }
     // Counts a finished request as outstanding until release_slot() is called. This keeps replies
     // from accumulating when callbacks are slow.
     void reserve_slot() { ++reserved_slots_; }
@@ -158,6 +165,9 @@ class ClientRequests {
     // Pending requests by ID, which is also the order of submission.
     using Table = std::map<uint64_t, Pending>;
 
+    size_t count_pending() const { return table_.size() - claim_waiter_count_ - ack_wait_count_; }
+    // Returns a callback that performs the wait in `awaited_acks`.
+    CompletionFn await_acks(pb::Request& write, Time deadline, CompletionFn done);
     void enqueue(uint64_t id, const Pending& pending);
     void send(uint64_t id, Pending& pending, Time now);
     void send_ordered(uint64_t upto_id, Time now);
@@ -199,6 +209,8 @@ class ClientRequests {
     // The number of claim wait requests in table_. They do not count against Policy::outstanding,
     // because they can last indefinitely. The Claims class limits their number instead.
     size_t claim_waiter_count_ = 0;
+    // Likewise the number of waits for acknowledgements, which limits only further such writes.
+    size_t ack_wait_count_ = 0;
     // True if admit() has rejected a request and the `writable` callback has not been called since.
     bool is_writable_armed_ = false;
     uint64_t last_id_ = 0;

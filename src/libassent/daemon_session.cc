@@ -222,6 +222,7 @@ void DaemonSession::start_handshake() {
     frame.mutable_hello()->set_protocol(kProtocolVersion);
     frame.mutable_hello()->set_program(program_);
     frame.mutable_hello()->set_group(group_);
+    frame.mutable_hello()->set_pid(uint32_t(::getpid()));
     queue(frame);
     flush();
 }

@@ -8,6 +8,7 @@
 #include <stdexcept>
 
 #include "libassent/addresses.h"
+#include "libassent/member_views.h"
 #include "status/causes.h"
 
 namespace assent::lib {
@@ -15,24 +16,6 @@ namespace assent::lib {
 namespace {
 
 constexpr size_t kCallbacksPerIoPass = 64;
-
-cs_error_t to_cs_error(pb::Code code) {
-    switch (code) {
-        case pb::DONE: return CS_OK;
-        case pb::USAGE:
-        case pb::BAD_REQUEST: return CS_ERR_INVALID_PARAM;
-        case pb::NOT_PERMITTED: return CS_ERR_ACCESS;
-        case pb::CANCELLED: return CS_ERR_FAILED_OPERATION;
-        case pb::COMPARE_FAILED: return CS_ERR_EXIST;
-        case pb::BUSY:
-        case pb::NO_MAJORITY:
-        case pb::NO_MASTER:
-        case pb::NOT_REACHABLE:
-        case pb::TIMED_OUT:
-        case pb::UNKNOWN: return CS_ERR_TIMEOUT;
-        default: return CS_ERR_LIBRARY;
-    }
-}
 
 }  // namespace
 
@@ -227,6 +210,7 @@ void Handle::set_write_options(pb::Request& request) const {
         request.mutable_caller();
     request.set_may_use_disk_reserve(request.has_write() && may_use_disk_reserve_);
     request.set_ordered(request.has_write() && request.sequence() == 0);
+    if (request.ordered()) request.set_member(client_.membership.writer_id());
 }
 
 Time Handle::deadline(uint32_t timeout_ms) const {
@@ -253,9 +237,8 @@ cs_error_t Handle::submit(pb::Request&& request, uint32_t timeout_ms, assent_rep
                                 };
                                 events_.push({release_slot,
                                               [this, request_type, fn, user, r = std::move(reply)] {
-                                                  const assent_reply_t reply =
-                                                      view_of(r, request_type);
-                                                  fn(owner_.handle, &reply, user);
+                                                  const ReplyView view(r, request_type);
+                                                  fn(owner_.handle, &view, user);
                                               },
                                               0});
                             });
@@ -337,6 +320,42 @@ cs_error_t Handle::unwatch(uint64_t watch) {
     const bool existed = client_.watches.remove(watch);
     flush_unless_dispatching();
     return existed ? CS_OK : CS_ERR_NOT_EXIST;
+}
+
+// A member that may change its daemon or connect over TCP cannot rely on its session.
+cs_error_t Handle::join(pb::GroupMember member, uint32_t timeout_ms, assent_member_fn_t fn,
+                        void* user) {
+    const Lock lock(mutex_);
+    if (is_closed()) return CS_ERR_BAD_HANDLE;
+    if (split_addresses(address_).size() > 1 || !is_path(address_)) {
+        if (member.is_subscriber()) return CS_ERR_NOT_SUPPORTED;
+        member.set_needs_keepalives(true);
+    }
+    client_.session.start(Clock::now());
+    const cs_error_t error =
+        client_.membership.join(std::move(member), deadline(timeout_ms),
+                                [handle = owner_.handle, fn, user](const auto& event) {
+                                    fn(handle, &event, user);
+                                });
+    flush_unless_dispatching();
+    return error;
+}
+
+cs_error_t Handle::leave(uint32_t timeout_ms) {
+    const Lock lock(mutex_);
+    if (is_closed()) return CS_ERR_BAD_HANDLE;
+    const cs_error_t error = client_.membership.leave(deadline(timeout_ms));
+    flush_unless_dispatching();
+    return error;
+}
+
+// The acknowledgement is sent even from a callback, so that a crash in the next one repeats less.
+cs_error_t Handle::acknowledge(uint64_t index, std::string_view result) {
+    const Lock lock(mutex_);
+    if (is_closed()) return CS_ERR_BAD_HANDLE;
+    const cs_error_t error = client_.membership.acknowledge(index, result);
+    if (!detect_closed_descriptors()) flush_output();
+    return error;
 }
 
 // The callback receives the state at the time it runs, not the state at the time it was queued,
@@ -447,11 +466,14 @@ void Handle::state(assent_state_t& state) {
     state.connects = requests.connect_count();
 }
 
-assent_reply_t view_of(const pb::Reply& reply, pb::Request::WhatCase request_type) {
+ReplyView::ReplyView(const pb::Reply& reply, pb::Request::WhatCase request_type)
+    : assent_reply_t{}, receipts_(view_receipts(reply)) {
     const bool is_write = request_type == pb::Request::kWrite,
                is_outcome_request = request_type == pb::Request::kOutcome;
-    assent_reply_t view{};
+    assent_reply_t& view = *this;
     view.size = sizeof view;
+    view.receipts = receipts_.data();
+    view.receipt_count = receipts_.size();
     view.error = to_cs_error(reply.code());
     view.code = reply.code();
     view.index = reply.index();
@@ -473,13 +495,13 @@ assent_reply_t view_of(const pb::Reply& reply, pb::Request::WhatCase request_typ
     }
     if (!is_write && !is_outcome_request)
         view.outcome = reply.code() == pb::DONE ? ASSENT_ANSWERED : ASSENT_NOT_DONE;
-    else if (reply.code() == pb::DONE || reply.code() == pb::COMPARE_FAILED || reply.no_result())
+    else if (reply.code() == pb::DONE || reply.code() == pb::COMPARE_FAILED ||
+             reply.code() == pb::NOT_ACKNOWLEDGED || reply.no_result())
         view.outcome = ASSENT_CONFIRMED;
     else
         view.outcome = reply.code() == pb::CANCELLED ? ASSENT_CANCELLED
                        : reply.code() == pb::UNKNOWN ? ASSENT_UNKNOWN
                                                      : ASSENT_NOT_DONE;
-    return view;
 }
 
 assent_claim_state_t view_of(const ClaimState& state) {

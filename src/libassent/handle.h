@@ -19,8 +19,16 @@ namespace assent::lib {
 // The maximum payload of a request in bytes. The daemon accepts frames that are 64 KiB larger.
 constexpr uint32_t kMaxRequest = 2u << 20;
 
-// Converts a reply to its C representation. The result points into `reply`.
-assent_reply_t view_of(const pb::Reply& reply, pb::Request::WhatCase request_type);
+// The C representation of a reply. It points into the message.
+class ReplyView : public assent_reply_t {
+  public:
+    ReplyView(const pb::Reply& reply, pb::Request::WhatCase request_type);
+    ReplyView(const ReplyView&) = delete;
+
+  private:
+    const std::vector<assent_receipt_t> receipts_;
+};
+
 assent_claim_state_t view_of(const ClaimState& state);
 
 class Handle {
@@ -54,6 +62,10 @@ class Handle {
     cs_error_t call(pb::Request&& request, uint32_t timeout_ms, pb::Reply& reply);
     cs_error_t watch(const WatchStart& start, assent_watch_fn_t fn, void* user, uint64_t& watch);
     cs_error_t unwatch(uint64_t watch);
+
+    cs_error_t join(pb::GroupMember member, uint32_t timeout_ms, assent_member_fn_t fn, void* user);
+    cs_error_t leave(uint32_t timeout_ms);
+    cs_error_t acknowledge(uint64_t index, std::string_view result);
 
     cs_error_t claim(pb::KvOpen&& terms, assent_claim_fn_t fn, void* user, uint64_t& claim);
     // Waits until the claim is held or has ended. Releases the claim if the timeout expires first.

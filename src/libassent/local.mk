@@ -4,6 +4,8 @@ client_sources = \
 	src/libassent/client.cc src/libassent/client.h \
 	src/libassent/holder.cc src/libassent/holder.h \
 	src/libassent/events.h \
+	src/libassent/member_views.h \
+	src/libassent/membership.cc src/libassent/membership.h \
 	src/libassent/addresses.h src/libassent/keepalive.h \
 	src/libassent/happy_eyeballs.cc src/libassent/happy_eyeballs.h \
 	src/libassent/sentinel_pipe.h \
@@ -35,7 +37,7 @@ assentinclude_HEADERS = include/assent/assent.h include/assent/assent.hpp \
 	include/assent/causes.h include/assent/machine.h
 src_libassent_libassent_la_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS) $(GNUTLS_CFLAGS)
 src_libassent_libassent_la_CXXFLAGS = $(hidden_cxxflags)
-src_libassent_libassent_la_LDFLAGS = $(AM_LDFLAGS) -version-info 5:0:4 \
+src_libassent_libassent_la_LDFLAGS = $(AM_LDFLAGS) -version-info 6:0:5 \
 	-Wl,--version-script=$(top_srcdir)/src/libassent/libassent.versions -Wl,-z,nodelete
 src_libassent_libassent_la_LIBADD = src/machine/libassent_machine.la \
 	src/schema/libassent_schema.la \
@@ -47,7 +49,7 @@ libassent_sources = \
 	src/base/service_manager.cc src/base/service_manager.h \
 	src/base/users.cc src/base/users.h \
 	src/libassent/assent.cc src/libassent/assent_kv.cc src/libassent/calls.h \
-	src/libassent/errors.h \
+	src/libassent/assent_members.cc src/libassent/errors.h \
 	src/libassent/application_role.cc src/libassent/application_role.h \
 	src/libassent/handle.cc src/libassent/handle.h \
 	src/libassent/lease_reader.cc src/libassent/lease_reader.h \

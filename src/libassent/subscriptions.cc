@@ -30,6 +30,7 @@ uint64_t Subscriptions::add(const WatchStart& start, assent_watch_fn_t fn, void*
     watch.reports_deleted_keys = start.reports_deleted_keys;
     watch.fn = fn;
     watch.user = user;
+    watch.on_change = start.on_change;
     if (session_.up()) send_watch_request(watch);
     return last_watch_id_;
 }
@@ -118,11 +119,15 @@ void Subscriptions::on_watched(const pb::Watched& batch) {
     if (!position.seen_from) position.seen_from = position.from;
     if (watch.reports_deleted_keys && batch.has_deleted_keys())
         report_deleted_keys(it->first, watch, batch.deleted_keys());
+    auto change = batch.changes().begin();
     for (const pb::WatchedWrite& write : batch.writes()) {
+        for (; change != batch.changes().end() && change->changed_index() < write.index(); ++change)
+            report_change(it->first, watch, *change);
         if (write.index() < position.from) continue;
         position.advance_past(write.index());
         report_write(it->first, watch, write);
     }
+    for (; change != batch.changes().end(); ++change) report_change(it->first, watch, *change);
     // A new session resumes from this position, so events that are already queued are not requested
     // again.
     position.advance_past(batch.upto());
@@ -179,6 +184,12 @@ void Subscriptions::report_write(uint64_t id, const Watch& watch, const pb::Watc
         fn(events_.owner.handle, &notification, user);
     };
     events_.push(std::move(event));
+}
+
+void Subscriptions::report_change(uint64_t id, Watch& watch, const pb::MemberTable& change) {
+    if (!watch.on_change || change.changed_index() < watch.position.from) return;
+    events_.push({[this, id] { return table_.count(id) != 0; },
+                  [change, listener = watch.on_change] { listener(change); }});
 }
 
 void Subscriptions::report_progress(uint64_t id, const Watch& watch, uint64_t upto) {

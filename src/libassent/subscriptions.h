@@ -14,6 +14,8 @@ struct WatchStart {
     WatchPosition position;
     bool reports_positions = false;
     bool reports_deleted_keys = false;
+    // Optional. Receives each element of Watched.changes, in index order among the writes.
+    std::function<void(const pb::MemberTable&)> on_change{};
 };
 
 class Subscriptions {
@@ -49,12 +51,14 @@ class Subscriptions {
         Time retry_at = kNever;
         assent_watch_fn_t fn = nullptr;
         void* user = nullptr;
+        std::function<void(const pb::MemberTable&)> on_change;
     };
     using Table = std::map<uint64_t, Watch>;
 
     void send_watch_request(Watch& watch);
     Table::iterator find_request(uint64_t request);
     void report_write(uint64_t id, const Watch& watch, const pb::WatchedWrite& write);
+    void report_change(uint64_t id, Watch& watch, const pb::MemberTable& change);
     void report_deleted_keys(uint64_t id, Watch& watch, const pb::WatchedKeys& deleted);
     void report_deletion(uint64_t id, const Watch& watch, assent_watch_event_t kind,
                          const std::string& key);

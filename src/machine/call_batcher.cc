@@ -57,6 +57,12 @@ uint64_t CallBatcher::find_own_index() {
     return own_index_;
 }
 
+void CallBatcher::mark_joined(uint64_t index, assent_cluster_id_t cluster) {
+    has_joined_ = true;
+    own_index_ = std::max(find_own_index(), index);
+    own_cluster_ = cluster;
+}
+
 // ---- Sending
 
 CallBatcher::Lane& CallBatcher::select_lane(const PendingCall& call) {
@@ -108,7 +114,7 @@ void CallBatcher::take_batch(Lane& lane, lib::Time now) {
         bytes += call->size();
         if (!lane.sent.empty()) {
             const PendingCall& first = *lane.sent.front();
-            if (bytes > max_batch_bytes_ || call->control || first.control ||
+            if (bytes > max_batch_bytes_ ||
                 call->may_use_disk_reserve() != first.may_use_disk_reserve() ||
                 call->deadline > first.deadline + options_.tolerance)
                 return;
@@ -129,8 +135,6 @@ void CallBatcher::encode_batch(const Lane& lane) {
         query_.Clear();
         if (lane.type == kLookup) query_.set_describe(true);
         encode(query_, lane.type != kLookup);
-    } else if (const auto& control = lane.sent.front()->control) {
-        encode(*control, false);
     } else {
         write_.Clear();
         write_.set_as_member(has_joined_);
@@ -148,10 +152,13 @@ void CallBatcher::submit(Lane& lane, assent_read_level_t level, uint32_t timeout
         (void)assent_disk_reserve_set(options_.handle, lane.sent.front()->may_use_disk_reserve());
     const uint64_t index = lane.type == kLocalQueries ? find_own_index() : 0;
     if (index) level = ASSENT_READ_APPLIED_AFTER;
+    const assent_handle_t handle = options_.handle;
     const cs_error_t error =
-        lane.type == kCommands && !lane.confirmed_index
-            ? assent_write(options_.handle, data, size, timeout_ms, on_reply, &lane)
-            : assent_read(options_.handle, level, index, data, size, timeout_ms, on_reply, &lane);
+        lane.type != kCommands || lane.confirmed_index
+            ? assent_read(handle, level, index, data, size, timeout_ms, on_reply, &lane)
+        : options_.acks
+            ? assent_write_acked(handle, data, size, options_.acks, timeout_ms, on_reply, &lane)
+            : assent_write(handle, data, size, timeout_ms, on_reply, &lane);
     if (error == CS_OK) return;
     fail_batch(lane, error == CS_ERR_TOO_BIG ? ASSENT_CALL_INVALID : ASSENT_CALL_NOT_DONE,
                assent_error_detail());
@@ -259,7 +266,9 @@ void CallBatcher::fail_batch(Lane& lane, assent_call_status_t status, const std:
                              int daemon_code, assent_cause_t cause) {
     for (CallPtr& call : std::exchange(lane.sent, {})) {
         call->index = lane.confirmed_index;
-        if (lane.confirmed_index) {
+        if (cause == ASSENT_CAUSE_NOT_ACKNOWLEDGED) {
+            fail_call(std::move(call), ASSENT_CALL_NO_RESULT, message, daemon_code, cause);
+        } else if (lane.confirmed_index) {
             fail_call(std::move(call), ASSENT_CALL_NO_RESULT,
                       "the command was confirmed, but its result is not available: " + message);
         } else {

@@ -29,8 +29,6 @@ struct PendingCall {
     assent_read_level_t level = ASSENT_READ_MASTER;
     pb::MachineCall call;
     uint32_t flags = 0;
-    // If this is set, the call is a join or a leave, and is sent as this write.
-    std::unique_ptr<pb::MachineWrite> control;
     lib::Time deadline;
     // Receives the result from a dispatch. It is null if a thread is waiting for the call instead.
     assent_result_fn_t done = nullptr;
@@ -59,6 +57,8 @@ class CallBatcher {
         uint64_t fencing_number = 0;
         // The time for which a call may be outstanding after its deadline.
         lib::Clock::duration tolerance{};
+        // The replicas for which commands wait, or null. It must outlive the batcher.
+        const assent_acks_t* acks = nullptr;
     };
 
     // `on_finished` is called once for each call, with `mutex` held. The handle must be finalized
@@ -72,8 +72,8 @@ class CallBatcher {
     bool can_send() const;
     // Submits a request for each idle lane that has calls.
     void send();
-    // Makes later commands conditional on the client's membership.
-    void mark_joined() { has_joined_ = true; }
+    // Makes later commands conditional on the membership that began at `index` in `cluster`.
+    void mark_joined(uint64_t index, assent_cluster_id_t cluster);
     // Fills in the kind and the flags of a call whose kind is unspecified, provided that a replica
     // has described its method.
     void resolve_method(PendingCall& call) const;

@@ -12,15 +12,13 @@ namespace {
 using std::chrono::microseconds;
 using std::chrono::milliseconds;
 
-// The master's keepalives also drive the search for silent members, so they are more frequent.
-constexpr milliseconds kMasterKeepaliveInterval{250};
 constexpr milliseconds kRequestRetryDelay{250};
 // A cancelled write occupies the ledger, and the cause is unlikely to disappear soon.
 constexpr milliseconds kCancelledRetryDelay{5'000};
 // While a timer is set, the elapsed time is recorded in the ledger at least this often, because a
 // master that has restarted does not know how much time passed before its start.
 constexpr microseconds kMaxUnrecordedTime = std::chrono::seconds(30);
-// A replica's join can reach the master before the report of that replica's version does.
+// A replica's announcement can reach the master before the report of that replica's version does.
 constexpr milliseconds kUpgradeWriteDelay{250};
 
 }  // namespace
@@ -28,41 +26,23 @@ constexpr milliseconds kUpgradeWriteDelay{250};
 Coordinator::Coordinator(const assent_replica_options_t& options, assent_handle_t handle,
                          const StateMachine& machine, const Logger& logger)
     : handle_(handle), machine_(machine), logger_(logger), client_id_(generate_client_id()),
-      member_timeout_(options.member_timeout_ms ? options.member_timeout_ms
-                                                : kDefaultMemberTimeoutMs),
+      member_timeout_ms_(options.member_timeout_ms),
       wants_fencing_number_(options.mastership != nullptr) {}
 
-// A new master knows nothing about earlier keepalives, so every member gets its full timeout.
 void Coordinator::set_role(bool is_master, uint64_t epoch) {
+    const lib::Time now = lib::Clock::now();
     master_epoch_ = is_master ? epoch : 0;
     own_fencing_number_ = 0;
-    last_heard_.clear();
-    last_contact_ = lib::Clock::now();
-    upgrade_write_time_ = last_contact_ + kUpgradeWriteDelay;
-    if (is_master) keepalive_.not_before = lead_.not_before = timer_.not_before = last_contact_;
+    upgrade_write_time_ = now + kUpgradeWriteDelay;
+    if (is_master) lead_.not_before = timer_.not_before = now;
 }
 
 void Coordinator::observe_write(const pb::MachineWrite& write, uint64_t epoch) {
     last_write_time_ = lib::Clock::now();
-    // A member that was removed and has joined again must get its full timeout.
-    if (write.has_join()) last_heard_.erase(write.client());
-    if (write.has_join() || write.has_leave()) report_longest_timeout();
     if (write.has_program()) upgrade_write_time_ = last_write_time_ + kUpgradeWriteDelay;
-    const bool has_won = write.has_lead() && write.client() == client_id_ &&
+    const bool has_won = has_contact_ && write.has_lead() && write.client() == client_id_ &&
                          write.lead().epoch() == master_epoch_ && epoch == master_epoch_;
     if (has_won) own_fencing_number_ = machine_.fencing_number();
-}
-
-void Coordinator::handle_state_replaced() {
-    report_longest_timeout();
-    is_member_ = false;
-}
-
-void Coordinator::report_longest_timeout() {
-    auto timeout_ms = uint32_t(member_timeout_.count());
-    for (const auto& [client, member] : machine_.members())
-        timeout_ms = std::max(timeout_ms, member.timeout_ms());
-    require_ok(assent_longest_lease_set(handle_, timeout_ms));
 }
 
 uint64_t Coordinator::fencing_number() const {
@@ -72,24 +52,20 @@ uint64_t Coordinator::fencing_number() const {
 lib::Time Coordinator::tick(lib::Time now) {
     next_tick_ = lib::kNever;
     if (!is_attached_) return next_tick_;
-    if (!is_member_ && is_ready(join_, now)) {
+    if (!has_announced_ && is_ready(announcement_, now)) {
         pb::MachineWrite write;
-        write.mutable_join()->set_replica(true);
-        write.mutable_join()->set_timeout_ms(uint32_t(member_timeout_.count()));
         *write.mutable_program() = machine_.versions().describe_program();
-        submit_write(join_, std::move(write));
+        submit_write(announcement_, std::move(write));
     }
-    if (is_ready(keepalive_, now)) submit_keepalive(now);
+    if (has_announced_ && is_ready(join_, now)) submit_join();
     if (master_epoch_) run_master_duties(now);
     return next_tick_;
 }
 
 void Coordinator::start_leaving() {
     set_role(false, 0);
-    if (!std::exchange(is_attached_, false)) return;
-    pb::MachineWrite write;
-    write.mutable_leave();
-    submit_write(leave_, std::move(write));
+    const bool was_attached = std::exchange(is_attached_, false);
+    join_.is_outstanding = was_attached && assent_leave(handle_, 0) == CS_OK;
 }
 
 // ---- Requests
@@ -107,19 +83,13 @@ void Coordinator::submit_write(RequestSlot& slot, pb::MachineWrite write) {
     mark_submitted(slot, assent_write(handle_, bytes.data(), bytes.size(), 0, on_reply, &slot));
 }
 
-void Coordinator::submit_keepalive(lib::Time now) {
-    pb::MachineQuery query;
-    query.set_format(kFormat);
-    query.set_client(client_id_);
-    query.set_keepalive(true);
-    const std::string bytes = query.SerializeAsString();
-    const milliseconds interval = member_timeout_ / 4;
-    keepalive_.not_before =
-        now + (master_epoch_ ? std::min(interval, kMasterKeepaliveInterval) : interval);
-    // The short timeout replaces a keepalive that is stuck on its way to a failed master.
-    const auto timeout_ms = uint32_t(interval.count());
-    mark_submitted(keepalive_, assent_read(handle_, ASSENT_READ_MASTER, 0, bytes.data(),
-                                           bytes.size(), timeout_ms, on_reply, &keepalive_));
+void Coordinator::submit_join() {
+    assent_join_options_t options{};
+    options.size = sizeof options;
+    options.flags = ASSENT_JOIN_APPLICATION | ASSENT_JOIN_KEEPALIVE;
+    options.id = client_id_;
+    options.member_timeout_ms = member_timeout_ms_;
+    mark_submitted(join_, assent_join(handle_, &options, on_member_event, this));
 }
 
 void Coordinator::mark_submitted(RequestSlot& slot, cs_error_t error) {
@@ -135,54 +105,45 @@ void Coordinator::mark_submitted(RequestSlot& slot, cs_error_t error) {
 void Coordinator::on_reply(assent_handle_t, const assent_reply_t* reply, void* user) {
     RequestSlot& slot = *static_cast<RequestSlot*>(user);
     slot.is_outstanding = false;
-    if (reply->error != CS_OK) {
-        slot.owner->handle_failure(slot, *reply);
-    } else if (slot.on_success) {
-        (slot.owner->*slot.on_success)(*reply);
-    }
+    Coordinator& self = *slot.owner;
+    if (&slot == &self.announcement_) self.has_announced_ = reply->outcome == ASSENT_CONFIRMED;
+    if (reply->error != CS_OK) self.handle_failure(slot, reply->error, reply->cause, reply->reason);
 }
 
-void Coordinator::handle_failure(RequestSlot& slot, const assent_reply_t& reply) {
+// A daemon that hangs cannot report the loss of mastership, so its silence ends the task too.
+void Coordinator::on_member_event(assent_handle_t, const assent_member_event_t* event, void* user) {
+    Coordinator& self = *static_cast<Coordinator*>(user);
+    self.has_contact_ =
+        event->kind == ASSENT_EVENT_JOINED || event->kind == ASSENT_EVENT_RECONNECTED;
+    if (!self.has_contact_) self.own_fencing_number_ = 0;
+    if (event->kind != ASSENT_EVENT_ENDED) return;
+    self.join_.is_outstanding = false;
+    // The announcement may have been lost together with the membership.
+    if (event->cause == ASSENT_CAUSE_MEMBERSHIP_ENDED) self.has_announced_ = false;
+    if (event->error != CS_OK && event->cause != ASSENT_CAUSE_MEMBERSHIP_ENDED)
+        self.handle_failure(self.join_, event->error, event->cause, event->reason);
+}
+
+void Coordinator::handle_failure(RequestSlot& slot, cs_error_t error, assent_cause_t cause,
+                                 const char* reason) {
     // A missing master or majority is temporary, and the daemon already reports it.
-    const bool is_temporary = reply.error == CS_ERR_TIMEOUT || reply.error == CS_ERR_NOT_EXIST ||
-                              reply.cause == ASSENT_CAUSE_RESTORE_IN_PROGRESS;
-    if (&slot != &keepalive_) {
-        slot.not_before =
-            lib::Clock::now() + (is_temporary ? kRequestRetryDelay : kCancelledRetryDelay);
-    }
-    if (is_temporary || std::exchange(logged_failure_, reply.reason) == reply.reason) return;
+    const bool is_temporary = error == CS_ERR_TIMEOUT || error == CS_ERR_NOT_EXIST ||
+                              cause == ASSENT_CAUSE_RESTORE_IN_PROGRESS;
+    slot.not_before =
+        lib::Clock::now() + (is_temporary ? kRequestRetryDelay : kCancelledRetryDelay);
+    if (is_temporary || std::exchange(logged_failure_, reason) == reason) return;
     logger_.write(LOG_WARNING,
                   "a request of the replica failed, so timers and member events may be delayed: {}",
-                  reply.reason);
-}
-
-void Coordinator::handle_join_reply(const assent_reply_t&) { is_member_ = true; }
-
-void Coordinator::handle_keepalive_reply(const assent_reply_t& reply) {
-    pb::MachineReply response;
-    if (!response.ParseFromArray(reply.data, int(reply.length))) return;
-    // A keepalive may predate the join. The second join that follows has no effect.
-    if (!response.is_member()) is_member_ = false;
-    last_contact_ = lib::Clock::now();
-    // The members' keepalives that were queued during a pause of this process have been handled.
-    is_member_check_due_ = true;
+                  reason);
 }
 
 // ---- The master's duties
 
 void Coordinator::run_master_duties(lib::Time now) {
-    if (std::exchange(is_member_check_due_, false)) remove_silent_members();
     schedule_timer_write(now);
     schedule_upgrade_write(now);
-    if (!wants_fencing_number_) return;
-    // A daemon that hangs cannot report the loss of mastership, so its silence ends the task too.
-    const lib::Time contact_deadline = last_contact_ + member_timeout_;
-    if (now >= contact_deadline) {
-        own_fencing_number_ = 0;
+    if (!wants_fencing_number_ || !has_contact_ || fencing_number() || !is_ready(lead_, now))
         return;
-    }
-    next_tick_ = std::min(next_tick_, contact_deadline);
-    if (fencing_number() || !is_ready(lead_, now)) return;
     pb::MachineWrite write;
     write.mutable_lead()->set_epoch(master_epoch_);
     lead_.not_before = now + kRequestRetryDelay;
@@ -210,37 +171,6 @@ void Coordinator::schedule_upgrade_write(lib::Time now) {
     } else if (is_ready(timer_, now)) {
         upgrade_write_time_ = lib::kNever;
         submit_write(timer_, {});
-    }
-}
-
-microseconds Coordinator::read_lease_clock() const {
-    uint64_t time_us = 0;
-    require_ok(assent_lease_clock_get(handle_, &time_us));
-    return microseconds(time_us);
-}
-
-bool Coordinator::handle_keepalive(uint64_t client, uint64_t cluster) {
-    if (!machine_.is_current_member(client, cluster)) return false;
-    last_heard_[client] = read_lease_clock();
-    return true;
-}
-
-void Coordinator::remove_silent_members() {
-    const microseconds now = read_lease_clock();
-    const StateMachine::Members& members = machine_.members();
-    std::erase_if(last_heard_, [&](const auto& item) { return !members.contains(item.first); });
-    for (const auto& [client, member] : members) {
-        auto& last_heard = last_heard_.try_emplace(client, now).first->second;
-        if (now - last_heard <= milliseconds(member.timeout_ms())) continue;
-        pb::MachineWrite write;
-        write.set_format(kFormat);
-        write.set_client(client);
-        write.mutable_leave()->set_epoch(master_epoch_);
-        write.mutable_leave()->set_join_index(member.join_index());
-        const std::string bytes = write.SerializeAsString();
-        // The reply is ignored, because a later pass retries the removal if it fails.
-        if (assent_write(handle_, bytes.data(), bytes.size(), 0, nullptr, nullptr) != CS_OK) return;
-        last_heard += kMasterKeepaliveInterval;
     }
 }
 

@@ -1,12 +1,11 @@
-// The work of a replica that depends on real time. Every replica keeps its own membership alive.
-// The master's replica also writes when a timer is due, removes silent members, and obtains a
-// fencing number. Each of these decisions takes effect through a write, so that all replicas see it
-// at the same position among the commands.
+// The work of a replica that depends on real time. Every replica announces its program and joins
+// the group. The master's replica also writes when a timer is due, and obtains a fencing number.
+// Each of these decisions takes effect through the ledger, so that all replicas see it at the same
+// position among the commands.
 //
 // Only the thread that is dispatching the replica may use this class.
 #pragma once
 
-#include <map>
 #include <string>
 
 #include "libassent/reactor.h"
@@ -27,15 +26,10 @@ class Coordinator {
     void set_role(bool is_master, uint64_t epoch);
     // Restarts the master task with a new fencing number, because the group's history may be new.
     void handle_history_change() { own_fencing_number_ = 0; }
-    // Joins again, because a snapshot may lack this replica and the announcement of its program.
-    void handle_state_replaced();
+    // Announces the program again, because a snapshot may lack the announcement.
+    void handle_state_replaced() { has_announced_ = false; }
     // Notes a write of `epoch` that the state machine has just applied.
     void observe_write(const pb::MachineWrite& write, uint64_t epoch);
-    // Tells the daemon how long a member or a master task can outlast the group's last response.
-    // Call it whenever the state has been loaded.
-    void report_longest_timeout();
-    // Records that `client` is alive. Returns whether it is a member.
-    bool handle_keepalive(uint64_t client, uint64_t cluster);
 
     // Submits the requests that are due, and returns when it must be called again at the latest.
     lib::Time tick(lib::Time now);
@@ -44,15 +38,13 @@ class Coordinator {
 
     // Gives up mastership and starts to report this replica's departure.
     void start_leaving();
-    // Returns whether the request of start_leaving() is still outstanding.
-    bool is_leaving() const { return leave_.is_outstanding; }
+    // Returns whether the departure that start_leaving() has requested is still pending.
+    bool is_leaving() const { return join_.is_outstanding; }
 
   private:
     // A kind of request of which at most one is outstanding.
     struct RequestSlot {
         Coordinator* owner;
-        // Handles a successful reply, or is null.
-        void (Coordinator::*on_success)(const assent_reply_t&) = nullptr;
         bool is_outstanding = false;
         // The earliest time for the next request.
         lib::Time not_before{};
@@ -61,39 +53,32 @@ class Coordinator {
     // Returns whether `slot` may be used now. Otherwise, arranges for a tick when it may.
     bool is_ready(const RequestSlot& slot, lib::Time now);
     void submit_write(RequestSlot& slot, pb::MachineWrite write);
-    void submit_keepalive(lib::Time now);
+    void submit_join();
     void mark_submitted(RequestSlot& slot, cs_error_t error);
     static void on_reply(assent_handle_t, const assent_reply_t* reply, void* slot);
-    void handle_failure(RequestSlot& slot, const assent_reply_t& reply);
-    void handle_join_reply(const assent_reply_t& reply);
-    void handle_keepalive_reply(const assent_reply_t& reply);
+    static void on_member_event(assent_handle_t, const assent_member_event_t* event, void* self);
+    void handle_failure(RequestSlot& slot, cs_error_t error, assent_cause_t cause,
+                        const char* reason);
 
     void run_master_duties(lib::Time now);
     void schedule_timer_write(lib::Time now);
     void schedule_upgrade_write(lib::Time now);
-    // See assent_lease_clock_get(3).
-    std::chrono::microseconds read_lease_clock() const;
-    void remove_silent_members();
 
     const assent_handle_t handle_;
     const StateMachine& machine_;
     const Logger& logger_;
     const uint64_t client_id_;
-    const std::chrono::milliseconds member_timeout_;
+    const uint32_t member_timeout_ms_;
     const bool wants_fencing_number_;
 
     bool is_attached_ = false;
-    bool is_member_ = false;
-    // Whether the next tick on the master searches for silent members.
-    bool is_member_check_due_ = false;
+    bool has_announced_ = false;
+    // Whether this replica is a member that has recently heard from a working group.
+    bool has_contact_ = false;
     // The epoch in which this replica is master, or 0.
     uint64_t master_epoch_ = 0;
     // The fencing number that this replica obtained since it last became master, or 0.
     uint64_t own_fencing_number_ = 0;
-    // When this replica's last keepalive was answered.
-    lib::Time last_contact_;
-    // For each member, the lease clock's reading when this master received its last keepalive.
-    std::map<uint64_t, std::chrono::microseconds> last_heard_;
     // When the state machine last applied a write, and thereby advanced the clock of its timers.
     lib::Time last_write_time_;
     // When the master writes so that the group can switch to a newer version.
@@ -101,11 +86,11 @@ class Coordinator {
     std::string logged_failure_;
     lib::Time next_tick_ = lib::kNever;
 
-    RequestSlot join_{this, &Coordinator::handle_join_reply};
-    RequestSlot keepalive_{this, &Coordinator::handle_keepalive_reply};
+    RequestSlot announcement_{this};
+    // The request is outstanding for as long as the membership lasts.
+    RequestSlot join_{this};
     RequestSlot timer_{this};
     RequestSlot lead_{this};
-    RequestSlot leave_{this};
 };
 
 }  // namespace assent::machine

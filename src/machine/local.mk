@@ -11,11 +11,11 @@ machine_sources = \
 	src/machine/forked_job.cc src/machine/forked_job.h \
 	src/machine/framing.h \
 	src/machine/hash.h \
-	src/machine/keepalive_thread.cc src/machine/keepalive_thread.h \
 	src/machine/kept_results.cc src/machine/kept_results.h \
 	src/machine/logger.h \
 	src/machine/machine_api.cc \
 	src/machine/machine_client.cc src/machine/machine_client.h \
+	src/machine/member_thread.cc src/machine/member_thread.h \
 	src/machine/output.cc src/machine/output.h \
 	src/machine/handle_helpers.h \
 	src/machine/parked_watches.cc src/machine/parked_watches.h \

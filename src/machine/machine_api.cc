@@ -78,8 +78,7 @@ void require_call(const assent_call_t* call) {
 }
 
 void require_member_timeout(uint32_t timeout_ms) {
-    require_argument(!timeout_ms ||
-                         (timeout_ms >= kMinMemberTimeoutMs && timeout_ms <= kMaxMemberTimeoutMs),
+    require_argument(!timeout_ms || (timeout_ms >= 500 && timeout_ms <= 3'600'000),
                      "a member's timeout must be between 500 ms and one hour");
 }
 
@@ -99,13 +98,34 @@ pb::MachineWrite make_step_write(const assent_step_t& step) {
     pb::MachineWrite write;
     write.set_format(kFormat);
     write.set_client(step.client);
-    if (step.event == ASSENT_CLIENT_JOINED || step.event == ASSENT_NODE_JOINED)
-        write.mutable_join()->set_replica(step.event == ASSENT_NODE_JOINED);
-    if (step.event == ASSENT_CLIENT_LEFT || step.event == ASSENT_NODE_LEFT) write.mutable_leave();
     if (step.call) *write.add_calls() = encode_call(*step.call);
     if (step.announced)
         *write.mutable_program() = step.announced->state.versions().describe_program();
     return write;
+}
+
+// Returns the MEMBERS entry with which the master would report the step's event.
+std::shared_ptr<const MemberChange> make_step_change(const StateMachine& machine,
+                                                     const assent_step_t& step) {
+    const bool joins = step.event == ASSENT_CLIENT_JOINED || step.event == ASSENT_NODE_JOINED;
+    const bool is_replica = step.event == ASSENT_NODE_JOINED;
+    const auto change = std::make_shared<MemberChange>();
+    for (const auto& [client, member] : machine.members()) {
+        if (client == step.client
+                ? joins
+                : !is_replica || !member.replica() || member.node() != step.node) {
+            change->members.push_back(member);
+        } else {
+            change->reasons[client] = joins ? ASSENT_MEMBER_REPLACED : ASSENT_MEMBER_LEFT;
+        }
+    }
+    if (!joins || machine.members().contains(step.client)) return change;
+    pb::MachineState::Member& member = change->members.emplace_back();
+    member.set_client(step.client);
+    member.set_node(step.node);
+    member.set_replica(is_replica);
+    member.set_join_index(step.index);
+    return change;
 }
 
 bool is_query(const StateMachine& machine, const assent_call_t& call) {
@@ -126,8 +146,9 @@ pb::MachineResult run_step(assent_machine& machine, const assent_step_t& step) {
     }
     const pb::MachineWrite write = make_step_write(step);
     // With this elapsed time, the clock of the timers equals the simulated wall clock.
-    const WriteStamp stamp{step.index,   1, step.time_us, step.seed, step.node, step.version,
-                           step.time_us, 0, {},           sender};
+    WriteStamp stamp{step.index,   1, step.time_us, step.seed, step.node, step.version,
+                     step.time_us, 0, {},           sender};
+    if (step.event) stamp.members = make_step_change(machine.state, step);
     if (const std::optional<std::string> reason = machine.state.validate(write, stamp)) {
         const CallRejection rejection = parse_rejection(*reason).value();
         set_failure(result, rejection.status, rejection.message);
@@ -223,6 +244,13 @@ void assent_replica_close(assent_replica_t* replica) { delete replica; }
 // ---- Clients
 
 cs_error_t assent_client_open(const assent_client_options_t* options, assent_client_t** client) {
+    // A program that was compiled with an earlier header lacks the last option.
+    assent_client_options_t extended{};
+    if (options && options->size == offsetof(assent_client_options_t, acks)) {
+        std::memcpy(&extended, options, options->size);
+        extended.size = sizeof extended;
+        options = &extended;
+    }
     return run_api_call([&] {
         require_structure(options);
         require_pointers(client);
@@ -231,6 +259,8 @@ cs_error_t assent_client_open(const assent_client_options_t* options, assent_cli
                          "a client needs the name of a group");
         require_argument(!replica || !options->group || replica->group() == options->group,
                          "the client's replica belongs to another group");
+        require_argument(!options->acks || options->acks->nodes || !options->acks->node_count,
+                         "the nodes of the option 'acks' are NULL");
         *client = new assent_client(*options, replica);
     });
 }

@@ -58,24 +58,19 @@ MachineClient::MachineClient(const assent_client_options_t& options, Replica* re
                                : ""),
       key_file_(options.key_file ? options.key_file : ""),
       timeout_(options.timeout_ms ? options.timeout_ms : kDefaultCallTimeoutMs),
+      ack_nodes_(options.acks ? std::vector(options.acks->nodes,
+                                            options.acks->nodes + options.acks->node_count)
+                              : std::vector<uint32_t>()),
+      acks_{options.acks ? options.acks->scope : ASSENT_ACKS_MAJORITY, ack_nodes_.data(),
+            ack_nodes_.size()},
       handle_(open_handle(make_model(), nullptr)),
-      batcher_({handle_.get(), id_, options.fencing_number, timeout_ / 10}, mutex_,
-               [this](CallPtr call) { handle_finished(std::move(call)); }),
+      batcher_({handle_.get(), id_, options.fencing_number, timeout_ / 10,
+                options.acks ? &acks_ : nullptr},
+               mutex_, [this](CallPtr call) { handle_finished(std::move(call)); }),
       watches_(handle_.get(), id_, mutex_) {}
 
 MachineClient::~MachineClient() {
-    if (!keepalive_thread_) return;
-    keepalive_thread_.reset();
-    // The departure bypasses the queue, whose calls are abandoned. If the write fails, the master
-    // removes the member after its timeout.
-    constexpr uint32_t kLeaveTimeoutMs = 1'000;
-    pb::MachineWrite write;
-    write.set_format(kFormat);
-    write.set_client(id_);
-    write.mutable_leave();
-    const std::string bytes = write.SerializeAsString();
-    (void)assent_disk_reserve_set(handle_.get(), 1);
-    (void)assent_write_wait(handle_.get(), bytes.data(), bytes.size(), kLeaveTimeoutMs, nullptr);
+    if (member_thread_) member_thread_->leave();
 }
 
 assent_model_v1_data_t MachineClient::make_model() const {
@@ -146,18 +141,29 @@ void MachineClient::call_and_wait(const assent_call_t& call, assent_result_fn_t 
 
 void MachineClient::join(uint32_t timeout_ms, assent_result_fn_t done, void* user) {
     require_outside_callback();
-    const std::chrono::milliseconds timeout(timeout_ms ? timeout_ms : kDefaultMemberTimeoutMs);
-    const auto call = std::make_shared<PendingCall>();
-    call->control = std::make_unique<pb::MachineWrite>();
-    call->control->mutable_join()->set_timeout_ms(uint32_t(timeout.count()));
-    complete_call(call);
-    if (call->result.status() == ASSENT_CALL_OK) {
-        auto thread = std::make_unique<KeepaliveThread>(make_model(), id_, timeout);
+    PendingCall call;
+    const auto finish = [this, &call](assent_handle_t handle, const assent_member_event_t& event) {
+        assent_state_t state{};
+        state.size = sizeof state;
+        (void)assent_state_get(handle, &state);
         const Lock lock(mutex_);
-        batcher_.mark_joined();
-        keepalive_thread_.swap(thread);
+        if (event.kind == ASSENT_EVENT_JOINED) {
+            batcher_.mark_joined(call.index = event.index, state.cluster);
+        } else {
+            set_failure(call.result, ASSENT_CALL_NOT_DONE, event.reason);
+            call.daemon_code = event.code;
+            call.daemon_cause = event.cause;
+        }
+        call.is_finished = true;
+        announce_changes();
+    };
+    auto thread = std::make_unique<MemberThread>(make_model(), id_, timeout_ms, finish);
+    {
+        Lock lock(mutex_);
+        wait(lock, lib::kNever, [&call] { return call.is_finished; });
+        if (call.result.status() == ASSENT_CALL_OK) member_thread_.swap(thread);
     }
-    deliver_result(*call, done, user);
+    deliver_result(call, done, user);
 }
 
 // The wait needs no limit of its own, because every request has a timeout.

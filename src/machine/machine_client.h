@@ -14,8 +14,8 @@
 #include "base/event_fd.h"
 #include "machine/call_batcher.h"
 #include "machine/client_watches.h"
-#include "machine/keepalive_thread.h"
 #include "machine/handle_helpers.h"
+#include "machine/member_thread.h"
 #include "machine/replica.h"
 
 namespace assent::machine {
@@ -64,6 +64,9 @@ class MachineClient {
     const std::string address_;
     const std::string key_file_;
     const std::chrono::milliseconds timeout_;
+    // A copy of the option `acks`, which points into `ack_nodes_`.
+    const std::vector<uint32_t> ack_nodes_;
+    const assent_acks_t acks_;
     const uint64_t id_ = generate_client_id();
     const OwnedHandle handle_;
 
@@ -84,7 +87,7 @@ class MachineClient {
     // Provides the descriptor. It is created on demand, because updating it costs system calls.
     std::optional<lib::Reactor> reactor_;
     // Exists once the client has joined.
-    std::unique_ptr<KeepaliveThread> keepalive_thread_;
+    std::unique_ptr<MemberThread> member_thread_;
 };
 
 }  // namespace assent::machine

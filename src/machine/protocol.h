@@ -33,10 +33,6 @@ constexpr uint32_t kMaxWatchWaitMs = 10'000;
 // The timeout of a watch's read. It leaves time for a replica to restart after a crash.
 constexpr uint32_t kWatchReadTimeoutMs = 30'000;
 constexpr uint32_t kKnownMethodFlags = ASSENT_METHOD_USE_DISK_RESERVE;
-// The range and the default of the time after which the master removes a silent member.
-constexpr uint32_t kMinMemberTimeoutMs = 500;
-constexpr uint32_t kMaxMemberTimeoutMs = 3'600'000;
-constexpr uint32_t kDefaultMemberTimeoutMs = 3'000;
 // Ends the message for an unknown method, because an old replica cannot recognize a new one.
 constexpr std::string_view kUpgradeHint =
     "If the method is new, finish the upgrade of the application on all nodes";

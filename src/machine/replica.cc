@@ -2,6 +2,8 @@
 
 #include <poll.h>
 
+#include <span>
+
 #include "base/failure.h"
 #include "base/service_manager.h"
 #include "base/users.h"
@@ -41,7 +43,23 @@ WriteStamp read_stamp(const assent_entry_t& entry) {
             entry.fencing_number,
             {entry.skipped_steps, entry.skipped_steps + entry.skipped_step_count},
             {entry.caller.principal, entry.caller.is_privileged != 0},
-            entry.history.high};
+            entry.history.high,
+            entry.pid};
+}
+
+std::shared_ptr<const MemberChange> read_members(const assent_membership_t& membership) {
+    const auto change = std::make_shared<MemberChange>();
+    for (const assent_process_t& process : std::span(membership.members, membership.member_count)) {
+        pb::MachineState::Member& member = change->members.emplace_back();
+        member.set_client(process.id);
+        member.set_node(process.node);
+        member.set_pid(process.pid);
+        member.set_replica(process.flags & ASSENT_JOIN_APPLICATION);
+        member.set_join_index(process.join_index);
+    }
+    for (const assent_process_t& process : std::span(membership.left, membership.left_count))
+        change->reasons[process.id] = process.reason;
+    return change;
 }
 
 uint64_t hash_history(const assent_cluster_id_t& history) {
@@ -76,13 +94,12 @@ Replica::Replica(const assent_replica_options_t& options, const assent_machine_t
     });
     reactor_.add_without_source(handle_.fd());
     reactor_.add_without_source(stop_event_.fd());
-    coordinator_.report_longest_timeout();
     require_ok(assent_application_attach(handle_.get(), nullptr, machine_.applied_index(),
                                          &checkpointer_.cluster()));
 }
 
 Replica::~Replica() {
-    // The replica keeps working while it waits, because the write may need its acceptance.
+    // The replica keeps working while it waits, because its own writes precede the departure.
     run_locked([this] { coordinator_.start_leaving(); });
     const lib::Time deadline = lib::Clock::now() + std::chrono::milliseconds(500);
     for (process(); !error_ && coordinator_.is_leaving() && lib::Clock::now() < deadline; process())
@@ -124,6 +141,9 @@ assent_model_v1_data_t Replica::make_model(const assent_replica_options_t& optio
     model.confirm = [](assent_handle_t, const assent_entry_t* entry, void* self) {
         invoke<&Replica::handle_confirm>(self, entry);
     };
+    model.members = [](assent_handle_t, const assent_entry_t* entry,
+                       const assent_membership_t* membership,
+                       void* self) { invoke<&Replica::handle_members>(self, entry, membership); };
     model.query = [](assent_handle_t, uint64_t token, const void* data, size_t length, void* self) {
         invoke<&Replica::handle_query>(self, token, data, length);
     };
@@ -286,13 +306,27 @@ void Replica::handle_prepare(const assent_entry_t* entry) {
 void Replica::handle_confirm(const assent_entry_t* entry) {
     constexpr size_t kMinDeferredBytes = 2'048;
     const std::string_view payload = view_bytes(entry->data, entry->length);
-    // A replay also passes through earlier histories.
-    const uint64_t history = hash_history(entry->history);
-    if (std::exchange(write_history_, history) != history && is_state_valid_)
-        watches_.set_history(history);
+    follow_history(*entry);
     if (deferred_writes_.empty() && payload.size() < kMinDeferredBytes)
         return apply_write(read_stamp(*entry), payload);
     deferred_writes_.push_back({read_stamp(*entry), std::string(payload)});
+}
+
+void Replica::handle_members(const assent_entry_t* entry, const assent_membership_t* membership) {
+    follow_history(*entry);
+    apply_deferred_writes();
+    WriteStamp stamp = read_stamp(*entry);
+    stamp.members = read_members(*membership);
+    pb::MachineWrite write;
+    write.set_format(kFormat);
+    apply_write(stamp, write.SerializeAsString());
+}
+
+// A replay also passes through earlier histories.
+void Replica::follow_history(const assent_entry_t& entry) {
+    const uint64_t history = hash_history(entry.history);
+    if (std::exchange(write_history_, history) != history && is_state_valid_)
+        watches_.set_history(history);
 }
 
 void Replica::apply_deferred_writes() {
@@ -307,7 +341,7 @@ void Replica::apply_write(const WriteStamp& stamp, std::string_view payload) {
     const uint32_t previous_version = machine_.versions().group_version();
     machine_.apply(write_, stamp, reply_);
     const std::string difference =
-        checkpointer_.record_write(payload.size(), write_.has_join() &&
+        checkpointer_.record_write(payload.size(), write_.has_program() &&
                                                        write_.client() == coordinator_.client_id());
     if (!difference.empty()) {
         // The write counts as applied, because the daemon would otherwise suggest skipping it.
@@ -372,9 +406,6 @@ const char* Replica::run_control_query(const Sender& sender) {
     if ((query_.has_captured() || query_.has_checkpoint()) && !sender.is_privileged)
         return kNeedsAdminPermission;
     if (query_.has_cancel_watch()) watches_.cancel(query_.client(), query_.cancel_watch());
-    if (query_.has_keepalive())
-        reply_.set_is_member(
-            coordinator_.handle_keepalive(query_.client(), checkpointer_.cluster().high));
     if (query_.has_results())
         result_cache_.copy_results(query_.results().index(), query_.results().first(), reply_);
     if (query_.has_captured()) checkpointer_.read_capture(query_.captured(), reply_);

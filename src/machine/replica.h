@@ -80,6 +80,8 @@ class Replica {
 
     void handle_prepare(const assent_entry_t* entry);
     void handle_confirm(const assent_entry_t* entry);
+    void handle_members(const assent_entry_t* entry, const assent_membership_t* membership);
+    void follow_history(const assent_entry_t& entry);
     void handle_query(uint64_t token, const void* data, size_t length);
     void load_snapshot(uint64_t token, int fd, uint64_t index, assent_cluster_id_t cluster);
     void handle_attachment(const assent_application_state_t* state);

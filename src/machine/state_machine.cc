@@ -12,8 +12,6 @@ namespace assent::machine {
 
 namespace {
 
-constexpr size_t kMaxMembers = 16'384;
-
 // The C++ test kit would attribute a reading of any other clock to the author's method.
 std::chrono::nanoseconds read_stopwatch() {
     timespec now{};
@@ -43,8 +41,7 @@ const char* check_call_options(const pb::MachineCall& call) {
 
 // Returns why a control operation is not acceptable, or an empty string.
 std::string check_control(const pb::MachineWrite& write, const Sender& sender) try {
-    const bool is_from_replica = write.has_program() || write.join().replica() ||
-                                 write.has_lead() || write.leave().epoch() != 0;
+    const bool is_from_replica = write.has_program() || write.has_lead();
     if ((is_from_replica || write.has_hold_upgrade() || write.has_capture()) &&
         !sender.is_privileged)
         return kNeedsAdminPermission;
@@ -287,7 +284,7 @@ void StateMachine::apply(const pb::MachineWrite& write, const WriteStamp& stamp,
     switch_version(versions_.choose_version(stamp.version));
     kept_results_.expire(clock_.timer_us());
     run_due_timers();
-    apply_control(write, stamp, reply);
+    apply_control(write, stamp);
 
     constexpr size_t kMaxBytesOfAllResults = 32 << 20;
     const char* const fence = check_fence(write, stamp);
@@ -305,10 +302,8 @@ void StateMachine::apply(const pb::MachineWrite& write, const WriteStamp& stamp,
     }
 }
 
-void StateMachine::apply_control(const pb::MachineWrite& write, const WriteStamp& stamp,
-                                 pb::MachineReply& reply) {
-    if (write.has_join()) add_member(write, stamp, *reply.add_results());
-    if (write.has_leave()) handle_leave(write, stamp);
+void StateMachine::apply_control(const pb::MachineWrite& write, const WriteStamp& stamp) {
+    if (stamp.members) update_members(*stamp.members, stamp.cluster);
     // The daemon forwards a write to whichever node is master by then. The epoch therefore shows
     // whether the sender's node was still master when the write entered the ledger.
     if (write.has_lead() && write.lead().epoch() == stamp.epoch) {
@@ -323,6 +318,13 @@ void StateMachine::record_result(const pb::MachineResult& result) {
     history_.result_hash =
         hash_bytes(result.status() == ASSENT_CALL_OK ? result.value() : result.error_name(),
                    history_.result_hash + result.status());
+}
+
+// A client from an earlier cluster does not count, because it may have left in a lost entry.
+bool StateMachine::is_current_member(uint64_t client, uint64_t cluster) const {
+    const auto found = members_.find(client);
+    return found != members_.end() &&
+           (found->second.replica() || found->second.cluster() == cluster);
 }
 
 const char* StateMachine::check_fence(const pb::MachineWrite& write,
@@ -385,6 +387,7 @@ void StateMachine::apply_call(const pb::MachineCall& call, uint64_t client, cons
     }
     CallContext context = make_command_context(client, stamp.node);
     context.principal = principal.c_str();
+    context.pid = stamp.pid;
     if (!run_command(call, context, result) || key.empty()) return;
     KeptResults::Entry entry;
     entry.set_principal(principal);
@@ -512,62 +515,39 @@ void StateMachine::run_due_timers() {
 
 // ---- Members
 
-void StateMachine::add_member(const pb::MachineWrite& write, const WriteStamp& stamp,
-                              pb::MachineResult& result) {
-    const uint32_t node = stamp.node;
-    const bool is_replica = write.join().replica();
-    const uint32_t timeout_ms =
-        std::clamp(write.join().timeout_ms(), kMinMemberTimeoutMs, kMaxMemberTimeoutMs);
-    if (const auto existing = members_.find(write.client()); existing != members_.end()) {
-        // The member's keepalives follow the new timeout from now on.
-        if (is_current_member(write.client(), stamp.cluster))
-            return existing->second.set_timeout_ms(timeout_ms);
-        remove_member(existing);
+// The lists are compared, because a restored state has members whose departures no entry reports.
+void StateMachine::update_members(const MemberChange& change, uint64_t cluster) {
+    std::map<uint64_t, uint64_t> join_indexes;
+    for (const auto& member : change.members) join_indexes[member.client()] = member.join_index();
+    for (auto it = members_.begin(); it != members_.end();) {
+        const auto current = it++;
+        const auto listed = join_indexes.find(current->first);
+        if (listed != join_indexes.end() && listed->second == current->second.join_index())
+            continue;
+        const auto reason = change.reasons.find(current->first);
+        report_event(members_.extract(current).mapped(),
+                     reason == change.reasons.end() ? ASSENT_MEMBER_UNRESPONSIVE : reason->second);
     }
-    if (is_replica) {
-        // A node has one replica, so an earlier one has exited or has been replaced.
-        const auto predecessor = std::ranges::find_if(members_, [node](const auto& item) {
-            return item.second.replica() && item.second.node() == node;
-        });
-        if (predecessor != members_.end()) remove_member(predecessor);
-    } else if (members_.size() >= kMaxMembers) {
-        return set_failure(result, ASSENT_CALL_REFUSED,
-                           fmt::format("cannot join, because the group already has {} members",
-                                       kMaxMembers));
+    for (const pb::MachineState::Member& member : change.members) {
+        const auto [added, is_new] = members_.try_emplace(member.client(), member);
+        if (!is_new) continue;
+        added->second.set_cluster(cluster);
+        report_event(member, ASSENT_MEMBER_JOINED);
     }
-    pb::MachineState::Member& member = members_[write.client()];
-    member.set_client(write.client());
-    member.set_node(node);
-    member.set_replica(is_replica);
-    member.set_timeout_ms(timeout_ms);
-    member.set_join_index(applied_index_);
-    member.set_cluster(stamp.cluster);
-    report_event(is_replica ? ASSENT_NODE_JOINED : ASSENT_CLIENT_JOINED, write.client(), node);
 }
 
-// A deposed master no longer receives keepalives, so its opinion counts only in its own epoch.
-void StateMachine::handle_leave(const pb::MachineWrite& write, const WriteStamp& stamp) {
-    const pb::MachineWrite::Leave& leave = write.leave();
-    const auto member = members_.find(write.client());
-    if (member == members_.end() || (member->second.replica() && !stamp.sender.is_privileged))
-        return;
-    const bool is_voluntary = leave.epoch() == 0;
-    if (is_voluntary ||
-        (leave.epoch() == stamp.epoch && leave.join_index() == member->second.join_index()))
-        remove_member(member);
-}
-
-void StateMachine::remove_member(Members::iterator member) {
-    const pb::MachineState::Member removed = std::move(members_.extract(member).mapped());
-    report_event(removed.replica() ? ASSENT_NODE_LEFT : ASSENT_CLIENT_LEFT, removed.client(),
-                 removed.node());
-}
-
-void StateMachine::report_event(assent_event_t event, uint64_t client, uint32_t node) {
+void StateMachine::report_event(const pb::MachineState::Member& member,
+                                assent_member_reason_t reason) {
+    const bool has_joined = reason == ASSENT_MEMBER_JOINED;
+    const assent_event_t event = member.replica()
+                                     ? (has_joined ? ASSENT_NODE_JOINED : ASSENT_NODE_LEFT)
+                                     : (has_joined ? ASSENT_CLIENT_JOINED : ASSENT_CLIENT_LEFT);
     update_member_views();
     // The context is created even without a handler, because it consumes a seed. Versions with and
     // without a handler must pass the same seeds to the calls that follow.
-    const CallContext context = make_command_context(client, node);
+    CallContext context = make_command_context(member.client(), member.node());
+    context.pid = member.pid();
+    context.reason = reason;
     if (!type_.handle_event) return;
     pb::MachineResult result;
     constexpr const char* kNames[] = {"", "client joined", "client left", "node joined",

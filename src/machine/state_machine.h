@@ -12,6 +12,7 @@
 #include <chrono>
 #include <functional>
 #include <map>
+#include <memory>
 #include <optional>
 #include <string>
 #include <vector>
@@ -33,6 +34,13 @@ struct Sender {
 // The hashes of topics. A collision only causes an unnecessary query.
 using Topics = std::vector<uint64_t>;
 
+// The contents of a MEMBERS entry. The field `cluster` of the members is not set.
+struct MemberChange {
+    std::vector<pb::MachineState::Member> members;
+    // Why members have left, by their IDs.
+    std::map<uint64_t, assent_member_reason_t> reasons;
+};
+
 // The values that the master has fixed for one write. See assent_entry_t.
 struct WriteStamp {
     uint64_t index = 0;
@@ -47,6 +55,9 @@ struct WriteStamp {
     Sender sender{};
     // The upper half of the cluster ID, which changes with each restore and forced recovery.
     uint64_t cluster = 0;
+    uint32_t pid = 0;
+    // Set for a MEMBERS entry, which is applied as a write without calls.
+    std::shared_ptr<const MemberChange> members{};
 };
 
 class StateMachine;
@@ -94,7 +105,7 @@ class StateMachine {
     // Returns the reason for rejecting an undecided write, or nothing if it can be accepted. The
     // result does not depend on the author's state.
     std::optional<std::string> validate(const pb::MachineWrite& write, const WriteStamp& stamp);
-    // Applies a confirmed write, and appends one result per call, or one for a join, to `reply`.
+    // Applies a confirmed write, and appends one result per call to `reply`.
     void apply(const pb::MachineWrite& write, const WriteStamp& stamp, pb::MachineReply& reply);
     // Runs a query of `client`, and stores the outcome in the empty `result`. Appends the topics on
     // which the query depends to `dependencies`, unless that is null.
@@ -146,13 +157,6 @@ class StateMachine {
     const pb::MachineClock& clock() const { return clock_; }
     uint64_t fencing_number() const { return fencing_number_; }
     const Members& members() const { return members_; }
-    // Returns whether `client` is a member that may renew its membership in `cluster`. A client
-    // from an earlier cluster may not, because it may have left after the backup was made.
-    bool is_current_member(uint64_t client, uint64_t cluster) const {
-        const auto found = members_.find(client);
-        return found != members_.end() &&
-               (found->second.replica() || found->second.cluster() == cluster);
-    }
     const Timer* first_timer() const { return timers_.first(); }
     const std::string& method_name(size_t method) const { return methods_[method].name(); }
 
@@ -167,6 +171,7 @@ class StateMachine {
     // Reports an invalid call as unsupported if its sender was written for a later version.
     void blame_version(const pb::MachineCall& call, uint32_t version,
                        pb::MachineResult& result) const;
+    bool is_current_member(uint64_t client, uint64_t cluster) const;
     // Returns why the calls of `write` must not run, or null.
     const char* check_fence(const pb::MachineWrite& write, const WriteStamp& stamp) const;
 
@@ -180,8 +185,7 @@ class StateMachine {
     template <typename Work>
     bool run_step(std::string_view kind, const char* name, pb::MachineResult& result,
                   const Work& work);
-    void apply_control(const pb::MachineWrite& write, const WriteStamp& stamp,
-                       pb::MachineReply& reply);
+    void apply_control(const pb::MachineWrite& write, const WriteStamp& stamp);
     // Runs a call unless its idempotency key is known or `fence` is set.
     void apply_call(const pb::MachineCall& call, uint64_t client, const WriteStamp& stamp,
                     const char* fence, pb::MachineResult& result);
@@ -193,11 +197,8 @@ class StateMachine {
     void advance_clocks(const WriteStamp& stamp);
     void run_due_timers();
 
-    void add_member(const pb::MachineWrite& write, const WriteStamp& stamp,
-                    pb::MachineResult& result);
-    void handle_leave(const pb::MachineWrite& write, const WriteStamp& stamp);
-    void remove_member(Members::iterator member);
-    void report_event(assent_event_t event, uint64_t client, uint32_t node);
+    void update_members(const MemberChange& change, uint64_t cluster);
+    void report_event(const pb::MachineState::Member& member, assent_member_reason_t reason);
     void update_member_views();
 
     // Returns the members, the timers and the idempotency keys.

@@ -294,6 +294,7 @@ void ClientServer::handle_hello(Session& session, const pb::Hello& hello) {
                         "Install the same version of assent for the client and the daemon",
                         hello.protocol(), kMinClientProtocol, kClientProtocol));
     session.info.program = hello.program().substr(0, kMaxProgramNameBytes);
+    session.info.reported_pid = hello.pid();
     session.info.identity = session.stream->identity();
     if (!session.info.local && keys_)
         session.key_generation = keys_->generation_of(session.info.identity);

@@ -86,6 +86,8 @@ struct SessionInfo {
     std::string address{};
     // The time at which the session was accepted (CLOCK_MONOTONIC_RAW).
     int64_t accepted_at_us = 0;
+    // See Hello.pid.
+    uint32_t reported_pid = 0;
 };
 
 // Not thread-safe; use it only on the loop's thread. The owner must call flush() at the end of

@@ -82,12 +82,14 @@ struct ClientServer::Session {
             case pb::Request::kWrite:
                 return {bytes, &Session::writes, writes.estimated_reply_bytes, true};
             case pb::Request::kOutcome: return {bytes, &Session::reads, kOutcomeReservationBytes};
-            // The replies to these two requests are only a few bytes long, so no space is reserved
-            // for them. A reservation would be harmful, because a claim wait can last for minutes
-            // and a lease renewal may depend on the new client ID.
+            // The replies to these requests are short, or have their own limit, so no space is
+            // reserved for them. A reservation would be harmful, because a wait can last for
+            // minutes and a lease renewal may depend on the new client ID.
             case pb::Request::kClaimWait:
             case pb::Request::kIdentity:
             case pb::Request::kWatch:
+            case pb::Request::kJoin:
+            case pb::Request::kAcks:
             case pb::Request::kSnapshotSave:
             case pb::Request::kSnapshotRestore: return {bytes};
             default: return {bytes, &Session::reads, reads.estimated_reply_bytes, true};

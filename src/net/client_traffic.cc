@@ -29,6 +29,7 @@ std::optional<uint64_t> continued_request_id(const pb::ClientFrame& frame) {
     switch (frame.what_case()) {
         case pb::ClientFrame::kWatchAck: return frame.watch_ack().id();
         case pb::ClientFrame::kWatchStop: return frame.watch_stop().id();
+        case pb::ClientFrame::kMemberUpdate: return frame.member_update().id();
         case pb::ClientFrame::kSnapshotChunk: return frame.snapshot_chunk().id();
         case pb::ClientFrame::kSnapshotAck: return frame.snapshot_ack().id();
         default: return std::nullopt;

@@ -14,8 +14,11 @@ using Problems = std::vector<std::string>;
 
 GroupConfig read_group(const Section& section, const std::string& name) {
     const settings::Values values(section, name + ".");
+    const std::string kind = values.text("application");
     return {name,
-            values.text("application") == "kv" ? ApplicationKind::kv : ApplicationKind::attached,
+            kind == "kv"            ? ApplicationKind::kv
+            : kind == "subscribers" ? ApplicationKind::subscribers
+                                    : ApplicationKind::attached,
             values.text("user"),
             uint32_t(values.number("priority")),
             values.list("status"),

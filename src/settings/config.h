@@ -16,7 +16,7 @@ inline constexpr char kSettingsGroup[] = "_settings";
 inline constexpr uint16_t kAgentPort = 5406;
 
 // A group's application is built into assentd, or is a separate process that attaches to it.
-enum class ApplicationKind : uint8_t { kv, attached, settings };
+enum class ApplicationKind : uint8_t { kv, attached, subscribers, settings };
 
 // The preferred path of proposals and acks: peer connections, or CPG.
 enum class ReplicationMode : uint8_t { automatic, cpg };

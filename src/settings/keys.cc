@@ -47,7 +47,7 @@ constexpr Setting kSettings[] = {
     {"ledger_retain_bytes", size, kCluster, kRestart, "256M", kMiB, 1024 * kGiB},
     {"ledger_quota_bytes", size, kCluster, kRestart, "8G", 16 * kMiB, 8192 * kGiB},
 
-    {"*.application", choice, kCluster, kRestart, "kv", 0, 0, "kv,attached"},
+    {"*.application", choice, kCluster, kRestart, "kv", 0, 0, "kv,attached,subscribers"},
     {"*.user", text, kCluster, kRestart},
     {"*.priority", number, kNode, kRestart, "0", 0, 1000},
     {"*.digest_every", number, kCluster, kRestart, "4096", 0, 1'000'000'000},

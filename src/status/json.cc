@@ -16,7 +16,9 @@ template <>
 constexpr std::array kNames<NodeState>{"unknown",   "master",   "follower",
                                        "candidate", "observer", "waiting"};
 template <> constexpr std::array kNames<DiskState>{"unknown", "", "slow", "nearly full"};
-template <> constexpr std::array kNames<ApplicationKind>{"unknown", "kv", "attached", "settings"};
+template <>
+constexpr std::array kNames<ApplicationKind>{"unknown", "kv", "attached", "subscribers",
+                                             "settings"};
 template <> constexpr std::array kNames<KeySource>{"unknown", "corosync", "file", "none"};
 template <> constexpr std::array kNames<ReplicationMode>{"unknown", "auto", "cpg"};
 template <>
@@ -111,6 +113,7 @@ void visit(auto& field, Application& value) {
     field("kind", value.kind)("state", value.state)("reason", value.reason);
     field("applied", value.applied)("durable", value.durable)("format", value.format, kOmitIfEmpty);
     field("checkpoint_overdue", value.is_checkpoint_overdue, kOmitIfEmpty);
+    field("awaits_import", value.awaits_import, kOmitIfEmpty);
     field("active_version", value.active_version, kOmitIfEmpty);
     field("upgrade_held", value.is_upgrade_held, kOmitIfEmpty);
     field("methods", value.methods, kOmitIfEmpty);

@@ -21,7 +21,7 @@ using Nodes = std::vector<uint32_t>;
 // In each enumeration, `unknown` stands for a value that is missing or belongs to a later version.
 enum class NodeState : uint8_t { unknown, master, follower, candidate, observer, waiting };
 enum class DiskState : uint8_t { unknown, healthy, slow, nearly_full };
-enum class ApplicationKind : uint8_t { unknown, kv, attached, settings };
+enum class ApplicationKind : uint8_t { unknown, kv, attached, subscribers, settings };
 enum class KeySource : uint8_t { unknown, corosync, file, none };
 enum class ReplicationMode : uint8_t { unknown, automatic, cpg };
 // The health of a node and its application. The values from `offline` on concern only the node.
@@ -106,6 +106,8 @@ struct Application {
     uint64_t applied = 0, durable = 0;
     uint32_t format = 0;
     bool is_checkpoint_overdue = false;
+    // The application has existing data that `assentctl group import` has not imported.
+    bool awaits_import = false;
     // These two fields are set only if the application reports a version.
     std::optional<uint32_t> active_version;
     std::optional<bool> is_upgrade_held;

@@ -85,6 +85,8 @@ void encode_compaction_point(const CompactionPoint& compaction_point, std::strin
     for (const EntryPtr& entry : compaction_point.directives)
         encode_entry(*entry, *encoded.add_directives());
     encoded.set_fencing_number(compaction_point.fencing_number);
+    if (compaction_point.members)
+        encode_entry(*compaction_point.members, *encoded.mutable_members());
     encoded.set_horizon(compaction_point.clients.horizon.value);
     for (const ClientRecord& client : compaction_point.clients.clients) {
         pb::ClientRecord* record = encoded.add_clients();
@@ -136,6 +138,13 @@ Result<CompactionPointPtr> decode_compaction_point(std::string_view bytes) {
     compaction_point->configs = std::move(*configs);
     compaction_point->directives = std::move(*directives);
     compaction_point->fencing_number = encoded.fencing_number();
+    if (!encoded.members().empty()) {
+        Result<EntryPtr> members = decode_entry(encoded.members());
+        if (!members) return Error{members.error()};
+        if ((*members)->kind != EntryKind::members || (*members)->index > last)
+            return malformed_compaction_point("the MEMBERS entry is invalid");
+        compaction_point->members = std::move(*members);
+    }
     if (compaction_point->configs.empty()) return malformed_compaction_point("no CONFIG entry");
     compaction_point->clients.horizon = Index(encoded.horizon());
     for (const pb::ClientRecord& record : encoded.clients()) {

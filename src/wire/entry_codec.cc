@@ -6,6 +6,7 @@
 
 #include "proto/entry.pb.h"
 #include "wire/field_writer.h"
+#include "wire/member_table.h"
 #include "wire/scan.h"
 
 namespace assent::wire {
@@ -105,6 +106,8 @@ NestedFields::NestedFields(const Entry& entry) {
         stamp->set_elapsed_us(entry.stamp->elapsed_us);
         if (!entry.stamp->principal.empty()) stamp->set_principal(entry.stamp->principal);
         stamp->set_is_privileged(entry.stamp->is_privileged);
+        stamp->set_pid(entry.stamp->pid);
+        stamp->set_member(entry.stamp->member);
     }
     if (entry.loss) {
         wire::fill(entry.loss->last, loss.emplace().mutable_last());
@@ -128,7 +131,7 @@ bool is_unknown_field(uint32_t field, std::string_view value) {
     if (field == pb::Entry::kCancelFieldNumber)
         return has_field_above(pb::CancelTarget::kSequenceFieldNumber);
     if (field == pb::Entry::kStampFieldNumber)
-        return has_field_above(pb::Stamp::kIsPrivilegedFieldNumber);
+        return has_field_above(pb::Stamp::kMemberFieldNumber);
     if (field == pb::Entry::kLossFieldNumber) return has_field_above(pb::Loss::kTimeMsFieldNumber);
     return field > pb::Entry::kLossFieldNumber;
 }
@@ -136,11 +139,14 @@ bool is_unknown_field(uint32_t field, std::string_view value) {
 // Returns the reason why the entry is invalid, or null if it is valid.
 const char* validate(const pb::Entry& head) {
     if (head.index() == 0) return "the entry index is 0";
-    if (head.kind() < pb::ENTRY_WRITE || head.kind() > pb::ENTRY_LOSS) return "unknown entry kind";
+    if (head.kind() < pb::ENTRY_WRITE || head.kind() > pb::ENTRY_MEMBERS)
+        return "unknown entry kind";
     if (head.kind() == pb::ENTRY_CONFIG && head.config().voters().empty())
         return "a CONFIG entry has no voters";
-    if (head.has_stamp() && head.kind() != pb::ENTRY_WRITE)
-        return "an entry other than a WRITE has a stamp";
+    if (head.has_stamp() && !is_for_application(EntryKind(head.kind())))
+        return "an entry other than a WRITE or MEMBERS entry has a stamp";
+    if (head.kind() == pb::ENTRY_MEMBERS && !head.has_stamp())
+        return "a MEMBERS entry has no stamp";
     if (head.has_loss() && head.kind() != pb::ENTRY_LOSS)
         return "an entry other than a LOSS describes a loss";
     if ((head.kind() == pb::ENTRY_SKIP) != (head.skip_index() != 0) ||
@@ -158,7 +164,7 @@ const char* validate(const pb::Entry& head) {
     return nullptr;
 }
 
-EntryPtr entry_of(const pb::Entry& head, std::string_view data) {
+std::shared_ptr<Entry> entry_of(const pb::Entry& head, std::string_view data) {
     auto entry = std::make_shared<Entry>();
     entry->index = Index(head.index());
     entry->epoch = Epoch(head.epoch());
@@ -184,8 +190,9 @@ EntryPtr entry_of(const pb::Entry& head, std::string_view data) {
     entry->skip = {Index(head.skip_index()), head.skip_step()};
     if (head.has_stamp()) {
         const pb::Stamp& stamp = head.stamp();
-        entry->stamp = Stamp{stamp.time_us(),    NodeId(stamp.node()), stamp.version(),
-                             stamp.elapsed_us(), stamp.principal(),    stamp.is_privileged()};
+        entry->stamp =
+            Stamp{stamp.time_us(),   NodeId(stamp.node()),  stamp.version(), stamp.elapsed_us(),
+                  stamp.principal(), stamp.is_privileged(), stamp.pid(),     stamp.member()};
     }
     if (head.has_loss()) {
         const pb::Loss& loss = head.loss();
@@ -305,7 +312,14 @@ Result<EntryPtr> decode_entry(std::string_view bytes) {
     if (!head.ParseFromArray(head_bytes.data(), int(head_bytes.size())))
         return malformed_entry("truncated or corrupt data");
     if (const char* reason = validate(head)) return malformed_entry(reason);
-    return entry_of(head, data);
+    const std::shared_ptr<Entry> entry = entry_of(head, data);
+    if (entry->kind == EntryKind::members) {
+        pb::MemberTable table;
+        if (!table.ParseFromString(entry->data) || !is_valid_table(table, entry->index.value))
+            return malformed_entry("the table of members is invalid");
+        entry->member_ids = std::make_shared<std::vector<uint64_t>>(list_member_ids(table));
+    }
+    return EntryPtr(entry);
 }
 
 }  // namespace assent::wire

@@ -8,6 +8,7 @@ wire_sources = \
 	src/wire/entry_codec.cc \
 	src/wire/entry_codec.h \
 	src/wire/field_writer.h \
+	src/wire/member_table.h \
 	src/wire/message_codec.cc \
 	src/wire/message_codec.h \
 	src/wire/message_fields.cc \

@@ -25,6 +25,8 @@ static void requests(void) {
     FIELD(assent_reply_t, length);
     FIELD(assent_reply_t, reason);
     FIELD(assent_reply_t, cause);
+    FIELD(assent_reply_t, receipts);
+    FIELD(assent_reply_t, receipt_count);
     SIZE(assent_watched_t);
     FIELD(assent_watched_t, event);
     FIELD(assent_watched_t, index);
@@ -56,6 +58,8 @@ static void model(void) {
     FIELD(assent_entry_t, skipped_steps);
     FIELD(assent_entry_t, skipped_step_count);
     FIELD(assent_entry_t, caller);
+    FIELD(assent_entry_t, pid);
+    FIELD(assent_entry_t, member);
     SIZE(assent_caller_t);
     FIELD(assent_caller_t, is_privileged);
     SIZE(assent_method_counters_t);
@@ -92,6 +96,7 @@ static void model(void) {
     FIELD(assent_model_v1_data_t, version);
     FIELD(assent_model_v1_data_t, validity);
     FIELD(assent_model_v1_data_t, snapshot_test);
+    FIELD(assent_model_v1_data_t, members);
     NUMBER(ASSENT_FAIL_FAST);
     NUMBER(ASSENT_LATE_DIGESTS);
     NUMBER(ASSENT_STAMP_WRITES);
@@ -103,6 +108,60 @@ static void model(void) {
     NUMBER(ASSENT_TRACK_QUERIES);
     NUMBER(ASSENT_PREFER_SNAPSHOTS);
     NUMBER(ASSENT_COMMON_DIGESTS);
+    NUMBER(ASSENT_EXISTING_DATA);
+}
+
+static void members(void) {
+    SIZE(assent_receipt_t);
+    FIELD(assent_receipt_t, pid);
+    FIELD(assent_receipt_t, member);
+    FIELD(assent_receipt_t, name);
+    FIELD(assent_receipt_t, has_acknowledged);
+    FIELD(assent_receipt_t, has_result);
+    FIELD(assent_receipt_t, data);
+    FIELD(assent_receipt_t, length);
+    SIZE(assent_acks_t);
+    FIELD(assent_acks_t, nodes);
+    FIELD(assent_acks_t, node_count);
+    SIZE(assent_process_t);
+    FIELD(assent_process_t, node);
+    FIELD(assent_process_t, pid);
+    FIELD(assent_process_t, name);
+    FIELD(assent_process_t, join_index);
+    FIELD(assent_process_t, flags);
+    FIELD(assent_process_t, reason);
+    SIZE(assent_membership_t);
+    FIELD(assent_membership_t, member_count);
+    FIELD(assent_membership_t, left);
+    FIELD(assent_membership_t, left_count);
+    FIELD(assent_membership_t, joined);
+    FIELD(assent_membership_t, joined_count);
+    SIZE(assent_join_options_t);
+    FIELD(assent_join_options_t, flags);
+    FIELD(assent_join_options_t, name);
+    FIELD(assent_join_options_t, id);
+    FIELD(assent_join_options_t, member_timeout_ms);
+    FIELD(assent_join_options_t, timeout_ms);
+    SIZE(assent_member_event_t);
+    FIELD(assent_member_event_t, kind);
+    FIELD(assent_member_event_t, index);
+    FIELD(assent_member_event_t, fencing_number);
+    FIELD(assent_member_event_t, may_be_repeated);
+    FIELD(assent_member_event_t, process);
+    FIELD(assent_member_event_t, data);
+    FIELD(assent_member_event_t, length);
+    FIELD(assent_member_event_t, membership);
+    FIELD(assent_member_event_t, gap_from);
+    FIELD(assent_member_event_t, max_write_bytes);
+    FIELD(assent_member_event_t, error);
+    FIELD(assent_member_event_t, code);
+    FIELD(assent_member_event_t, cause);
+    FIELD(assent_member_event_t, reason);
+    NUMBER(ASSENT_ACKS_ALL);
+    NUMBER(ASSENT_MEMBER_REPLACED);
+    NUMBER(ASSENT_JOIN_APPLICATION);
+    NUMBER(ASSENT_JOIN_OWN_FORMAT);
+    NUMBER(ASSENT_EVENT_ENDED);
 }
 
 static void claims(void) {
@@ -170,6 +229,8 @@ static void machines(void) {
     FIELD(assent_context_t, members);
     FIELD(assent_context_t, member_count);
     FIELD(assent_context_t, principal);
+    FIELD(assent_context_t, pid);
+    FIELD(assent_context_t, reason);
     SIZE(assent_machine_type_t);
     FIELD(assent_machine_type_t, version);
     FIELD(assent_machine_type_t, methods);
@@ -255,6 +316,7 @@ static void machines(void) {
 int main(void) {
     requests();
     model();
+    members();
     claims();
     NUMBER(ASSENT_MODEL_V1);
     NUMBER(ASSENT_ANSWERED);

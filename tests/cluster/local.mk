@@ -71,3 +71,19 @@ tests_cluster_assent_test_lease_application_SOURCES = tests/cluster/lease_applic
 tests_cluster_assent_test_lease_application_CFLAGS = \
 	$(tests_cluster_assent_test_bench_application_CFLAGS)
 tests_cluster_assent_test_lease_application_LDADD = src/libassent/libassent.la
+
+# A subscriber that uses the C++ interface.
+noinst_PROGRAMS += tests/cluster/assent-test-cpp-member
+tests_cluster_assent_test_cpp_member_SOURCES = tests/cluster/cpp_member.cc
+tests_cluster_assent_test_cpp_member_LDADD = src/libassent/libassent.la
+
+# One CPG program, with each of the two libraries.
+noinst_PROGRAMS += tests/cluster/assent-test-libcpg tests/cluster/assent-test-libassent-cpg
+tests_cluster_assent_test_libcpg_SOURCES = tests/cluster/cpg_member.c
+tests_cluster_assent_test_libcpg_CFLAGS = $(tests_cluster_assent_test_bench_application_CFLAGS) \
+	$(CPG_CFLAGS)
+tests_cluster_assent_test_libcpg_LDADD = $(CPG_LIBS)
+tests_cluster_assent_test_libassent_cpg_SOURCES = tests/cluster/cpg_member.c
+tests_cluster_assent_test_libassent_cpg_CFLAGS = $(tests_cluster_assent_test_libcpg_CFLAGS) \
+	-DWITH_ASSENT
+tests_cluster_assent_test_libassent_cpg_LDADD = $(cpg_libraries)

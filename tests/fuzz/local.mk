@@ -17,6 +17,7 @@ fuzz_programs = \
 	tests/fuzz/fuzz_lib_client \
 	tests/fuzz/fuzz_link \
 	tests/fuzz/fuzz_machine \
+	tests/fuzz/fuzz_members \
 	tests/fuzz/fuzz_message \
 	tests/fuzz/fuzz_records \
 	tests/fuzz/fuzz_requests \
@@ -176,6 +177,11 @@ tests_fuzz_fuzz_records_CPPFLAGS = $(fuzz_cppflags)
 tests_fuzz_fuzz_records_LDFLAGS = $(fuzz_ldflags)
 tests_fuzz_fuzz_records_LDADD = tests/support/libmemory_env.a src/ledger/libassent_ledger.a \
 	$(fuzz_libs)
+
+tests_fuzz_fuzz_members_SOURCES = tests/fuzz/fuzz_members.cc
+tests_fuzz_fuzz_members_CPPFLAGS = $(fuzz_cppflags)
+tests_fuzz_fuzz_members_LDFLAGS = $(fuzz_ldflags)
+tests_fuzz_fuzz_members_LDADD = $(tests_fuzz_fuzz_requests_LDADD)
 
 tests_fuzz_fuzz_requests_SOURCES = tests/fuzz/fuzz_requests.cc
 tests_fuzz_fuzz_requests_CPPFLAGS = $(fuzz_cppflags)

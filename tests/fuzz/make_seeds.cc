@@ -7,6 +7,7 @@
 #include <map>
 
 #include "kv/requests.h"
+#include "proto/members.pb.h"
 #include "base/crc32c.h"
 #include "core/message.h"
 #include "base/snapshot_file.h"
@@ -217,6 +218,43 @@ void request_seeds(Seeds& seeds) {
         seeds["fuzz_requests"].push_back(input);
     }
     seeds["fuzz_client"] = {session, std::string(session).replace(0, 1, 1, '\0')};
+}
+
+// A subscriber joins on each of two nodes, a write follows, and a client waits for the receipts.
+void member_seeds(Seeds& seeds) {
+    pb::Request join, wait;
+    join.set_id(1);
+    pb::GroupMember& member = *join.mutable_join()->mutable_member();
+    member.set_id(7);
+    member.set_name("worker");
+    member.set_timeout_ms(500);
+    member.set_is_subscriber(true);
+    member.set_keeps_position(true);
+    pb::MemberReport report;
+    *report.add_joining() = member;
+    report.mutable_joining(0)->set_id(8);
+    report.add_alive(8);
+    report.add_positions()->set_name("worker");
+    pb::Forwarded forwarded;
+    forwarded.set_member_report(report.SerializeAsString());
+    wait.set_id(2);
+    wait.mutable_acks()->set_index(4);
+    wait.mutable_acks()->set_epoch(1);
+    pb::MemberUpdate update;
+    update.set_id(1);
+    update.set_acknowledged(4);
+    update.set_result("done");
+
+    std::string input;
+    const auto add = [&input](char selector, const auto& message) {
+        put_piece(message.SerializeAsString(), input += selector);
+    };
+    add(0, join);
+    add(2, forwarded);
+    input += '\4';
+    add(0, wait);
+    add(1, update);
+    seeds["fuzz_members"] = {input + std::string(12, '\6') + '\3' + input};
 }
 
 // A shortened version of the status that assentd produces.
@@ -602,6 +640,7 @@ int main(int argc, char** argv) {
     Seeds seeds;
     wire_seeds(seeds);
     request_seeds(seeds);
+    member_seeds(seeds);
     ctl_seeds(seeds);
     config_seeds(seeds);
     ledger_seeds(seeds);

@@ -149,6 +149,26 @@ async def pays_once(test: unittest.TestCase, peer: Peer) -> None:
     peer.send(_2=reply(request, _4=42))
 
 
+async def delivers_a_message(test: unittest.TestCase, peer: Peer) -> None:
+    request = await peer.request(26)
+    test.assertEqual(parse(parse(request[26][0])[1][0])[4], [b"printer"])
+    event = message(_1=6, _5=2, _8=b"lamp")
+    peer.send(_9=message(_1=request[1][0], _2=message(f1=9, _6=5), _4=event))
+    acknowledged = None
+    while not acknowledged:
+        frame = await peer.receive()
+        peer.deferred_requests += map(parse, frame.get(2, []))
+        acknowledged = parse(frame.get(9, [b""])[0]).get(2)
+    test.assertEqual(acknowledged, [6])
+
+
+async def lacks_a_receipt(test: unittest.TestCase, peer: Peer) -> None:
+    peer.send(_2=reply(await peer.request(7), _4=42, _5=2))
+    request = await peer.request(28)
+    test.assertEqual(parse(request[28][0]), {1: [3], 3: [42], 4: [2]})
+    peer.send(_2=reply(request, _2=113, _16=message(_1=3, _5=1)))
+
+
 async def gets_an_empty_write(test: unittest.TestCase, peer: Peer) -> None:
     test.assertEqual(parse((await peer.request(7))[7][0]), {})
 
@@ -168,6 +188,11 @@ HARNESSES: Dict[str, Harness] = {
         expected_store=struct.pack("=QQ", 1, 4) + b"lamp",
     ),
     "assent_fd_get": Harness(sends_nothing, turn="if (poll_once(handle) != 0) return 1;"),
+    "assent_join": Harness(
+        delivers_a_message,
+        begin="if (subscribe(handle) != CS_OK) return 1;",
+        expected_stdout="4 bytes from node 2\n",
+    ),
     "assent_read": Harness(
         reads, begin="if (list(handle) != 0) return 1;", expected_stdout="lamp\n"
     ),
@@ -190,6 +215,11 @@ HARNESSES: Dict[str, Harness] = {
         begin='if (add_job(handle, "lamp") != 0 || add_job(handle, "tree") != -1) return 1;',
         expected_stdout="job 42\n",
         expected_stderr="too dark\n",
+    ),
+    "assent_write_acked": Harness(
+        lacks_a_receipt,
+        begin="if (reload_everywhere(handle) != -1) return 1;",
+        expected_stdout="node 3 is missing\n",
     ),
     "assent_write_as": Harness(
         pays_once, begin='if (pay(handle, "kept", "lamp", 4) != 0) return 1;'

@@ -497,6 +497,7 @@ class TestManual(unittest.TestCase):
                                 (
                                     "adduser",
                                     "assent-etcd",
+                                    "cc",
                                     "corosync-cmapctl",
                                     "echo",
                                     "etcdctl",

@@ -22,9 +22,12 @@ DISKS =
 REPLICATION = auto
 # If set, add claimants, clock drift of up to 30 % and changing master preferences.
 CLAIMS =
+# If set, add processes that join the group and subscribe.
+SUBSCRIBERS =
 SIM_FLAGS = --replication $(REPLICATION) $(if $(CLAIMS),--claims) $(if $(ARBITERS),--arbiters) \
 	$(if $(ATTACHED),--attached) $(if $(STAMPS),--stamps) $(if $(DELEGATED),--delegated) \
 	$(if $(INCIDENTS),--incidents) $(if $(BACKUPS),--backups) $(if $(DISKS),--aim=bad-disks) \
+	$(if $(SUBSCRIBERS),--subscribers) \
 	$(if $(SEED),--seed $(SEED) --trace,--seeds $(SEEDS) --start $(START) --jobs $(JOBS))
 sim_program = tests/sim/sim
 
@@ -59,6 +62,7 @@ planted_texts = \
 	tests/sim/planted/R23.txt \
 	tests/sim/planted/R24.txt \
 	tests/sim/planted/R26.txt \
+	tests/sim/planted/R28.txt \
 	tests/sim/planted/applications.txt \
 	tests/sim/planted/speed.txt \
 	tests/sim/planted/claims.txt \
@@ -158,6 +162,7 @@ sim_runner = \
 	tests/sim/sessions.cc tests/sim/sessions.h \
 	tests/sim/run.cc tests/sim/run.h \
 	tests/sim/shrink.cc tests/sim/shrink.h \
+	tests/sim/subscribers.cc tests/sim/subscribers.h \
 	tests/sim/two_machines.cc tests/sim/two_machines.h \
 	tests/sim/fault.cc tests/sim/fault.h \
 	tests/sim/watchers.cc tests/sim/watchers.h

@@ -537,7 +537,9 @@ void Node::reply(uint64_t session, const pb::Reply& reply) {
 }
 
 // Simulated clients never save snapshots.
-void Node::send(uint64_t, uint64_t, const pb::ServerFrame&) {}
+void Node::send(uint64_t session, uint64_t, const pb::ServerFrame& frame) {
+    if (frame.has_member_events()) world_.clients().member_events(session, frame.member_events());
+}
 
 void Node::send(uint64_t session, uint64_t request,
                 const std::shared_ptr<const std::string>& watched) {

@@ -66,6 +66,8 @@ bool apply_flag(Command& command, const std::string& arg) {
         command.run.arbiters = true;
     else if (arg == "--claims")
         command.run.claims = true;
+    else if (arg == "--subscribers")
+        command.run.subscribers = true;
     else if (arg.starts_with("--aim=") && Nemesis::is_aim(arg.substr(6)))
         command.run.aim = arg.substr(6);
     else if (arg == "--keep-going")
@@ -135,6 +137,7 @@ Configuring the cluster (the seed chooses anything that you omit):
   --incidents         like --stamps, followed by crashing requests, a skip and a new history
   --arbiters          use a small cluster with arbiters
   --claims            add processes that compete for claims
+  --subscribers       add processes that join the group and subscribe
   --replication MODE  auto (default), cpg or mixed
 
 Selecting faults:
@@ -169,6 +172,7 @@ std::string replay_command(const Command& command, const RunOptions& run) {
     if (run.attached) line += run.delegated ? " --delegated" : " --attached";
     if (run.arbiters) line += " --arbiters";
     if (run.claims) line += " --claims";
+    if (run.subscribers) line += " --subscribers";
     if (run.replication != "auto") line += " --replication " + run.replication;
     if (!run.aim.empty()) line += " --aim=" + run.aim;
     if (!command.mutant.empty()) line += " --mutant " + command.mutant;

@@ -15,6 +15,7 @@
 #include "nemesis.h"
 #include "random_setup.h"
 #include "restores.h"
+#include "subscribers.h"
 #include "two_machines.h"
 #include "watchers.h"
 #include "core/text.h"
@@ -154,6 +155,7 @@ class Run {
         clients_.start();
         watchers_.start();
         claimants_.start();
+        subscribers_.start();
         if (options_.claims) change_preference();
         // Target the bootstrap explicitly, because random faults rarely hit it.
         if (early_faults_ && random_.one_in(3)) interrupt_bootstrap();
@@ -179,6 +181,7 @@ class Run {
         nemesis_.stop({});
         clients_.stop();
         claimants_.stop();
+        subscribers_.stop();
         world_.restore_nodelist();
         call_operator();
         limit_ = world_.schedule().now() + 3 * kRecoveryUs;
@@ -547,6 +550,7 @@ class Run {
         nemesis_.stop(off);
         clients_.stop();
         claimants_.stop();
+        subscribers_.stop();
         watchers_.use_full_window();
         call_operator();
         // A node and then the arbiters may each wait for the nodes that stay off (R23).
@@ -573,6 +577,10 @@ class Run {
         }
         if (!wait_until([this] { return claimants_.all_ended(); })) {
             fail_liveness("a claim is still held by a process that has exited");
+            return;
+        }
+        if (!wait_until([this] { return subscribers_.describe_pending(online_).empty(); })) {
+            fail_liveness(subscribers_.describe_pending(online_));
             return;
         }
         if (!wait_until([this] { return all_applied(); })) {
@@ -767,6 +775,7 @@ class Run {
     Random recovery_random_;
     ForcedRecovery forced_recovery_;
     Nemesis post_recovery_nemesis_;
+    Subscribers subscribers_{world_, sessions_, options_.subscribers ? 5u : 0u};
     DeliveryChecks delivery_checks_{world_};
     Incidents incidents_{world_, sessions_};
     BackupRestores backup_restores_{world_, sessions_, options_.claims ? 4u : 0u};

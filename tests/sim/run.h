@@ -36,6 +36,8 @@ struct RunOptions {
     bool arbiters = false;
     // Add claimants, clock drift of up to 30 % and changing master preferences.
     bool claims = false;
+    // Add processes that join the group and subscribe.
+    bool subscribers = false;
     // The attached applications ask for the delegated read lease.
     bool delegated = false;
     // Like `stamps`, and the run ends with the rare events of incidents.h.

@@ -106,6 +106,17 @@ void Sessions::watched(uint64_t id, uint64_t request, const std::string& bytes) 
     });
 }
 
+void Sessions::member_events(uint64_t id, const pb::MemberEvents& events) {
+    const auto session_entry = sessions_.find(id);
+    if (session_entry == sessions_.end()) return;
+    if (!session_entry->second.outstanding.count(events.id()))
+        return fail("received events for a membership that has ended or never existed");
+    send_to_client(id, events.ByteSizeLong(), [events](Session& session) {
+        const auto callback = session.callbacks.member_events;
+        callback(events);
+    });
+}
+
 size_t Sessions::waiting_bytes(uint64_t id) const {
     const auto session_entry = sessions_.find(id);
     return session_entry == sessions_.end() ? 0 : session_entry->second.waiting;

@@ -25,6 +25,7 @@ class Sessions : public ClientSink {
         std::function<void(const pb::Watched&)> watched = {};
         // Called when the session ends. Outstanding requests get no reply.
         std::function<void()> lost;
+        std::function<void(const pb::MemberEvents&)> member_events = {};
     };
 
     Sessions(World& world, const SessionTimes& times) : world_(world), times_(times) {
@@ -57,6 +58,7 @@ class Sessions : public ClientSink {
 
     void reply(uint64_t session, const std::string& bytes) override;
     void watched(uint64_t session, uint64_t request, const std::string& bytes) override;
+    void member_events(uint64_t session, const pb::MemberEvents& events) override;
     size_t waiting_bytes(uint64_t session) const override;
     void closed(uint64_t session) override;
     void ended(NodeId node) override;

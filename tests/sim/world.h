@@ -72,6 +72,7 @@ class ClientSink {
     virtual void reply(uint64_t, const std::string& /* a pb::Reply */) {}
     virtual void watched(uint64_t, uint64_t /* request */,
                          const std::string& /* a pb::Watched without id */) {}
+    virtual void member_events(uint64_t, const pb::MemberEvents&) {}
     virtual size_t waiting_bytes(uint64_t) const { return 0; }
     // Report that a node closed one session, or that its daemon exited and lost all sessions.
     virtual void closed(uint64_t) {}

@@ -43,6 +43,7 @@ from typing import (
     Callable,
     Coroutine,
     Generator,
+    Iterable,
     Optional,
     Type,
     TypeVar,
@@ -56,6 +57,7 @@ if sys.version_info < (3, 11):
     )
 
 __all__ = [
+    "Acks",
     "Application",
     "Attachment",
     "Client",
@@ -63,10 +65,16 @@ __all__ = [
     "Entry",
     "Error",
     "ErrorCode",
+    "Event",
+    "EventKind",
     "Later",
     "Level",
     "LibraryError",
+    "MemberReason",
+    "Membership",
     "Outcome",
+    "Process",
+    "Receipt",
     "Refusal",
     "Reply",
     "State",
@@ -81,11 +89,14 @@ _LATE_DIGESTS = 2
 _STAMP_WRITES = 4
 _DELEGATE_LEASE = 8
 _USE_DISK_RESERVE = 16
+_EXISTING_DATA = 512
 _DISPATCH_ALL = 2
 
 _V = TypeVar("_V")
 # The return type of a method that may be either a plain function or a coroutine.
 Later = Union[_V, Awaitable[_V]]
+# The applications for which a write waits: "majority", "local", "all", or the IDs of nodes.
+Acks = Union[str, Iterable[int]]
 
 
 class ErrorCode(enum.IntEnum):
@@ -139,6 +150,29 @@ class Attachment(enum.IntEnum):
     REFUSED = 2
 
 
+class EventKind(enum.IntEnum):
+    """The kinds of events of a member. See assent_join(3)."""
+
+    JOINED = 1
+    MESSAGE = 2
+    CHANGE = 3
+    GAP = 4
+    CUT_OFF = 5
+    RECONNECTED = 6
+
+
+class MemberReason(enum.IntEnum):
+    """Why a process has joined or left. See assent_member_reason_t in assent.h."""
+
+    UNCHANGED = 0
+    JOINED = 1
+    LEFT = 2
+    DISCONNECTED = 3
+    NODE_LOST = 4
+    UNRESPONSIVE = 5
+    REPLACED = 6
+
+
 class Error(Exception):
     """The base of all errors of assent, assent.kv and assent.machine. `exit_code` is the exit code
     that a program should use for the error, as assentctl(8) does.
@@ -187,6 +221,54 @@ class ClusterId:
 
 
 @dataclass(frozen=True)
+class Receipt:
+    """Whether one application has processed a write. `pid` and `name` describe a subscriber.
+    `result` is None if the acknowledgement is missing or the result is not known.
+    """
+
+    node: int
+    pid: int
+    name: str
+    acknowledged: bool
+    result: Optional[bytes]
+
+
+@dataclass(frozen=True)
+class Process:
+    """A member of a group, or the sender of a message."""
+
+    id: int
+    node: int
+    pid: int
+    name: str = ""
+    reason: MemberReason = MemberReason.UNCHANGED
+
+
+@dataclass(frozen=True)
+class Membership:
+    """A change of the members. `members` lists all of them after the change."""
+
+    members: tuple[Process, ...] = ()
+    left: tuple[Process, ...] = ()
+    joined: tuple[Process, ...] = ()
+
+
+@dataclass(frozen=True)
+class Event:
+    """An event of a member. See assent_member_event_t in assent.h."""
+
+    kind: EventKind
+    index: int
+    fencing_number: int
+    may_be_repeated: bool
+    process: Process
+    data: bytes
+    membership: Membership
+    gap_from: int
+    reason: str
+
+
+@dataclass(frozen=True)
 class Reply:
     outcome: Outcome
     error: int
@@ -197,6 +279,7 @@ class Reply:
     data: bytes
     reason: str
     cause: str = ""
+    receipts: tuple[Receipt, ...] = ()
 
     @property
     def ok(self) -> bool:
@@ -205,9 +288,9 @@ class Reply:
 
 @dataclass(frozen=True)
 class Entry:
-    """A write. The fields after `data` are equal on all nodes. Those from `history` on are set
-    only in `confirm`, and the others are 0 unless the client uses `stamp_writes`. See
-    assent_entry_t in assent.h.
+    """A write. The fields after `data` are equal on all nodes. `history`, `fencing_number` and
+    `skipped_steps` are set only in `confirm`. The others are 0 unless the client uses
+    `stamp_writes` or has joined. See assent_entry_t in assent.h.
     """
 
     index: int
@@ -221,6 +304,8 @@ class Entry:
     history: ClusterId = ClusterId()
     fencing_number: int = 0
     skipped_steps: tuple[int, ...] = ()
+    pid: int = 0
+    member: int = 0
 
 
 @dataclass(frozen=True)
@@ -281,6 +366,77 @@ class _WriteId(ctypes.Structure):
     _fields_ = [("creation_index", c_uint64), ("random", c_uint64), ("sequence", c_uint64)]
 
 
+class _Acks(ctypes.Structure):
+    _fields_ = [("scope", c_int), ("nodes", POINTER(c_uint32)), ("node_count", c_size_t)]
+
+
+class _Receipt(ctypes.Structure):
+    _fields_ = [
+        ("node", c_uint32),
+        ("pid", c_uint32),
+        ("member", c_uint64),
+        ("name", c_char_p),
+        ("has_acknowledged", c_int),
+        ("has_result", c_int),
+        ("data", c_void_p),
+        ("length", c_size_t),
+    ]
+
+
+class _Process(ctypes.Structure):
+    _fields_ = [
+        ("id", c_uint64),
+        ("node", c_uint32),
+        ("pid", c_uint32),
+        ("name", c_char_p),
+        ("join_index", c_uint64),
+        ("flags", c_uint32),
+        ("reason", c_int),
+    ]
+
+
+class _Membership(ctypes.Structure):
+    _fields_ = [
+        ("members", POINTER(_Process)),
+        ("member_count", c_size_t),
+        ("left", POINTER(_Process)),
+        ("left_count", c_size_t),
+        ("joined", POINTER(_Process)),
+        ("joined_count", c_size_t),
+    ]
+
+
+class _JoinOptions(ctypes.Structure):
+    _fields_ = [
+        ("size", c_uint32),
+        ("flags", c_uint32),
+        ("name", c_char_p),
+        ("id", c_uint64),
+        ("member_timeout_ms", c_uint32),
+        ("timeout_ms", c_uint32),
+    ]
+
+
+class _MemberEvent(ctypes.Structure):
+    _fields_ = [
+        ("size", c_uint32),
+        ("kind", c_int),
+        ("index", c_uint64),
+        ("fencing_number", c_uint64),
+        ("may_be_repeated", c_int),
+        ("process", _Process),
+        ("data", c_void_p),
+        ("length", c_size_t),
+        ("membership", _Membership),
+        ("gap_from", c_uint64),
+        ("max_write_bytes", c_uint64),
+        ("error", c_int),
+        ("code", c_int32),
+        ("cause", c_int),
+        ("reason", c_char_p),
+    ]
+
+
 class _Reply(ctypes.Structure):
     _fields_ = [
         ("size", c_uint32),
@@ -294,7 +450,13 @@ class _Reply(ctypes.Structure):
         ("length", c_size_t),
         ("reason", c_char_p),
         ("cause", c_int),
+        ("receipts", POINTER(_Receipt)),
+        ("receipt_count", c_size_t),
     ]
+
+
+class _Caller(ctypes.Structure):
+    _fields_ = [("principal", c_char_p), ("is_privileged", c_int)]
 
 
 class _Entry(ctypes.Structure):
@@ -313,8 +475,9 @@ class _Entry(ctypes.Structure):
         ("fencing_number", c_uint64),
         ("skipped_steps", POINTER(c_uint32)),
         ("skipped_step_count", c_size_t),
-        ("principal", c_char_p),
-        ("is_privileged", c_int),
+        ("caller", _Caller),
+        ("pid", c_uint32),
+        ("member", c_uint64),
     ]
 
 
@@ -367,9 +530,13 @@ class _Watched(ctypes.Structure):
 
 _WATCH_WRITE, _WATCH_PROGRESS, _WATCH_ENDED, _WATCH_DELETED, _WATCH_DELETED_UNKNOWN = range(1, 6)
 _WATCH_DELETED_KEYS = 1
+_JOIN_SUBSCRIBE, _JOIN_START_NOW, _JOIN_KEEPALIVE, _JOIN_APPLICATION = 1, 2, 4, 8
+_EVENT_ENDED = 7
 
 _ReplyFn = CFUNCTYPE(None, c_uint64, POINTER(_Reply), c_void_p)
 _WatchFn = CFUNCTYPE(None, c_uint64, POINTER(_Watched), c_void_p)
+_MemberFn = CFUNCTYPE(None, c_uint64, POINTER(_MemberEvent), c_void_p)
+_MembersFn = CFUNCTYPE(None, c_uint64, POINTER(_Entry), POINTER(_Membership), c_void_p)
 _ConnectionFn = CFUNCTYPE(None, c_uint64, c_int, c_char_p, c_void_p)
 _ValidityFn = CFUNCTYPE(None, c_uint64, c_int, c_char_p, c_void_p)
 _PlainFn = CFUNCTYPE(None, c_uint64, c_void_p)
@@ -418,6 +585,7 @@ class _Model(ctypes.Structure):
         ("reserved", c_uint32),
         ("validity", _ValidityFn),
         ("snapshot_test", _TestFn),
+        ("members", _MembersFn),
     ]
 
 
@@ -449,6 +617,10 @@ def _load() -> ctypes.CDLL:
         "step_begin": [h, c_uint64, c_uint32, c_char_p],
         "write": [h, c_char_p, size, c_uint32, _ReplyFn, c_void_p],
         "write_as": [h, POINTER(_WriteId), c_uint64, c_char_p, size, c_uint32, _ReplyFn, c_void_p],
+        "write_acked": [h, c_char_p, size, POINTER(_Acks), c_uint32, _ReplyFn, c_void_p],
+        "join": [h, POINTER(_JoinOptions), _MemberFn, c_void_p],
+        "leave": [h, c_uint32],
+        "acknowledge": [h, c_uint64, c_char_p, size],
         "identity": [h, c_uint32, _ReplyFn, c_void_p],
         "read": [h, c_int, c_uint64, c_char_p, size, c_uint32, _ReplyFn, c_void_p],
         "outcome": [h, POINTER(_WriteId), c_uint32, _ReplyFn, c_void_p],
@@ -504,7 +676,35 @@ def _entry(entry: Any) -> Entry:
     history = ClusterId(e.history.high, e.history.low)
     skipped = tuple(e.skipped_steps[: e.skipped_step_count])
     data = _bytes(e.data, e.length)
-    return Entry(e.index, e.epoch, data, *stamp, history, e.fencing_number, skipped)
+    return Entry(
+        e.index, e.epoch, data, *stamp, history, e.fencing_number, skipped, e.pid, e.member
+    )
+
+
+def _acks(acks: Acks) -> _Acks:
+    scopes = {"majority": 0, "local": 1, "all": 3}
+    if isinstance(acks, str):
+        if acks not in scopes:
+            raise ValueError(f"expected 'majority', 'local', 'all' or node IDs, got {acks!r}")
+        return _Acks(scopes[acks])
+    nodes = list(acks)
+    if not nodes or not all(0 < node < 1 << 32 for node in nodes):
+        raise ValueError(f"expected one or more node IDs, got {nodes!r}")
+    return _Acks(2, (c_uint32 * len(nodes))(*nodes), len(nodes))
+
+
+def _receipt(r: _Receipt) -> Receipt:
+    result = _bytes(r.data, r.length) if r.has_result else None
+    return Receipt(r.node, r.pid, _text(r.name), bool(r.has_acknowledged), result)
+
+
+def _process(p: _Process) -> Process:
+    return Process(p.id, p.node, p.pid, _text(p.name), MemberReason(p.reason))
+
+
+def _membership(m: _Membership) -> Membership:
+    lists = m.members[: m.member_count], m.left[: m.left_count], m.joined[: m.joined_count]
+    return Membership(*(tuple(map(_process, processes)) for processes in lists))
 
 
 def _text(text: Optional[bytes]) -> str:
@@ -564,6 +764,11 @@ class _Handle:
         self._process = os.getpid()
         self._callback_error: Optional[BaseException] = None
         self._ended: Optional[asyncio.Future[None]] = None
+        # The daemon's window bounds this queue. None or an error marks its end.
+        self._member_events: asyncio.Queue[Union[Event, LibraryError, None]] = asyncio.Queue()
+        self._member_events.put_nowait(LibraryError(ErrorCode.NOT_EXIST, "call join() first"))
+        self._member_callback = _MemberFn(self._guarded(self._on_member_event))
+        self._unacknowledged = 0
 
     def _open(self) -> None:
         loop = asyncio.get_running_loop()
@@ -613,6 +818,7 @@ class _Handle:
         asyncio.get_running_loop().remove_reader(self._fd)
         self._fd = -1
         _library().assent_finalize(self._handle)
+        self._member_events.put_nowait(None)
         self._on_closed()
         if self._ended is None or self._ended.done():
             return
@@ -620,6 +826,67 @@ class _Handle:
             self._ended.set_exception(self._callback_error)
         else:
             self._ended.set_result(None)
+
+    def _on_member_event(self, _handle: int, event: Any, _user: int) -> None:
+        e = event.contents
+        if e.kind == _EVENT_ENDED:
+            error = LibraryError(e.error, _text(e.reason), e.code, _name_cause(e.cause))
+            self._member_events.put_nowait(None if e.error == ErrorCode.OK else error)
+            return
+        order = e.index, e.fencing_number, bool(e.may_be_repeated)
+        contents = _process(e.process), _bytes(e.data, e.length), _membership(e.membership)
+        self._member_events.put_nowait(
+            Event(EventKind(e.kind), *order, *contents, e.gap_from, _text(e.reason))
+        )
+
+    async def join(
+        self,
+        name: str = "",
+        *,
+        subscribe: bool = False,
+        start_now: bool = False,
+        keepalive: bool = False,
+        member_timeout_ms: int = 0,
+    ) -> Process:
+        """Makes this process a member of the group, and returns it. Raises LibraryError if the
+        join fails. An Application joins as its node's application. See assent_join(3).
+        """
+        flags = _JOIN_SUBSCRIBE * subscribe | _JOIN_START_NOW * start_now
+        flags |= _JOIN_KEEPALIVE * keepalive | _JOIN_APPLICATION * isinstance(self, Application)
+        size = ctypes.sizeof(_JoinOptions)
+        options = _JoinOptions(size, flags, name.encode(), 0, member_timeout_ms)
+        _check(_library().assent_join(self._handle, byref(options), self._member_callback, None))
+        self._member_events = asyncio.Queue()
+        self._unacknowledged = 0
+        first = await self._member_events.get()
+        if isinstance(first, Event):
+            return first.process
+        raise first or LibraryError(ErrorCode.BAD_HANDLE, "the handle has left or was closed")
+
+    async def events(self) -> AsyncIterator[Event]:
+        """Yields the events that follow join(), and ends after leave(). Raises LibraryError if the
+        membership ends for another reason. Asking for the next event acknowledges the previous one.
+        """
+        while isinstance(event := await self._member_events.get(), Event):
+            self._unacknowledged = event.index
+            yield event
+            self.acknowledge()
+        self._member_events.put_nowait(event)
+        if event:
+            raise event
+
+    def acknowledge(self, result: bytes = b"") -> None:
+        """Acknowledges the current event at once. Waiting senders receive `result`."""
+        if self._unacknowledged and self._fd >= 0:
+            index = self._unacknowledged
+            error = _library().assent_acknowledge(self._handle, index, result, len(result))
+            if error != ErrorCode.NOT_EXIST:
+                _check(error)
+        self._unacknowledged = 0
+
+    def leave(self) -> None:
+        """Starts to leave the group. events() ends after the departure."""
+        _check(_library().assent_leave(self._handle, 0))
 
     def _on_closed(self) -> None:
         pass
@@ -716,6 +983,7 @@ class Client(_Handle):
                     _bytes(r.data, r.length),
                     _text(r.reason),
                     _name_cause(r.cause),
+                    tuple(map(_receipt, r.receipts[: r.receipt_count])),
                 )
             )
 
@@ -748,14 +1016,18 @@ class Client(_Handle):
         self._pending[number] = future
         return await future
 
-    async def write(self, data: bytes, timeout_ms: int = 0) -> Reply:
+    async def write(self, data: bytes, timeout_ms: int = 0, acks: Optional[Acks] = None) -> Reply:
         """Requests a write and returns its outcome. Concurrent writes of one client take effect in
-        the order in which their coroutines started: see "Sender order" in assent_write(3)."""
-        return await self._request(
-            lambda n: int(
-                _library().assent_write(self._handle, data, len(data), timeout_ms, self._done, n)
-            )
-        )
+        the order in which their coroutines started: see "Sender order" in assent_write(3).
+
+        With `acks`, the reply also waits until those applications have processed the write, and
+        lists them in `receipts`. If one is missing, the outcome is CONFIRMED and the code is 113.
+        See assent_write_acked(3).
+        """
+        submit = partial(_library().assent_write, self._handle, data, len(data))
+        if acks is not None:
+            submit = partial(_library().assent_write_acked, *submit.args, byref(_acks(acks)))
+        return await self._request(lambda n: int(submit(timeout_ms, self._done, n)))
 
     async def identity(self, timeout_ms: int = 0) -> WriteId:
         """Returns a new client ID for write_as(), with sequence 1. Save it durably before use."""
@@ -921,11 +1193,13 @@ class Application(_Handle):
         program: Optional[str] = None,
         version: int = 0,
         delegate_lease: bool = False,
+        existing_data: bool = False,
     ) -> None:
         """`version` is announced to the other nodes, and stamps contain the lowest version of all
         voters. `delegate_lease` enables `read_index`, at the price of a slower failover.
+        `existing_data` declares data from before assent; see `assentctl group import`.
         """
-        flags = _LATE_DIGESTS | (_DELEGATE_LEASE if delegate_lease else 0)
+        flags = _LATE_DIGESTS | _DELEGATE_LEASE * delegate_lease | _EXISTING_DATA * existing_data
         super().__init__(group, address, 0, max_pending, flags=flags, program=program)
         self._model.version = version
         self._call_queue: deque[_Steps] = deque()  # the first call is in progress
@@ -954,6 +1228,8 @@ class Application(_Handle):
             m.snapshot_load = _LoadFn(guarded(self._restore))
         if type(self).snapshot_test is not Application.snapshot_test:
             m.snapshot_test = _TestFn(guarded(self._test_snapshot))
+        if type(self).members is not Application.members:
+            m.members = _MembersFn(guarded(self._members))
         if type(self).digest is not Application.digest:
             m.digest = _IndexFn(guarded(self._digest))
         if type(self).checkpoint_requested is not Application.checkpoint_requested:
@@ -994,6 +1270,11 @@ class Application(_Handle):
         The default reports nothing as durable, so the ledger keeps every write and replays it after
         a restart. No data is lost, but writes are refused once the ledger reaches its quota."""
         return 0
+
+    def members(self, entry: Entry, membership: Membership) -> Later[None]:
+        """Receives the members in index order among the confirmed writes. Store `entry.index` as
+        for a write. `left` and `joined` may both be empty.
+        """
 
     def cancel(self, index: int, reason: str) -> None:
         """Reports that the write at `index` will never take effect."""
@@ -1156,15 +1437,24 @@ class Application(_Handle):
 
     def _confirm(self, _handle: int, entry: Any, _context: int) -> None:
         def steps(write: Entry) -> _Steps:
-            result = yield self.confirm(write)
-            self._durable_index = max(self._durable_index, self.durable(write.index))
-            error = _library().assent_applied(
-                self._handle, write.index, self._durable_index, result, len(result)
-            )
-            if error != ErrorCode.TOO_BIG:  # the write is applied even if its result is too big
-                _check(error)
+            self._report_applied(write.index, (yield self.confirm(write)))
 
         self._enqueue_call(steps(_entry(entry)))
+
+    def _members(self, _handle: int, entry: Any, membership: Any, _context: int) -> None:
+        def steps(change: Entry, lists: Membership) -> _Steps:
+            yield self.members(change, lists)
+            self._report_applied(change.index, b"")
+
+        self._enqueue_call(steps(_entry(entry), _membership(membership.contents)))
+
+    def _report_applied(self, index: int, result: bytes) -> None:
+        self._durable_index = max(self._durable_index, self.durable(index))
+        error = _library().assent_applied(
+            self._handle, index, self._durable_index, result, len(result)
+        )
+        if error != ErrorCode.TOO_BIG:  # the write is applied even if its result is too big
+            _check(error)
 
     def _query(self, _handle: int, query: int, data: int, length: int, _context: int) -> None:
         steps = self._answer(query, _bytes(data, length))

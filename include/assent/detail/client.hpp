@@ -113,6 +113,8 @@ class Connection : public std::enable_shared_from_this<Connection> {
     Connection(assent_replica_t* replica, const std::string& group, const ClientOptions& options,
                const Description* description)
         : description_(description) {
+        const assent_acks_t acks{options.acks.value_or(ASSENT_ACKS_MAJORITY),
+                                 options.ack_nodes.data(), options.ack_nodes.size()};
         const assent_client_options_t converted = {sizeof converted,
                                                    static_cast<uint32_t>(
                                                        clamp_ms(options.timeout, 1)),
@@ -120,7 +122,8 @@ class Connection : public std::enable_shared_from_this<Connection> {
                                                    null_if_empty(options.address),
                                                    null_if_empty(options.key_file),
                                                    replica,
-                                                   options.fencing_number};
+                                                   options.fencing_number,
+                                                   options.acks ? &acks : nullptr};
         check(assent_client_open(&converted, &handle_));
     }
     Connection(const Connection&) = delete;

@@ -29,7 +29,8 @@ OutcomeTracker::OutcomeTracker(const Components& components, RecoveredLedger& re
       confirm_index_(recovered.decided().confirm),
       stored_index_(std::min(recovered.decided().stored, recovered.last.index)),
       delivered_index_(confirm_index_), cancel_horizon_(recovered.decided().stored),
-      delivered_bytes_(recovered.decided_bytes), clients_(std::move(recovered.clients)) {}
+      delivered_bytes_(recovered.decided_bytes), clients_(std::move(recovered.clients)),
+      delivered_members_(recovered.members) {}
 
 void OutcomeTracker::track_recovered_entries() {
     for (Index index = next(confirm_index_); index <= log_.last_index(); index = next(index)) {
@@ -53,6 +54,14 @@ Index OutcomeTracker::last_confirmed_write() const {
         if (is_write && !find_stored_cancel(index, stored_index_)) return index;
     }
     return last_delivered_write_;
+}
+
+Index OutcomeTracker::last_confirmed_members() const {
+    Index index = delivered_members_ ? delivered_members_->index : Index();
+    for (const EntryPtr& entry : pending_members_) {
+        if (entry->index <= confirm_index_) index = entry->index;
+    }
+    return index;
 }
 
 const Entry* OutcomeTracker::find_cancel(Index target) const {
@@ -106,6 +115,7 @@ void OutcomeTracker::deliver_entry(Index index, Index stored) {
     cancels_.erase(index);
     if (entry.kind == EntryKind::write) ++(cancel ? counters_.cancelled : counters_.confirmed);
     if (entry.kind == EntryKind::write && !cancel) last_delivered_write_ = index;
+    if (entry.kind == EntryKind::members) delivered_members_ = decided.entry;
     if (cancel) {
         constexpr size_t kMaxRecentCancels = 1024;
         recent_cancels_[cancel->index] = cancel;
@@ -145,9 +155,12 @@ void OutcomeTracker::track_entry(const EntryPtr& entry) {
     }
     if (entry->kind == EntryKind::cancel && entry->cancel.index > delivered_index_)
         cancels_.try_emplace(entry->cancel.index, entry);
+    if (entry->kind == EntryKind::members) pending_members_.push_back(entry);
 }
 
 uint32_t OutcomeTracker::untrack_entry(const Entry& entry) {
+    if (entry.kind == EntryKind::members)
+        std::erase_if(pending_members_, [&](const EntryPtr& e) { return e->index == entry.index; });
     if (entry.kind == EntryKind::cancel) {
         const auto cancel = cancels_.find(entry.cancel.index);
         if (cancel != cancels_.end() && cancel->second->index == entry.index)
@@ -188,6 +201,8 @@ void OutcomeTracker::reset_to(const CompactionPoint& point) {
     delivery_queue_.clear();
     unapplied_batches_.clear();
     clients_.restore(point.clients);
+    delivered_members_ = point.members;
+    pending_members_.clear();
     confirm_index_ = stored_index_ = delivered_index_ = point.position.index;
     skipped_index_ = delivered_index_;
     cancel_horizon_ = point.last_cancel.index;

@@ -69,6 +69,14 @@ class OutcomeTracker {
 
     // Returns the outcomes of the delivered writes, by client and sequence number.
     const ClientTable& clients() const { return clients_; }
+    // Returns the last MEMBERS entry that has been delivered, or null if there is none.
+    const EntryPtr& delivered_members() const { return delivered_members_; }
+    // Returns the last MEMBERS entry of the ledger, or null if there is none.
+    const EntryPtr& latest_members() const {
+        return pending_members_.empty() ? delivered_members_ : pending_members_.back();
+    }
+    // Returns the index of the last confirmed MEMBERS entry, whether or not it has been delivered.
+    Index last_confirmed_members() const;
     // Returns the undelivered writes, by client and sequence number.
     const std::map<WriteId, PendingWrite>& pending_writes() const { return pending_writes_; }
     // Returns the CANCEL entry that targets the undelivered entry at `target`, or null if there is
@@ -148,6 +156,9 @@ class OutcomeTracker {
     Index cancel_horizon_;
     uint64_t delivered_bytes_;
     ClientTable clients_;
+    EntryPtr delivered_members_;
+    // The MEMBERS entries that have not been delivered, oldest first.
+    std::vector<EntryPtr> pending_members_;
     std::map<WriteId, PendingWrite> pending_writes_;
     Counters counters_;
 

@@ -52,6 +52,26 @@ void Proposer::handle_writes(std::vector<event::Submit>& writes) {
     for (event::Submit& write : writes) queue_write(write, no_space);
 }
 
+// A table is derived from the last delivered one, so no other MEMBERS entry may be pending.
+void Proposer::handle_members(event::ProposeMembers& request) {
+    if (!master_state_.is_master() || !master_state_.is_epoch_entry_stored() || !can_propose() ||
+        request.index != next(log_.last_index()) || !can_transport(request.data) ||
+        outcomes_.latest_members() != outcomes_.delivered_members())
+        return;
+    const auto entry = make_entry(EntryKind::members);
+    entry->data = std::move(request.data);
+    entry->member_ids = std::make_shared<std::vector<uint64_t>>(std::move(request.member_ids));
+    entry->stamp = Stamp{request.time_us, options_.node};
+    complete_stamp(*entry);
+    propose({entry});
+}
+
+void Proposer::complete_stamp(Entry& entry) const {
+    entry.stamp->version = peers_.lowest_application_version();
+    entry.stamp->elapsed_us =
+        storage_.stamp_clock().measure_elapsed_us(entry.epoch, context_.now_us());
+}
+
 void Proposer::queue_write(event::Submit& write, const Reason& no_space) {
     if (resolve_duplicate(write.token, {write.client, write.sequence}, &write.data)) return;
     if (availability_.current().refuses_requests) {
@@ -191,14 +211,15 @@ std::shared_ptr<Entry> Proposer::admit_write(event::Submit& write, size_t offset
         update_.reply(write.token, ResponseKind::no_connections);
         return nullptr;
     }
-    if (is_predecessor_missing(write)) {
+    const bool has_sender_left = is_from_former_member(write);
+    if (!has_sender_left && is_predecessor_missing(write)) {
         update_.reply(write.token, ResponseKind::out_of_order);
         return nullptr;
     }
     const Index index(log_.last_index().value + 1 + offset);
     outcomes_.add_waiter(index, write.token);
-    // An overtaken write is cancelled rather than refused, so that its outcome is final.
-    const bool must_cancel = is_overtaken(write);
+    // These writes are cancelled rather than refused, so that their outcome is final.
+    const bool must_cancel = has_sender_left || is_overtaken(write);
     if (write.client.random != 0)
         outcomes_.reserve_write(id, {index, must_cancel ? 0 : hash_write_data(write.data)});
     if (must_cancel) return make_replacement_cancel(id, offset);
@@ -209,11 +230,7 @@ std::shared_ptr<Entry> Proposer::admit_write(event::Submit& write, size_t offset
     entry->first_unanswered = write.first_unanswered;
     entry->data = std::move(write.data);
     entry->stamp = write.stamp;
-    if (entry->stamp) {
-        entry->stamp->version = peers_.lowest_application_version();
-        entry->stamp->elapsed_us =
-            storage_.stamp_clock().measure_elapsed_us(entry->epoch, context_.now_us());
-    }
+    if (entry->stamp) complete_stamp(*entry);
     return entry;
 }
 
@@ -226,6 +243,13 @@ bool Proposer::is_predecessor_missing(const event::Submit& write) const {
     const RecordedOutcome recorded = outcomes_.clients().find(write.client, write.predecessor);
     return recorded.outcome == Outcome::none ||
            (recorded.outcome == Outcome::cancelled && recorded.hash == 0);
+}
+
+// No write of a member follows that member's departure in the ledger (rule R28).
+bool Proposer::is_from_former_member(const event::Submit& write) const {
+    if (!write.stamp || !write.stamp->member) return false;
+    const EntryPtr& table = outcomes_.latest_members();
+    return !table || !std::ranges::binary_search(*table->member_ids, write.stamp->member);
 }
 
 bool Proposer::is_overtaken(const event::Submit& write) const {

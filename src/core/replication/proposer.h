@@ -41,6 +41,8 @@ class Proposer {
     // Queues the writes of clients, whose data is moved out of `writes`. Responds immediately to
     // each write that is refused or whose outcome is already known.
     void handle_writes(std::vector<event::Submit>& writes);
+    // Proposes the MEMBERS entry at once, or ignores the request.
+    void handle_members(event::ProposeMembers& request);
     // Responds with the outcome of a write as soon as it is final. If the write is not in the
     // ledger, proposes a CANCEL in its place to ensure that it never takes effect.
     void handle_outcome_query(const event::QueryOutcome& query);
@@ -82,6 +84,9 @@ class Proposer {
     // Returns whether `write` is ordered and the ledger already contains a later write from the
     // same client that is confirmed or may still be confirmed.
     bool is_overtaken(const event::Submit& write) const;
+    bool is_from_former_member(const event::Submit& write) const;
+    // Adds the values that only the core knows to the entry's stamp.
+    void complete_stamp(Entry& entry) const;
     // Returns a CANCEL entry that takes the place of the write `id`. See make_entry() for `offset`.
     std::shared_ptr<Entry> make_replacement_cancel(const WriteId& id, size_t offset) const;
 

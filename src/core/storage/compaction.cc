@@ -92,6 +92,7 @@ void Compaction::maybe_create_point() {
     point->clients = outcomes_.clients().records();
     point->directives = select_directives(log_.directives(), delivered);
     point->fencing_number = log_.fencing_number_at(delivered);
+    point->members = outcomes_.delivered_members();
     latest_point_ = std::move(point);
     storage_.save_compaction_point(latest_point_);
 }

@@ -45,7 +45,7 @@ Index Storage::matched_accepted_index() const {
 }
 
 bool Storage::has_space_for(const Entry& entry) const {
-    return disk_space_ != DiskSpace::exhausted || entry.kind != EntryKind::write;
+    return disk_space_ != DiskSpace::exhausted || !is_for_application(entry.kind);
 }
 
 void Storage::start() { stamp_clock_.restart(context_.now_us()); }

@@ -10,6 +10,13 @@ constexpr const char* kNoSnapshotsWarning =
     "the application does not support snapshots: once old entries have been compacted, it cannot "
     "recover automatically from a lost disk";
 
+std::string describe_pending_import(const std::string& group) {
+    return fmt::format(
+        "the application has existing data that the group lacks. Run 'assentctl "
+        "group import {}' on the node whose data the group should keep",
+        group);
+}
+
 std::string describe_overdue_checkpoint(Index durable) {
     return fmt::format(
         "the application has not delivered a requested checkpoint within {} s, and its durable "
@@ -76,8 +83,8 @@ void AttachedHost::attach(const AttachingProcess& process, const pb::Attach& att
     }
     Attachment& app =
         attachment_.emplace(process, effective_attach, options_.session, ports_.clients, core_);
-    app.initial_source =
-        InitialSource(attach.prefers_snapshots() && attach.snapshots() && !store_.max_index());
+    app.initial_source = InitialSource(attach.prefers_snapshots() && attach.snapshots() &&
+                                       !store_.max_index() && !app.awaits_import);
     app.role_barrier = cache_.last();
     app.session.isolate_confirmed_writes(crashes_.isolated_writes());
     if (!store_.is_invalid()) app.session.skip_to(store_.skip_gap(app.session.delivered_index()));
@@ -303,6 +310,7 @@ AttachedHost::Refusal AttachedHost::check_restore(Snapshots::Restore& restore) c
 
 void AttachedHost::on_loaded(Index index) {
     attachment_->initial_source = InitialSource();
+    attachment_->awaits_import = attachment_->has_missed_import = false;
     handle_store_replaced(index);
     attachment_->role_barrier = cache_.last();
     attachment_->prepares = {};
@@ -366,7 +374,7 @@ void AttachedHost::disconnect(const std::string& reason, pb::Code code) {
 
 void AttachedHost::compare_at(Index index) {
     if (!is_announced() || snapshots_.pending_restore() || snapshots_.is_loading() ||
-        needs_snapshot())
+        needs_snapshot() || attachment_->awaits_import)
         return;
     socket().schedule_digest(index, ports_.clock.raw_us());
 }
@@ -460,6 +468,13 @@ Result<WriteTraits> AttachedHost::inspect_write(std::string_view request) const 
                              request.size(), options_.max_write_bytes)};
 }
 
+// A write would be applied to another state here than on a node that has started empty.
+bool AttachedHost::admit_write(Index index) {
+    attachment_->has_missed_import = attachment_->awaits_import;
+    return !attachment_->awaits_import &&
+           attachment_->initial_source.admit_write(index, core_, ports_.clock.raw_us());
+}
+
 void AttachedHost::withdraw(Index from) {
     if (prepare_timer_.timed_index >= from) prepare_timer_.timed_index = Index();
     if (!attachment_) return;
@@ -477,6 +492,9 @@ void AttachedHost::prepare(std::vector<EntryPtr> entries) {
     for (EntryPtr& entry : entries) {
         if (entry->index <= socket().delivered_index()) {
             attachment_->prepares.accepted.push_back(entry->index);
+        } else if (attachment_->awaits_import) {
+            attachment_->prepares.rejected.push_back(
+                {entry->index, describe_pending_import(group_)});
         } else if (crashes_.is_rejected(entry->position(), ports_.clock.raw_us())) {
             // This reason may be stored in a CANCEL entry.
             attachment_->prepares.rejected.push_back(
@@ -741,6 +759,17 @@ HostStatus AttachedHost::status(int64_t now_us) const {
                                     attachment_->process.name, describe_current_step());
     } else if (std::optional<HostStatus> blocked = blocked_status()) {
         return *blocked;
+    } else if (attachment_->has_missed_import) {
+        status.state = AppState::failed;
+        status.reason = fmt::format(
+            "the application has existing data, but the group has confirmed writes without that "
+            "data. If the group's data is correct, move this store aside. Otherwise, remove and "
+            "add the group, and run 'assentctl group import {}'",
+            group_);
+    } else if (attachment_->awaits_import) {
+        status.state = AppState::rejecting;
+        status.awaits_import = true;
+        status.reason = describe_pending_import(group_);
     } else if (is_overdue(socket().busy_since_us())) {
         status.state = AppState::slow;
         status.reason = fmt::format(

@@ -122,9 +122,7 @@ class AttachedHost final : public ApplicationHost {
     HostStatus status(int64_t now_us) const override;
     std::string describe_divergence() const override { return store_.describe_divergence(); }
     int log_level() const override { return log_.level(LOG_NOTICE); }
-    bool admit_write(Index index) override {
-        return attachment_->initial_source.admit_write(index, core_, ports_.clock.raw_us());
-    }
+    bool admit_write(Index index) override;
 
     // socket() requires an attachment.
     SocketSession& socket() { return attachment_->session; }

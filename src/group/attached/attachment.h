@@ -138,6 +138,10 @@ struct Attachment {
     uint32_t preference = 0;
     std::shared_ptr<const pb::ApplicationReport> report;
     InitialSource initial_source;
+    // The store has data that the group lacks (see Attach.has_existing_data).
+    bool awaits_import = request.has_existing_data() && !request.applied();
+    // A confirmed write was withheld for that reason, so the store can no longer be imported.
+    bool has_missed_import = false;
     struct Prepares {
         SequenceMap<Index, EntryPtr> unsent;
         // The results that the host produces on the application's behalf: it accepts entries that

@@ -36,10 +36,13 @@ class LeasePublisher {
         // Only the session can tell which of the skipped entries is the last write. It knows once
         // it has replayed them, or if the application's store already contained them.
         if (!lease.expires_us || session.delivered_index() < lease.skipped_index) return revoke();
+        const Index last_change = session.is_interested_in(EntryKind::members)
+                                      ? std::max(lease.last_write, lease.last_members)
+                                      : lease.last_write;
         // The application never applies a confirmed write that an operator has skipped.
-        const bool is_delivered = session.delivered_index() >= lease.last_write;
+        const bool is_delivered = session.delivered_index() >= last_change;
         page_->publish(lease.expires_us - clock_offset_us_,
-                       is_delivered ? session.last_write() : lease.last_write);
+                       is_delivered ? session.last_write() : last_change);
     }
     void revoke() { page_->clear(); }
 

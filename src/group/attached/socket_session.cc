@@ -5,6 +5,7 @@
 #include "core/digest.h"
 #include "core/text.h"
 #include "group/history.h"
+#include "wire/member_table.h"
 
 namespace assent::attached {
 
@@ -29,10 +30,21 @@ pb::ToApplication::Stamp encode_stamp(const Entry& entry) {
     stamp.set_version(entry.stamp->version);
     stamp.set_elapsed_us(entry.stamp->elapsed_us);
     stamp.set_seed(derive_seed(entry));
+    stamp.set_pid(entry.stamp->pid);
+    stamp.set_member(entry.stamp->member);
     if (entry.stamp->principal.empty()) return stamp;
     stamp.mutable_caller()->set_principal(entry.stamp->principal);
     stamp.mutable_caller()->set_is_privileged(entry.stamp->is_privileged);
     return stamp;
+}
+
+void copy_contents(const Entry& entry, pb::ToApplication::Confirm& confirm) {
+    if (entry.kind == EntryKind::members) {
+        *confirm.mutable_members() = wire::decode_change(entry.data);
+    } else {
+        confirm.set_data(entry.data);
+    }
+    copy_stamp(entry, confirm);
 }
 
 SocketSession::SocketSession(const pb::Attach& attach, const SessionLimits& limits,
@@ -41,9 +53,9 @@ SocketSession::SocketSession(const pb::Attach& attach, const SessionLimits& limi
       max_pending_(attach.max_pending() ? std::min<size_t>(attach.max_pending(), limits.max_pending)
                                         : limits.max_pending),
       supports_digests_(attach.digests()), supports_snapshots_(attach.snapshots()),
-      keeps_prepares_(attach.keeps_prepares()), delivered_index_(attach.applied()),
-      reported_applied_(attach.applied()), durable_index_(attach.durable()),
-      last_write_index_(attach.applied()) {}
+      keeps_prepares_(attach.keeps_prepares()), wants_members_(attach.wants_members()),
+      delivered_index_(attach.applied()), reported_applied_(attach.applied()),
+      durable_index_(attach.durable()), last_write_index_(attach.applied()) {}
 
 // ---- Messages to the application
 
@@ -74,8 +86,7 @@ void SocketSession::send_decided_entry(const DecidedEntry& decided, int64_t now_
     delivered_index_ = entry.index;
     if (is_tracking) {
         last_tracked_index_ = delivered_index_;
-        if (entry.kind == EntryKind::write && !is_omitted)
-            write_indexes_.push_back(delivered_index_);
+        if (is_interested_in(entry.kind) && !is_omitted) write_indexes_.push_back(delivered_index_);
     }
     bool is_prepared = false;
     if (const auto request = prepares_.find(entry.index); request != prepares_.end()) {
@@ -83,7 +94,7 @@ void SocketSession::send_decided_entry(const DecidedEntry& decided, int64_t now_
         if (request->second.result == PrepareResult::none) --unanswered_prepare_count_;
         prepares_.erase(request);
     }
-    if (entry.kind != EntryKind::write) return;
+    if (!is_interested_in(entry.kind)) return;
     pb::ToApplication message;
     if (is_omitted) {
         message.mutable_cancel()->set_index(entry.index.value);
@@ -103,8 +114,7 @@ void SocketSession::send_decided_entry(const DecidedEntry& decided, int64_t now_
         if (is_prepared && keeps_prepares_) {
             message.mutable_confirm()->set_prepared(true);
         } else {
-            message.mutable_confirm()->set_data(entry.data);
-            copy_stamp(entry, *message.mutable_confirm());
+            copy_contents(entry, *message.mutable_confirm());
         }
         last_write_index_ = entry.index;
         unapplied_writes_.push_back({entry.index, entry.epoch, accounted_bytes(entry)});

@@ -78,6 +78,9 @@ class SocketSession final : public ApplicationSession {
     // ---- Messages to the application
 
     bool can_deliver() const override;
+    bool is_interested_in(EntryKind kind) const override {
+        return kind == EntryKind::write || (kind == EntryKind::members && wants_members_);
+    }
     void deliver(const DecidedEntry& decided, int64_t now_us) override;
     // Gives the application no other work while it applies a confirmed write in `range`, so that a
     // crash identifies the write.
@@ -195,6 +198,8 @@ class SocketSession final : public ApplicationSession {
     const bool supports_snapshots_;
     // Whether the application supports Confirm.prepared.
     const bool keeps_prepares_;
+    // See Attach.wants_members. A MEMBERS entry then counts as a write in this class.
+    const bool wants_members_;
     Index delivered_index_;
     // The applied index that the application last reported in Attach or Applied.
     Index reported_applied_;
@@ -237,5 +242,7 @@ class SocketSession final : public ApplicationSession {
 
 // Returns the stamp of `entry`, which must have one, for a Prepare or Confirm message.
 pb::ToApplication::Stamp encode_stamp(const Entry& entry);
+// Copies the data and the stamp of a WRITE or MEMBERS entry to its Confirm message.
+void copy_contents(const Entry& entry, pb::ToApplication::Confirm& confirm);
 
 }  // namespace assent::attached

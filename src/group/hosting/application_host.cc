@@ -60,7 +60,7 @@ void ApplicationHost::deliver_decided_entries() {
     while (target.can_deliver()) {
         const DecidedEntry* decided = feed_.front();
         if (!decided || (withheld && decided->entry->index >= withheld)) return;
-        if (decided->entry->kind == EntryKind::write && !decided->cancel) {
+        if (target.is_interested_in(decided->entry->kind) && !decided->cancel) {
             if (!admit_write(decided->entry->index)) return;
             apply_timer_.start(decided->entry->index, now_us);
         }

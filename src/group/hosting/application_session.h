@@ -15,8 +15,10 @@ class ApplicationSession {
 
     // Returns whether the session's flow-control window has room for another decided entry.
     virtual bool can_deliver() const = 0;
+    // Returns whether the application receives confirmed entries of this kind.
+    virtual bool is_interested_in(EntryKind kind) const { return kind == EntryKind::write; }
     // Delivers a decided entry. Entries must be delivered in index order and exactly once. An entry
-    // that is not a write only advances delivered_index().
+    // of any other kind only advances delivered_index().
     virtual void deliver(const DecidedEntry& decided, int64_t now_us) = 0;
     virtual void send(pb::ToApplication&& message) = 0;
 

@@ -14,8 +14,9 @@ class DecidedEntryFeed {
   public:
     // `read_bytes` is the size of one ledger read. `cache` and `ledger` must outlive the feed.
     DecidedEntryFeed(const DecidedEntryCache& cache, ports::Ledger& ledger,
-                     uint64_t read_bytes = 1 << 20)
-        : cache_(cache), read_bytes_(read_bytes), loader_(ledger, ports::Reader::application) {}
+                     uint64_t read_bytes = 1 << 20,
+                     ports::Reader reader = ports::Reader::application)
+        : cache_(cache), read_bytes_(read_bytes), loader_(ledger, reader) {}
 
     // Restarts the feed at index `next`, and discards buffered entries and any read in progress.
     void restart(Index next);

@@ -54,13 +54,15 @@ struct HostStatus {
     bool is_checkpoint_overdue = false;
     // The attached application's last report, or null.
     std::shared_ptr<const pb::ApplicationReport> report{};
+    // The application has existing data, and the group has confirmed no write without it.
+    bool awaits_import = false;
 };
 
 class Host {
   public:
     virtual ~Host() = default;
 
-    // Returns the kind of application for the status output: "kv" or "attached".
+    // Returns the kind of application for the status output, such as "kv" or "attached".
     virtual const char* kind() const = 0;
     // Returns whether the application is part of the daemon. Such an application accepts every
     // write, uses no stamps, and cannot be crashed by a query.

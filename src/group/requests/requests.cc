@@ -437,17 +437,20 @@ void Requests::release_work(PendingRequest& pending) {
     }
 }
 
-// Writes to an attached application are never relayed, so a peer that forwarded one received it
-// from the client.
+// Only renewals are relayed, so a peer that forwarded another write received it from the client.
 std::optional<Stamp> Requests::make_stamp(const PendingRequest& pending) const {
-    if (!pending.request.stamp() || host_.is_built_in()) return std::nullopt;
+    const bool is_wanted = options_.stamps_all_writes || pending.request.member() ||
+                           (pending.request.stamp() && !host_.is_built_in());
+    if (!is_wanted) return std::nullopt;
     const bool is_forwarded = pending.origin.kind == Origin::Kind::peer;
     return Stamp{uint64_t(std::max<int64_t>(ports_.clock.wall_us(), 0)),
                  is_forwarded ? NodeId(uint32_t(pending.origin.id)) : options_.self,
                  0,
                  0,
                  pending.request.caller().principal(),
-                 pending.request.caller().is_privileged()};
+                 pending.request.caller().is_privileged(),
+                 pending.request.pid(),
+                 pending.request.member()};
 }
 
 void Requests::submit_to_core(PendingRequest& pending) {
@@ -583,6 +586,10 @@ void Requests::on_core_response(const Response& response) {
         case ResponseKind::cancelled:
             pending.index = response.index;
             pending.epoch = response.epoch;
+            if (pending.request.member() && response.reason.empty())
+                return fail(pending, pb::CANCELLED, ASSENT_CAUSE_MEMBERSHIP_ENDED,
+                            "the write will never take effect, because its sender is no longer a "
+                            "member or has abandoned the write");
             finish(pending, pb::CANCELLED,
                    response.reason.empty()
                        ? "the write will never take effect"
@@ -911,6 +918,14 @@ void Requests::on_session_closed(uint64_t session) {
         if (pending.stage == Stage::application) host_.forget(pending.token());
         drop(pending);
     }
+}
+
+bool Requests::has_pending_writes(uint64_t session) const {
+    return std::ranges::any_of(pending_requests_, [session](const auto& item) {
+        const PendingRequest& pending = item.second;
+        return pending.origin.kind == Origin::Kind::client && pending.origin.id == session &&
+               pending.request.has_write() && !pending.index;
+    });
 }
 
 // Returns whether the request is waiting for the local application and could be served by the

@@ -64,6 +64,8 @@ struct RequestOptions {
     uint64_t max_write_bytes = UINT64_MAX;
     // Returns the reason for which a restore forbids new writes, if it does.
     std::function<Reason()> explain_stopped_writes = [] { return Reason(); };
+    // Every write gets a stamp, because subscribers must learn its sender.
+    bool stamps_all_writes = false;
 };
 
 class Requests {
@@ -94,6 +96,8 @@ class Requests {
     // Handles deadlines and retries. Must be called every kTickUs while has_pending() is true.
     void tick();
     bool has_pending() const { return !pending_requests_.empty(); }
+    // Returns whether a write of the client `session` is waiting for its outcome.
+    bool has_pending_writes(uint64_t session) const;
     static constexpr int64_t kTickUs = 20'000;
     // The limit on the estimated work of the writes that the master has admitted but not yet
     // applied. Once it is reached, further writes that read stored data are throttled. See

@@ -317,6 +317,7 @@ status::Application report_application(const GroupStatus& status) {
     out.durable = status.application.durable.value;
     out.format = status.application_format;
     out.is_checkpoint_overdue = status.application.is_checkpoint_overdue;
+    out.awaits_import = status.application.awaits_import;
     if (!status.application.report) return out;
     const pb::ApplicationReport& report = *status.application.report;
     if (report.active_version()) {

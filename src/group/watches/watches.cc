@@ -5,6 +5,7 @@
 
 #include "core/digest.h"
 #include "core/text.h"
+#include "wire/member_table.h"
 
 namespace assent {
 
@@ -25,6 +26,17 @@ uint64_t window_cost(const DecidedEntry& decided) {
     return decided.entry->kind == EntryKind::write && !decided.cancel
                ? kWriteCost + decided.entry->data.size()
                : 0;
+}
+
+void add_change(pb::Watched& watched, const Entry& entry) {
+    const pb::MemberTable table = wire::decode_change(entry.data);
+    if (table.changed_index() != entry.index.value) return;
+    pb::MemberTable& change = *watched.add_changes();
+    change.set_changed_index(entry.index.value);
+    *change.mutable_left() = table.left();
+    for (const pb::GroupMember& member : table.members()) {
+        if (member.join_index() == entry.index.value) *change.add_members() = member;
+    }
 }
 
 void extend_horizon(Position& horizon, const Entry& entry) {
@@ -438,6 +450,7 @@ std::shared_ptr<const std::string> Watches::encode(It from, It end, const Positi
     pb::Watched watched;
     for (It v = from; v != end; ++v) {
         if (window_cost(*v)) add_write(watched, *v->entry);
+        if (v->entry->kind == EntryKind::members) add_change(watched, *v->entry);
     }
     watched.set_upto(last.value);
     if (point.index) *watched.mutable_point() = with_cluster_id(history_point(core_, point));

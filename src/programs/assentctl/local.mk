@@ -23,6 +23,8 @@ ctl_sources = \
 	src/programs/assentctl/check/split_rules.h \
 	src/programs/assentctl/command.cc \
 	src/programs/assentctl/command.h \
+	src/programs/assentctl/commands/acks.cc \
+	src/programs/assentctl/commands/acks.h \
 	src/programs/assentctl/commands/administration.h \
 	src/programs/assentctl/commands/call.cc \
 	src/programs/assentctl/commands/call.h \
@@ -31,6 +33,7 @@ ctl_sources = \
 	src/programs/assentctl/commands/debug.cc \
 	src/programs/assentctl/commands/kv.cc \
 	src/programs/assentctl/commands/ledger.cc \
+	src/programs/assentctl/commands/members.cc \
 	src/programs/assentctl/commands/repair.cc \
 	src/programs/assentctl/commands/report.cc \
 	src/programs/assentctl/commands/report.h \

@@ -14,8 +14,9 @@ Exit codes:
    65  invalid or oversized data        108  already exists, or comparison failed
    69  assentd is not reachable         109  cancelled: the write will never take effect
    75  busy; try again                  112  outcome unknown: the write may still take effect
-   77  permission denied                114  no master
-   78  invalid configuration            124  timed out before the request was sent
+   77  permission denied                113  confirmed, but not acknowledged in time
+   78  invalid configuration            114  no master
+                                        124  timed out before the request was sent
 
 Examples:
   assentctl status
@@ -49,8 +50,9 @@ const CommandTable& get_command_table() {
         {"node list", "list the voters and observers", make_node_list},
         {"node drain", "move all masters away, unless a group needs this node", make_node_drain},
         {"node resume", "end a drain without stopping this node", make_node_resume},
-        {"group", "add or remove a group"},
+        {"group", "add, import or remove a group"},
         {"group add", "create a group on all nodes", make_group_add},
+        {"group import", "start a group from this node's existing data", make_group_import},
         {"group remove", "stop a group on all nodes, and rename its data", make_group_remove},
         {"arbiter", "manage the arbiters, which vote when nodes are missing"},
         {"arbiter add", "give the cluster's key to an arbiter, and use it", make_arbiter_add},
@@ -87,6 +89,12 @@ const CommandTable& get_command_table() {
         {"lease renew", "reset a lease's TTL; exits with 109 if it has ended", make_lease_renew},
         {"lease end", "end a lease, and with it its keys and its claim", make_lease_end},
         {"lease list", "list all leases (requires the admin permission)", make_lease_list}}},
+    {"Messages and members", {
+        {"send", "send a message, and show who has processed it", make_send},
+        {"subscribe", "print and acknowledge messages, joins and departures", make_subscribe},
+        {"member", "list the processes that have joined a group"},
+        {"member list", "list the members and the kept positions", make_member_list},
+        {"member forget", "discard the position of a subscriber", make_member_forget}}},
     {"State machines", {
         {"call", "call a method of a state machine, or list its methods", make_call},
         {"machine", "inspect or upgrade the state machine of a group"},
@@ -122,7 +130,7 @@ const CommandTable& get_command_table() {
         {"history", "'assentctl repair new-history'"},
         {"ledger", "'assentctl debug ledger'"},
         {"loss", "'assentctl repair accept-loss'"},
-        {"members", "'assentctl node list'"},
+        {"members", "'assentctl node list' or 'assentctl member list'"},
         {"outcome", "'assentctl debug outcome'"},
         {"quarantine", "'assentctl backup --quarantined'"},
         {"read", "'assentctl debug read'"},

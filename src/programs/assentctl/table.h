@@ -29,7 +29,8 @@ CommandFactory make_repair_bootstrap, make_repair_new_history, make_repair_accep
     make_repair_skip;
 CommandFactory make_repair_replica;
 CommandFactory make_report;
-CommandFactory make_restore;
+CommandFactory make_restore, make_group_import;
+CommandFactory make_send, make_subscribe, make_member_list, make_member_forget;
 CommandFactory make_status, make_master, make_master_move, make_node_list, make_debug_sessions,
     make_ledger_status, make_arbiter_key;
 CommandFactory make_try;

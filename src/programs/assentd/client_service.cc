@@ -21,11 +21,14 @@ namespace assent {
 namespace {
 
 // Returns the permission that a request needs. The user of a group's application may move the
-// master, because the application can already attract it with assent_prefer_master().
+// master, because the application can already attract it with assent_prefer_master(). Only that user
+// and administrators may join as the application.
 Permission select_permission(const net::SessionInfo& session, HostedGroup& group,
                              const pb::Request& request) {
-    if (request.has_move_master() && session.local && group.application_user() == session.uid)
-        return Permission::write;
+    if (request.has_move_master() || request.join().member().is_application()) {
+        const bool is_application = session.local && group.application_user() == session.uid;
+        return is_application ? Permission::write : Permission::admin;
+    }
     return group->reveals_secrets(request) ? Permission::admin : required_permission(request);
 }
 
@@ -72,6 +75,22 @@ pb::ClusterSettings select_program_settings(const NodeSettings& all, bool is_etc
         if (std::ranges::count(gateway_keys, key.name())) *part.add_keys() = std::move(key);
     }
     return part;
+}
+
+std::string explain_wrong_format(const HostedGroup& group, const pb::Request& request) {
+    if (request.format() == pb::Request::KEY_VALUE &&
+        group.application() == ApplicationKind::subscribers) {
+        return fmt::format("group '{}' has subscribers instead of keys. Use 'assentctl send'",
+                           request.group());
+    }
+    if ((request.format() == pb::Request::MESSAGE || request.join().member().has_own_format()) &&
+        group.application() == ApplicationKind::kv) {
+        return fmt::format(
+            "group '{}' is a key-value store, and carries no messages. Select a "
+            "group that was added with 'application=subscribers'",
+            request.group());
+    }
+    return {};
 }
 
 }  // namespace
@@ -273,6 +292,15 @@ void ClientService::on_request(const net::SessionInfo& session, pb::Request&& re
             make_refusal(pb::BAD_REQUEST, ASSENT_CAUSE_BAD_REQUEST,
                          "the settings can be restored only into a new cluster, because revoked "
                          "keys would return. See 'assentctl cluster create --from'");
+    } else if (const pb::GroupMember& member = request.join().member();
+               request.has_join() && !session.local &&
+               (member.is_subscriber() || !member.needs_keepalives())) {
+        reply = make_refusal(pb::BAD_REQUEST, ASSENT_CAUSE_BAD_REQUEST,
+                             "a remote client cannot subscribe, and must send keepalives. Connect "
+                             "to the Unix socket of a node instead");
+    } else if (const std::string problem = explain_wrong_format(*hosted, request);
+               !problem.empty()) {
+        reply = make_refusal(pb::BAD_REQUEST, ASSENT_CAUSE_BAD_REQUEST, problem);
     } else if (request.recover().follows_other_node()) {
         reply = follow_recovery(*hosted, request.recover().cluster_id());
     } else {
@@ -284,6 +312,9 @@ void ClientService::on_request(const net::SessionInfo& session, pb::Request&& re
             hooks_.on_recovery();
         hosted->sessions().insert(session.id);
         if (request.has_caller()) *request.mutable_caller() = identify_caller(session, *hosted);
+        if (request.stamp() || request.member() || request.has_join() ||
+            (*hosted)->serves_subscribers())
+            request.set_pid(session.reported_pid);
         return (*hosted)->on_request(session.id, std::move(request));
     }
     reply->set_id(request.id());

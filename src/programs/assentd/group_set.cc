@@ -43,9 +43,9 @@ HostedGroupOptions GroupSet::make_options(const DaemonConfig& config, const Grou
     options.ledger_segment_bytes = config.ledger_segment_bytes;
     options.ledger_retain_bytes = config.ledger_retain_bytes;
     options.ledger_quota_bytes = config.ledger_quota_bytes;
-    options.max_write_bytes = group.application == ApplicationKind::attached
-                                  ? config.max_attached_write_bytes
-                                  : config.max_write_bytes;
+    options.max_write_bytes = group.application == ApplicationKind::kv
+                                  ? config.max_write_bytes
+                                  : config.max_attached_write_bytes;
     options.request_timeout_us = config.request_timeout_ms * 1000;
     options.core.priority = group.priority;
     options.core.read_lease_us = config.lease_ms * 1000;
@@ -54,12 +54,11 @@ HostedGroupOptions GroupSet::make_options(const DaemonConfig& config, const Grou
     options.core.remove_voter_after_us = config.remove_voter_after_ms * 1000;
     options.core.startup_wait_us = config.startup_wait_ms ? *config.startup_wait_ms * 1000 : kNever;
     options.replicate_by_cpg = config.replication == ReplicationMode::cpg;
-    options.attached = group.application == ApplicationKind::attached;
+    options.application = group.application;
     options.user = group.user;
     options.digest_interval = group.digest_interval;
     options.core.auto_bootstrap = false;
     if (group.application == ApplicationKind::settings) {
-        options.holds_settings = true;
         options.ledger_segment_bytes = options.ledger_retain_bytes = 1u << 20;
         options.ledger_quota_bytes = 128u << 20;
         options.max_write_bytes = settings::kMaxDocumentBytes;

@@ -24,7 +24,7 @@
 #include "core/invariants.h"
 #include "programs/assentd/arbiter_connections.h"
 #include "programs/assentd/quarantine.h"
-#include "programs/assentd/settings_store.h"
+#include "programs/assentd/file_stores.h"
 #include "ledger/advice.h"
 #include "ledger/watermark.h"
 
@@ -53,7 +53,10 @@ uint64_t hash_secret(uint64_t secret) {
 
 std::unique_ptr<Application> open_application(ledger::Env& env, const std::string& store,
                                               const HostedGroupOptions& options) {
-    if (options.holds_settings) return open_settings_store(env, store);
+    if (options.application == ApplicationKind::settings) return open_settings_store(env, store);
+    if (options.application == ApplicationKind::subscribers)
+        return open_subscriber_store(env, store, options.max_write_bytes,
+                                     options.ledger_segment_bytes / 4);
 #ifdef ASSENT_WITH_ROCKSDB
     kv::KvOptions kv_options;
     kv_options.dir = store;
@@ -165,7 +168,7 @@ HostedGroup::HostedGroup(Loop& loop, ledger::Env& env, const HostedGroupOptions&
     ledger_options.new_ledger_id = LedgerId(random_u64());
     ledger_options.watermark = open_watermark(options_);
     ledger::RecoveryInfo recovery_info;
-    quarantine_if_requested(env, options_.state_dir, options_.attached);
+    quarantine_if_requested(env, options_.state_dir, options_.is_attached());
     ledger_options.initial_state = load_rejoin_state(options_.state_dir);
     ledger_ = ledger::Ledger::open(env, ledger_options, recovery_info);
     discard_rejoin_state(env, options_.state_dir);
@@ -184,7 +187,7 @@ HostedGroup::HostedGroup(Loop& loop, ledger::Env& env, const HostedGroupOptions&
     // store.
     const std::string store = options_.state_dir + kBuiltInStoreDirectory;
     std::unique_ptr<Application> built_in;
-    if (!options_.attached) built_in = open_or_replace_store(env, store, options_);
+    if (!options_.is_attached()) built_in = open_or_replace_store(env, store, options_);
     list_kept_directories();
     if (built_in) check_store(*built_in, store, options_, recovery_info);
 
@@ -197,9 +200,9 @@ HostedGroup::HostedGroup(Loop& loop, ledger::Env& env, const HostedGroupOptions&
         core.new_arbiter_key.append(reinterpret_cast<const char*>(&bytes), sizeof bytes);
     }
     core.random_seed = random_u64();
-    core.auto_accept = !options_.attached;
+    core.auto_accept = !options_.is_attached();
     core.application_version =
-        options_.attached || options_.holds_settings ? 0 : uint32_t(kv::kFormat);
+        options_.application == ApplicationKind::kv ? uint32_t(kv::kFormat) : 0;
     core.quarantined = !quarantine_directories_.empty();
     group_options_.retirement = load_retirement_record(options_.state_dir);
     core.awaits_restore = group_options_.retirement.is_pending();
@@ -230,12 +233,13 @@ HostedGroup::HostedGroup(Loop& loop, ledger::Env& env, const HostedGroupOptions&
     group_options_.hang_timeout_us = core.master_timeout_us;
     group_options_.max_write_bytes = options_.max_write_bytes;
     group_options_.digest_every = options_.digest_interval;
+    group_options_.serves_subscribers = options_.application == ApplicationKind::subscribers;
     if (std::ifstream file(diverged_file()); file) std::getline(file, group_options_.divergence);
     group_options_.invalid_from = load_invalid_from_index(options_.state_dir);
-    has_pending_rescue_ = options_.attached && load_pending_rescue(options_.state_dir);
+    has_pending_rescue_ = options_.is_attached() && load_pending_rescue(options_.state_dir);
     std::ifstream(last_backup_file()) >> group_options_.last_backup_ms;
     ledger_id_ = recovery_info.state.ledger;
-    if (options_.attached) write_gap_ = load_write_gap(env_, options_.state_dir, ledger_id_);
+    if (options_.is_attached()) write_gap_ = load_write_gap(env_, options_.state_dir, ledger_id_);
     if (built_in)
         application_ = std::make_unique<ApplicationRunner>(std::move(built_in), RunnerOptions());
     transport_options_ = {.node = core.node,
@@ -466,14 +470,14 @@ void HostedGroup::wake_at(int64_t at_us) {
 // The lookup is repeated until it succeeds. The result is then cached, because the directory
 // service may become unreachable later.
 std::optional<uid_t> HostedGroup::application_user() const {
-    if (!options_.attached) return {};
+    if (!options_.is_attached()) return {};
     if (options_.user.empty()) return ::geteuid();
     if (!application_uid_) application_uid_ = uid_of(options_.user);
     return application_uid_;
 }
 
 std::string HostedGroup::describe_attach_denial(uid_t uid) const {
-    if (uid == 0 || !options_.attached) return {};
+    if (uid == 0 || !options_.is_attached()) return {};
     const std::optional<uid_t> required_uid = application_user();
     if (required_uid == uid) return {};
     if (options_.user.empty())

@@ -17,6 +17,7 @@
 #include "programs/assentd/store_rescue.h"
 #include "group/group.h"
 #include "ledger/ledger.h"
+#include "settings/config.h"
 
 namespace assent {
 
@@ -26,10 +27,7 @@ struct HostedGroupOptions {
     std::string state_dir;
     // The file in the run directory that holds the ledger's watermark (rule R25).
     std::string watermark_file;
-    // True if the application is a separate process.
-    bool attached = false;
-    // True if the built-in application is that of the cluster's settings instead of kv.
-    bool holds_settings = false;
+    ApplicationKind application = ApplicationKind::kv;
     bool replicate_by_cpg = false;
     // The user that the attached application runs as. If empty, it is the daemon's user.
     std::string user;
@@ -47,6 +45,8 @@ struct HostedGroupOptions {
     // Called on the loop's thread if a stored entry cannot be read. The group must then be closed,
     // because other nodes could otherwise wait indefinitely for an entry that only this node has.
     std::function<void(const std::string& reason)> on_damage;
+
+    bool is_attached() const { return application == ApplicationKind::attached; }
 };
 
 // Thrown if the built-in application has applied entries that the ledger has lost.
@@ -92,6 +92,7 @@ class HostedGroup : private ports::Ledger, private ports::Multicast, private por
     // Returns the user that an attached application must run as. Returns nullopt if the application
     // is built in or the user does not exist.
     std::optional<uid_t> application_user() const;
+    ApplicationKind application() const { return options_.application; }
     // Returns the reason why a process that runs as `uid` is not allowed to attach as the
     // application, or an empty string if it is allowed.
     std::string describe_attach_denial(uid_t uid) const;

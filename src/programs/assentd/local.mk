@@ -7,7 +7,7 @@ daemon_sources = \
 	src/programs/assentd/group_set.cc src/programs/assentd/group_set.h \
 	src/programs/assentd/peer_network.cc src/programs/assentd/peer_network.h \
 	src/programs/assentd/settings_keeper.cc src/programs/assentd/settings_keeper.h \
-	src/programs/assentd/settings_store.cc src/programs/assentd/settings_store.h \
+	src/programs/assentd/file_stores.cc src/programs/assentd/file_stores.h \
 	src/programs/assentd/guard.cc src/programs/assentd/guard.h \
 	src/programs/assentd/hosted_group.cc src/programs/assentd/hosted_group.h \
 	src/programs/assentd/host_reports.cc src/programs/assentd/host_reports.h \

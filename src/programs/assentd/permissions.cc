@@ -31,8 +31,11 @@ Permission required_permission(const pb::Request& request) {
         case pb::Request::kIdentity: return Permission::status;
         case pb::Request::kRead:
         case pb::Request::kClaimWait:
+        case pb::Request::kMemberTable:
         case pb::Request::kWatch: return Permission::read;
         case pb::Request::kWrite:
+        case pb::Request::kJoin:
+        case pb::Request::kAcks:
         case pb::Request::kOutcome: return Permission::write;
         default: return Permission::admin;
     }
@@ -46,7 +49,7 @@ GroupPermissions::GroupPermissions(const GroupConfig& group, std::vector<std::st
     grants_.push_back(std::move(built_in_admins));
     grants_.push_back(resolve_grant(Permission::admin, group.admin, warnings));
     grants_.push_back(resolve_grant(Permission::write, group.write, warnings));
-    if (group.application == ApplicationKind::attached && !group.user.empty()) {
+    if (group.application != ApplicationKind::kv && !group.user.empty()) {
         std::vector<std::string> duplicate_warnings;
         grants_.push_back(resolve_grant(Permission::write, {group.user}, duplicate_warnings));
     }

@@ -9,7 +9,7 @@
 #include "ledger/directory.h"
 #include "net/key_file.h"
 #include "base/quarantine_files.h"
-#include "programs/assentd/settings_store.h"
+#include "programs/assentd/file_stores.h"
 #include "settings/document.h"
 #include "settings/keys.h"
 

@@ -201,12 +201,13 @@ void StoreRescue::replay(const ledger::OfflineLedger& ledger) {
     ledger.read_entries(Index(attach_.applied()), [&](const EntryPtr& entry) {
         const std::vector<uint32_t> steps =
             find_skipped_steps(ledger.directives(), entry->index, ledger.last());
-        if (entry->kind != EntryKind::write || ledger.is_cancelled(entry->index) ||
-            std::ranges::count(steps, 0u))
+        const bool is_write = entry->kind == EntryKind::write;
+        const bool is_wanted = attach_.wants_members() ? is_for_application(entry->kind) : is_write;
+        if (!is_wanted || ledger.is_cancelled(entry->index) || std::ranges::count(steps, 0u))
             return;
         pb::ToApplication message;
         // An application can be required to apply only a write that it or a quorum has accepted.
-        if (entry->index > ledger.last_promised()) {
+        if (is_write && entry->index > ledger.last_promised()) {
             await_applied();
             if (!prepare(*entry)) {
                 message.mutable_cancel()->set_index(entry->index.value);
@@ -221,8 +222,7 @@ void StoreRescue::replay(const ledger::OfflineLedger& ledger) {
         confirm.set_history_high(find_history(entry->index).high);
         confirm.set_history_low(find_history(entry->index).low);
         confirm.mutable_skipped_steps()->Add(steps.begin(), steps.end());
-        confirm.set_data(entry->data);
-        if (entry->stamp) *confirm.mutable_stamp() = attached::encode_stamp(*entry);
+        attached::copy_contents(*entry, confirm);
         send(std::move(message));
         last_sent = entry->index;
         unapplied_bytes += accounted_bytes(*entry);

@@ -131,6 +131,13 @@ def before(cluster):
     return Example(cluster, "before", lambda store: [program, store], pipe_stdin=True)
 
 
+def switched(cluster):
+    """Returns before.c on libassent-cpg. The cluster needs the group "counters"."""
+    program = cluster.build.program("switched")
+    env = {"ASSENT_CPG_REDELIVERY": "list"}
+    return Example(cluster, "switched", lambda store: [program, store], env, pipe_stdin=True)
+
+
 def counter(cluster):
     argv = ["/usr/bin/python3", "-B", os.path.join(BINDING, "counter.py")]
     return Example(

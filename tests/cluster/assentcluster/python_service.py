@@ -32,6 +32,7 @@ class Store:
     # The node and the fencing number of each master task.
     masters: list[tuple[int, int]] = field(default_factory=list)
     departed: set[int] = field(default_factory=set)
+    last_departure: str = ""
 
     @command(validate=check_key)
     def put(self, key: str, value: bytes) -> int:
@@ -54,6 +55,7 @@ class Store:
     @on_event(Event.CLIENT_LEFT)
     def record_departure(self, context: Context) -> None:
         self.departed.add(context.sender)
+        self.last_departure = f"{context.sender_pid} {context.reason.name}"
 
     @query
     def get(self, key: str) -> bytes:
@@ -64,6 +66,10 @@ class Store:
     @query
     def summarize(self) -> tuple[int, list[tuple[int, int]], set[int]]:
         return self.write_count, self.masters, self.departed
+
+    @query
+    def get_last_departure(self) -> str:
+        return self.last_departure
 
     @query
     def get_process(self) -> int:

@@ -28,6 +28,7 @@ CI_CELLS = {
     "etcd-arbiter-fill_ledger_disks",
     "sqlite-arbiter-cut_power",
     "sqlite-arbiter-control",
+    "subscriber-three_nodes-cut_power",
 }
 SELECTED_OPERATIONS = os.environ.get("ASSENT_MATRIX_OPERATIONS", "").split()
 
@@ -53,6 +54,7 @@ def list_cells(sequences):
             APPLICATIONS, TOPOLOGIES, sequences
         )
         if topology == "arbiter" or disk_faults.ARBITER_OPERATIONS.isdisjoint(sequence.split("+"))
+        if APPLICATIONS[application].excluded_operations.isdisjoint(sequence.split("+"))
     ]
     return [pytest.param(name, marks=[pytest.mark.ci] * (name in CI_CELLS)) for name in names]
 

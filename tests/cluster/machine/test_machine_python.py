@@ -194,6 +194,31 @@ def test_allocators_in_both_languages_call_each_other():
 
 
 @pytest.mark.time_limit(120)
+def test_command_waits_for_all_replicas_and_events_name_the_process():
+    with Cluster(assent=SETTINGS) as cluster, start_service(cluster) as service:
+        am, module = import_modules(cluster)
+        Store = module.Store
+        master = cluster.start()
+        service.wait_healthy()
+        options = {"address": master.unix_socket, "timeout": TIMEOUT_S}
+        with am.Client(Store, "kv", acks="all", **options) as member:
+            member.join()
+            assert member.call(Store.put, "key", b"everywhere") == 1
+        with am.Client(Store, "kv", **options) as client:
+            wait_for(
+                lambda: client.call(Store.get_last_departure) == f"{os.getpid()} LEFT",
+                TIMEOUT_S,
+                "the departure",
+            )
+            absent = cluster.others(master.node)[0].node
+            service.by_node[absent].kill()
+            with am.Client(Store, "kv", acks="all", **{**options, "timeout": 3}) as waiting:
+                error = pytest.raises(am.NoResult, waiting.call, Store.put, "key", b"most").value
+            assert error.exit_code == 113 and f"node {absent}" in str(error)
+            assert client.call(Store.get, "key") == b"most"
+
+
+@pytest.mark.time_limit(120)
 def test_second_join_and_command_that_stops_every_replica():
     with Cluster(assent=SETTINGS) as cluster, start_service(cluster) as service:
         am, module = import_modules(cluster)

@@ -295,6 +295,27 @@ def test_libcpg_program_loses_lines():
 
 
 @pytest.mark.time_limit(300)
+def test_libcpg_program_loses_no_lines_on_libassent_cpg():
+    with Cluster(assent="groups: counters\ncounters {\napplication: subscribers\n}") as cluster:
+        cluster.start()
+        with example.switched(cluster) as programs:
+
+            def wait_rejoined(node: int) -> None:
+                wait_for(
+                    lambda: "3 members\n" in programs.by_node[node].log_tail(1),
+                    30,
+                    f"node {node} to see 3 members",
+                )
+
+            for node in cluster.hosts:
+                wait_rejoined(node)
+            members = Members(programs)
+            while_hung, while_dead = run_scenario(members, wait_rejoined)
+            for node in (2, 3):
+                assert not members.missing_lines(node, while_hung + while_dead)
+
+
+@pytest.mark.time_limit(300)
 def test_libassent_program_loses_no_lines():
     """With libassent, every node stores each line that was reported as added exactly once. No line
     is reported as added while two of three programs hang.

@@ -338,6 +338,11 @@ def test_interrupted_rekey_finishes_or_changes_nothing():
         assert operator.interrupt(beta, "cluster rekey --yes", 3)
         wait_for(lambda: first not in read_authkeys(alpha, beta), 60, "the agents to continue")
         wait_no_findings(alpha, beta)
+        wait_for(
+            lambda: alpha.ctl("cluster", "rekey", "--dry-run", timeout=20).rc == 0,
+            60,
+            "the agents to finish the change",
+        )
         [second] = read_authkeys(alpha, beta)
         operator.ctl(alpha, "cluster rekey --yes")
         [third] = read_authkeys(alpha, beta)

@@ -177,9 +177,8 @@ TEST(CtlMachine, PrintsEachCommandOfAWrite) {
     }
     EXPECT_EQ(print(), "7\ta\\n\t[1]\n7\ta\\n\t[]\n");
     write.clear_calls();
-    write.mutable_join()->set_replica(true);
     write.mutable_program()->set_version(3);
-    EXPECT_EQ(print(), "7\t(replica joined with version 3)\n");
+    EXPECT_EQ(print(), "7\t(replica started with version 3)\n");
 }
 
 }  // namespace assent::json_test

@@ -87,7 +87,7 @@ class HostedGroupTest : public testing::Test, public test::FakeEnvironment {
         HostedGroupOptions options;
         options.name = "jobs";
         options.state_dir = "/nonexistent/jobs";
-        options.attached = true;
+        options.application = ApplicationKind::attached;
         options.user = user;
         options.digest_interval = 1;
         options.node = NodeId(1);

@@ -5,7 +5,7 @@
 #include "base/files.h"
 #include "programs/assentd/generation.h"
 #include "programs/assentd/settings_keeper.h"
-#include "programs/assentd/settings_store.h"
+#include "programs/assentd/file_stores.h"
 #include "settings/document.h"
 
 namespace assent {

@@ -280,7 +280,7 @@ TEST(EntryCodec, KeepsTheStampOfAWrite) {
 TEST(EntryCodec, RefusesStampFieldsOfALaterVersion) {
     const std::string entry = encoded(*write_entry(3, ""));
     EXPECT_TRUE(wire::decode_entry(entry + "\x6a\x02\x18\x01"));   // stamp.version: 1
-    EXPECT_FALSE(wire::decode_entry(entry + "\x6a\x02\x38\x01"));  // field 7 of the stamp: 1
+    EXPECT_FALSE(wire::decode_entry(entry + "\x6a\x02\x48\x01"));  // field 9 of the stamp: 1
 }
 
 TEST(EntryCodec, RefusesFieldsOfALaterVersion) {

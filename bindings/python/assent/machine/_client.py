@@ -301,6 +301,7 @@ class Connection(Generic[_S]):
         timeout: float = 5.0,
         replica: LocalReplica | None = None,
         fencing_number: int = 0,
+        acks: assent.Acks | None = None,
     ) -> None:
         """Opens a client without waiting for the daemon. It reconnects whenever necessary.
 
@@ -308,7 +309,8 @@ class Connection(Generic[_S]):
         `address` lists one or more daemons, and `key_file` is needed for TCP addresses. `timeout`
         limits each call, in seconds. A `replica` in this process provides the group and the
         address, and closes the client when it is closed. With a `fencing_number`, commands run only
-        while that number is current.
+        while that number is current. With `acks`, a command also waits until those replicas have
+        run it, and raises an error with the exit code 113 if one is missing at the timeout.
         """
         if not isinstance(machine, type):
             raise TypeError(f"expected the class of a state machine or 'object', got {machine!r}")
@@ -326,6 +328,7 @@ class Connection(Generic[_S]):
             address=os.fsencode(address) if address else None,
             key_file=os.fsencode(key_file) if key_file else None,
             fencing_number=fencing_number,
+            acks=None if acks is None else ctypes.pointer(assent._acks(acks)),
         )
         if replica is None:
             self._open(options)

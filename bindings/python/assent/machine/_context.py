@@ -88,6 +88,16 @@ class Context:
         return int(self._get_values().node)
 
     @property
+    def sender_pid(self) -> int:
+        """The process ID that the sender or the subject of an event has reported, or 0."""
+        return int(self._get_values().pid)
+
+    @property
+    def reason(self) -> assent.MemberReason:
+        """In an event handler, why the member has joined or left."""
+        return assent.MemberReason(self._get_values().reason)
+
+    @property
     def is_sender_member(self) -> bool:
         """Whether the sender has joined, so that an event will report its departure."""
         return bool(self._get_values().is_member)

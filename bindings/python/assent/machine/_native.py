@@ -94,6 +94,8 @@ class Context(ctypes.Structure):
         ("members", POINTER(Member)),
         ("member_count", c_size_t),
         ("principal", c_char_p),
+        ("pid", c_uint32),
+        ("reason", c_int),
     ]
 
 
@@ -154,6 +156,7 @@ class ClientOptions(ctypes.Structure):
         ("key_file", c_char_p),
         ("replica", c_void_p),
         ("fencing_number", c_uint64),
+        ("acks", POINTER(assent._Acks)),
     ]
 
 

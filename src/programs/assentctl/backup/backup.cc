@@ -1,4 +1,4 @@
-// Implements `assentctl backup`, `restore` and `repair replica`.
+// Implements `assentctl backup`, `restore`, `group import` and `repair replica`.
 #include <fmt/ranges.h>
 #include <unistd.h>
 
@@ -118,6 +118,16 @@ struct BackupCommand : Command {
     }
 };
 
+void require_single_address(const admin::Session& session) {
+    if (session.address.find_first_of(", ") != std::string::npos)
+        throw Failure("the command must run through one node. Give -s a single address",
+                      int(ExitCode::usage));
+}
+
+void report_progress(const std::string& text) {
+    fmt::print(stderr, "assentctl: {}\n", escape_text(text));
+}
+
 struct RestoreCommand : Command {
     admin::RestoreOptions options;
     std::string file;
@@ -131,17 +141,13 @@ struct RestoreCommand : Command {
     }
 
     Output run(Context& context) override {
-        if (context.session.address.find_first_of(", ") != std::string::npos)
-            throw Failure("a restore must run through one node. Give -s a single address",
-                          int(ExitCode::usage));
+        require_single_address(context.session);
         fmt::print(stderr, "assentctl: verifying {}\n", file);
         const admin::Archive archive = admin::open_archive(file);
         if (options.directory.empty())
             options.directory = std::filesystem::absolute(file).parent_path();
         options.arbiter_key = decode_arbiter_key(archive.manifest);
-        options.report = [](const std::string& text) {
-            fmt::print(stderr, "assentctl: {}\n", escape_text(text));
-        };
+        options.report = report_progress;
         const auto bootstrap_settings = [&] {
             admin::bootstrap_missing_settings(context.session, archive.manifest.files,
                                               options.consent.overrides(
@@ -171,6 +177,27 @@ struct RestoreCommand : Command {
                             "settings are not available: {}",
                             failure.what()));
         }
+        return output;
+    }
+};
+
+struct ImportGroup : Command {
+    admin::RestoreOptions options{{}, "/var/backups/assent", 0, "", nullptr, report_progress};
+    std::string name;
+
+    void declare(Arguments& arguments) override {
+        arguments.add_text("NAME", name, "a group whose application on this node has the data");
+        arguments.add_consent(options.consent, admin::kRestoreChecks);
+        arguments.add_text("--save-to DIRECTORY", options.directory,
+                           "where to save a copy of the imported data");
+    }
+    Output run(Context& context) override {
+        require_single_address(context.session);
+        context.select_group(name);
+        context.session.has_group = true;
+        const admin::RestoreResult result = admin::import_group(context.session, options);
+        Output output = format_outcome(result);
+        for (const auto& [group, reply] : result.groups) output.code = to_exit_code(reply.code());
         return output;
     }
 };
@@ -213,6 +240,7 @@ struct RepairReplica : Command {
 
 std::unique_ptr<Command> make_backup() { return std::make_unique<BackupCommand>(); }
 std::unique_ptr<Command> make_restore() { return std::make_unique<RestoreCommand>(); }
+std::unique_ptr<Command> make_group_import() { return std::make_unique<ImportGroup>(); }
 std::unique_ptr<Command> make_repair_replica() { return std::make_unique<RepairReplica>(); }
 
 }  // namespace assent::ctl

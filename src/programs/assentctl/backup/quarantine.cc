@@ -82,6 +82,12 @@ void export_state(const fs::path& directory, const std::string& group,
             "application that cannot save snapshots keeps that state in its own files",
             directory.string()));
     }
+    if (fs::exists(directory.string() + kBuiltInStoreDirectory + kSubscriberStoreFile)) {
+        throw Failure(
+            fmt::format("a group of subscribers has no state to save. To read its "
+                        "messages, run 'assentctl -o json debug ledger dump --dir {}'",
+                        directory.string()));
+    }
     const std::string program = find_helper_program("export-store", libexec_directory);
     if (program.empty())
         throw Failure("the program export-store is missing or not executable. Reinstall assent");

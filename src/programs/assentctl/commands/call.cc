@@ -7,7 +7,7 @@
 
 #include "calls/json.h"
 #include "machine/protocol.h"
-#include "programs/assentctl/output/output.h"
+#include "programs/assentctl/commands/acks.h"
 #include "programs/assentctl/output/table.h"
 #include "programs/assentctl/table.h"
 
@@ -55,6 +55,7 @@ struct Call : Command {
     bool has_method = false, watches = false;
     uint64_t limit = 0;
     LevelOption level;
+    AckOption acks;
 
     void declare(Arguments& arguments) override {
         arguments.add_text("GROUP", group, "the group that runs the state machine");
@@ -74,6 +75,7 @@ struct Call : Command {
                       [this](const std::string& text) {
                           if ((idempotency_key = text).empty()) throw Failure("the key is empty");
                       });
+        acks.declare(arguments);
     }
     const char* advise(ExitCode code) const override {
         if (code != ExitCode::usage) return code == ExitCode::bad_data ? "" : nullptr;
@@ -113,16 +115,20 @@ struct Call : Command {
         return format_call_error(calls::make_failure(ASSENT_CALL_INVALID, message));
     }
 
-    Output send(const pb::MachineCall& call, const calls::Method& method, Context& context) const {
-        const pb::Reply reply = context.send(calls::make_call_request(call, method, level.value()));
+    Output send(const pb::MachineCall& call, const calls::Method& method, Context& context) {
+        const pb::Reply reply =
+            acks.send(context, calls::make_call_request(call, method, level.value()));
         const Outcome outcome = calls::decode_call_reply(reply, method);
-        Output output = format_result(outcome, context);
+        const Json receipts = acks.format_receipts();
+        Output output =
+            format_result(outcome, context,
+                          receipts.is_null() ? "" : ",\"receipts\":" + dump_json(receipts));
         output.is_write = !method.is_query();
         // The message for a write includes the command that finds out whether it was confirmed.
         if (output.is_write && reply.code() != pb::DONE &&
             (outcome.status == ASSENT_CALL_UNKNOWN || outcome.status == ASSENT_CALL_NOT_DONE))
             output.error = format_write_reply(reply, context).error;
-        return output;
+        return acks.add_receipts(std::move(output));
     }
 
     // The result is not parsed, because that could change its numbers. `more_fields` is inserted
@@ -188,6 +194,11 @@ std::variant<calls::Description, Outcome> fetch_description(Context& context, pb
             fmt::format("group '{}' runs the built-in key-value store, which has "
                         "no methods. Use 'assentctl get' and 'assentctl put'",
                         group));
+    }
+    if (status && status->application.kind == status::ApplicationKind::subscribers) {
+        return calls::make_failure(
+            ASSENT_CALL_INVALID,
+            fmt::format("group '{}' has only subscribers. Use 'assentctl send'", group));
     }
     return calls::decode_description(context.send(calls::make_describe_request(level)), group);
 }

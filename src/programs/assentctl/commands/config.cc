@@ -119,7 +119,8 @@ struct AddGroup : EditConfig {
     void declare(Arguments& arguments) override {
         arguments.add_text("NAME", name, "the group's name");
         arguments.add_list("[SETTING]", assignments,
-                           "a key of assent.conf(5), such as application=attached or user=NAME");
+                           "a key of assent.conf(5), such as application=attached, "
+                           "application=subscribers or user=NAME");
         arguments.add_consent(consent, {admin::kAbsentNodes});
     }
     void edit(Section& values) const override {

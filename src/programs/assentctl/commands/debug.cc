@@ -1,6 +1,6 @@
 // Implements `debug read`, `debug write` and `debug outcome`, which work with any application.
 #include "kv/requests.h"
-#include "programs/assentctl/output/output.h"
+#include "programs/assentctl/commands/acks.h"
 #include "programs/assentctl/table.h"
 
 namespace assent::ctl {
@@ -17,10 +17,10 @@ struct RawRead : Command {
     }
 };
 
-struct RawWrite : Command {
-    bool is_write() const override { return true; }
-    Output run(Context& context) override {
-        const pb::Reply reply = context.send_write(context.read_input());
+struct RawWrite : WriteCommand {
+    void declare(Arguments& arguments) override { acks.declare(arguments); }
+    Output write(Context& context) override {
+        const pb::Reply reply = acks.send_write(context, context.read_input(), pb::Request::ANY);
         Output output = format_write_reply(reply, context);
         if (!output.error) output.text = reply.result();
         add_bytes(output.json, "result", reply.result());

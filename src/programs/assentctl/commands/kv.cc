@@ -4,6 +4,7 @@
 #include <algorithm>
 
 #include "kv/requests.h"
+#include "programs/assentctl/commands/acks.h"
 #include "programs/assentctl/commands/txn.h"
 #include "programs/assentctl/table.h"
 
@@ -21,7 +22,7 @@ std::string resolve_value(const std::string& value, Context& context) {
     return value == "-" ? context.read_input() : value;
 }
 
-struct Put : Command {
+struct Put : WriteCommand {
     std::string key, value, lease;
 
     void declare(Arguments& arguments) override {
@@ -29,13 +30,14 @@ struct Put : Command {
         arguments.add_text("VALUE", value, "the value, or \"-\" to read it from standard input");
         arguments.add_text("--lease TTL_OR_LEASE", lease,
                            "delete the key after this many seconds, or when this lease ends");
+        acks.declare(arguments);
     }
-    bool is_write() const override { return true; }
 
-    Output run(Context& context) override {
+    Output write(Context& context) override {
         const std::string bytes = resolve_value(value, context);
         if (lease.empty())
-            return format_write_reply(context.send_write(kv::encode_put(key, bytes)), context);
+            return format_write_reply(acks.send_write(context, kv::encode_put(key, bytes)),
+                                      context);
         pb::KvWrite write;
         pb::KvOp& put = *write.mutable_txn()->add_ops();
         put.set_kind(pb::KvOp::PUT);
@@ -53,23 +55,25 @@ struct Put : Command {
             write.mutable_txn()->mutable_open()->set_secret(put.lease());
             write.mutable_txn()->mutable_open()->set_ttl_ms(ttl_s * 1000);
         }
-        pb::Reply reply = context.send_write(write.SerializeAsString());
+        pb::Reply reply = acks.send_write(context, write.SerializeAsString());
         lib::set_error_from_txn_result(reply);
         return format_write_reply(reply, context);
     }
 };
 
-struct Del : Command {
+struct Del : WriteCommand {
     std::string key;
 
-    void declare(Arguments& arguments) override { arguments.add_text("KEY", key); }
-    bool is_write() const override { return true; }
-    Output run(Context& context) override {
-        return format_write_reply(context.send_write(kv::encode_del(key)), context);
+    void declare(Arguments& arguments) override {
+        arguments.add_text("KEY", key);
+        acks.declare(arguments);
+    }
+    Output write(Context& context) override {
+        return format_write_reply(acks.send_write(context, kv::encode_del(key)), context);
     }
 };
 
-struct Cas : Command {
+struct Cas : WriteCommand {
     std::string key, first, second;
     bool has_second = false, creates = false, deletes = false;
 
@@ -83,10 +87,10 @@ struct Cas : Command {
         arguments.add_flag("--create", creates, "set the key only if it does not exist");
         arguments.add_flag("--delete", deletes, "delete the key if its current value is OLD")
             .excludes("--create");
+        acks.declare(arguments);
     }
-    bool is_write() const override { return true; }
 
-    Output run(Context& context) override {
+    Output write(Context& context) override {
         if (has_second == (creates || deletes))
             throw Failure(has_second ? "expected KEY and one value with --create or --delete"
                                      : "expected the arguments KEY OLD NEW",
@@ -97,7 +101,7 @@ struct Cas : Command {
         std::optional<std::string> expected, wanted;
         (creates ? wanted : expected) = resolve_value(first, context);
         if (has_second) wanted = resolve_value(second, context);
-        pb::Reply reply = context.send_write(kv::encode_cas(key, expected, wanted));
+        pb::Reply reply = acks.send_write(context, kv::encode_cas(key, expected, wanted));
         const auto decoded = kv::decode_result(reply.result());
         if (reply.code() == pb::DONE && !decoded) {
             reply.set_code(pb::UNKNOWN);

@@ -26,6 +26,7 @@ const char* entry_kind_name(EntryKind kind) {
         case EntryKind::history: return "history";
         case EntryKind::skip: return "skip";
         case EntryKind::loss: return "loss";
+        case EntryKind::members: return "members";
     }
     return "unknown";
 }
@@ -66,6 +67,8 @@ std::string format_entry_details(const Entry& entry) {
                                 " were lost"
                           : "\tacknowledges the earlier losses";
     }
+    if (entry.kind == EntryKind::members)
+        return fmt::format("\t{} members", entry.member_ids->size());
     if (entry.kind != EntryKind::config) return {};
     const Config& config = *entry.config;
     std::string text = fmt::format("\tvoters {}", format_voter_ids(config.voters));

@@ -7,6 +7,7 @@
 
 #include "base/hex.h"
 #include "kv/write.h"
+#include "programs/assentctl/commands/acks.h"
 #include "programs/assentctl/table.h"
 
 namespace assent::ctl {
@@ -105,17 +106,17 @@ Result<pb::KvOp> parse_op(Words words) {
     return op;
 }
 
-struct Txn : Command {
+struct Txn : WriteCommand {
     std::string path;
 
     void declare(Arguments& arguments) override {
         arguments.add_text("FILE", path,
                            "a file with one operation per line (see assent_claims(7)), or \"-\" "
                            "for standard input");
+        acks.declare(arguments);
     }
-    bool is_write() const override { return true; }
 
-    Output run(Context& context) override {
+    Output write(Context& context) override {
         const Fd file(path == "-" ? -1 : ::open(path.c_str(), O_RDONLY | O_CLOEXEC));
         if (path != "-" && !file)
             throw Failure(fmt::format("cannot open {}: {}", path, std::strerror(errno)));
@@ -124,7 +125,7 @@ struct Txn : Command {
         if (!txn) throw Failure(txn.error(), int(ExitCode::bad_data));
         pb::KvWrite write;
         *write.mutable_txn() = *txn;
-        pb::Reply reply = context.send_write(write.SerializeAsString());
+        pb::Reply reply = acks.send_write(context, write.SerializeAsString());
         lib::set_error_from_txn_result(reply);
         pb::KvResult result;
         result.ParseFromString(reply.result());

@@ -47,7 +47,8 @@ std::string read_checkpoint_file(std::string path, const admin::Session& session
     const admin::Archive archive = admin::open_archive(path);
     std::vector<std::string> candidates;
     for (const auto& [name, saved] : archive.groups)
-        if (saved.application != "kv") candidates.push_back(name);
+        if (saved.application != "kv" && saved.application != "subscribers")
+            candidates.push_back(name);
     if (!session.has_group && candidates.size() > 1) {
         throw Failure(fmt::format("{} contains the groups {}. Select one with -g", path,
                                   fmt::join(candidates, ", ")),
@@ -317,15 +318,11 @@ struct SetHold : Command {
 // Returns the name of the write's control operation, or null.
 const char* name_operation(const pb::MachineWrite& write) {
     switch (write.control_case()) {
-        case pb::MachineWrite::kJoin:
-            return write.join().replica() ? "replica joined" : "client joined";
-        case pb::MachineWrite::kLeave:
-            return write.leave().epoch() ? "member timed out" : "member left";
         case pb::MachineWrite::kLead: return "master started";
         case pb::MachineWrite::kHoldUpgrade:
             return write.hold_upgrade() ? "upgrade held" : "upgrade permitted";
         case pb::MachineWrite::kCapture: return "state captured";
-        default: return nullptr;
+        default: return write.has_program() ? "replica started" : nullptr;
     }
 }
 
@@ -338,6 +335,23 @@ std::string format_operation(uint64_t index, const char* name, const pb::Machine
         text += fmt::format(" with version {}", write.program().version());
     }
     return is_json ? dump_json(json) + "\n" : text + ")\n";
+}
+
+std::string format_member_change(const pb::MemberTable& change, bool is_json) {
+    std::string text;
+    const auto add = [&](const pb::GroupMember& member, const char* event) {
+        pb::MachineWrite subject;
+        subject.set_client(member.id());
+        text += format_operation(change.changed_index(), event, subject, is_json);
+    };
+    for (const pb::GroupMember& member : change.left()) {
+        const bool is_silent = member.reason() == pb::GroupMember::UNRESPONSIVE ||
+                               member.reason() == pb::GroupMember::NODE_LOST;
+        add(member, is_silent ? "member timed out" : "member left");
+    }
+    for (const pb::GroupMember& member : change.members())
+        add(member, member.is_application() ? "replica joined" : "client joined");
+    return text;
 }
 
 std::string format_command(uint64_t index, uint64_t client, const pb::MachineCall& call,
@@ -378,7 +392,11 @@ struct Log : Command {
         const auto callback = [](assent_handle_t, const assent_watched_t* event, void* self) {
             static_cast<Log*>(self)->handle_event(*event);
         };
-        context.client().watches.add({.position = position}, callback, this);
+        const auto on_change = [this](const pb::MemberTable& change) {
+            print(change.changed_index(), format_member_change(change, context_->is_json()));
+        };
+        context.client().watches.add({.position = position, .on_change = on_change}, callback,
+                                     this);
         // Without --timeout, only a lack of progress ends the command.
         const bool has_timeout = context.session.has_timeout;
         for (uint64_t count = UINT64_MAX; !output_ && (follows || count != printed_count_);) {
@@ -398,15 +416,19 @@ struct Log : Command {
         if (output_) return;
         if (event.event == ASSENT_WATCH_ENDED)
             output_ = make_error(to_exit_code(event.code), event.reason);
-        if (event.event == ASSENT_WATCH_WRITE && event.index <= last_) {
+        if (event.event == ASSENT_WATCH_WRITE) {
             const std::string_view data(static_cast<const char*>(event.data), event.length);
-            const std::string text = format_machine_write(event.index, data, context_->is_json());
-            if (!context_->emit(text))
-                output_ = make_print_error();
-            else if (!text.empty() && ++printed_count_ == limit)
-                output_.emplace();
+            print(event.index, format_machine_write(event.index, data, context_->is_json()));
         }
         if (!output_ && event.index >= last_) output_.emplace();
+    }
+
+    void print(uint64_t index, const std::string& text) {
+        if (output_ || index > last_) return;
+        if (!context_->emit(text))
+            output_ = make_print_error();
+        else if (!text.empty() && ++printed_count_ == limit)
+            output_.emplace();
     }
 
     Context* context_ = nullptr;

@@ -1,6 +1,7 @@
 """The adapters that present each application to the test matrix as a map from keys to values."""
 
 import base64
+import itertools
 import json
 import os
 from abc import ABC, abstractmethod
@@ -28,6 +29,12 @@ class Application(ABC):
     directory = f"{APPLICATION_DISK}/data"
     # False if the application runs inside assentd.
     is_attached = True
+    # The settings of the group.
+    settings = "application: attached\ndigest_every: 16\n"
+    # False if a restore cannot undo what the application has done with a write.
+    has_store = True
+    # The operations that do not apply.
+    excluded_operations = frozenset()
     # False if the application has neither leases nor timers. Otherwise it has two more methods.
     # hold(host, key, value, ttl_s) stores a key that expires, and returns a lease for
     # renew(host, lease). A renewal may use the disk reserve.
@@ -84,6 +91,7 @@ def make_process(host, argv, env=None):
 class Kv(Application):
     directory = f"{LEDGER_DISK}/kv/kv"
     is_attached = False
+    settings = ""
     counts_all_leases_as_locks = True
 
     def create_process(self, host):
@@ -255,4 +263,102 @@ class Sqlite(Application):
         )
 
 
-APPLICATIONS = {"kv": Kv, "machine": Machine, "etcd": Etcd, "sqlite": Sqlite}
+class Subscriber(Application):
+    """A node has a key if its subscriber has received the message, or a gap in its place.
+
+    The subscribers record their events outside the disks, so no operation can undo a delivery.
+    """
+
+    settings = "application: subscribers\n"
+    has_leases = False
+    has_store = False
+    excluded_operations = frozenset(
+        {"lose_application_directory", "damage_file", "fill_ledger_disks", "control"}
+    )
+
+    def __init__(self, build):
+        super().__init__(build)
+        self._serial = itertools.count(1)
+        self._processes = {}
+        # The index of each message that is known to be confirmed, by its serial, verb and key.
+        self._indexes = {}
+
+    def create_process(self, host):
+        program = os.path.join(os.path.dirname(__file__), "subscriber.py")
+        argv = ["/usr/bin/python3", program, f"{host.directory}/log/events"]
+        self._processes[host] = make_process(host, argv, self.build.python_environment())
+        return self._processes[host]
+
+    @staticmethod
+    def _read_events(host):
+        with open(f"{host.directory}/log/events", encoding="ascii") as file:
+            return [line.split() for line in file if line.endswith("\n")]
+
+    def wait_ready(self, host):
+        joined = ["joined", str(self._processes[host].pid)]
+        wait_for(lambda: joined in self._read_events(host), 60, "the subscriber to join")
+
+    def _send(self, host, acks, verb, key, value=""):
+        message = (str(next(self._serial)), verb, key)
+        result = self._run_ctl(host, "send", "--acks", acks, "-", input=" ".join([*message, value]))
+        self._record_index(message, result.json["index"])
+        return message
+
+    def _send_barrier(self, host):
+        """After a restore, the subscriber must first join again."""
+        wait_for(
+            lambda: any(
+                member["node"] == host.node and member["pid"]
+                for member in self.describe_replica(host)["members"]
+            ),
+            60,
+            "the subscriber to be a member",
+        )
+        return self._send(host, "local", "barrier", "-")
+
+    def _record_index(self, message, index):
+        assert self._indexes.setdefault(message, index) == index, f"{message} has two positions"
+
+    def put(self, host, key, value):
+        self._send(host, "none", "put", key, value)
+
+    def delete(self, host, key):
+        self._send(host, "none", "delete", key)
+
+    def read(self, host, level):
+        """A subscriber that has acknowledged a new message must have received all earlier ones."""
+        if level == "master":
+            self._send_barrier(host)
+        received, covered, previous_index = set(), set(), 0
+        for kind, *words in self._read_events(host):
+            if kind == "joined":
+                previous_index = 0
+            elif kind == "gap":
+                first, last = map(int, words)
+                covered |= {
+                    item for item, at in self._indexes.copy().items() if first <= at <= last
+                }
+            else:
+                index, is_marked, message = int(words[0]), words[2] == "1", tuple(words[3:])
+                assert index > previous_index, f"node {host.node} received {message} out of order"
+                assert is_marked or message not in received, f"{message} is repeated without a mark"
+                self._record_index(message, index)
+                received.add(message)
+                previous_index = index
+        return {key: "" for _, verb, key in received | covered if verb == "put"}
+
+    def describe_replica(self, host):
+        return self._run_ctl(host, "member", "list").json
+
+    def take_fencing_number(self, host):
+        message = self._send_barrier(host)
+        return next(int(line[2]) for line in self._read_events(host) if tuple(line[4:]) == message)
+
+
+APPLICATIONS = {
+    "kv": Kv,
+    "machine": Machine,
+    "etcd": Etcd,
+    "sqlite": Sqlite,
+    "subscriber": Subscriber,
+}

@@ -28,7 +28,6 @@ ledger_segment_bytes: 1M
 ledger_retain_bytes: 1M
 master_timeout_ms: 2000
 """
-ATTACHED_GROUP = "kv {\napplication: attached\ndigest_every: 16\n}\n"
 BALLAST = "0123456789" * 20_000
 DEADLINE_S = 60
 HEALTHY_STATUS = r"the loss of any.*application: \w+, healthy"
@@ -43,7 +42,7 @@ def deploy(application, topology, can_skip_syncs=False, startup_wait=None):
     node_count, arbiter_count = TOPOLOGIES[topology]
     settings = Arbiters.conf(arbiter_count) + SETTINGS
     settings += f"startup_wait_ms: {startup_wait}\n" if startup_wait else ""
-    settings += ATTACHED_GROUP if application.is_attached else ""
+    settings += f"kv {{\n{application.settings}}}\n" if application.settings else ""
     with ExitStack() as stack:
         cluster = stack.enter_context(Cluster(node_count, settings, application.build))
         arbiters = stack.enter_context(Arbiters(cluster, arbiter_count))
@@ -70,7 +69,7 @@ class Deployment:
             ]
             for host in cluster
         }
-        self.contents = Contents()
+        self.contents = Contents(is_exact=application.has_store)
         self.fencing_number = 0
         self.was_clock_ahead = False
         # The keys that precede every backup, so that even a stale read must return them.

@@ -197,11 +197,17 @@ def lose_writes_after_wait(deployment, host):
     )
     assert "assentctl backup --quarantined" in holder.ctl("check", as_json=False, timeout=20).out
     backup = pathlib.Path(deployment.operator.backups(), "quarantined.snapshot")
-    save_quarantine(holder)
+    if deployment.application.has_store:
+        save_quarantine(holder)
+    else:
+        advice = holder.ctl("backup", "--quarantined", backup).err.split("'")[1]
+        assert holder.ctl(*advice.split()[3:]).rc == 0
     assert "data-lost" in deployment.list_problems(host)
     accept_loss(host)
     deployment.wait_healthy()
     check_replicas(deployment)
+    if not deployment.application.has_store:
+        return
 
     deployment.contents = lost_contents
     host.restore(backup, *list_restore_options(deployment))

@@ -1,0 +1,430 @@
+"""Tests ordered membership, subscribers, acknowledgements and libassent-cpg (rules R28 and R29)."""
+
+import asyncio
+import json
+import pathlib
+import shutil
+
+import pytest
+
+from assentcluster import Cluster, example, wait_for
+from assentcluster.cpg_members import (
+    LEAVE,
+    NODEDOWN,
+    PROCDOWN,
+    Members,
+    check_order,
+    subscriber_cluster,
+    wait_view,
+)
+from assentcluster.process import ProcessGroup, output_lines
+from assentcluster.state_backup import restore_state
+
+pytestmark = pytest.mark.time_limit(240)
+
+MAJORITY, LOCAL, ALL = 0, 1, 3
+CONFIRMED = 1
+TRY_AGAIN, INVALID, NOT_EXIST, EXIST, MESSAGE_ERROR = 6, 7, 12, 14, 22
+SMALL_LEDGER = "max_write_bytes: 262144\nledger_segment_bytes: 1M\nledger_retain_bytes: 1M\n"
+
+
+def list_departures(member):
+    return [item for change in member.read("left") for item in change["left"]]
+
+
+def list_members(host):
+    return host.ctl("member", "list").json["members"]
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize("library", ["libcpg", "libassent-cpg"])
+def test_both_libraries_have_the_same_ordering_properties(library):
+    with subscriber_cluster() as cluster, Members(library) as members:
+        cluster.start()
+        first, second, third = members.start_joined(cluster, timeout_ms=2000)
+        first.send_line("send old")
+        third.wait_message("old")
+
+        # Processes join, leave and crash while three others send.
+        for number, member in enumerate((first, second, third)):
+            member.send_line(f"burst burst{number} 2000")
+        late, crashing, hasty = (members.start(host) for host in cluster)
+        wait_view([first, second, third, late, crashing, hasty])
+        assert len(late.ask("list", "listed")["listed"]) == 6
+        crashing.send_line("burst burst-crashing 100000")
+        first.wait_message("burst-crashing 0")
+        crashing.kill()
+        hasty.send_line("exit last words")
+        late.send_line("burst burst-late 300")
+        late.send_line("leave")
+        if library == "libcpg":
+            # The handle could not join again; see findings/corosync-cpg-leave.sh.
+            returning = members.start(cluster[1])
+        else:
+            late.send_line("join")
+            returning = late
+        wait_for(lambda: late.address + [LEAVE] in list_departures(first), 60, "the departure")
+        survivors = [first, second, returning]
+        wait_view([*survivors, third])
+
+        # A message from a callback follows its cause.
+        first.send_line("send ping 1")
+        wait_for(lambda: second.messages().count("pong 1") == 4, 60, "all responses")
+        assert second.messages().index("ping 1") < second.messages().index("pong 1")
+        cluster[3].corosync.kill()
+        cluster[3].daemon.kill()
+        third.kill()
+        wait_view(survivors)
+
+        check_order(members.started)
+        received = set(first.messages())
+        assert {"burst-late 299", *(f"burst{n} 1999" for n in range(3))} <= received
+        # A busy corosync can drop the last message of a process that exits.
+        assert "last words" in received or library == "libcpg"
+        assert "old" not in late.messages()
+        for member, reason in ((crashing, PROCDOWN), (hasty, PROCDOWN), (third, NODEDOWN)):
+            assert member.address + [reason] in list_departures(second)
+        assert not [error for member in survivors for error in member.read("error")]
+
+
+@pytest.mark.ci
+def test_successor_receives_what_was_not_acknowledged():
+    with subscriber_cluster(SMALL_LEDGER) as cluster, Members() as members:
+        cluster.start()
+        sender = members.start(cluster[1])
+        listener, neighbour = (members.start(cluster[2], redelivery=name) for name in "ab")
+        wait_view([sender, listener, neighbour])
+        rival = members.start(cluster[2], redelivery="a")
+        assert wait_for(lambda: rival.read("error"), 30, "the refusal")[0]["error"] == EXIST
+
+        listener.ask("crash-on fatal", "armed")
+        for text in ("handled", "fatal"):
+            sender.send_line(f"send {text}")
+        listener.wait_exit(30)
+        sender.wait_members([sender, neighbour])
+        sender.send_line("send while down")
+        neighbour.wait_message("while down")
+        successor = members.start(cluster[2], redelivery="a")
+        successor.wait_message("while down")
+        assert [(item["message"], item["repeated"]) for item in successor.read("message")] == [
+            ("fatal", 1),
+            ("while down", 0),
+        ]
+
+        # A restart of the daemons is invisible, and the position survives it.
+        successor.kill()
+        sender.wait_members([sender, neighbour])
+        for host in cluster:
+            assert host.daemon.stop() == 0
+        sender.send_line("send during the restart")
+        for host in cluster:
+            host.daemon.start()
+        neighbour.wait_message("during the restart")
+        assert neighbour.messages() == ["handled", "fatal", "while down", "during the restart"]
+        assert neighbour.address + [NODEDOWN] not in list_departures(neighbour)
+        successor = members.start(cluster[2], redelivery="a")
+        successor.wait_message("during the restart")
+        assert "handled" not in successor.messages()
+
+        # What the ledger has dropped is reported as a gap, once.
+        successor.kill()
+        missed = cluster[1].ctl("send", "--acks", "none", "lost").json["index"]
+
+        def write_ballast():
+            cluster[1].ctl("send", "--acks", "none", "-", input="x" * 200_000)
+            return cluster[2].indexes()["first"] > missed + 60
+
+        wait_for(write_ballast, 120, "the ledger to drop the message")
+        cluster[2].daemon.stop()
+        cluster[2].daemon.start()
+        cluster.wait_master()
+        successor = members.start(cluster[2], redelivery="a")
+        wait_view([sender, neighbour, successor])
+        assert successor.read("error") == [{"error": MESSAGE_ERROR, "call": "dispatch"}]
+
+        assert cluster[2].ctl("member", "forget", "a").rc == 108
+        successor.kill()
+        wait_for(lambda: cluster[2].ctl("member", "forget", "a").rc == 0, 30, "the name to be free")
+        assert cluster[2].ctl("member", "forget", "a").rc == 105
+
+
+@pytest.mark.ci
+def test_sender_learns_who_has_processed_a_message():
+    with subscriber_cluster() as cluster, Members() as members:
+        cluster.start()
+        nobody = cluster[1].ctl("send", "--acks", "all", "to nobody")
+        assert (nobody.rc, nobody.json["outcome"]) == (113, "confirmed")
+        for refused in (("put", "key", "value"), ("send", "--acks", "7", "to an unknown node")):
+            assert cluster[1].ctl(*refused).rc == 65
+        assert cluster[1].indexes()["last"] <= nobody.json["index"]
+
+        # One member can send, but is not a majority.
+        first = members.start_joined([cluster[1]])[0]
+        assert first.ask(f"acked {LOCAL} 20000 alone", "receipts")["code"] == 0
+        assert first.ask(f"acked {MAJORITY} 700 alone", "receipts")["code"] == 113
+
+        second, third = (members.start(host, redelivery="r") for host in cluster.others(1))
+        wait_view([first, second, third])
+        third.pause()
+        assert first.ask(f"acked {MAJORITY} 20000 most", "receipts")["code"] == 0
+        assert first.ask(f"acked {ALL} 1500 all", "receipts") == {
+            "outcome": CONFIRMED,
+            "code": 113,
+            "receipts": [first.address + [1], second.address + [1], third.address + [0]],
+        }
+        named = cluster[2].ctl("send", "--acks", "1,3", "named", timeout=1.5, as_json=False)
+        assert named.rc == 113 and f"process {third.pid} on node 3" in named.err, str(named)
+
+        # A wait delays no other message, and a successor can complete it.
+        first.send_line(f"acked {ALL} 60000 patient")
+        first.send_line("send overtaking")
+        second.wait_message("overtaking")
+        assert len(first.read("receipts")) == 4
+        third.kill()
+        members.start(cluster[3], redelivery="r")
+        assert wait_for(lambda: first.read("receipts")[4], 60, "the reply")["code"] == 0
+
+
+@pytest.mark.ci
+def test_member_in_a_minority_is_told_and_cannot_send():
+    with subscriber_cluster() as cluster, Members() as members:
+        cluster.start()
+        first, second, third = members.start_joined(cluster, redelivery="r", timeout_ms=2000)
+        leaving = members.start(cluster[3], timeout_ms=2000)
+        wait_view([first, second, third, leaving])
+        first.send_line("send before")
+        third.wait_message("before")
+        cluster.switch.cut(3)
+        third.wait_members([])
+        assert third.ask("try refused", "tried")["tried"] == TRY_AGAIN
+        # pmxcfs leaves in response to its departure, and then waits for the callback.
+        leaving.wait_members([])
+        assert leaving.ask("leave", "left")["left"] == [leaving.address + [LEAVE]]
+        wait_view([first, second])
+        first.send_line("send during")
+        second.wait_message("during")
+        cluster.switch.heal()
+        wait_view([first, second, third])
+        third.send_line("send after")
+        for member in (first, third):
+            member.wait_message("after")
+            assert member.messages() == ["before", "during", "after"]
+        assert third.address + [NODEDOWN] in list_departures(first)
+
+        stranger = members.start(cluster[1], group="missing")
+        assert wait_for(lambda: stranger.read("error"), 30, "the error")[0]["error"] == NOT_EXIST
+
+
+def test_member_that_has_missed_changes_joins_again():
+    with subscriber_cluster(SMALL_LEDGER) as cluster, Members() as members:
+        cluster.start()
+        sleeper, doomed = members.start_joined(cluster.others(3), redelivery="r", timeout_ms=60_000)
+        sleeper.pause()
+        cluster[1].daemon.stop()
+        doomed.kill()
+        cluster.wait_master([2, 3])
+        newcomer = members.start(cluster[3])
+        missed = cluster[2].ctl("send", "--acks", "none", "lost", timeout=20).json["index"]
+
+        def write_ballast():
+            cluster[2].ctl("send", "--acks", "none", "-", input="x" * 200_000)
+            return all(host.indexes()["first"] > missed + 20 for host in cluster.others(1))
+
+        wait_for(write_ballast, 120, "the ledgers to drop the changes")
+        cluster[1].daemon.start()
+        sleeper.resume()
+        wait_view([sleeper, newcomer])
+        assert sleeper.read("error") == [{"error": MESSAGE_ERROR, "call": "dispatch"}]
+
+
+def test_forced_recovery_is_a_gap_and_the_membership_then_survives_a_restart():
+    with subscriber_cluster() as cluster, ProcessGroup() as processes:
+        cluster.start()
+        subscriber = processes.ctl(cluster[1], "subscribe")
+        wait_for(lambda: output_lines(subscriber), 30, "the join")
+        for host in cluster.others(1):
+            host.daemon.kill()
+            host.corosync.kill()
+        wait_for(lambda: cluster[1].corosync_view() == (False, [1]), 20, "the loss of the quorum")
+        assert cluster[1].ctl("repair", "recover", "--yes", timeout=60).rc == 0
+        cluster.write_conf(nodes=[1])
+        cluster[1].reload_corosync()
+        cluster.wait_master([1])
+        for _ in range(2):
+            assert cluster[1].ctl("send", "--acks", "all", "message", timeout=20).rc == 0
+            cluster[1].daemon.stop()
+            cluster[1].daemon.start()
+            cluster.wait_master([1])
+        events = [line.split()[1] for line in output_lines(subscriber) if line[0].isdigit()]
+        assert events == ["joined", "gap", "message", "message"]
+
+
+def test_stopped_node_notices_that_the_group_has_lost_its_messages():
+    with subscriber_cluster("startup_wait_ms: 1000\n") as cluster:
+        cluster.start()
+        cluster.wait_converged()
+        for node in (2, 3):
+            cluster[node].daemon.stop()
+        copy = f"{cluster.directory}/copy"
+        shutil.copytree(cluster[2].state_directory, copy, symlinks=True)
+        cluster[2].daemon.start()
+        cluster.wait_master([1, 2])
+        assert cluster[1].ctl("send", "--acks", "none", "lost", timeout=20).rc == 0
+        for node in (1, 2):
+            cluster[node].daemon.stop()
+        restore_state(cluster[2], copy)
+        cluster[2].erase_watermarks()
+        for node in (2, 3):
+            cluster[node].daemon.start()
+        cluster.wait_master([2, 3])
+        for _ in range(3):
+            assert cluster[2].ctl("send", "--acks", "none", "new", timeout=20).rc == 0
+        cluster[1].daemon.start()
+        assert cluster[1].daemon.wait_exit(30) == 1
+
+
+def test_subscribers_continue_after_a_restore():
+    with subscriber_cluster() as cluster, Members() as members:
+        master = cluster.start()
+        first, second = members.start_joined(cluster.others(3), redelivery="r")
+        backup = master.back_up()
+        first.send_line("send undone")
+        second.wait_message("undone")
+        master.restore(backup)
+        for member in (first, second):
+            errors = wait_for(lambda member=member: member.read("error"), 60, "the gap")
+            assert errors == [{"error": MESSAGE_ERROR, "call": "dispatch"}]
+        wait_view([first, second])
+        first.send_line("send restored")
+        second.wait_message("restored")
+        assert second.messages() == ["undone", "restored"]
+
+
+@pytest.mark.ci
+def test_write_to_the_store_waits_for_the_chosen_nodes():
+    with Cluster() as cluster, ProcessGroup() as processes, Members() as members:
+        master = cluster.start()
+        assert "subscribers" in master.ctl("send", "message").err
+        stranger = members.start(master)
+        assert wait_for(lambda: stranger.read("error"), 30, "the error")[0]["error"] == INVALID
+        follower, stopped = cluster.others(master.node)
+        subscriber = processes.ctl(follower, "-o", "json", "subscribe", "--limit", "1")
+        wait_for(lambda: output_lines(subscriber), 30, "the join")
+        assert [member["pid"] for member in list_members(follower)] == [subscriber.pid]
+        written = follower.ctl("put", "--acks", "all", "key", "value")
+        assert [receipt["acknowledged"] for receipt in written.json["receipts"]] == [True] * 3
+        assert subscriber.wait_exit(30) == 0
+        events = [json.loads(line)["event"] for line in output_lines(subscriber)]
+        assert events == ["joined", "message"]
+
+        stopped.daemon.pause()
+        assert follower.ctl("put", "--acks", "majority", "key", "1", timeout=20).rc == 0
+        late = follower.ctl("cas", "--acks", "all", "key", "1", "2", timeout=2)
+        assert (late.rc, late.json["outcome"]) == (113, "confirmed"), str(late)
+        missing = [item["node"] for item in late.json["receipts"] if not item["acknowledged"]]
+        assert missing == [stopped.node]
+        assert follower.ctl("cas", "--acks", "all", "key", "1", "3", timeout=2).rc == 108
+        stopped.daemon.resume()
+
+
+async def exchange_messages(assent, cluster):
+    listener, sender = (assent.Client("kv", cluster[node].unix_socket, 20_000) for node in (1, 2))
+    async with listener, sender:
+        own = await listener.join("worker", subscribe=True)
+        other = await sender.join(keepalive=True)
+        reply = asyncio.create_task(sender.write(b"job", acks=[1]))
+        events = []
+        async for event in listener.events():
+            events.append(event)
+            if event.kind == assent.EventKind.MESSAGE:
+                listener.acknowledge(b"done")
+                assert (await reply).receipts == (
+                    assent.Receipt(1, own.pid, "worker", True, b"done"),
+                )
+                listener.leave()
+        assert [event.kind.name for event in events] == ["CHANGE", "CHANGE", "MESSAGE", "CHANGE"]
+        assert (events[2].process.id, events[2].process.node) == (other.id, 2)
+        assert events[3].membership.left[0].reason == assent.MemberReason.LEFT
+
+
+async def wait_across_a_restart(assent, cluster):
+    listener, sender = (assent.Client("kv", cluster[node].unix_socket, 30_000) for node in (1, 2))
+    async with listener, sender:
+        await listener.join(subscribe=True, member_timeout_ms=60_000)
+        # As many waits as a handle admits do not delay a plain write.
+        replies = [asyncio.create_task(sender.write(b"job", acks="all")) for _ in range(1024)]
+        await asyncio.sleep(0)
+        assert (await sender.write(b"last", timeout_ms=20_000)).ok
+        events = listener.events()
+        await anext(events), await anext(events)
+        cluster[1].daemon.stop()
+        cluster[1].daemon.start()
+        while (await anext(events)).data != b"last":
+            pass
+        assert not [reply for reply in await asyncio.gather(*replies) if not reply.ok]
+
+
+def test_waits_survive_a_restart_and_delay_no_write():
+    with subscriber_cluster() as cluster:
+        cluster.start()
+        asyncio.run(wait_across_a_restart(example.python_binding(cluster.build), cluster))
+
+
+@pytest.mark.ci
+def test_subscribers_in_cpp_and_python_return_results():
+    with subscriber_cluster() as cluster:
+        cluster.start()
+        program = cluster.build.program("assent-test-cpp-member")
+        assert cluster[3].run(program, timeout=60).stdout == "3 done\n"
+        asyncio.run(exchange_messages(example.python_binding(cluster.build), cluster))
+
+
+@pytest.mark.ci
+def test_import_gives_all_nodes_the_data_of_one():
+    with example.attached_cluster(group_settings="digest_every: 2\n") as cluster:
+        programs = example.after(cluster)
+        stores = {node: pathlib.Path(path) for node, path in programs.store.items()}
+        stores[1].write_text("stale 1\n")
+        stores[2].write_text("alice 10\n7 5\n")
+
+        def read(path):
+            lines = pathlib.Path(path).read_text("ascii").splitlines()
+            return [line.split()[-2:] for line in lines if not line.startswith("cluster")]
+
+        with programs:
+            cluster.start_corosync()
+            for host in cluster:
+                host.daemon.start()
+            wait_for(
+                lambda: "group import" in cluster[2].ctl("status", as_json=False).out,
+                30,
+                "the status to ask for the import",
+            )
+            cluster.wait_master()
+            assert "group import" in cluster[2].ctl("check", as_json=False, timeout=20).out
+            assert cluster[3].ctl("debug", "write", input="early 1").rc == 109
+            command = ("group", "import", "kv", "--save-to", f"{cluster.directory}/copy")
+            assert cluster[2].ctl(*command).rc != 0, "the import needs a confirmation"
+            imported = cluster[2].ctl(*command, "--yes", timeout=90)
+            assert imported.rc == 0 and "warning" not in imported.err, str(imported)
+            written = cluster[3].ctl("debug", "write", "--acks", "all", input="bob 3", timeout=20)
+            assert written.rc == 0, str(written)
+            expected = [["alice", "10"], ["7", "5"], ["bob", "3"]]
+            assert programs.check_same_stores(read) == expected
+
+            # A node that has lost its store gets the imported lines as well.
+            programs.by_node[3].kill()
+            stores[3].unlink()
+            programs.by_node[3].start()
+            wait_for(lambda: read(stores[3]) == expected, 60, "the snapshot")
+
+            # The digest reveals a store that was changed behind the group's back.
+            programs.by_node[3].kill()
+            stores[3].write_text(stores[3].read_text("ascii").replace("alice", "carol"))
+            programs.by_node[3].start()
+
+            def has_diverged():
+                cluster[1].ctl("debug", "write", input="probe 1")
+                return programs.by_node[3].exit_code == 1 or "diverged" in str(cluster[3].status())
+
+            wait_for(has_diverged, 60, "the difference to be found", interval=0.2)

@@ -1,0 +1,158 @@
+/*
+ * A member of a CPG group, which is built once with libcpg and once with libassent-cpg.
+ *
+ * It joins the group in its argument, prints one line of JSON per callback, and reads commands:
+ *
+ *   send TEXT             sends a message. Every member answers "ping X" with "pong X".
+ *   burst TEXT COUNT      sends "TEXT 0", "TEXT 1", ...
+ *   exit TEXT             sends a message, and exits at once
+ *   crash-on TEXT         exits inside the callback for that message
+ *   try TEXT              sends a message once, and prints the error code
+ *   acked SCOPE MS TEXT   sends with assent_cpg_mcast_acked()
+ *   leave, join, list     call cpg_leave(), cpg_join() and cpg_membership_get()
+ */
+#ifdef WITH_ASSENT
+#include <assent/cpg.h>
+#else
+#include <corosync/cpg.h>
+#endif
+#include <poll.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/uio.h>
+#include <unistd.h>
+
+static cpg_handle_t handle;
+static char fatal_message[256];
+
+static void report(const char* call, cs_error_t error) {
+    if (error != CS_OK) printf("{\"error\": %d, \"call\": \"%s\"}\n", error, call);
+}
+
+/* The message has two parts, so that the library must join them. */
+static cs_error_t try_send(char* text) {
+    const struct iovec parts[] = {{text, 1}, {text + 1, strlen(text) - 1}};
+    return cpg_mcast_joined(handle, CPG_TYPE_AGREED, parts, 2);
+}
+
+static void send_text(char* text) {
+    cs_error_t error;
+    while ((error = try_send(text)) == CS_ERR_TRY_AGAIN) usleep(1000);
+    report("send", error);
+}
+
+static void deliver(cpg_handle_t source, const struct cpg_name* group, uint32_t node, uint32_t pid,
+                    void* message, size_t length) {
+    char text[256];
+    int may_be_repeated = 0;
+#ifdef WITH_ASSENT
+    assent_cpg_delivery_t delivery;
+    report("delivery_get", assent_cpg_delivery_get(source, &delivery));
+    may_be_repeated = delivery.may_be_repeated;
+#endif
+    (void)source, (void)group;
+    snprintf(text, sizeof text, "%.*s", (int)length, (const char*)message);
+    printf("{\"message\": \"%s\", \"sender\": [%u, %u], \"repeated\": %d}\n", text, node, pid,
+           may_be_repeated);
+    if (strcmp(text, fatal_message) == 0) _exit(1);
+    if (strncmp(text, "ping ", 5) != 0) return;
+    text[1] = 'o';
+    send_text(text);
+}
+
+static void print_list(const char* name, const struct cpg_address* list, size_t count,
+                       int has_reasons, const char* end) {
+    printf("\"%s\": [", name);
+    for (size_t i = 0; i < count; i++) {
+        printf("%s[%u, %u", i ? ", " : "", list[i].nodeid, list[i].pid);
+        printf(has_reasons ? ", %u]" : "]", list[i].reason);
+    }
+    printf("]%s", end);
+}
+
+static void change(cpg_handle_t source, const struct cpg_name* group,
+                   const struct cpg_address* members, size_t member_count,
+                   const struct cpg_address* left, size_t left_count,
+                   const struct cpg_address* joined, size_t joined_count) {
+    (void)source, (void)group;
+    printf("{");
+    print_list("members", members, member_count, 0, ", ");
+    print_list("left", left, left_count, 1, ", ");
+    print_list("joined", joined, joined_count, 1, "}\n");
+}
+
+#ifdef WITH_ASSENT
+static void print_receipts(cpg_handle_t source, const assent_reply_t* reply, void* user) {
+    (void)source, (void)user;
+    printf("{\"outcome\": %d, \"code\": %d, \"receipts\": [", reply->outcome, reply->code);
+    for (size_t i = 0; i < reply->receipt_count; i++) {
+        const assent_receipt_t* receipt = &reply->receipts[i];
+        printf("%s[%u, %u, %d]", i ? ", " : "", receipt->node, receipt->pid,
+               receipt->has_acknowledged);
+    }
+    printf("]}\n");
+}
+#endif
+
+static void join(const struct cpg_name* group) {
+    cs_error_t error;
+    for (int attempt = 0; attempt < 1000; attempt++, usleep(10000)) {
+        error = cpg_join(handle, group);
+        if (error != CS_ERR_TRY_AGAIN && error != CS_ERR_BUSY) break;
+    }
+    report("join", error);
+}
+
+static void run_command(char* line, struct cpg_name* group) {
+    char word[200], text[256];
+    struct cpg_address members[CPG_MEMBERS_MAX];
+    int count = 0;
+    if (sscanf(line, "burst %199s %d", word, &count) == 2) {
+        for (int i = 0; i < count; i++) snprintf(text, sizeof text, "%s %d", word, i), send_text(text);
+    }
+    if (sscanf(line, "send %255[^\n]", text) == 1) send_text(text);
+    if (sscanf(line, "exit %255[^\n]", text) == 1) send_text(text), exit(0);
+    if (sscanf(line, "try %255[^\n]", text) == 1) printf("{\"tried\": %d}\n", try_send(text));
+    if (sscanf(line, "crash-on %255[^\n]", fatal_message) == 1) printf("{\"armed\": 1}\n");
+    if (strcmp(line, "leave\n") == 0) report("leave", cpg_leave(handle, group));
+    if (strcmp(line, "join\n") == 0) join(group);
+    if (strcmp(line, "list\n") == 0) {
+        report("list", cpg_membership_get(handle, group, members, &count));
+        printf("{");
+        print_list("listed", members, (size_t)count, 0, "}\n");
+    }
+#ifdef WITH_ASSENT
+    unsigned scope, timeout_ms;
+    if (sscanf(line, "acked %u %u %255[^\n]", &scope, &timeout_ms, text) == 3) {
+        const assent_acks_t acks = {.scope = (assent_ack_scope_t)scope};
+        const struct iovec part = {text, strlen(text)};
+        report("acked",
+               assent_cpg_mcast_acked(handle, &part, 1, &acks, timeout_ms, print_receipts, NULL));
+    }
+#endif
+}
+
+int main(int argc, char** argv) {
+    cpg_callbacks_t callbacks = {deliver, change};
+    struct cpg_name group = {0};
+    struct pollfd fds[] = {{-1, POLLIN, 0}, {STDIN_FILENO, POLLIN, 0}};
+    char line[512];
+    if (argc != 2) return 64;
+    setvbuf(stdin, NULL, _IONBF, 0);
+    setvbuf(stdout, NULL, _IOLBF, 0);
+    group.length = (uint32_t)snprintf(group.value, sizeof group.value, "%s", argv[1]);
+    const cs_error_t error = cpg_initialize(&handle, &callbacks);
+    report("initialize", error);
+    if (error != CS_OK || cpg_fd_get(handle, &fds[0].fd) != CS_OK) return 1;
+    join(&group);
+    while (poll(fds, 2, -1) > 0) {
+        const cs_error_t result = fds[0].revents ? cpg_dispatch(handle, CS_DISPATCH_ALL) : CS_OK;
+        report("dispatch", result);
+        if (result == CS_ERR_LIBRARY) return 1;
+        if (!fds[1].revents) continue;
+        if (!fgets(line, sizeof line, stdin)) break;
+        run_command(line, &group);
+    }
+    return cpg_finalize(handle) != CS_OK;
+}
