@@ -107,7 +107,10 @@ class Restore {
 RestoreResult Restore::run() {
     collect_facts();
     result_.plan = plan_restore(facts_);
-    if (is_import_) result_.plan.consequences.clear();
+    if (is_import_) {
+        result_.plan.consequences.clear();
+        result_.plan.steps.at(1) = "Check that the saved data is still current.";
+    }
     if (!approve_plan(result_.plan, options_.consent)) return result_;
     const std::set<std::string> earlier_copies = list_recent_copies(options_.directory);
     auto step = result_.plan.steps.begin();

@@ -191,6 +191,11 @@ Plan plan_import(const status::Status& status, const std::string& directory) {
                status.application.state == status::Health::failed) {
         plan.refuse(checks::kNoData, "the application on this node cannot provide its data: " +
                                          status.application.reason);
+    } else if (!status.application.awaits_import) {
+        plan.refuse(
+            checks::kNoData,
+            "the application on this node reports no existing data, so the import would "
+            "erase the data of the other nodes. Run the command on a node that has the data");
     }
     plan.steps = {fmt::format("Save this node's data in {}.", directory),
                   "Start the group from that data, and send it to the other nodes."};

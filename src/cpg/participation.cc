@@ -1,6 +1,7 @@
 #include "cpg/participation.h"
 
 #include <fmt/format.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -32,8 +33,18 @@ CpgError explain_failed_join(const std::string& group, const assent_member_event
                             group),
                 Audience::administrator};
     }
-    if (event.error == CS_ERR_TIMEOUT) return {CS_ERR_TRY_AGAIN, text, Audience::administrator};
+    // The delay is only logged. Programs such as pmxcfs would repeat a failed join in a loop, and
+    // would do nothing else for as long as their node is in a minority.
+    if (event.error == CS_ERR_TIMEOUT)
+        return {CS_OK, text + ". The join continues in the background", Audience::administrator};
     return {event.error, text, Audience::administrator};
+}
+
+// Processes in different containers can have the same ID.
+std::string name_this_process() {
+    struct stat pid_namespace {};
+    ::stat("/proc/self/ns/pid", &pid_namespace);
+    return fmt::format("(process {} in {:x})", ::getpid(), pid_namespace.st_ino);
 }
 
 // A copy of a reply that owns its data.
@@ -190,8 +201,7 @@ uint32_t Participation::max_message_bytes() {
 // A name makes a new membership replace an earlier one of this process at once.
 void Participation::open_handle() {
     const bool keeps_position = !settings_.subscriber.empty();
-    const std::string name =
-        keeps_position ? settings_.subscriber : fmt::format("(process {})", ::getpid());
+    const std::string name = keeps_position ? settings_.subscriber : name_this_process();
     assent_join_options_t options{};
     options.size = sizeof options;
     options.flags = ASSENT_JOIN_SUBSCRIBE | ASSENT_JOIN_OWN_FORMAT |
@@ -239,9 +249,9 @@ void Participation::run() {
             changed_.wait_for(lock, kRejoinDelay, [this] { return stage_ == Stage::ended; });
         }
     } catch (const CpgError& error) {
-        if (stage_ == Stage::joining) join_error_ = error;
+        const bool is_first_join = stage_ == Stage::joining;
         abandon_membership();
-        if (!join_error_) queue_error(error);
+        is_first_join ? void(join_error_ = error) : queue_error(error);
         stage_ = Stage::ended;
     }
 }
@@ -275,7 +285,11 @@ void Participation::handle_event(const assent_member_event_t& event) {
 }
 
 void Participation::handle_loss(const assent_member_event_t& event) {
+    // The waits for acknowledgements outlast a departure, so stop() closes the handle.
+    if (stage_ == Stage::leaving && event.error == CS_OK && !pending_acks_.empty())
+        return translator_.report_departure(CPG_REASON_LEAVE);
     if (stage_ == Stage::joining) join_error_ = explain_failed_join(group_, event);
+    if (stage_ == Stage::joining && event.error == CS_ERR_TIMEOUT) stage_ = Stage::rejoining;
     const bool is_temporary = event.error == CS_ERR_TIMEOUT || event.error == CS_OK ||
                               event.cause == ASSENT_CAUSE_MEMBERSHIP_ENDED ||
                               event.cause == ASSENT_CAUSE_NAME_IN_USE;

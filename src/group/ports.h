@@ -141,6 +141,8 @@ struct LedgerStats {
     std::vector<std::string> quarantined{};
     // The directories of the data that restores have replaced, oldest first.
     std::vector<std::string> replaced{};
+    // Whether the disk is so full that the ledger stores no further writes.
+    bool is_space_exhausted = false;
 };
 
 // A range of decided entries, (after, upto], that contains no confirmed write. An application that

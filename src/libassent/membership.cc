@@ -296,6 +296,11 @@ void Membership::queue_event(const std::shared_ptr<const pb::MemberEvents>& fram
     const pb::MemberEvents::Event* source = &frame->events(position);
     if (source->has_gap_from() || !state_.join.received_from())
         state_.join.set_received_from(source->index() + source->has_gap_from());
+    for (const pb::GroupMember& left : source->change().left()) {
+        const pb::GroupMember& self = state_.join.member();
+        if (left.id() == self.id() && left.join_index() == self.join_index())
+            state_.join.set_has_departed(true);
+    }
     const auto begin = [this, source] {
         state_.delivered = source->index();
         return true;

@@ -113,7 +113,10 @@ void LocalMembers::handle_update(uint64_t session, const pb::MemberUpdate& updat
         local.has_sent_keepalive = true;
         pb::ServerFrame frame;
         frame.mutable_member_events()->set_answers_keepalive(true);
-        frame.mutable_member_events()->set_outage(options_.explain_outage());
+        frame.mutable_member_events()->set_outage(
+            (local.member.is_subscriber() || !local.member.join_index()) && is_ledger_blocked()
+                ? "this node receives no messages, because its ledger's disk is full"
+                : options_.explain_outage());
         frame.mutable_member_events()->set_cluster_high(core_.cluster().high);
         frame.mutable_member_events()->set_cluster_low(core_.cluster().low);
         send(key, frame);
@@ -206,17 +209,33 @@ std::optional<pb::Reply> LocalMembers::verify_resumption(Local& local) {
     }
     if (match != HistoryMatch::same)
         return make_end_reply("the group has lost entries that this process had received");
+    if (local.member.keeps_position() && !catch_up_for(local)) return std::nullopt;
     if (local.member.is_subscriber()) {
         const Index after(point.index());
         subscribe(local, {.member = local.member,
                           .next = next(after),
                           .acknowledged = std::min(after, Index(local.resumption->acknowledged())),
-                          .repeated_upto = {},
-                          .received_from = Index(local.resumption->received_from())});
+                          // A successor may have received anything that this member has missed.
+                          .repeated_upto = find_row(local.member) || !local.member.keeps_position()
+                                               ? Index()
+                                               : cache_.last(),
+                          .received_from = Index(local.resumption->received_from()),
+                          .has_departed = local.resumption->has_departed()});
     }
     local.resumption.reset();
     is_report_due_ = true;
     return std::nullopt;
+}
+
+bool LocalMembers::catch_up_for(Local& local) const {
+    if (!local.catch_up_index && core_.can_accept_renewals())
+        local.catch_up_index = core_.highest_known_confirmed();
+    return local.catch_up_index && cache_.last() >= *local.catch_up_index;
+}
+
+bool LocalMembers::is_ledger_blocked() const {
+    return cache_.last() < core_.highest_known_confirmed() &&
+           ports_.ledger.stats().is_space_exhausted;
 }
 
 void LocalMembers::finish_join(const Key& key, Local& local, const pb::GroupMember& row) {
@@ -226,10 +245,10 @@ void LocalMembers::finish_join(const Key& key, Local& local, const pb::GroupMemb
     if (row.keeps_position()) {
         const pb::SubscriberPosition* kept =
             wire::find_position(roster_.table(), row.node(), row.name());
-        const auto cursor = cursors_.find(row.name());
-        const Index position =
-            std::max(Index(kept ? kept->index() : 0),
-                     cursor == cursors_.end() ? Index() : cursor->second.acknowledged);
+        Cursor& cursor = cursors_[row.name()];
+        // An earlier run of the daemon may have sent any event from before this join.
+        if (!std::exchange(cursor.covers_earlier_runs, true)) cursor.sent = prior(first);
+        const Index position = std::max(Index(kept ? kept->index() : 0), cursor.acknowledged);
         first = next(position);
         has_lost_position = !position;
     } else if (row.is_subscriber()) {
@@ -253,9 +272,10 @@ void LocalMembers::finish_join(const Key& key, Local& local, const pb::GroupMemb
 
 void LocalMembers::subscribe(Local& local, Subscription::Start start) {
     if (start.member.keeps_position()) {
-        // An earlier run of the daemon may have sent any event from before this join.
-        const Cursor initial{Index(), prior(Index(start.member.join_index()))};
-        Cursor& cursor = cursors_.try_emplace(start.member.name(), initial).first->second;
+        Cursor& cursor = cursors_[start.member.name()];
+        if (!cursor.covers_earlier_runs)
+            cursor.sent = std::max(
+                {cursor.sent, start.repeated_upto, prior(Index(start.member.join_index()))});
         cursor.acknowledged = std::max(cursor.acknowledged, start.acknowledged);
         cursor.sent = std::max(cursor.sent, prior(start.next));
         start.repeated_upto = cursor.sent;
@@ -353,6 +373,7 @@ pb::MemberReport LocalMembers::make_report() {
     const bool are_all_due = now_us >= next_alive_report_us_;
     if (are_all_due) next_alive_report_us_ = kNever;
     pb::MemberReport report;
+    const bool is_blocked = is_ledger_blocked();
     const auto add_departure = [&report](const pb::GroupMember& row,
                                          pb::GroupMember::Reason reason) {
         pb::GroupMember& leaving = *report.add_leaving();
@@ -366,10 +387,11 @@ pb::MemberReport LocalMembers::make_report() {
         if (!member.needs_keepalives())
             next_alive_report_us_ =
                 std::min(next_alive_report_us_, now_us + int64_t(member.timeout_ms()) * 1000 / 4);
-        if (!member.join_index()) *report.add_joining() = member;
+        if (!member.join_index() && !is_blocked) *report.add_joining() = member;
         // A member counts as alive while this node catches up with the member's join.
         if (!row && Index(member.join_index()) <= cache_.last()) continue;
         if (row && local.wants_to_leave) add_departure(*row, pb::GroupMember::LEFT);
+        if (is_blocked && member.is_subscriber()) continue;
         if (std::exchange(local.has_sent_keepalive, false) ||
             (are_all_due && !member.needs_keepalives()))
             report.add_alive(member.id());

@@ -66,6 +66,8 @@ class LocalMembers {
         std::optional<pb::JoinRequest> resumption;
         // The time since which that history has been current without reaching the member's point.
         int64_t behind_since_us = 0;
+        // The confirm index that this node must reach before it knows of the member's successors.
+        std::optional<Index> catch_up_index;
         bool wants_to_leave = false;
         // Whether the member has sent a keepalive since the last report.
         bool has_sent_keepalive = true;
@@ -82,6 +84,8 @@ class LocalMembers {
         Index acknowledged;
         // No event above this index was ever sent under the name.
         Index sent;
+        // Whether `sent` also covers earlier runs of the daemon, which only a new join ensures.
+        bool covers_earlier_runs = false;
     };
     struct FormerSubscriber {
         pb::GroupMember member;
@@ -94,6 +98,10 @@ class LocalMembers {
     // Returns the reply that ends the request, if the membership has ended.
     std::optional<pb::Reply> review(const Key& key, Local& local);
     std::optional<pb::Reply> verify_resumption(Local& local);
+    // Returns whether the roster would show if another process has replaced the resumed member.
+    bool catch_up_for(Local& local) const;
+    // Returns whether a full disk keeps this node from receiving the confirmed entries.
+    bool is_ledger_blocked() const;
     void finish_join(const Key& key, Local& local, const pb::GroupMember& row);
     void subscribe(Local& local, Subscription::Start start);
     pb::Reply describe_departure(const Local& local) const;

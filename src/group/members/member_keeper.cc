@@ -14,9 +14,15 @@ constexpr int64_t kPositionIntervalUs = 1'000'000;
 // Limits the size of an entry. The next entry removes the remaining members.
 constexpr int kMaxDeparturesPerEntry = 512;
 
-// Returns whether a restore has created the ledger. It then lacks the positions of the backup.
-bool is_restored(const Core& core) {
-    return !core.configs().empty() && core.configs().front()->config->ancestor.cluster;
+// Returns whether the group has ever lost confirmed entries, in a restore, a forced recovery or a
+// rollback. A name without a position may then have had one.
+bool may_have_lost_positions(const Core& core) {
+    const auto has_ancestor = [](const EntryPtr& entry) {
+        return bool(entry->config->ancestor.cluster);
+    };
+    const auto reports_loss = [](const EntryPtr& entry) { return entry->kind != EntryKind::skip; };
+    return std::ranges::any_of(core.configs(), has_ancestor) ||
+           std::ranges::any_of(core.directives(), reports_loss);
 }
 
 }  // namespace
@@ -199,7 +205,7 @@ void MemberKeeper::add_members(NodeId node, const pb::MemberReport& report,
         if (known && has_outlived_cluster(core_, *known) && has_same_identity(*known, member))
             editor.remove(*known, pb::GroupMember::REPLACED);
         if (const pb::GroupMember* current = editor.find(member.id()); !current) {
-            editor.add(std::move(member), is_restored(core_));
+            editor.add(std::move(member), may_have_lost_positions(core_));
         } else if (has_same_identity(*current, member)) {
             editor.set_timeout(member.id(), member.timeout_ms());
         }

@@ -48,6 +48,8 @@ class Subscription {
         bool has_lost_position = false;
         // In earlier sessions, the subscriber has received the events from this index on, if any.
         Index received_from{};
+        // In an earlier session, the subscriber has received its own departure.
+        bool has_departed = false;
     };
     // Returns the form of a write that clients may see, or nothing if it needs no change.
     using Redactor = std::function<std::optional<std::string>(std::string_view)>;
@@ -87,7 +89,7 @@ class Subscription {
     const Core& core_;
     const Redactor& redact_;
     Index next_index_;
-    bool has_sent_departure_ = false;
+    bool has_sent_departure_ = start_.has_departed;
     std::deque<SentEvent> unacknowledged_;
     uint64_t unacknowledged_bytes_ = 0;
     AcknowledgedWrites acknowledged_;

@@ -371,10 +371,17 @@ void HostedGroup::list_kept_directories() const {
 ports::LedgerStats HostedGroup::stats() const {
     const ledger::LedgerStats stats = ledger_->stats();
     if (!quarantine_directories_.empty() || !replaced_directories_.empty()) list_kept_directories();
-    return {stats.fsync_p99_us,          stats.kept_bytes,      options_.ledger_retain_bytes,
-            options_.ledger_quota_bytes, stats.free_bytes,      stats.compaction_point,
-            stats.exceeds_retention,     stats.is_low_on_space, quarantine_directories_,
-            replaced_directories_};
+    return {stats.fsync_p99_us,
+            stats.kept_bytes,
+            options_.ledger_retain_bytes,
+            options_.ledger_quota_bytes,
+            stats.free_bytes,
+            stats.compaction_point,
+            stats.exceeds_retention,
+            stats.is_low_on_space,
+            quarantine_directories_,
+            replaced_directories_,
+            disk_space_ == DiskSpace::exhausted};
 }
 
 // The file is not synced. If a power failure erases it, the next digest comparison detects the

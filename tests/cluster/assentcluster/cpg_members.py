@@ -17,8 +17,8 @@ def subscriber_cluster(settings="", **options):
 
 
 class Member(Process):
-    def __init__(self, host, library, log, group, env):
-        argv = [host.build.program(f"assent-test-{library}"), group]
+    def __init__(self, host, library, log, group, env, launcher):
+        argv = [*launcher, host.build.program(f"assent-test-{library}"), group]
         super().__init__(f"a member on node {host.node}", host.namespaces, argv, log, env, True)
         self.start()
         self.library = library
@@ -67,11 +67,11 @@ class Members:
             if has_failed:
                 print(f"==== {member.address}, {member.log}\n" + "".join(member.log_tail(6)))
 
-    def start(self, host, group="kv", **settings):
+    def start(self, host, group="kv", launcher=(), **settings):
         """`settings` are the environment variables of libassent-cpg, without their prefix."""
         env = {f"ASSENT_CPG_{name.upper()}": str(value) for name, value in settings.items()}
         log = f"{host.directory}/log/member{len(self.started)}.log"
-        self.started.append(Member(host, self.library, log, group, env))
+        self.started.append(Member(host, self.library, log, group, env, launcher))
         return self.started[-1]
 
     def start_joined(self, hosts, **settings):

@@ -7,7 +7,7 @@ import shutil
 
 import pytest
 
-from assentcluster import Cluster, example, wait_for
+from assentcluster import Cluster, example, small_disk, wait_for
 from assentcluster.cpg_members import (
     LEAVE,
     NODEDOWN,
@@ -175,11 +175,12 @@ def test_sender_learns_who_has_processed_a_message():
         named = cluster[2].ctl("send", "--acks", "1,3", "named", timeout=1.5, as_json=False)
         assert named.rc == 113 and f"process {third.pid} on node 3" in named.err, str(named)
 
-        # A wait delays no other message, and a successor can complete it.
+        # A wait delays no other message, and a successor can complete it after the sender has left.
         first.send_line(f"acked {ALL} 60000 patient")
         first.send_line("send overtaking")
         second.wait_message("overtaking")
         assert len(first.read("receipts")) == 4
+        first.ask("leave", "left")
         third.kill()
         members.start(cluster[3], redelivery="r")
         assert wait_for(lambda: first.read("receipts")[4], 60, "the reply")["code"] == 0
@@ -200,11 +201,14 @@ def test_member_in_a_minority_is_told_and_cannot_send():
         # pmxcfs leaves in response to its departure, and then waits for the callback.
         leaving.wait_members([])
         assert leaving.ask("leave", "left")["left"] == [leaving.address + [LEAVE]]
+        # pmxcfs then joins again, and would repeat a failed join without serving its clients.
+        leaving.send_line("join")
+        assert leaving.ask("try refused", "tried")["tried"] == TRY_AGAIN
         wait_view([first, second])
         first.send_line("send during")
         second.wait_message("during")
         cluster.switch.heal()
-        wait_view([first, second, third])
+        wait_view([first, second, third, leaving])
         third.send_line("send after")
         for member in (first, third):
             member.wait_message("after")
@@ -213,6 +217,96 @@ def test_member_in_a_minority_is_told_and_cannot_send():
 
         stranger = members.start(cluster[1], group="missing")
         assert wait_for(lambda: stranger.read("error"), 30, "the error")[0]["error"] == NOT_EXIST
+
+
+def restart_daemon(cluster, host):
+    host.daemon.stop()
+    host.daemon.start()
+    cluster.wait_master()
+
+
+def test_replaced_process_sees_the_messages_of_its_successor_as_repeated():
+    with subscriber_cluster() as cluster, Members() as members:
+        cluster.start()
+        sender = members.start(cluster[1])
+        sleeper = members.start(cluster[2], redelivery="r", timeout_ms=60_000)
+        wait_view([sender, sleeper])
+        sleeper.pause()
+        restart_daemon(cluster, cluster[2])
+        sender.ask("send handled", "message")
+        successor = members.start(cluster[2], redelivery="r")
+        wait_view([sender, successor])
+        successor.ask("crash-on fatal", "armed")
+        sender.send_line("send fatal")
+        sender.wait_members([sender])
+        restart_daemon(cluster, cluster[2])
+        sleeper.resume()
+        sleeper.wait_message("fatal")
+        assert {item["repeated"] for item in sleeper.read("message")} == {1}
+
+
+def test_member_on_a_full_disk_is_cut_off():
+    settings = SMALL_LEDGER.replace("retain_bytes: 1M", "retain_bytes: 32M")
+    with subscriber_cluster(settings) as cluster, Members() as members:
+        small_disk.mount(cluster[3], 160)
+        cluster.start()
+        healthy, starved = members.start_joined([cluster[1], cluster[3]], timeout_ms=2000)
+
+        def fill_disk():
+            cluster[3].run("sh", "-c", f"cat /dev/zero >>{small_disk.FILLER} || true")
+            cluster[1].ctl("send", "--acks", "none", "-", input="x" * 250_000)
+            return len(healthy.messages()) > len(starved.messages()) + 3
+
+        wait_for(fill_disk, 120, "node 3 to fall behind")
+        starved.wait_members([])
+        healthy.wait_members([healthy])
+        small_disk.empty(cluster[3])
+        wait_view([healthy, starved])
+
+
+def test_position_that_a_rollback_has_lost_is_a_gap():
+    with subscriber_cluster(size=1) as cluster, Members() as members:
+        host, copy = cluster.start(), f"{cluster.directory}/copy"
+        host.daemon.stop()
+        shutil.copytree(host.state_directory, copy, symlinks=True)
+        host.daemon.start()
+        members.start_joined([cluster.wait_master()], redelivery="r")[0].kill()
+        host.daemon.stop()
+        restore_state(host, copy)
+        host.erase_watermarks()
+        host.daemon.start()
+        assert cluster.wait_master().ctl("repair", "new-history", "--yes").rc == 0
+        successor = members.start_joined([host], redelivery="r")[0]
+        assert successor.read("error") == [{"error": MESSAGE_ERROR, "call": "dispatch"}]
+
+
+def test_processes_with_the_same_id_in_two_containers_can_join():
+    with subscriber_cluster(size=1) as cluster, Members() as members:
+        host = cluster.start()
+        for _ in range(2):
+            members.start(host, launcher=("unshare", "--pid", "--fork", "--kill-child"))
+        wait_for(lambda: [item["pid"] for item in list_members(host)] == [1, 1], 30, "both joins")
+
+
+async def leave_across_a_restart(assent, cluster):
+    async with assent.Client("kv", cluster[1].unix_socket, 30_000) as listener:
+        await listener.join("worker", subscribe=True)
+        events = listener.events()
+        await anext(events)
+        listener.leave()
+        assert (await anext(events)).membership.left
+        assert cluster[1].ctl("send", "--acks", "none", "later").rc == 0
+        async with assent.Client("kv", cluster[1].unix_socket, 30_000) as other:
+            await other.join()
+        restart_daemon(cluster, cluster[1])
+        assert (await listener.write(b"after the resumption")).ok
+        assert assent.EventKind.MESSAGE not in [event.kind async for event in events]
+
+
+def test_departure_stays_the_last_event_after_a_restart():
+    with subscriber_cluster(size=1) as cluster:
+        cluster.start()
+        asyncio.run(leave_across_a_restart(example.python_binding(cluster.build), cluster))
 
 
 def test_member_that_has_missed_changes_joins_again():
@@ -269,7 +363,8 @@ def test_stopped_node_notices_that_the_group_has_lost_its_messages():
         shutil.copytree(cluster[2].state_directory, copy, symlinks=True)
         cluster[2].daemon.start()
         cluster.wait_master([1, 2])
-        assert cluster[1].ctl("send", "--acks", "none", "lost", timeout=20).rc == 0
+        lost = cluster[1].ctl("send", "--acks", "none", "lost", timeout=20).json["index"]
+        wait_for(lambda: cluster[1].indexes()["applied"] >= lost, 30, "node 1 to apply the message")
         for node in (1, 2):
             cluster[node].daemon.stop()
         restore_state(cluster[2], copy)
@@ -405,6 +500,7 @@ def test_import_gives_all_nodes_the_data_of_one():
             assert cluster[3].ctl("debug", "write", input="early 1").rc == 109
             command = ("group", "import", "kv", "--save-to", f"{cluster.directory}/copy")
             assert cluster[2].ctl(*command).rc != 0, "the import needs a confirmation"
+            assert cluster[3].ctl(*command, "--yes").rc == 78, "node 3 has no data"
             imported = cluster[2].ctl(*command, "--yes", timeout=90)
             assert imported.rc == 0 and "warning" not in imported.err, str(imported)
             written = cluster[3].ctl("debug", "write", "--acks", "all", input="bob 3", timeout=20)

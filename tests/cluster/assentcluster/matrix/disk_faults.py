@@ -7,6 +7,7 @@ the loss by themselves, so that one node has the only intact copy and the only r
 import copy
 import pathlib
 import re
+import time
 from contextlib import contextmanager
 
 from ..wait import wait_for
@@ -54,6 +55,19 @@ def destroy_last_block(deployment, host, path):
     deployment.log(f"destroyed the block at offset {offset} of {path.name}")
 
 
+def wait_for_quiet_ledger(deployment, host):
+    """Waits for the entries that follow a write within a second, such as a subscriber's position.
+    If `host` confirmed one of them alone, no other node would have an intact copy.
+    """
+    first_seen = {}
+
+    def is_quiet():
+        now = time.monotonic()
+        return now - first_seen.setdefault(host.indexes()["last"], now) > 1.5
+
+    deployment.wait(is_quiet, "the ledger to stop growing")
+
+
 def wait_for_distrust(deployment, host, reasons=DISTRUST):
     def is_refusing():
         status = host.status()
@@ -93,6 +107,7 @@ def revert_node_that_boots_last(deployment, host):
     copy_disks(deployment, host)
     deployment.cut_power(*outdated)
     deployment.write_round([host, holder])
+    wait_for_quiet_ledger(deployment, host)
     deployment.cut_power(holder)
     if deployment.arbiters.all:
         deployment.wait(lambda: host.status()["in_sync"] == [host.node], "the node to be excluded")
